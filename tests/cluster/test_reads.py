@@ -251,18 +251,18 @@ def test_drivers_find_a_standby(cluster):
 
 def test_a_leader_that_stops_tells_clients_of_others_once(cluster):
     leader = cluster.leader()
-    with cluster.connect(leader) as holder, cluster.connect(followers(cluster)[0]) as waiter:
-        holder.execute("CREATE TABLE held AS SELECT 1 AS n")
-        holder.execute("BEGIN; UPDATE held SET n = 2")
-        waiter.pgconn.send_query(b"UPDATE held SET n = 3")
-        time.sleep(0.5)
-        assert waiter.pgconn.is_busy()
-        cluster.terminate(leader)
-        errors = []
-        while result := waiter.pgconn.get_result():
-            errors.append(result.error_field(psycopg.pq.DiagnosticField.SQLSTATE))
-        # The driver adds one without a code by itself if the connection has ended.
-        assert [code for code in errors if code] in ([b"57P01"], [b"57P03"])
+    holder, waiter = cluster.connect(leader), cluster.connect(followers(cluster)[0])
+    holder.execute("CREATE TABLE held AS SELECT 1 AS n")
+    holder.execute("BEGIN; UPDATE held SET n = 2")
+    waiter.pgconn.send_query(b"UPDATE held SET n = 3")
+    time.sleep(0.5)
+    assert waiter.pgconn.is_busy()
+    cluster.terminate(leader)
+    errors = []
+    while result := waiter.pgconn.get_result():
+        errors.append(result.error_field(psycopg.pq.DiagnosticField.SQLSTATE))
+    # The driver adds one without a code by itself if the connection has ended.
+    assert [code for code in errors if code] in ([b"57P01"], [b"57P03"])
     cluster.start(leader)
     cluster.wait_whole(3)
 
