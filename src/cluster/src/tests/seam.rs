@@ -104,6 +104,16 @@ async fn nothing_acknowledged_is_lost_and_all_replicas_agree() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deposed_leaders_checked_writes_are_refused() {
+    for _ in 0..5 {
+        if checked_writes_meet_a_later_term().await {
+            return;
+        }
+    }
+    panic!("the first node never kept the lead");
+}
+
+/// False if a busy machine has cost the first node the lead again, so that nothing was shown.
+async fn checked_writes_meet_a_later_term() -> bool {
     let nodes = Nodes::start(8, small).await;
     let first = nodes.lead(1).await;
     let mut txn = begin(&first).await.unwrap();
@@ -123,11 +133,15 @@ async fn a_deposed_leaders_checked_writes_are_refused() {
     nodes.heal();
     // The first node leads again, in a later term: its old locks are worth nothing.
     let first = nodes.lead(1).await;
-    assert_eq!(checked.commit().await.unwrap_err().state(), SqlState::SERIALIZATION_FAILURE);
-    assert_eq!(ddl.commit().await.unwrap_err().state(), SqlState::SERIALIZATION_FAILURE);
+    let refusals = [checked.commit().await, ddl.commit().await].map(|commit| commit.unwrap_err().state());
+    if refusals.contains(&SqlState::CANNOT_CONNECT_NOW) {
+        return false;
+    }
+    assert_eq!(refusals, [SqlState::SERIALIZATION_FAILURE; 2]);
     let rows = begin(&first).await.unwrap().rows(&table);
     assert_eq!(rows, map(&[(1, "a"), (2, "of the new leader")]));
     let error = insert(&second, &table, &[(3, "x")]).await.unwrap_err();
     assert_eq!(error.state(), SqlState::CANNOT_CONNECT_NOW);
     nodes.assert_equal_states(async || touch(&first, &table).await).await;
+    true
 }

@@ -76,28 +76,30 @@ async fn bounds_are_kept() {
     let elsewhere = node.propose(GroupId(8), bytes("x")).await.unwrap_err();
     assert_eq!(elsewhere.state(), SqlState::CANNOT_CONNECT_NOW);
 
-    // Two proposals, of which the first holds up whoever carries it out; a third finds no place.
+    // The first proposal holds up whoever carries it out; of two more one finds no place.
     let (release, gate) = std::sync::mpsc::channel::<()>();
+    let (enter, entered) = tokio::sync::oneshot::channel();
     let blocked = tokio::spawn({
         let node = node.clone();
         async move {
             node.propose_with(GROUP, move |_| {
+                enter.send(()).unwrap();
                 gate.recv().unwrap();
                 Some(bytes("slow"))
             })
             .await
         }
     });
-    let queued = tokio::spawn({
-        let node = node.clone();
-        async move { node.propose(GROUP, bytes("queued")).await }
-    });
-    tokio::time::sleep(Duration::from_millis(50)).await;
-    let full = node.propose(GROUP, bytes("no place")).await.unwrap_err();
+    entered.await.unwrap();
+    let mut others = tokio::task::JoinSet::new();
+    for node in [node.clone(), node.clone()] {
+        others.spawn(async move { node.propose(GROUP, bytes("queued")).await });
+    }
+    let full = others.join_next().await.unwrap().unwrap().unwrap_err();
     assert_eq!(full.state(), SqlState::CONFIGURATION_LIMIT_EXCEEDED);
     release.send(()).unwrap();
     assert!(blocked.await.unwrap().unwrap().is_some());
-    queued.await.unwrap().unwrap();
+    others.join_next().await.unwrap().unwrap().unwrap();
 }
 
 #[tokio::test]
