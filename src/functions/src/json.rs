@@ -1,7 +1,7 @@
 //! json and jsonb: operators and the functions that applications use most.
 
 use super::json_contains::{Part, is_text};
-use super::lists::{as_text, elements, members};
+use super::json_text::{as_text, as_written, elements, members};
 use super::{Args, Function};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanBuilder, StringBuilder};
 use datafusion::logical_expr::Volatility;
@@ -12,18 +12,6 @@ use std::sync::Arc;
 
 /// How a part of a document is shown: as it is written, or as text.
 type Show = fn(&str) -> Result<Option<Cow<'_, str>>>;
-
-fn as_written(part: &str) -> Result<Option<Cow<'_, str>>> {
-    Ok(Some(Cow::Borrowed(part)))
-}
-
-fn as_shown(part: &str) -> Result<Option<Cow<'_, str>>> {
-    match part.strip_prefix('"').and_then(|part| part.strip_suffix('"')) {
-        Some(text) if !text.contains('\\') => Ok(Some(Cow::Borrowed(text))),
-        Some(_) => Ok(as_text(part)?.map(Cow::Owned)),
-        None => Ok((part != "null").then_some(Cow::Borrowed(part))),
-    }
-}
 
 /// The member of an object of that name.
 fn member<'a>(document: &'a str, key: &str) -> Result<Option<&'a str>> {
@@ -44,10 +32,9 @@ fn item(document: &str, place: i64) -> Result<Option<&str>> {
     if !document.trim_start().starts_with('[') {
         return Ok(None);
     }
-    let items = elements(document)?;
-    let count = i64::try_from(items.len()).unwrap_or(i64::MAX);
-    let place = if place < 0 { place + count } else { place };
-    Ok(usize::try_from(place).ok().and_then(|place| items.get(place).copied()))
+    let mut items = elements(document)?;
+    let place = if place < 0 { place + items.clone().count() as i64 } else { place };
+    Ok(usize::try_from(place).ok().and_then(|place| items.nth(place)))
 }
 
 /// Where the steps of a path lead.
@@ -78,10 +65,10 @@ pub fn json_operator(symbol: &str) -> Result<Function> {
     let immutable = Volatility::Immutable;
     Ok(match symbol {
         "->" => Function::typed("json_get", immutable, kept, |args| get(args, as_written)).operator("->"),
-        "->>" => Function::new("json_get_text", immutable, SqlType::Text, |args| get(args, as_shown))
+        "->>" => Function::new("json_get_text", immutable, SqlType::Text, |args| get(args, as_text))
             .operator("->>"),
         "#>" => Function::typed("json_path", immutable, kept, |args| path(args, as_written)).operator("#>"),
-        "#>>" => Function::new("json_path_text", immutable, SqlType::Text, |args| path(args, as_shown))
+        "#>>" => Function::new("json_path_text", immutable, SqlType::Text, |args| path(args, as_text))
             .operator("#>>"),
         "@>" => containment("jsonb_contains", [0, 1]).operator("@>"),
         "<@" => containment("jsonb_contained", [1, 0]).operator("<@"),
@@ -193,8 +180,8 @@ fn keys(name: &str, all: bool) -> Function {
             }
             let document = documents.value(row);
             let names: Vec<&str> = match document.as_bytes().first() {
-                Some(b'{') => members(document)?.into_iter().map(|(name, _)| name).collect(),
-                Some(b'[') => elements(document)?,
+                Some(b'{') => members(document)?.map(|(name, _)| name).collect(),
+                Some(b'[') => elements(document)?.collect(),
                 _ => vec![document],
             };
             let has = |key: &str| names.iter().any(|name| name.starts_with('"') && is_text(name, key));
@@ -318,7 +305,7 @@ pub(super) fn functions() -> Vec<Function> {
         }));
         let ty = if prefix == "json" { SqlType::Json } else { SqlType::Jsonb };
         list.push(extract(&format!("{prefix}_extract_path"), ty, as_written));
-        list.push(extract(&format!("{prefix}_extract_path_text"), SqlType::Text, as_shown));
+        list.push(extract(&format!("{prefix}_extract_path_text"), SqlType::Text, as_text));
     }
     list
 }

@@ -1,7 +1,7 @@
 //! `jsonb @> constant` over documents as they are written: a part is found without making a tree of each document.
 
 use super::json_key::number_key;
-use super::lists::{as_text, elements, members};
+use super::json_text::{as_text, elements, members};
 use quiver_base::{Result, check_interrupts};
 use quiver_types::decode::Json;
 
@@ -48,7 +48,7 @@ fn is_inside(whole: &str, part: &Json) -> Result<bool> {
             if !whole.starts_with('{') {
                 return Ok(false);
             }
-            let found = members(whole)?;
+            let found: Vec<_> = members(whole)?.collect();
             for (key, value) in wanted {
                 match found.iter().find(|(name, _)| is_text(name, key)) {
                     Some((_, found)) if is_inside(found, value)? => {}
@@ -61,7 +61,7 @@ fn is_inside(whole: &str, part: &Json) -> Result<bool> {
             if !whole.starts_with('[') {
                 return Ok(false);
             }
-            let found = elements(whole)?;
+            let found: Vec<_> = elements(whole)?.collect();
             for value in wanted {
                 check_interrupts()?;
                 if !any(found.iter().copied(), |item| is_inside(item, value))? {

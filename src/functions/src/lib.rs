@@ -30,6 +30,7 @@ mod json_build;
 mod json_contains;
 mod json_edit;
 mod json_key;
+mod json_text;
 mod lists;
 mod make_dates;
 mod math;
