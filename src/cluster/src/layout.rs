@@ -43,6 +43,8 @@ pub enum KeyPart {
     First,
     /// All keys in one, in which NULLs are equal.
     All,
+    /// True for the rows that a partial index has, NULL for others.
+    Condition,
 }
 
 /// Says what is in an index that is over more, or less, than a column: over an expression, or over some rows.
@@ -128,8 +130,38 @@ impl Layouts {
             table.indexes.iter().filter_map(|index| self.vector_index(table, index)).collect();
         is_whole &= !vector_indexes.iter().any(|index| matches!(index.of, Indexed::Unknown));
         let columns = live.map(column_def).collect();
-        let orders = table.indexes.iter().filter_map(|index| order(table, index)).collect();
-        (TableLayout { columns, vector_indexes, keys, lookups, orders, computed }, is_whole)
+        let mut layout = TableLayout { columns, vector_indexes, keys, lookups, orders: Vec::new(), computed };
+        // After all others: manifests name computed columns by ids that depend on those before them.
+        for index in table.indexes.iter().filter(|index| index.method == IndexMethod::BTree) {
+            is_whole &= index.is_plain() || self.compiler.get().is_some();
+            let order = self.order(table, index, &mut layout);
+            layout.orders.extend(order);
+        }
+        (layout, is_whole)
+    }
+
+    /// The order that a btree index has its rows in; `None` if there is none, or an expression cannot be compiled. Adds the columns that it computes.
+    fn order(&self, table: &Table, index: &Index, layout: &mut TableLayout) -> Option<OrderDef> {
+        let mut computed = |part| {
+            let (column, is_read) = self.computed(table, index, part, &layout.computed);
+            let id = column.def.id;
+            is_read.then(|| layout.computed.push(column)).map(|()| id)
+        };
+        let has_order = |key: &&KeyColumn| OrderDef::takes(&key_type(table, key).arrow_type());
+        let mut keys = Vec::new();
+        for (at, key) in index.columns.iter().take_while(has_order).enumerate() {
+            let column = match (&key.expression, at) {
+                (None, _) => key.column,
+                (Some(_), 0) => layout.lookups.iter().find(|lookup| lookup.id == index.id)?.column,
+                (Some(_), _) => computed(KeyPart::One(at))?,
+            };
+            keys.push(OrderKey { column, descending: key.descending, nulls_first: key.nulls_first });
+        }
+        if keys.is_empty() {
+            return None;
+        }
+        let condition = if index.predicate.is_some() { Some(computed(KeyPart::Condition)?) } else { None };
+        Some(OrderDef { id: index.id, keys, condition })
     }
 
     fn computed(
@@ -151,6 +183,7 @@ impl Layouts {
         };
         let ty = match part {
             KeyPart::All => SqlType::Bytea,
+            KeyPart::Condition => SqlType::Bool,
             KeyPart::One(at) => key_type(table, &index.columns[at]),
             KeyPart::First => key_type(table, &index.columns[0]),
         };
@@ -186,30 +219,6 @@ impl Layouts {
             Indexed::Unknown
         })
     }
-}
-
-/// The order that an index has all rows in, as far as its keys are columns.
-fn order(table: &Table, index: &Index) -> Option<OrderDef> {
-    let key = |key: &KeyColumn| {
-        let column = table.columns.iter().find(|column| column.id == key.column && !column.dropped)?;
-        let is_plain = key.expression.is_none() && key.class.is_none();
-        let (descending, nulls_first) = (key.descending, key.nulls_first);
-        (is_plain && OrderDef::takes(&column.ty.arrow_type())).then_some(OrderKey {
-            column: key.column,
-            descending,
-            nulls_first,
-        })
-    };
-    if index.method != IndexMethod::BTree || index.predicate.is_some() {
-        return None;
-    }
-    let mut keys: Vec<OrderKey> = index.columns.iter().map_while(key).collect();
-    let is_lookup = keys.len() == 1 && index.lookup().is_some();
-    if is_lookup {
-        // Read from either end.
-        (keys[0].descending, keys[0].nulls_first) = (false, false);
-    }
-    (!keys.is_empty()).then_some(OrderDef { id: index.id, keys, is_lookup })
 }
 
 /// The type of a key.

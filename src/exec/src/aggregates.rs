@@ -7,7 +7,10 @@ use datafusion::error::Result;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::coop::CooperativeExec;
+use datafusion::physical_plan::repartition::RepartitionExec;
 use quiver_functions::{for_each_group, is_collected};
 use std::sync::Arc;
 
@@ -51,4 +54,19 @@ fn wants(call: &AggregateFunctionExpr, is_grouped: bool) -> bool {
         true => !call.groups_accumulator_supported(),
         false => name == "array_agg" || is_collected(name),
     }
+}
+
+/// The aggregate itself, or its lower half if it is computed in parts: that one reads the rows.
+pub(crate) fn over_raw_rows(mut aggregate: &AggregateExec) -> Option<&AggregateExec> {
+    while aggregate.mode().input_mode() == AggregateInputMode::Partial {
+        let mut input = aggregate.input();
+        while input.is::<CoalescePartitionsExec>()
+            || input.is::<CooperativeExec>()
+            || input.is::<RepartitionExec>()
+        {
+            input = input.children()[0];
+        }
+        aggregate = input.downcast_ref()?;
+    }
+    Some(aggregate)
 }

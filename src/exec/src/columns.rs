@@ -1,9 +1,12 @@
 //! Columns in plans over a table: where one comes from, and expressions in their place.
 
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::projection::ProjectionExec;
 use quiver_base::ColumnId;
 use std::sync::Arc;
 
@@ -31,6 +34,15 @@ pub(crate) fn substitute(expr: Arc<dyn PhysicalExpr>, outputs: &[Output]) -> Res
         None => Ok(Transformed::no(expr)),
     })?;
     Ok(substituted.data)
+}
+
+/// What a projection makes of some rows.
+pub(crate) fn projected(projection: &ProjectionExec, rows: &RecordBatch) -> Result<RecordBatch> {
+    let values =
+        projection.expr().iter().map(|output| output.expr.evaluate(rows)?.into_array(rows.num_rows()));
+    let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
+    let values = values.collect::<Result<Vec<_>>>()?;
+    Ok(RecordBatch::try_new_with_options(projection.schema(), values, &options)?)
 }
 
 /// Whether two expressions over the table are the same. Names of columns do not matter, places do.

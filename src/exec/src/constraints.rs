@@ -7,7 +7,7 @@ use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{
-    BinaryExpr, CastExpr, Column, InListExpr, IsNullExpr, LikeExpr, Literal,
+    BinaryExpr, CastExpr, Column, InListExpr, IsNotNullExpr, IsNullExpr, LikeExpr, Literal, NotExpr,
 };
 use datafusion::physical_expr::utils::split_conjunction;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
@@ -15,153 +15,177 @@ use quiver_base::{ColumnId, SqlType};
 use quiver_functions::pgvector::Distance;
 use quiver_storage::{Allowed, Constraint, Near, Share};
 use quiver_types::vector::Vectors;
+use std::cmp::Ordering;
 use std::ops::Bound;
 use std::sync::Arc;
 
 /// More values than this are cheaper to find by a scan.
 const VALUES_MAX: usize = 1000;
 
+/// An OR with more sides says nothing.
+const ALTERNATIVES_MAX: usize = 64;
+
+/// What is understood of a predicate.
+#[derive(Debug, Default)]
+pub(crate) struct Constraints {
+    /// A row that passes meets each of these.
+    pub(crate) all: Vec<Constraint>,
+    /// It also meets those of one side of an OR.
+    pub(crate) alternatives: Vec<Vec<Constraint>>,
+    /// A row that meets `all` passes.
+    pub(crate) is_exact: bool,
+}
+
 /// Of a predicate over rows that `schema` describes, whose column `i` is `columns[i]`.
 pub(crate) fn of(
     predicate: &Arc<dyn PhysicalExpr>,
     schema: &Schema,
     columns: &[ColumnId],
-) -> Result<Vec<Constraint>> {
+) -> Result<Constraints> {
     let mut ranges: Vec<(usize, Range)> = Vec::new();
-    let mut found = Vec::new();
+    let mut found = Constraints { is_exact: true, ..Constraints::default() };
     for conjunct in split_conjunction(predicate) {
         if let Some((column, range)) = range(conjunct, schema) {
             match ranges.iter_mut().find(|(other, _)| *other == column) {
                 Some((_, all)) => all.narrow(range),
                 None => ranges.push((column, range)),
             }
-        } else if let Some((column, values)) = values(conjunct, schema) {
-            let Some(id) = columns.get(column) else { continue };
-            // Values of several types are no array.
-            let Ok(values) = ScalarValue::iter_to_array(values) else { continue };
-            found.push(Constraint { column: *id, allowed: Allowed::Values(values) });
-        } else if let Some(constraint) = null_or(conjunct, schema, columns) {
-            found.push(constraint);
-        } else if let Some((column, range)) = either(conjunct, schema) {
-            match ranges.iter_mut().find(|(other, _)| *other == column) {
-                Some((_, all)) => all.narrow(range),
-                None => ranges.push((column, range)),
-            }
-        } else if let Some((column, allowed)) =
-            items(conjunct).or_else(|| near(conjunct)).or_else(|| listed(conjunct))
-        {
-            let Some(id) = columns.get(column) else { continue };
-            found.push(Constraint { column: *id, allowed });
+            continue;
+        }
+        // Values of several types are no array.
+        let array =
+            |(column, values)| Some((column, Allowed::Values(ScalarValue::iter_to_array(values).ok()?)));
+        let said = values(conjunct, schema).and_then(array).or_else(|| items(conjunct));
+        let said = said.or_else(|| near(conjunct)).or_else(|| listed(conjunct));
+        let said =
+            said.and_then(|(column, allowed)| Some(Constraint { column: *columns.get(column)?, allowed }));
+        let said = said.or_else(|| null_or(conjunct, schema, columns));
+        let is_exact = matches!(said, Some(Constraint { allowed: Allowed::Values(_) | Allowed::Null, .. }));
+        found.is_exact &= is_exact;
+        found.all.extend(said);
+        if !is_exact && found.alternatives.is_empty() {
+            found.alternatives = alternatives(conjunct, schema, columns).unwrap_or_default();
         }
     }
     for (column, range) in ranges {
-        let Some(id) = columns.get(column) else { continue };
-        let bound = |bound: Option<ScalarValue>| bound.map(|value| value.to_array()).transpose();
+        let bound = |bound: Bound<ScalarValue>| match bound {
+            Bound::Included(value) => value.to_array().map(Bound::Included),
+            Bound::Excluded(value) => value.to_array().map(Bound::Excluded),
+            Bound::Unbounded => Ok(Bound::Unbounded),
+        };
+        found.is_exact &= range.is_exact;
         let allowed = Allowed::Between(bound(range.low)?, bound(range.high)?);
-        found.push(Constraint { column: *id, allowed });
+        found.all.push(Constraint { column: columns[column], allowed });
     }
     Ok(found)
 }
 
-/// Bounds of a column; both are taken to be included, since candidates are looked at again.
+/// What each side of an OR says, such as `a < 1 OR a = 1 AND b < 2`, which is `(a, b) < (1, 2)`. `None` if one says nothing.
+fn alternatives(
+    expr: &Arc<dyn PhysicalExpr>,
+    schema: &Schema,
+    columns: &[ColumnId],
+) -> Option<Vec<Vec<Constraint>>> {
+    let (mut found, mut sides) = (Vec::new(), Vec::from(either(expr)?));
+    while let Some(side) = sides.pop() {
+        match either(side) {
+            Some(more) => sides.extend(more),
+            None => match of(side, schema, columns).ok()? {
+                Constraints { all, alternatives, .. } if alternatives.is_empty() => found.push(all),
+                Constraints { all, alternatives, .. } => {
+                    found.extend(alternatives.iter().map(|inner| [&all[..], inner].concat()));
+                }
+            },
+        }
+        if found.len() + sides.len() > ALTERNATIVES_MAX || found.last().is_some_and(Vec::is_empty) {
+            return None;
+        }
+    }
+    Some(found)
+}
+
+fn either(expr: &Arc<dyn PhysicalExpr>) -> Option<[&Arc<dyn PhysicalExpr>; 2]> {
+    let either = expr.downcast_ref::<BinaryExpr>().filter(|expr| *expr.op() == Operator::Or)?;
+    Some([either.left(), either.right()])
+}
+
+/// Bounds of a column that is not NULL.
 struct Range {
-    low: Option<ScalarValue>,
-    high: Option<ScalarValue>,
+    low: Bound<ScalarValue>,
+    high: Bound<ScalarValue>,
+    /// All values between them pass.
+    is_exact: bool,
 }
 
 impl Range {
-    /// To what either allows.
-    fn widen(&mut self, other: Range) {
-        let farther = |own: &mut Option<ScalarValue>, new: Option<ScalarValue>, above: bool| {
-            let keeps = |own: &ScalarValue, new: &ScalarValue| {
-                own.partial_cmp(new).map(|order| order.is_eq() || order.is_lt() == above)
-            };
-            match own.as_ref().zip(new.as_ref()).and_then(|(own, new)| keeps(own, new)) {
-                Some(true) => {}
-                Some(false) => *own = new,
-                None => *own = None,
-            }
-        };
-        farther(&mut self.low, other.low, true);
-        farther(&mut self.high, other.high, false);
-    }
-
     /// To what both allow.
     fn narrow(&mut self, other: Range) {
-        let nearer = |own: &mut Option<ScalarValue>, new: Option<ScalarValue>, above: bool| {
-            let Some(new) = new else { return };
-            let keep = own.as_ref().is_some_and(|own| match own.partial_cmp(&new) {
-                Some(order) => (order.is_gt() && above) || (order.is_lt() && !above) || order.is_eq(),
-                None => true,
-            });
-            if !keep {
-                *own = Some(new);
+        self.is_exact &= other.is_exact;
+        for (own, new, nearer) in
+            [(&mut self.low, other.low, Ordering::Greater), (&mut self.high, other.high, Ordering::Less)]
+        {
+            let order = match (&new, &*own) {
+                (Bound::Unbounded, _) => continue,
+                (_, Bound::Unbounded) => Some(nearer),
+                (
+                    Bound::Included(new) | Bound::Excluded(new),
+                    Bound::Included(own) | Bound::Excluded(own),
+                ) => new.partial_cmp(own),
+            };
+            self.is_exact &= order.is_some();
+            if order == Some(nearer) || order == Some(Ordering::Equal) && matches!(new, Bound::Excluded(_)) {
+                *own = new;
             }
-        };
-        nearer(&mut self.low, other.low, true);
-        nearer(&mut self.high, other.high, false);
+        }
     }
 }
 
-/// `c < 1`, `1 <= c`, `c LIKE 'a%'`; and `c = 'a'` of a `char(n)`, which is stored with blanks that the comparison leaves out.
+/// The bounds of a column that is less or greater than a value; `None` for other operators.
+pub(crate) fn bounds<T>(op: Operator, value: T) -> Option<(Bound<T>, Bound<T>)> {
+    match op {
+        Operator::Lt => Some((Bound::Unbounded, Bound::Excluded(value))),
+        Operator::LtEq => Some((Bound::Unbounded, Bound::Included(value))),
+        Operator::Gt => Some((Bound::Excluded(value), Bound::Unbounded)),
+        Operator::GtEq => Some((Bound::Included(value), Bound::Unbounded)),
+        _ => None,
+    }
+}
+
+/// `c < 1`, `1 <= c`, `c IS NOT NULL`, `c LIKE 'a%'`; and `c = 'a'` of a `char(n)`, which is stored with blanks that the comparison leaves out.
 fn range(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Range)> {
     if let Some(like) = expr.downcast_ref::<LikeExpr>() {
         return prefix(like);
     }
-    let (operand, op, value) = comparison(expr, schema)?;
-    match (operand, op, &value) {
+    if let Some(known) = expr.downcast_ref::<IsNotNullExpr>() {
+        let column = known.arg().downcast_ref::<Column>()?.index();
+        return Some((column, Range { low: Bound::Unbounded, high: Bound::Unbounded, is_exact: true }));
+    }
+    match comparison(expr, schema)? {
         (Operand::Padded(column), Operator::Eq, ScalarValue::Utf8(Some(text))) => {
-            let high = ScalarValue::Utf8(Some(format!("{text}{}", " ".repeat(CODE_BYTES))));
-            Some((column, Range { low: Some(value), high: Some(high) }))
+            // The character behind the blank.
+            let high = Bound::Excluded(format!("{text}!").into());
+            Some((column, Range { low: Bound::Included(text.into()), high, is_exact: false }))
         }
-        (Operand::Plain(column), Operator::Lt | Operator::LtEq, _) => {
-            Some((column, Range { low: None, high: Some(value) }))
-        }
-        (Operand::Plain(column), Operator::Gt | Operator::GtEq, _) => {
-            Some((column, Range { low: Some(value), high: None }))
+        (Operand::Plain(column), op, value) if !value.is_null() => {
+            let (low, high) = bounds(op, value)?;
+            Some((column, Range { low, high, is_exact: true }))
         }
         _ => None,
     }
 }
 
-/// `a < 1 OR a = 1 AND b < 2`, which is `(a, b) < (1, 2)`: what both sides say of a column.
-fn either(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Range)> {
-    let either = expr.downcast_ref::<BinaryExpr>().filter(|expr| *expr.op() == Operator::Or)?;
-    let (column, mut all) = one_side(either.left(), schema).into_iter().next()?;
-    let (_, other) = one_side(either.right(), schema).into_iter().find(|(other, _)| *other == column)?;
-    all.widen(other);
-    (all.low.is_some() || all.high.is_some()).then_some((column, all))
-}
-
-fn one_side(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Vec<(usize, Range)> {
-    let said = |conjunct: &Arc<dyn PhysicalExpr>| {
-        range(conjunct, schema).or_else(|| either(conjunct, schema)).or_else(|| {
-            match comparison(conjunct, schema)? {
-                (Operand::Plain(column), Operator::Eq, value) => {
-                    Some((column, Range { low: Some(value.clone()), high: Some(value) }))
-                }
-                _ => None,
-            }
-        })
-    };
-    split_conjunction(expr).into_iter().filter_map(said).collect()
-}
-
-/// What an index tells texts apart by in their order.
-const CODE_BYTES: usize = 8;
-
 /// Text that begins with what stands before the first wildcard of a pattern.
 fn prefix(like: &LikeExpr) -> Option<(usize, Range)> {
     let column = like.expr().downcast_ref::<Column>()?.index();
     let Some(ScalarValue::Utf8(Some(pattern))) = literal(like.pattern()) else { return None };
-    let start = pattern.split(['%', '_', '\\']).next().filter(|start| !start.is_empty())?;
+    let start = pattern.split(['%', '_', '\\']).next()?;
     if like.negated() || like.case_insensitive() {
         return None;
     }
-    // Every text that begins so is at most this, as far as its first bytes tell.
-    let last = format!("{start}{}", "\u{10ffff}".repeat(CODE_BYTES / 4));
-    let bound = |text: String| Some(ScalarValue::Utf8(Some(text)));
-    Some((column, Range { low: bound(start.to_owned()), high: bound(last) }))
+    let (at, last) = start.char_indices().next_back()?;
+    let next = (last..=char::MAX).nth(1).map(|next| format!("{}{next}", &start[..at]).into());
+    let high = next.map_or(Bound::Unbounded, Bound::Excluded);
+    Some((column, Range { low: Bound::Included(start.into()), high, is_exact: false }))
 }
 
 /// `c = 1`, `c IN (1, 2)`, `c = 1 OR c = 2`.
@@ -177,6 +201,11 @@ fn values(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Vec<S
         let (other, more) = values(either.right(), schema)?;
         all.extend(more);
         return (column == other && all.len() <= VALUES_MAX).then_some((column, all));
+    }
+    // `c = true` is simplified to `c`.
+    let negated = expr.downcast_ref::<NotExpr>().map(NotExpr::arg);
+    if let Some(column) = negated.unwrap_or(expr).downcast_ref::<Column>() {
+        return Some((column.index(), vec![negated.is_none().into()]));
     }
     match comparison(expr, schema)? {
         (Operand::Plain(column), Operator::Eq, value) => Some((column, vec![value])),
@@ -199,7 +228,7 @@ fn null_or(expr: &Arc<dyn PhysicalExpr>, schema: &Schema, columns: &[ColumnId]) 
         (_, Some(column)) => (column, either.left()),
         _ => return None,
     };
-    let own = of(other, schema, columns).ok()?.into_iter().find(|other| other.column == column)?;
+    let own = of(other, schema, columns).ok()?.all.into_iter().find(|other| other.column == column)?;
     Some(Constraint { column, allowed: Allowed::NullOr(Box::new(own.allowed)) })
 }
 
@@ -292,9 +321,6 @@ fn comparison(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(Operand,
         (Some(value), None) => (binary.right(), binary.op().swap()?, value),
         _ => return None,
     };
-    if value.is_null() {
-        return None;
-    }
     if let Some(column) = operand.downcast_ref::<Column>() {
         return Some((Operand::Plain(column.index()), op, value));
     }
@@ -347,7 +373,11 @@ mod tests {
             let value = |row| ScalarValue::try_from_array(array, row).unwrap().to_string();
             (0..array.len()).map(value).collect::<Vec<_>>().join(" ")
         };
-        let end = |end: &Option<ArrayRef>| end.as_ref().map_or_else(String::new, shown);
+        let end = |end: &Bound<ArrayRef>| match end {
+            Bound::Included(value) => shown(value),
+            Bound::Excluded(value) => format!("({})", shown(value)),
+            Bound::Unbounded => String::new(),
+        };
         let allowed = |allowed: &Allowed| match allowed {
             Allowed::Values(values) => shown(values),
             Allowed::Between(low, high) => format!("{}..{}", end(low), end(high)),
@@ -357,21 +387,21 @@ mod tests {
             Allowed::NullOr(other) => format!("{}: NULL or {}", constraint.column, allowed(other)),
             other => format!("{}: {}", constraint.column, allowed(other)),
         };
-        of(&physical, schema.as_arrow(), &[ColumnId(1), ColumnId(2)]).unwrap().iter().map(text).collect()
+        of(&physical, schema.as_arrow(), &[ColumnId(1), ColumnId(2)]).unwrap().all.iter().map(text).collect()
     }
 
     #[test]
     fn conjuncts_confine_columns() {
         assert_eq!(constraints(col("n").eq(lit(3)).and(col("t").not_eq(lit("x")))), ["1: 3"]);
         assert_eq!(constraints(col("n").in_list(vec![lit(1), lit(2)], false)), ["1: 1 2"]);
-        assert_eq!(constraints(lit(5).gt(col("n")).and(col("n").gt_eq(lit(2)))), ["1: 2..5"]);
-        assert_eq!(constraints(col("n").gt(lit(2)).and(col("n").gt(lit(4)))), ["1: 4.."]);
-        assert_eq!(constraints(col("n").lt(lit(2)).and(col("n").lt(lit(4)))), ["1: ..2"]);
-        assert_eq!(constraints(col("t").like(lit("ab%c"))), ["2: ab..ab\u{10ffff}\u{10ffff}"]);
+        assert_eq!(constraints(lit(5).gt(col("n")).and(col("n").gt_eq(lit(2)))), ["1: 2..(5)"]);
+        assert_eq!(constraints(col("n").gt(lit(2)).and(col("n").gt(lit(4)))), ["1: (4).."]);
+        assert_eq!(constraints(col("n").lt(lit(2)).and(col("n").lt(lit(4)))), ["1: ..(2)"]);
+        assert_eq!(constraints(col("t").like(lit("ab%c"))), ["2: ab..(ac)"]);
         assert_eq!(constraints(col("t").is_null()), ["2: Null"]);
         let late = col("n").is_null().or(col("n").gt(lit(3)));
-        assert_eq!(constraints(late.clone()), ["1: NULL or 3.."]);
-        assert_eq!(constraints(late.and(col("n").lt(lit(9)))), ["1: NULL or 3..", "1: ..9"]);
+        assert_eq!(constraints(late.clone()), ["1: NULL or (3).."]);
+        assert_eq!(constraints(late.and(col("n").lt(lit(9)))), ["1: NULL or (3)..", "1: ..(9)"]);
     }
 
     #[test]
@@ -381,6 +411,6 @@ mod tests {
         assert!(constraints(col("n").in_list(vec![lit(1), lit(2)], true)).is_empty());
         assert!(constraints(col("t").not_like(lit("ab%"))).is_empty());
         assert!(constraints(col("t").like(lit("%ab"))).is_empty());
-        assert!(constraints(col("n").eq(lit(ScalarValue::Int32(None)))).is_empty());
+        assert!(constraints(col("n").lt(lit(ScalarValue::Int32(None)))).is_empty());
     }
 }

@@ -1,6 +1,7 @@
 //! What a running query needs besides its plan. It travels as an extension of DataFusion's session config, so that a plan
 //! holds no snapshot and can be used again.
 
+use arrow::record_batch::RecordBatch;
 use datafusion::execution::TaskContext;
 use datafusion::prelude::SessionConfig;
 use quiver_base::{Error, IndexId, Result, SqlState};
@@ -25,6 +26,8 @@ pub struct QueryContext {
     pub surroundings: Arc<dyn Surroundings>,
     /// Set when the statement is cancelled or timed out: blocking work stops at its next batch with 57014.
     pub cancel: Arc<AtomicBool>,
+    /// Rows that were found before the plan runs: see [`crate::WorkTable::given`].
+    pub given: Vec<Vec<RecordBatch>>,
 }
 
 /// What the results of functions depend on that are not immutable: settings, who asks, what day it is.

@@ -2,17 +2,18 @@
 
 use crate::aggregates::AggregatesForEachGroup;
 use crate::append::UnionsInOrder;
-use crate::apply::EngineQueryPlanner;
 use crate::context::BATCH_ROWS;
 use crate::empties::WithoutEmpties;
 use crate::extremes::ExtremesByOrder;
 use crate::guards::{FiltersBeforeArguments, PushDownInTurn, lowered_expr};
+use crate::join_keys::JOIN_KEYS_MAX;
 use crate::joins_by_index::JoinsByIndex;
 use crate::lateral::{CorrelatedToJoins, FiltersBeforeSubqueries};
 use crate::memory::BudgetPool;
 use crate::one_row::ConstantsBesideRows;
-use crate::optimistic::SearchesNeedNoAttempt;
+use crate::optimistic::{NoSlowAttempts, SearchesNeedNoAttempt};
 use crate::planning::Asks;
+use crate::query_planner::EngineQueryPlanner;
 use crate::recursion::Recursions;
 use crate::stable::without_stable_calls;
 use crate::topk::{FirstBeforeRanks, SearchBeforeJoin, VectorTopK};
@@ -59,6 +60,7 @@ impl Engine {
         rules.splice(2..2, [Arc::new(VectorTopK) as _, Arc::new(SearchesNeedNoAttempt) as _]);
         rules.push(Arc::new(UnionsInOrder));
         rules.push(Arc::new(JoinsByIndex));
+        rules.push(Arc::new(NoSlowAttempts));
         rules.push(Arc::new(AggregatesForEachGroup));
         rules.push(Arc::new(cancel::Stops));
         let mut template = SessionStateBuilder::new()
@@ -201,9 +203,6 @@ fn runtime(memory: Arc<MemoryBudget>) -> Result<Arc<RuntimeEnv>> {
         .build_arc()
         .map_err(from_datafusion)
 }
-
-/// Keys of a join that are looked up.
-const JOIN_KEYS_MAX: usize = 1_000;
 
 fn config() -> SessionConfig {
     let mut config = SessionConfig::new()

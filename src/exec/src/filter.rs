@@ -4,8 +4,9 @@ pub(crate) mod indexed_values;
 mod name;
 
 use crate::columns::{ScanColumn, same};
-use crate::constraints;
+use crate::constraints::{self, Constraints};
 use crate::context::Statement;
+use crate::implication::implies;
 use crate::listed::Listed;
 use crate::resolve::Unknowns;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, BooleanBufferBuilder};
@@ -71,9 +72,9 @@ impl Predicate {
         &self.expr
     }
 
-    /// What it says of columns; nothing while a value is not known.
-    pub(crate) fn constraints(&self) -> &[Constraint] {
-        self.prepared.as_ref().map_or(&[], |prepared| prepared.constraints())
+    /// The filter, unless it waits for a value.
+    pub(crate) fn known(&self) -> Option<&dyn RowFilter> {
+        self.prepared.as_deref().map(|prepared| prepared as _)
     }
 
     /// The names of the table's indexes that rows may be found by; of none while a value is not known.
@@ -83,7 +84,9 @@ impl Predicate {
         let on_values: Vec<Constraint> = layout.computed.iter().flat_map(on_value).collect();
         let serves = |index: &&Index| {
             let lookup = layout.lookups.iter().find(|def| def.id == index.id);
-            prepared.constraints().iter().chain(&on_values).any(|it| {
+            let order = layout.orders.iter().find(|order| order.id == index.id);
+            let alternatives = prepared.alternatives().iter().flatten();
+            prepared.constraints().iter().chain(&on_values).chain(alternatives).any(|it| {
                 match (lookup, &index.method, &it.allowed) {
                     (Some(def), ..) => def.column == it.column && def.kind.serves(&it.allowed),
                     (
@@ -94,7 +97,10 @@ impl Predicate {
                         let is_over = index.columns.first().is_some_and(|key| key.column == it.column);
                         is_over && *metric == near.metric && index.predicate.is_none()
                     }
-                    _ => false,
+                    (None, _, allowed) => {
+                        order.is_some_and(|order| order.keys[0].column == it.column)
+                            && LookupKind::Values.serves(allowed)
+                    }
                 }
             })
         };
@@ -154,7 +160,7 @@ pub(crate) struct ExprFilter {
     volatile: bool,
     pruning: OnceLock<Option<Arc<PruningPredicate>>>,
     cache_key: OnceLock<Option<String>>,
-    constraints: OnceLock<Vec<Constraint>>,
+    constraints: OnceLock<Constraints>,
     /// A condition has failed on a row that one before it might have left out.
     in_turn: AtomicBool,
 }
@@ -173,6 +179,16 @@ impl ExprFilter {
         let volatile = datafusion::physical_expr_common::physical_expr::is_volatile(&of.predicate);
         let (pruning, cache_key, constraints, in_turn) = Default::default();
         ExprFilter { of, seen, volatile, pruning, cache_key, constraints, in_turn }
+    }
+
+    fn understood(&self) -> &Constraints {
+        // Without constraints all rows are looked at.
+        self.constraints.get_or_init(|| match self.volatile {
+            true => Constraints::default(),
+            false => {
+                constraints::of(&self.of.predicate, &self.of.schema, &self.of.columns).unwrap_or_default()
+            }
+        })
     }
 
     fn pruning(&self) -> Option<&PruningPredicate> {
@@ -204,7 +220,7 @@ impl ExprFilter {
         });
         let predicate = replaced.ok().filter(|_| found)?.data;
         let columns: Vec<ColumnId> = self.of.columns.iter().copied().chain([id]).collect();
-        let mut constraints = constraints::of(&predicate, &schema, &columns).ok()?;
+        let mut constraints = constraints::of(&predicate, &schema, &columns).ok()?.all;
         constraints.retain(|constraint| constraint.column == id);
         Some(constraints)
     }
@@ -216,8 +232,10 @@ pub(crate) fn indexed_column(
     layout: &TableLayout,
     ids: &[Option<ColumnId>],
 ) -> Option<ColumnId> {
-    let has_index =
-        |id: &ColumnId| layout.lookups.iter().any(|def| def.column == *id && def.kind == LookupKind::Values);
+    let has_index = |id: &ColumnId| {
+        layout.lookups.iter().any(|def| def.column == *id && def.kind == LookupKind::Values)
+            || layout.orders.iter().flat_map(|order| &order.keys).any(|key| key.column == *id)
+    };
     if let Some(column) = expr.downcast_ref::<Column>() {
         return ids.get(column.index()).copied().flatten().filter(has_index);
     }
@@ -276,14 +294,23 @@ impl RowFilter for ExprFilter {
     }
 
     fn constraints(&self) -> &[Constraint] {
-        // Without constraints all rows are looked at.
-        let find = || match self.volatile {
-            true => Vec::new(),
-            false => {
-                constraints::of(&self.of.predicate, &self.of.schema, &self.of.columns).unwrap_or_default()
-            }
-        };
-        self.constraints.get_or_init(find)
+        &self.understood().all
+    }
+
+    fn is_exact(&self) -> bool {
+        self.understood().is_exact
+    }
+
+    fn alternatives(&self) -> &[Vec<Constraint>] {
+        &self.understood().alternatives
+    }
+
+    fn implies(&self, condition: &dyn ComputedValues) -> bool {
+        let place = |id| self.of.columns.iter().position(|other| *other == id);
+        let condition = (condition as &dyn Any).downcast_ref::<IndexedValues>();
+        let condition = condition.and_then(|it| it.moved(it.rows.as_ref()?, place));
+        let conjuncts = |expr| split_conjunction(expr).into_iter().cloned().collect::<Vec<_>>();
+        condition.as_ref().is_some_and(|it| implies(&conjuncts(&self.of.predicate), &conjuncts(it)))
     }
 
     fn constraints_on(&self, value: &dyn ComputedValues, column: ColumnId) -> Vec<Constraint> {

@@ -1,47 +1,28 @@
 //! Keys of a hash join, for the scan of the side that it reads last.
 
-use arrow::array::ArrayRef;
-use arrow::compute::SortOptions;
+use crate::listed::distinct;
+use arrow::array::{ArrayRef, AsArray};
+use arrow::compute::{filter, is_not_null};
 use datafusion::common::ScalarValue;
+use datafusion::error::Result;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{DynamicFilterPhysicalExpr, InListExpr, Literal};
 use datafusion::physical_expr::utils::split_conjunction;
-use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 use quiver_base::ColumnId;
 use quiver_cluster::{Index, Table};
 use std::sync::Arc;
+
+/// Keys of a join that are looked up.
+pub(crate) const JOIN_KEYS_MAX: usize = 1_000;
 
 /// Keys that a join knows once it runs.
 #[derive(Clone, Debug)]
 pub(crate) struct JoinKeys {
     /// What they are of: a column, or what an index computes. Over the table provider's columns.
     pub(crate) of: Arc<dyn PhysicalExpr>,
+    /// Which of the join's keys that is.
+    pub(crate) place: usize,
     pub(crate) filter: Arc<DynamicFilterPhysicalExpr>,
-    /// All that is wanted of the rows of each.
-    pub(crate) extreme: Option<Extreme>,
-}
-
-/// The value that is wanted of each group: all that an aggregate above asks of the scan.
-#[derive(Clone, Debug)]
-pub(crate) struct Extreme {
-    pub(crate) of: Arc<dyn PhysicalExpr>,
-    /// The order whose first row has it.
-    pub(crate) options: SortOptions,
-}
-
-impl Extreme {
-    /// Of an aggregate that reads rows, over these.
-    pub(crate) fn wanted_by(aggregate: &AggregateExec) -> Option<Extreme> {
-        let ([call], [None]) = (aggregate.aggr_expr(), aggregate.filter_expr()) else { return None };
-        let descending = match call.fun().name() {
-            "max" => true,
-            "min" => false,
-            _ => return None,
-        };
-        let reads_rows = aggregate.mode().input_mode() == AggregateInputMode::Raw;
-        let [of] = <[_; 1]>::try_from(call.expressions()).ok()?;
-        reads_rows.then_some(Extreme { of, options: SortOptions { descending, nulls_first: false } })
-    }
 }
 
 impl JoinKeys {
@@ -57,8 +38,17 @@ impl JoinKeys {
             split_conjunction(&current).into_iter().filter_map(|it| it.downcast_ref::<InListExpr>());
         let list = lists.find(|list| !list.negated())?;
         let values = list.list().iter().map(|item| Some(item.downcast_ref::<Literal>()?.value().clone()));
-        ScalarValue::iter_to_array(values.collect::<Option<Vec<_>>>()?).ok()
+        let values = ScalarValue::iter_to_array(values.collect::<Option<Vec<_>>>()?).ok()?;
+        match self.filter.children().len() {
+            1 => Some(values),
+            _ => keys_of(values.as_struct_opt()?.columns().get(self.place)?).ok(),
+        }
     }
+}
+
+/// The values that are not NULL, each once.
+pub(crate) fn keys_of(values: &ArrayRef) -> Result<ArrayRef> {
+    distinct(&filter(values, &is_not_null(values)?)?)
 }
 
 /// The unique index over nothing but the column.

@@ -2,16 +2,16 @@
 //! side's table finds the rows that can match, and the rest of that table is not read.
 
 use crate::columns::{ScanColumn, substitute};
-use crate::join_keys::{Extreme, JoinKeys, unique_key};
-use crate::optimistic::without_slow_attempts;
+use crate::first_rows::with_first_rows;
+use crate::join_keys::{JoinKeys, unique_key};
+use crate::listed::widens;
 use crate::scan::CollectionScanExec;
 use crate::sorts_by_index::with_sort_bounds;
-use datafusion::common::JoinType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::{Column, DynamicFilterPhysicalExpr, lit};
+use datafusion::physical_expr::expressions::{CastExpr, Column, DynamicFilterPhysicalExpr, lit};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
@@ -32,7 +32,7 @@ pub(crate) struct JoinsByIndex;
 
 impl PhysicalOptimizerRule for JoinsByIndex {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        without_slow_attempts(with_sort_bounds(with_join_keys(plan)?)?)
+        with_sort_bounds(with_join_keys(with_first_rows(plan)?)?)
     }
 
     fn name(&self) -> &str {
@@ -48,9 +48,10 @@ impl PhysicalOptimizerRule for JoinsByIndex {
 pub(crate) fn with_join_keys(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let changed = plan.transform_up(|node| {
         let Some(join) = node.downcast_ref::<HashJoinExec>() else { return Ok(Transformed::no(node)) };
-        let [(_, key)] = join.on() else { return Ok(Transformed::no(node)) };
-        let filter = Arc::new(DynamicFilterPhysicalExpr::new(vec![key.clone()], lit(true)));
-        let Some(probe) = confined(join.right(), key.clone(), &filter, wanted_by(join))? else {
+        let keys = join.on().iter().map(|(_, key)| key.clone());
+        let filter = Arc::new(DynamicFilterPhysicalExpr::new(keys.clone().collect(), lit(true)));
+        let by_key = |(place, key)| confined(join.right(), key, place, &filter).transpose();
+        let Some(probe) = keys.enumerate().find_map(by_key).transpose()? else {
             return Ok(Transformed::no(node));
         };
         let join = join.builder().with_new_children(vec![join.left().clone(), probe])?.build()?;
@@ -59,58 +60,36 @@ pub(crate) fn with_join_keys(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Exe
     Ok(changed?.data)
 }
 
-/// What is wanted of the rows that share a key.
-#[derive(Clone)]
-enum OfKey {
-    All,
-    /// Whether there are any.
-    One,
-    Extreme(Extreme),
-}
-
-fn wanted_by(join: &HashJoinExec) -> OfKey {
-    let asks_whether =
-        matches!(join.join_type(), JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark);
-    match asks_whether && join.filter().is_none() && !join.null_aware {
-        true => OfKey::One,
-        false => OfKey::All,
-    }
-}
-
 /// A plan whose scan takes a join's keys; `None` if no scan is below that has an index for them.
 fn confined(
     plan: &Arc<dyn ExecutionPlan>,
     key: Arc<dyn PhysicalExpr>,
+    place: usize,
     filter: &Arc<DynamicFilterPhysicalExpr>,
-    wanted: OfKey,
 ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
         let Some(of) = scan.over_table(key) else { return Ok(None) };
+        // An int that refers to a bigint is compared as one.
+        let is_widened = |cast: &&CastExpr| {
+            cast.expr().data_type(&scan.table_schema).is_ok_and(|ty| widens(&ty, cast.cast_type()))
+        };
+        let of = of.downcast_ref().filter(is_widened).map_or(&of, CastExpr::expr).clone();
         let finds = match of.downcast_ref::<Column>().map(|column| scan.table_columns[column.index()]) {
             Some(ScanColumn::Stored(id)) => has_index(&scan.table, id),
             Some(_) => false,
             None => scan.is_indexed(&of),
         };
         let takes = scan.lookup.is_none() && scan.limit().is_none() && finds;
-        let extreme = match wanted {
-            OfKey::All => None,
-            OfKey::One => scan.any_of(&of),
-            OfKey::Extreme(it) => scan.over_table(it.of.clone()).map(|of| Extreme { of, ..it }),
-        };
-        let keys = JoinKeys { of, filter: filter.clone(), extreme };
+        let keys = JoinKeys { of, place, filter: filter.clone() };
         return Ok(takes.then(|| Arc::new(scan.clone().with_join_keys(keys)) as Arc<dyn ExecutionPlan>));
     }
-    let (key, wanted) = match plan.downcast_ref::<ProjectionExec>() {
+    let key = match plan.downcast_ref::<ProjectionExec>() {
         Some(projection) => {
             let outputs: Vec<_> =
                 projection.expr().iter().map(|output| (output.expr.clone(), output.alias.clone())).collect();
-            let wanted = match wanted {
-                OfKey::Extreme(it) => OfKey::Extreme(Extreme { of: substitute(it.of, &outputs)?, ..it }),
-                other => other,
-            };
-            (substitute(key, &outputs)?, wanted)
+            substitute(key, &outputs)?
         }
-        None => (key, wanted),
+        None => key,
     };
     // Groups with other keys have no partner, so that their rows are not needed.
     let aggregate =
@@ -123,16 +102,6 @@ fn confined(
         },
         (Some(_), None) => return Ok(None),
     };
-    let wanted = match aggregate {
-        // Groups by more than the join's key are several for each.
-        Some(aggregate) if aggregate.group_expr().expr().len() == 1 => {
-            Extreme::wanted_by(aggregate).map_or(OfKey::All, OfKey::Extreme)
-        }
-        Some(_) => OfKey::All,
-        // The row that it is about may not pass.
-        None if plan.is::<FilterExec>() => OfKey::All,
-        None => wanted,
-    };
     // Operators that hand each row on by itself.
     let is_filter = plan.downcast_ref::<FilterExec>().is_some_and(|filter| filter.projection().is_none());
     let passes = plan.is::<ProjectionExec>()
@@ -140,7 +109,7 @@ fn confined(
         || plan.is::<CooperativeExec>()
         || aggregate.is_some();
     match plan.children().as_slice() {
-        [input] if passes || is_filter => match confined(input, key, filter, wanted)? {
+        [input] if passes || is_filter => match confined(input, key, place, filter)? {
             Some(input) => replace_children_if_necessary(plan.clone(), vec![input]).map(Some),
             None => Ok(None),
         },

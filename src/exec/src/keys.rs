@@ -23,8 +23,8 @@ const KEYS_MAX: usize = 10_000;
 /// Keys to look up. Unless they are [all](Self::is_all) that it says, the whole predicate is still checked on the rows found.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyLookup {
-    /// The key's index.
-    pub(crate) index: IndexId,
+    /// The key's index; `None`: the keys are row ids.
+    pub(crate) index: Option<IndexId>,
     /// The key's name, for EXPLAIN.
     pub(crate) name: String,
     /// The values that each of the key's columns may have; a key is one of each.
@@ -110,12 +110,19 @@ impl KeyLookup {
     /// Of a unique index over one column: rows with any of these values.
     pub(crate) fn of_values(index: &Index, values: ArrayRef) -> KeyLookup {
         KeyLookup {
-            index: index.id,
+            index: Some(index.id),
             name: index.name.clone(),
             types: vec![values.data_type().clone()],
             allowed: vec![vec![KeyValue::AnyOf(values)]],
             is_all: false,
         }
+    }
+
+    /// The row ids that a predicate lists for the column that has them.
+    pub(crate) fn of_row_ids(predicate: &Expr, column: &Field) -> Option<KeyLookup> {
+        let (allowed, types) =
+            (vec![allowed_values(predicate, column, None)?], vec![column.data_type().clone()]);
+        Some(KeyLookup { index: None, name: "row id".to_owned(), allowed, types, is_all: false })
     }
 
     /// How many keys.
@@ -196,7 +203,7 @@ pub(crate) fn find(
     let types: Vec<DataType> = fields.iter().map(|field| field.data_type().clone()).collect();
     // Of other types equal values may have different keys, or unequal ones be written alike.
     let is_all = conjuncts.len() == fields.len() && types.iter().all(DataType::is_integer);
-    Some(KeyLookup { index: index.id, name: index.name.clone(), allowed, types, is_all })
+    Some(KeyLookup { index: Some(index.id), name: index.name.clone(), allowed, types, is_all })
 }
 
 /// The constants that a predicate confines a column to: `c = 1`, `c IN (1, 2)`, `c = 1 OR c = 2`.

@@ -62,6 +62,11 @@ impl Param {
         Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(ScalarUDF::new_from_impl(param)), vec![]))
     }
 
+    /// `$1`.
+    pub(crate) fn id(&self) -> &str {
+        &self.id
+    }
+
     /// Its value in this run.
     pub(crate) fn value(&self) -> DfResult<ScalarValue> {
         let value = self.slots.0.read().get(self.place).cloned();

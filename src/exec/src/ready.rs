@@ -2,20 +2,23 @@
 //! Only kinds of plan that keep nothing from one run to the next, or forget it when they are reset, are taken. Knows no statement text and no sessions.
 
 mod again;
+mod slots;
 mod sum;
 
 pub(crate) use again::RunsAgain;
+use slots::with_slots;
 use sum::Sum;
 
 use crate::append::AppendExec;
+use crate::apply::LateralApplyExec;
 use crate::at_once::{self, Run};
 use crate::context::Statement;
 use crate::indexed::{computed, partial};
 use crate::joins_by_index::with_join_keys;
-use crate::lateral::{APPLY, optimized, with_queries_of_rows};
+use crate::lateral::{APPLY, optimized};
 use crate::listed::OneOf;
 use crate::optimistic::OptimisticTopKExec;
-use crate::params::{Expected, Param, Slots};
+use crate::params::{Expected, Slots};
 use crate::recursion::RecursionExec;
 use crate::scan::CollectionScanExec;
 use crate::sorts_by_index::{has_bounded_sort, with_sort_bounds};
@@ -26,13 +29,11 @@ use crate::{Engine, QueryContext};
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::expr::Placeholder;
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::aggregates::AggregateExec;
@@ -279,7 +280,7 @@ impl Projected {
 }
 
 fn rows_of(context: &QueryContext, table: &Arc<Table>) -> Result<u64> {
-    Ok(context.snapshots(table)?.iter().map(|snapshot| snapshot.row_count()).sum())
+    Ok(context.snapshots(table)?.iter().map(|snapshot| snapshot.rows_estimate()).sum())
 }
 
 /// Whether a join of tables of one size is planned as one of those of the other.
@@ -335,6 +336,7 @@ fn can_all_run_again(
         || plan.is::<UnnestExec>()
         || plan.is::<RecursionExec>()
         || plan.is::<WorkTableExec>()
+        || at_once::is_values(plan)
         || plan.is::<EmptyExec>();
     // These forget what they have when the plan is reset, before each run.
     let is_reset = plan.is::<ScalarSubqueryExec>()
@@ -352,7 +354,10 @@ fn can_all_run_again(
 
 /// Whether the nearest rows are sought by a sort alone: with the values of a run there may be a search for them.
 fn sorts_distances(plan: &Arc<dyn ExecutionPlan>) -> bool {
-    let searches = || plan.exists(|node| Ok(node.is::<VectorTopKExec>())).unwrap_or_default();
+    let is_search = |node: &Arc<dyn ExecutionPlan>| {
+        node.is::<VectorTopKExec>() || node.downcast_ref().is_some_and(LateralApplyExec::searches)
+    };
+    let searches = || plan.exists(|node| Ok(is_search(node))).unwrap_or_default();
     plan.downcast_ref::<SortExec>().is_some_and(|sort| sort.fetch().is_some())
         && measures(plan)
         && !searches()
@@ -391,46 +396,6 @@ fn has_partial_index(layout: &TableLayout) -> bool {
         Indexed::Column { rows, .. } => rows.as_ref().is_some_and(|rows| partial(rows.as_ref()).is_some()),
         _ => computed(index).is_some_and(|computed| !computed.conjuncts.is_empty()),
     })
-}
-
-/// The plan with a slot for each placeholder.
-fn with_slots(plan: LogicalPlan, slots: &Arc<Slots>, wanted: &mut Vec<Slot>) -> DfResult<LogicalPlan> {
-    with_slots_beside(plan, &[], slots, wanted)
-}
-
-/// The same, but for placeholders of `rows`: these have the values of rows for which a part of the plan runs.
-fn with_slots_beside(
-    plan: LogicalPlan,
-    rows: &[String],
-    slots: &Arc<Slots>,
-    wanted: &mut Vec<Slot>,
-) -> DfResult<LogicalPlan> {
-    let changed = plan.transform_up_with_subqueries(|node| {
-        let node = with_queries_of_rows(node, &mut |query, own| {
-            with_slots_beside(query, &[rows, own].concat(), slots, wanted)
-        })?;
-        let names = NamePreserver::new(&node);
-        node.map_expressions(|expr| {
-            let name = names.save(&expr);
-            let changed = expr.transform_up(|expr| match expr {
-                Expr::Placeholder(Placeholder { id, field: Some(field) }) if !rows.contains(&id) => {
-                    Ok(Transformed::yes(slot(id, field, slots, wanted)))
-                }
-                other => Ok(Transformed::no(other)),
-            })?;
-            Ok(changed.update_data(|expr| name.restore(expr)))
-        })
-    })?;
-    Ok(changed.data)
-}
-
-fn slot(id: String, field: FieldRef, slots: &Arc<Slots>, wanted: &mut Vec<Slot>) -> Expr {
-    let found = wanted.iter().position(|slot| slot.id == id && slot.field == field);
-    let place = found.unwrap_or_else(|| {
-        wanted.push(Slot { id: id.clone(), field: field.clone() });
-        wanted.len() - 1
-    });
-    Param::call(id, place, field, slots.clone())
 }
 
 #[cfg(test)]

@@ -2,17 +2,19 @@
 //! bounded channel.
 
 mod at_once;
-mod extremes;
 mod in_order;
+mod index_loop;
 mod read;
 
-use self::extremes::ExtremeOfKeys;
 use self::in_order::FirstFound;
+pub(crate) use self::index_loop::IndexLoop;
 use crate::SearchSettings;
 use crate::columns::{ScanColumn, substitute};
 use crate::filter::{Predicate, indexed_column};
 use crate::join_keys::{JoinKeys, unique_key};
 use crate::keys::KeyLookup;
+use crate::listed::{Listed, widens};
+use crate::resolve::narrowed_all;
 use crate::sort_bound::SortBound;
 use arrow::array::ArrayRef;
 use arrow::datatypes::SchemaRef;
@@ -39,10 +41,10 @@ use datafusion::physical_plan::{
 use futures::TryStreamExt;
 use futures::stream::once;
 use quiver_cluster::Table;
-use quiver_storage::TableLayout;
+use quiver_storage::{FirstRows, TableLayout};
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::atomic::AtomicU32;
 
 /// Reads a collection through the statement's snapshots.
 #[derive(Clone, Debug)]
@@ -57,15 +59,17 @@ pub(crate) struct CollectionScanExec {
     pub(crate) predicate: Option<Arc<Predicate>>,
     pub(crate) lookup: Option<Arc<KeyLookup>>,
     /// What a join lets through, once it runs.
-    join_keys: Option<JoinKeys>,
+    pub(crate) join_keys: Option<JoinKeys>,
     /// What a sort above has found so far.
     pub(crate) sort_bound: Option<SortBound>,
-    /// All that is wanted of the rows that a join's keys have.
-    extremes: Option<Arc<ExtremeOfKeys>>,
+    /// The rows that the operators above need, if not all.
+    pub(crate) wanted: Option<Arc<FirstRows>>,
+    /// The same among the rows with a partner, for a run in which the join has told its keys.
+    wanted_partners: Option<Arc<FirstRows>>,
     /// The rows that come first, by an index, once a partition has looked.
     first: FirstFound,
-    /// Indexes named more rows than are read at once, in an earlier run perhaps.
-    finds_many: Arc<AtomicBool>,
+    /// Runs that are not to try to read its rows at once: an earlier one has found too many.
+    skips: Arc<AtomicU32>,
     /// How long it has taken to read them, lately.
     slowness: Arc<AtomicU32>,
     limit: Option<usize>,
@@ -104,9 +108,10 @@ impl CollectionScanExec {
             lookup: None,
             join_keys: None,
             sort_bound: None,
-            extremes: None,
+            wanted: None,
+            wanted_partners: None,
             first: FirstFound::default(),
-            finds_many: Arc::default(),
+            skips: Arc::default(),
             slowness: Arc::default(),
             limit: None,
             rows_estimate: None,
@@ -202,11 +207,13 @@ impl DisplayAs for CollectionScanExec {
         if let Some(lookup) = &self.lookup {
             write!(f, ", key lookup={} ({} keys)", lookup.name, lookup.rows())?;
         }
+        let named = |(id, backwards)| Some((self.table.indexes.iter().find(|it| it.id == id)?, backwards));
+        let in_order = self.order_index().and_then(named);
         if let Some(predicate) = &self.predicate {
             write!(f, ", filter={predicate}")?;
             let layout = self.layout.as_deref();
             let indexes = layout.map_or_else(Vec::new, |layout| predicate.indexes(&self.table, layout));
-            if self.lookup.is_none() && !indexes.is_empty() {
+            if self.lookup.is_none() && in_order.is_none() && !indexes.is_empty() {
                 write!(f, ", rows by=[{}]", indexes.join(", "))?;
             }
         }
@@ -216,12 +223,12 @@ impl DisplayAs for CollectionScanExec {
                 None => write!(f, ", join keys={}", keys.of)?,
             }
         }
-        if self.sort_bound.is_some() {
-            let index = self.order_index().and_then(|id| self.table.indexes.iter().find(|it| it.id == id));
-            match index {
-                Some(index) => write!(f, ", in order of={}", index.name)?,
-                None => write!(f, ", bounded by the sort")?,
+        match in_order {
+            Some((index, backwards)) => {
+                write!(f, ", in order of={}{}", index.name, if backwards { " backward" } else { "" })?
             }
+            None if self.sort_bound.is_some() => write!(f, ", bounded by the sort")?,
+            None => {}
         }
         if let Some(limit) = self.limit {
             write!(f, ", limit={limit}")?;
@@ -314,8 +321,10 @@ impl ExecutionPlan for CollectionScanExec {
             }
             (None, None) => None,
         };
+        let first = self.wanted.as_ref().filter(|_| self.order_index().is_some());
+        let first = first.map_or(usize::MAX, |wanted| wanted.rows.saturating_mul(wanted.groups));
         if let Some(rows) = rows {
-            statistics.num_rows = Precision::Inexact(rows.min(self.limit.unwrap_or(usize::MAX)));
+            statistics.num_rows = Precision::Inexact(rows.min(first).min(self.limit.unwrap_or(usize::MAX)));
         }
         Ok(Arc::new(statistics))
     }
@@ -378,25 +387,28 @@ impl CollectionScanExec {
     /// The scan for rows that a join can pair with these keys; `None` if it is not confined by keys of their type.
     pub(crate) fn with_partners_of(&self, values: ArrayRef) -> Result<Option<CollectionScanExec>> {
         let Some(keys) = &self.join_keys else { return Ok(None) };
-        if keys.of.data_type(&self.table_schema)? != *values.data_type() {
+        let ty = keys.of.data_type(&self.table_schema)?;
+        if ty != *values.data_type() && !widens(&ty, values.data_type()) {
             return Ok(None);
         }
-        let scan = CollectionScanExec { join_keys: None, ..self.clone() };
+        let values = narrowed_all(&values, &ty)?;
+        let wanted = self.wanted_partners.clone().or_else(|| self.wanted.clone());
+        let scan = CollectionScanExec { join_keys: None, wanted, ..self.clone() };
         if let Some(column) = keys.of.downcast_ref::<Column>()
             && let ScanColumn::Stored(id) = self.table_columns[column.index()]
             && let Some(index) = unique_key(&self.table, id)
         {
             return Ok(Some(scan.with_lookup(Some(KeyLookup::of_values(index, values)))));
         }
-        let is_one =
-            InListExpr::try_new_from_array(keys.of.clone(), values.clone(), false, &self.table_schema)?;
+        let is_one = match Listed::of_values(&keys.of, &values, &self.table_schema)? {
+            Some(listed) => listed,
+            None => {
+                Arc::new(InListExpr::try_new_from_array(keys.of.clone(), values, false, &self.table_schema)?)
+            }
+        };
         let condition = self.predicate.as_ref().map(|predicate| predicate.expr().clone());
-        let all = conjunction(condition.iter().cloned().chain([Arc::new(is_one) as Arc<dyn PhysicalExpr>]));
-        let extremes = keys.extreme.as_ref().map(|extreme| {
-            let (extreme, key) = (extreme.clone(), keys.of.clone());
-            Arc::new(ExtremeOfKeys { extreme, key, keys: values, condition })
-        });
-        CollectionScanExec { extremes, ..scan }.with_predicate(Some(all)).map(Some)
+        let all = conjunction(condition.iter().cloned().chain([is_one]));
+        scan.with_predicate(Some(all)).map(Some)
     }
 
     pub(crate) fn limit(&self) -> Option<usize> {

@@ -3,7 +3,6 @@
 use crate::columns::substitute;
 use crate::scan::CollectionScanExec;
 use crate::sort_bound::SortBound;
-use arrow::compute::SortOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::physical_plan::ExecutionPlan;
@@ -29,10 +28,8 @@ pub(crate) fn with_sort_bounds(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn E
         let Some(filter) = sort.dynamic_expressions_produced().pop() else {
             return Ok(Transformed::no(node));
         };
-        let options: Arc<[SortOptions]> = sort.expr().iter().map(|key| key.options).collect();
-        let (descending, nulls_first) = (options[0].descending, options[0].nulls_first);
-        let wanted = sort.fetch().unwrap_or(usize::MAX);
-        match bounded(sort.input(), SortBound { filter, options, descending, nulls_first, wanted })? {
+        let descending = sort.expr().first().options.descending;
+        match bounded(sort.input(), SortBound { filter, descending })? {
             Some(input) => Ok(Transformed::yes(replace_children_if_necessary(node, vec![input])?)),
             None => Ok(Transformed::no(node)),
         }

@@ -3,6 +3,7 @@
 use crate::columns::ScanColumn;
 use crate::context::{Statement, statement};
 use crate::filter::Predicate;
+use crate::join_keys::unique_key;
 use crate::keys::{self, KeyLookup};
 use crate::params::Expected;
 use crate::scan::CollectionScanExec;
@@ -10,9 +11,10 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
+use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::{BoxFuture, ready};
 use quiver_base::{ColumnId, FIELD_ID_KEY};
@@ -58,6 +60,10 @@ impl CollectionTable {
         Arc::new(CollectionTable { table, with_row_refs, schema: Arc::new(Schema::new(fields)), columns })
     }
 
+    fn row_lookup(&self, filter: &Expr) -> Option<KeyLookup> {
+        KeyLookup::of_row_ids(filter, self.schema.fields().last().filter(|_| self.with_row_refs)?)
+    }
+
     fn key_lookup(&self, filters: &[Expr], state: &dyn Session) -> Option<KeyLookup> {
         // Others have keys that no column has, or some rows alone.
         let unique = self.table.indexes.iter().filter(|index| index.unique && index.is_plain());
@@ -95,6 +101,7 @@ impl TableProvider for CollectionTable {
             .iter()
             .map(|filter| match can_push(filter) {
                 true => TableProviderFilterPushDown::Exact,
+                false if self.row_lookup(filter).is_some() => TableProviderFilterPushDown::Inexact,
                 false => TableProviderFilterPushDown::Unsupported,
             })
             .collect())
@@ -140,19 +147,23 @@ impl CollectionTable {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let lookup = self.key_lookup(filters, state);
-        let predicate = match conjunction(filters.iter().cloned()) {
-            Some(filter) => {
-                let schema = DFSchema::try_from(self.schema.as_ref().clone())?;
-                Some(state.create_physical_expr(filter, &schema)?)
-            }
-            None => None,
-        };
+        let lookup = filters
+            .iter()
+            .find_map(|filter| self.row_lookup(filter))
+            .or_else(|| self.key_lookup(filters, state));
+        let predicate =
+            match conjunction(filters.iter().filter(|filter| self.row_lookup(filter).is_none()).cloned()) {
+                Some(filter) => {
+                    let schema = DFSchema::try_from(self.schema.as_ref().clone())?;
+                    Some(state.create_physical_expr(filter, &schema)?)
+                }
+                None => None,
+            };
         let statement = statement(state.config());
         let rows_estimate = match &statement {
             Some(statement) => {
                 let snapshots = statement.snapshots(&self.table).map_err(to_datafusion)?;
-                Some(snapshots.iter().map(|snapshot| snapshot.row_count()).sum())
+                Some(snapshots.iter().map(|snapshot| snapshot.rows_estimate()).sum())
             }
             None => None,
         };
@@ -187,6 +198,14 @@ impl CollectionTable {
                 .with_settings(statement.map(|statement| statement.search())),
         ))
     }
+}
+
+/// Whether a column of a scanned table is NOT NULL, if it is a unique key by itself.
+pub(crate) fn unique_column(scan: &TableScan, name: &str) -> Option<bool> {
+    let provider = source_as_provider(&scan.source).ok()?;
+    let CollectionTable { table, .. } = provider.downcast_ref()?;
+    let column = table.columns.iter().find(|it| !it.dropped && it.name == name)?;
+    unique_key(table, column.id).map(|_| column.not_null)
 }
 
 /// Storage can evaluate what depends on one row only and gives one answer for it.

@@ -1,6 +1,6 @@
-//! The rows that a step of a recursive query reads: those of the step before it.
+//! Rows that a plan is given anew for each run: those of the step before in a recursive query, or those that a subquery has locked.
 
-use crate::context::BATCH_ROWS;
+use crate::context::{BATCH_ROWS, QueryContext};
 use arrow::array::ArrayRef;
 use arrow::compute::concat_batches;
 use arrow::datatypes::SchemaRef;
@@ -31,17 +31,23 @@ const ROWS_EXPECTED: usize = 10;
 /// More bytes are not copied to be in one batch.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// The query's own name, where its recursive term reads it.
+/// Stands for such rows in a query.
 #[derive(Debug)]
 pub struct WorkTable {
     name: String,
     schema: SchemaRef,
+    given: Option<usize>,
 }
 
 impl WorkTable {
-    /// Rows with these columns.
+    /// A recursive query's own name, where its recursive term reads it.
     pub fn new(name: &str, schema: SchemaRef) -> WorkTable {
-        WorkTable { name: name.to_owned(), schema }
+        WorkTable { name: name.to_owned(), schema, given: None }
+    }
+
+    /// The rows at a place of [`QueryContext::given`].
+    pub fn given(place: usize, schema: SchemaRef) -> WorkTable {
+        WorkTable { name: String::new(), schema, given: Some(place) }
     }
 
     /// The query's name.
@@ -75,7 +81,7 @@ impl TableProvider for WorkTable {
         'life3: 'async_trait,
     {
         let columns = projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
-        let exec = WorkTableExec::new(self.name.clone(), &self.schema, columns);
+        let exec = WorkTableExec::new(self, columns);
         Box::pin(ready(exec.map(|exec| Arc::new(exec) as Arc<dyn ExecutionPlan>)))
     }
 }
@@ -106,26 +112,34 @@ impl StepRows {
 #[derive(Clone, Debug)]
 pub(crate) struct WorkTableExec {
     pub(crate) query: String,
+    given: Option<usize>,
     columns: Arc<[usize]>,
     pub(crate) rows: Arc<StepRows>,
     properties: Arc<PlanProperties>,
 }
 
 impl WorkTableExec {
-    fn new(query: String, schema: &SchemaRef, columns: Vec<usize>) -> Result<WorkTableExec> {
+    fn new(table: &WorkTable, columns: Vec<usize>) -> Result<WorkTableExec> {
         let properties = PlanProperties::new(
-            EquivalenceProperties::new(Arc::new(schema.project(&columns)?)),
+            EquivalenceProperties::new(Arc::new(table.schema.project(&columns)?)),
             Partitioning::UnknownPartitioning(1),
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
         let (columns, rows) = (columns.into(), Arc::default());
-        Ok(WorkTableExec { query, columns, rows, properties: Arc::new(properties) })
+        Ok(WorkTableExec {
+            query: table.name.clone(),
+            given: table.given,
+            columns,
+            rows,
+            properties: Arc::new(properties),
+        })
     }
 
-    /// Those of the step before, as the plan above calls them.
-    pub(crate) fn read(&self) -> Result<Vec<RecordBatch>> {
-        let Some(rows) = self.rows.0.lock().clone() else {
+    /// The rows, as the plan above calls them.
+    pub(crate) fn read(&self, context: Option<&QueryContext>) -> Result<Vec<RecordBatch>> {
+        let given = self.given.and_then(|place| context?.given.get(place).cloned());
+        let Some(rows) = given.or_else(|| self.rows.0.lock().clone()) else {
             // DataFusion takes a term that reads them in a subquery alone for one that is not recursive.
             let query = &self.query;
             let message =
@@ -182,8 +196,9 @@ impl ExecutionPlan for WorkTableExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn execute(&self, _partition: usize, _task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let rows = futures::stream::iter(self.read()?.into_iter().map(Ok));
+    fn execute(&self, _partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let context = task.session_config().get_extension::<QueryContext>();
+        let rows = futures::stream::iter(self.read(context.as_deref())?.into_iter().map(Ok));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }
 

@@ -66,6 +66,7 @@ impl Node {
     async fn batches(&self, txn: &mut Txn, table: &Arc<Table>, sql: &str) -> Vec<RecordBatch> {
         txn.begin_statement().await.unwrap();
         let context = QueryContext {
+            given: Vec::new(),
             view: txn.read_view(),
             search: SearchSettings { ef_search: 100, ..SearchSettings::default() },
             surroundings: Arc::new(()),

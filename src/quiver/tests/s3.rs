@@ -80,7 +80,7 @@ async fn rows_and_indexes_live_in_the_bucket() {
 
 /// What the search in a plan did, by EXPLAIN ANALYZE.
 async fn counted(client: &tokio_postgres::Client, name: &str, search: &str) -> u64 {
-    let plan = rows(client, &format!("EXPLAIN ANALYZE {search}")).await;
+    let plan = rows(client, &format!("EXPLAIN ANALYZE VERBOSE {search}")).await;
     let line = plan.iter().filter_map(|row| row[0].as_deref()).find(|line| line.contains("VectorTopK"));
     let line = line.expect("a search").to_owned();
     let (_, number) = line.split_once(&format!("{name}=")).unwrap_or_else(|| panic!("no {name} in {line}"));

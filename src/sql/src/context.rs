@@ -4,6 +4,7 @@ use crate::backends::SessionInfo;
 use crate::constraints::PendingChecks;
 use crate::notice::Notice;
 use crate::settings::Settings;
+use arrow::array::RecordBatch;
 use datafusion::scalar::ScalarValue;
 use quiver_base::Reservation;
 use quiver_cluster::{Cluster, ReadView, RowRef, Txn};
@@ -31,6 +32,8 @@ pub(crate) struct StatementContext<'a> {
     pub in_block: bool,
     /// While several parts of one statement write: what they have in common.
     pub modifying_cte: Option<ModifyingCte>,
+    /// The rows of each subquery and WITH query that locks them, while the statement around these runs.
+    pub locked_rows: Vec<Vec<RecordBatch>>,
     /// Foreign keys that wait for the end of the statement or of the transaction.
     pub pending: &'a mut PendingChecks,
     /// Sent before the statement's result.

@@ -22,7 +22,7 @@ pub(crate) use checks::{RowChecks, row_condition};
 pub(crate) use defaults::{DefaultValues, Defaults, default_of};
 pub(crate) use held::Held;
 pub(crate) use insert::{BoundInsert, bind_insert, run_insert};
-pub(crate) use lock::{lock_selected, locked_tables, without_row_columns};
+pub(crate) use lock::{BoundLocking, bind_locking};
 pub(crate) use references::{References, settle, settle_transaction, verify};
 pub(crate) use target::row_schema;
 pub(crate) use target::target as target_of;

@@ -3,7 +3,7 @@
 use crate::bind::{Binder, coerce_expr};
 use crate::parser::{folded, parse_expression};
 use datafusion::common::{Column as ColumnName, DFSchema, TableReference};
-use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, DataType, visit_expressions_mut};
 use quiver_base::{Error, Result, SqlType};
 use quiver_cluster::{Cluster, Index, IndexCompiler, KeyColumn, KeyPart, Table, enum_within};
@@ -66,6 +66,12 @@ impl IndexCompiler for Compiler {
             KeyPart::One(at) => index.columns.get(at..at + 1).unwrap_or_default(),
             KeyPart::First => index.columns.get(..1).unwrap_or_default(),
             KeyPart::All => &index.columns,
+            KeyPart::Condition => {
+                let plan = rows_of(&binder, &table, index)?.project([lit(true)]);
+                let plan = plan.and_then(LogicalPlanBuilder::build).map_err(from_datafusion)?;
+                let ty = Some(SqlType::Bool.arrow_type());
+                return futures::executor::block_on(compile_key(&self.engine, &binder.state, &plan, ty));
+            }
         };
         // Rows that are not in the index have no key; of other indexes they are found, too, and left out by the query.
         let plan = match index.unique && matches!(part, KeyPart::One(0) | KeyPart::All) {

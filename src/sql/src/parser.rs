@@ -19,6 +19,7 @@ mod only;
 mod operators;
 mod place;
 mod relation;
+mod rows_from;
 pub(crate) mod session_command;
 mod statement;
 mod substrings;
@@ -35,6 +36,7 @@ pub(crate) use foreign_keys::{NULLS_EQUAL, SET_SEPARATOR};
 pub(crate) use names::{MARK, column_name, folded, shown, without_marks};
 pub(crate) use place::{first_parameter, located, placed, twins};
 pub(crate) use relation::{AlterRelation, AlterWord, RelationChange};
+pub(crate) use rows_from::ROWS_FROM;
 pub(crate) use statement::{Parsed, Statement, is_write, refuse_writes, writes};
 pub(crate) use types::{is_lost_in_choice, needs_label, serial, sql_type, sql_type_or};
 pub(crate) use utility::{
@@ -124,7 +126,7 @@ fn known_forms(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         }
         follows_period = token.token == Token::Period;
     }
-    substrings::in_known_words(arrays::in_brackets(tokens))
+    rows_from::as_calls(substrings::in_known_words(arrays::in_brackets(tokens)))
 }
 
 /// Keywords of other databases, which are names here.

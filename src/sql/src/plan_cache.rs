@@ -4,10 +4,12 @@
 
 mod constants;
 mod kept_plan;
+mod page;
 mod settled;
 mod statements;
 
 pub(crate) use constants::{Lifted, lift};
 pub(crate) use kept_plan::KeptPlan;
+pub(crate) use page::Page;
 pub(crate) use settled::is_settled;
 pub(crate) use statements::{KnownStatements, TEXT_BYTES_MAX};

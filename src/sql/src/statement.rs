@@ -6,6 +6,7 @@ mod explain;
 mod locked;
 mod long_lists;
 mod modifying_cte;
+mod plan_line;
 mod with;
 
 use crate::backends::PlanCounts;
@@ -17,6 +18,7 @@ use crate::parser::{BackupCommand, Parsed, Statement, writes};
 use crate::plan_cache::KeptPlan;
 use crate::settings::StyleMark;
 use crate::statement::explain::ExplainOptions;
+use crate::statement::locked::BoundLocks;
 use crate::statement::modifying_cte::BoundWith;
 use crate::wire::backend::is_told;
 use crate::{admin, backup, copy, ddl, dml, maintenance};
@@ -27,7 +29,7 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_cluster::{Database, Definitions, Table};
 use quiver_exec::Rows;
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// A statement whose names and types are known. Kept by prepared statements; holds no snapshot.
 #[derive(Clone, Debug)]
@@ -59,11 +61,7 @@ impl Analyzed {
     /// Whether it is a statement that is planned and means the same whenever it is read, as long as catalog and settings stay.
     pub(crate) fn is_settled(&self) -> bool {
         let Statement::Plannable(statement) = &self.parsed.statement else { return false };
-        let plan = self.plan.lock();
-        let is_settled = plan.as_ref().is_some_and(|plan| {
-            plan.is_settled() && !(matches!(plan.bound, Bound::Query(_)) && locks_rows(statement))
-        });
-        is_settled && !reads_clock(statement)
+        self.plan.lock().as_ref().is_some_and(|plan| plan.is_settled()) && !reads_clock(statement)
     }
 
     /// Whether catalog and settings are those that it was analysed by.
@@ -141,8 +139,8 @@ struct Plan {
     /// Casts print and read by it.
     style: StyleMark,
     bound: Bound,
-    /// A subquery or a WITH query locks rows.
-    locks_within: bool,
+    /// If it has FOR UPDATE or FOR SHARE anywhere: what runs in the place of `bound`, from its first run on.
+    locks: Option<OnceLock<BoundLocks>>,
     /// The physical plan of a query.
     kept: Arc<KeptPlan>,
 }
@@ -156,9 +154,24 @@ impl Plan {
             search_path: ctx.settings.search_path(),
             style: ctx.settings.style_mark(),
             bound,
-            locks_within: locked::locks_within(statement),
+            locks: locked::locks_rows(statement).then(OnceLock::new),
             kept: Arc::default(),
         }
+    }
+
+    /// What runs if the statement locks rows.
+    fn locks(
+        &self,
+        ctx: &StatementContext<'_>,
+        statement: &ast::Statement,
+        types: &[SqlType],
+    ) -> Result<Option<&BoundLocks>> {
+        let Some(locks) = &self.locks else { return Ok(None) };
+        if locks.get().is_none() {
+            // One session runs it: nobody else has set it.
+            let _ = locks.set(BoundLocks::of(ctx, statement, types)?);
+        }
+        Ok(locks.get())
     }
 
     /// Whether it is what binding would give now.
@@ -186,8 +199,8 @@ impl Plan {
     fn is_settled(&self) -> bool {
         match &self.bound {
             Bound::Query(query) => query.is_settled(),
-            Bound::Change(change) => !self.locks_within && change.is_settled(),
-            Bound::Insert(insert) => !self.locks_within && insert.is_settled(),
+            Bound::Change(change) => change.is_settled(),
+            Bound::Insert(insert) => insert.is_settled(),
             Bound::With(_) | Bound::Explain(..) => false,
         }
     }
@@ -301,13 +314,10 @@ pub(crate) fn execute_kept(
     analyzed: &Analyzed,
     params: &[ParamValue],
 ) -> Result<Option<Outcome>> {
-    let Statement::Plannable(statement) = &analyzed.parsed.statement else { return Ok(None) };
-    let plan = analyzed.plan.lock().as_ref().filter(|plan| plan.is_current(ctx)).cloned();
+    let plan =
+        analyzed.plan.lock().as_ref().filter(|plan| plan.locks.is_none() && plan.is_current(ctx)).cloned();
     let Some(plan) = plan else { return Ok(None) };
     let Bound::Query(query) = &plan.bound else { return Ok(None) };
-    if plan.locks_within || locks_rows(statement) {
-        return Ok(None);
-    }
     let rows = plan.kept.run_at_hand(ctx, params, &analyzed.params)?;
     rows.map(|rows| rows_of(query, rows)).transpose()
 }
@@ -329,25 +339,18 @@ pub(crate) async fn execute(
     ctx.pending.take_statement();
     match &analyzed.parsed.statement {
         Statement::Plannable(statement) => {
+            let types = &analyzed.params;
             let mut plan = analyzed.current_plan(ctx, statement)?;
-            while lock_targets(ctx, statement, &plan.bound).await? {
+            while lock_targets(ctx, statement, &plan, types).await? {
                 plan = analyzed.current_plan(ctx, statement)?;
             }
-            if plan.locks_within {
-                let types = &analyzed.params;
-                let (statement, binder, _rows) = locked::read_locked(ctx, statement, params, types).await?;
-                let bound = bind_by(&binder, &statement)?;
-                let outcome = run_bound(ctx, &statement, &bound, params, types).await?;
-                dml::settle(ctx).await?;
-                return Ok(outcome);
-            }
-            if let Bound::Query(query) = &plan.bound
-                && !locks_rows(statement)
-                && let Some(rows) = plan.kept.run(ctx, &query.plan, params, &analyzed.params).await?
-            {
-                return rows_of(query, rows);
-            }
-            let outcome = run_bound(ctx, statement, &plan.bound, params, &analyzed.params).await?;
+            let outcome = match (plan.locks(ctx, statement, types)?, &plan.bound) {
+                (Some(locks), _) => Box::pin(locks.run(ctx, params, types)).await?,
+                (None, Bound::Query(query)) => {
+                    rows_of(query, plan.kept.rows(ctx, &query.plan, params, types).await?)?
+                }
+                (None, bound) => run_bound(ctx, bound, params, types).await?,
+            };
             dml::settle(ctx).await?;
             Ok(outcome)
         }
@@ -391,12 +394,11 @@ async fn change_catalog(ctx: &mut StatementContext<'_>, statement: &Statement) -
 async fn lock_targets(
     ctx: &mut StatementContext<'_>,
     statement: &ast::Statement,
-    bound: &Bound,
+    plan: &Plan,
+    types: &[SqlType],
 ) -> Result<bool> {
-    let targets = match (bound, statement) {
-        (Bound::Query(_), ast::Statement::Query(query)) => dml::locked_tables(ctx, query)?,
-        _ => bound.targets(),
-    };
+    let targets =
+        plan.locks(ctx, statement, types)?.map_or_else(|| plan.bound.targets(), BoundLocks::targets);
     for table in targets {
         if ctx.txn.lock_for_write(&table).await? {
             return Ok(true);
@@ -453,32 +455,19 @@ fn writing_command(parsed: &Parsed) -> Option<String> {
 /// Runs a bound statement.
 pub(crate) async fn run_bound(
     ctx: &mut StatementContext<'_>,
-    statement: &ast::Statement,
     bound: &Bound,
     params: &[ParamValue],
     types: &[SqlType],
 ) -> Result<Outcome> {
     match bound {
         Bound::Query(query) => {
-            let restricted = match statement {
-                ast::Statement::Query(tree) => dml::lock_selected(ctx, tree, params, types).await?,
-                _ => None,
-            };
-            let (binder, plan) = match restricted {
-                None => (Binder::new(ctx, &[]), query.plan.clone()),
-                Some(restricted) => {
-                    let declared: Vec<_> = types.iter().cloned().map(Some).collect();
-                    let binder = Binder::new(ctx, &declared).with_target(restricted.table.id);
-                    let plan = binder.bind(&restricted.query)?.plan;
-                    (binder, dml::without_row_columns(plan)?)
-                }
-            };
-            let plan = binder.fill(plan, params, types)?;
+            let binder = Binder::new(ctx, &[]);
+            let plan = binder.fill(query.plan.clone(), params, types)?;
             rows_of(query, Rows::Stream(binder.start(&plan).await?))
         }
         Bound::Insert(insert) => dml::run_insert(ctx, insert, params, types).await,
         Bound::Change(change) => dml::run_change(ctx, change, params, types).await,
-        Bound::With(with) => modifying_cte::run_with(ctx, statement, with, params, types).await,
+        Bound::With(with) => modifying_cte::run_with(ctx, with, params, types).await,
         Bound::Explain(options, bound) => explain::execute(ctx, options, bound, params, types).await,
     }
 }
@@ -492,11 +481,6 @@ fn rows_of(query: &BoundQuery, rows: Rows) -> Result<Outcome> {
         }
     };
     Ok(Outcome::Rows { schema, rows, tag: Tag::Counted("SELECT") })
-}
-
-/// SELECT … FOR UPDATE and its kin.
-fn locks_rows(statement: &ast::Statement) -> bool {
-    matches!(statement, ast::Statement::Query(query) if !query.locks.is_empty())
 }
 
 /// 0A000: a client was told other columns. pgjdbc prepares such a statement again, and knows it by the routine.

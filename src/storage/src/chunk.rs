@@ -65,19 +65,19 @@ pub(crate) struct Chunk {
     codes: CodeCache,
     filters: OnceLock<Arc<FilterCache>>,
     bytes: usize,
-    memory: Option<Reservation>,
+    memory: Reservation,
 }
 
 impl Chunk {
     /// Rows that have been accepted: their memory is counted, whatever the limit.
     pub(crate) fn new(rows: Arc<RowBatch>, born: Born, memory: &Arc<MemoryBudget>) -> Chunk {
-        let mut chunk = Chunk::uncounted(rows, born);
-        chunk.memory = Some(memory.reserve_unchecked(chunk.bytes));
+        let mut chunk = Chunk::uncounted(rows, born, memory);
+        chunk.memory.grow_unchecked(chunk.bytes);
         chunk
     }
 
     /// Rows whose memory someone else counts: those a transaction still holds.
-    pub(crate) fn uncounted(rows: Arc<RowBatch>, born: Born) -> Chunk {
+    pub(crate) fn uncounted(rows: Arc<RowBatch>, born: Born, memory: &Arc<MemoryBudget>) -> Chunk {
         let first = rows.row_ids.iter().map(|id| id.0).min().unwrap_or(0);
         let end = rows.row_ids.iter().map(|id| id.0 + 1).max().unwrap_or(0);
         Chunk {
@@ -91,7 +91,7 @@ impl Chunk {
             filters: OnceLock::new(),
             rows,
             born,
-            memory: None,
+            memory: memory.empty(),
         }
     }
 
@@ -179,15 +179,14 @@ impl Chunk {
         })
     }
 
-    /// What its memory counts against; none for rows of a transaction that has not ended.
-    pub(crate) fn budget(&self) -> Option<&Arc<MemoryBudget>> {
-        self.memory.as_ref().map(Reservation::budget)
+    /// What its indexes count against.
+    pub(crate) fn budget(&self) -> &Arc<MemoryBudget> {
+        self.memory.budget()
     }
 
-    /// Codes of a column's vectors by position, if there can be some. Rows of a transaction that has not ended have none: they are laid
-    /// over each of its snapshots anew.
+    /// Codes of a column's vectors by position, if there can be some.
     pub(crate) fn codes(&self, column: ColumnId) -> Option<Arc<ColumnCodes>> {
-        let memory = self.memory.as_ref()?.budget();
+        let memory = self.budget();
         self.codes.get(column, || ColumnCodes::of_column(self.stored(column)?, memory))
     }
 
@@ -198,8 +197,7 @@ impl Chunk {
 
     /// What filters let through of it, if it stays as it is for a while: small ones are joined soon.
     pub(crate) fn filters(&self) -> Option<&FilterCache> {
-        let budget = self.memory.as_ref().filter(|_| self.bytes >= KEPT_BYTES)?.budget();
-        Some(self.filters.get_or_init(|| FilterCache::new(budget)))
+        (self.bytes >= KEPT_BYTES).then(|| &**self.filters.get_or_init(|| FilterCache::new(self.budget())))
     }
 
     /// Columns that have some.

@@ -1,11 +1,12 @@
 //! How a predicate or an indexed expression reaches storage without storage knowing what evaluates it.
 
-use crate::Constraint;
+use crate::{Constraint, TableLayout};
 use arrow::array::{ArrayRef, BooleanArray};
 use arrow::record_batch::RecordBatch;
 use quiver_base::{ColumnId, Result};
 use quiver_index::Element;
 use std::any::Any;
+use std::borrow::Cow;
 use std::fmt::Debug;
 
 /// A predicate over rows, evaluated inside a scan before any top-k is taken.
@@ -24,8 +25,32 @@ pub trait RowFilter: Any + Send + Sync + Debug {
     fn constraints_on(&self, _value: &dyn ComputedValues, _column: ColumnId) -> Vec<Constraint> {
         Vec::new()
     }
+    /// Whether every row passes that meets the [constraints](RowFilter::constraints).
+    fn is_exact(&self) -> bool {
+        false
+    }
+    /// The sides of an OR: a row that passes meets all constraints of one of them. Empty if nothing is known.
+    fn alternatives(&self) -> &[Vec<Constraint>] {
+        &[]
+    }
+    /// Whether every row that passes meets the condition of a partial index. False when in doubt.
+    fn implies(&self, _condition: &dyn ComputedValues) -> bool {
+        false
+    }
     /// Equal keys mean equal predicates: results may be cached under it. `None`: do not cache (volatile).
     fn cache_key(&self) -> Option<&str>;
+}
+
+/// What a filter says of stored columns, then of computed ones.
+pub(crate) fn all_constraints<'a>(filter: &'a dyn RowFilter, layout: &TableLayout) -> Cow<'a, [Constraint]> {
+    let mut constraints = Cow::Borrowed(filter.constraints());
+    for computed in &layout.computed {
+        let more = filter.constraints_on(computed.of.as_ref(), computed.def.id);
+        if !more.is_empty() {
+            constraints.to_mut().extend(more);
+        }
+    }
+    constraints
 }
 
 /// Values that an index has as its key and no column does.

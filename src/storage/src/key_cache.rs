@@ -25,7 +25,7 @@ impl KeyCache {
         &self,
         key: &KeyDef,
         are_stored: bool,
-        memory: Option<&Arc<MemoryBudget>>,
+        memory: &Arc<MemoryBudget>,
         columns: impl Fn() -> Result<Vec<ArrayRef>>,
     ) -> Result<&HashedKeys> {
         let mut place = self;
@@ -34,7 +34,7 @@ impl KeyCache {
                 Some(entry) => entry,
                 None => {
                     let mut index = HashedKeys::new(columns()?, are_stored)?;
-                    index.memory = memory.map(|memory| memory.reserve_unchecked(index.bytes()));
+                    index.memory = Some(memory.reserve_unchecked(index.bytes()));
                     // Another reader may have put one there first, of this key or of another.
                     place.0.get_or_init(|| {
                         Box::new(Hashed { key: key.clone(), index, next: KeyCache::default() })

@@ -23,6 +23,7 @@ mod manifest;
 mod memtable;
 mod merge;
 pub mod objects;
+mod ordered;
 mod policy;
 mod publish;
 mod range_cache;
@@ -45,10 +46,10 @@ pub use filter::{ColumnStats, ComputedValues, ComputedVectors, RowFilter};
 pub use job::{Building, Job, JobControl, JobKind};
 pub use key::{KeyEncoder, encode_key, key_hash};
 pub use layout::{ColumnDef, ComputedColumn, Indexed, KeyDef, TableLayout, VectorIndexDef};
-pub use lookup::ordered::{OrderDef, OrderKey};
 pub use lookup::{Allowed, Constraint, LookupCode, LookupDef, LookupKind, Near, Share};
 pub use manifest::objects_of_state;
 pub use objects::{ObjectRef, Objects};
+pub use ordered::{FirstRows, IndexScan, OrderDef, OrderKey};
 pub use publish::{Publish, PublishOutcome};
 pub use rows::{RowBatch, ShardWrite};
 pub use search::{Hit, SearchResult, SearchStats, Strategies, VectorQuery, search_each};
@@ -57,4 +58,4 @@ pub use segment::{
     SegmentWriter,
 };
 pub use shard::{Shard, ShardStats};
-pub use snapshot::{FirstRows, Locator, PartRows, ScanBatch, ScanPart, ScanRequest, Snapshot};
+pub use snapshot::{IndexReader, Locator, OwnRows, PartRows, ScanBatch, ScanPart, ScanRequest, Snapshot};

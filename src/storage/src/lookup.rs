@@ -19,7 +19,6 @@ use std::sync::Arc;
 
 mod items;
 pub(crate) mod key_index;
-pub(crate) mod ordered;
 
 pub(crate) use items::ItemCoder;
 
@@ -107,8 +106,8 @@ pub struct Constraint {
 pub enum Allowed {
     /// These; NULLs among them mean nothing.
     Values(ArrayRef),
-    /// Those from the first to the second, both included; each is one row long.
-    Between(Option<ArrayRef>, Option<ArrayRef>),
+    /// Those between two bounds, each one row long; never NULL.
+    Between(Bound<ArrayRef>, Bound<ArrayRef>),
     /// Lists that have these items: all of them, or one. NULLs are among no list's items.
     Items(ArrayRef, Share),
     /// Documents that contain this one.
@@ -230,7 +229,7 @@ fn of_integer(value: i64) -> u64 {
 }
 
 /// Zeros are equal; otherwise the total order, which Arrow compares floats by.
-fn of_float(value: f64) -> u64 {
+pub(crate) fn of_float(value: f64) -> u64 {
     let bits = (if value == 0.0 { 0.0 } else { value }).to_bits();
     if bits >> 63 == 1 { !bits } else { bits | 1 << 63 }
 }
@@ -276,21 +275,6 @@ impl Coded for Segment {
 
     fn codes(&self, layout: &TableLayout, def: LookupDef, code: LookupCode) -> Result<Option<Arc<KeyIndex>>> {
         self.lookup_index(layout, def, code).map(Some)
-    }
-}
-
-/// The codes of a column in its values' order, if an index has them.
-pub(crate) fn in_order(
-    rows: &dyn Coded,
-    layout: &TableLayout,
-    column: ColumnId,
-) -> Result<Option<Arc<KeyIndex>>> {
-    let is_over = |def: &&LookupDef| def.column == column && def.kind == LookupKind::Values;
-    let Some(def) = layout.lookups.iter().find(is_over) else { return Ok(None) };
-    let ty = layout.column(column).map(|column| column.field.data_type());
-    match ty.is_some_and(|ty| LookupCode::of(def.kind, ty).contains(&LookupCode::Order)) {
-        true => rows.codes(layout, *def, LookupCode::Order),
-        false => Ok(None),
     }
 }
 
@@ -443,12 +427,15 @@ fn find(rows: &dyn Coded, layout: &TableLayout, def: LookupDef, allowed: &Allowe
             let entries = wanted.map(|code| index.between(code, code)).collect();
             Ok(Some(Found::of(index, entries)))
         }
-        Allowed::Between(low, high)
-            if codes.contains(&LookupCode::Order) && low.iter().chain(high).all(has_type) =>
-        {
-            let bound = |bound: &Option<ArrayRef>, otherwise: u64| -> Result<Option<u64>> {
-                let Some(value) = bound else { return Ok(Some(otherwise)) };
-                Ok(Coder::new(value, LookupCode::Order)?.and_then(|coder| coder.at(0)))
+        Allowed::Between(low, high) if codes.contains(&LookupCode::Order) => {
+            let bound = |bound: &Bound<ArrayRef>, otherwise: u64| -> Result<Option<u64>> {
+                // Other values may share the code of one that is excluded.
+                let (Bound::Included(value) | Bound::Excluded(value)) = bound else {
+                    return Ok(Some(otherwise));
+                };
+                Ok(Coder::new(value, LookupCode::Order)?
+                    .and_then(|coder| coder.at(0))
+                    .filter(|_| has_type(value)))
             };
             let (Some(low), Some(high)) = (bound(low, 0)?, bound(high, u64::MAX)?) else { return Ok(None) };
             let Some(index) = rows.codes(layout, def, LookupCode::Order)? else { return Ok(None) };

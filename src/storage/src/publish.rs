@@ -66,6 +66,14 @@ impl Publish {
         rmp_serde::from_slice(body).map_err(|cause| Error::corrupt(format!("publish: {cause}")))
     }
 
+    /// The segments that it adds.
+    pub(crate) fn added(&self) -> &[SegmentMeta] {
+        match &self.change {
+            Change::Flush { add, .. } | Change::Spill { add, .. } | Change::Merge { add, .. } => add,
+            Change::Graphs { .. } | Change::Deletes { .. } => &[],
+        }
+    }
+
     /// The shard it is for.
     pub fn shard(&self) -> ShardId {
         self.shard

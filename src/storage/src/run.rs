@@ -1,9 +1,9 @@
 //! Doing a job: reads one version of the shard, makes objects durable, and says in a publish what they are.
 
 use crate::job::{Job, JobControl, JobInput, JobKind};
-use crate::lookup::ordered::ORDERED;
 use crate::memtable::index::LeftLinks;
 use crate::merge::{unknown_columns, write_rows};
+use crate::ordered::ORDERED;
 use crate::publish::{Change, Publish, bitmap_age};
 use crate::sealed::Sealed;
 use crate::snapshot::part::Part;
@@ -243,7 +243,7 @@ pub(crate) fn wanted_orders<'a>(
 ) -> Vec<&'a OrderDef> {
     let meta = sealed.meta();
     let is_large = meta.rows as usize >= env.options.index_rows_min;
-    let lacks = |def: &&OrderDef| is_large && !def.is_lookup && meta.order(def.id).is_none();
+    let lacks = |def: &&OrderDef| is_large && meta.order(def.id).is_none();
     layout.orders.iter().filter(lacks).collect()
 }
 

@@ -397,6 +397,17 @@ impl Shard {
         kept.try_for_each(|object| self.env.objects.prefetch(object))
     }
 
+    /// Has the columns of the segments that a publish has added decoded in the background, as far as the cache has room. Blocks.
+    pub fn read_ahead(&self, publish: &Publish) {
+        let version = self.version();
+        let is_added = |id| publish.added().iter().any(|added| added.id == id);
+        version
+            .segments
+            .iter()
+            .filter(|sealed| is_added(sealed.meta().id))
+            .for_each(|sealed| sealed.segment.read_ahead());
+    }
+
     /// Whether objects that left the manifest are still to be deleted.
     pub fn has_retired(&self) -> bool {
         !self.local.lock().retired.is_empty()

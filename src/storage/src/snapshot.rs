@@ -1,12 +1,12 @@
 //! An immutable view of one shard: scan, look up by key, search by vector, fetch winners.
 
-mod first_values;
+mod candidates;
 mod in_order;
 pub(crate) mod part;
 mod point;
 mod scan;
 
-pub use in_order::FirstRows;
+pub use in_order::IndexReader;
 pub(crate) use point::interleave_batches;
 pub use scan::PartRows;
 pub(crate) use scan::passing;
@@ -20,7 +20,7 @@ use arrow::record_batch::RecordBatch;
 use hashbrown::HashSet;
 use imbl::OrdMap;
 use part::Part;
-use quiver_base::{ColumnId, Error, Result, RowId, Timestamp, TxnId};
+use quiver_base::{ColumnId, Error, MemoryBudget, Result, RowId, Timestamp, TxnId};
 use std::sync::{Arc, OnceLock};
 
 /// Where a row of one snapshot is. Means nothing to another snapshot.
@@ -67,6 +67,34 @@ pub struct ScanBatch {
     pub row_ids: Vec<RowId>,
 }
 
+/// Rows that a transaction has not committed, with the indexes that its statements have made of them.
+#[derive(Debug)]
+pub struct OwnRows {
+    /// The rows. The transaction counts their memory.
+    pub rows: Arc<RowBatch>,
+    chunk: OnceLock<Arc<Chunk>>,
+}
+
+impl OwnRows {
+    /// Rows that no statement has read yet.
+    pub fn new(rows: impl Into<Arc<RowBatch>>) -> Arc<OwnRows> {
+        Arc::new(OwnRows { rows: rows.into(), chunk: OnceLock::new() })
+    }
+
+    fn part(&self, memory: &Arc<MemoryBudget>) -> Part {
+        let chunk = || Arc::new(Chunk::uncounted(self.rows.clone(), Born::All(Timestamp::ZERO), memory));
+        Part::own(self.chunk.get_or_init(chunk).clone())
+    }
+}
+
+impl std::ops::Deref for OwnRows {
+    type Target = RowBatch;
+
+    fn deref(&self) -> &RowBatch {
+        &self.rows
+    }
+}
+
 /// An immutable view of one shard. Cheap to clone by `Arc`; holds what it reads alive.
 #[derive(Debug)]
 pub struct Snapshot {
@@ -77,8 +105,8 @@ pub struct Snapshot {
     tombstones: OrdMap<RowId, Timestamp>,
     /// Rows that the reading transaction has ended itself.
     hidden: [Arc<HashSet<RowId>>; 2],
-    /// What is visible of each part, once asked for.
-    alive: Vec<OnceLock<Alive>>,
+    /// What is visible of each part, once asked for: with the hidden rows, and without.
+    alive: Vec<[OnceLock<Alive>; 2]>,
     /// Graphs over rows in memory.
     memtable_indexes: Arc<Vec<Arc<MemtableIndex>>>,
 }
@@ -110,7 +138,7 @@ impl Snapshot {
         tombstones: OrdMap<RowId, Timestamp>,
         hidden: [Arc<HashSet<RowId>>; 2],
     ) -> Snapshot {
-        let alive = parts.iter().map(|_| OnceLock::new()).collect();
+        let alive = parts.iter().map(|_| Default::default()).collect();
         let (is_outdated, memtable_indexes) = Default::default();
         Snapshot { read_ts, is_outdated, parts, tombstones, hidden, alive, memtable_indexes }
     }
@@ -127,10 +155,13 @@ impl Snapshot {
 
     /// The same view with a transaction's own uncommitted rows added and its own deletes hidden. Laid over a view
     /// that has been laid over before, it replaces what was hidden then.
-    pub fn with_overlay(&self, inserts: &[Arc<RowBatch>], deletes: Arc<HashSet<RowId>>) -> Arc<Snapshot> {
-        let own = inserts.iter().filter(|rows| !rows.row_ids.is_empty());
-        let own =
-            own.map(|rows| Part::own(Arc::new(Chunk::uncounted(rows.clone(), Born::All(Timestamp::ZERO)))));
+    pub fn with_overlay(
+        &self,
+        inserts: &[Arc<OwnRows>],
+        deletes: Arc<HashSet<RowId>>,
+        memory: &Arc<MemoryBudget>,
+    ) -> Arc<Snapshot> {
+        let own = inserts.iter().filter(|rows| !rows.row_ids.is_empty()).map(|rows| rows.part(memory));
         let parts = self.parts.iter().cloned().chain(own).collect();
         let hidden = [self.hidden[0].clone(), deletes];
         let memtable_indexes = self.memtable_indexes.clone();
@@ -154,6 +185,16 @@ impl Snapshot {
             (Err(_), Part::Memory(rows)) => rows.chunk.len() as u64,
         };
         (0..self.parts.len()).map(rows).sum()
+    }
+
+    /// About how many rows are visible, in a time that does not grow with the deletes.
+    pub fn rows_estimate(&self) -> u64 {
+        let rows = |part: &Part| match part {
+            Part::Segment(sealed) => u64::from(sealed.live_rows()),
+            Part::Memory(rows) => rows.chunk.len().saturating_sub(rows.deletes.len()) as u64,
+        };
+        let hidden = self.hidden.iter().map(|set| set.len() as u64).max().unwrap_or(0);
+        self.parts.iter().map(rows).sum::<u64>().saturating_sub(hidden)
     }
 
     /// Whether everything is in memory or in files of this machine: no read waits for another one.
@@ -181,23 +222,50 @@ impl Snapshot {
         })
     }
 
-    /// The visible rows of a part.
-    pub(crate) fn alive(&self, part: usize) -> Result<&Alive> {
-        if let Some(alive) = self.alive[part].get() {
+    /// The rows of a part that are visible, or that the reading transaction has [ended](Self::is_hidden): for who looks at few of them.
+    fn committed(&self, part: usize) -> Result<&Alive> {
+        let [known, _] = &self.alive[part];
+        if let Some(alive) = known.get() {
             return Ok(alive);
         }
-        let container = &self.parts[part];
-        let mut alive = container.alive(self.read_ts)?;
-        let mut own =
-            self.hidden.iter().flat_map(|set| set.iter()).filter_map(|row| container.position(*row));
-        if let Some(first) = own.next() {
-            let mut set = alive.to_set();
-            for row in std::iter::once(first).chain(own) {
+        let alive = self.parts[part].alive(self.read_ts)?;
+        Ok(known.get_or_init(|| alive))
+    }
+
+    /// Whether the reading transaction has ended a row.
+    fn is_hidden(&self, at: Locator) -> bool {
+        let id = || self.parts.get(at.part as usize)?.row_id(at.row);
+        self.hidden.iter().any(|set| !set.is_empty() && id().is_some_and(|id| set.contains(&id)))
+    }
+
+    /// The visible rows of a part.
+    pub(crate) fn alive(&self, part: usize) -> Result<&Alive> {
+        let (committed, container) = (self.committed(part)?, &self.parts[part]);
+        let hidden: usize = self.hidden.iter().map(|set| set.len()).sum();
+        if hidden == 0 {
+            return Ok(committed);
+        }
+        Ok(self.alive[part][1].get_or_init(|| {
+            let rows: Vec<u32> = match hidden > container.rows() as usize {
+                true => (0..container.rows())
+                    .filter(|row| self.is_hidden(Locator { part: part as u32, row: *row }))
+                    .collect(),
+                false => self
+                    .hidden
+                    .iter()
+                    .flat_map(|set| set.iter())
+                    .filter_map(|row| container.position(*row))
+                    .collect(),
+            };
+            if rows.is_empty() {
+                return committed.clone();
+            }
+            let mut set = committed.to_set();
+            for row in rows {
                 set.remove(row);
             }
-            alive = Alive::Some(Arc::new(set));
-        }
-        Ok(self.alive[part].get_or_init(|| alive))
+            Alive::Some(Arc::new(set))
+        }))
     }
 
     /// Whether one row is visible, without looking at its neighbours.

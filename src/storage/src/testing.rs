@@ -10,6 +10,7 @@ use arrow::array::{
 use arrow::datatypes::{Field, Int64Type, Schema};
 use arrow::record_batch::RecordBatch;
 use quiver_base::{ColumnId, Error, FIELD_ID_KEY, IndexId, Result, RowId, SqlState, SqlType};
+use std::ops::Bound;
 use std::sync::Arc;
 
 pub(crate) const KEY: ColumnId = ColumnId(1);
@@ -166,7 +167,7 @@ impl KeyBetween {
         let value = |key: i64| Arc::new(Int64Array::from(vec![key])) as ArrayRef;
         let allowed = match high - low {
             1 => Allowed::Values(value(low)),
-            _ => Allowed::Between(Some(value(low)), Some(value(high))),
+            _ => Allowed::Between(Bound::Included(value(low)), Bound::Included(value(high))),
         };
         let constraints = [Constraint { column: KEY, allowed }];
         Arc::new(KeyBetween { columns: [KEY], low, high, name: format!("{low}..{high}"), constraints })

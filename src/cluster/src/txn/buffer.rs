@@ -5,7 +5,7 @@ use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use hashbrown::HashSet;
 use quiver_base::{Result, RowId, ShardId, batch_bytes};
-use quiver_storage::{RowBatch, ShardWrite};
+use quiver_storage::{OwnRows, RowBatch, ShardWrite};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(crate) struct Written {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShardBuffer {
     /// Rows, each batch with ids above those of the batches before.
-    pub(crate) inserts: Vec<Arc<RowBatch>>,
+    pub(crate) inserts: Vec<Arc<OwnRows>>,
     /// All row versions that this transaction ended, staged ones included.
     pub(crate) deletes: Arc<HashSet<RowId>>,
     /// First id and one past the last of runs of rows that it inserted, staged ones included; ascending.
@@ -76,10 +76,10 @@ impl ShardBuffer {
 
     /// The batch and position of a row that is still buffered.
     pub(crate) fn find(&self, row: RowId) -> Option<(&Arc<RowBatch>, usize)> {
-        let starts_before = |batch: &Arc<RowBatch>| batch.row_ids.first().is_some_and(|first| *first <= row);
+        let starts_before = |batch: &Arc<OwnRows>| batch.row_ids.first().is_some_and(|first| *first <= row);
         let after = self.inserts.partition_point(starts_before);
         let batch = self.inserts.get(after.checked_sub(1)?)?;
-        Some((batch, batch.row_ids.binary_search(&row).ok()?))
+        Some((&batch.rows, batch.row_ids.binary_search(&row).ok()?))
     }
 
     fn push(&mut self, rows: RowBatch) {
@@ -88,11 +88,11 @@ impl ShardBuffer {
             Some((_, end)) if *end == first.0 => *end = last.0 + 1,
             _ => self.own_rows.push((first.0, last.0 + 1)),
         }
-        self.inserts.push(Arc::new(rows));
+        self.inserts.push(OwnRows::new(rows));
         while let [.., older, newer] = self.inserts.as_slice() {
             let Some(merged) = merged(older, newer) else { break };
             self.inserts.truncate(self.inserts.len() - 2);
-            self.inserts.push(Arc::new(merged));
+            self.inserts.push(OwnRows::new(merged));
         }
     }
 
@@ -106,7 +106,7 @@ impl ShardBuffer {
             let kept = RowBatch { batch: last.batch.slice(0, keep), row_ids: last.row_ids[..keep].to_vec() };
             self.inserts.pop();
             if keep > 0 {
-                self.inserts.push(Arc::new(kept));
+                self.inserts.push(OwnRows::new(kept));
             }
         }
         self.own_rows.retain(|(start, _)| *start < from.0);
@@ -119,7 +119,7 @@ impl ShardBuffer {
     fn to_write(&self, pending_deletes: &[RowId]) -> Result<ShardWrite> {
         let mut write = ShardWrite::default();
         for batch in &self.inserts {
-            write.inserts.extend(without(batch, &self.deletes)?);
+            write.inserts.extend(without(&batch.rows, &self.deletes)?);
         }
         let buffered = |row: &&RowId| self.find(**row).is_none();
         write.deletes = pending_deletes.iter().filter(buffered).copied().collect();

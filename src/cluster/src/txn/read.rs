@@ -44,7 +44,9 @@ impl SnapshotSource {
     pub(crate) fn snapshot(&self, shard: ShardId, read_ts: Timestamp) -> Arc<Snapshot> {
         let base = self.without_buffered(shard, read_ts);
         match self.own.shard(shard) {
-            Some(own) if !own.is_empty() => base.with_overlay(&own.inserts, own.deletes.clone()),
+            Some(own) if !own.is_empty() => {
+                base.with_overlay(&own.inserts, own.deletes.clone(), &self.group.env.memory)
+            }
             _ => base,
         }
     }

@@ -54,6 +54,15 @@ impl IndexedValues {
     /// The one value that it computes, over rows that have a column at the place that `place` says. `None` if they lack one.
     pub(super) fn over(&self, place: impl Fn(ColumnId) -> Option<usize>) -> Option<Arc<dyn PhysicalExpr>> {
         let [expr] = self.values.as_slice() else { return None };
+        self.moved(expr, place)
+    }
+
+    /// One of its expressions over rows that have a column at the place that `place` says. `None` if they lack one.
+    pub(super) fn moved(
+        &self,
+        expr: &Arc<dyn PhysicalExpr>,
+        place: impl Fn(ColumnId) -> Option<usize>,
+    ) -> Option<Arc<dyn PhysicalExpr>> {
         let mut is_there = true;
         let moved = expr.clone().transform(|expr| {
             let Some(column) = expr.downcast_ref::<Column>() else { return Ok(Transformed::no(expr)) };

@@ -13,7 +13,9 @@ use datafusion::common::{Column, JoinType, NullEquality};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Expr, Filter, Join, JoinConstraint, LogicalPlan, Projection, lit};
+use datafusion::logical_expr::{
+    Expr, Filter, Join, JoinConstraint, LogicalPlan, Projection, Sort, SortExpr, lit,
+};
 use quiver_base::{Error, SqlState};
 use std::sync::Arc;
 
@@ -71,10 +73,16 @@ fn lateral(join: &Join) -> Result<LogicalPlan> {
 
 /// The rows of the right side that belong to a row of the left one, which is read by references.
 fn filtered(join: &Join, on: Expr) -> Result<LogicalPlan> {
-    let left = join.left.schema();
+    let on = referring(on, &join.left, &join.right)?;
+    Ok(LogicalPlan::Filter(Filter::try_new(on, join.right.clone())?))
+}
+
+/// An expression over a pair of rows as one over the inner row that refers to the outer one.
+fn referring(expr: Expr, outer: &LogicalPlan, inner: &LogicalPlan) -> Result<Expr> {
+    let outer = outer.schema();
     let reference = |part: Expr| match &part {
-        Expr::Column(column) if left.has_column(column) && !join.right.schema().has_column(column) => {
-            let field = left.qualified_field_from_column(column)?.1.clone();
+        Expr::Column(column) if outer.has_column(column) && !inner.schema().has_column(column) => {
+            let field = outer.qualified_field_from_column(column)?.1.clone();
             Ok(Transformed::new(
                 Expr::OuterReferenceColumn(field, column.clone()),
                 true,
@@ -83,8 +91,35 @@ fn filtered(join: &Join, on: Expr) -> Result<LogicalPlan> {
         }
         _ => Ok(Transformed::no(part)),
     };
-    let on = on.transform_down(reference)?.data;
-    Ok(LogicalPlan::Filter(Filter::try_new(on, join.right.clone())?))
+    Ok(expr.transform_down(reference)?.data)
+}
+
+/// An inner join of two sides, with no more than the first `k` partners of each `outer` row in an order; `None` if it cannot run so.
+pub(crate) fn first_for_each(
+    join: &Join,
+    outer: &LogicalPlan,
+    inner: &Arc<LogicalPlan>,
+    order: Vec<SortExpr>,
+    k: usize,
+) -> Result<Option<LogicalPlan>> {
+    let on = on(join);
+    if join.null_equality != NullEquality::NullEqualsNothing
+        || order.iter().map(|key| &key.expr).chain(&on).any(has_subquery)
+    {
+        return Ok(None);
+    }
+    let input = match on {
+        Some(on) => {
+            Arc::new(LogicalPlan::Filter(Filter::try_new(referring(on, outer, inner)?, inner.clone())?))
+        }
+        None => inner.clone(),
+    };
+    let key = |key: SortExpr| Ok(SortExpr { expr: referring(key.expr, outer, inner)?, ..key });
+    let first = Sort { expr: order.into_iter().map(key).collect::<Result<_>>()?, input, fetch: Some(k) };
+    let both = Arc::new(outer.schema().join(inner.schema())?);
+    let pairs = LateralApply::of_rows(outer.clone(), LogicalPlan::Sort(first), false, both)?;
+    let columns = join.schema.columns().into_iter().map(Expr::Column).collect();
+    Ok(Some(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(pairs))?)))
 }
 
 fn rows_beside(

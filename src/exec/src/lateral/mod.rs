@@ -5,15 +5,18 @@
 //! each outer column; it is optimised once and run for each outer row, so it may be any query. One that reads no table runs for many outer rows
 //! at once (`rows_at_once.rs`).
 
+mod carried;
 mod flat;
 mod grouped;
 mod join;
+mod numbers;
 mod rows_at_once;
 mod rule;
 mod scope;
 mod semi;
 mod values;
 
+pub(crate) use join::first_for_each;
 pub(crate) use rows_at_once::{OuterRows, RowsAtOnce};
 pub(crate) use rule::{CorrelatedToJoins, FiltersBeforeSubqueries};
 
@@ -23,7 +26,7 @@ pub fn is_correlated(subquery: &LogicalPlan) -> bool {
 }
 
 use arrow::datatypes::{DataType, Field};
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, DFSchemaRef};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::session_state::SessionState;
@@ -118,15 +121,14 @@ impl LateralApply {
         Ok(LogicalPlan::Extension(Extension { node: Arc::new(node) }))
     }
 
-    /// The same over the first `k` outer rows in an order, if each outer row has one row and the order is theirs.
+    /// The same over the first `k` outer rows in an order, if the order is theirs.
     pub(crate) fn over_first(&self, order: Vec<SortExpr>, k: usize) -> Option<LogicalPlan> {
-        let is_one_to_one = matches!(self.gives, Gives::Value | Gives::Existence);
         let is_theirs = |key: &SortExpr| {
             !key.expr.is_volatile()
                 && key.expr.column_refs().iter().all(|column| self.outer.schema().has_column(column))
         };
         let is_done = matches!(&self.outer, LogicalPlan::Sort(Sort { fetch: Some(rows), .. }) if *rows <= k);
-        if !is_one_to_one || is_done || !order.iter().all(is_theirs) {
+        if is_done || !order.iter().all(is_theirs) {
             return None;
         }
         let outer =
@@ -164,6 +166,18 @@ pub(crate) fn optimized(state: &SessionState, plan: &LogicalPlan) -> Result<Logi
         None => Ok(Transformed::no(node)),
     })?;
     Ok(changed.data)
+}
+
+/// Whether a query may give other rows when it runs again.
+pub(crate) fn is_volatile(plan: &LogicalPlan) -> bool {
+    let mut found = false;
+    let visited = plan.apply_with_subqueries(|node| {
+        node.apply_expressions(|expr| {
+            found |= expr.is_volatile();
+            Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+        })
+    });
+    found || visited.is_err()
 }
 
 pub(crate) fn applied(node: &LogicalPlan) -> Option<&LateralApply> {

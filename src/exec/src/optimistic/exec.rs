@@ -1,5 +1,9 @@
-//! The operator: runs the attempt, and the complete query if that had too few rows.
+//! The operator: runs attempts with more and more rows, and the complete query if these have too few results.
 
+use super::ROWS_PER_RESULT;
+use crate::first_rows::with_first_rows;
+use crate::join_keys::JOIN_KEYS_MAX;
+use crate::joins_by_index::with_join_keys;
 use crate::scan::CollectionScanExec;
 use crate::topk::VectorTopKExec;
 use arrow::datatypes::SchemaRef;
@@ -14,7 +18,7 @@ use datafusion::physical_expr::{
     Distribution, EquivalenceProperties, LexOrdering, OrderingRequirements, PhysicalExpr,
 };
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, reset_plan_states};
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
@@ -27,6 +31,7 @@ use futures::TryStreamExt;
 use futures::stream::once;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -34,6 +39,8 @@ pub(crate) struct OptimisticTopKExec {
     pub(crate) attempt: Arc<dyn ExecutionPlan>,
     pub(crate) complete: Arc<dyn ExecutionPlan>,
     pub(crate) fetch: usize,
+    /// Runs that begin with the complete query: an earlier one has needed it, and it was over at once.
+    skips: Arc<AtomicU32>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
 }
@@ -50,26 +57,123 @@ impl OptimisticTopKExec {
             EmissionType::Final,
             Boundedness::Bounded,
         ));
-        OptimisticTopKExec { attempt, complete, fetch, properties, metrics: ExecutionPlanMetricsSet::new() }
+        let (skips, metrics) = Default::default();
+        OptimisticTopKExec { attempt, complete, fetch, skips, properties, metrics }
     }
 
-    /// Whether an attempt has as many rows as the complete query could.
-    pub(crate) fn is_enough(&self, rows: &[RecordBatch]) -> bool {
-        rows.iter().map(RecordBatch::num_rows).sum::<usize>() >= self.fetch
+    /// The rows, if `run` finds those of each plan that is tried.
+    pub(crate) fn rows_at_once(
+        &self,
+        run: impl Fn(&Arc<dyn ExecutionPlan>) -> Result<Option<Vec<RecordBatch>>>,
+    ) -> Result<Option<Vec<RecordBatch>>> {
+        if self.skips.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok() {
+            // It may fail on a row that no attempt looks at.
+            if let Ok(Some(rows)) = run(&self.complete) {
+                return Ok(Some(rows));
+            }
+            self.skips.store(0, Ordering::Relaxed);
+        }
+        let mut next = Some(self.first_attempt());
+        while let Some(attempt) = next {
+            let Some(rows) = run(&attempt.plan)? else { return Ok(None) };
+            if count(&rows) >= self.fetch {
+                return Ok(Some(rows));
+            }
+            next = self.next_attempt(&attempt, count(&rows))?;
+        }
+        let rows = run(&self.complete)?;
+        self.skips.store(if rows.is_some() { SKIPS_AFTER_FAILURE } else { 0 }, Ordering::Relaxed);
+        Ok(rows)
     }
 
-    /// Rows of the attempt, if these are enough.
+    /// Rows of the first attempt that has enough.
     async fn attempted(&self, task: Arc<TaskContext>) -> Result<Option<Vec<RecordBatch>>> {
-        let rows = collect(self.attempt.clone(), task).await?;
-        Ok(self.is_enough(&rows).then_some(rows))
+        let tried: Count = MetricBuilder::new(&self.metrics).counter("first_rows_tried", 0);
+        let mut next = Some(self.first_attempt());
+        while let Some(attempt) = next {
+            tried.add(attempt.rows);
+            let rows = collect(attempt.plan.clone(), task.clone()).await?;
+            if count(&rows) >= self.fetch {
+                return Ok(Some(rows));
+            }
+            next = self.next_attempt(&attempt, count(&rows))?;
+        }
+        Ok(None)
     }
+
+    fn first_attempt(&self) -> Attempt {
+        Attempt {
+            plan: self.attempt.clone(),
+            rows: self.fetch.saturating_mul(ROWS_PER_RESULT),
+            found_before: None,
+        }
+    }
+
+    /// An attempt with as many rows as the share that found a partner calls for; `None` if the complete query is the better way.
+    fn next_attempt(&self, last: &Attempt, found: usize) -> Result<Option<Attempt>> {
+        let first = self.first_attempt().rows;
+        let growth = first.checked_div(found).unwrap_or(GROWTH_MAX).min(GROWTH_MAX);
+        let rows = last.rows.saturating_mul(growth).min(JOIN_KEYS_MAX);
+        // The attempt's limit is told by its number, which the query itself must not have.
+        let is_ambiguous = self.complete.exists(|node| Ok(limit_of(node) == Some(first)))?;
+        if rows <= last.rows || last.found_before == Some(found) || is_ambiguous {
+            return Ok(None);
+        }
+        let mut is_widened = true;
+        let wider = self.attempt.clone().transform_up(|node| {
+            if limit_of(&node) != Some(first) {
+                return Ok(Transformed::no(node));
+            }
+            let wider = match node.downcast_ref::<VectorTopKExec>() {
+                Some(search) => Some(Arc::new(search.with_k(rows)) as _),
+                None => node.with_fetch(Some(rows)),
+            };
+            is_widened &= wider.is_some();
+            Ok(Transformed::yes(wider.unwrap_or(node)))
+        });
+        let plan = with_join_keys(with_first_rows(reset_plan_states(wider.data()?)?)?)?;
+        Ok(is_widened.then_some(Attempt { plan, rows, found_before: Some(found) }))
+    }
+}
+
+/// Runs without attempts after one whose attempts were lost.
+const SKIPS_AFTER_FAILURE: u32 = 16;
+
+/// An attempt has at most so many times the rows of the one before.
+const GROWTH_MAX: usize = 12;
+
+/// The query over the first rows of the sorted table.
+struct Attempt {
+    plan: Arc<dyn ExecutionPlan>,
+    /// Of that table.
+    rows: usize,
+    /// Results of the attempt before.
+    found_before: Option<usize>,
+}
+
+fn count(rows: &[RecordBatch]) -> usize {
+    rows.iter().map(RecordBatch::num_rows).sum()
+}
+
+fn limit_of(plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
+    plan.downcast_ref().map(VectorTopKExec::k).or_else(|| plan.fetch())
 }
 
 fn ordering(plan: &Arc<dyn ExecutionPlan>) -> Option<LexOrdering> {
     plan.properties().output_ordering().cloned()
 }
 
-/// Takes attempts away from what is a search by itself: it takes the condition of a semi-join, unless the other table is the larger one.
+/// A search reads so many values of a semi-join sooner than it tries the join with its first rows.
+const MEMBERS_MAX: usize = 500;
+
+/// Whether a plan is a search that takes the condition of its semi-join, as it does unless the other table is the larger one.
+fn is_search_among(plan: &Arc<dyn ExecutionPlan>, values: impl Fn(usize) -> bool) -> Result<bool> {
+    let is_such = |search: &VectorTopKExec| values(search.members_expected());
+    Ok(plan.exists(|node| Ok(node.downcast_ref().is_some_and(is_such)))?
+        && !plan.exists(|node| Ok(node.is::<HashJoinExec>()))?)
+}
+
+/// Takes attempts away from a search among few values.
 #[derive(Debug)]
 pub(crate) struct SearchesNeedNoAttempt;
 
@@ -79,8 +183,7 @@ impl PhysicalOptimizerRule for SearchesNeedNoAttempt {
             let Some(top) = node.downcast_ref::<OptimisticTopKExec>() else {
                 return Ok(Transformed::no(node));
             };
-            let is_search = top.complete.exists(|node| Ok(node.is::<VectorTopKExec>()))?
-                && !top.complete.exists(|node| Ok(node.is::<HashJoinExec>()))?;
+            let is_search = is_search_among(&top.complete, |values| values <= MEMBERS_MAX)?;
             Ok(if is_search { Transformed::yes(top.complete.clone()) } else { Transformed::no(node) })
         };
         plan.transform_up(without).data()
@@ -95,19 +198,40 @@ impl PhysicalOptimizerRule for SearchesNeedNoAttempt {
     }
 }
 
-/// The plan without attempts that would read a whole table for its first rows.
-pub(crate) fn without_slow_attempts(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+/// Takes attempts away that would read a whole table: for its first rows, or for their partners where a search reads these once. Once scans know
+/// which rows are needed.
+#[derive(Debug)]
+pub(crate) struct NoSlowAttempts;
+
+impl PhysicalOptimizerRule for NoSlowAttempts {
+    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+        without_slow_attempts(plan)
+    }
+
+    fn name(&self) -> &str {
+        "no_slow_attempts"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+fn without_slow_attempts(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let without = |node: Arc<dyn ExecutionPlan>| {
         let Some(top) = node.downcast_ref::<OptimisticTopKExec>() else { return Ok(Transformed::no(node)) };
-        let pays = top.attempt.exists(|node| Ok(finds_first(node)))?;
+        let looks_up = |scan: &CollectionScanExec| scan.join_keys.is_some();
+        let pays = top.attempt.exists(|node| Ok(finds_first(node)))?
+            && (top.attempt.exists(|node| Ok(node.downcast_ref().is_some_and(looks_up)))?
+                || !is_search_among(&top.complete, |_| true)?);
         Ok(if pays { Transformed::no(node) } else { Transformed::yes(top.complete.clone()) })
     };
     plan.transform_up(without).data()
 }
 
-/// Whether it has an index that knows the first rows.
+/// Whether it has an index that knows the first rows, or takes any.
 fn finds_first(plan: &Arc<dyn ExecutionPlan>) -> bool {
-    let in_order = |scan: &CollectionScanExec| scan.order_index().is_some();
+    let in_order = |scan: &CollectionScanExec| scan.limit().is_some() || scan.order_index().is_some();
     plan.downcast_ref().is_some_and(in_order) || plan.downcast_ref().is_some_and(VectorTopKExec::has_index)
 }
 

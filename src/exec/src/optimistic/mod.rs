@@ -1,5 +1,5 @@
 //! `FROM events JOIN accounts … ORDER BY events.at LIMIT 20`: most often the first events have an account, and no others need to be joined. So a join of
-//! the first rows is tried, and the whole query runs only if that has too few.
+//! the first rows is tried, then one of more, and the whole query runs only if these have too few.
 //!
 //! ```text
 //! Sort: events.at fetch=20            OptimisticTopK: fetch=20
@@ -11,25 +11,28 @@
 //!                                       Sort: events.at fetch=20
 //!                                         Join: events, accounts
 //! ```
-//! That pays where the first rows are found without reading the others: by an index in that order, or by one of vectors.
+//! That pays where the first rows are found without reading the others: by an index in that order, by one of vectors, or because the limit has no
+//! order.
 
 mod exec;
 
 use crate::extremes::is_indexed;
-use crate::topk::{below, is_distance, is_table};
+use crate::lateral::{applied, is_volatile};
+use crate::table::unique_column;
+use crate::topk::{below, is_distance, is_table, plain_column};
 use async_trait::async_trait;
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, DFSchemaRef, JoinType, internal_err};
+use datafusion::common::{Column, DFSchema, DFSchemaRef, ExprSchema, JoinType, internal_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{
-    Expr, Extension, Filter, Join, LogicalPlan, Projection, Sort, SortExpr, SubqueryAlias,
-    UserDefinedLogicalNode, UserDefinedLogicalNodeCore,
+    Expr, Extension, FetchType, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, SkipType, Sort,
+    SortExpr, SubqueryAlias, UserDefinedLogicalNode, UserDefinedLogicalNodeCore,
 };
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
-pub(crate) use exec::{OptimisticTopKExec, SearchesNeedNoAttempt, without_slow_attempts};
+pub(crate) use exec::{NoSlowAttempts, OptimisticTopKExec, SearchesNeedNoAttempt};
 use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::fmt;
@@ -51,15 +54,11 @@ pub(crate) struct OptimisticTopK {
 
 /// The plan with attempts in it; `None` if there is nothing to try.
 pub(crate) fn with_attempts(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
-    let is_candidate = |plan: &LogicalPlan| matches!(plan, LogicalPlan::Sort(sort) if sort.fetch.is_some() && !is_table(&sort.input));
-    if !plan.exists(|node| Ok(is_candidate(node)))? {
+    if !plan.exists(|node| Ok(first_wanted(node).is_some()))? {
         return Ok(None);
     }
     let changed = plan.clone().transform_down(|node| {
-        let attempt = match &node {
-            LogicalPlan::Sort(sort) if is_candidate(&node) => attempt(sort)?,
-            _ => None,
-        };
+        let attempt = attempt(&node)?;
         Ok(match attempt {
             // One is enough: the sorts within it are parts of both forms.
             Some(attempt) => Transformed::new(attempt, true, TreeNodeRecursion::Jump),
@@ -69,24 +68,56 @@ pub(crate) fn with_attempts(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
     Ok(changed.transformed.then_some(changed.data))
 }
 
-fn attempt(sort: &Sort) -> Result<Option<LogicalPlan>> {
-    let Some(fetch) = sort.fetch.filter(|fetch| *fetch > 0) else { return Ok(None) };
-    let rows = fetch.saturating_mul(ROWS_PER_RESULT);
-    let Some(first) = over_first(&sort.input, sort.expr.clone(), rows)? else { return Ok(None) };
+/// Of a limit over more than one table: what it reads, the order, and how many rows.
+fn first_wanted(plan: &LogicalPlan) -> Option<(&LogicalPlan, &[SortExpr], usize)> {
+    let (input, order, fetch) = match plan {
+        LogicalPlan::Sort(sort) => (&sort.input, &sort.expr[..], sort.fetch?),
+        LogicalPlan::Limit(limit) => match (limit.get_skip_type().ok()?, limit.get_fetch_type().ok()?) {
+            (SkipType::Literal(0), FetchType::Literal(fetch)) => (&limit.input, &[][..], fetch?),
+            _ => return None,
+        },
+        _ => return None,
+    };
+    (fetch > 0 && !is_table(input)).then_some((input, order, fetch))
+}
+
+fn attempt(limited: &LogicalPlan) -> Result<Option<LogicalPlan>> {
+    let Some((input, order, fetch)) = first_wanted(limited) else { return Ok(None) };
     // What is asked twice must give the same.
-    if sort.input.exists(|node| Ok(node.expressions().iter().any(Expr::is_volatile)))? {
+    if input.exists(|node| Ok(node.expressions().iter().any(Expr::is_volatile)))? {
         return Ok(None);
     }
-    let attempt = LogicalPlan::Sort(Sort { input: Arc::new(first), ..sort.clone() });
-    let node = OptimisticTopK { attempt, complete: LogicalPlan::Sort(sort.clone()), fetch };
-    Ok(Some(LogicalPlan::Extension(Extension { node: Arc::new(node) })))
+    let mut tried: Option<LogicalPlan> = None;
+    // The attempt that is added last runs first.
+    for by_partner in [true, false] {
+        let wanted = First { rows: fetch.saturating_mul(ROWS_PER_RESULT), by_partner };
+        let Some(first) = over_first(input, order.to_vec(), wanted)? else { continue };
+        let attempt = limited.with_new_exprs(limited.expressions(), vec![first])?;
+        let node = OptimisticTopK { attempt, complete: tried.unwrap_or_else(|| limited.clone()), fetch };
+        tried = Some(LogicalPlan::Extension(Extension { node: Arc::new(node) }));
+    }
+    Ok(tried)
+}
+
+/// Which rows an attempt joins.
+#[derive(Clone, Copy)]
+struct First {
+    rows: usize,
+    /// Those of the other table, where the order is by a key of the join: both have it, and the one with fewer values has the fewer rows without
+    /// a partner. Together the two attempts do what a merge join does for a page.
+    by_partner: bool,
 }
 
 /// The plan over the first rows of the table that an order is by. `None` if no table's rows come out one by one, or none has an index for the order.
-fn over_first(plan: &LogicalPlan, order: Vec<SortExpr>, rows: usize) -> Result<Option<LogicalPlan>> {
-    let inside = |input: &LogicalPlan, order| over_first(input, order, rows).map(|first| first.map(Arc::new));
+fn over_first(plan: &LogicalPlan, order: Vec<SortExpr>, wanted: First) -> Result<Option<LogicalPlan>> {
+    let inside =
+        |input: &LogicalPlan, order| over_first(input, order, wanted).map(|first| first.map(Arc::new));
     Ok(match plan {
-        LogicalPlan::Join(join) => in_join(join, order, rows)?,
+        LogicalPlan::Join(join) if wanted.by_partner => match by_partner(join, order) {
+            Some(order) => in_join(join, order, wanted.rows)?,
+            None => None,
+        },
+        LogicalPlan::Join(join) => in_join(join, order, wanted.rows)?,
         LogicalPlan::Projection(projection) => {
             let order = order.into_iter().map(|key| below(key, projection)).collect::<Result<_>>()?;
             let Some(input) = inside(&projection.input, order)? else { return Ok(None) };
@@ -102,11 +133,47 @@ fn over_first(plan: &LogicalPlan, order: Vec<SortExpr>, rows: usize) -> Result<O
             let Some(input) = inside(&alias.input, order)? else { return Ok(None) };
             Some(LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(input, alias.alias.clone())?))
         }
+        LogicalPlan::Extension(_) if !wanted.by_partner => {
+            let Some(apply) = applied(plan) else { return Ok(None) };
+            let order = up_to_unique(order, &[&apply.outer]);
+            let is_tried =
+                is_table(&apply.outer) && finds_first(&apply.outer, &order) && !is_volatile(&apply.inner);
+            is_tried.then(|| apply.over_first(order, wanted.rows)).flatten()
+        }
         _ => None,
     })
 }
 
+/// Whether a plan reads one table, of which each row has a value of its own for a key.
+fn is_unique(plan: &LogicalPlan, key: &SortExpr) -> bool {
+    let scan = if let LogicalPlan::SubqueryAlias(alias) = plan { alias.input.as_ref() } else { plan };
+    let (Expr::Column(column), LogicalPlan::TableScan(scan)) = (&key.expr, scan) else { return false };
+    plan.schema().has_column(column) && unique_column(scan, &column.name) == Some(true)
+}
+
+/// The same order with its first key replaced by the column that an inner join has found equal to it.
+fn by_partner(join: &Join, mut order: Vec<SortExpr>) -> Option<Vec<SortExpr>> {
+    let first = order.first_mut().filter(|_| join.join_type == JoinType::Inner)?;
+    // A cast between integers keeps their order.
+    let is_integer =
+        |column: &&Column| join.schema.field_from_column(column).is_ok_and(|it| it.data_type().is_integer());
+    let column = |key| Expr::try_as_col(key).or_else(|| plain_column(key).filter(is_integer));
+    let pairs = join.on.iter().filter_map(|(left, right)| column(left).zip(column(right)));
+    let mut pairs = pairs.flat_map(|(left, right)| [(left, right), (right, left)]);
+    first.expr = Expr::Column(pairs.find(|(own, _)| first.expr.try_as_col() == Some(own))?.1.clone());
+    Some(order)
+}
+
+/// The keys up to the first one that is unique in one of some tables: later ones only sort the partners of one row.
+fn up_to_unique(mut order: Vec<SortExpr>, tables: &[&LogicalPlan]) -> Vec<SortExpr> {
+    if let Some(at) = order.iter().position(|key| tables.iter().any(|table| is_unique(table, key))) {
+        order.truncate(at + 1);
+    }
+    order
+}
+
 fn in_join(join: &Join, order: Vec<SortExpr>, rows: usize) -> Result<Option<LogicalPlan>> {
+    let order = up_to_unique(order, &[&join.left, &join.right]);
     let reads = |side: &LogicalPlan| {
         order.iter().all(|key| key.expr.column_refs().iter().all(|column| side.schema().has_column(column)))
     };
@@ -137,11 +204,16 @@ fn in_join(join: &Join, order: Vec<SortExpr>, rows: usize) -> Result<Option<Logi
         plan => is_table(plan).then_some(sorted),
     };
     let first = match table {
+        // Each attempt reads the other side anew, which is quick if it is a table.
+        _ if order.is_empty() && (!is_table(other) || join.on.is_empty()) => None,
+        Some(table) if order.is_empty() => {
+            Some(LogicalPlanBuilder::from(table.clone()).limit(0, Some(rows))?.build()?)
+        }
         Some(table) if finds_first(table, &order) => {
             Some(LogicalPlan::Sort(Sort { expr: order, input: table.clone(), fetch: Some(rows) }))
         }
         Some(_) => None,
-        None => over_first(sorted, order, rows)?,
+        None => over_first(sorted, order, First { rows, by_partner: false })?,
     };
     let Some(first) = first.map(Arc::new) else { return Ok(None) };
     let (left, right) = if is_left { (first, other.clone()) } else { (other.clone(), first) };

@@ -5,6 +5,7 @@ use crate::QueryContext;
 use crate::at_once::{self, Run};
 use crate::joins_by_index::with_join_keys;
 use crate::params::Slots;
+use crate::scan::IndexLoop;
 use crate::sorts_by_index::with_sort_bounds;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
@@ -24,11 +25,17 @@ pub(crate) struct RunsAgain {
     slots: Arc<Slots>,
     wanted: Vec<Slot>,
     joins: bool,
+    /// The same query for many values in one run, if it is of that kind.
+    pub(crate) index_loop: Option<IndexLoop>,
 }
 
 impl RunsAgain {
-    /// Of an optimised query. `None` if plans of its kind cannot.
-    pub(crate) async fn of(state: &SessionState, query: &LogicalPlan) -> Result<Option<RunsAgain>> {
+    /// Of an optimised query with placeholders of these names. `None` if plans of its kind cannot.
+    pub(crate) async fn of(
+        state: &SessionState,
+        query: &LogicalPlan,
+        names: &[String],
+    ) -> Result<Option<RunsAgain>> {
         let slots = Arc::new(Slots::default());
         let mut wanted = Vec::new();
         let query = with_slots(query.clone(), &slots, &mut wanted)?;
@@ -37,23 +44,44 @@ impl RunsAgain {
             return Ok(None);
         };
         let joins = plan.exists(|node| Ok(is_join(node)))?;
-        Ok(can_run_again(&plan, &mut Vec::new()).then_some(RunsAgain { plan, slots, wanted, joins }))
+        let index_loop = IndexLoop::of(&plan, names);
+        Ok(can_run_again(&plan, &mut Vec::new()).then_some(RunsAgain {
+            plan,
+            slots,
+            wanted,
+            joins,
+            index_loop,
+        }))
     }
 
-    /// All rows. `value` gives that of a placeholder.
-    pub(crate) async fn run(
-        &self,
-        value: impl Fn(&str) -> Option<ScalarValue>,
-        task: &Arc<TaskContext>,
-    ) -> Result<Vec<RecordBatch>> {
-        let value = |slot: &Slot| value(&slot.id).unwrap_or(ScalarValue::Null);
-        self.slots.fill(self.wanted.iter().map(value).collect());
-        if let Some(context) = task.session_config().get_extension::<QueryContext>()
-            && let Some(rows) = at_once::rows(
-                &self.plan,
-                &Run { context: &context, memory: task.memory_pool(), task: &|| task.clone() },
-            )?
-        {
+    /// The plan, to be shown.
+    pub(crate) fn into_plan(self) -> Arc<dyn ExecutionPlan> {
+        self.plan
+    }
+
+    /// Gives the placeholders of these names their values for the next run.
+    pub(crate) fn bind(&self, names: &[String], values: &[ScalarValue]) {
+        let place = |slot: &Slot| names.iter().position(|name| *name == slot.id);
+        self.slots.fill(
+            self.wanted
+                .iter()
+                .map(|slot| place(slot).map_or(ScalarValue::Null, |at| values[at].clone()))
+                .collect(),
+        );
+    }
+
+    /// All rows, if they are found without streams and tasks.
+    pub(crate) fn rows_at_once(&self, task: &Arc<TaskContext>) -> Result<Option<Vec<RecordBatch>>> {
+        let Some(context) = task.session_config().get_extension::<QueryContext>() else { return Ok(None) };
+        at_once::rows(
+            &self.plan,
+            &Run { context: &context, memory: task.memory_pool(), task: &|| task.clone() },
+        )
+    }
+
+    /// All rows.
+    pub(crate) async fn run(&self, task: &Arc<TaskContext>) -> Result<Vec<RecordBatch>> {
+        if let Some(rows) = self.rows_at_once(task)? {
             return Ok(rows);
         }
         let mut plan = reset_plan_states(self.plan.clone())?;

@@ -1,22 +1,23 @@
 //! Scans that are over in less time than it takes to wake a thread: a few keys, the first rows of a sort, and few rows that indexes name.
 
 use super::CollectionScanExec;
+use super::in_order::Found;
 use super::read::{Flow, Out, Reader, joined};
 use crate::context::{BATCH_ROWS, Statement};
 use arrow::record_batch::RecordBatch;
 use quiver_base::{Result, ShardId};
-use quiver_storage::{ScanPart, ScanRequest, Snapshot};
+use quiver_storage::{RowFilter, ScanPart, ScanRequest, Snapshot, TableLayout};
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Keys that are looked up without a thread of their own, if no read can wait for another machine.
-const KEYS_AT_ONCE_MAX: usize = 64;
+const KEYS_AT_ONCE_MAX: usize = 1_000;
 
 impl CollectionScanExec {
     /// Whether it only looks up so few keys.
-    pub(crate) fn finds_few_keys(&self) -> bool {
+    fn finds_few_keys(&self) -> bool {
         self.lookup.as_ref().is_some_and(|lookup| lookup.rows() <= KEYS_AT_ONCE_MAX)
     }
 
@@ -36,48 +37,14 @@ impl CollectionScanExec {
     }
 
     /// The rows of a look-up that is over in less time than it takes to set up a stream; nobody sees how it went. `None` if it may take longer.
-    pub(crate) fn look_up_at_once(&self, query: Arc<dyn Statement>) -> Result<Option<Vec<RecordBatch>>> {
+    fn look_up_at_once(&self, query: Arc<dyn Statement>) -> Result<Option<Vec<RecordBatch>>> {
         let Some(snapshots) = at_hand(self, query.as_ref())? else { return Ok(None) };
-        let reader = self.reader_at_once(query, Some(snapshots));
-        reader.run().map(Some)
+        self.reader_at_once(query, Some(snapshots)).run().map(Some)
     }
 }
 
 /// Longer rows are left to operators that count their memory.
 const BYTES_AT_ONCE_MAX: usize = 4 << 20;
-
-/// Rows of a sort that are read without a thread of their own.
-const FIRST_AT_ONCE_MAX: usize = 1_000;
-
-impl CollectionScanExec {
-    /// The rows that the sort above wants, and perhaps more, if an index has them in its order; `None` if it takes longer to find them.
-    pub(crate) fn first_at_once(&self, query: Arc<dyn Statement>) -> Result<Option<Vec<RecordBatch>>> {
-        let has_many = self.sort_bound.as_ref().is_none_or(|bound| bound.wanted > FIRST_AT_ONCE_MAX);
-        if has_many || self.is_slow() {
-            return Ok(None);
-        }
-        let begun = Instant::now();
-        let snapshots = query.snapshots(&self.table)?;
-        if !snapshots.iter().all(|snapshot| snapshot.is_local()) {
-            return Ok(None);
-        }
-        let layout = query.layout(&self.table);
-        let filter = self.predicate.as_ref().map(|it| it.prepare(query.as_ref())).transpose()?;
-        // An index in the wanted order may have the rows at its other end: a few that another one names are sorted sooner.
-        if !self.begins_within(&layout, filter.as_deref())
-            && let Some(found) = self.found_at_once(query.clone())?
-        {
-            return Ok(Some(found));
-        }
-        let shards: Vec<(ShardId, Arc<Snapshot>)> =
-            self.table.shards.iter().copied().zip(snapshots).collect();
-        let Some(found) = self.find_first(&shards, &layout, filter.as_deref()) else { return Ok(None) };
-        let mut reader = Reader { room: BYTES_AT_ONCE_MAX, ..self.reader_at_once(query, None) };
-        reader.send_first(&shards, &layout, &found)?;
-        self.note_time(begun);
-        Ok((!reader.is_full).then(|| reader.found()))
-    }
-}
 
 /// Conditions may take much longer for a row than to read it.
 const TIME_AT_ONCE_MAX: Duration = Duration::from_millis(10);
@@ -86,81 +53,96 @@ const SLOW: u32 = 8;
 
 /// Rows that indexes name which are read without a thread of their own.
 const FOUND_AT_ONCE_MAX: usize = 4_096;
-/// A table of so few rows is read whole.
-const SMALL_TABLE_ROWS: u64 = 1_000;
+/// Runs that do not look for few rows after one has found many.
+const SKIPS_AFTER_MANY: u32 = 16;
+
+/// A snapshot of each shard.
+type Shards = Vec<(ShardId, Arc<Snapshot>)>;
 
 impl CollectionScanExec {
-    /// The rows of a small table, or of a filter for which indexes name a few; `None` if it takes longer to find them.
-    pub(crate) fn found_at_once(&self, query: Arc<dyn Statement>) -> Result<Option<Vec<RecordBatch>>> {
-        let is_refused = self.finds_many.load(Ordering::Relaxed) || self.is_slow();
-        if self.lookup.is_some() || self.join_keys.is_some() || is_refused {
-            return Ok(None);
+    /// The rows that are needed, if they are few and quickly found; `None` otherwise.
+    pub(crate) fn rows_at_once(&self, query: Arc<dyn Statement>) -> Result<Option<Vec<RecordBatch>>> {
+        if self.lookup.is_some() {
+            return self.look_up_at_once(query);
         }
         let begun = Instant::now();
-        let snapshots = query.snapshots(&self.table)?;
-        if !snapshots.iter().all(|snapshot| snapshot.is_local()) {
+        let Some(shards) = self.local_shards(query.as_ref())?.filter(|_| !self.is_slow()) else {
             return Ok(None);
-        }
-        if let Some(extremes) = &self.extremes {
-            let (layout, shards) = (query.layout(&self.table), self.table.shards.iter().copied());
-            let shards: Vec<(ShardId, Arc<Snapshot>)> = shards.zip(snapshots).collect();
-            let Some(found) = self.find_extremes(extremes, &shards, &layout, query.as_ref())? else {
-                return Ok(None);
-            };
-            let mut reader = Reader { room: BYTES_AT_ONCE_MAX, ..self.reader_at_once(query, None) };
-            reader.send_first(&shards, &layout, &found)?;
-            self.note_time(begun);
-            return Ok((!reader.is_full).then(|| reader.found()));
-        }
-        let is_small = snapshots.iter().map(|snapshot| snapshot.row_count()).sum::<u64>() <= SMALL_TABLE_ROWS;
-        if self.predicate.is_none() && !is_small {
-            return Ok(None);
-        }
+        };
         let layout = query.layout(&self.table);
         let filter = self.predicate.as_ref().map(|it| it.prepare(query.as_ref())).transpose()?;
-        let has_index = || {
-            let constraints = filter.as_ref().map_or(&[][..], |filter| filter.constraints());
-            constraints.iter().any(|constraint| {
-                let mut lookups = layout.lookups.iter();
-                let firsts = layout.orders.iter().filter_map(|order| order.keys.first());
-                lookups.any(|def| def.column == constraint.column && def.kind.serves(&constraint.allowed))
-                    || firsts.map(|key| key.column).any(|column| column == constraint.column)
-            })
+        let rows = match self.find_first(&shards, &layout, filter.as_deref()) {
+            Some(found) => {
+                self.fetch_at_once(query, &shards, &layout, &found, self.limit().unwrap_or(usize::MAX))
+            }
+            None => self.scan_at_once(query, &shards, &layout, filter),
         };
-        if !is_small && !has_index() {
+        self.note_time(begun);
+        rows
+    }
+
+    /// What the scan reads, if no read can wait for another machine.
+    pub(super) fn local_shards(&self, query: &dyn Statement) -> Result<Option<Shards>> {
+        let snapshots = query.snapshots(&self.table)?;
+        let is_local = snapshots.iter().all(|snapshot| snapshot.is_local());
+        Ok(is_local.then(|| self.table.shards.iter().copied().zip(snapshots).collect()))
+    }
+
+    /// Up to `left` of the rows that an index has named; `None` if they are too long.
+    pub(super) fn fetch_at_once(
+        &self,
+        query: Arc<dyn Statement>,
+        shards: &Shards,
+        layout: &TableLayout,
+        found: &Found,
+        left: usize,
+    ) -> Result<Option<Vec<RecordBatch>>> {
+        let mut reader = Reader { room: BYTES_AT_ONCE_MAX, left, ..self.reader_at_once(query, None) };
+        reader.send_first(shards, layout, found)?;
+        Ok((!reader.is_full).then(|| reader.found()))
+    }
+
+    /// The rows of a small table, or of a filter for which indexes name a few.
+    fn scan_at_once(
+        &self,
+        query: Arc<dyn Statement>,
+        shards: &Shards,
+        layout: &TableLayout,
+        filter: Option<Arc<dyn RowFilter>>,
+    ) -> Result<Option<Vec<RecordBatch>>> {
+        // The time for a look would be lost again and again where there are always many rows.
+        let skips = self.skips.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        if skips.is_ok() {
             return Ok(None);
         }
+        let has_many = || {
+            self.skips.store(SKIPS_AFTER_MANY, Ordering::Relaxed);
+            Ok(None)
+        };
         let mut reader = Reader { room: BYTES_AT_ONCE_MAX, ..self.reader_at_once(query, None) };
-        let request = ScanRequest { columns: reader.stored_columns(), filter, batch_rows: BATCH_ROWS };
+        let limit = if filter.is_none() { reader.left } else { usize::MAX };
+        let request =
+            ScanRequest { columns: reader.stored_columns(), filter, batch_rows: BATCH_ROWS.min(reader.left) };
         let (mut found, mut rows) = (Vec::new(), 0);
-        for snapshot in &snapshots {
-            let (parts, index) = snapshot.scan_parts_by(&layout, &request)?;
+        for (_, snapshot) in shards {
+            let (parts, index) = snapshot.scan_parts_by(layout, &request)?;
             // Rows that were written lately have no index.
             let count = |part: &ScanPart| part.candidates.as_ref().map_or(part.rows as usize, |it| it.len());
             rows += parts.iter().map(count).sum::<usize>();
-            if rows > FOUND_AT_ONCE_MAX {
-                // It is not tried again: the time would be lost each time.
-                self.finds_many.store(true, Ordering::Relaxed);
-                return Ok(None);
+            if rows.min(limit) > FOUND_AT_ONCE_MAX {
+                return has_many();
             }
             found.push((joined(parts), index));
         }
-        for (place, ((parts, index), snapshot)) in found.into_iter().zip(&snapshots).enumerate() {
-            if place == 0 {
-                reader.query.count_scan(&self.table, index);
-            }
+        reader.query.count_scan(&self.table, found.first().and_then(|(_, index)| *index));
+        'shards: for ((parts, _), (shard, snapshot)) in found.into_iter().zip(shards) {
             for part in parts {
-                if reader.read_part(&layout, &request, self.table.shards[place], snapshot, &part)?
-                    == Flow::Stop
-                {
-                    self.finds_many.store(reader.is_full, Ordering::Relaxed);
-                    self.note_time(begun);
-                    return Ok((!reader.is_full).then(|| reader.found()));
+                if reader.read_part(layout, &request, *shard, snapshot, &part)? == Flow::Stop {
+                    break 'shards;
                 }
             }
         }
-        self.note_time(begun);
-        Ok(Some(reader.found()))
+        if reader.is_full { has_many() } else { Ok(Some(reader.found())) }
     }
 
     /// Other sessions of the thread wait meanwhile, and nothing cancels what runs: what takes long again and again goes another way from then on.

@@ -5,11 +5,12 @@ use super::at_once::at_hand;
 use super::in_order::Found;
 use crate::columns::ScanColumn;
 use crate::context::{BATCH_ROWS, Statement, running_statement};
-use crate::filter::{Predicate, indexed_column};
+use crate::filter::Predicate;
 use crate::keys::KeyLookup;
 use crate::sort_bound::without_nulls;
-use arrow::array::{Array, ArrayRef, Int64Array};
+use arrow::array::{ArrayRef, AsArray, Int64Array};
 use arrow::compute::filter_record_batch;
+use arrow::datatypes::Int64Type;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
@@ -71,12 +72,6 @@ pub(super) fn start(
 /// About how much a batch of rows in an index's order has, and how many come first: how long rows are shows then.
 const BATCH_BYTES: usize = 16 << 20;
 const FIRST_ROWS: usize = 64;
-
-/// Rows that a sort hands on and an index names first: to fetch more takes longer than to read all in order.
-const FIRST_MAX: usize = 1_000;
-
-/// Of so many rows one is taken to pass a filter.
-const ROWS_PER_MATCH: usize = 16;
 
 /// Pieces whose few candidates are read together: to begin with a piece takes longer than to read a row.
 pub(super) fn joined(parts: Vec<ScanPart>) -> Vec<ScanPart> {
@@ -213,7 +208,6 @@ impl Reader<'_> {
             return Ok(());
         }
         let batch_rows = BATCH_ROWS.min(self.left.max(1));
-        let filter = self.within_first(shards, layout, filter)?;
         let request = ScanRequest { columns: self.stored_columns(), filter, batch_rows };
         let newest_first = self.scan.sort_bound.as_ref().is_some_and(|bound| bound.descending);
         for (place, (shard, snapshot)) in shards.iter().enumerate() {
@@ -281,8 +275,7 @@ impl Reader<'_> {
         filter: Option<&dyn RowFilter>,
     ) -> Result<bool> {
         let scan = self.scan.clone();
-        let query = self.query.clone();
-        let Some(found) = scan.first_found(shards, layout, filter, query.as_ref()) else { return Ok(false) };
+        let Some(found) = scan.first_found(shards, layout, filter) else { return Ok(false) };
         if self.partition == 0 {
             self.send_first(shards, layout, found)?;
         }
@@ -316,40 +309,6 @@ impl Reader<'_> {
             }
         }
         Ok(())
-    }
-
-    /// The filter with a bound that an index says for the sort above: as many rows as that hands on are at one end of the index.
-    fn within_first(
-        &self,
-        shards: &[(ShardId, Arc<Snapshot>)],
-        layout: &TableLayout,
-        filter: Option<Arc<dyn RowFilter>>,
-    ) -> Result<Option<Arc<dyn RowFilter>>> {
-        let scan = &self.scan;
-        let Some(bound) = scan.sort_bound.as_ref().filter(|bound| bound.wanted <= FIRST_MAX) else {
-            return Ok(filter);
-        };
-        let ids = Predicate::ids(&scan.table_columns);
-        let Some((key, column)) = bound.key().and_then(|key| Some((key, indexed_column(key, layout, &ids)?)))
-        else {
-            return Ok(filter);
-        };
-        let ty = key.data_type(&scan.table_schema).map_err(from_datafusion)?;
-        // Then few rows are read anyway.
-        if scan.predicate.as_ref().is_some_and(|it| !it.indexes(&scan.table, layout).is_empty()) {
-            return Ok(filter);
-        }
-        let sought = if filter.is_some() { ROWS_PER_MATCH * bound.wanted } else { bound.wanted };
-        let mut values = Vec::new();
-        for (_, snapshot) in shards {
-            let found = snapshot.first_values(layout, column, bound.descending, sought, filter.as_deref());
-            // The filter may fail on a row that would not be looked at otherwise.
-            let Ok(found) = found else { return Ok(filter) };
-            values.extend(found.into_iter().filter(|values| *values.data_type() == ty));
-        }
-        let Some(within) = bound.within(&values).map_err(from_datafusion)? else { return Ok(filter) };
-        self.query.check_cancel()?;
-        self.with_bound(within).map(Some)
     }
 
     /// The scan's own condition with a bound.
@@ -393,12 +352,22 @@ impl Reader<'_> {
             return Ok(());
         }
         let Some(values) = lookup.arrays().map_err(from_datafusion)? else { return Ok(()) };
-        let key = layout.keys.iter().find(|key| key.id == lookup.index);
-        let key = key.ok_or_else(|| Error::internal(format!("no key index {}", lookup.name)))?;
+        let key = |id| {
+            self.query.count_scan(&self.scan.table, Some(id));
+            let key = layout.keys.iter().find(|key| key.id == id);
+            key.ok_or_else(|| Error::internal(format!("no key index {}", lookup.name)))
+        };
+        let key = lookup.index.map(key).transpose()?;
         let wanted = self.stored_columns();
-        self.query.count_scan(&self.scan.table, Some(lookup.index));
         for (shard, snapshot) in shards {
-            let mut found: Vec<_> = snapshot.lookup(layout, key, &values)?.into_iter().flatten().collect();
+            let mut found: Vec<_> = match key {
+                Some(key) => snapshot.lookup(layout, key, &values)?.into_iter().flatten().collect(),
+                None => {
+                    let ids = values[0].as_primitive::<Int64Type>().values();
+                    let ids: Vec<RowId> = ids.iter().map(|id| RowId(*id as u64)).collect();
+                    ids.iter().zip(snapshot.find(&ids)?).filter_map(|(id, at)| Some((*id, at?))).collect()
+                }
+            };
             if lookup.rows() > 1 {
                 // Both zeros, for one, are the same key.
                 found.sort_unstable_by_key(|(row, _)| *row);

@@ -1,7 +1,7 @@
 //! The operator: a search, its output expressions and its place in a plan.
 
 use super::SearchMetrics;
-use super::members::Members;
+use super::members::{Members, expected_rows};
 use super::output::Outputs;
 use super::pace::{Moment, Pace};
 use super::run::Search;
@@ -94,6 +94,23 @@ impl VectorTopKExec {
     /// Whether a search is expected to be over soon.
     pub(crate) fn is_quick(&self) -> bool {
         self.members.is_none() && self.pace.is_quick()
+    }
+
+    /// How many rows it finds.
+    pub(crate) fn k(&self) -> usize {
+        self.search.wanted.k
+    }
+
+    /// The search for another number of rows.
+    pub(crate) fn with_k(&self, k: usize) -> VectorTopKExec {
+        let mut other = self.clone();
+        other.search.wanted.k = k;
+        other
+    }
+
+    /// How many values its semi-join is expected to have; 0 if it has none, or nothing is known.
+    pub(crate) fn members_expected(&self) -> usize {
+        self.members.as_ref().and_then(|members| expected_rows(members.plan.as_ref())).unwrap_or(0)
     }
 
     pub(crate) fn has_index(&self) -> bool {
@@ -222,7 +239,8 @@ impl ExecutionPlan for VectorTopKExec {
         f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
     ) -> Result<TreeNodeRecursion> {
         let filter = self.search.predicate.iter().map(|predicate| predicate.expr());
-        for expr in [&self.search.query].into_iter().chain(filter).chain(self.outputs.exprs()) {
+        let key = self.members.iter().map(|members| &members.key);
+        for expr in [&self.search.query].into_iter().chain(filter).chain(key).chain(self.outputs.exprs()) {
             if f(expr)? == TreeNodeRecursion::Stop {
                 return Ok(TreeNodeRecursion::Stop);
             }

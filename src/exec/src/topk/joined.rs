@@ -8,12 +8,15 @@
 //!                                           LeftSemi Join: docs, tenants
 //!                                         tenants
 //! ```
-//! An outer join that keeps all rows of the searched table needs no semi-join.
+//! An outer join that keeps all rows of the sorted table needs no semi-join, and so gets the first rows of any order. A distance from a single
+//! row of the other side, `FROM docs, (SELECT v FROM docs WHERE id = 7) q ORDER BY docs.v <-> q.v`, is searched for that row as in a lateral join.
 
+use crate::lateral::first_for_each;
+use crate::table::unique_column;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{Column, JoinType, NullEquality};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection, Sort, SortExpr};
+use datafusion::logical_expr::{BinaryExpr, Expr, Join, LogicalPlan, Operator, Projection, Sort, SortExpr};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use quiver_functions::pgvector::Distance;
@@ -59,9 +62,7 @@ fn before_join(plan: &LogicalPlan, order: Vec<SortExpr>, k: usize) -> Result<Opt
             let changed = Projection::try_new_with_schema(projection.expr.clone(), Arc::new(input), schema)?;
             Ok(Some(LogicalPlan::Projection(changed)))
         }
-        LogicalPlan::Join(join) if order.first().is_some_and(|key| is_distance(&key.expr)) => {
-            in_join(join, order, k)
-        }
+        LogicalPlan::Join(join) if !order.iter().any(|key| key.expr.is_volatile()) => in_join(join, order, k),
         _ => Ok(None),
     }
 }
@@ -92,19 +93,29 @@ fn in_join(join: &Join, order: Vec<SortExpr>, k: usize) -> Result<Option<Logical
     let reads = |side: &LogicalPlan| {
         order.iter().all(|key| key.expr.column_refs().iter().all(|column| side.schema().has_column(column)))
     };
+    let is_search = order.first().is_some_and(|key| is_distance(&key.expr));
     let is_left = reads(&join.left);
     if !is_left && !reads(&join.right) {
-        return Ok(None);
+        let mut sides = [(&join.left, &join.right), (&join.right, &join.left)].into_iter();
+        return match sides.find(|(one, searched)| is_one_row(one) && is_table(searched)) {
+            Some((one, searched)) if is_search && join.join_type == JoinType::Inner => {
+                first_for_each(join, one, searched, order, k)
+            }
+            _ => Ok(None),
+        };
     }
     let (searched, other) = if is_left { (&join.left, &join.right) } else { (&join.right, &join.left) };
-    let rows = match join.join_type {
-        JoinType::Inner => with_partner(join, is_left, searched, other)?,
-        JoinType::Left if is_left => Some(searched.clone()),
-        JoinType::Right if !is_left => Some(searched.clone()),
-        _ => None,
+    let keeps_all = join.join_type == if is_left { JoinType::Left } else { JoinType::Right };
+    let first = |input| LogicalPlan::Sort(Sort { expr: order.clone(), input, fetch: Some(k) });
+    let nearest = match (keeps_all, is_table(searched)) {
+        (true, true) => Some(first(searched.clone())),
+        (true, false) => before_join(searched, order.clone(), k)?,
+        (false, true) if is_search && join.join_type == JoinType::Inner => {
+            with_partner(join, is_left, searched, other)?.map(first)
+        }
+        (false, _) => None,
     };
-    let Some(rows) = rows.filter(|_| is_table(searched)) else { return Ok(None) };
-    let nearest = Arc::new(LogicalPlan::Sort(Sort { expr: order, input: rows, fetch: Some(k) }));
+    let Some(nearest) = nearest.map(Arc::new) else { return Ok(None) };
     let (left, right) = if is_left { (nearest, other.clone()) } else { (other.clone(), nearest) };
     Ok(Some(LogicalPlan::Join(Join { left, right, ..join.clone() })))
 }
@@ -134,6 +145,21 @@ fn with_partner(
         false,
     )?;
     Ok(Some(Arc::new(LogicalPlan::Join(semi))))
+}
+
+/// Whether a plan has one row at most: by a limit, as an aggregate, or by the value of a unique key.
+fn is_one_row(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Projection(Projection { input, .. }) => is_one_row(input),
+        LogicalPlan::SubqueryAlias(alias) => is_one_row(&alias.input),
+        LogicalPlan::TableScan(scan) => scan.filters.iter().any(|filter| match filter {
+            Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) if !right.any_column_refs() => {
+                matches!(left.as_ref(), Expr::Column(column) if unique_column(scan, &column.name).is_some())
+            }
+            _ => false,
+        }),
+        other => other.max_rows() == Some(1),
+    }
 }
 
 /// Whether these are rows of one table, which a search can find.

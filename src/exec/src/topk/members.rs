@@ -6,7 +6,7 @@ use arrow::array::{Array, ArrayRef, new_empty_array};
 use arrow::compute::{concat, filter, is_not_null};
 use arrow::datatypes::Schema;
 use datafusion::common::{JoinType, NullEquality};
-use datafusion::error::{DataFusionError, Result};
+use datafusion::error::Result;
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::logical_expr::Operator;
@@ -56,13 +56,10 @@ impl Members {
     }
 
     /// Whether there are more values than rows to search: then a join, which sees each of them once, is quicker than a set of them for one search.
-    pub(super) fn outnumber(&self, searched: &dyn ExecutionPlan) -> Result<bool> {
-        let rows = |plan: &dyn ExecutionPlan| {
-            let statistics = StatisticsContext::new().compute(plan, &StatisticsArgs::new())?;
-            Ok::<_, DataFusionError>(statistics.num_rows.get_value().copied())
-        };
-        let (values, searched) = (rows(self.plan.as_ref())?, rows(searched)?);
-        Ok(values.zip(searched).is_some_and(|(values, searched)| values > searched))
+    pub(super) fn outnumber(&self, searched: &dyn ExecutionPlan) -> bool {
+        expected_rows(self.plan.as_ref())
+            .zip(expected_rows(searched))
+            .is_some_and(|(values, searched)| values > searched)
     }
 
     /// The filter, once the values are known; `None` if there are none. The values stay charged as long as the reservation lives.
@@ -113,6 +110,10 @@ impl Members {
         }
         Ok(concat(&arrays.iter().map(AsRef::as_ref).collect::<Vec<_>>())?)
     }
+}
+
+pub(super) fn expected_rows(plan: &dyn ExecutionPlan) -> Option<usize> {
+    StatisticsContext::new().compute(plan, &StatisticsArgs::new()).ok()?.num_rows.get_value().copied()
 }
 
 /// What a value takes beside its bytes.

@@ -26,7 +26,8 @@ pub(crate) use exec::VectorTopKExec;
 pub(crate) use joined::{SearchBeforeJoin, below, is_distance, is_table};
 pub(crate) use metrics::SearchMetrics;
 pub(crate) use pattern::Pipeline;
-pub(crate) use ranked::FirstBeforeRanks;
+pub use ranked::bounds_rank;
+pub(crate) use ranked::{FirstBeforeRanks, last_number, plain_column};
 
 use crate::columns::ScanColumn;
 use crate::filter::Predicate;
@@ -80,7 +81,7 @@ fn rewrite(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan
     }
     let Some(mut pipeline) = Pipeline::below(sort.input())? else { return Ok(None) };
     if let Some(members) = &pipeline.members
-        && members.outnumber(&pipeline.scan)?
+        && members.outnumber(&pipeline.scan)
     {
         return Ok(None);
     }

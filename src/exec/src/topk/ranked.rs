@@ -10,20 +10,22 @@
 //!                                     docs
 //! ```
 
-use datafusion::common::Column;
+use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::{Column, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::expr::Placeholder;
+use datafusion::logical_expr::expr::{Placeholder, WindowFunction};
+use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
-    Expr, FetchType, Limit, LogicalPlan, Projection, SkipType, Sort, SortExpr, Window,
-    WindowFunctionDefinition,
+    BinaryExpr, Expr, FetchType, Filter, Limit, LogicalPlan, Operator, Projection, SkipType, Sort, SortExpr,
+    Window,
 };
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
 use super::joined::below;
-use crate::lateral::applied;
+use crate::lateral::{Gives, applied};
 
 /// The rule.
 #[derive(Debug)]
@@ -56,6 +58,15 @@ impl OptimizerRule for FirstBeforeRanks {
                 ..limit.clone()
             })));
         }
+        if let LogicalPlan::Filter(filter) = &plan {
+            return Ok(match first_numbers(filter)? {
+                Some(input) => Transformed::yes(LogicalPlan::Filter(Filter::try_new(
+                    filter.predicate.clone(),
+                    Arc::new(input),
+                )?)),
+                None => Transformed::no(plan),
+            });
+        }
         let LogicalPlan::Sort(sort) = &plan else { return Ok(Transformed::no(plan)) };
         let Some(k) = sort.fetch else { return Ok(Transformed::no(plan)) };
         Ok(match before_ranks(&sort.input, sort.expr.clone(), k)? {
@@ -65,6 +76,66 @@ impl OptimizerRule for FirstBeforeRanks {
             None => Transformed::no(plan),
         })
     }
+}
+
+/// Whether a condition on the rows of a plan reads nothing but their `row_number()` or `rank()`, and so may be a limit.
+pub fn bounds_rank(condition: &Expr, rows: &LogicalPlan) -> bool {
+    let columns = condition.column_refs();
+    let rank =
+        columns.iter().next().filter(|_| columns.len() == 1).and_then(|column| computed_by(column, rows));
+    rank.is_some_and(|rank| matches!(rank.fun.name(), "row_number" | "rank"))
+}
+
+/// The window function whose values a column of a plan has.
+fn computed_by<'a>(column: &Column, plan: &'a LogicalPlan) -> Option<&'a WindowFunction> {
+    let at = plan.schema().maybe_index_of_column(column)?;
+    match plan {
+        LogicalPlan::Window(window) => {
+            function_of(window.window_expr.get(at.checked_sub(window.input.schema().fields().len())?)?)
+        }
+        LogicalPlan::Projection(projection) => {
+            computed_by(plain_column(&projection.expr[at])?, &projection.input)
+        }
+        LogicalPlan::SubqueryAlias(alias) => {
+            computed_by(&alias.input.schema().qualified_field(at).into(), &alias.input)
+        }
+        _ => None,
+    }
+}
+
+/// The column that an expression is, as whichever integer.
+pub(crate) fn plain_column(expr: &Expr) -> Option<&Column> {
+    match expr {
+        Expr::Column(column) => Some(column),
+        Expr::Alias(alias) => plain_column(&alias.expr),
+        Expr::Cast(cast) if cast.field.data_type().is_integer() => plain_column(&cast.expr),
+        _ => None,
+    }
+}
+
+/// The last number that `number op bound` lets through.
+pub(crate) fn last_number(op: Operator, bound: &ScalarValue) -> Option<usize> {
+    let bound = bound.data_type().is_integer().then(|| bound.cast_to(&DataType::UInt64).ok())??;
+    let ScalarValue::UInt64(Some(bound)) = bound else { return None };
+    match op {
+        Operator::Eq | Operator::LtEq => Some(bound as usize),
+        Operator::Lt => (bound as usize).checked_sub(1),
+        _ => None,
+    }
+}
+
+/// What a filter reads, with the first k rows alone in its window if it says `row_number() <= k`.
+fn first_numbers(filter: &Filter) -> Result<Option<LogicalPlan>> {
+    for condition in split_conjunction(&filter.predicate) {
+        if let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition
+            && let (Some(column), Expr::Literal(bound, _)) = (plain_column(left), right.as_ref())
+            && computed_by(column, &filter.input).is_some_and(|number| number.fun.name() == "row_number")
+            && let Some(k) = last_number(*op, bound).filter(|k| *k > 0)
+        {
+            return before_ranks(&filter.input, vec![Expr::Column(column.clone()).sort(true, false)], k);
+        }
+    }
+    Ok(None)
 }
 
 /// Sorted rows that are numbered as they come, of which only the first k are wanted; `None` if they are not of that kind, or no more.
@@ -77,6 +148,10 @@ fn numbered(plan: &LogicalPlan, k: usize) -> Result<Option<LogicalPlan>> {
             Ok(Some(LogicalPlan::Projection(changed)))
         }
         LogicalPlan::Window(window) => {
+            // Without a sort above, rows come in the order of their window.
+            if let Some(ranked) = before_ranks(plan, Vec::new(), k)? {
+                return Ok(Some(ranked));
+            }
             let is_number = |expr: &Expr| ranked_by(expr).is_some_and(<[SortExpr]>::is_empty);
             let LogicalPlan::Sort(sort) = window.input.as_ref() else { return Ok(None) };
             if sort.fetch.is_some() || !window.window_expr.iter().all(is_number) {
@@ -109,7 +184,9 @@ fn before_ranks(plan: &LogicalPlan, order: Vec<SortExpr>, k: usize) -> Result<Op
             Ok(Some(LogicalPlan::Window(Window { input, ..window.clone() })))
         }
         // A subquery need not run for rows that the limit cuts off.
-        LogicalPlan::Extension(_) => Ok(applied(plan).and_then(|apply| apply.over_first(order, k))),
+        LogicalPlan::Extension(_) => Ok(applied(plan)
+            .filter(|apply| apply.gives != Gives::Rows)
+            .and_then(|apply| apply.over_first(order, k))),
         _ => Ok(None),
     }
 }
@@ -131,7 +208,7 @@ fn whole_order(window: &Window, order: Vec<SortExpr>) -> Option<Vec<SortExpr>> {
             if !window.input.schema().has_column(column) =>
         {
             let at = window.schema.index_of_column(column).ok()?.checked_sub(first_output)?;
-            ranked.get(at)?.clone()
+            ranked.get(at).filter(|_| function_of(&window.window_expr[at]).is_some_and(is_rank))?.clone()
         }
         _ => plain(&order),
     };
@@ -177,13 +254,23 @@ fn without_signs(expr: &Expr) -> Expr {
     }
 }
 
-/// What a rank among all rows is by; nothing if they are numbered as they come.
+/// The order of a window over all rows whose values depend on no later row; empty if it takes rows as they come.
 fn ranked_by(expr: &Expr) -> Option<&[SortExpr]> {
-    let expr = if let Expr::Alias(alias) = expr { alias.expr.as_ref() } else { expr };
-    let Expr::WindowFunction(function) = expr else { return None };
-    let WindowFunctionDefinition::WindowUDF(of) = &function.fun else { return None };
-    let is_rank = matches!(of.name(), "rank" | "dense_rank" | "row_number");
+    let function = function_of(expr)?;
     let params = &function.params;
-    let fits = is_rank && params.partition_by.is_empty() && params.filter.is_none();
+    let looks_back = is_rank(function) || function.fun.name() == "lag" && params.args.len() == 1;
+    let fits = looks_back && params.partition_by.is_empty() && params.filter.is_none();
     fits.then_some(params.order_by.as_slice())
+}
+
+fn function_of(expr: &Expr) -> Option<&WindowFunction> {
+    match expr {
+        Expr::Alias(alias) => function_of(&alias.expr),
+        Expr::WindowFunction(function) => Some(function),
+        _ => None,
+    }
+}
+
+fn is_rank(function: &WindowFunction) -> bool {
+    matches!(function.fun.name(), "rank" | "dense_rank" | "row_number")
 }

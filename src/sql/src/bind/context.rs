@@ -56,9 +56,9 @@ pub(crate) struct Binder {
     /// Session functions by name.
     functions: Arc<FunctionSet>,
     system: Arc<CatalogContext>,
-    /// The table whose scan also gives row references: the target of UPDATE and DELETE.
-    target: Option<TableId>,
-    /// Rows that statements in the WITH return, by the names that stand for them.
+    /// The tables whose scans also give row references: the target of UPDATE and DELETE, those of FOR UPDATE.
+    targets: Vec<TableId>,
+    /// Rows that statements in the WITH return or that subqueries have locked, by the names that stand for them.
     made: Vec<(String, Arc<dyn TableProvider>)>,
     planners: Vec<Arc<dyn ExprPlanner>>,
     /// Set when the statement is to stop.
@@ -104,6 +104,7 @@ impl Binder {
             },
             surroundings: ctx.session.clone(),
             cancel: ctx.cancel.clone(),
+            given: ctx.locked_rows.clone(),
         }
     }
 
@@ -164,7 +165,7 @@ impl Binder {
             style,
             functions,
             system,
-            target: None,
+            targets: Vec::new(),
             made: Vec::new(),
             planners,
             cancel,
@@ -193,7 +194,7 @@ impl Binder {
             style: self.style.clone(),
             functions: self.functions.clone(),
             system: self.system.clone(),
-            target: None,
+            targets: Vec::new(),
             made: Vec::new(),
             planners,
             cancel: self.cancel.clone(),
@@ -208,7 +209,7 @@ impl Binder {
 
     /// Scans of this table also give where each row is.
     pub(crate) fn with_target(mut self, table: TableId) -> Binder {
-        self.target = Some(table);
+        self.targets.push(table);
         self
     }
 
@@ -259,7 +260,7 @@ impl Binder {
         }
         Ok(match self.relation(name)? {
             Relation::Table(table) => {
-                let is_target = self.target == Some(table.id);
+                let is_target = self.targets.contains(&table.id);
                 Columns::Table(table, is_target)
             }
             Relation::View(view) => Columns::View(view),
@@ -278,7 +279,7 @@ impl Binder {
         }
         match self.relation(name)? {
             Relation::Table(table) => {
-                let with_row_refs = self.target == Some(table.id);
+                let with_row_refs = self.targets.contains(&table.id);
                 Ok(CollectionTable::new(table, with_row_refs))
             }
             Relation::View(view) => self.view(&view),

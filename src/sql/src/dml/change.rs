@@ -366,19 +366,7 @@ pub(crate) async fn run_change(
 ) -> Result<Outcome> {
     let mut attempt = 0;
     let (rows, batch, memory) = loop {
-        // The parts of one statement see the same rows, which are not those of a new snapshot.
-        let kept = match ctx.modifying_cte {
-            None => change.kept.run(ctx, &change.plan, params, types).await?,
-            Some(_) => None,
-        };
-        let found = match kept {
-            Some(rows) => rows,
-            None => {
-                let binder = Binder::new(ctx, &[]);
-                let plan = binder.fill(change.plan.clone(), params, types)?;
-                Rows::Stream(binder.start(&plan).await?)
-            }
-        };
+        let found = change.kept.rows(ctx, &change.plan, params, types).await?;
         let mut held = Held::new(ctx.cluster.memory(), "rows to change");
         let schema = match &found {
             Rows::Stream(stream) => stream.schema(),
@@ -446,10 +434,9 @@ impl BoundChange {
         &self.plan
     }
 
-    /// Whether it means the same in every statement, as far as that shows: what it checks rows by may call anything.
+    /// Whether it means the same in every statement: checks and RETURNING call their functions anew each time.
     pub(crate) fn is_settled(&self) -> bool {
-        let checks_nothing = self.checks.as_ref().is_none_or(RowChecks::is_empty);
-        self.returning.is_none() && checks_nothing && is_settled(&self.plan)
+        is_settled(&self.plan)
     }
 
     /// The physical plan of that query.

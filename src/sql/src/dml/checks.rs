@@ -92,15 +92,6 @@ impl RowChecks {
         Ok(RecordBatch::try_new_with_options(self.rows.clone(), columns, &options)?)
     }
 
-    /// Whether it looks for NULLs only.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.checks.is_empty()
-            && self.domains.is_empty()
-            && self.generated.is_empty()
-            && self.indexes.is_none()
-            && self.indexed.is_empty()
-    }
-
     /// The rows with their generated columns, checked.
     pub(crate) fn completed(&self, batch: RecordBatch) -> Result<RecordBatch> {
         self.completed_in_part(batch, |_| true)

@@ -20,7 +20,7 @@ pub(crate) enum Constant<'a> {
     Vector(&'a str),
     /// `'…'` that is compared: of whichever type its place wants, like a parameter of which nothing is said.
     Text(&'a str),
-    /// A whole number that is compared, or added to something by an UPDATE.
+    /// A whole number that is compared, is an OFFSET, or is added to something by an UPDATE.
     Number(&'a str),
     /// `'…'` that is a value of an INSERT: what its column reads.
     Value(&'a str),
@@ -182,6 +182,8 @@ impl After {
             After::Low if word.eq_ignore_ascii_case("and") => After::Comparison,
             After::Frame if word.eq_ignore_ascii_case("between") => After::Other,
             _ if word.eq_ignore_ascii_case("in") => After::In,
+            // Pages share a plan.
+            _ if word.eq_ignore_ascii_case("offset") => After::Comparison,
             _ if word.eq_ignore_ascii_case("between") => After::Between,
             _ if ["rows", "range", "groups"].iter().any(|unit| word.eq_ignore_ascii_case(unit)) => {
                 After::Frame
@@ -285,6 +287,7 @@ pub(crate) fn lift(query: &str) -> Option<Lifted<'_>> {
                     (Part::Rows, ")" | "]") => depth = depth.saturating_sub(1),
                     // RETURNING and ON CONFLICT evaluate more once rows are written: if that fails, they cannot run again the usual way.
                     (Part::Rows, word) if depth == 0 && word != "," => return None,
+                    (_, word) if word.eq_ignore_ascii_case("returning") => return None,
                     _ => {}
                 }
                 if part == Part::Rows {
@@ -501,7 +504,7 @@ mod tests {
             "select a -> 'b', a ->> 'c', a @> 'd', a || 'e' from t where b",
             "select a = 1.5, b = 1e3, c = 0x1f, d = -1::int2, e =-1, f = date '2000-01-01' from t",
             "select a = 99999999999999999999 from t",
-            "select a = E'b', c = 'it''s' from t limit 3 offset 1",
+            "select a = E'b', c = 'it''s' from t limit 3",
             "select a = 'foo'\n'bar'",
             "select a = 1 'bar'",
             "select a in (select 1), in 1, in, 2, between and 3, a not in ((1)) from t order by 1",

@@ -1,6 +1,7 @@
 //! Plans that a prepared query keeps from one run to the next. The first run has a plan of its own, made for its parameters'
 //! values; from the second on there is one with slots for them, if a query of its kind can have one.
 
+use super::page::{Page, rows_for, serves, sliced};
 use super::settled::{is_settled, placeholder, time_of, without_clocks};
 use crate::backends::PlanCounts;
 use crate::bind::{Binder, cast_scalar, cast_style, fixed_size, param_index};
@@ -11,12 +12,13 @@ use datafusion::error::Result as DfResult;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, Limit, LogicalPlan, ScalarUDF};
+use datafusion::logical_expr::utils::{conjunction, split_conjunction};
+use datafusion::logical_expr::{Expr, Limit, LogicalPlan, ScalarUDF, lit};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use parking_lot::Mutex;
 use quiver_base::{Result, SqlType};
-use quiver_exec::{ReadyPlan, Rows, Slot};
+use quiver_exec::{ReadyPlan, Rows, Slot, bounds_rank, may_read_ahead};
 use quiver_types::{CastContext, from_datafusion, to_datafusion, without_modifier};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -51,8 +53,10 @@ enum State {
 struct Kept {
     ready: ReadyPlan,
     slots: Vec<SlotType>,
-    /// Parameters of LIMIT and OFFSET: their values are part of the plan.
+    /// Parameters of LIMIT and OFFSET, and bounds of ranks: their values are part of the plan.
     limits: Vec<(usize, ScalarValue)>,
+    /// The query's own OFFSET and LIMIT if they vary, and how many rows the plan gives in their place.
+    page: Option<(Page, usize)>,
     /// Parameters that the plan takes for one, as they had the same vector.
     equal: Vec<(usize, usize)>,
 }
@@ -78,7 +82,9 @@ impl KeptPlan {
         // Puts the plan back however the run ends.
         let lent = Lent { home: self.clone(), kept: Some(kept), refused: false };
         let Some(kept) = lent.kept.as_ref().filter(|kept| kept.is_for(values)) else { return Ok(None) };
+        let page = kept.page.as_ref().map(|(page, _)| page.rows(values)).transpose()?;
         let rows = if kept.ready.reads_nothing() {
+            self.kept.fetch_add(1, Ordering::Relaxed);
             let values = kept.values(ctx, values, types)?;
             Rows::Batches(vec![kept.ready.row(values)?])
         } else {
@@ -86,33 +92,40 @@ impl KeptPlan {
             if !kept.ready.fits(&context)? {
                 return Ok(None);
             }
+            self.kept.fetch_add(1, Ordering::Relaxed);
             let values = kept.values(ctx, values, types)?;
             match ctx.engine.run_ready(&kept.ready, context, values)? {
                 Rows::Stream(stream) => Rows::Stream(lent.until_end_of(stream)),
                 all => all,
             }
         };
-        self.kept.fetch_add(1, Ordering::Relaxed);
-        Ok(Some(rows))
+        Ok(Some(match page {
+            Some(page) => sliced(rows, page),
+            None => rows,
+        }))
     }
 
-    /// The same, but it may make the plan first. `None`: the query is to be planned for this run.
-    pub(crate) async fn run(
+    /// Runs a query: by the plan that is here, by one that is made to be kept, or by one for this run.
+    pub(crate) async fn rows(
         self: &Arc<Self>,
         ctx: &StatementContext<'_>,
         plan: &LogicalPlan,
         values: &[ScalarValue],
         types: &[SqlType],
-    ) -> Result<Option<Rows>> {
-        let mut rows = self.run_at_hand(ctx, values, types)?;
-        if rows.is_none() {
-            self.prepare(ctx, plan, values, types).await;
-            rows = self.run_at_hand(ctx, values, types)?;
-        }
-        if rows.is_none() {
+    ) -> Result<Rows> {
+        // The parts of one statement see the same rows, which are not those of a new snapshot.
+        if ctx.modifying_cte.is_none() {
+            if let Some(rows) = self.run_at_hand(ctx, values, types)? {
+                return Ok(rows);
+            }
+            Box::pin(self.prepare(ctx, plan, values, types)).await;
+            if let Some(rows) = self.run_at_hand(ctx, values, types)? {
+                return Ok(rows);
+            }
             self.made.fetch_add(1, Ordering::Relaxed);
         }
-        Ok(rows)
+        let binder = Binder::new(ctx, &[]);
+        Ok(Rows::Stream(binder.start(&binder.fill(plan.clone(), values, types)?).await?))
     }
 
     pub(crate) fn counts(&self) -> PlanCounts {
@@ -127,9 +140,13 @@ impl KeptPlan {
         values: &[ScalarValue],
         types: &[SqlType],
     ) {
-        let (State::Here(_) | State::Wanted) = self.take() else { return };
+        let limits_vary = match self.take() {
+            State::Here(old) => old.page.is_some() || !old.has_limits(values),
+            State::Wanted => false,
+            _ => return,
+        };
         let mut lent = Lent { home: self.clone(), kept: None, refused: false };
-        lent.kept = make(ctx, plan, values, types).await.map(Box::new);
+        lent.kept = make(ctx, plan, values, types, limits_vary).await.map(Box::new);
         lent.refused = lent.kept.is_none();
     }
 
@@ -193,8 +210,16 @@ impl Drop for Lent {
 impl Kept {
     /// Whether what the plan was made for holds of these values.
     fn is_for(&self, values: &[ScalarValue]) -> bool {
-        self.limits.iter().all(|(param, value)| values.get(*param) == Some(value))
+        self.has_limits(values)
             && self.equal.iter().all(|(param, first)| values.get(*param) == values.get(*first))
+            && self
+                .page
+                .as_ref()
+                .is_none_or(|(page, planned)| page.rows(values).is_ok_and(|page| serves(*planned, &page)))
+    }
+
+    fn has_limits(&self, values: &[ScalarValue]) -> bool {
+        self.limits.iter().all(|(param, value)| values.get(*param) == Some(value))
     }
 
     /// A value a slot.
@@ -236,13 +261,18 @@ async fn make(
     plan: &LogicalPlan,
     values: &[ScalarValue],
     types: &[SqlType],
+    limits_vary: bool,
 ) -> Option<Kept> {
     if values.len() > PARAMS_MAX || !is_settled(plan) {
         return None;
     }
     let binder = Binder::new(ctx, &[]);
     let equal = equal_vectors(values, types);
-    let plan = with_one_for_equal(plan.clone(), &equal).ok()?;
+    let (plan, page) = match limits_vary.then(|| for_pages(plan, values)).flatten() {
+        Some((plan, page)) => (plan, Some(page)),
+        None => (plan.clone(), None),
+    };
+    let plan = with_one_for_equal(plan, &equal).ok()?;
     let (plan, limits) = with_limits(&binder, plan, values, types).ok()?;
     let (plan, clocks) = without_clocks(plan).ok()?;
     let slot_type = |slot: &Slot| {
@@ -261,7 +291,16 @@ async fn make(
     let expected = |slot: &Slot| slot_type(slot)?.value(ctx, values, types).ok();
     let (ready, slots) = ctx.engine.ready(&binder.state, &plan, &expected).await.ok()??;
     let slots = slots.iter().map(slot_type).collect::<Option<Vec<_>>>()?;
-    Some(Kept { ready, slots, limits, equal })
+    Some(Kept { ready, slots, limits, page, equal })
+}
+
+/// A query with a limit as one for the rows up to its page and some more, if these cost little and change nothing.
+fn for_pages(plan: &LogicalPlan, values: &[ScalarValue]) -> Option<(LogicalPlan, (Page, usize))> {
+    let LogicalPlan::Limit(limit) = plan else { return None };
+    let page = Page::of(limit).filter(|_| may_read_ahead(&limit.input))?;
+    let rows = rows_for(&page.rows(values).ok()?);
+    let fetch = Some(Box::new(lit(i64::try_from(rows).ok()?)));
+    Some((LogicalPlan::Limit(Limit { skip: None, fetch, input: limit.input.clone() }), (page, rows)))
 }
 
 /// Parameters with the same vector as an earlier one, and that one. Drivers send a vector for each place where a query has it, while a rank, a limit and a
@@ -304,7 +343,7 @@ fn with_one_for_equal(plan: LogicalPlan, equal: &[(usize, usize)]) -> DfResult<L
 
 type Limits = Vec<(usize, ScalarValue)>;
 
-/// The plan with numbers in LIMIT and OFFSET.
+/// The plan with numbers in LIMIT and OFFSET, and in conditions on ranks that do the same.
 fn with_limits(
     binder: &Binder,
     plan: LogicalPlan,
@@ -330,6 +369,24 @@ fn with_limits(
         LogicalPlan::Limit(limit) => {
             let (skip, fetch) = (filled(limit.skip)?, filled(limit.fetch)?);
             Ok(Transformed::yes(LogicalPlan::Limit(Limit { skip, fetch, input: limit.input })))
+        }
+        LogicalPlan::Filter(mut filter) => {
+            let conditions = split_conjunction(&filter.predicate);
+            let is_limit = |condition: &&Expr| bounds_rank(condition, &filter.input);
+            if !conditions.iter().any(is_limit) {
+                return Ok(Transformed::no(LogicalPlan::Filter(filter)));
+            }
+            let mut all = Vec::new();
+            for condition in conditions {
+                match is_limit(&condition) {
+                    true => {
+                        all.extend(filled(Some(Box::new(condition.clone())))?.map(|condition| *condition))
+                    }
+                    false => all.push(condition.clone()),
+                }
+            }
+            filter.predicate = conjunction(all).unwrap_or_else(|| lit(true));
+            Ok(Transformed::yes(LogicalPlan::Filter(filter)))
         }
         other => Ok(Transformed::no(other)),
     });

@@ -150,6 +150,7 @@ impl Session {
             cancel: watch.flag.clone(),
             in_block,
             modifying_cte: None,
+            locked_rows: Vec::new(),
             pending: &mut transaction.pending,
             notices,
         })

@@ -6,16 +6,20 @@ use crate::outcome::{Outcome, Tag};
 use crate::parser::without_marks;
 use crate::statement::Bound;
 use crate::statement::long_lists::without_long_lists;
+use crate::statement::plan_line::{WIDTH, brief, wrapped};
 use arrow::array::{ArrayRef, RecordBatch, StringArray};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
+use datafusion::physical_plan::metrics::MetricValue;
+use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::{DisplayFormatType, ExecutionPlan};
 use datafusion::sql::sqlparser::ast::{self, UtilityOption};
 use futures::TryStreamExt;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_exec::Rows;
+use quiver_exec::{Rows, plan_for_each_row};
 use quiver_types::from_datafusion;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -27,6 +31,8 @@ pub(crate) struct ExplainOptions {
     analyze: bool,
     verbose: bool,
     json: bool,
+    /// COSTS OFF: without the rows that are expected.
+    hides_estimates: bool,
 }
 
 impl ExplainOptions {
@@ -67,7 +73,8 @@ fn apply(options: &mut ExplainOptions, option: &UtilityOption) -> Result<()> {
             }
             None => return Err(Error::new(SqlState::SYNTAX_ERROR, "format requires a parameter")),
         },
-        "buffers" | "costs" | "timing" | "summary" | "settings" | "wal" | "generic_plan" => {}
+        "costs" => options.hides_estimates = !on,
+        "buffers" | "timing" | "summary" | "settings" | "wal" | "generic_plan" => {}
         other => {
             return Err(Error::new(
                 SqlState::SYNTAX_ERROR,
@@ -113,8 +120,11 @@ pub(crate) async fn execute(
 
 struct Explained {
     nodes: Option<Arc<dyn ExecutionPlan>>,
+    /// Operators that run a plan for each row, with that plan.
+    inner: Vec<[Arc<dyn ExecutionPlan>; 2]>,
     analyzed: bool,
     verbose: bool,
+    hides_estimates: bool,
     planning_ms: f64,
     execution_ms: f64,
     rows: usize,
@@ -132,8 +142,10 @@ async fn explain(
     let binder = Binder::new(ctx, &[]);
     let mut explained = Explained {
         nodes: None,
+        inner: Vec::new(),
         analyzed: options.analyze,
         verbose: options.verbose,
+        hides_estimates: options.hides_estimates,
         planning_ms: 0.0,
         execution_ms: 0.0,
         rows: 0,
@@ -156,6 +168,16 @@ async fn run(
     let physical = binder.engine.plan(&binder.state, &plan).await?;
     explained.planning_ms = start.elapsed().as_secs_f64() * 1000.0;
     explained.nodes = Some(physical.clone());
+    let mut left = vec![physical.clone()];
+    while let Some(node) = left.pop() {
+        left.extend(node.children().into_iter().cloned());
+        if let Some(inner) =
+            Box::pin(plan_for_each_row(&node, &binder.state)).await.map_err(from_datafusion)?
+        {
+            left.push(inner.clone());
+            explained.inner.push([node, inner]);
+        }
+    }
     if explained.analyzed {
         let start = Instant::now();
         let stream = binder.engine.run(&binder.state, physical)?;
@@ -201,6 +223,37 @@ fn describe(node: &Arc<dyn ExecutionPlan>, analyzed: bool, verbose: bool) -> Str
     text
 }
 
+/// A node's line of the plain text format, and those with what a scan or a search has counted.
+fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize) -> (String, Vec<String>) {
+    let metrics = node.metrics().filter(|_| how.analyzed).unwrap_or_default().aggregate_by_name();
+    let rows =
+        [("expected", expected_rows(node).filter(|_| !how.hides_estimates)), ("rows", metrics.output_rows())];
+    let rows: Vec<String> =
+        rows.iter().filter_map(|(name, rows)| Some(format!("{name}={}", (*rows)?))).collect();
+    let rows = if rows.is_empty() { String::new() } else { format!("  ({})", rows.join(" ")) };
+    let mut text = describe(node, false, true);
+    if let Some(at) = text.find(", run=[").filter(|_| how.inner_of(node).is_some()) {
+        text.truncate(at);
+    }
+    let (text, searched) = match text.rfind(", searched=[") {
+        Some(at) => (&text[..at], Some(text[at + 2..].to_owned())),
+        None => (text.as_str(), None),
+    };
+    let line = brief(node.as_ref(), text, width.saturating_sub(rows.len())) + &rows;
+    let reads_table = matches!(node.name(), "CollectionScanExec" | "VectorTopKExec" | "OptimisticTopKExec");
+    let metrics = metrics.sorted_for_display();
+    let is_told = |value: &&MetricValue| {
+        let is_own = matches!(
+            value,
+            MetricValue::Count { .. } | MetricValue::Time { .. } | MetricValue::ElapsedCompute(_)
+        );
+        reads_table && is_own && value.as_usize() > 0
+    };
+    let counts = metrics.iter().map(|metric| metric.value()).filter(is_told);
+    let counts = counts.map(|value| format!("{}={value}", value.name()));
+    (line, wrapped(searched.into_iter().chain(counts), width.saturating_sub(2)))
+}
+
 impl Explained {
     fn lines(&self, head: Option<&str>) -> Vec<String> {
         let mut lines = Vec::new();
@@ -224,14 +277,29 @@ impl Explained {
 
     fn walk(&self, node: &Arc<dyn ExecutionPlan>, depth: usize, lines: &mut Vec<String>) {
         let node = shown(node);
+        let only_moves_rows =
+            node.is::<RepartitionExec>() || node.is::<CoalescePartitionsExec>() && node.fetch().is_none();
+        if only_moves_rows && !self.verbose {
+            return self.walk(node.children()[0], depth, lines);
+        }
         let indent = match depth {
             0 => String::new(),
-            depth => format!("{}->  ", " ".repeat(6 * depth - 4)),
+            depth => format!("{}->  ", " ".repeat(if self.verbose { 6 * depth - 4 } else { 2 * depth })),
         };
-        lines.push(format!("{indent}{}", describe(node, self.analyzed, self.verbose)));
-        for child in node.children() {
+        let (line, counts) = match self.verbose {
+            true => (describe(node, self.analyzed, true), Vec::new()),
+            false => describe_briefly(node, self, WIDTH.saturating_sub(indent.len()).max(WIDTH / 2)),
+        };
+        lines.push(format!("{indent}{line}"));
+        lines.extend(counts.iter().map(|counts| format!("{}  {counts}", " ".repeat(indent.len()))));
+        for child in node.children().into_iter().chain(self.inner_of(node)) {
             self.walk(child, depth + 1, lines);
         }
+    }
+
+    /// The plan that a node runs for each row.
+    fn inner_of(&self, node: &Arc<dyn ExecutionPlan>) -> Option<&Arc<dyn ExecutionPlan>> {
+        self.inner.iter().find(|[outer, _]| Arc::ptr_eq(outer, node)).map(|[_, inner]| inner)
     }
 
     fn json(&self, head: Option<&str>) -> Value {

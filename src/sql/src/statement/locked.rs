@@ -1,47 +1,43 @@
-//! FOR UPDATE and FOR SHARE in a subquery or a WITH query: its rows are found and locked before the statement around it runs, which
+//! Statements with FOR UPDATE or FOR SHARE. The rows of such a subquery or WITH query are found and locked before the statement around it runs, which
 //! then reads them from memory. So workers take jobs from a table that is a queue without waiting for each other.
 
 use super::with::{select_all_of, told_apart};
-use crate::bind::Binder;
+use super::{Bound, bind_by, rows_of, run_bound};
+use crate::bind::{Binder, conform};
 use crate::context::StatementContext;
-use crate::dml::Held;
-use crate::dml::{lock_selected, locked_tables, without_row_columns};
+use crate::dml::{BoundLocking, bind_locking};
+use crate::outcome::{Outcome, Tag};
 use crate::parser::folded;
-use datafusion::catalog::MemTable;
+use crate::plan_cache::KeptPlan;
+use arrow::datatypes::SchemaRef;
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{
     ObjectName, Query, Statement, Visit, VisitMut, Visitor, VisitorMut, visit_relations,
 };
 use quiver_base::{Result, SqlType};
-use quiver_exec::Rows;
-use quiver_types::from_datafusion;
+use quiver_cluster::Table;
+use quiver_exec::WorkTable;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// Begins the names that stand for locked rows in a statement.
 const LOCKED: &str = "\u{1}locked";
 
-/// Whether a query within a statement locks rows.
-pub(crate) fn locks_within(statement: &Statement) -> bool {
-    // What is only explained locks nothing.
-    if matches!(statement, Statement::Explain { .. }) {
-        return false;
-    }
-    struct Locks {
-        /// The next query is the statement itself.
-        is_own: bool,
-    }
+/// Whether a statement, or a query within it, locks rows.
+pub(super) fn locks_rows(statement: &Statement) -> bool {
+    struct Locks;
     impl Visitor for Locks {
         type Break = ();
 
         fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
-            match std::mem::take(&mut self.is_own) || query.locks.is_empty() {
+            match query.locks.is_empty() {
                 true => ControlFlow::Continue(()),
                 false => ControlFlow::Break(()),
             }
         }
     }
-    Visit::visit(statement, &mut Locks { is_own: begins_with_own(statement) }).is_break()
+    // What is only explained locks nothing.
+    !matches!(statement, Statement::Explain { .. }) && Visit::visit(statement, &mut Locks).is_break()
 }
 
 /// Whether the first query is the statement's own, whose columns take the types that are asked of them.
@@ -49,50 +45,92 @@ fn begins_with_own(statement: &Statement) -> bool {
     matches!(statement, Statement::Query(_) | Statement::Insert(_))
 }
 
-/// Locks the rows of the queries within a statement. Returns the statement that reads them, with its binder, and the rows.
-pub(crate) async fn read_locked(
-    ctx: &mut StatementContext<'_>,
-    statement: &Statement,
-    values: &[ScalarValue],
-    types: &[SqlType],
-) -> Result<(Statement, Binder, Held)> {
-    let declared: Vec<_> = types.iter().cloned().map(Some).collect();
-    let mut statement = statement.clone();
-    let mut taken = Taken {
-        binder: Binder::new(ctx, &declared),
-        is_own: begins_with_own(&statement),
-        with: Vec::new(),
-        queries: Vec::new(),
-    };
-    // The closure never stops.
-    let _ = VisitMut::visit(&mut statement, &mut taken);
-    let mut held = Held::new(ctx.cluster.memory(), "locked rows");
-    let mut tables = Vec::new();
-    for (number, mut query) in taken.queries.into_iter().enumerate() {
-        for table in locked_tables(ctx, &query)? {
-            ctx.txn.lock_for_write(&table).await?;
+/// A statement that locks rows, bound to do so.
+#[derive(Debug)]
+pub(super) struct BoundLocks {
+    /// The queries within it, each with the columns that the rest knows it by.
+    within: Vec<(BoundLocking, SchemaRef)>,
+    rest: Rest,
+}
+
+/// The statement without the queries within it that lock rows.
+#[derive(Debug)]
+enum Rest {
+    /// It locks rows itself.
+    Locking(Box<BoundLocking>),
+    Other(Box<Bound>, Arc<KeptPlan>),
+}
+
+impl BoundLocks {
+    /// Of a statement whose parameters have these types.
+    pub(super) fn of(
+        ctx: &StatementContext<'_>,
+        statement: &Statement,
+        types: &[SqlType],
+    ) -> Result<BoundLocks> {
+        let declared: Vec<_> = types.iter().cloned().map(Some).collect();
+        let mut statement = statement.clone();
+        let mut taken = Taken {
+            binder: Binder::new(ctx, &declared),
+            is_own: begins_with_own(&statement),
+            with: Vec::new(),
+            queries: Vec::new(),
+        };
+        // The closure never stops.
+        let _ = VisitMut::visit(&mut statement, &mut taken);
+        let (mut binder, mut within) = (taken.binder, Vec::new());
+        for (number, query) in taken.queries.iter().enumerate() {
+            let locking = bind_locking(&binder, query, types.len())?;
+            let schema = told_apart(&locking.schema);
+            binder.add_made(format!("{LOCKED}{number}"), Arc::new(WorkTable::given(number, schema.clone())));
+            within.push((locking, schema));
         }
-        let restricted = lock_selected(ctx, &query, values, types).await?;
-        let mut binder = Binder::new(ctx, &declared);
-        if let Some(restricted) = restricted {
-            binder = binder.with_target(restricted.table.id);
-            query = restricted.query;
+        let rest = match &statement {
+            Statement::Query(query) if !query.locks.is_empty() => {
+                Rest::Locking(Box::new(bind_locking(&binder, query, types.len())?))
+            }
+            other => Rest::Other(Box::new(bind_by(&binder, other)?), Arc::default()),
+        };
+        Ok(BoundLocks { within, rest })
+    }
+
+    /// The tables whose rows it locks or writes.
+    pub(super) fn targets(&self) -> Vec<Arc<Table>> {
+        let mut tables: Vec<_> = self.within.iter().flat_map(|(locking, _)| locking.tables()).collect();
+        match &self.rest {
+            Rest::Locking(locking) => tables.extend(locking.tables()),
+            Rest::Other(bound, _) => tables.extend(bound.targets()),
         }
-        query.locks.clear();
-        let plan = without_row_columns(binder.bind(&query)?.plan)?;
-        let schema = told_apart(plan.schema().as_arrow());
-        let plan = binder.fill(plan, values, types)?;
-        let known = held.batches.len();
-        held.extend(Rows::Stream(binder.start(&plan).await?)).await?;
-        let rows = held.batches[known..].iter().map(|batch| crate::bind::conform(batch, &schema));
-        let rows = MemTable::try_new(schema.clone(), vec![rows.collect::<Result<Vec<_>>>()?]);
-        tables.push((format!("{LOCKED}{number}"), Arc::new(rows.map_err(from_datafusion)?)));
+        tables
     }
-    let mut binder = Binder::new(ctx, &declared);
-    for (name, rows) in tables {
-        binder.add_made(name, rows);
+
+    /// Runs it, once its [targets](Self::targets) are locked.
+    pub(super) async fn run(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        values: &[ScalarValue],
+        types: &[SqlType],
+    ) -> Result<Outcome> {
+        let mut memory = Vec::new();
+        // A DO block runs several statements with one context.
+        ctx.locked_rows.clear();
+        for (locking, schema) in &self.within {
+            let rows = locking.run(ctx, values, types).await?;
+            ctx.locked_rows
+                .push(rows.batches.iter().map(|batch| conform(batch, schema)).collect::<Result<_>>()?);
+            memory.push(rows.memory);
+        }
+        match &self.rest {
+            Rest::Locking(locking) => {
+                let rows = locking.run(ctx, values, types).await?.into_rows(&locking.schema);
+                Ok(Outcome::Rows { schema: locking.schema.clone(), rows, tag: Tag::Counted("SELECT") })
+            }
+            Rest::Other(bound, kept) => match bound.as_ref() {
+                Bound::Query(query) => rows_of(query, kept.rows(ctx, &query.plan, values, types).await?),
+                other => run_bound(ctx, other, values, types).await,
+            },
+        }
     }
-    Ok((statement, binder, held))
 }
 
 /// Takes the queries that lock rows out of a statement. One that reads rows of the query around it, or an earlier WITH query, cannot run

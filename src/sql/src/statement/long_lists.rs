@@ -1,9 +1,9 @@
 //! Lines of a plan that people can read: of long lists, such as a hundred columns or the numbers of a vector, the first are shown.
 
 /// Longer lists are cut.
-const ITEMS_MAX: usize = 12;
+const ITEMS_MAX: usize = 6;
 /// What is left of them.
-const ITEMS_SHOWN: usize = 8;
+const ITEMS_SHOWN: usize = 3;
 
 /// What a bracket has begun.
 struct Open {
@@ -57,14 +57,11 @@ mod tests {
     fn long_lists_are_cut_and_others_stay() {
         let numbers = |count: usize| (0..count).map(|it| it.to_string()).collect::<Vec<_>>().join(", ");
         let list = format!("columns=[{}], filter=f(a, b) = 3", numbers(100));
-        let short = "columns=[0, 1, 2, 3, 4, 5, 6, 7, … 92 more], filter=f(a, b) = 3";
+        let short = "columns=[0, 1, 2, … 97 more], filter=f(a, b) = 3";
         assert_eq!(without_long_lists(&list), short);
         let within = format!("expr=[f(v, [{}]) as d, id as id]", numbers(16));
-        assert_eq!(
-            without_long_lists(&within),
-            "expr=[f(v, [0, 1, 2, 3, 4, 5, 6, 7, … 8 more]) as d, id as id]"
-        );
-        for same in [format!("[{}]", numbers(12)), format!("f({})", numbers(50)), "a = [, 1]) [".to_owned()] {
+        assert_eq!(without_long_lists(&within), "expr=[f(v, [0, 1, 2, … 13 more]) as d, id as id]");
+        for same in [format!("[{}]", numbers(6)), format!("f({})", numbers(50)), "a = [, 1]) [".to_owned()] {
             assert_eq!(without_long_lists(&same), same);
         }
     }

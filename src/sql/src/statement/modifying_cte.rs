@@ -9,7 +9,6 @@ use crate::outcome::Outcome;
 use crate::statement::{Bound, run_bound};
 use arrow::array::RecordBatch;
 use datafusion::catalog::MemTable;
-use datafusion::sql::sqlparser::ast::Statement;
 use quiver_base::{Result, SqlType};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -39,7 +38,6 @@ pub(crate) struct Part {
 /// Runs one.
 pub(crate) async fn run_with(
     ctx: &mut StatementContext<'_>,
-    statement: &Statement,
     with: &BoundWith,
     params: &[ParamValue],
     types: &[SqlType],
@@ -53,7 +51,7 @@ pub(crate) async fn run_with(
             is_outdated: false,
             memory: Vec::new(),
         });
-        let outcome = run_parts(ctx, statement, with, params, types).await;
+        let outcome = run_parts(ctx, with, params, types).await;
         with.forget().await;
         let modifying_cte = ctx.modifying_cte.take();
         if !modifying_cte.is_some_and(|modifying_cte| modifying_cte.is_outdated) {
@@ -69,17 +67,16 @@ pub(crate) async fn run_with(
 
 async fn run_parts(
     ctx: &mut StatementContext<'_>,
-    statement: &Statement,
     with: &BoundWith,
     params: &[ParamValue],
     types: &[SqlType],
 ) -> Result<Outcome> {
     for part in with.parts.iter().filter(|part| part.is_read) {
-        part.run(ctx, statement, params, types).await?;
+        part.run(ctx, params, types).await?;
     }
-    let outcome = Box::pin(run_bound(ctx, statement, &with.main, params, types)).await?;
+    let outcome = Box::pin(run_bound(ctx, &with.main, params, types)).await?;
     for part in with.parts.iter().filter(|part| !part.is_read) {
-        part.run(ctx, statement, params, types).await?;
+        part.run(ctx, params, types).await?;
     }
     Ok(outcome)
 }
@@ -88,11 +85,10 @@ impl Part {
     async fn run(
         &self,
         ctx: &mut StatementContext<'_>,
-        statement: &Statement,
         params: &[ParamValue],
         types: &[SqlType],
     ) -> Result<()> {
-        let outcome = Box::pin(run_bound(ctx, statement, &self.bound, params, types)).await?;
+        let outcome = Box::pin(run_bound(ctx, &self.bound, params, types)).await?;
         if let (Outcome::Rows { rows, .. }, Some(kept)) = (outcome, &self.rows) {
             let mut held = Held::new(ctx.cluster.memory(), "rows of a WITH query");
             held.extend(rows).await?;

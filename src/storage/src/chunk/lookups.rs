@@ -2,10 +2,10 @@
 
 use super::Chunk;
 use crate::lookup::key_index::{KeyIndex, KeyIndexBuilder};
-use crate::lookup::ordered::{OrderBuilder, OrderIndex, Orders};
 use crate::lookup::{Coded, Lookups};
-use crate::{LookupCode, LookupDef, OrderDef, OrderKey, TableLayout};
-use quiver_base::{Result, SqlState};
+use crate::ordered::{OrderBuilder, OrderIndex, Orders};
+use crate::{LookupCode, LookupDef, OrderDef, TableLayout};
+use quiver_base::Result;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -29,7 +29,9 @@ impl Coded for Chunk {
     }
 
     fn codes(&self, layout: &TableLayout, def: LookupDef, code: LookupCode) -> Result<Option<Arc<KeyIndex>>> {
-        let Some(memory) = self.budget().filter(|_| self.len() >= ROWS_MIN) else { return Ok(None) };
+        if self.len() < ROWS_MIN {
+            return Ok(None);
+        }
         // To look at what is computed takes longer than to index it.
         let is_cheap = code != LookupCode::Items && layout.computed(def.column).is_none();
         if is_cheap && self.lookups.looks.fetch_add(1, Ordering::Relaxed) < LOOKS_PER_INDEX {
@@ -37,7 +39,7 @@ impl Coded for Chunk {
         }
         let made = self.lookups.made.get_or_init(Box::default);
         let index = made.get((def.id, def.column, code), || {
-            let mut builder = KeyIndexBuilder::new(memory);
+            let mut builder = KeyIndexBuilder::new(self.budget());
             builder.add_codes(&self.column(layout, def.column, 0..self.len())?, code, 0)?;
             Ok(Arc::new(builder.build(self.len() as u32)?))
         });
@@ -46,30 +48,19 @@ impl Coded for Chunk {
 }
 
 impl Chunk {
-    /// The rows in an index's order; `None` if it is better to look at all.
-    pub(crate) fn order(&self, layout: &TableLayout, def: &OrderDef) -> Result<Option<Arc<OrderIndex>>> {
-        if def.is_lookup {
-            let lookup = layout.lookups.iter().find(|lookup| lookup.id == def.id);
-            let codes =
-                lookup.map(|lookup| Coded::codes(self, layout, *lookup, LookupCode::Order)).transpose()?;
-            return Ok(codes.flatten().map(|index| Arc::new(OrderIndex::of_lookup(index))));
-        }
-        let Some(memory) = self.budget().filter(|_| self.len() >= ROWS_MIN) else { return Ok(None) };
-        if self.lookups.looks.fetch_add(1, Ordering::Relaxed) < LOOKS_PER_INDEX {
-            return Ok(None);
-        }
-        let made = self.lookups.orders.get_or_init(Box::default);
-        let index = made.get(def.id, || {
-            let column = |key: &OrderKey| self.column(layout, key.column, 0..self.len());
-            let mut builder = OrderBuilder::new(memory);
-            builder.add(def, &def.keys.iter().map(column).collect::<Result<Vec<_>>>()?)?;
-            Ok(Arc::new(builder.build(def, self.len() as u32)?))
-        });
-        match index {
-            // What there is no memory for is looked at instead.
-            Err(error) if error.state() == SqlState::OUT_OF_MEMORY => Ok(None),
-            index => index.map(Some),
-        }
+    /// Whether filters have looked at all rows so often that an ordered index pays.
+    pub(crate) fn is_worth_sorting(&self) -> bool {
+        self.len() >= ROWS_MIN && self.lookups.looks.fetch_add(1, Ordering::Relaxed) >= LOOKS_PER_INDEX
+    }
+
+    /// The rows in an index's order.
+    pub(crate) fn order(&self, layout: &TableLayout, def: &OrderDef) -> Result<Arc<OrderIndex>> {
+        self.lookups.orders.get_or_init(Box::default).get(def.id, || {
+            let columns = def.columns().map(|id| self.column(layout, id, 0..self.len()));
+            let mut builder = OrderBuilder::new(self.budget());
+            builder.add(def, &columns.collect::<Result<Vec<_>>>()?)?;
+            Ok(Arc::new(builder.build()?))
+        })
     }
 }
 
@@ -82,6 +73,7 @@ mod tests {
     use crate::testing::{KEY, Row, layout, rows};
     use arrow::array::{ArrayRef, Int64Array};
     use quiver_base::{MemoryBudget, Timestamp};
+    use std::ops::Bound;
     use std::sync::Arc;
 
     fn keys(values: Vec<Option<i64>>) -> ArrayRef {
@@ -105,8 +97,15 @@ mod tests {
         assert_eq!(find(Allowed::Values(keys(vec![Some(7)]))), Some(vec![7, 107, 207, 307]));
         assert!(budget.used_bytes() > used, "it counts against the limit");
         assert_eq!(find(Allowed::Values(keys(vec![Some(307), None]))), Some(vec![]));
-        assert_eq!(find(Allowed::Between(Some(keys(vec![Some(95)])), None)).unwrap().len(), 20);
-        assert_eq!(find(Allowed::Between(Some(keys(vec![Some(9)])), None)), None, "too many");
+        assert_eq!(
+            find(Allowed::Between(Bound::Included(keys(vec![Some(95)])), Bound::Unbounded)).unwrap().len(),
+            20
+        );
+        assert_eq!(
+            find(Allowed::Between(Bound::Included(keys(vec![Some(9)])), Bound::Unbounded)),
+            None,
+            "too many"
+        );
         assert_eq!(find(Allowed::Null), Some(vec![]));
     }
 }

@@ -148,19 +148,9 @@ impl KeyIndex {
         self.hashes.as_chunks().0.get(at).map_or(u64::MAX, |bytes| u64::from_le_bytes(*bytes))
     }
 
-    /// All codes, ascending, and the positions of their rows.
-    pub(crate) fn in_order(&self) -> (Bytes, Bytes) {
-        (self.hashes.clone(), self.positions.clone())
-    }
-
     /// The position of an entry.
     pub(crate) fn position(&self, at: usize) -> u32 {
         self.positions.as_chunks().0.get(at).map_or(u32::MAX, |bytes| u32::from_le_bytes(*bytes))
-    }
-
-    /// Positions of all entries, in the order of their codes.
-    pub(crate) fn all(&self) -> impl DoubleEndedIterator<Item = u32> + '_ {
-        (0..self.len()).map(|at| self.position(at))
     }
 
     /// Positions of the rows with this hash, ascending.

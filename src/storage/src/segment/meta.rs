@@ -1,8 +1,8 @@
 //! What a manifest says of one segment. Names objects; opens none.
 
 use crate::LookupCode;
-use crate::lookup::ordered::ORDERED;
 use crate::objects::ObjectRef;
+use crate::ordered::ORDERED;
 use crate::segment::RowIds;
 use quiver_base::{ColumnId, IndexId, SegmentId, Timestamp};
 use serde::{Deserialize, Serialize};

@@ -8,8 +8,8 @@ use super::{DeletesRef, LookupFile, Segment, deletes, stored, unique_path};
 use crate::chunk::code_cache::ColumnCodes;
 use crate::key::{KeyEncoder, key_hash};
 use crate::lookup::key_index::{KeyIndex, KeyIndexBuilder};
-use crate::lookup::ordered::{ORDERED, OrderBuilder, OrderIndex};
 use crate::objects::ObjectRef;
+use crate::ordered::{ORDERED, OrderBuilder, OrderIndex};
 use crate::vectors::sparse_vector;
 use crate::{
     Building, ColumnDef, ComputedVectors, Indexed, JobControl, KeyDef, LookupCode, LookupDef, OrderDef,
@@ -235,18 +235,12 @@ impl Segment {
 
     /// The rows in an index's order. A segment that has no file for it makes an index in memory, once.
     pub(crate) fn order(&self, layout: &TableLayout, def: &OrderDef) -> Result<Arc<OrderIndex>> {
-        if def.is_lookup {
-            let lookup = layout.lookups.iter().find(|lookup| lookup.id == def.id);
-            let lookup = lookup.ok_or_else(|| Error::internal(format!("no index {}", def.id)))?;
-            let index = self.lookup_index(layout, *lookup, LookupCode::Order)?;
-            return Ok(Arc::new(OrderIndex::of_lookup(index)));
-        }
         self.parts.orders.get_while(
             def.id,
             |index| index.is_whole(),
             || {
                 let Some(object) = self.meta.order(def.id) else {
-                    return Ok(Arc::new(self.order_codes(layout, def)?.build(def, self.meta.rows)?));
+                    return Ok(Arc::new(self.order_codes(layout, def)?.build()?));
                 };
                 let index = OrderIndex::open(&self.parts.env.objects.map(object)?, self.meta.rows);
                 Ok(Arc::new(index.map_err(|e| named(object, e))?))
@@ -264,12 +258,12 @@ impl Segment {
         let codes = self.order_codes(layout, def)?;
         let path = unique_path(shard, self.meta.id, &def.id.to_string(), "order");
         let mut object = self.parts.env.objects.create(&path)?;
-        codes.write(def, &mut object)?;
+        codes.write(&mut object)?;
         object.finish()
     }
 
     fn order_codes(&self, layout: &TableLayout, def: &OrderDef) -> Result<OrderBuilder> {
-        let columns: Vec<ColumnId> = def.keys.iter().map(|key| key.column).collect();
+        let columns: Vec<ColumnId> = def.columns().collect();
         let mut builder = OrderBuilder::new(&self.parts.env.memory);
         for start in (0..self.meta.rows).step_by(KEY_BATCH_ROWS as usize) {
             let end = self.meta.rows.min(start.saturating_add(KEY_BATCH_ROWS));

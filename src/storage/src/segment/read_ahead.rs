@@ -1,5 +1,6 @@
 //! Columns of which rows are read here and there. A reader for each block of them takes longer than to decode, so that the rest of such a column is decoded
-//! after a few blocks, a row group at a time, if there is room for it.
+//! after a few blocks, a row group at a time, if there is room for it. So are the columns of a large segment that has just been written: it may have
+//! taken the place of segments that were read all the time.
 
 use super::Segment;
 use super::blocks::Blocks;
@@ -14,6 +15,9 @@ const BLOCKS_MIN: u32 = 4;
 /// Blocks of fewer rows have values of more than 256 bytes.
 const BLOCK_ROWS_MIN: u32 = 256;
 
+/// The blocks of a smaller segment are soon decoded by those who want them.
+const NEW_ROWS_MIN: u32 = 65_536;
+
 /// Columns that wait: a thread reads one after the other, and ends when there are none.
 static WAITING: Mutex<Waiting> = Mutex::new(Waiting { columns: VecDeque::new(), is_read: false });
 
@@ -21,9 +25,18 @@ static WAITING: Mutex<Waiting> = Mutex::new(Waiting { columns: VecDeque::new(), 
 const WAITING_MAX: usize = 64;
 
 struct Waiting {
-    columns: VecDeque<(Segment, usize)>,
+    columns: VecDeque<Ahead>,
     /// There is a thread that reads them.
     is_read: bool,
+}
+
+/// A column that is to be decoded.
+struct Ahead {
+    segment: Segment,
+    /// Its place in the file.
+    column: usize,
+    /// Nobody has read it yet: it leaves half of the cache to others.
+    is_unread: bool,
 }
 
 /// How many blocks of each column were decoded one by one.
@@ -50,8 +63,8 @@ fn read_waiting() {
             waiting.is_read = next.is_some();
             next
         };
-        let Some((segment, column)) = next else { return };
-        segment.read_on(column);
+        let Some(ahead) = next else { return };
+        ahead.read();
     }
 }
 
@@ -61,25 +74,48 @@ impl Segment {
         if blocks == 0 || !self.is_local() || !self.parts.ahead.is_due(column, blocks) {
             return;
         }
-        let mut waiting = WAITING.lock();
-        if waiting.columns.len() < WAITING_MAX {
-            waiting.columns.push_back((self.clone(), column));
+        Ahead { segment: self.clone(), column, is_unread: false }.enqueue();
+    }
+
+    /// Has the columns of a segment decoded that was written just now. Blocks.
+    pub(crate) fn read_ahead(&self) {
+        let Some(Ok(file)) = (self.meta.rows >= NEW_ROWS_MIN && self.is_local()).then(|| self.data()) else {
+            return;
+        };
+        let scalars = self.meta.columns.iter().filter(|id| self.meta.vector_file(**id).is_none());
+        for column in scalars.filter_map(|id| file.column(*id)) {
+            Ahead { segment: self.clone(), column, is_unread: true }.enqueue();
         }
+    }
+}
+
+impl Ahead {
+    fn enqueue(self) {
+        let mut waiting = WAITING.lock();
+        if self.is_unread {
+            waiting.columns.push_back(self);
+        } else {
+            waiting.columns.push_front(self);
+        }
+        waiting.columns.truncate(WAITING_MAX);
         if !waiting.is_read {
             let thread = std::thread::Builder::new().name("quiver-read-ahead".to_owned());
             waiting.is_read = thread.spawn(read_waiting).is_ok();
         }
     }
 
-    fn read_on(&self, column: usize) {
-        let Ok(file) = self.data() else { return };
-        let cache = &self.parts.env.columns;
+    fn read(self) {
+        let Ahead { segment, column, is_unread } = self;
+        let Ok(file) = segment.data() else { return };
+        let cache = &segment.parts.env.columns;
+        let left_free = if is_unread { segment.parts.env.options.column_cache_bytes as u64 / 2 } else { 0 };
         // A row group of long values is too much to decode at once.
-        if file.block_rows(column) < BLOCK_ROWS_MIN || !cache.has_room(file.column_bytes(column)) {
+        if file.block_rows(column) < BLOCK_ROWS_MIN || !cache.has_room(file.column_bytes(column) + left_free)
+        {
             return;
         }
-        let (segment, decoded) = (self.parts.number, Cell::new(0));
-        let blocks = Blocks { file: &file, cache, segment, column, decoded };
+        let blocks =
+            Blocks { file: &file, cache, segment: segment.parts.number, column, decoded: Cell::new(0) };
         for group in file.row_groups() {
             // Whoever wants a block that cannot be read is told so.
             if blocks.load(group).is_err() {

@@ -8,8 +8,8 @@ use super::{COMMIT_TS_FIELD_ID, NAN_COLUMNS_KEY, ROW_ID_FIELD_ID, object_error, 
 use crate::columns::{column_ids, conform};
 use crate::key::{KeyEncoder, key_hash};
 use crate::lookup::key_index::KeyIndexBuilder;
-use crate::lookup::ordered::{ORDERED, OrderBuilder};
 use crate::objects::{ObjectRef, ObjectWriter};
+use crate::ordered::{ORDERED, OrderBuilder};
 use crate::{ColumnDef, KeyDef, LookupCode, LookupDef, OrderDef, SegmentMeta, StorageEnv, TableLayout};
 use arrow::array::{ArrayRef, AsArray, Int64Array};
 use arrow::datatypes::{DataType, Field, Float32Type, Float64Type, Schema, SchemaRef};
@@ -34,7 +34,7 @@ const VECTOR_PAGE_BYTES: usize = 4 << 20;
 /// Rows of a row group wait in memory until it is full.
 const ROW_GROUP_BYTES_MAX: usize = 128 << 20;
 /// A dictionary is read before any page that uses it.
-const DICTIONARY_BYTES_MAX: usize = 64 * 1024;
+const DICTIONARY_BYTES_MAX: usize = 16 * 1024;
 
 /// Writes one segment. Dropped before [`SegmentWriter::finish`], it leaves no object.
 pub struct SegmentWriter {
@@ -103,8 +103,8 @@ impl SegmentWriter {
             }
         }
         let mut orders = Vec::new();
-        for def in layout.orders.iter().filter(|def| !def.is_lookup) {
-            let places = def.keys.iter().map(|key| place(key.column)).collect::<Result<_>>()?;
+        for def in &layout.orders {
+            let places = def.columns().map(place).collect::<Result<_>>()?;
             orders.push((def.clone(), places, OrderBuilder::new(&env.memory)));
         }
         Ok(SegmentWriter {
@@ -277,7 +277,7 @@ impl SegmentWriter {
         }
         for (def, _, index) in self.orders {
             let mut object = objects.create(&unique_path(shard, segment, &def.id.to_string(), "order"))?;
-            index.write(&def, &mut object)?;
+            index.write(&mut object)?;
             lookups.push((def.id, ORDERED.0, ORDERED.1, keep(object.finish()?)));
         }
         let row_ids =

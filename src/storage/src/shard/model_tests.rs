@@ -429,7 +429,7 @@ impl World {
         view.extend(own.iter().map(|row| (row.id, row.clone())));
         ids.iter().for_each(|id| drop(view.remove(id)));
         let deletes = ids.into_iter().map(RowId).collect();
-        (snapshot.with_overlay(&[rows(&own)], Arc::new(deletes)), view)
+        (order::overlaid(snapshot, &own, deletes), view)
     }
 
     fn check_scan(&mut self, snapshot: &Snapshot, expected: &View, filter: Option<Arc<dyn RowFilter>>) {

@@ -73,7 +73,11 @@ fn a_transaction_sees_what_it_staged_and_others_do_not() {
     assert_eq!(keys(&shard.snapshot(Timestamp(1), Some(TxnId(9)))), [2, 3]);
     assert_eq!(keys(&shard.snapshot(Timestamp(1), None)), [1, 2]);
     let own = shard.snapshot(Timestamp(1), Some(TxnId(9)));
-    let overlaid = own.with_overlay(&[rows(&[Row::new(5, 5)])], Arc::new([RowId(3)].into()));
+    let overlaid = own.with_overlay(
+        &[crate::OwnRows::new(rows(&[Row::new(5, 5)]))],
+        Arc::new([RowId(3)].into()),
+        &MemoryBudget::unlimited(),
+    );
     assert_eq!(keys(&overlaid), [2, 5]);
     shard.abort(TxnId(8));
     shard.commit(Timestamp(2), insert(&[Row::new(5, 5)]), Some(TxnId(9)));

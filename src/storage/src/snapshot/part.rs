@@ -4,9 +4,10 @@ use crate::chunk::Chunk;
 use crate::columns::{batch_of, schema_of};
 use crate::key::{KeyEncoder, key_hash};
 use crate::memtable::{ChunkRows, MemChunk};
+use crate::ordered::OrderIndex;
 use crate::sealed::Sealed;
 use crate::visibility::Alive;
-use crate::{ColumnDef, KeyDef, TableLayout};
+use crate::{ColumnDef, KeyDef, OrderDef, TableLayout};
 use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
 use quiver_base::{ColumnId, Error, Result, RowId, Timestamp};
@@ -132,6 +133,14 @@ impl Part {
                 }
                 Ok(found)
             }
+        }
+    }
+
+    /// The rows in an index's order.
+    pub(crate) fn order(&self, layout: &TableLayout, def: &OrderDef) -> Result<Arc<OrderIndex>> {
+        match self {
+            Part::Memory(rows) => rows.chunk.order(layout, def),
+            Part::Segment(sealed) => sealed.segment.order(layout, def),
         }
     }
 

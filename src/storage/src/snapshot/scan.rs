@@ -1,14 +1,13 @@
 //! Scans: pieces, and the rows of a piece that are visible and pass the filter.
 
-use super::in_order::entries;
+use super::candidates::IndexedFilter;
 use super::part::Part;
-use super::{ScanBatch, ScanPart, ScanRequest, Snapshot};
-use crate::lookup::{Candidates, Coded, Constraint, ROWS_PER_CANDIDATE, candidates, count_candidates, near_candidates};
+use super::{Locator, ScanBatch, ScanPart, ScanRequest, Snapshot};
+use crate::lookup::near_candidates;
 use crate::visibility::Alive;
 use crate::{RowFilter, TableLayout};
 use arrow::array::Array;
-use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, batch_bytes};
-use std::borrow::Cow;
+use quiver_base::{ColumnId, Error, IndexId, Result, batch_bytes};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -25,9 +24,9 @@ impl Snapshot {
         request: &ScanRequest,
     ) -> Result<(Vec<ScanPart>, Option<IndexId>)> {
         let (mut pieces, mut by) = (Vec::new(), None);
-        let filter = request.filter.as_deref().map(|filter| Constrained::new(filter, layout));
+        let filter = request.filter.as_deref().map(|filter| IndexedFilter::new(filter, layout));
         for (part, container) in self.parts().iter().enumerate() {
-            let alive = self.alive(part)?;
+            let alive = self.committed(part)?;
             if alive.len() == 0 {
                 continue;
             }
@@ -47,15 +46,10 @@ impl Snapshot {
 
     /// About how many rows pass a filter, deleted ones included; `None` if no index says.
     pub fn passing_rows(&self, layout: &TableLayout, filter: &dyn RowFilter) -> Result<Option<u64>> {
-        let filter = Constrained::new(filter, layout);
+        let filter = IndexedFilter::new(filter, layout);
         let mut passing = 0;
         for part in self.parts() {
-            let found = match part {
-                Part::Memory(rows) => count_candidates(&*rows.chunk, layout, &filter.constraints)?,
-                Part::Segment(sealed) => count_candidates(&*sealed.segment, layout, &filter.constraints)?,
-            };
-            let in_order = entries(part, layout, &filter.constraints)?.map(|entries| entries.len());
-            match (found.into_iter().chain(in_order).min(), part) {
+            match (filter.count(part)?, part) {
                 (Some(found), _) => passing += found as u64,
                 // Few rows in memory have no index.
                 (None, Part::Memory(_)) => passing += u64::from(part.rows()),
@@ -83,9 +77,15 @@ impl Snapshot {
         part: &ScanPart,
     ) -> Result<PartRows<'a>> {
         let container = self.part(part.part)?;
-        let alive = self.alive(part.part as usize)?;
+        let (alive, candidates) = match &part.candidates {
+            Some(rows) => {
+                let is_shown = |row: &u32| !self.is_hidden(Locator { part: part.part, row: *row });
+                (self.committed(part.part as usize)?, Some(rows.iter().copied().filter(is_shown).collect()))
+            }
+            None => (self.alive(part.part as usize)?, None),
+        };
         let range = part.start..part.start.saturating_add(part.rows).min(container.rows());
-        let piece = Piece { at: part.piece, rows: range.clone(), candidates: part.candidates.clone() };
+        let piece = Piece { at: part.piece, rows: range.clone(), candidates };
         let chosen = choose(container, layout, alive, request.filter.as_deref(), &piece)?;
         let range = match &chosen {
             Some(chosen) => 0..u32::try_from(chosen.len()).unwrap_or(u32::MAX),
@@ -174,37 +174,21 @@ impl Piece {
     }
 }
 
-/// A filter with all that it says about columns, computed ones among them.
-struct Constrained<'a> {
-    filter: &'a dyn RowFilter,
-    constraints: Cow<'a, [Constraint]>,
-}
-
-impl<'a> Constrained<'a> {
-    fn new(filter: &'a dyn RowFilter, layout: &TableLayout) -> Constrained<'a> {
-        let mut constraints = Cow::Borrowed(filter.constraints());
-        for computed in &layout.computed {
-            let more = filter.constraints_on(computed.of.as_ref(), computed.def.id);
-            if !more.is_empty() {
-                constraints.to_mut().extend(more);
-            }
-        }
-        Constrained { filter, constraints }
-    }
-}
+/// So few rows are filtered sooner than a filter is made ready for statistics.
+const UNPRUNED_ROWS_MAX: usize = 1_024;
 
 /// The rows of a container that may pass: those that an index names, by row group, and that index; else the row groups whose statistics do not
 /// rule it out.
 fn may_pass(
     container: &Part,
     layout: &TableLayout,
-    filter: Option<&Constrained<'_>>,
+    filter: Option<&IndexedFilter<'_>>,
 ) -> Result<(Vec<Piece>, Option<IndexId>)> {
     let sealed = match container {
         Part::Segment(sealed) => sealed,
-        Part::Memory(rows) => {
+        Part::Memory(_) => {
             let all = 0..container.rows();
-            let found = filter.map(|it| named(&*rows.chunk, container, layout, &it.constraints));
+            let found = filter.map(|it| it.candidates(container));
             return Ok(match found.transpose()?.flatten() {
                 Some(found) => (by_group(&found.rows, vec![all]), found.index),
                 None => (vec![Piece::of((0, all))], None),
@@ -212,44 +196,22 @@ fn may_pass(
         }
     };
     let groups = sealed.segment.row_groups()?;
-    let Some(Constrained { filter, constraints }) = filter else {
+    let Some(indexed @ IndexedFilter { filter, constraints, .. }) = filter else {
         return Ok((groups.into_iter().enumerate().map(Piece::of).collect(), None));
     };
-    let found = match named(&*sealed.segment, container, layout, constraints)? {
+    let found = match indexed.candidates(container)? {
         Some(found) => Some(found),
         None => near_candidates(&sealed.segment, layout, constraints)?,
     };
     if let Some(found) = found {
         return Ok((by_group(&found.rows, groups), found.index));
     }
-    let may_match = filter.may_match(&sealed.segment.statistics(layout)?);
+    let may_match = match groups.as_slice() {
+        [only] if only.len() <= UNPRUNED_ROWS_MAX => Vec::new(),
+        _ => filter.may_match(&sealed.segment.statistics(layout)?),
+    };
     let groups = groups.into_iter().enumerate().filter(|(at, _)| may_match.get(*at) != Some(&false));
     Ok((groups.map(Piece::of).collect(), None))
-}
-
-/// With fewer candidates no other index is asked for its own.
-const FEW_CANDIDATES: usize = 64;
-
-/// The rows of a container that an index names: one of single values, or one that has several keys in order.
-fn named(
-    rows: &dyn Coded,
-    container: &Part,
-    layout: &TableLayout,
-    constraints: &[Constraint],
-) -> Result<Option<Candidates>> {
-    let found = candidates(rows, layout, constraints)?;
-    let enough = found.as_ref().map_or(rows.rows() / ROWS_PER_CANDIDATE, |found| found.rows.len());
-    if found.is_some() && enough <= FEW_CANDIDATES {
-        return Ok(found);
-    }
-    let fewer = match entries(container, layout, constraints) {
-        // What there is no memory for is read instead.
-        Err(error) if error.state() == SqlState::OUT_OF_MEMORY => None,
-        fewer => fewer?.filter(|entries| entries.len() < enough),
-    };
-    let Some(fewer) = fewer else { return Ok(found) };
-    let index = Some(fewer.id);
-    Ok(Some(Candidates { rows: fewer.positions()?, index }))
 }
 
 /// Ascending positions divided by row group; groups without any are left out.
@@ -291,7 +253,7 @@ pub(crate) fn passing(
     alive: Option<&Alive>,
     mut found: impl FnMut(u32),
 ) -> Result<(usize, Option<IndexId>)> {
-    let (pieces, index) = may_pass(container, layout, Some(&Constrained::new(filter, layout)))?;
+    let (pieces, index) = may_pass(container, layout, Some(&IndexedFilter::new(filter, layout)))?;
     for piece in &pieces {
         let all = Alive::All(container.rows());
         match choose(container, layout, alive.unwrap_or(&all), Some(filter), piece)? {

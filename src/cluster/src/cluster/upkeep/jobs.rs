@@ -270,7 +270,11 @@ async fn run(
         Ok(Outcome::Done) => {
             let shard = place.shard.clone();
             let (cluster, group) = (cluster.clone(), group.clone());
-            blocking(move || shard.collect_garbage(&|| cluster.confirm_lead(&group)).map(drop)).await
+            let after = move || {
+                shard.read_ahead(&publish);
+                shard.collect_garbage(&|| cluster.confirm_lead(&group)).map(drop)
+            };
+            blocking(after).await
         }
         Ok(Outcome::Stale | Outcome::Refused | Outcome::Outdated) => {
             discard(place, publish).await?;

@@ -1,10 +1,10 @@
 //! Functions that return rows. In FROM, `f(x) WITH ORDINALITY AS t(a, b)` is a lateral SELECT of unnested lists; in a select
 //! list, the call is the unnesting of a list. Each such function has one that gives its rows as a list.
 
-use crate::bind::prepare::{bare_select, call, query_of};
-use crate::parser::folded;
+use crate::bind::prepare::{bare_select, call, cast, query_of};
+use crate::parser::{ROWS_FROM, folded};
 use datafusion::sql::sqlparser::ast::*;
-use quiver_base::{Error, Result};
+use quiver_base::{Error, Result, SqlState};
 
 /// DataFusion's generate_series, which makes integers as they are asked for.
 pub(in crate::bind) const SERIES: &str = "quiver_series";
@@ -60,7 +60,7 @@ pub(in crate::bind) fn expand(factor: &mut TableFactor, lateral: bool) -> Result
         }
         _ => return Ok(()),
     };
-    *factor = function_rows(&name, args, alias, ordinality, lateral)?;
+    *factor = function_rows(name, args, alias, ordinality, lateral)?;
     Ok(())
 }
 
@@ -77,54 +77,199 @@ fn plain_arguments(args: &[FunctionArg]) -> Result<Vec<Expr>> {
         .collect()
 }
 
+/// One function of a FROM clause.
+struct Call {
+    name: String,
+    args: Vec<Expr>,
+    /// The columns of the records that it returns, if the query defines them.
+    definitions: Vec<(Ident, DataType)>,
+}
+
+/// The columns that a call gives.
+struct Outputs {
+    /// Without a name of its own a column is called as the function.
+    columns: Vec<(Option<Ident>, Expr)>,
+    /// What they unnest; empty if the function returns one row.
+    lists: Vec<Expr>,
+}
+
+impl Call {
+    /// An item of ROWS FROM.
+    fn of(item: Expr) -> Result<Call> {
+        let refused =
+            |near: &Expr| Error::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{near}\""));
+        match item {
+            Expr::Function(Function {
+                name,
+                args: FunctionArguments::List(list),
+                over: None,
+                filter: None,
+                ..
+            }) => Ok(Call {
+                name: last_name(&name),
+                args: plain_arguments(&list.args)?,
+                definitions: Vec::new(),
+            }),
+            Expr::BinaryOp { left, op: BinaryOperator::Custom(op), right } if op == "AS" => {
+                let definition = |cast: &Expr| match cast {
+                    Expr::Cast { expr, data_type, .. } if let Expr::Identifier(name) = &**expr => {
+                        Ok((name.clone(), data_type.clone()))
+                    }
+                    other => Err(refused(other)),
+                };
+                let definitions = match &*right {
+                    Expr::Tuple(casts) => casts.iter().map(definition).collect::<Result<_>>()?,
+                    Expr::Nested(cast) => vec![definition(cast)?],
+                    other => return Err(refused(other)),
+                };
+                let call = Call { definitions, ..Call::of(*left)? };
+                if !returns_records(&call.name) {
+                    let message =
+                        "a column definition list is only allowed for functions returning \"record\"";
+                    return Err(Error::new(SqlState::SYNTAX_ERROR, message));
+                }
+                Ok(call)
+            }
+            other => Err(refused(&other)),
+        }
+    }
+
+    fn outputs(&self) -> Result<Outputs> {
+        let (names, lists): (&[&str], Vec<Expr>) = match (self.name.as_str(), rows_of(&self.name)) {
+            ("unnest", _) => (&[], self.args.clone()),
+            (name, _) if returns_records(name) => return self.records(),
+            (name, _) if crate::catalog::is_table_function(name) => {
+                return Err(Error::unsupported(format!("{name} beside other functions in ROWS FROM")));
+            }
+            (_, Some(rows)) => {
+                (rows.names, rows.lists.iter().map(|list| call(list, self.args.clone())).collect())
+            }
+            (name, None) => {
+                return Ok(Outputs {
+                    columns: vec![(None, call(name, self.args.clone()))],
+                    lists: Vec::new(),
+                });
+            }
+        };
+        let names =
+            names.iter().map(|name| Some(Ident::with_quote('"', *name))).chain(std::iter::repeat(None));
+        Ok(Outputs { columns: names.zip(lists.iter().cloned().map(unnested)).collect(), lists })
+    }
+
+    /// `json_to_recordset(x) AS t(a int)`: each column is a member of each item, cast.
+    fn records(&self) -> Result<Outputs> {
+        let name = self.name.as_str();
+        let [document] = self.args.as_slice() else {
+            return Err(Error::unsupported(format!("{name} with {} arguments", self.args.len())));
+        };
+        if self.definitions.is_empty() {
+            let message = "a column definition list is required for functions returning \"record\"";
+            return Err(Error::new(SqlState::SYNTAX_ERROR, message));
+        }
+        let ty = if name.starts_with("jsonb") { DataType::JSONB } else { DataType::JSON };
+        let document = cast(document.clone(), ty.clone());
+        let list = match name {
+            "json_to_recordset" => Some(call("json_array_elements_list", vec![document.clone()])),
+            "jsonb_to_recordset" => Some(call("jsonb_array_elements_list", vec![document.clone()])),
+            _ => None,
+        };
+        let item = list.clone().map_or(document, |list| cast(unnested(list), ty));
+        let column = |(name, ty): &(Ident, DataType)| {
+            let key = Expr::value(Value::SingleQuotedString(folded(name)));
+            let op = match ty {
+                DataType::JSON | DataType::JSONB => BinaryOperator::Arrow,
+                _ => BinaryOperator::LongArrow,
+            };
+            let member = Expr::BinaryOp { left: Box::new(item.clone()), op, right: Box::new(key) };
+            (Some(name.clone()), cast(Expr::Nested(Box::new(member)), ty.clone()))
+        };
+        Ok(Outputs { columns: self.definitions.iter().map(column).collect(), lists: Vec::from_iter(list) })
+    }
+}
+
+fn returns_records(function: &str) -> bool {
+    matches!(function, "json_to_recordset" | "jsonb_to_recordset" | "json_to_record" | "jsonb_to_record")
+}
+
 fn function_rows(
-    name: &str,
+    name: String,
     args: Vec<Expr>,
     alias: Option<TableAlias>,
     ordinality: bool,
     lateral: bool,
 ) -> Result<TableFactor> {
-    let relation = alias.as_ref().map_or_else(|| Ident::with_quote('"', name), |alias| alias.name.clone());
-    let given: Vec<TableAliasColumnDef> = alias.map(|alias| alias.columns).unwrap_or_default();
-    if crate::catalog::is_table_function(name) {
-        return table_function(name, args, relation, given, ordinality);
-    }
-    let typed: Vec<(&Ident, &DataType)> =
-        given.iter().filter_map(|column| Some((&column.name, column.data_type.as_ref()?))).collect();
-    let mut columns: Vec<(Option<&str>, Expr)> = match name {
-        "unnest" => args.iter().map(|arg| (None, unnested(arg.clone()))).collect(),
-        "json_to_recordset" | "jsonb_to_recordset" | "json_to_record" | "jsonb_to_record" => {
-            return record_rows(name, args, relation, &typed, lateral);
-        }
-        "generate_series" if !ordinality && args.iter().all(is_integer) => {
-            return Ok(integer_series(args, relation, &given));
-        }
-        _ => match rows_of(name) {
-            Some(rows) => {
-                let names = rows.names.iter().copied().map(Some).chain(std::iter::repeat(None));
-                let lists = rows.lists.iter().map(|list| unnested(call(list, args.clone())));
-                names.zip(lists).collect()
-            }
-            None => vec![(None, call(name, args))],
-        },
+    let (relation, given) = alias.map(|alias| (alias.name, alias.columns)).unzip();
+    let given = given.unwrap_or_default();
+    let defined = |column: &TableAliasColumnDef| Some((column.name.clone(), column.data_type.clone()?));
+    let definitions: Vec<_> = given.iter().filter_map(defined).collect();
+    let mut calls = match name.as_str() {
+        ROWS_FROM => args.into_iter().map(Call::of).collect::<Result<Vec<_>>>()?,
+        _ => vec![Call { name, args, definitions: Vec::new() }],
     };
-    let only = columns.len() == 1;
+    let syntax_error = |message: &str| Err(Error::new(SqlState::SYNTAX_ERROR, message));
+    match calls.as_mut_slice() {
+        [] => return syntax_error("syntax error at or near \")\""),
+        _ if definitions.is_empty() => {}
+        _ if ordinality => {
+            return syntax_error("WITH ORDINALITY cannot be used with a column definition list");
+        }
+        [call] if call.definitions.is_empty() => call.definitions = definitions,
+        [_] => return syntax_error("multiple column definition lists are not allowed for the same function"),
+        _ => return syntax_error("ROWS FROM() with multiple functions cannot have a column definition list"),
+    }
+    let relation = relation.unwrap_or_else(|| Ident::with_quote('"', &calls[0].name));
+    if let [Call { name, args, .. }] = calls.as_slice() {
+        if crate::catalog::is_table_function(name) {
+            return table_function(name, args.clone(), relation, given, ordinality);
+        }
+        if name == "generate_series" && !ordinality && args.iter().all(is_integer) {
+            return Ok(integer_series(args.clone(), relation, &given));
+        }
+    }
+    let (mut columns, mut all_lists) = (Vec::new(), Vec::new());
+    for call in &calls {
+        let Outputs { columns: own, mut lists } = call.outputs()?;
+        let is_padded = lists.is_empty() && calls.len() > 1;
+        if lists.is_empty() {
+            lists.push(one_row());
+        }
+        // The one column of a single function takes the alias as its name.
+        let is_only = calls.len() == 1 && own.len() == 1;
+        let called = if is_only { relation.clone() } else { Ident::with_quote('"', &call.name) };
+        columns.extend(own.into_iter().map(|(name, value)| {
+            (name.unwrap_or_else(|| called.clone()), if is_padded { in_first_row(value) } else { value })
+        }));
+        all_lists.extend(lists);
+    }
     if ordinality {
-        let lists = columns.iter().map(|(_, column)| list_under(column)).collect();
-        columns.push((Some("ordinality"), unnested(call("ordinals_list", lists))));
+        columns.push((Ident::with_quote('"', "ordinality"), unnested(call("ordinals_list", all_lists))));
     }
+    if given.len() > columns.len() {
+        let (table, has, wanted) = (folded(&relation), columns.len(), given.len());
+        let message = format!("table \"{table}\" has {has} columns available but {wanted} columns specified");
+        return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+    }
+    columns.iter_mut().zip(given).for_each(|((name, _), given)| *name = given.name);
     let mut select = bare_select();
-    for (index, (own, expr)) in columns.into_iter().enumerate() {
-        let alias = match (given.get(index), own) {
-            (Some(column), _) => column.name.clone(),
-            (None, Some(own)) => Ident::with_quote('"', own),
-            // The one column of a scalar function takes the alias as its name.
-            (None, None) if only => relation.clone(),
-            (None, None) => Ident::with_quote('"', name),
-        };
-        select.projection.push(SelectItem::ExprWithAlias { expr, alias });
-    }
+    select.projection =
+        columns.into_iter().map(|(alias, expr)| SelectItem::ExprWithAlias { expr, alias }).collect();
     Ok(derived(query_of(select), relation, lateral))
+}
+
+/// A list of one item.
+fn one_row() -> Expr {
+    Expr::Array(Array { elem: vec![Expr::value(Value::Boolean(true))], named: true })
+}
+
+/// A value in the first of the rows that other functions make, and NULL in the others.
+fn in_first_row(value: Expr) -> Expr {
+    Expr::Case {
+        case_token: helpers::attached_token::AttachedToken::empty(),
+        end_token: helpers::attached_token::AttachedToken::empty(),
+        operand: None,
+        conditions: vec![CaseWhen { condition: unnested(one_row()), result: value }],
+        else_result: None,
+    }
 }
 
 fn derived(query: Query, relation: Ident, lateral: bool) -> TableFactor {
@@ -134,18 +279,6 @@ fn derived(query: Query, relation: Ident, lateral: bool) -> TableFactor {
 
 pub(in crate::bind) fn unnested(list: Expr) -> Expr {
     call("unnest", vec![list])
-}
-
-/// The list that a call of unnest was made of; of a plain function, a list of one.
-fn list_under(column: &Expr) -> Expr {
-    if let Expr::Function(function) = column
-        && function.name.to_string() == "unnest"
-        && let FunctionArguments::List(list) = &function.args
-        && let [FunctionArg::Unnamed(FunctionArgExpr::Expr(list))] = list.args.as_slice()
-    {
-        return list.clone();
-    }
-    Expr::Array(Array { elem: vec![Expr::value(Value::Boolean(true))], named: true })
 }
 
 fn is_integer(expr: &Expr) -> bool {
@@ -169,7 +302,7 @@ fn integer_series(args: Vec<Expr>, relation: Ident, given: &[TableAliasColumnDef
     let ty = if args.iter().all(is_int4) { DataType::Int4(None) } else { DataType::Int8(None) };
     let value = Expr::Identifier(Ident::with_quote('"', "value"));
     let alias = given.first().map_or_else(|| relation.clone(), |column| column.name.clone());
-    let expr = crate::bind::prepare::cast(value, ty);
+    let expr = cast(value, ty);
     let mut select = bare_select();
     select.projection = vec![SelectItem::ExprWithAlias { expr, alias }];
     let series = table_call(SERIES, args, None);
@@ -206,45 +339,6 @@ fn table_function(
     }
     let alias = TableAlias { explicit: true, name: relation, columns, at: None };
     Ok(table_call(name, args, Some(alias)))
-}
-
-/// `json_to_recordset(x) AS t(a int)`: each column is a member of each item, cast.
-fn record_rows(
-    name: &str,
-    args: Vec<Expr>,
-    relation: Ident,
-    columns: &[(&Ident, &DataType)],
-    lateral: bool,
-) -> Result<TableFactor> {
-    let [document] = args.as_slice() else {
-        return Err(Error::unsupported(format!("{name} with {} arguments", args.len())));
-    };
-    if columns.is_empty() {
-        return Err(Error::new(
-            quiver_base::SqlState::SYNTAX_ERROR,
-            "a column definition list is required for functions returning \"record\"",
-        ));
-    }
-    let ty = if name.starts_with("jsonb") { DataType::JSONB } else { DataType::JSON };
-    let document = crate::bind::prepare::cast(document.clone(), ty.clone());
-    let items = |list| crate::bind::prepare::cast(unnested(call(list, vec![document.clone()])), ty.clone());
-    let item = match name {
-        "json_to_recordset" => items("json_array_elements_list"),
-        "jsonb_to_recordset" => items("jsonb_array_elements_list"),
-        _ => document,
-    };
-    let mut select = bare_select();
-    for (column, ty) in columns {
-        let key = Expr::value(Value::SingleQuotedString(folded(column)));
-        let op = match ty {
-            DataType::JSON | DataType::JSONB => BinaryOperator::Arrow,
-            _ => BinaryOperator::LongArrow,
-        };
-        let member = Expr::BinaryOp { left: Box::new(item.clone()), op, right: Box::new(key) };
-        let expr = crate::bind::prepare::cast(Expr::Nested(Box::new(member)), (*ty).clone());
-        select.projection.push(SelectItem::ExprWithAlias { expr, alias: (*column).clone() });
-    }
-    Ok(derived(query_of(select), relation, lateral))
 }
 
 /// Set-returning functions of a select list are lists, unnested.

@@ -1,11 +1,13 @@
 //! What DataFusion's plans lose on the way: the order of a subquery's rows under an aggregate or a window.
 
 use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result as DfResult;
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{
-    Expr, ExprFunctionExt, Limit, LogicalPlan, LogicalPlanBuilder, Sort as SortPlan, WindowFrameUnits,
+    Expr, ExprFunctionExt, FetchType, Limit, LogicalPlan, LogicalPlanBuilder, Projection, SkipType,
+    Sort as SortPlan, SubqueryAlias, WindowFrameUnits,
 };
 use quiver_base::{Error, SqlState};
 use quiver_functions::{called, is_collected};
@@ -22,6 +24,11 @@ const PLACE: &str = "\u{1}place";
 /// An aggregate or a window over a sorted subquery takes its rows in that order: they are numbered where they are sorted.
 pub(in crate::bind) fn pass_on(mut plan: LogicalPlan) -> DfResult<(LogicalPlan, Option<Sort>)> {
     let (input, exprs) = match &mut plan {
+        LogicalPlan::Aggregate(aggregate)
+            if aggregate.group_expr.is_empty() && is_top_k(&aggregate.input) =>
+        {
+            return Ok((plan, None));
+        }
         LogicalPlan::Aggregate(aggregate) => (&mut aggregate.input, &aggregate.aggr_expr),
         LogicalPlan::Window(window) => (&mut window.input, &window.window_expr),
         _ => return Ok((plan, None)),
@@ -35,6 +42,21 @@ pub(in crate::bind) fn pass_on(mut plan: LogicalPlan) -> DfResult<(LogicalPlan, 
     let place = place.map(|(qualifier, field)| Expr::from((qualifier, field)).sort(true, false));
     *input = Arc::new(sorted);
     Ok((plan, place))
+}
+
+/// Whether these are the first rows of a sort of stored ones: they come as one stream in their order, whatever reads them. A subquery that reads no
+/// table may run for many outer rows at once.
+fn is_top_k(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Projection(Projection { input, .. })
+        | LogicalPlan::SubqueryAlias(SubqueryAlias { input, .. }) => is_top_k(input),
+        LogicalPlan::Limit(limit) => {
+            matches!(limit.get_fetch_type(), Ok(FetchType::Literal(Some(_))))
+                && matches!(limit.get_skip_type(), Ok(SkipType::Literal(0)))
+                && limit.input.exists(|node| Ok(matches!(node, LogicalPlan::TableScan(_)))).unwrap_or(false)
+        }
+        _ => false,
+    }
 }
 
 /// The plan without the numbers of its rows.
@@ -136,9 +158,17 @@ fn numbered(plan: &LogicalPlan) -> DfResult<Option<LogicalPlan>> {
 
 /// The clause that counts less than no rows.
 pub(in crate::bind) fn is_negative(limit: &Limit) -> Option<&'static str> {
-    let negative = |expr: &Option<Box<Expr>>| {
-        matches!(expr.as_deref(), Some(Expr::Literal(ScalarValue::Int64(Some(..0)), _)))
-    };
+    fn is_below_zero(count: &Expr) -> bool {
+        match count {
+            Expr::Cast(cast) => is_below_zero(&cast.expr),
+            Expr::Literal(value, _) => matches!(
+                value,
+                ScalarValue::Int16(Some(..0)) | ScalarValue::Int32(Some(..0)) | ScalarValue::Int64(Some(..0))
+            ),
+            _ => false,
+        }
+    }
+    let negative = |count: &Option<Box<Expr>>| count.as_deref().is_some_and(is_below_zero);
     if negative(&limit.fetch) {
         return Some("LIMIT");
     }

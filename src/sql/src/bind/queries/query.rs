@@ -3,6 +3,7 @@
 use crate::bind::coerce::{coerce_plan, visit_exprs};
 use crate::bind::context::{Binder, plan_error};
 use crate::bind::prepare::prepare;
+use crate::bind::queries::orders;
 use crate::bind::types::typing::{Typing, fixed_size};
 use crate::bind::types::{modifiers, params};
 use crate::bind::{can_assign, cast_expr, literal};
@@ -208,6 +209,11 @@ impl Binder {
                 })?;
                 Ok(filled.update_data(|expr| name.restore(expr)))
             })?;
+            if let LogicalPlan::Limit(limit) = &changed.data
+                && orders::is_negative(limit).is_some()
+            {
+                return Err(to_datafusion(orders::negative_count(limit)));
+            }
             match changed.transformed {
                 true => changed.map_data(LogicalPlan::recompute_schema),
                 false => Ok(changed),

@@ -4,6 +4,7 @@ use super::*;
 use crate::lookup::candidates;
 use crate::{Allowed, Constraint, LookupDef, LookupKind, Share};
 use arrow::array::{Array, Int32Array, Int32Builder, ListBuilder, StringArray};
+use std::ops::Bound;
 
 const ROWS: i32 = 2000;
 
@@ -53,10 +54,10 @@ fn candidates_are_the_rows_of_a_scan() {
         let expected = rows_with(&batch, |a| a == 21 || a == 700);
         assert!(!expected.is_empty());
         assert_eq!(found(segment, &layout, 1, Allowed::Values(list)), Some(expected));
-        let between = Allowed::Between(Some(number(100)), Some(number(130)));
+        let between = Allowed::Between(Bound::Included(number(100)), Bound::Included(number(130)));
         let expected = rows_with(&batch, |a| (100..=130).contains(&a));
         assert_eq!(found(segment, &layout, 1, between), Some(expected));
-        let least = Allowed::Between(None, Some(number(20)));
+        let least = Allowed::Between(Bound::Unbounded, Bound::Included(number(20)));
         assert_eq!(found(segment, &layout, 1, least), Some(rows_with(&batch, |a| a <= 20)));
         let text: ArrayRef = Arc::new(StringArray::from(vec!["https://host/7"]));
         assert_eq!(found(segment, &layout, 2, Allowed::Values(text)), Some(vec![7, 507, 1007, 1507]));
@@ -113,9 +114,15 @@ fn too_many_candidates_are_none() {
     let fixture = fixture();
     let (layout, batch) = table();
     let segment = open(&fixture.env, &write(&fixture.env, &layout, &batch, 2000));
-    assert_eq!(found(&segment, &layout, 1, Allowed::Between(Some(number(100)), None)), None);
+    assert_eq!(
+        found(&segment, &layout, 1, Allowed::Between(Bound::Included(number(100)), Bound::Unbounded)),
+        None
+    );
     let all_alike: ArrayRef = Arc::new(StringArray::from(vec!["https://"]));
-    assert_eq!(found(&segment, &layout, 2, Allowed::Between(Some(all_alike), None)), None);
+    assert_eq!(
+        found(&segment, &layout, 2, Allowed::Between(Bound::Included(all_alike), Bound::Unbounded)),
+        None
+    );
     // Of another type than the column, or of a column without an index.
     let text: ArrayRef = Arc::new(StringArray::from(vec!["21"]));
     assert_eq!(found(&segment, &layout, 1, Allowed::Values(text.clone())), None);

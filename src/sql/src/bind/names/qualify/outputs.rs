@@ -35,12 +35,13 @@ impl Resolver<'_> {
         windows::spell_out(select, order_by.as_deref_mut())?;
         let space = self.from(&mut select.from)?;
         self.scope().space = space;
-        let bare = matches!(select.projection.as_slice(), [SelectItem::Wildcard(_)]);
+        let bare =
+            reader == Reader::Client && matches!(select.projection.as_slice(), [SelectItem::Wildcard(_)]);
         let items = std::mem::take(&mut select.projection);
-        let outputs = self.outputs(items, reader)?;
+        let outputs = self.outputs(items, bare)?;
         self.expression(&mut select.selection)?;
         self.expression(&mut select.having)?;
-        let mut named = match reader == Reader::Client && bare {
+        let mut named = match bare {
             true => as_they_are(outputs),
             false => self.named(outputs),
         };
@@ -74,7 +75,8 @@ impl Resolver<'_> {
         Ok(names)
     }
 
-    fn outputs(&mut self, items: Vec<SelectItem>, reader: Reader) -> Result<Vec<Output>> {
+    /// `with_places`: `*` has the columns that say where rows are, as UPDATE and DELETE need them.
+    fn outputs(&mut self, items: Vec<SelectItem>, with_places: bool) -> Result<Vec<Output>> {
         let mut outputs = Vec::with_capacity(items.len());
         for item in items {
             match item {
@@ -94,14 +96,14 @@ impl Resolver<'_> {
                         let message = "SELECT * with no tables specified is not valid";
                         return Err(Error::new(SqlState::SYNTAX_ERROR, message));
                     }
-                    let all = scope.all(&scope.space.columns, reader == Reader::Client);
+                    let all = scope.all(&scope.space.columns, with_places);
                     self.push_all(level, all, &mut outputs);
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
                     let path: Vec<Ident> =
                         name.0.iter().filter_map(|part| part.as_ident().cloned()).collect();
                     let (level, relation) = self.relation(&path)?;
-                    let all = self.scopes[level].all_of(relation, reader == Reader::Client).collect();
+                    let all = self.scopes[level].all_of(relation, with_places).collect();
                     self.push_all(level, all, &mut outputs);
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(mut expr), _) => {

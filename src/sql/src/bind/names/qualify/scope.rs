@@ -61,7 +61,12 @@ impl Columns {
 
     /// Whether a column only says where a row is: no `*` of a subquery means it.
     pub(super) fn is_hidden(&self, at: usize) -> bool {
-        matches!(self, Columns::Table(table, _) if at >= table.columns.len())
+        match self {
+            Columns::Table(table, _) => at >= table.columns.len(),
+            // A table's, some of which an alias has renamed.
+            Columns::Names(names) => [SHARD_COLUMN, ROW_COLUMN].contains(&names[at].as_str()),
+            Columns::View(_) | Columns::Schema(_) => false,
+        }
     }
 
     /// The column that a statement calls by a name, or that several have it.
@@ -215,6 +220,8 @@ impl Scope {
         for item in columns {
             match item {
                 Item::All(relation) => all.extend(self.all_of(*relation, hidden)),
+                Item::Column(relation, at) if !hidden && self.relations[*relation].columns.is_hidden(*at) => {
+                }
                 Item::Column(relation, at) => {
                     let name = shown(self.relations[*relation].columns.own(*at)).to_owned();
                     all.push((name, Place::Column(*relation, *at)));

@@ -1,17 +1,20 @@
-//! The operator: for each outer row, what the inner query gives for its values.
+//! The operator for the queries of [`crate::lateral`]: pairs each outer row with what the inner query gives for its values.
 
-use super::runs::{InnerRows, Runs, Template};
 use crate::context::BATCH_ROWS;
 use crate::filter::passes;
 use crate::lateral::{APPLY, Gives, several_rows};
+use crate::topk::is_distance;
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array, new_empty_array, new_null_array};
-use arrow::compute::{concat, take};
-use arrow::datatypes::{FieldRef, SchemaRef};
+use arrow::compute::{concat_batches, take};
+use arrow::datatypes::SchemaRef;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{ScalarValue, internal_err};
+use async_trait::async_trait;
+use datafusion::common::internal_err;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::session_state::SessionState;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::{LogicalPlan, Sort};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
@@ -28,11 +31,40 @@ use std::sync::Arc;
 /// Outer rows whose inner ones are put together in one batch.
 const ROWS_AT_ONCE: usize = 512;
 
+/// The query that runs for each outer row. Its plans may hold this operator in turn.
+#[async_trait]
+pub(crate) trait InnerQuery: fmt::Debug + Send + Sync {
+    /// The query for one outer row.
+    fn for_one(&self) -> &LogicalPlan;
+    /// The same for many outer rows, if it is of that kind.
+    fn for_many(&self) -> Option<&LogicalPlan>;
+    /// The plan that a statement with this state would run for an outer row; `None` if it runs for many at once, or needs their values.
+    async fn plan_for_row(&self, state: &SessionState) -> Result<Option<Arc<dyn ExecutionPlan>>>;
+    /// Begins the runs for one partition of the outer side.
+    fn runs(self: Arc<Self>, task: Arc<TaskContext>) -> Arc<dyn InnerRuns>;
+}
+
+/// Finds the inner rows of so many outer ones, which give the placeholders these values. One call at a time.
+#[async_trait]
+pub(crate) trait InnerRuns: Send + Sync {
+    /// By whatever it takes.
+    async fn inner_rows(&self, bindings: &[ArrayRef], rows: usize) -> Result<InnerRows>;
+    /// `None` unless there is a plan that finds them quickly on this thread.
+    fn without_tasks(&self, bindings: &[ArrayRef], rows: usize) -> Result<Option<InnerRows>>;
+}
+
+/// Inner rows of some outer ones.
+pub(crate) struct InnerRows {
+    /// The outer row of each, in ascending order.
+    pub(crate) of: Vec<u32>,
+    pub(crate) columns: Vec<ArrayRef>,
+}
+
 /// Runs the inner query for each outer row and pairs the rows.
 #[derive(Clone, Debug)]
-pub(super) struct LateralApplyExec {
+pub(crate) struct LateralApplyExec {
     outer: Arc<dyn ExecutionPlan>,
-    template: Arc<Template>,
+    inner: Arc<dyn InnerQuery>,
     bindings: Vec<Arc<dyn PhysicalExpr>>,
     gives: Gives,
     /// What an outer row must satisfy for the inner query to run.
@@ -43,73 +75,90 @@ pub(super) struct LateralApplyExec {
 }
 
 impl LateralApplyExec {
-    pub(super) fn new(
+    pub(crate) fn new(
         outer: Arc<dyn ExecutionPlan>,
-        template: Template,
+        inner: Arc<dyn InnerQuery>,
         bindings: Vec<Arc<dyn PhysicalExpr>>,
         gives: Gives,
         when: Option<Arc<dyn PhysicalExpr>>,
         schema: SchemaRef,
     ) -> Self {
         let properties = properties(&outer, &schema);
-        let (template, metrics) = (Arc::new(template), ExecutionPlanMetricsSet::new());
-        LateralApplyExec { outer, template, bindings, gives, when, schema, properties, metrics }
+        let metrics = ExecutionPlanMetricsSet::new();
+        LateralApplyExec { outer, inner, bindings, gives, when, schema, properties, metrics }
+    }
+
+    /// Whether the inner query gives the nearest rows.
+    pub(crate) fn searches(&self) -> bool {
+        let is_search =
+            |sort: &Sort| sort.fetch.is_some() && sort.expr.iter().any(|key| is_distance(&key.expr));
+        self.inner
+            .for_one()
+            .exists(|node| Ok(matches!(node, LogicalPlan::Sort(sort) if is_search(sort))))
+            .unwrap_or(false)
+    }
+
+    /// The pairs of few outer rows, if the inner query waits for nothing and they take no more than `room` bytes.
+    pub(crate) fn rows_at_once(
+        &self,
+        outer: &[RecordBatch],
+        task: Arc<TaskContext>,
+        mut room: usize,
+    ) -> Result<Option<Vec<RecordBatch>>> {
+        let outer = concat_batches(&self.outer.schema(), outer)?;
+        if outer.num_rows() == 0 {
+            return Ok(Some(Vec::new()));
+        }
+        if outer.num_rows() > ROWS_AT_ONCE {
+            return Ok(None);
+        }
+        let runs = self.inner.clone().runs(task);
+        let bindings = self.bindings(&outer)?;
+        let Some(inner) = runs.without_tasks(&bindings.values, bindings.rows.len())? else { return Ok(None) };
+        let fits = |batch: Result<RecordBatch>| {
+            let batch = batch?;
+            let left = room.checked_sub(batch_bytes(&batch));
+            room = left.unwrap_or(0);
+            Ok(left.map(|_| batch))
+        };
+        self.beside(outer, &bindings.rows, inner)?.batches(self.schema.clone()).map(fits).collect()
     }
 
     /// The pairs for every row of a batch, in order.
-    async fn pairs(&self, outer: RecordBatch, runs: &Runs) -> Result<Pairs> {
+    async fn pairs(&self, outer: RecordBatch, runs: &dyn InnerRuns) -> Result<Pairs> {
+        let bindings = self.bindings(&outer)?;
+        let inner = runs.inner_rows(&bindings.values, bindings.rows.len()).await?;
+        self.beside(outer, &bindings.rows, inner)
+    }
+
+    fn bindings(&self, outer: &RecordBatch) -> Result<Bindings> {
         let rows = outer.num_rows();
         let chosen = match &self.when {
             Some(when) => {
-                let when = passes(when, &outer)?;
+                let when = passes(when, outer)?;
                 (0..rows as u32)
                     .filter(|row| when.is_valid(*row as usize) && when.value(*row as usize))
                     .collect()
             }
             None => (0..rows as u32).collect::<Vec<u32>>(),
         };
-        let evaluate = |binding: &Arc<dyn PhysicalExpr>| binding.evaluate(&outer)?.into_array(rows);
+        let evaluate = |binding: &Arc<dyn PhysicalExpr>| binding.evaluate(outer)?.into_array(rows);
         let mut bindings: Vec<ArrayRef> = self.bindings.iter().map(evaluate).collect::<Result<_>>()?;
         if chosen.len() < rows {
             let places = UInt32Array::from(chosen.clone());
             bindings =
                 bindings.iter().map(|values| Ok(take(values, &places, None)?)).collect::<Result<_>>()?;
         }
-        let mut inner = match runs.at_once(&bindings, chosen.len()).await? {
-            Some(inner) => inner,
-            None => self.each(&bindings, chosen.len(), runs).await?,
-        };
+        Ok(Bindings { rows: chosen, values: bindings })
+    }
+
+    /// The outer rows with what was found for the `chosen` ones.
+    fn beside(&self, outer: RecordBatch, chosen: &[u32], mut inner: InnerRows) -> Result<Pairs> {
         inner.of.iter_mut().for_each(|row| *row = chosen[*row as usize]);
-        self.beside(outer, inner)
-    }
-
-    /// Runs the inner query for each of so many rows of values.
-    async fn each(&self, bindings: &[ArrayRef], rows: usize, runs: &Runs) -> Result<InnerRows> {
-        let values = |row: usize| {
-            let values = bindings.iter().map(|values| ScalarValue::try_from_array(values, row));
-            values.collect::<Result<Vec<_>>>()
-        };
-        let found = runs.rows((0..rows).map(values).collect::<Result<_>>()?).await?;
-        let mut of = Vec::new();
-        for (row, found) in found.iter().enumerate() {
-            of.extend(std::iter::repeat_n(row as u32, found.iter().map(RecordBatch::num_rows).sum()));
+        if inner.of.is_empty() {
+            let given = &self.schema.fields()[outer.num_columns()..];
+            inner.columns = given.iter().map(|field| new_empty_array(field.data_type())).collect();
         }
-        let given = &self.schema.fields()[self.outer.schema().fields().len()..];
-        let column = |(at, field): (usize, &FieldRef)| {
-            let parts = found.iter().flat_map(|batches| batches.iter());
-            let parts: Vec<&dyn Array> = parts.map(|batch| batch.column(at).as_ref()).collect();
-            Ok(if parts.is_empty() { new_empty_array(field.data_type()) } else { concat(&parts)? })
-        };
-        // What is asked for existence has columns of its own.
-        let columns = match self.gives {
-            Gives::Existence => Vec::new(),
-            _ => given.iter().enumerate().map(column).collect::<Result<_>>()?,
-        };
-        Ok(InnerRows { of, columns })
-    }
-
-    /// The outer rows with what was found for each.
-    fn beside(&self, outer: RecordBatch, inner: InnerRows) -> Result<Pairs> {
         let rows = outer.num_rows();
         if self.gives == Gives::Existence {
             let mut exists = vec![false; rows];
@@ -149,6 +198,24 @@ impl LateralApplyExec {
         }
         Ok(Pairs { outer, outer_rows: Some(UInt32Array::from(outer_rows)), columns })
     }
+}
+
+/// The plan that an operator runs for each of its rows, for EXPLAIN; `None` if it has none.
+pub async fn plan_for_each_row(
+    node: &Arc<dyn ExecutionPlan>,
+    state: &SessionState,
+) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+    match node.downcast_ref::<LateralApplyExec>() {
+        Some(apply) => apply.inner.plan_for_row(state).await,
+        None => Ok(None),
+    }
+}
+
+/// The outer rows of a batch that the inner query runs for.
+struct Bindings {
+    rows: Vec<u32>,
+    /// An array for each placeholder.
+    values: Vec<ArrayRef>,
 }
 
 /// Outer rows with what belongs beside them.
@@ -207,15 +274,15 @@ impl DisplayAs for LateralApplyExec {
         if let Some(when) = &self.when {
             write!(f, ", when={when}")?;
         }
-        if let Some(at_once) = &self.template.at_once {
-            let inner = at_once.plan.display_indent().to_string();
+        if let Some(at_once) = self.inner.for_many() {
+            let inner = at_once.display_indent().to_string();
             return write!(
                 f,
                 ", at once=[{}]",
                 inner.lines().map(str::trim).collect::<Vec<_>>().join(" <- ")
             );
         }
-        let inner = self.template.inner.display_indent().to_string();
+        let inner = self.inner.for_one().display_indent().to_string();
         write!(f, ", run=[{}]", inner.lines().map(str::trim).collect::<Vec<_>>().join(" <- "))
     }
 }
@@ -280,7 +347,7 @@ impl ExecutionPlan for LateralApplyExec {
         let outer = self.outer.execute(partition, task.clone())?;
         let metrics = BaselineMetrics::new(&self.metrics, partition);
         let apply = Arc::new(self.clone());
-        let runs = Arc::new(Runs::new(&self.template, task));
+        let runs = self.inner.clone().runs(task);
         let parts = outer.map_ok(|batch| {
             let starts = (0..batch.num_rows()).step_by(ROWS_AT_ONCE);
             let part = move |start| batch.slice(start, ROWS_AT_ONCE.min(batch.num_rows() - start));
@@ -290,7 +357,7 @@ impl ExecutionPlan for LateralApplyExec {
         let pairs = parts.try_flatten().then(move |part| {
             let (apply, runs, schema) = (apply.clone(), runs.clone(), schema.clone());
             async move {
-                let pairs = Box::pin(apply.pairs(part?, &runs)).await?;
+                let pairs = Box::pin(apply.pairs(part?, runs.as_ref())).await?;
                 Ok::<_, DataFusionError>(stream::iter(pairs.batches(schema)))
             }
         });

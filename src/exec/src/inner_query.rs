@@ -1,15 +1,17 @@
 //! The query that runs for each outer row, planned once where its plan can run again, and not run twice for the same values.
 
+use crate::apply::{InnerQuery, InnerRows, InnerRuns};
 use crate::context::running_statement;
-use crate::lateral::{LateralApply, OuterRows, RowsAtOnce, with_queries_of_rows};
+use crate::lateral::{LateralApply, OuterRows, RowsAtOnce, is_volatile, with_queries_of_rows};
 use crate::ready::RunsAgain;
 use arrow::array::{ArrayRef, AsArray, UInt32Array, new_empty_array};
-use arrow::compute::{concat_batches, take};
+use arrow::compute::{concat, concat_batches, take};
 use arrow::datatypes::{DataType, UInt32Type};
 use arrow::record_batch::RecordBatch;
+use async_trait::async_trait;
 use datafusion::common::ScalarValue;
 use datafusion::common::metadata::FieldMetadata;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
 use datafusion::execution::session_state::SessionState;
@@ -18,24 +20,29 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::{ExecutionPlan, collect};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use quiver_types::to_datafusion;
+use quiver_base::{SqlState, batch_bytes};
+use quiver_types::{from_datafusion, to_datafusion};
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Runs at once for one partition of the outer side.
 const RUNS_AT_ONCE: usize = 4;
+
+/// Beside more runs than these, a stream of the outer rows costs little.
+const RUNS_WITHOUT_TASKS_MAX: usize = 64;
 
 /// How much of what was found is kept for values that come again, in bytes.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
 /// The query, optimised, with placeholders; and what it takes to plan it.
 #[derive(Debug)]
-pub(super) struct Template {
-    pub(super) inner: Arc<LogicalPlan>,
+pub(crate) struct Template {
+    inner: Arc<LogicalPlan>,
     /// The same for many outer rows, if it is of that kind.
-    pub(super) at_once: Option<RowsAtOnce>,
+    at_once: Option<RowsAtOnce>,
     /// Names of the placeholders.
     names: Vec<String>,
     state: SessionState,
@@ -49,7 +56,7 @@ pub(super) struct Template {
 
 impl Template {
     /// `state` has no statement: a plan may be kept longer.
-    pub(super) fn new(apply: &LateralApply, state: SessionState) -> Template {
+    pub(crate) fn new(apply: &LateralApply, state: SessionState) -> Template {
         Template {
             is_volatile: is_volatile(&apply.inner),
             inner: apply.inner.clone(),
@@ -62,25 +69,65 @@ impl Template {
     }
 }
 
+#[async_trait]
+impl InnerQuery for Template {
+    fn for_one(&self) -> &LogicalPlan {
+        &self.inner
+    }
+
+    fn for_many(&self) -> Option<&LogicalPlan> {
+        self.at_once.as_ref().map(|at_once| &at_once.plan)
+    }
+
+    async fn plan_for_row(&self, state: &SessionState) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+        if self.at_once.is_some() {
+            return Ok(None);
+        }
+        Ok(RunsAgain::of(state, &self.inner, &self.names).await?.map(RunsAgain::into_plan))
+    }
+
+    fn runs(self: Arc<Self>, task: Arc<TaskContext>) -> Arc<dyn InnerRuns> {
+        Arc::new(Runs {
+            template: self,
+            task,
+            kept: Mutex::default(),
+            is_too_much_at_once: AtomicBool::new(false),
+        })
+    }
+}
+
 /// The values of the placeholders.
 type Values = Vec<ScalarValue>;
 /// What was found for them.
-pub(super) type Found = Arc<Vec<RecordBatch>>;
+type Found = Arc<Vec<RecordBatch>>;
 
-/// Inner rows of some outer ones.
-pub(super) struct InnerRows {
-    /// The outer row of each, in ascending order.
-    pub(super) of: Vec<u32>,
-    pub(super) columns: Vec<ArrayRef>,
+impl InnerRows {
+    /// Of what was found for each outer row. Has no columns if there are no rows.
+    fn of_each(found: &[Found]) -> Result<InnerRows> {
+        let mut of = Vec::new();
+        for (row, found) in found.iter().enumerate() {
+            of.extend(std::iter::repeat_n(row as u32, found.iter().map(RecordBatch::num_rows).sum()));
+        }
+        let batches = || found.iter().flat_map(|batches| batches.iter());
+        let column = |at| Ok(concat(&batches().map(|batch| batch.column(at).as_ref()).collect::<Vec<_>>())?);
+        let columns = (0..batches().next().map_or(0, RecordBatch::num_columns)).map(column);
+        Ok(InnerRows { of, columns: columns.collect::<Result<_>>()? })
+    }
+}
+
+fn values_of(bindings: &[ArrayRef], row: usize) -> Result<Values> {
+    bindings.iter().map(|values| ScalarValue::try_from_array(values, row)).collect()
 }
 
 type PlanAtOnce = (Arc<dyn ExecutionPlan>, Arc<OuterRows>);
 
 /// The runs for one partition of the outer side.
-pub(super) struct Runs {
+struct Runs {
     template: Arc<Template>,
     task: Arc<TaskContext>,
     kept: Mutex<Kept>,
+    /// Many outer rows have made more inner ones than there is room for.
+    is_too_much_at_once: AtomicBool,
 }
 
 #[derive(Default)]
@@ -89,11 +136,43 @@ struct Kept {
     bytes: usize,
 }
 
-impl Runs {
-    pub(super) fn new(template: &Arc<Template>, task: Arc<TaskContext>) -> Runs {
-        Runs { template: template.clone(), task, kept: Mutex::default() }
+#[async_trait]
+impl InnerRuns for Runs {
+    async fn inner_rows(&self, bindings: &[ArrayRef], rows: usize) -> Result<InnerRows> {
+        if let Some(inner) = self.at_once(bindings, rows).await? {
+            return Ok(inner);
+        }
+        if rows > 0
+            && !self.template.is_volatile
+            && let Some(plan) = self.plan().await?
+        {
+            let inner = self.by_index(&plan, bindings);
+            self.give_back(plan);
+            if let Some(inner) = inner? {
+                return Ok(inner);
+            }
+        }
+        let values = (0..rows).map(|row| values_of(bindings, row)).collect::<Result<_>>()?;
+        InnerRows::of_each(&self.rows(values).await?)
     }
 
+    fn without_tasks(&self, bindings: &[ArrayRef], rows: usize) -> Result<Option<InnerRows>> {
+        if self.template.is_volatile {
+            return Ok(None);
+        }
+        if self.template.at_once.is_some() {
+            // It reads no table and has one partition: it pauses only if it makes many rows.
+            return self.at_once(bindings, rows).now_or_never().unwrap_or(Ok(None));
+        }
+        let Some(plan) = self.template.plans.lock().as_mut().and_then(Vec::pop) else { return Ok(None) };
+        let inner = self.by_index(&plan, bindings).transpose();
+        let inner = inner.or_else(|| self.one_by_one(&plan, bindings, rows).transpose());
+        self.give_back(plan);
+        inner.transpose()
+    }
+}
+
+impl Runs {
     /// What the running statement plans with.
     fn state(&self) -> SessionState {
         let mut state = self.template.state.clone();
@@ -101,8 +180,40 @@ impl Runs {
         state
     }
 
+    fn by_index(&self, plan: &RunsAgain, bindings: &[ArrayRef]) -> Result<Option<InnerRows>> {
+        let Some(index_loop) = plan.index_loop.as_ref().filter(|_| !bindings.is_empty()) else {
+            return Ok(None);
+        };
+        let outer = RecordBatch::try_from_iter(self.template.names.iter().zip(bindings.iter().cloned()))?;
+        Ok(index_loop
+            .run(&outer, running_statement(&self.task)?)?
+            .map(|(of, columns)| InnerRows { of, columns }))
+    }
+
+    /// Runs the plan for each of a few outer rows; `None` if it needs tasks, or finds much.
+    fn one_by_one(&self, plan: &RunsAgain, bindings: &[ArrayRef], rows: usize) -> Result<Option<InnerRows>> {
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        for row in 0..rows {
+            if rows > RUNS_WITHOUT_TASKS_MAX || bytes > KEPT_BYTES_MAX {
+                return Ok(None);
+            }
+            plan.bind(&self.template.names, &values_of(bindings, row)?);
+            let Some(batches) = plan.rows_at_once(&self.task)? else { return Ok(None) };
+            bytes += batches.iter().map(batch_bytes).sum::<usize>();
+            found.push(Arc::new(batches));
+        }
+        InnerRows::of_each(&found).map(Some)
+    }
+
+    fn give_back(&self, plan: RunsAgain) {
+        plan.forget();
+        if let Some(plans) = self.template.plans.lock().as_mut() {
+            plans.push(plan);
+        }
+    }
+
     /// The rows for each of some outer rows, by the values that they give the placeholders.
-    pub(super) async fn rows(&self, rows: Vec<Values>) -> Result<Vec<Found>> {
+    async fn rows(&self, rows: Vec<Values>) -> Result<Vec<Found>> {
         if self.template.is_volatile {
             let found = stream::iter(rows).map(|values| self.run(values)).buffered(RUNS_AT_ONCE);
             return found.map_ok(Arc::new).try_collect().await;
@@ -130,8 +241,11 @@ impl Runs {
     }
 
     /// The inner rows of so many outer ones with these values; `None` if the query has to run for each. One call at a time.
-    pub(super) async fn at_once(&self, values: &[ArrayRef], rows: usize) -> Result<Option<InnerRows>> {
-        let Some(template) = &self.template.at_once else { return Ok(None) };
+    async fn at_once(&self, values: &[ArrayRef], rows: usize) -> Result<Option<InnerRows>> {
+        let is_worth_trying = !self.is_too_much_at_once.load(Ordering::Relaxed);
+        let Some(template) = self.template.at_once.as_ref().filter(|_| is_worth_trying) else {
+            return Ok(None);
+        };
         running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
         let planned = self.template.plans_at_once.lock().pop();
         let (plan, outer) = match planned {
@@ -145,7 +259,19 @@ impl Runs {
             }
         };
         outer.set(values.to_vec(), rows)?;
-        let found = collect(reset_plan_states(plan.clone())?, self.task.clone()).await?;
+        let found = match collect(reset_plan_states(plan.clone())?, self.task.clone())
+            .await
+            .map_err(from_datafusion)
+        {
+            // The rows of a single outer one may fit.
+            Err(error)
+                if [SqlState::PROGRAM_LIMIT_EXCEEDED, SqlState::OUT_OF_MEMORY].contains(&error.state()) =>
+            {
+                self.is_too_much_at_once.store(true, Ordering::Relaxed);
+                return Ok(None);
+            }
+            found => found.map_err(to_datafusion)?,
+        };
         let found = concat_batches(&plan.schema(), &found)?;
         outer.forget();
         self.template.plans_at_once.lock().push((plan, outer));
@@ -164,16 +290,14 @@ impl Runs {
 
     async fn run(&self, values: Values) -> Result<Vec<RecordBatch>> {
         running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
-        let names = self.template.names.iter().map(String::as_str);
-        let values: HashMap<&str, ScalarValue> = names.zip(values).collect();
         if let Some(plan) = self.plan().await? {
-            let rows = plan.run(|name| values.get(name).cloned(), &self.task).await;
-            plan.forget();
-            if let Some(plans) = self.template.plans.lock().as_mut() {
-                plans.push(plan);
-            }
+            plan.bind(&self.template.names, &values);
+            let rows = plan.run(&self.task).await;
+            self.give_back(plan);
             return rows;
         }
+        let names = self.template.names.iter().map(String::as_str);
+        let values: HashMap<&str, ScalarValue> = names.zip(values).collect();
         let (inner, state) = (filled(self.template.inner.as_ref().clone(), &values)?, self.state());
         let plan = state.query_planner().create_physical_plan(&inner, &state).await?;
         collect(plan, self.task.clone()).await
@@ -188,23 +312,12 @@ impl Runs {
         if idle.is_some() {
             return Ok(idle);
         }
-        let plan = RunsAgain::of(&self.state(), &self.template.inner).await?;
+        let plan = RunsAgain::of(&self.state(), &self.template.inner, &self.template.names).await?;
         if plan.is_none() {
             *self.template.plans.lock() = None;
         }
         Ok(plan)
     }
-}
-
-fn is_volatile(plan: &LogicalPlan) -> bool {
-    let mut found = false;
-    let visited = plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
-            found |= expr.is_volatile();
-            Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-        })
-    });
-    found || visited.is_err()
 }
 
 /// The plan with values in the place of placeholders, also in queries that run for each row within it; other placeholders stay.

@@ -1,8 +1,8 @@
-//! Makes the operator for a lateral node, and operators that evaluate conditions in order.
+//! DataFusion's physical planner, with our operators for lateral nodes, attempts and conditions that are evaluated in order.
 
-use super::exec::LateralApplyExec;
-use super::runs::Template;
+use crate::apply::LateralApplyExec;
 use crate::guards::lowered;
+use crate::inner_query::Template;
 use crate::lateral::LateralApply;
 use crate::optimistic::{OptimisticPlanner, with_attempts};
 use async_trait::async_trait;
@@ -69,7 +69,7 @@ impl ExtensionPlanner for LateralPlanner {
         let optimized = apply.optimized(state)?;
         let exec = LateralApplyExec::new(
             physical_inputs[0].clone(),
-            Template::new(&optimized, without_context(state)),
+            Arc::new(Template::new(&optimized, without_context(state))),
             bindings,
             apply.gives,
             when,

@@ -1,0 +1,108 @@
+//! OFFSET and LIMIT that are applied to the rows of a plan, so that one plan serves several pages.
+
+use crate::bind::param_index;
+use arrow::array::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Expr, Limit};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::{StreamExt, TryStreamExt, future};
+use quiver_base::{Error, Result, SqlState};
+use quiver_exec::Rows;
+use std::ops::Range;
+
+/// Rows that a plan for a page has in addition, beside a quarter of those up to it: the next pages find theirs there.
+const ROWS_AHEAD: usize = 100;
+
+/// Where the numbers of OFFSET and LIMIT come from.
+#[derive(Debug)]
+pub(crate) struct Page {
+    skip: Count,
+    fetch: Count,
+}
+
+#[derive(Debug)]
+enum Count {
+    /// `None`: NULL, or no clause.
+    Fixed(Option<i64>),
+    Param(usize),
+}
+
+impl Count {
+    fn of(expr: Option<&Expr>) -> Option<Count> {
+        match expr {
+            None => Some(Count::Fixed(None)),
+            Some(Expr::Literal(value, _)) => integer(value).map(Count::Fixed),
+            Some(Expr::Placeholder(placeholder)) => param_index(&placeholder.id).map(Count::Param),
+            Some(Expr::Cast(cast)) if cast.field.data_type().is_integer() => Count::of(Some(&cast.expr)),
+            Some(_) => None,
+        }
+    }
+
+    fn value(&self, values: &[ScalarValue], clause: &str, negative: SqlState) -> Result<Option<usize>> {
+        let count = match self {
+            Count::Fixed(count) => Some(*count),
+            Count::Param(param) => values.get(*param).and_then(integer),
+        };
+        let count = count.ok_or_else(|| Error::unsupported(format!("{clause} that is no integer")))?;
+        count
+            .map(usize::try_from)
+            .transpose()
+            .map_err(|_| Error::new(negative, format!("{clause} must not be negative")))
+    }
+}
+
+/// A whole number or NULL.
+fn integer(value: &ScalarValue) -> Option<Option<i64>> {
+    match value {
+        ScalarValue::Int16(count) => Some(count.map(i64::from)),
+        ScalarValue::Int32(count) => Some(count.map(i64::from)),
+        ScalarValue::Int64(count) => Some(*count),
+        ScalarValue::Utf8(Some(text)) => text.trim().parse().ok().map(Some),
+        other => other.is_null().then_some(None),
+    }
+}
+
+impl Page {
+    /// `None` unless both are numbers or parameters.
+    pub(crate) fn of(limit: &Limit) -> Option<Page> {
+        Some(Page { skip: Count::of(limit.skip.as_deref())?, fetch: Count::of(limit.fetch.as_deref())? })
+    }
+
+    /// The numbers of its rows in a run.
+    pub(crate) fn rows(&self, values: &[ScalarValue]) -> Result<Range<usize>> {
+        let skip = self
+            .skip
+            .value(values, "OFFSET", SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE)?
+            .unwrap_or(0);
+        let fetch = self.fetch.value(values, "LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
+        Ok(skip..skip.saturating_add(fetch.unwrap_or(usize::MAX)))
+    }
+}
+
+/// How many rows a plan is made for that serves a page and the next ones.
+pub(super) fn rows_for(page: &Range<usize>) -> usize {
+    page.end.saturating_add(page.end / 4 + ROWS_AHEAD)
+}
+
+/// Whether a plan for so many rows has a page, and not many more.
+pub(super) fn serves(planned: usize, page: &Range<usize>) -> bool {
+    page.end <= planned && planned <= rows_for(&(0..rows_for(page)))
+}
+
+/// The rows of a page, out of those from the first one on.
+pub(super) fn sliced(rows: Rows, page: Range<usize>) -> Rows {
+    let mut seen = 0;
+    let slice = move |batch: RecordBatch| {
+        let [start, end] = [page.start, page.end].map(|row| row.saturating_sub(seen).min(batch.num_rows()));
+        seen += batch.num_rows();
+        batch.slice(start, end - start)
+    };
+    match rows {
+        Rows::Batches(batches) => Rows::Batches(batches.into_iter().map(slice).collect()),
+        Rows::Stream(stream) => {
+            let schema = stream.schema();
+            let batches = stream.map_ok(slice).try_filter(|batch| future::ready(batch.num_rows() > 0));
+            Rows::Stream(Box::pin(RecordBatchStreamAdapter::new(schema, batches.boxed())))
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Merges the sorted runs of a snapshot's parts into one order, in either direction. Knows nothing of filters or of how many rows are wanted.
+
+use super::key::{NULL_LAST, VALUE};
+use super::{IndexScan, OrderIndex};
+use crate::Locator;
+use crate::visibility::Alive;
+use std::cmp::Ordering;
+use std::collections::BinaryHeap;
+use std::collections::binary_heap::PeekMut;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The sorted run of one part of a snapshot.
+#[derive(Debug)]
+pub(crate) struct Run<'a> {
+    pub(crate) part: u32,
+    pub(crate) index: Arc<OrderIndex>,
+    pub(crate) alive: &'a Alive,
+}
+
+/// Where an entry comes in the wanted order: the parts of its key that say so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank<'a> {
+    /// `None` if all rows are one group.
+    pub(crate) group: Option<&'a [u8]>,
+    /// Stands in for the first marker of `row` if NULLs are wanted at the other end.
+    marker: u8,
+    row: &'a [u8],
+}
+
+/// What is left of one range of a run. The greatest is the one that comes next.
+struct Head<'a> {
+    run: &'a Run<'a>,
+    entries: Range<usize>,
+    /// Of its next entry.
+    rank: Rank<'a>,
+    backwards: bool,
+}
+
+impl Head<'_> {
+    fn entry(&self) -> usize {
+        if self.backwards { self.entries.end - 1 } else { self.entries.start }
+    }
+
+    fn step(&mut self) {
+        if self.backwards { self.entries.end -= 1 } else { self.entries.start += 1 }
+    }
+}
+
+impl Ord for Head<'_> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let place = |head: &Self| (head.rank, head.run.part, head.entries.start);
+        let order = place(self).cmp(&place(other));
+        if self.backwards { order } else { order.reverse() }
+    }
+}
+
+impl PartialOrd for Head<'_> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Head<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Head<'_> {}
+
+/// Entries of rows that are alive, in the wanted order.
+pub(crate) struct Cursor<'a> {
+    scan: &'a IndexScan<'a>,
+    heads: BinaryHeap<Head<'a>>,
+    /// A key was cut before the end of what is sorted by: the order is not known.
+    pub(crate) is_lost: bool,
+    /// Entries that were passed over with their groups.
+    pub(crate) skipped: usize,
+}
+
+impl<'a> Cursor<'a> {
+    pub(crate) fn new(scan: &'a IndexScan<'a>, runs: &'a [Run<'a>]) -> Cursor<'a> {
+        let mut cursor = Cursor { scan, heads: BinaryHeap::new(), is_lost: false, skipped: 0 };
+        for run in runs {
+            for keys in &scan.ranges.ranges {
+                let mut entries = run.index.between(keys);
+                if scan.fit.moves_nulls && !entries.is_empty() {
+                    let marker = scan.skip(&keys.start, 0, 0..scan.ranges.equal).unwrap_or(0);
+                    let has_value = |key: &[u8]| key.get(marker) == Some(&VALUE);
+                    let first = has_value(run.index.key(entries.start));
+                    let border = run.index.partition_point(entries.clone(), |key| has_value(key) == first);
+                    cursor.add(run, entries.start..border);
+                    entries.start = border;
+                }
+                cursor.add(run, entries);
+            }
+        }
+        cursor
+    }
+
+    fn add(&mut self, run: &'a Run<'a>, entries: Range<usize>) {
+        let rank = Rank { group: None, marker: 0, row: &[] };
+        let mut head = Head { run, entries, rank, backwards: self.scan.fit.backwards };
+        if self.scan.settle(&mut head, &mut self.is_lost) {
+            self.heads.push(head);
+        }
+    }
+
+    /// The rank of the next entry.
+    pub(crate) fn peek(&self) -> Option<Rank<'a>> {
+        self.heads.peek().map(|head| head.rank)
+    }
+
+    /// The next entry, if it is wanted.
+    pub(crate) fn next_if(&mut self, is_wanted: impl Fn(&Rank<'a>) -> bool) -> Option<(Rank<'a>, Locator)> {
+        let mut head = self.heads.peek_mut().filter(|head| is_wanted(&head.rank))?;
+        let found = (head.rank, Locator { part: head.run.part, row: head.run.index.position(head.entry()) });
+        head.step();
+        if !self.scan.settle(&mut head, &mut self.is_lost) {
+            PeekMut::pop(head);
+        }
+        Some(found)
+    }
+
+    /// Passes over what is left of a group, by a search in each run that has some of it.
+    pub(crate) fn skip_group(&mut self, group: Option<&[u8]>) {
+        // Else a range has no other group.
+        let has_others = self.scan.fit.places[1] > self.scan.ranges.equal;
+        while let Some(mut head) = self.heads.peek_mut().filter(|head| head.rank.group == group) {
+            self.skipped += head.entries.len();
+            if has_others {
+                let (index, entries) = (&head.run.index, head.entries.clone());
+                let key = index.key(head.entry());
+                let prefix = &key[..self.scan.skip(key, 0, 0..self.scan.fit.places[1]).unwrap_or(0)];
+                match head.backwards {
+                    true => {
+                        head.entries.end = index
+                            .partition_point(entries.start..entries.end - 1, |key| !key.starts_with(prefix))
+                    }
+                    false => {
+                        head.entries.start = index
+                            .partition_point(entries.start + 1..entries.end, |key| key.starts_with(prefix))
+                    }
+                }
+                self.skipped -= head.entries.len();
+            }
+            if !has_others || !self.scan.settle(&mut head, &mut self.is_lost) {
+                PeekMut::pop(head);
+            }
+        }
+    }
+}
+
+impl IndexScan<'_> {
+    /// Moves a head on to an entry whose row is alive. False if it has none.
+    fn settle(&self, head: &mut Head<'_>, is_lost: &mut bool) -> bool {
+        let Run { index, alive, .. } = head.run;
+        while !head.entries.is_empty() {
+            if alive.contains(index.position(head.entry())) {
+                let rank = self.rank(index.key(head.entry()));
+                *is_lost |= rank.is_none();
+                head.rank = rank.unwrap_or(head.rank);
+                return rank.is_some();
+            }
+            head.step();
+        }
+        false
+    }
+
+    /// `None` if the key was cut too early.
+    fn rank<'k>(&self, key: &'k [u8]) -> Option<Rank<'k>> {
+        let [groups, rows, end] = self.fit.places;
+        let group = self.skip(key, 0, 0..groups)?;
+        let row = self.skip(key, group, groups..rows)?;
+        let end = self.skip(key, row, rows..end)?;
+        let marker = if self.fit.moves_nulls { NULL_LAST.wrapping_sub(*key.get(row)?) } else { 0 };
+        Some(Rank { group: (groups < rows).then(|| &key[group..row]), marker, row: &key[row..end] })
+    }
+
+    /// Where the values at some places of a key end, the first of which begins at `start`.
+    #[inline]
+    fn skip(&self, key: &[u8], start: usize, mut places: Range<usize>) -> Option<usize> {
+        places.try_fold(start, |start, at| {
+            Some(start + self.widths[at].len(&key[start..], self.order.keys[at].descending)?)
+        })
+    }
+}

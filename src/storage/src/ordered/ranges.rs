@@ -1,0 +1,155 @@
+//! The ranges of an index's keys that a filter leaves: values of its first keys, then bounds of the next one.
+
+use super::key::{KEY_BYTES_MAX, NULL_LAST, PAST, VALUE, encode, encode_null, is_lossless};
+use super::{OrderDef, OrderKey};
+use crate::columns::definition;
+use crate::{Allowed, Constraint, TableLayout};
+use arrow::array::Array;
+use arrow::datatypes::DataType;
+use quiver_base::Result;
+use std::ops::{Bound, Range};
+
+/// Lists of values that would make more ranges are left to the filter.
+const RANGES_MAX: usize = 4_096;
+
+/// Where in an index the rows are that can meet some constraints.
+#[derive(Debug)]
+pub(crate) struct KeyRanges {
+    /// Ascending; they do not overlap.
+    pub(crate) ranges: Vec<Range<Vec<u8>>>,
+    /// Within each range so many first keys have one value.
+    pub(super) equal: usize,
+    /// Whether the key after these has a bound.
+    pub(super) is_bounded: bool,
+    /// A bit for each of the first constraints that all rows in the ranges meet.
+    met: u64,
+}
+
+impl KeyRanges {
+    /// For rows that meet `all`, and one of the `alternatives` if there are any.
+    pub(crate) fn of(
+        layout: &TableLayout,
+        order: &OrderDef,
+        all: &[Constraint],
+        alternatives: &[Vec<Constraint>],
+    ) -> Result<KeyRanges> {
+        let common = Self::of_all(layout, order, all)?;
+        let mut ranges = Vec::new();
+        for alternative in alternatives {
+            let own = Self::of_all(layout, order, &[all, alternative].concat())?;
+            if own.narrowness() < common.narrowness().max((0, true)) {
+                return Ok(common);
+            }
+            ranges.extend(own.ranges);
+        }
+        if alternatives.is_empty() || ranges.len() > RANGES_MAX {
+            return Ok(common);
+        }
+        let ranges = merged(ranges);
+        let is_bounded = common.is_bounded || ranges != common.ranges;
+        Ok(KeyRanges { ranges, equal: common.equal, is_bounded, met: 0 })
+    }
+
+    fn of_all(layout: &TableLayout, order: &OrderDef, all: &[Constraint]) -> Result<KeyRanges> {
+        let mut found = KeyRanges { ranges: Vec::new(), equal: 0, is_bounded: false, met: 0 };
+        let (mut prefixes, mut last) = (vec![Vec::new()], Vec::new()..vec![PAST]);
+        'keys: for key in &order.keys {
+            let ty = definition(layout, key.column)?.field.data_type();
+            let room = KEY_BYTES_MAX - prefixes.iter().map(Vec::len).max().unwrap_or(0);
+            let bit = |at: usize| u64::from(is_lossless(ty)).unbounded_shl(at as u32);
+            let own = all.iter().enumerate().filter(|(_, constraint)| constraint.column == key.column);
+            for (at, constraint) in own.clone() {
+                let values = points(key, ty, &constraint.allowed, RANGES_MAX / prefixes.len().max(1))?;
+                let Some(values) = values.filter(|values| values.iter().all(|it| it.len() < room)) else {
+                    continue;
+                };
+                let longer = |prefix: Vec<u8>| values.iter().map(move |value| [&prefix[..], value].concat());
+                prefixes = prefixes.into_iter().flat_map(longer).collect();
+                found.equal += 1;
+                found.met |= bit(at);
+                continue 'keys;
+            }
+            for (at, constraint) in own {
+                let bounds = bounds(key, ty, &constraint.allowed)?;
+                if let Some(bounds) = bounds.filter(|it| it.start.len().max(it.end.len()) < room) {
+                    last = last.start.max(bounds.start)..last.end.min(bounds.end);
+                    found.is_bounded = true;
+                    found.met |= bit(at);
+                }
+            }
+            break;
+        }
+        let range = |prefix: &Vec<u8>| [&prefix[..], &last.start].concat()..[&prefix[..], &last.end].concat();
+        found.ranges = merged(prefixes.iter().map(range).collect());
+        Ok(found)
+    }
+
+    /// Greater where the filter says more of the keys.
+    pub(super) fn narrowness(&self) -> (usize, bool) {
+        (self.equal, self.is_bounded)
+    }
+
+    /// Whether the ranges leave out any keys.
+    pub(crate) fn is_confined(&self) -> bool {
+        self.equal > 0 || self.is_bounded
+    }
+
+    /// Whether all rows in the ranges meet the constraints at these places.
+    pub(super) fn meets(&self, mut constraints: Range<usize>) -> bool {
+        constraints.all(|at| self.met.unbounded_shr(at as u32) & 1 == 1)
+    }
+}
+
+/// The values that a constraint allows, encoded; `None` if it lists none, or too many.
+fn points(key: &OrderKey, ty: &DataType, allowed: &Allowed, most: usize) -> Result<Option<Vec<Vec<u8>>>> {
+    match allowed {
+        Allowed::Values(values) if values.data_type() == ty && values.len() <= most => {
+            let rows = (0..values.len()).filter(|row| values.is_valid(*row));
+            rows.map(|row| encoded(key, values, row)).collect::<Result<_>>().map(Some)
+        }
+        Allowed::Null => {
+            let mut null = Vec::new();
+            encode_null(key, ty, &mut null);
+            Ok(Some(vec![null]))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// The bounds of a constraint, encoded; `None` if it has none.
+fn bounds(key: &OrderKey, ty: &DataType, allowed: &Allowed) -> Result<Option<Range<Vec<u8>>>> {
+    let Allowed::Between(low, high) = allowed else { return Ok(None) };
+    let (first, last) = if key.descending { (high, low) } else { (low, high) };
+    let mut range = vec![VALUE]..vec![NULL_LAST];
+    for (bound, bytes, is_end) in [(first, &mut range.start, false), (last, &mut range.end, true)] {
+        let (Bound::Included(value) | Bound::Excluded(value)) = bound else { continue };
+        if value.data_type() != ty || value.is_null(0) {
+            return Ok(None);
+        }
+        *bytes = encoded(key, value, 0)?;
+        let is_included = matches!(bound, Bound::Included(_)) || !is_lossless(ty);
+        if is_included == is_end {
+            bytes.push(PAST);
+        }
+    }
+    Ok(Some(range))
+}
+
+fn encoded(key: &OrderKey, values: &dyn Array, row: usize) -> Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(32);
+    encode(key, values, row, &mut bytes).map(|()| bytes)
+}
+
+/// The ranges in order, those that overlap as one.
+fn merged(mut ranges: Vec<Range<Vec<u8>>>) -> Vec<Range<Vec<u8>>> {
+    ranges.retain(|range| !range.is_empty());
+    ranges.sort_unstable_by(|a, b| a.start.cmp(&b.start));
+    ranges.dedup_by(|later, earlier| {
+        let overlaps = later.start <= earlier.end;
+        if overlaps && later.end > earlier.end {
+            earlier.end = std::mem::take(&mut later.end);
+        }
+        overlaps
+    });
+    ranges
+}

@@ -1,0 +1,143 @@
+//! The rows of a part that indexes name for a filter: those of the index that names the fewest, or of one for each side of an OR.
+
+use super::part::Part;
+use crate::filter::all_constraints;
+use crate::lookup::{Candidates, Coded, ROWS_PER_CANDIDATE, candidates, count_candidates};
+use crate::ordered::{KeyRanges, OrderIndex};
+use crate::{Constraint, OrderDef, RowFilter, TableLayout};
+use quiver_base::{IndexId, Result, SqlState};
+use std::borrow::Cow;
+use std::cell::OnceCell;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// With fewer candidates no other index is asked for its own.
+const FEW_CANDIDATES: usize = 64;
+
+/// A filter as indexes are asked for it, for all parts of a snapshot.
+pub(super) struct IndexedFilter<'a> {
+    layout: &'a TableLayout,
+    pub(super) filter: &'a dyn RowFilter,
+    pub(super) constraints: Cow<'a, [Constraint]>,
+    alternatives: &'a [Vec<Constraint>],
+    /// Ordered indexes of which the filter leaves out something.
+    orders: OnceCell<Vec<(&'a OrderDef, KeyRanges)>>,
+}
+
+/// Entries of an ordered index, those of deleted rows included.
+struct Entries {
+    id: IndexId,
+    index: Arc<OrderIndex>,
+    ranges: Vec<Range<usize>>,
+}
+
+impl Entries {
+    fn len(&self) -> usize {
+        self.ranges.iter().map(Range::len).sum()
+    }
+
+    fn candidates(self) -> Result<Candidates> {
+        let mut rows: Vec<u32> =
+            self.ranges.into_iter().flatten().map(|at| self.index.position(at)).collect();
+        rows.sort_unstable();
+        self.index.intact().map(|()| Candidates { rows, index: Some(self.id) })
+    }
+}
+
+impl<'a> IndexedFilter<'a> {
+    pub(super) fn new(filter: &'a dyn RowFilter, layout: &'a TableLayout) -> IndexedFilter<'a> {
+        let constraints = all_constraints(filter, layout);
+        IndexedFilter {
+            layout,
+            filter,
+            constraints,
+            alternatives: filter.alternatives(),
+            orders: OnceCell::new(),
+        }
+    }
+
+    /// How many rows of a part can pass; `None` if no index says.
+    pub(super) fn count(&self, part: &Part) -> Result<Option<usize>> {
+        let found = count_candidates(coded(part), self.layout, &self.constraints)?;
+        Ok(found.into_iter().chain(self.entries(part)?.map(|entries| entries.len())).min())
+    }
+
+    /// The rows of a part that can pass; `None` if no index names few enough.
+    pub(super) fn candidates(&self, part: &Part) -> Result<Option<Candidates>> {
+        let entries = self.entries(part)?.filter(|it| it.len() <= part.rows() as usize / ROWS_PER_CANDIDATE);
+        let Some(entries) = entries else {
+            return match candidates(coded(part), self.layout, &self.constraints)? {
+                None => self.of_alternatives(part),
+                found => Ok(found),
+            };
+        };
+        // A file of codes has the rows of one value in their order, so that it is the better of equals.
+        let others = || count_candidates(coded(part), self.layout, &self.constraints).ok().flatten();
+        match entries.len() > FEW_CANDIDATES && others().is_some_and(|others| others <= entries.len()) {
+            true => candidates(coded(part), self.layout, &self.constraints),
+            false => entries.candidates().map(Some),
+        }
+    }
+
+    /// The rows that can pass any side of an OR; `None` unless an index names those of each.
+    fn of_alternatives(&self, part: &Part) -> Result<Option<Candidates>> {
+        let mut all: Option<Candidates> = None;
+        for constraints in self.alternatives {
+            let side = IndexedFilter {
+                constraints: constraints.into(),
+                alternatives: &[],
+                orders: OnceCell::new(),
+                ..*self
+            };
+            let Some(found) = side.candidates(part)? else { return Ok(None) };
+            all.get_or_insert(Candidates { rows: Vec::new(), index: found.index }).rows.extend(found.rows);
+        }
+        if let Some(all) = &mut all {
+            all.rows.sort_unstable();
+            all.rows.dedup();
+        }
+        Ok(all)
+    }
+
+    /// The fewest entries that an ordered index has for the filter.
+    fn entries(&self, part: &Part) -> Result<Option<Entries>> {
+        if matches!(part, Part::Memory(rows) if !rows.chunk.is_worth_sorting()) {
+            return Ok(None);
+        }
+        let mut fewest: Option<Entries> = None;
+        for (order, keys) in self.orders()? {
+            let index = match part.order(self.layout, order) {
+                // What there is no memory for is read instead.
+                Err(error) if error.state() == SqlState::OUT_OF_MEMORY => continue,
+                index => index?,
+            };
+            let ranges = keys.ranges.iter().map(|keys| index.between(keys)).collect();
+            let entries = Entries { id: order.id, index, ranges };
+            if fewest.as_ref().is_none_or(|fewest| entries.len() < fewest.len()) {
+                fewest = Some(entries);
+            }
+        }
+        Ok(fewest)
+    }
+
+    fn orders(&self) -> Result<&[(&'a OrderDef, KeyRanges)]> {
+        if let Some(orders) = self.orders.get() {
+            return Ok(orders);
+        }
+        let mut orders = Vec::new();
+        for order in self.layout.orders.iter().filter(|order| order.covers(self.layout, Some(self.filter))) {
+            let ranges = KeyRanges::of(self.layout, order, &self.constraints, self.alternatives)?;
+            if ranges.is_confined() || order.condition.is_some() {
+                orders.push((order, ranges));
+            }
+        }
+        Ok(self.orders.get_or_init(|| orders))
+    }
+}
+
+fn coded(part: &Part) -> &dyn Coded {
+    match part {
+        Part::Memory(rows) => &*rows.chunk,
+        Part::Segment(sealed) => &*sealed.segment,
+    }
+}
