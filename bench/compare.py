@@ -1,61 +1,106 @@
 """Measures two or more builds of the server, all running, in turn: what a machine does meanwhile meets them alike.
 
-    target/bench/bin/python bench/compare.py PROGRAM PROGRAM …
+    target/bench/bin/python bench/compare.py PROGRAM PROGRAM … [--only searches|transactions|reports]
 
-Prints the median of each speed (statements a second) and what it is to the first one's.
+Prints the median of each speed (statements, transactions or rows a second) and what it is to the first one's.
 """
 
 import argparse
 import contextlib
+import functools
 import pathlib
 import statistics
 import sys
+import tempfile
+from collections.abc import Callable
 
 HERE = pathlib.Path(__file__).parent
 sys.path.insert(0, str(HERE.parent / "tests"))
 
 import pgbench
 import servers
+import tpch
 import wire
 from datasets import WordNet
 
-SECONDS, TURNS = 1.0, 9
+SECONDS, TURNS = 1, 5
+TPC_B_SCALE = 10
+
+# What measures each speed, by its name.
+Speeds = dict[str, Callable[[], float]]
 
 
-def speeds(server, data) -> dict:
-    """Names and what measures them."""
+def searches(server: servers.Server, data: WordNet) -> Speeds:
+    """Searches of WordNet, and other statements over its table."""
     dsn = server.url()
-    trivial, (by_key, keys) = ["SELECT 1;\n"], wire.scalar(len(data.base))["key lookup"]
+    with contextlib.closing(wire.connect(dsn)) as connection:
+        wire.load(connection, wire.copied(data))
+    pgbench.table_of_queries(server, data)
+
+    def by_pgbench(scripts: list[str], mode: str, clients: int) -> Callable[[], float]:
+        return lambda: pgbench.run(server, scripts, mode, clients, SECONDS)["qps"]
+
+    def by_psycopg(text: str, values: Callable[[int], tuple]) -> Callable[[], float]:
+        return lambda: wire.statement(dsn, text, SECONDS, values)["qps"]
+
     return {
-        "SELECT 1, pgbench, 1 client": lambda: pgbench.run(server, trivial, "prepared", 1, SECONDS),
-        "SELECT 1, pgbench, 8 clients": lambda: pgbench.run(server, trivial, "prepared", 8, SECONDS),
-        "search, psycopg, 1 client": lambda: wire.searches(dsn, data, SECONDS, ef=40),
-        "search, psycopg, 8 clients": lambda: wire.searches(dsn, data, SECONDS, ef=40, clients=8),
-        "search, pgbench prepared, 8 clients": lambda: pgbench.run(server, pgbench.from_table(data), "prepared", 8, SECONDS),
-        "search, pgbench simple, 8 clients": lambda: pgbench.run(server, pgbench.literals(data), "simple", 8, SECONDS),
-        "look-up by key, psycopg, 1 client": lambda: wire.statement(dsn, by_key, SECONDS, keys),
+        "SELECT 1, pgbench, 1 client": by_pgbench(["SELECT 1;\n"], "prepared", 1),
+        "SELECT 1, pgbench, 8 clients": by_pgbench(["SELECT 1;\n"], "prepared", 8),
+        "search, psycopg, 1 client": lambda: wire.searches(dsn, data, SECONDS, ef=40)["qps"],
+        "search, psycopg, 8 clients": lambda: wire.searches(dsn, data, SECONDS, ef=40, clients=8)["qps"],
+        "search, pgbench prepared, 8 clients": by_pgbench(pgbench.from_table(data), "prepared", 8),
+        "search, pgbench simple, 8 clients": by_pgbench(pgbench.literals(data), "simple", 8),
+        **{f"{name}, psycopg": by_psycopg(*statement) for name, statement in wire.scalar(len(data.base)).items()},
     }
+
+
+def transactions(server: servers.Server) -> Speeds:
+    pgbench.tpc_b_tables(server, TPC_B_SCALE, False)
+    return {
+        f"TPC-B, {mode}, 4 clients": functools.partial(pgbench.speed, server, mode, 4, 2 * SECONDS)
+        for mode in ["simple", "prepared"]
+    }
+
+
+def reports(server: servers.Server, rows: pathlib.Path) -> Speeds:
+    """COPY of the tables of TPC-H, then its queries over them."""
+    connection = wire.connect(server.url())
+    queries = enumerate(tpch.QUERIES, start=1)
+    return {
+        "COPY of TPC-H's rows": functools.partial(tpch.load, connection, rows),
+        **{f"TPC-H {number}": functools.partial(tpch.speed, connection, query) for number, query in queries},
+    }
+
+
+def compare(programs: list[str], prepare: Callable[[servers.Server], Speeds]) -> None:
+    with contextlib.ExitStack() as running:
+        measures = []
+        for program in programs:
+            server = running.enter_context(servers.quiver(program))
+            measures.append(prepare(server))
+            wire.settle(server.pid)
+        for name in measures[0]:
+            turns = [[measure[name]() for measure in measures] for _ in range(TURNS)]
+            middles = [statistics.median(speed) for speed in zip(*turns, strict=True)]
+            print(f"{name:36}", *(f"{it:12,.1f} ({it / middles[0]:.2f})" for it in middles), flush=True)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("programs", nargs="+", help="quiver binaries")
-    parser.add_argument("--data", type=pathlib.Path, default=HERE.parent.parent / "shared/data/wordnet", help="the folder of the WordNet set")
-    arguments = parser.parse_args()
-    data = WordNet(arguments.data)
-    with contextlib.ExitStack() as running:
-        measures = []
-        for program in arguments.programs:
-            server = running.enter_context(servers.quiver(program))
-            with contextlib.closing(wire.connect(server.url())) as connection:
-                wire.load(connection, wire.copied(data))
-            pgbench.table_of_queries(server, data)
-            wire.settle(server.pid)
-            measures.append(speeds(server, data))
-        for name in measures[0]:
-            turns = [[measure[name]()["qps"] for measure in measures] for _ in range(TURNS)]
-            middles = [statistics.median(speed) for speed in zip(*turns)]
-            print(f"{name:36}", *(f"{it:10,.0f} ({it / middles[0]:.2f})" for it in middles), flush=True)
+    parser.add_argument("--only", choices=["searches", "transactions", "reports"])
+    wordnet = HERE.parent.parent / "shared/data/wordnet"
+    parser.add_argument("--data", type=pathlib.Path, default=wordnet, help="the folder of the WordNet set")
+    options = parser.parse_args()
+    if options.only in (None, "searches"):
+        compare(options.programs, functools.partial(searches, data=WordNet(options.data)))
+    if options.only in (None, "transactions"):
+        compare(options.programs, transactions)
+    if options.only in (None, "reports"):
+        with tempfile.TemporaryDirectory(prefix="tpch-") as folder:
+            tpch.generate(pathlib.Path(folder))
+            compare(options.programs, functools.partial(reports, rows=pathlib.Path(folder)))
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -23,7 +23,9 @@ sys.path.insert(0, str(HERE.parent / "tests"))
 import servers
 
 RATIO, EQUAL_MS = 2.0, 0.5
-RUNS, WARM_RUNS = 16, 4
+RUNS = 16
+# A statement is not run again once it has taken so long in all.
+SECONDS_MAX = 10
 DOCUMENTS = 20_000
 
 Arguments = Callable[[int], tuple]
@@ -152,6 +154,38 @@ def statements(rows: int) -> dict[str, tuple[str, Arguments]]:
             "WITH RECURSIVE p AS (SELECT id, owner FROM documents WHERE id = %s UNION ALL SELECT d.id, d.owner FROM documents d JOIN p ON d.id = p.owner / 2 AND d.id > 0) SELECT * FROM p",
             lambda run: (run + 19000,),
         ),
+        "the last of each tenant": (
+            "SELECT DISTINCT ON (tenant) tenant, id FROM events ORDER BY tenant, at DESC",
+            lambda run: (),
+        ),
+        "pages by their offset": (
+            "SELECT id, body FROM events ORDER BY at DESC LIMIT %s OFFSET %s",
+            lambda run: (20, run * 20),
+        ),
+        "the newest 20 by their numbers": (
+            "SELECT id FROM (SELECT id, row_number() OVER (ORDER BY at DESC) n FROM events) x WHERE n <= 20",
+            lambda run: (),
+        ),
+        "a page of a join by its key": (
+            "SELECT e.id, d.owner FROM events e JOIN documents d USING (id) ORDER BY e.id DESC LIMIT 20",
+            lambda run: (),
+        ),
+        "a row locked by its key": (
+            "SELECT * FROM events WHERE id = %s FOR UPDATE",
+            lambda run: (run * 6007 % rows + 1,),
+        ),
+        "the first tag of each document": (
+            "SELECT count((SELECT t FROM unnest(tags) t ORDER BY t LIMIT 1)) FROM documents",
+            lambda run: (),
+        ),
+        "lists of 10,000 groups": (
+            "SELECT count(l) FROM (SELECT array_agg(id) l FROM events WHERE id <= 100000 GROUP BY id % 10000) x",
+            lambda run: (),
+        ),
+        "the nearest, with an event": (
+            "SELECT id FROM documents d WHERE EXISTS (SELECT FROM events WHERE id = d.id AND amount > 9) ORDER BY v <-> %s::vector LIMIT 10",
+            lambda run: (NEAR,),
+        ),
         "any of two patterns": (
             "SELECT count(*) FROM documents WHERE tags[1] ILIKE ANY (%s)",
             lambda run: (["T1%", "%9"],),
@@ -217,11 +251,13 @@ def compare(program: str, rows: int, rate: int, names: list[str]) -> bool:
             for run in range(RUNS):
                 for connection, of in zip(connections, times, strict=True):
                     begun = time.perf_counter()
-                    answer = connection.execute(text, arguments(run))
+                    answer = connection.execute(text, arguments(run) or None)
                     if answer.description:
                         answer.fetchall()
                     of.append(time.perf_counter() - begun)
-            ours, theirs = (statistics.median(of[WARM_RUNS:]) * 1000 for of in times)
+                if sum(map(sum, times)) > SECONDS_MAX:
+                    break
+            ours, theirs = (statistics.median(of[len(of) // 4 :]) * 1000 for of in times)
             print(
                 f"| {name} | {ours:.2f} | {theirs:.2f} | {ours / theirs:.1f} |",
                 flush=True,

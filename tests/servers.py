@@ -89,12 +89,15 @@ def wait_until_ready(process: subprocess.Popen, log: str) -> tuple[str, int]:
 
 
 @contextlib.contextmanager
-def quiver(binary: str, folder: str | None = None, has_nodes: bool = True):
-    """A node on ports of its own, which others could join or not, over a folder that is empty or was a node's before; over one that is gone afterwards, if none is named."""
+def quiver(binary: str, folder: str | None = None, has_nodes: bool = True, under: list[str] | None = None):
+    """A node on ports of its own, which others could join or not, over a folder that is empty or was a node's before; over one that is gone afterwards, if none is named.
+
+    `under`: a command that runs it, such as a profiler.
+    """
     with contextlib.ExitStack() as stack:
         folder = folder or stack.enter_context(tempfile.TemporaryDirectory(prefix="quiver-"))
         log = os.path.join(folder, "log")
-        command = [binary, "start", "--data-dir", os.path.join(folder, "data")]
+        command = [*(under or []), binary, "start", "--data-dir", os.path.join(folder, "data")]
         for option in ["--listen", "--http", *(["--rpc"] if has_nodes else [])]:
             # The server takes a free port and says which. One that was looked for before may be somebody else's by then.
             command += [option, "127.0.0.1:0"]
