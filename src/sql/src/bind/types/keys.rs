@@ -65,12 +65,21 @@ pub(in crate::bind) fn sorted(order_by: Vec<Sort>, typing: &Typing<'_>) -> Resul
 
 /// Which row of its equals DISTINCT ON takes. What the rows are equal by stays as it is: the result is sorted by that.
 pub(in crate::bind) fn chosen(mut on: DistinctOn, typing: &Typing<'_>) -> Result<DistinctOn> {
+    // A key that is repeated decides nothing, and DataFusion's first_value panics on it.
+    keep_first(&mut on.on_expr, |expr| expr);
     if let Some(mut order) = on.sort_expr.take() {
+        keep_first(&mut order, |sort| &sort.expr);
         let chooses = order.split_off(on.on_expr.len().min(order.len()));
         order.extend(sorted(chooses, typing)?);
         on.sort_expr = Some(order);
     }
     Ok(on)
+}
+
+/// Drops the items whose expression an earlier one has.
+fn keep_first<T>(items: &mut Vec<T>, expr: impl Fn(&T) -> &Expr) {
+    let mut seen = std::collections::HashSet::new();
+    items.retain(|item| seen.insert(expr(item).clone().unalias()));
 }
 
 fn refused(what: &str) -> Error {
