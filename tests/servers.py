@@ -4,6 +4,7 @@ Knows nothing of what is asked of them.
 """
 
 import contextlib
+import itertools
 import os
 import pathlib
 import queue
@@ -60,10 +61,18 @@ def at(dsn: str) -> Server:
     )
 
 
+# Below the ports that the kernel gives to connections, which could take one before its server has started or while it is down. Each process
+# counts on from a place of its own, so that tests that run side by side do not meet.
+PORTS = itertools.count(os.getpid() * 3301)
+
+
 def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    for number in itertools.islice(PORTS, 1000):
+        port = 12000 + number % 20000
+        with socket.socket() as probe, contextlib.suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            return port
+    raise RuntimeError("no port is free")
 
 
 def wait_until_ready(process: subprocess.Popen, log: str) -> tuple[str, int]:

@@ -19,6 +19,16 @@ PASSWORD = "cluster"
 PATIENCE = 60
 
 
+def file_sizes(folder: pathlib.Path) -> dict[pathlib.Path, int]:
+    """The files at any depth of a folder from which a server may be deleting."""
+    sizes = {}
+    for parent, _, names in os.walk(folder):
+        for file in (pathlib.Path(parent, name) for name in names):
+            with contextlib.suppress(FileNotFoundError):
+                sizes[file] = file.stat().st_size
+    return sizes
+
+
 @dataclass
 class Node:
     """A node's places; `process` is there while it runs."""

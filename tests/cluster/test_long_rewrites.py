@@ -20,7 +20,7 @@ COPY = "COPY docs FROM STDIN WITH (FORMAT BINARY)"
 def objects(cluster: nodes.Cluster, number: int) -> set[str]:
     """Objects on a node's disk."""
     folder = cluster.nodes[number].folder / "data" / "objects" / "shards"
-    return {file.name for file in folder.rglob("*") if file.is_file()}
+    return {file.name for file in nodes.file_sizes(folder)}
 
 
 def rewrite(cluster: nodes.Cluster) -> float:

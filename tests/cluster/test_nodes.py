@@ -263,7 +263,7 @@ def test_a_slow_reader_is_waited_for_through_a_follower(three):
 def test_what_was_dropped_leaves_every_disk(three):
     def bytes_of(number: int) -> int:
         objects = three.nodes[number].folder / "data" / "objects" / "shards"
-        return sum(file.stat().st_size for file in objects.rglob("*") if file.is_file())
+        return sum(nodes.file_sizes(objects).values())
 
     with three.connect() as connection:
         connection.execute("CREATE TABLE t (id int PRIMARY KEY, note text)")
