@@ -3,10 +3,11 @@
     target/bench/bin/python bench/statement_instructions.py PROGRAM [--keep]
 
 Fails if one takes over a tenth more than bench/statement_instructions.json says; `--keep` writes the counts there. They are those of the program of
-`cargo build --release`. Needs valgrind (Debian: valgrind).
+`CARGO_INCREMENTAL=1 cargo build --release`. Needs valgrind (Debian: valgrind).
 """
 
 import argparse
+import errno
 import json
 import pathlib
 import re
@@ -16,12 +17,21 @@ import tempfile
 
 import everyday
 import psycopg
+import pyseccomp
 from everyday import servers
 
 KEPT = pathlib.Path(__file__).with_suffix(".json")
 NAMES = ["a row by its key", "the newest 20 of a tenant", "the next page by key"]
 ROWS, RUNS, TURNS = 100_000, 500, 3
 GROWTH_MAX = 1.1
+PR_GET_AUXV = 0x41555856
+
+
+def hide_the_vdso() -> None:
+    """Valgrind unmaps the vDSO, but the kernel still tells its address, and rustix would read its clocks there. Holds for this process and its children."""
+    calls = pyseccomp.SyscallFilter(pyseccomp.ALLOW)
+    calls.add_rule(pyseccomp.ERRNO(errno.EINVAL), "prctl", pyseccomp.Arg(0, pyseccomp.EQ, PR_GET_AUXV))
+    calls.load()
 
 
 def dumped(server: servers.Server, folder: pathlib.Path) -> int:
@@ -61,6 +71,7 @@ def main() -> None:
     parser.add_argument("program", help="a quiver binary")
     parser.add_argument("--keep", action="store_true", help="write the counts down")
     options = parser.parse_args()
+    hide_the_vdso()
     with tempfile.TemporaryDirectory(prefix="quiver-") as folder:
         counts = count(options.program, pathlib.Path(folder))
     if options.keep:
