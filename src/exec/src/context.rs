@@ -1,6 +1,7 @@
 //! What a running query needs besides its plan. It travels as an extension of DataFusion's session config, so that a plan
 //! holds no snapshot and can be used again.
 
+use crate::MergeJoins;
 use arrow::record_batch::RecordBatch;
 use datafusion::execution::TaskContext;
 use datafusion::prelude::SessionConfig;
@@ -36,6 +37,10 @@ pub trait Surroundings: Send + Sync + fmt::Debug {
     fn text(&self) -> String;
     /// What `now` means, in microseconds since 1970.
     fn now_us(&self) -> i64;
+    /// When the session wants merge joins.
+    fn merge_joins(&self) -> MergeJoins {
+        MergeJoins::default()
+    }
 }
 
 /// Those of a statement without a session.
@@ -60,6 +65,9 @@ pub(crate) trait Statement: Send + Sync + fmt::Debug {
         None
     }
     fn search(&self) -> SearchSettings;
+    fn merge_joins(&self) -> MergeJoins {
+        MergeJoins::default()
+    }
     fn is_cancelled(&self) -> bool;
     /// What functions that are not immutable look at; see [`Surroundings::text`]. `with_time`: the moment as well, not only the day.
     fn surroundings(&self, with_time: bool) -> String;
@@ -97,6 +105,10 @@ impl Statement for QueryContext {
 
     fn search(&self) -> SearchSettings {
         self.search
+    }
+
+    fn merge_joins(&self) -> MergeJoins {
+        self.surroundings.merge_joins()
     }
 
     fn is_cancelled(&self) -> bool {

@@ -10,6 +10,7 @@ use crate::join_keys::JOIN_KEYS_MAX;
 use crate::joins_by_index::JoinsByIndex;
 use crate::lateral::{CorrelatedToJoins, FiltersBeforeSubqueries};
 use crate::memory::BudgetPool;
+use crate::merge_join::ChooseMergeJoins;
 use crate::one_row::ConstantsBesideRows;
 use crate::optimistic::{NoSlowAttempts, SearchesNeedNoAttempt};
 use crate::planning::Asks;
@@ -52,12 +53,16 @@ impl Engine {
     pub fn new(memory: Arc<MemoryBudget>) -> Result<Arc<Engine>> {
         cancel::hand_on_interrupts();
         let steady = steady(&memory, pgvector::sized::all(&memory));
+        let merge_joins = Arc::new(ChooseMergeJoins { memory_limit_bytes: memory.limit_bytes() });
         let runtime = runtime(memory)?;
         // First the query's own order is written down as a requirement; then sorts may go.
         let mut rules: Vec<_> =
             PhysicalOptimizer::new().rules.into_iter().map(crate::pushdown::careful).collect();
         rules.insert(0, Arc::new(Recursions));
-        rules.splice(2..2, [Arc::new(VectorTopK) as _, Arc::new(SearchesNeedNoAttempt) as _]);
+        rules.splice(
+            2..2,
+            [Arc::new(VectorTopK) as _, Arc::new(SearchesNeedNoAttempt) as _, merge_joins as _],
+        );
         rules.push(Arc::new(UnionsInOrder));
         rules.push(Arc::new(JoinsByIndex));
         rules.push(Arc::new(NoSlowAttempts));

@@ -25,7 +25,7 @@ use crate::sorts_by_index::{has_bounded_sort, with_sort_bounds};
 use crate::table::PARALLEL_SCAN_ROWS_MIN;
 use crate::topk::VectorTopKExec;
 use crate::work_table::WorkTableExec;
-use crate::{Engine, QueryContext};
+use crate::{Engine, MergeJoins, QueryContext};
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
@@ -79,6 +79,8 @@ pub struct ReadyPlan {
     scanned: Vec<Scanned>,
     /// Which side of a join is kept in memory was chosen by the tables' sizes.
     joins: bool,
+    /// When the session that planned it wanted merge joins.
+    merge_joins: MergeJoins,
     /// Whether a sort has a limit.
     sorts: bool,
     /// Of which a scan may have as many.
@@ -106,6 +108,9 @@ pub struct Slot {
 impl ReadyPlan {
     /// Whether the plan is still the one that would be made now, for all that is in the tables.
     pub fn fits(&self, context: &QueryContext) -> Result<bool> {
+        if self.joins && context.merge_joins() != self.merge_joins {
+            return Ok(false);
+        }
         for scanned in &self.scanned {
             let rows = rows_of(context, &scanned.table)?;
             let is_other_size = self.joins && !is_like(rows, scanned.rows);
@@ -191,7 +196,11 @@ impl Engine {
         };
         let constant = OnceLock::new();
         let tasks = state.config().target_partitions();
-        Ok(Some((ReadyPlan { plan, projected, slots, constant, scanned, joins, sorts, tasks }, wanted)))
+        let merge_joins = context.merge_joins();
+        Ok(Some((
+            ReadyPlan { plan, projected, slots, constant, scanned, joins, merge_joins, sorts, tasks },
+            wanted,
+        )))
     }
 
     /// Runs a plan for a statement; one value a slot.

@@ -4,11 +4,12 @@
 mod at_once;
 mod in_order;
 mod index_loop;
+mod ordered;
 mod read;
 
 use self::in_order::FirstFound;
 pub(crate) use self::index_loop::IndexLoop;
-use crate::SearchSettings;
+pub(crate) use self::ordered::{ASCENDING, OrderedScanExec};
 use crate::columns::{ScanColumn, substitute};
 use crate::filter::{Predicate, indexed_column};
 use crate::join_keys::{JoinKeys, unique_key};
@@ -16,6 +17,7 @@ use crate::keys::KeyLookup;
 use crate::listed::{Listed, widens};
 use crate::resolve::narrowed_all;
 use crate::sort_bound::SortBound;
+use crate::{MergeJoins, SearchSettings};
 use arrow::array::ArrayRef;
 use arrow::datatypes::SchemaRef;
 use datafusion::common::config::ConfigOptions;
@@ -40,6 +42,7 @@ use datafusion::physical_plan::{
 };
 use futures::TryStreamExt;
 use futures::stream::once;
+use quiver_base::ColumnId;
 use quiver_cluster::Table;
 use quiver_storage::{FirstRows, TableLayout};
 use std::fmt;
@@ -77,6 +80,8 @@ pub(crate) struct CollectionScanExec {
     passing_estimate: Option<u64>,
     /// Search settings at planning time, which EXPLAIN shows.
     pub(crate) settings: Option<SearchSettings>,
+    /// When the planning session wants merge joins.
+    pub(crate) merge_joins: MergeJoins,
     /// The table at planning time, as storage wants it described: what indexes are over.
     pub(crate) layout: Option<Arc<TableLayout>>,
     properties: Arc<PlanProperties>,
@@ -117,6 +122,7 @@ impl CollectionScanExec {
             rows_estimate: None,
             passing_estimate: None,
             settings: None,
+            merge_joins: MergeJoins::default(),
             layout: None,
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
@@ -171,6 +177,11 @@ impl CollectionScanExec {
 
     pub(crate) fn with_settings(mut self, settings: Option<SearchSettings>) -> Self {
         self.settings = settings;
+        self
+    }
+
+    pub(crate) fn with_merge_joins(mut self, merge_joins: MergeJoins) -> Self {
+        self.merge_joins = merge_joins;
         self
     }
 
@@ -361,6 +372,16 @@ impl ExecutionPlan for CollectionScanExec {
 impl CollectionScanExec {
     pub(crate) fn partitions(&self) -> usize {
         self.properties.partitioning.partition_count()
+    }
+
+    /// How many rows the scan returns, unless that would be a guess.
+    pub(crate) fn known_rows(&self) -> Option<u64> {
+        if self.predicate.is_some() { self.passing_estimate } else { self.rows_estimate }
+    }
+
+    /// The id of an output column, if storage has it.
+    pub(crate) fn stored_id(&self, column: &Column) -> Option<ColumnId> {
+        Predicate::ids(&self.table_columns)[self.projection[column.index()]]
     }
 
     /// A filter over the output as one over the table; `None` if storage cannot evaluate it.

@@ -195,6 +195,7 @@ impl CollectionTable {
                 .with_limit(limit)
                 .with_rows_estimate(rows_estimate, passing)
                 .with_layout(statement.as_ref().map(|statement| statement.layout(&self.table)))
+                .with_merge_joins(statement.as_ref().map(|it| it.merge_joins()).unwrap_or_default())
                 .with_settings(statement.map(|statement| statement.search())),
         ))
     }

@@ -90,7 +90,13 @@ const TIMEOUTS: [&str; 5] = [
     "transaction_timeout",
 ];
 /// Settings that are on or off that every statement asks for.
-const SWITCHES: [&str; 3] = ["transaction_read_only", "default_transaction_read_only", "enable_indexscan"];
+const SWITCHES: [&str; 5] = [
+    "transaction_read_only",
+    "default_transaction_read_only",
+    "enable_indexscan",
+    "enable_hashjoin",
+    "enable_mergejoin",
+];
 /// Settings that are whole numbers that every query asks for.
 const NUMBERS: [&str; 3] = ["hnsw.ef_search", "ivfflat.probes", "quiver.busy_poll_us"];
 /// Settings that are words that every transaction asks for.

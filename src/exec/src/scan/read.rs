@@ -259,7 +259,7 @@ impl Reader<'_> {
     ) -> Result<Flow> {
         for rows in snapshot.read_part(layout, request, part)? {
             let rows = rows?;
-            let columns = self.columns(&rows.batch, shard, &rows.row_ids);
+            let columns = self.scan.output_columns(&rows.batch, shard, &rows.row_ids);
             if self.send(columns, rows.batch.num_rows())? == Flow::Stop {
                 return Ok(Flow::Stop);
             }
@@ -302,7 +302,7 @@ impl Reader<'_> {
                 let batch = snapshot.fetch(layout, &locators, &wanted)?;
                 let row_bytes = batch_bytes(&batch) / rows.len();
                 at_once = (BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS);
-                let columns = self.columns(&batch, *shard, &row_ids);
+                let columns = self.scan.output_columns(&batch, *shard, &row_ids);
                 if self.send(columns, row_ids.len())? == Flow::Stop {
                     return Ok(());
                 }
@@ -378,7 +378,7 @@ impl Reader<'_> {
             }
             let (row_ids, locators): (Vec<RowId>, Vec<_>) = found.into_iter().unzip();
             let batch = snapshot.fetch(layout, &locators, &wanted)?;
-            let columns = self.columns(&batch, *shard, &row_ids);
+            let columns = self.scan.output_columns(&batch, *shard, &row_ids);
             let options = RecordBatchOptions::new().with_row_count(Some(row_ids.len()));
             let mut batch = RecordBatch::try_new_with_options(self.scan.schema(), columns, &options)?;
             if let Some(filter) = &filter {
@@ -424,11 +424,22 @@ impl Reader<'_> {
         if self.left == 0 { Flow::Stop } else { Flow::GoOn }
     }
 
-    fn outputs(&self) -> impl Iterator<Item = ScanColumn> {
-        self.scan.projection.iter().map(|index| self.scan.table_columns[*index])
+    /// What storage is asked for, in output order.
+    pub(super) fn stored_columns(&self) -> Vec<ColumnId> {
+        self.scan.stored_columns()
     }
 
-    /// What storage is asked for, in output order.
+    fn row_columns_unused(&self) -> bool {
+        self.scan.outputs().all(|column| matches!(column, ScanColumn::Stored(_)))
+    }
+}
+
+impl CollectionScanExec {
+    fn outputs(&self) -> impl Iterator<Item = ScanColumn> {
+        self.projection.iter().map(|index| self.table_columns[*index])
+    }
+
+    /// The ids of the output columns that storage has, in output order.
     pub(super) fn stored_columns(&self) -> Vec<ColumnId> {
         let stored = |column| match column {
             ScanColumn::Stored(id) => Some(id),
@@ -437,12 +448,13 @@ impl Reader<'_> {
         self.outputs().filter_map(stored).collect()
     }
 
-    fn row_columns_unused(&self) -> bool {
-        self.outputs().all(|column| matches!(column, ScanColumn::Stored(_)))
-    }
-
     /// Output columns from what storage gave and where the rows are.
-    fn columns(&self, stored: &RecordBatch, shard: ShardId, row_ids: &[RowId]) -> Vec<ArrayRef> {
+    pub(super) fn output_columns(
+        &self,
+        stored: &RecordBatch,
+        shard: ShardId,
+        row_ids: &[RowId],
+    ) -> Vec<ArrayRef> {
         let mut stored = stored.columns().iter();
         self.outputs()
             .map(|column| match column {

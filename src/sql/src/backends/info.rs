@@ -8,7 +8,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, InterruptFlag, SqlType, TableId};
 use quiver_cluster::{AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database};
-use quiver_exec::Surroundings;
+use quiver_exec::{MergeJoins, Surroundings};
 use quiver_types::Clock;
 use quiver_types::calendar::{DAY_US, offset_at_s};
 use std::net::SocketAddr;
@@ -333,6 +333,14 @@ impl Surroundings for SessionInfo {
 
     fn now_us(&self) -> i64 {
         self.transaction_start_us()
+    }
+
+    fn merge_joins(&self) -> MergeJoins {
+        match self.settings.get() {
+            Some(settings) if !settings.is_on("enable_mergejoin") => MergeJoins::Never,
+            Some(settings) if !settings.is_on("enable_hashjoin") => MergeJoins::Always,
+            _ => MergeJoins::WhenLarge,
+        }
     }
 }
 

@@ -110,7 +110,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     ),
     ignored("enable_bitmapscan", Kind::Bool, "on", "Enables the planner's use of bitmap-scan plans."),
     ignored("enable_hashagg", Kind::Bool, "on", "Enables the planner's use of hashed aggregation plans."),
-    ignored("enable_hashjoin", Kind::Bool, "on", "Enables the planner's use of hash join plans."),
+    works("enable_hashjoin", Kind::Bool, "on", "Enables the planner's use of hash join plans."),
     ignored("enable_indexonlyscan", Kind::Bool, "on", "Enables the planner's use of index-only-scan plans."),
     works(
         "enable_indexscan",
@@ -119,7 +119,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         "Enables the planner's use of index-scan plans; off makes vector searches exact.",
     ),
     ignored("enable_material", Kind::Bool, "on", "Enables the planner's use of materialization."),
-    ignored("enable_mergejoin", Kind::Bool, "on", "Enables the planner's use of merge join plans."),
+    works("enable_mergejoin", Kind::Bool, "on", "Enables the planner's use of merge join plans."),
     ignored("enable_nestloop", Kind::Bool, "on", "Enables the planner's use of nested-loop join plans."),
     ignored(
         "enable_parallel_append",

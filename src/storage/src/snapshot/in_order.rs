@@ -4,7 +4,7 @@ use super::{Locator, Snapshot};
 use crate::ordered::cursor::{Cursor, Rank, Run};
 use crate::{IndexScan, RowFilter};
 use arrow::array::Array;
-use quiver_base::{Result, RowId, check_interrupts};
+use quiver_base::{Error, Result, RowId, check_interrupts};
 
 /// Entries whose rows are filtered together, at most.
 const BATCH_ENTRIES_MAX: usize = 1_024;
@@ -48,6 +48,31 @@ impl IndexReader<'_> {
         let is_done = read.groups()?;
         self.runs.iter().try_for_each(|run| run.index.intact())?;
         Ok(is_done.then_some(read.found))
+    }
+
+    /// Passes all visible rows to `take` in the index's order, `first` rows at once. `take` returns how many it wants next, or 0 to stop. The
+    /// scan must have no filter, and keys of a fixed width: others may be cut.
+    pub fn all_rows(
+        &self,
+        scan: &IndexScan<'_>,
+        first: usize,
+        mut take: impl FnMut(Vec<(RowId, Locator)>) -> Result<usize>,
+    ) -> Result<()> {
+        let (mut cursor, mut wanted) = (Cursor::new(scan, &self.runs), first);
+        while wanted > 0 {
+            check_interrupts()?;
+            let entries = std::iter::from_fn(|| cursor.next_if(|_| true)).map(|(_, row)| row);
+            let mut rows = Vec::new();
+            for row in entries.filter(|row| !self.snapshot.is_hidden(*row)).take(wanted) {
+                rows.extend(self.snapshot.part(row.part)?.row_id(row.row).map(|id| (id, row)));
+            }
+            self.runs.iter().try_for_each(|run| run.index.intact())?;
+            if cursor.is_lost {
+                return Err(Error::internal("an index key is too long to be read in order"));
+            }
+            wanted = if rows.is_empty() { 0 } else { take(rows)? };
+        }
+        Ok(())
     }
 }
 

@@ -1,0 +1,212 @@
+//! Reads a whole table in the order of a btree index, a batch at a time. Merge joins read their sides this way.
+
+use super::CollectionScanExec;
+use crate::context::{BATCH_ROWS, Statement, running_statement};
+use arrow::array::{Array, UInt32Array};
+use arrow::compute::{SortOptions, take_record_batch};
+use arrow::datatypes::DataType;
+use arrow::record_batch::RecordBatch;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{Statistics, internal_err};
+use datafusion::error::Result as DfResult;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryReservation};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::{EquivalenceProperties, LexOrdering, PhysicalExpr, PhysicalSortExpr};
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, SchedulingType};
+use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
+use datafusion::physical_plan::sorts::streaming_merge::StreamingMergeBuilder;
+use datafusion::physical_plan::statistics::StatisticsArgs;
+use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, ReplaceChildrenOptions,
+};
+use quiver_base::{Error, IndexId, Result, RowId, batch_bytes};
+use quiver_storage::{FirstRows, IndexScan, Locator, OrderKey};
+use quiver_types::{from_datafusion, to_datafusion};
+use std::fmt;
+use std::sync::Arc;
+use tokio::sync::mpsc::Sender;
+
+/// The order in which both sides of a merge join are read.
+pub(crate) const ASCENDING: SortOptions = SortOptions { descending: false, nulls_first: false };
+
+/// Rows of the first fetch, which shows how long rows are.
+const FIRST_ROWS: usize = 64;
+/// A fetch takes up to this share of the memory limit. Rows in index order are scattered over the table's blocks, and each fetch decodes the
+/// blocks that the cache lacks, so fetches should be few.
+const FETCH_SHARE: usize = 32;
+const FETCH_BYTES_MAX: usize = 64 << 20;
+/// Bytes that locate a row while it is fetched.
+const ENTRY_BYTES: usize = 48;
+
+/// A scan whose rows ascend by some of its columns.
+#[derive(Clone, Debug)]
+pub(crate) struct OrderedScanExec {
+    scan: CollectionScanExec,
+    index: IndexId,
+    wanted: Arc<FirstRows>,
+    ordering: LexOrdering,
+    properties: Arc<PlanProperties>,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+impl OrderedScanExec {
+    /// Orders a scan by some of its output columns. Returns `None` unless an index has exactly that order.
+    pub(crate) fn new(scan: &CollectionScanExec, keys: &[Column]) -> Option<OrderedScanExec> {
+        let layout = scan.layout.as_ref().filter(|_| scan.lookup.is_none() && scan.limit().is_none())?;
+        let schema = scan.schema();
+        let order_key = |key: &Column| {
+            let column = scan.stored_id(key)?;
+            let order = OrderKey { column, descending: false, nulls_first: false };
+            sorts_alike(schema.field(key.index()).data_type()).then_some(order)
+        };
+        let wanted = FirstRows::of_sort(keys.iter().map(order_key).collect::<Option<_>>()?, usize::MAX - 1);
+        let index = IndexScan::choose(layout, &wanted, None, &[]).ok()?.filter(IndexScan::is_sorted)?.index();
+        let ascending = |key: &Column| PhysicalSortExpr::new(Arc::new(key.clone()), ASCENDING);
+        let ordering = LexOrdering::new(keys.iter().map(ascending))?;
+        let properties = PlanProperties::new(
+            EquivalenceProperties::new_with_orderings(schema, [ordering.clone()]),
+            Partitioning::UnknownPartitioning(1),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        );
+        Some(OrderedScanExec {
+            scan: scan.clone(),
+            index,
+            wanted: Arc::new(wanted),
+            ordering,
+            properties: Arc::new(properties.with_scheduling_type(SchedulingType::Cooperative)),
+            metrics: ExecutionPlanMetricsSet::new(),
+        })
+    }
+
+    /// Sends the rows of the shard at position `at`. Blocks.
+    fn read_shard(
+        &self,
+        statement: &dyn Statement,
+        at: usize,
+        fetch_bytes: usize,
+        memory: &MemoryReservation,
+        out: &Sender<DfResult<RecordBatch>>,
+    ) -> Result<()> {
+        let table = &self.scan.table;
+        let (snapshot, layout) = (statement.snapshots(table)?.swap_remove(at), statement.layout(table));
+        let filter = self.scan.predicate.as_ref().map(|it| it.prepare(statement)).transpose()?;
+        let order = IndexScan::choose(&layout, &self.wanted, None, &[])?.filter(IndexScan::is_sorted);
+        let order = order.ok_or_else(|| Error::internal("the index of a merge join is gone"))?;
+        let stored = self.scan.stored_columns();
+        snapshot.index_reader(&order)?.all_rows(&order, FIRST_ROWS, |mut rows| {
+            statement.check_cancel()?;
+            let locators = |rows: &[(RowId, Locator)]| rows.iter().map(|(_, at)| *at).collect::<Vec<_>>();
+            let (looked_at, mut row_bytes) = (rows.len(), ENTRY_BYTES);
+            if let Some(filter) = &filter {
+                let inputs = snapshot.fetch(&layout, &locators(&rows), filter.columns())?;
+                row_bytes += batch_bytes(&inputs) / looked_at;
+                let (passes, mut places) = (filter.evaluate(&inputs)?, 0..);
+                rows.retain(|_| places.next().is_some_and(|at| passes.is_valid(at) && passes.value(at)));
+            }
+            let fetched = snapshot.fetch(&layout, &locators(&rows), &stored)?;
+            memory.try_resize(batch_bytes(&fetched) + looked_at * ENTRY_BYTES).map_err(from_datafusion)?;
+            row_bytes += batch_bytes(&fetched) / rows.len().max(1);
+            let row_ids: Vec<RowId> = rows.iter().map(|(id, _)| *id).collect();
+            let columns = self.scan.output_columns(&fetched, table.shards[at], &row_ids);
+            let batch = RecordBatch::try_new(self.schema(), columns)?;
+            // The join counts a slice as large as the arrays that it is cut from, so pieces are copies.
+            for start in (0..rows.len()).step_by(BATCH_ROWS) {
+                let piece: UInt32Array = (start as u32..rows.len().min(start + BATCH_ROWS) as u32).collect();
+                if out.blocking_send(Ok(take_record_batch(&batch, &piece)?)).is_err() {
+                    return Ok(0);
+                }
+            }
+            // Growing by steps keeps the first rows quick.
+            Ok((fetch_bytes / row_bytes).clamp(1, looked_at * 8))
+        })
+    }
+}
+
+/// Whether an index orders values of this type as Arrow compares them, with keys that are never cut.
+fn sorts_alike(ty: &DataType) -> bool {
+    use DataType::{Boolean, Date32, Decimal128, FixedSizeBinary, Timestamp};
+    ty.is_signed_integer()
+        || matches!(ty, Boolean | Date32 | Decimal128(..) | FixedSizeBinary(_) | Timestamp(..))
+}
+
+impl DisplayAs for OrderedScanExec {
+    fn fmt_as(&self, style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.scan.clone().with_layout(None).fmt_as(style, f)?;
+        let index = self.scan.table.indexes.iter().find(|index| index.id == self.index);
+        index.map_or(Ok(()), |index| write!(f, ", in order of={}", index.name))
+    }
+}
+
+impl ExecutionPlan for OrderedScanExec {
+    fn name(&self) -> &str {
+        "OrderedScanExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![]
+    }
+
+    fn replace_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+        _options: ReplaceChildrenOptions,
+    ) -> DfResult<Arc<dyn ExecutionPlan>> {
+        if children.is_empty() { Ok(self) } else { internal_err!("OrderedScanExec has no children") }
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        _: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DfResult<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn apply_expressions(
+        &self,
+        f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DfResult<TreeNodeRecursion>,
+    ) -> DfResult<TreeNodeRecursion> {
+        self.scan.apply_expressions(f)
+    }
+
+    fn execute(&self, partition: usize, task: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
+        let (statement, shards) = (running_statement(&task)?, self.scan.table.shards.len());
+        statement.count_scan(&self.scan.table, Some(self.index));
+        let reservation = || MemoryConsumer::new("OrderedScan").register(task.memory_pool());
+        let fetch_bytes = match task.memory_pool().memory_limit() {
+            MemoryLimit::Finite(limit) => FETCH_BYTES_MAX.min(limit / FETCH_SHARE),
+            _ => FETCH_BYTES_MAX,
+        } / shards;
+        let of_shard = |at| {
+            let mut builder = RecordBatchReceiverStreamBuilder::new(self.schema(), 1);
+            let (scan, statement, memory, out) =
+                (self.clone(), statement.clone(), reservation(), builder.tx());
+            builder.spawn_blocking(move || {
+                scan.read_shard(statement.as_ref(), at, fetch_bytes, &memory, &out).map_err(to_datafusion)
+            });
+            builder.build()
+        };
+        StreamingMergeBuilder::new()
+            .with_streams((0..shards).map(of_shard).collect())
+            .with_schema(self.schema())
+            .with_expressions(&self.ordering)
+            .with_metrics(BaselineMetrics::new(&self.metrics, partition))
+            .with_batch_size(BATCH_ROWS)
+            .with_reservation(reservation())
+            .build()
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+
+    fn statistics_from_inputs(&self, _: &[Arc<Statistics>], _: &StatisticsArgs) -> DfResult<Arc<Statistics>> {
+        self.scan.statistics_from_inputs(&[], &StatisticsArgs::new())
+    }
+}
