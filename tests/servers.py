@@ -14,6 +14,7 @@ import socket
 import subprocess
 import tempfile
 import threading
+from collections.abc import Iterator
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
@@ -170,3 +171,17 @@ def create_extension(server: Server) -> None:
 
     with psycopg.connect(server.url(), autocommit=True) as connection:
         connection.execute("CREATE EXTENSION IF NOT EXISTS vector")
+
+
+@contextlib.contextmanager
+def s3(binary: str, folder: pathlib.Path) -> Iterator[tuple[subprocess.Popen, dict[str, str]]]:
+    """The server of `tests/s3-server` with a bucket called `bucket`, and the variables by which it is reached."""
+    (folder / "buckets" / "bucket").mkdir(parents=True)
+    server = subprocess.Popen([binary, folder / "buckets"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    try:
+        assert server.stdout is not None
+        keys = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "testtest", "AWS_REGION": "us-east-1"}
+        yield server, {"AWS_ENDPOINT": f"http://{server.stdout.readline().strip()}", "AWS_ALLOW_HTTP": "true", **keys}
+    finally:
+        server.kill()
+        server.wait()

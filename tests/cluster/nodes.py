@@ -51,6 +51,8 @@ class Cluster:
         self.binary, self.folder, self.net = binary, pathlib.Path(folder), net
         self.options = options or []
         self.nodes: dict[int, Node] = {}
+        # Query and data nodes, by numbers that no replica has.
+        self.stateless: dict[int, Node] = {}
 
     def node(self, number: int) -> Node:
         """A node's places, which stay the same over its starts."""
@@ -66,8 +68,25 @@ class Cluster:
 
     def start(self, number: int, *options: str, joins: bool = True) -> Node:
         """Starts a node. All but the first join those that there are."""
+        return self.run(self.node(number), *options, joins=joins)
+
+    def add_stateless(self, role: str, *numbers: int, options: list[str] | None = None) -> None:
+        """Starts query or data nodes, and waits until the leader hears them."""
+        for number in numbers:
+            if number not in self.stateless:
+                self.stateless[number] = self.node(number)
+                del self.nodes[number]
+            self.run(self.stateless[number], "--role", role, *(options or []))
+        wanted = {f"{self.stateless[number].host}:{self.stateless[number].rpc}" for number in numbers}
+        self.wait_for(f"{role} nodes {numbers}", lambda: wanted <= {row[0] for row in self.stateless_states()})
+
+    def stateless_states(self) -> list[tuple]:
+        """Address, role, searches and jobs of the query and data nodes that the leader hears."""
+        return self.execute("SELECT address, role, searches, jobs FROM quiver.nodes WHERE id IS NULL")
+
+    def run(self, node: Node, *options: str, joins: bool = True) -> Node:
+        number = node.number
         others = [other for other in self.nodes.values() if other.number != number]
-        node = self.node(number)
         command = [
             *(self.net.command(number) if self.net else []),
             self.binary,
@@ -129,7 +148,7 @@ class Cluster:
         return [word for option, file in files.items() for word in (option, str(self.folder / file))]
 
     def signal(self, number: int, which: signal.Signals) -> None:
-        process = self.nodes[number].process
+        process = (self.nodes | self.stateless)[number].process
         assert process is not None
         process.send_signal(which)
 
@@ -144,7 +163,7 @@ class Cluster:
 
     def wait_ended(self, number: int) -> int:
         """The process's exit code."""
-        node = self.nodes[number]
+        node = (self.nodes | self.stateless)[number]
         assert node.process is not None
         code = node.process.wait(PATIENCE)
         node.process = None
@@ -194,7 +213,7 @@ class Cluster:
         """Role, whether it is alive, and what it lacks, by the number that the cluster gave each node."""
         with self.connect() as connection:
             rows = connection.execute(
-                "SELECT id, address, role, is_alive, lag, missing_objects FROM quiver.nodes ORDER BY id"
+                "SELECT id, address, role, is_alive, lag, missing_objects FROM quiver.nodes WHERE id > 0 ORDER BY id"
             ).fetchall()
         return {row[0]: row[1:] for row in rows}
 
@@ -244,10 +263,10 @@ class Cluster:
         self.wait_for("the old node has gone", lambda: number not in self.states())
 
     def stop(self) -> None:
-        for node in self.running():
-            assert node.process is not None
-            node.process.kill()
-            node.process.wait(PATIENCE)
+        for node in (self.nodes | self.stateless).values():
+            if node.process is not None:
+                node.process.kill()
+                node.process.wait(PATIENCE)
 
 
 @contextlib.contextmanager

@@ -11,24 +11,15 @@ import pytest
 import servers
 
 
-@pytest.fixture
-def store(tmp_path):
+@pytest.fixture(autouse=True)
+def store(tmp_path, monkeypatch):
     binary = os.environ.get("QUIVER_S3_SERVER")
     if not binary:
         pytest.skip("QUIVER_S3_SERVER names no server")
-    (tmp_path / "buckets" / "bucket").mkdir(parents=True)
-    server = subprocess.Popen([binary, tmp_path / "buckets"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-    server.endpoint = f"http://{server.stdout.readline().strip()}"
-    yield server
-    server.kill()
-    server.wait()
-
-
-@pytest.fixture(autouse=True)
-def credentials(store, monkeypatch):
-    settings = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "testtest", "AWS_REGION": "us-east-1"}
-    for name, value in {"AWS_ENDPOINT": store.endpoint, "AWS_ALLOW_HTTP": "true", **settings}.items():
-        monkeypatch.setenv(name, value)
+    with servers.s3(binary, tmp_path) as (server, environment):
+        for name, value in environment.items():
+            monkeypatch.setenv(name, value)
+        yield server
 
 
 def test_three_new_nodes_that_start_at_once_share_a_store(tmp_path):
@@ -82,8 +73,6 @@ def test_a_store_in_trouble_loses_nothing(store, tmp_path):
 
 def test_backups_in_a_bucket(store, tmp_path):
     """Made by a cluster that shares another prefix of it, one more after a kill in the midst of one, and restored."""
-    credentials = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "testtest", "AWS_REGION": "us-east-1"}
-    os.environ.update({"AWS_ENDPOINT": store.endpoint, "AWS_ALLOW_HTTP": "true", **credentials})
     options = ["--object-store", "s3://bucket/data", "--archive", "s3://bucket/backups"]
     with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), options=options) as cluster:
         with cluster.connect() as connection:

@@ -21,12 +21,14 @@ use crate::meta::MetaGroup;
 use crate::nodes::{Nodes, NodesConfig};
 use crate::proposer::{Proposer, Stamp, StampTs, no_timestamp};
 use crate::requests::Outcome;
+use crate::workers::Workers;
 use crate::{Catalog, Database, FIRST_USER_OID, Table, Txn, TxnOptions};
 use parking_lot::Mutex;
 use quiver_base::{
     DatabaseId, DiskSpace, Error, GroupId, MemoryBudget, Result, RowId, ShardId, SqlState, Term, Timestamp,
     TxnId,
 };
+use quiver_storage::objects::CACHE_BYTES_MAX;
 use quiver_storage::{Objects, Shard, StorageOptions};
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
@@ -45,6 +47,8 @@ pub struct ClusterConfig {
     pub data_dir: PathBuf,
     /// Where segments go; `None`: `data_dir/objects`.
     pub object_store: Option<String>,
+    /// Bytes of a remote store's objects that are kept in the data folder.
+    pub cache_bytes_max: u64,
     /// The process's memory limit.
     pub memory: Arc<MemoryBudget>,
     /// Storage tunables.
@@ -78,6 +82,7 @@ impl ClusterConfig {
         ClusterConfig {
             data_dir: data_dir.into(),
             object_store: None,
+            cache_bytes_max: CACHE_BYTES_MAX,
             memory,
             storage: StorageOptions::default(),
             background_threads: std::thread::available_parallelism()
@@ -123,6 +128,7 @@ pub struct Cluster {
     pub(crate) backup: Mutex<Option<Arc<BackupProgress>>>,
     pub(crate) archiver: Archiver,
     pub(crate) cuts: Cuts,
+    pub(crate) workers: Workers,
     raising_bound: tokio::sync::Mutex<()>,
     stopping: AtomicBool,
     folder: Folder,
@@ -183,6 +189,7 @@ impl Cluster {
             backup: Mutex::default(),
             archiver: Archiver::default(),
             cuts: Cuts::default(),
+            workers: Workers::default(),
             raising_bound: tokio::sync::Mutex::default(),
             stopping: AtomicBool::new(false),
             folder: opened.folder,

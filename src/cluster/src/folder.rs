@@ -175,6 +175,17 @@ fn cannot(verb: &str, path: &Path, cause: std::io::Error) -> Error {
     }
 }
 
+/// Makes and locks the folder of a node without state, which has a cache and nothing else. Returns the lock and the cache's path.
+pub(crate) fn open_cache_only(dir: &Path) -> Result<(File, PathBuf)> {
+    std::fs::create_dir_all(dir).map_err(|cause| cannot("create data folder", dir, cause))?;
+    if dir.join("VERSION").exists() {
+        let message = format!("data folder \"{}\" belongs to a replica", dir.display());
+        return Err(Error::new(SqlState::CONFIG_FILE_ERROR, message)
+            .with_hint("Give a query or data node a folder of its own."));
+    }
+    Ok((lock(dir)?, dir.join("cache")))
+}
+
 fn lock(dir: &Path) -> Result<File> {
     let path = dir.join("LOCK");
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);

@@ -87,6 +87,15 @@ impl Layouts {
         layout
     }
 
+    /// The table that a layout was made from. Returns `None` if the table has changed since, or if an index expression could not be compiled.
+    pub(crate) fn table_of(&self, table: TableId, layout: &Arc<TableLayout>) -> Option<Arc<Table>> {
+        let entries = self.entries.lock();
+        entries
+            .get(&table)
+            .filter(|entry| Arc::ptr_eq(&entry.layout, layout))
+            .map(|entry| entry.table.clone())
+    }
+
     /// The layout, and whether all that the indexes are over could be read.
     fn build(&self, table: &Table) -> (TableLayout, bool) {
         let mut is_whole = true;
@@ -251,7 +260,7 @@ pub(crate) fn unique_indexes(table: &Table) -> impl Iterator<Item = &Index> {
     table.indexes.iter().filter(|index| index.unique && index.method == IndexMethod::BTree)
 }
 
-fn column_def(column: &Column) -> ColumnDef {
+pub(crate) fn column_def(column: &Column) -> ColumnDef {
     let mut field = column.ty.field(&column.name, !column.not_null);
     field.metadata_mut().insert(FIELD_ID_KEY.to_owned(), column.id.to_string());
     let missing = column.missing.as_deref().map(|text| missing_value(&column.ty, text));

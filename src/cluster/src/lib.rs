@@ -36,15 +36,18 @@ mod shared_serde;
 #[cfg(test)]
 mod simulation;
 mod state_bytes;
+mod stateless;
 mod stats;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod txn;
 mod usage;
 #[cfg(any(test, feature = "testing"))]
 mod watched;
+mod workers;
 
 pub use backup::{BackupInfo, BackupProgress, OpenedBackup, TakenBackup, Wanted, list_backups, show_moment};
 pub use catalog::{
@@ -61,6 +64,7 @@ pub use locks::advisory::{AdvisoryKey, AdvisoryLocks, AdvisoryMode, LockInfo, Lo
 pub use membership::{NodeStatus, RestoreReport, Served, restore};
 pub use nodes::{NodesConfig, PassedSession};
 pub use quiver_rpc::{RpcConfig, TlsConfig};
+pub use stateless::StatelessNode;
 pub use stats::{GroupStats, TableStats};
 pub use txn::read::ReadView;
 pub use txn::{
@@ -68,3 +72,4 @@ pub use txn::{
     TableLock, Txn, TxnOptions,
 };
 pub use usage::{RelationUsage, Usage};
+pub use workers::{NodeShare, QueryNodes, SpreadHits, SpreadMode, SpreadSearch, SpreadStats, WorkerRole};

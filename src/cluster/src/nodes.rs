@@ -55,6 +55,12 @@ pub(crate) enum Purpose {
     PutObject = 4,
     /// An object for the caller.
     GetObject = 5,
+    /// The heartbeats of a node without state.
+    Heartbeats = 6,
+    /// Searches for a query node.
+    Search = 7,
+    /// A merge or an index build for the one who is called.
+    Job = 8,
 }
 
 /// How long a node counts as there after its last report.

@@ -6,7 +6,7 @@ use arrow::record_batch::RecordBatch;
 use datafusion::execution::TaskContext;
 use datafusion::prelude::SessionConfig;
 use quiver_base::{Error, IndexId, Result, SqlState};
-use quiver_cluster::{ReadView, Table, Usage};
+use quiver_cluster::{QueryNodes, ReadView, SpreadMode, Table, Usage};
 use quiver_storage::{Snapshot, TableLayout};
 use quiver_types::to_datafusion;
 use std::fmt;
@@ -23,6 +23,8 @@ pub struct QueryContext {
     pub view: ReadView,
     /// Search settings at the time the statement began.
     pub search: SearchSettings,
+    /// The query nodes that were heard when the statement began.
+    pub query_nodes: Option<Arc<QueryNodes>>,
     /// What functions may look at beside their arguments.
     pub surroundings: Arc<dyn Surroundings>,
     /// Set when the statement is cancelled or timed out: blocking work stops at its next batch with 57014.
@@ -37,6 +39,10 @@ pub trait Surroundings: Send + Sync + fmt::Debug {
     fn text(&self) -> String;
     /// What `now` means, in microseconds since 1970.
     fn now_us(&self) -> i64;
+    /// Which searches the session wants spread over query nodes.
+    fn spread_mode(&self) -> SpreadMode {
+        SpreadMode::default()
+    }
     /// When the session wants merge joins.
     fn merge_joins(&self) -> MergeJoins {
         MergeJoins::default()
@@ -67,6 +73,10 @@ pub(crate) trait Statement: Send + Sync + fmt::Debug {
     fn search(&self) -> SearchSettings;
     fn merge_joins(&self) -> MergeJoins {
         MergeJoins::default()
+    }
+    /// The query nodes, if there are any, and which searches are spread over them.
+    fn query_nodes(&self) -> Option<(&QueryNodes, SpreadMode)> {
+        None
     }
     fn is_cancelled(&self) -> bool;
     /// What functions that are not immutable look at; see [`Surroundings::text`]. `with_time`: the moment as well, not only the day.
@@ -109,6 +119,10 @@ impl Statement for QueryContext {
 
     fn merge_joins(&self) -> MergeJoins {
         self.surroundings.merge_joins()
+    }
+
+    fn query_nodes(&self) -> Option<(&QueryNodes, SpreadMode)> {
+        self.query_nodes.as_deref().map(|nodes| (nodes, self.surroundings.spread_mode()))
     }
 
     fn is_cancelled(&self) -> bool {

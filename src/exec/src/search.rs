@@ -1,7 +1,6 @@
 //! One nearest-neighbour search over all shards of a collection, and the winners' columns. Blocking: callers run it on
 //! blocking threads.
 
-use crate::SearchSettings;
 use crate::columns::ScanColumn;
 use crate::context::Statement;
 use crate::filter::Predicate;
@@ -11,7 +10,7 @@ use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, SqlState};
-use quiver_cluster::Table;
+use quiver_cluster::{NodeShare, SpreadSearch, Table};
 use quiver_index::{Effort, Metric, SparseVector, VectorIndexKind};
 use quiver_storage::{
     Hit, RowFilter, ScanRequest, SearchStats, Snapshot, TableLayout, VectorQuery, search_each,
@@ -130,6 +129,24 @@ impl TableView {
     }
 }
 
+/// The nearest rows of all shards, nearest first, NULL and NaN distances last.
+#[derive(Debug, Default)]
+pub(crate) struct Nearest {
+    pub(crate) hits: Vec<ShardHit>,
+    pub(crate) stats: SearchStats,
+    /// Set if query nodes have shared the search.
+    pub(crate) spread: Option<Spread>,
+}
+
+/// What a search that was spread over query nodes has beside its hits.
+#[derive(Debug)]
+pub(crate) struct Spread {
+    /// The hits refer to this view in place of the statement's: it has the rows that came with the answers.
+    pub(crate) view: TableView,
+    pub(crate) nodes: Vec<NodeShare>,
+    pub(crate) asked_again: usize,
+}
+
 /// How many neighbours.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted {
@@ -146,18 +163,19 @@ impl VectorSource {
         }
     }
 
-    /// The nearest rows of all shards, nearest first, NULL and NaN distances last.
+    /// Searches all shards. `projection` has the columns that will be fetched.
     pub(crate) fn nearest(
         &self,
         view: &TableView,
-        settings: SearchSettings,
+        statement: &dyn Statement,
         query: &QueryVector,
         wanted: Wanted,
         filter: Option<Arc<dyn RowFilter>>,
-    ) -> Result<(Vec<ShardHit>, SearchStats)> {
-        let rows = view.row_count() as usize;
+        projection: &[usize],
+    ) -> Result<Nearest> {
+        let (rows, settings) = (view.row_count() as usize, statement.search());
         if rows == 0 {
-            return Ok((vec![], SearchStats::default()));
+            return Ok(Nearest::default());
         }
         self.values.check_same(self.dim, query.dim())?;
         let (dense, sparse) = match query {
@@ -175,23 +193,60 @@ impl VectorSource {
             exact: !settings.use_index,
             filter,
         };
+        let search = |query: &VectorQuery| match self.spread(view, statement, query, projection)? {
+            Some(nearest) => Ok(nearest),
+            None => search_shards(view, query),
+        };
         if !wanted.ties {
-            return search_shards(view, &query);
+            return search(&query);
         }
         query.k = wanted.k.saturating_add(TIES_GUESS).min(rows);
         loop {
             query.effort.ef = settings.ef_search.max(query.k);
-            let (hits, stats) = search_shards(view, &query)?;
+            let nearest = search(&query)?;
+            let hits = &nearest.hits;
             let complete = hits.len() < query.k || query.k == rows;
             let boundary = hits.get(wanted.k - 1);
             let passed_it = boundary
                 .zip(hits.last())
                 .is_some_and(|(kth, last)| compare_distances(kth.hit.distance, last.hit.distance).is_lt());
             if complete || passed_it {
-                return Ok((hits, stats));
+                return Ok(nearest);
             }
             query.k = query.k.saturating_mul(2).min(rows);
         }
+    }
+
+    /// Has query nodes share a search, if there are any and it is one to spread.
+    fn spread(
+        &self,
+        view: &TableView,
+        statement: &dyn Statement,
+        query: &VectorQuery,
+        projection: &[usize],
+    ) -> Result<Option<Nearest>> {
+        let Some((nodes, mode)) = statement.query_nodes() else { return Ok(None) };
+        let snapshots: &[_] = &view.shards.iter().map(|(_, snapshot)| snapshot).collect::<Vec<_>>();
+        let (table, layout, fetched) = (&self.table, &view.layout, &self.stored(projection));
+        let Some((found, stats)) =
+            nodes.search(SpreadSearch { table, layout, snapshots, query, fetched, mode })?
+        else {
+            return Ok(None);
+        };
+        let (mut hits, mut shards) = (Vec::new(), Vec::new());
+        for (shard, found) in found.into_iter().enumerate() {
+            hits.extend(found.hits.into_iter().map(|hit| ShardHit { shard, hit }));
+            shards.push((view.shards[found.shard].0, found.rows));
+        }
+        // Equal distances come in the order that they have without query nodes, whichever answer came first.
+        let place = |hit: &ShardHit| (shards[hit.shard].0, hit.hit.row_id);
+        hits.sort_by(|a, b| {
+            compare_distances(a.hit.distance, b.hit.distance).then_with(|| place(a).cmp(&place(b)))
+        });
+        hits.truncate(query.k);
+        let view = TableView { shards, layout: layout.clone() };
+        let spread = Some(Spread { view, nodes: stats.nodes, asked_again: stats.asked_again });
+        Ok(Some(Nearest { hits, stats: stats.search, spread }))
     }
 
     /// Some `limit` rows that pass: what a search with a NULL query vector finds, all distances being NULL.
@@ -302,10 +357,11 @@ pub(crate) fn prepare(
     predicate.map(|predicate| predicate.prepare(statement)).transpose()
 }
 
-fn search_shards(view: &TableView, query: &VectorQuery) -> Result<(Vec<ShardHit>, SearchStats)> {
+fn search_shards(view: &TableView, query: &VectorQuery) -> Result<Nearest> {
     if let [(_, snapshot)] = view.shards.as_slice() {
         let found = snapshot.search(&view.layout, query)?;
-        return Ok((found.hits.into_iter().map(|hit| ShardHit { shard: 0, hit }).collect(), found.stats));
+        let hits = found.hits.into_iter().map(|hit| ShardHit { shard: 0, hit }).collect();
+        return Ok(Nearest { hits, stats: found.stats, spread: None });
     }
     let snapshots: Vec<&Snapshot> = view.shards.iter().map(|(_, snapshot)| snapshot.as_ref()).collect();
     let found = search_each(&snapshots, &view.layout, query)?;
@@ -316,7 +372,7 @@ fn search_shards(view: &TableView, query: &VectorQuery) -> Result<(Vec<ShardHit>
     }
     hits.sort_by(|a, b| compare_distances(a.hit.distance, b.hit.distance));
     hits.truncate(query.k);
-    Ok((hits, stats))
+    Ok(Nearest { hits, stats, spread: None })
 }
 
 /// Ascending; NaN after numbers and NULL after all, as in PostgreSQL.

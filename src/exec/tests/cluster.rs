@@ -68,6 +68,7 @@ impl Node {
         let context = QueryContext {
             given: Vec::new(),
             view: txn.read_view(),
+            query_nodes: None,
             search: SearchSettings { ef_search: 100, ..SearchSettings::default() },
             surroundings: Arc::new(()),
             cancel: Arc::default(),

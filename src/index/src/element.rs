@@ -4,6 +4,7 @@ use crate::distance;
 use crate::mapped::{as_bytes, as_numbers};
 use half::f16;
 use half::slice::{HalfBitsSliceExt, HalfFloatSliceExt};
+use serde::{Deserialize, Serialize};
 
 /// The zeros and ones of each byte.
 static BITS: [[f32; 8]; 256] = {
@@ -17,7 +18,7 @@ static BITS: [[f32; 8]; 256] = {
 };
 
 /// What a column's vectors are made of.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Element {
     /// f32, little-endian.
     #[default]

@@ -115,8 +115,15 @@ impl RowSet {
     }
 
     /// 64 rows a word.
-    pub(crate) fn words(&self) -> &[u64] {
+    pub fn words(&self) -> &[u64] {
         &self.words
+    }
+
+    /// The set with these [words](Self::words). Missing words are empty, and rows beyond `rows` are left out.
+    pub fn from_words(rows: u32, words: Vec<u64>) -> RowSet {
+        let mut set = RowSet::full(rows);
+        set.and(&RowSet { words, rows, len: 0 });
+        set
     }
 
     fn combine(&mut self, other: &RowSet, merge: impl Fn(u64, u64) -> u64) {

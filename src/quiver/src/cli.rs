@@ -2,7 +2,7 @@
 
 use crate::config::{Config, Options};
 use crate::server::{self, Server};
-use crate::{allocator, backup, client, demo, nodes, reload, signals};
+use crate::{allocator, backup, client, demo, nodes, reload, signals, stateless};
 use clap::{Args, Parser, Subcommand};
 use quiver_base::{Error, Result, SqlState};
 use std::os::unix::process::CommandExt;
@@ -71,6 +71,9 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
         Command::Recover(Recovery { options, accept_missing }) => (options, Task::Recover { accept_missing }),
     };
     let config = Config::load(options.clone())?;
+    if config.worker_role.is_some() && !matches!(task, Task::Serve) {
+        return Err(Error::new(SqlState::CONFIG_FILE_ERROR, "only quiver start runs a query or data node"));
+    }
     let set_filter = reload::install_logging(&config.log)?;
     allocator::trim_in_background()?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -89,6 +92,13 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
     }
     let signals = signals::listen()?;
     let ended = runtime.block_on(async {
+        if let Some(role) = config.worker_role {
+            return tokio::select! {
+                failed = stateless::serve(&config, role) => failed,
+                // Nothing is lost: replicas ask others for the searches and jobs that end here.
+                () = signals.stop.cancelled() => Ok(()),
+            };
+        }
         let server = tokio::select! {
             server = Server::open(&config) => server?,
             // As a crash would end it: nobody has been served yet.

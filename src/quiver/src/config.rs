@@ -1,9 +1,10 @@
 //! Every setting of the process: from the command line, else the environment (`QUIVER_…`), else the file, else a default.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{NodesConfig, ROW_BYTES_MAX, RpcConfig, TlsConfig};
+use quiver_cluster::{NodesConfig, ROW_BYTES_MAX, RpcConfig, TlsConfig, WorkerRole};
 use quiver_sql::{HbaSource, TlsFiles};
+use quiver_storage::objects::CACHE_BYTES_MAX;
 use serde::{Deserialize, Deserializer};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,6 +13,9 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, Default, Args, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct Options {
+    /// What this node does; query and data nodes have no state, and need --rpc, --join and --object-store [default: replica]
+    #[arg(long, env = "QUIVER_ROLE", value_name = "ROLE")]
+    role: Option<Role>,
     /// Where the log, the catalog and (by default) segments are kept [default: ./quiver-data]
     #[arg(long, env = "QUIVER_DATA_DIR", value_name = "PATH")]
     data_dir: Option<PathBuf>,
@@ -40,6 +44,9 @@ pub(crate) struct Options {
     /// Where segments go: file:///path, s3://bucket/prefix, gs://…, az://… [default: inside the data folder]
     #[arg(long, env = "QUIVER_OBJECT_STORE", value_name = "URL")]
     object_store: Option<String>,
+    /// Disk space in the data folder for copies of a remote store's objects [default: 64GB]
+    #[arg(long, env = "QUIVER_CACHE_SIZE", value_name = "SIZE")]
+    cache_size: Option<String>,
     /// Where backups are and the log is archived beside them, so that any moment can be restored: a folder, s3://bucket/prefix, gs://…, az://…
     /// [default: the log is not archived]
     #[arg(long, env = "QUIVER_ARCHIVE", value_name = "URL")]
@@ -96,9 +103,24 @@ pub(crate) struct Options {
     config: Option<PathBuf>,
 }
 
+/// What a node does.
+#[derive(Clone, Copy, Debug, ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Role {
+    /// Has the log and serves clients
+    Replica,
+    /// Searches segments for the replicas
+    Query,
+    /// Merges segments and builds their indexes for the leader
+    Data,
+}
+
 /// Settings in force.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
+    /// `None` for a replica.
+    pub(crate) worker_role: Option<WorkerRole>,
+    pub(crate) cache_bytes: u64,
     pub(crate) data_dir: PathBuf,
     pub(crate) listen: SocketAddr,
     pub(crate) http: SocketAddr,
@@ -134,6 +156,13 @@ impl Config {
         let rpc_tls =
             [given.rpc_cert.or(file.rpc_cert), given.rpc_key.or(file.rpc_key), given.rpc_ca.or(file.rpc_ca)];
         let config = Config {
+            worker_role: match given.role.or(file.role) {
+                None | Some(Role::Replica) => None,
+                Some(Role::Query) => Some(WorkerRole::Query),
+                Some(Role::Data) => Some(WorkerRole::Data),
+            },
+            cache_bytes: size("cache-size", given.cache_size, file.cache_size)?
+                .map_or(CACHE_BYTES_MAX, |bytes| bytes as u64),
             data_dir: given.data_dir.or(file.data_dir).unwrap_or_else(|| "quiver-data".into()),
             listen: given.listen.or(file.listen).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 5433))),
             http: given.http.or(file.http).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8433))),
@@ -173,6 +202,7 @@ impl Config {
         };
         at_least("memory-limit", self.memory_limit_bytes, 64 << 20)?;
         at_least("memtable-size", self.memtable_bytes, 64 << 10)?;
+        at_least("cache-size", self.cache_bytes as usize, 1 << 20)?;
         at_least("max-connections", self.max_connections, 1)?;
         // As PostgreSQL's longest value.
         let up_to_gigabyte = |name: &str, value: usize| match value > 1 << 30 {

@@ -123,7 +123,8 @@ impl Health {
             gauges.reset();
             for node in &nodes {
                 if let Some(value) = read(node) {
-                    let labels = [&node.number.to_string(), &node.address, node.role];
+                    let number = node.number.map(|number| number.to_string()).unwrap_or_default();
+                    let labels = [&number, &node.address, node.role];
                     set(&gauges.with_label_values(&labels), value);
                 }
             }

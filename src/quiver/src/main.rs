@@ -11,6 +11,7 @@ mod nodes;
 mod reload;
 mod server;
 mod signals;
+mod stateless;
 
 use clap::Parser;
 use std::process::ExitCode;

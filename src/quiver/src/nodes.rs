@@ -8,7 +8,7 @@ pub(crate) fn print(address: &Address) -> Result<()> {
     let sql = |more: &str| {
         format!(
             "SELECT id, address, role, is_alive, is_draining, leads, lag, missing_objects, \
-             pg_size_pretty(disk_free) AS disk_free, version{more} FROM quiver.nodes ORDER BY id"
+             pg_size_pretty(disk_free) AS disk_free, version{more} FROM quiver.nodes ORDER BY id, address"
         )
     };
     let rows = client::block_on(async {

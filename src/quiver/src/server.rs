@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 /// Between looks whether the node is ready.
-const READY_POLL: Duration = Duration::from_millis(20);
+pub(crate) const READY_POLL: Duration = Duration::from_millis(20);
 
 /// Between looks whether it has failed.
 const FAILURE_POLL: Duration = Duration::from_secs(1);
@@ -77,10 +77,7 @@ impl Server {
             while !cluster.is_ready() {
                 tokio::time::sleep(READY_POLL).await;
             }
-            println!("{ready}");
-            if let Err(error) = std::io::stdout().flush() {
-                eprintln!("quiver: cannot say that it is ready: {error}");
-            }
+            announce(&ready);
         });
         let health = Health::new(self.cluster.clone(), self.sql.metrics())?;
         let http = tokio::spawn(health.serve(self.http));
@@ -120,11 +117,20 @@ impl Server {
     }
 }
 
+/// Tells whoever has started the process that it is ready.
+pub(crate) fn announce(ready: &str) {
+    println!("{ready}");
+    if let Err(error) = std::io::stdout().flush() {
+        eprintln!("quiver: cannot say that it is ready: {error}");
+    }
+}
+
 /// What the cluster has to know.
 pub(crate) fn cluster_config(config: &Config, memory: Arc<MemoryBudget>) -> ClusterConfig {
     ClusterConfig {
         data_dir: config.data_dir.clone(),
         object_store: config.object_store.clone(),
+        cache_bytes_max: config.cache_bytes,
         memory,
         storage: StorageOptions {
             memtable_bytes_max: config.memtable_bytes,

@@ -3,11 +3,12 @@
 use parking_lot::Mutex;
 use quiver_base::{Error, IndexId, Result, SegmentId, ShardId, SqlState, TxnId};
 use quiver_index::VectorIndexKind;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// What kind of background work a job is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum JobKind {
     /// Memtable rows become a segment.
     Flush,

@@ -27,6 +27,7 @@ mod ordered;
 mod policy;
 mod publish;
 mod range_cache;
+mod remote_job;
 mod row_format;
 mod rows;
 mod run;
@@ -51,8 +52,12 @@ pub use manifest::objects_of_state;
 pub use objects::{ObjectRef, Objects};
 pub use ordered::{FirstRows, IndexScan, OrderDef, OrderKey};
 pub use publish::{Publish, PublishOutcome};
+pub use remote_job::{JobInputs, JobOutput};
 pub use rows::{RowBatch, ShardWrite};
-pub use search::{Hit, SearchResult, SearchStats, Strategies, VectorQuery, search_each};
+pub use search::{
+    Hit, RemoteAnswer, RemoteQuery, RemoteSegment, SearchResult, SearchStats, SegmentCache, SegmentRequest,
+    SegmentSize, Strategies, VectorQuery, search_each,
+};
 pub use segment::{
     BuiltIndex, DeletesRef, IndexedRows, KeyMatch, Opened, RowIds, Segment, SegmentMeta, SegmentStatistics,
     SegmentWriter,

@@ -27,6 +27,7 @@ pub use maps::ObjectMap;
 pub use ranges::RemoteReads;
 pub use requests::{RemoteObjects, is_cancelled, until_cancelled};
 pub use writer::ObjectWriter;
+pub(crate) use writer::listing_written;
 
 use bytes::Bytes;
 use holds::Holds;
@@ -65,6 +66,9 @@ pub struct ObjectInfo {
     pub bytes: u64,
 }
 
+/// The default of [`ObjectsOptions::cache_bytes_max`].
+pub const CACHE_BYTES_MAX: u64 = 64 << 30;
+
 /// Limits of an [`Objects`].
 #[derive(Clone, Debug)]
 pub struct ObjectsOptions {
@@ -90,7 +94,7 @@ impl ObjectsOptions {
     pub fn new(cache_dir: impl Into<PathBuf>) -> ObjectsOptions {
         ObjectsOptions {
             cache_dir: cache_dir.into(),
-            cache_bytes_max: 64 << 30,
+            cache_bytes_max: CACHE_BYTES_MAX,
             tries_min: 3,
             read_patience: Duration::from_secs(30),
             write_patience: Duration::from_secs(300),
@@ -124,7 +128,12 @@ impl Objects {
     /// that each cloud's own tools use (`AWS_ACCESS_KEY_ID`, `AWS_ENDPOINT_URL`, `AWS_ALLOW_HTTP`, …).
     /// Must be awaited on a tokio runtime.
     pub async fn open(url: &str, cache_dir: &Path) -> Result<Arc<Objects>> {
-        let (url, options) = (url.to_owned(), ObjectsOptions::new(cache_dir));
+        Objects::open_async(url, ObjectsOptions::new(cache_dir)).await
+    }
+
+    /// [`Objects::open`] with limits of the caller's choice.
+    pub async fn open_async(url: &str, options: ObjectsOptions) -> Result<Arc<Objects>> {
+        let url = url.to_owned();
         tokio::task::spawn_blocking(move || Objects::open_with(&url, options))
             .await
             .map_err(|e| Error::internal(format!("opening the object store: {e}")))?
@@ -441,6 +450,7 @@ impl Objects {
 
     /// Makes what a writer wrote an object.
     fn finish(&self, written: &ObjectRef, temp: &Path, file: &File) -> Result<()> {
+        writer::note_written(&written.path);
         match &self.store {
             Store::Local(store) => {
                 store.publish(&written.path, temp, file)?;

@@ -6,7 +6,7 @@ use crate::sealed::Sealed;
 use crate::segment::LookupFile;
 use crate::version::Version;
 use crate::visibility::Deletes;
-use crate::{DeletesRef, SegmentMeta, StorageEnv};
+use crate::{DeletesRef, SegmentMeta, SegmentSize, StorageEnv};
 use quiver_base::{Error, IndexId, Result, RowId, SegmentId, ShardId, Timestamp, TxnId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -71,6 +71,28 @@ impl Publish {
         match &self.change {
             Change::Flush { add, .. } | Change::Spill { add, .. } | Change::Merge { add, .. } => add,
             Change::Graphs { .. } | Change::Deletes { .. } => &[],
+        }
+    }
+
+    /// Changes a table's list of segments to what it will be once this is applied.
+    pub fn apply_to_sizes(&self, sizes: &mut Vec<SegmentSize>) {
+        if let Change::Merge { remove, .. } = &self.change {
+            sizes.retain(|size| remove.iter().all(|(id, _)| *id != size.id));
+        }
+        sizes.extend(self.added().iter().map(SegmentSize::of));
+    }
+
+    /// The new objects that searches read, by segment.
+    pub fn searched_by_segment(&self) -> Vec<(SegmentId, Vec<ObjectRef>)> {
+        match &self.change {
+            Change::Graphs { segment, .. } => {
+                vec![(*segment, self.searched_objects().into_iter().cloned().collect())]
+            }
+            _ => self
+                .added()
+                .iter()
+                .map(|meta| (meta.id, meta.searched_objects().cloned().collect()))
+                .collect(),
         }
     }
 

@@ -259,6 +259,6 @@ pub(crate) fn undeclared(layout: &TableLayout, sealed: &Sealed) -> Vec<IndexId> 
 }
 
 /// Not an error of anybody: another job was first.
-fn gone() -> Error {
+pub(crate) fn gone() -> Error {
     Error::internal("what the job was to work on is gone")
 }

@@ -5,8 +5,13 @@ mod cold;
 mod memory;
 mod memtable_index;
 mod parallel;
+mod remote;
 mod segment;
+mod segment_cache;
 mod source;
+
+pub use remote::{RemoteAnswer, RemoteQuery, RemoteSegment, SegmentRequest, SegmentSize};
+pub use segment_cache::SegmentCache;
 
 use crate::damage::surviving;
 use crate::filter_cache::FilterCache;
@@ -18,6 +23,7 @@ use crate::{RowFilter, TableLayout};
 use parallel::{Searching, is_helper, side_by_side};
 use quiver_base::{ColumnId, Error, IndexId, Result, RowId, SqlState};
 use quiver_index::{AskedCodes, Effort, Metric, RowSet, SparseVector, Strategy};
+use serde::{Deserialize, Serialize};
 use source::Source;
 
 use std::cell::{Cell, OnceCell};
@@ -61,7 +67,7 @@ pub struct Hit {
 }
 
 /// What a search did, for EXPLAIN ANALYZE.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct SearchStats {
     /// Segments looked into.
     pub segments: u64,
@@ -92,7 +98,7 @@ pub struct SearchStats {
 }
 
 /// How many segments were searched in each way.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Strategies([u64; Strategy::ALL.len()]);
 
 impl Strategies {
@@ -163,14 +169,21 @@ impl SearchStats {
     }
 }
 
+/// The facts about a shard's whole search that decide how hard each segment is searched.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct WholeSearch {
+    /// Rows of all parts, dead ones included.
+    rows: u64,
+    is_filtered: bool,
+}
+
 /// A search under way.
 pub(crate) struct Search<'a> {
     pub(crate) snapshot: &'a Snapshot,
     pub(crate) layout: &'a TableLayout,
     pub(crate) query: &'a VectorQuery,
     source: Source<'a>,
-    /// Of all parts, dead ones included.
-    rows: u64,
+    whole: WholeSearch,
     pub(crate) stats: SearchStats,
     hits: Vec<Hit>,
     /// Rows that qualify, by part, for a second look at NULLs.
@@ -197,11 +210,24 @@ pub fn search_each(
 impl Snapshot {
     /// The k nearest rows. Blocking.
     pub fn search(&self, layout: &TableLayout, query: &VectorQuery) -> Result<SearchResult> {
+        self.search_within(layout, query, self.whole_search(query))
+    }
+
+    fn whole_search(&self, query: &VectorQuery) -> WholeSearch {
+        let rows = self.parts().iter().map(|part| u64::from(part.rows())).sum();
+        WholeSearch { rows, is_filtered: query.filter.is_some() }
+    }
+
+    fn search_within(
+        &self,
+        layout: &TableLayout,
+        query: &VectorQuery,
+        whole: WholeSearch,
+    ) -> Result<SearchResult> {
         let source = Source::of(layout, query)?;
         source.check_dimensions(layout, query)?;
         let _searching = (!is_helper()).then(Searching::begin);
-        let rows = self.parts().iter().map(|part| u64::from(part.rows())).sum();
-        let mut search = Search::new(self, layout, query, source, rows);
+        let mut search = Search::new(self, layout, query, source, whole);
         if query.k > 0 {
             surviving(|| search.parts().and_then(|()| search.add_nulls()), || self.damage())??;
         }
@@ -215,14 +241,14 @@ impl<'a> Search<'a> {
         layout: &'a TableLayout,
         query: &'a VectorQuery,
         source: Source<'a>,
-        rows: u64,
+        whole: WholeSearch,
     ) -> Search<'a> {
         Search {
             snapshot,
             layout,
             query,
             source,
-            rows,
+            whole,
             stats: SearchStats::default(),
             hits: Vec::new(),
             qualified: Vec::with_capacity(snapshot.parts().len()),
@@ -238,7 +264,8 @@ impl<'a> Search<'a> {
         let parts = self.snapshot.parts();
         let linked_to_row =
             self.memtable_index().last().map_or(0, |memtable_index| memtable_index.numbers().end);
-        let costs = || parts.iter().map(|part| self.cost(part, linked_to_row));
+        let searched = || (0..parts.len()).filter(|at| !self.snapshot.is_known_empty(*at));
+        let costs = || searched().map(|at| self.cost(&parts[at], linked_to_row));
         let saved = costs().sum::<u64>() - costs().max().unwrap_or(0);
         if saved < THREAD_WORTH {
             let order = largest_first(parts);
@@ -250,9 +277,9 @@ impl<'a> Search<'a> {
         }
         self.in_memtable_indexes()?;
         let (snapshot, layout, query, source) = (self.snapshot, self.layout, self.query, self.source);
-        let (rows, searched_to, known) = (self.rows, self.searched_to, &self.known);
+        let (whole, searched_to, known) = (self.whole, self.searched_to, &self.known);
         let searched = side_by_side(parts.len(), |part| {
-            let mut search = Search::new(snapshot, layout, query, source, rows);
+            let mut search = Search::new(snapshot, layout, query, source, whole);
             search.searched_to = searched_to;
             search.known =
                 known.iter().enumerate().map(|(at, known)| known.clone().filter(|_| at == part)).collect();

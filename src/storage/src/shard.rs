@@ -8,7 +8,9 @@ use crate::objects::until_cancelled;
 use crate::policy::{OVERFULL, Pace, Policy};
 use crate::run::{Run, wanted_graphs};
 use crate::version::Version;
-use crate::{Publish, PublishOutcome, ShardWrite, Snapshot, StorageEnv, TableLayout, manifest, memtable};
+use crate::{
+    JobInputs, Publish, PublishOutcome, ShardWrite, Snapshot, StorageEnv, TableLayout, manifest, memtable,
+};
 use parking_lot::{Mutex, RwLock};
 use quiver_base::{Error, IndexId, Result, RowId, SegmentId, ShardId, Timestamp, TxnId, batch_bytes};
 use std::collections::HashSet;
@@ -288,6 +290,47 @@ impl Shard {
         oldest_read_ts: Timestamp,
         control: &JobControl,
     ) -> Result<Publish> {
+        self.with_job(job, oldest_read_ts, control, |version, as_of| {
+            Run { env: &self.env, shard: self.id, version, layout, as_of, control }.run(job)
+        })
+    }
+
+    /// As [`Shard::run_job`], but `work` has another process do a job over segments. Until it returns, neither the job's inputs nor the objects
+    /// that it writes are deleted.
+    pub fn run_job_elsewhere(
+        &self,
+        job: &Job,
+        oldest_read_ts: Timestamp,
+        control: &JobControl,
+        work: impl FnOnce(JobInputs) -> Result<Publish>,
+    ) -> Result<Publish> {
+        self.with_job(job, oldest_read_ts, control, |version, as_of| {
+            let (publish, objects) = (work(JobInputs::of(job, version, as_of)?)?, &self.env.objects);
+            publish.objects().into_iter().try_for_each(|object| objects.fetch_missing(object))?;
+            self.prefetch(publish.searched_objects().into_iter())?;
+            Ok(publish)
+        })
+    }
+
+    /// Bytes of the segments that a merge or an index build reads; 0 for other jobs.
+    pub fn input_bytes(&self, job: &Job) -> u64 {
+        let (JobKind::Compact | JobKind::Rewrite | JobKind::BuildIndex, JobInput::Segments(ids)) =
+            (job.kind, &job.input)
+        else {
+            return 0;
+        };
+        let version = self.version();
+        ids.iter().filter_map(|id| version.segment(*id)).map(|sealed| sealed.meta().object_bytes()).sum()
+    }
+
+    /// Runs `work` over the newest version and the timestamp up to which every reader sees deletes, and secures the objects that it returns.
+    fn with_job(
+        &self,
+        job: &Job,
+        oldest_read_ts: Timestamp,
+        control: &JobControl,
+        work: impl FnOnce(&Version, Timestamp) -> Result<Publish>,
+    ) -> Result<Publish> {
         if job.shard != self.id {
             return Err(Error::internal("a job of another shard"));
         }
@@ -297,10 +340,9 @@ impl Shard {
         }
         let version = self.version();
         let as_of = oldest_read_ts.min(version.newest_ts);
-        let (env, shard) = (&self.env, self.id);
-        let run = Run { env, shard, version: &version, layout, as_of, control };
+        let env = &self.env;
         let done = until_cancelled(Some(control.cancel.clone()), || {
-            let publish = run.run(job)?;
+            let publish = work(&version, as_of)?;
             publish
                 .searched_objects()
                 .into_iter()
@@ -392,7 +434,10 @@ impl Shard {
     /// Brings what any search reads from a remote store into this node's cache, as far as there is room.
     pub fn warm(&self) -> Result<()> {
         let version = self.version();
-        let searched = version.segments.iter().flat_map(|sealed| sealed.meta().searched_objects());
+        self.prefetch(version.segments.iter().flat_map(|sealed| sealed.meta().searched_objects()))
+    }
+
+    fn prefetch<'a>(&self, searched: impl Iterator<Item = &'a ObjectRef>) -> Result<()> {
         let mut kept = searched.filter(|object| object.bytes < self.env.options.cold_bytes_min);
         kept.try_for_each(|object| self.env.objects.prefetch(object))
     }

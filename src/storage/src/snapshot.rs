@@ -2,6 +2,7 @@
 
 mod candidates;
 mod in_order;
+mod narrowed;
 pub(crate) mod part;
 mod point;
 mod scan;

@@ -10,6 +10,7 @@ use quiver_base::{DiskSpace, Error, GroupId, NodeId, ReplicaId, Result, SqlState
 use quiver_raft::{
     DiskFs, FileCheckpoints, NoWire, Peer, RaftConfig, RaftNode, ReservedFs, StateMachine, Wire,
 };
+use quiver_storage::objects::ObjectsOptions;
 use quiver_storage::{Objects, StorageEnv};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -93,7 +94,9 @@ impl Cluster {
         let elsewhere = config.object_store.as_deref().and_then(|url| url.strip_prefix("file://"));
         let disk = DiskSpace::open(&config.data_dir, elsewhere.map(Path::new), config.disk_reserve)?;
         fit_to_disk(&mut config, disk.total());
-        let objects = Objects::open(&url, &folder.cache()).await?;
+        let options =
+            ObjectsOptions { cache_bytes_max: config.cache_bytes_max, ..ObjectsOptions::new(folder.cache()) };
+        let objects = Objects::open_async(&url, options).await?;
         objects.set_disk(disk.clone());
         // Nodes with ids of their own choice are tests', which tell clusters apart by who starts them.
         if seat.node.is_none() {

@@ -45,7 +45,11 @@ pub(crate) fn claim(objects: &Arc<Objects>, url: &str, cluster: NodeId, is_new: 
 
 /// The cluster whose store it is; 0 if nobody has used it.
 pub(crate) async fn owner_of(url: &str, cache: &Path) -> Result<u64> {
-    let objects = Objects::open(url, cache).await?;
+    owner(Objects::open(url, cache).await?, url).await
+}
+
+/// As [`owner_of`], for a store that is open.
+pub(crate) async fn owner(objects: Arc<Objects>, url: &str) -> Result<u64> {
     let read = tokio::task::spawn_blocking(move || objects.get(PATH)).await;
     match read.map_err(|panic| Error::internal(format!("the start failed: {panic}")))? {
         Ok(mark) if mark.len() == MARK_BYTES => {

@@ -2,6 +2,7 @@
 //! names any more. Writers wait here when memory is short. Knows no format: storage does the work.
 
 mod disks;
+mod elsewhere;
 mod following;
 mod jobs;
 mod orphans;

@@ -106,6 +106,12 @@ impl Host for NodeHost {
                 format!("node {} belongs to another cluster than node {}", hello.address, endpoint.address());
             return Err(Error::new(SqlState::CONFIG_FILE_ERROR, message));
         }
+        // A node without state has no folder that could be outdated, and is on no list.
+        if hello.purpose == Purpose::Heartbeats as u8 {
+            let message = "query and data nodes need a cluster that shares an object store";
+            let is_shared = self.cluster()?.config.object_store.is_some();
+            return if is_shared { Ok(()) } else { Err(Error::new(SqlState::CONFIG_FILE_ERROR, message)) };
+        }
         if hello.node == self.nodes.node && hello.address != endpoint.address() {
             let message = format!(
                 "node {} has a copy of the data folder of node {}",
@@ -178,6 +184,10 @@ impl Host for NodeHost {
                 purpose if purpose == Purpose::GetObject as u8 => {
                     copies::give(self.cluster()?.objects(), &hello.head, stream).await
                 }
+                purpose if purpose == Purpose::Heartbeats as u8 => {
+                    Cluster::hear_worker(Arc::downgrade(&self.cluster()?), &self.nodes, &hello, stream).await
+                }
+                purpose if purpose == Purpose::Job as u8 => self.cluster()?.serve_job(stream).await,
                 purpose => Err(Error::internal(format!("a call for purpose {purpose}"))),
             }
         };

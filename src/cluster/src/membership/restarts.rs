@@ -57,7 +57,7 @@ impl Cluster {
     pub(super) fn why_needed(&self, node: NodeId) -> Option<String> {
         let member = self.meta.view().members.get(node).map(|member| member.replica.0);
         let known =
-            self.nodes().into_iter().find(|status| member.is_none_or(|number| status.number == number));
+            self.nodes().into_iter().find(|status| member.is_none_or(|number| status.number == Some(number)));
         known.map_or(Some("it does not belong to the cluster".to_owned()), |status| status.needed_because)
     }
 }

@@ -5,8 +5,10 @@ use crate::Cluster;
 use crate::meta::Member;
 use crate::nodes::ask::{Answer, Question, Report, ask, ask_on};
 use crate::nodes::{Nodes, Purpose};
+use crate::workers::{Link, WorkerRole};
 use quiver_base::{Error, GroupId, LogIndex, NodeId, ReplicaId, Result, SqlState};
 use quiver_rpc::Stream;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -20,11 +22,11 @@ const TRANSFER_WAIT: Duration = Duration::from_millis(100);
 /// A node as the leader sees it.
 #[derive(Clone, Debug)]
 pub struct NodeStatus {
-    /// Its number, which no other node ever has.
-    pub number: u64,
+    /// Its number, which no other node ever has; `None` for a node without state.
+    pub number: Option<u64>,
     /// Where other nodes call it.
     pub address: String,
-    /// `leader`, `voter`, `learner`, or `leaving` until no group has it any more.
+    /// `leader`, `voter`, `learner`, or `leaving` until no group has it any more; `query` or `data` for a node without state.
     pub role: &'static str,
     /// It has been heard of lately.
     pub is_alive: bool,
@@ -42,6 +44,10 @@ pub struct NodeStatus {
     pub missing_objects: Option<u64>,
     /// Statements that it has answered since it started, without leading.
     pub follower_reads: Option<u64>,
+    /// Searches that it has answered as a query node since it started.
+    pub searches: Option<u64>,
+    /// Merges and index builds that it has done for a leader since it started.
+    pub jobs: Option<u64>,
     /// By how many milliseconds its clock is ahead of the leader's.
     pub clock_ahead: Option<i64>,
     /// Why the cluster would not go on if this node were stopped now; `None`: it may be restarted.
@@ -91,6 +97,8 @@ impl Cluster {
             follower_reads: Some(self.cuts.reads.load(Ordering::Relaxed)),
             is_draining: nodes.is_draining(),
             has_failed: self.has_failed(),
+            takes_jobs: self.takes_jobs() && self.workers.executor.has_time_to_spare(),
+            jobs: Some(self.workers.executor.jobs_done()),
         }
     }
 
@@ -133,13 +141,38 @@ impl Cluster {
         Ok(())
     }
 
-    /// The nodes of the cluster; the one that is asked alone if there is no other. Complete on the node that serves sessions.
+    /// The nodes of the cluster: its replicas, then the nodes without state. Complete on the node that leads.
     pub fn nodes(&self) -> Vec<NodeStatus> {
+        let of_worker = |link: Arc<Link>| {
+            let heard = link.heartbeat();
+            NodeStatus {
+                number: None,
+                address: link.address.clone(),
+                role: heard.role.name(),
+                is_alive: true,
+                is_draining: false,
+                leads: 0,
+                lag: None,
+                version: link.release.clone(),
+                disk_free: Some(heard.disk_free),
+                missing_objects: None,
+                follower_reads: None,
+                searches: (heard.role == WorkerRole::Query).then_some(heard.searches),
+                jobs: (heard.role == WorkerRole::Data).then_some(heard.jobs),
+                clock_ahead: link.clock_ahead,
+                needed_because: None,
+            }
+        };
+        self.replicas().into_iter().chain(self.workers.links().into_iter().map(of_worker)).collect()
+    }
+
+    /// The nodes that have the log; the one that is asked alone if there is no other.
+    fn replicas(&self) -> Vec<NodeStatus> {
         let statuses = self.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
         let view = self.meta.view();
         let Some(nodes) = self.nodes.as_ref().filter(|_| !view.members.is_empty()) else {
             return vec![NodeStatus {
-                number: 1,
+                number: Some(1),
                 address: self
                     .nodes
                     .as_ref()
@@ -154,6 +187,8 @@ impl Cluster {
                 disk_free: Some(self.disk.free()),
                 missing_objects: Some(0),
                 follower_reads: Some(0),
+                searches: None,
+                jobs: Some(0),
                 clock_ahead: Some(0),
                 needed_because: Some("no other node can take over".to_owned()),
             }];
@@ -176,7 +211,7 @@ impl Cluster {
                 statuses.iter().map(behind).sum()
             };
             NodeStatus {
-                number: member.replica.0,
+                number: Some(member.replica.0),
                 address: member.address.clone(),
                 role: if is_leader {
                     "leader"
@@ -195,6 +230,8 @@ impl Cluster {
                 disk_free: report.map(|(_, report)| report.disk_free),
                 missing_objects: report.map(|(_, report)| report.missing_objects),
                 follower_reads: report.and_then(|(_, report)| report.follower_reads),
+                searches: None,
+                jobs: report.and_then(|(_, report)| report.jobs),
                 clock_ahead: if node == nodes.node { Some(0) } else { nodes.clock_ahead(node) },
                 needed_because: needed.get(&member.replica).cloned(),
             }

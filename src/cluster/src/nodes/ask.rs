@@ -64,6 +64,12 @@ pub(crate) struct Report {
     /// Something in its log cannot take effect there.
     #[serde(default)]
     pub(crate) has_failed: bool,
+    /// It has processor time and disk space to spare for a merge or an index build.
+    #[serde(default)]
+    pub(crate) takes_jobs: bool,
+    /// Merges and index builds that it has done for a leader since it started.
+    #[serde(default)]
+    pub(crate) jobs: Option<u64>,
 }
 
 /// What it hears.
@@ -113,17 +119,28 @@ pub(crate) async fn ask_on(stream: &mut Stream, question: &Question) -> Result<A
 
 /// Writes one message.
 pub(crate) async fn write<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), message: &T) -> Result<()> {
-    let bytes = rmp_serde::to_vec_named(message)
+    // In one piece: each write is a packet, and wakes the other side.
+    let mut bytes = vec![0; 4];
+    rmp_serde::encode::write_named(&mut bytes, message)
         .map_err(|cause| Error::internal(format!("a message to a node: {cause}")))?;
-    stream.write_all(&(bytes.len() as u32).to_le_bytes()).await.map_err(lost)?;
+    let length = u32::try_from(bytes.len() - 4).map_err(|_| lost("a message is too long"))?;
+    bytes[..4].copy_from_slice(&length.to_le_bytes());
     stream.write_all(&bytes).await.map_err(lost)?;
     stream.flush().await.map_err(lost)
 }
 
 /// Reads one message; `None` at the end of the connection.
 pub(crate) async fn read<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<T>> {
+    read_up_to(stream, BYTES_MAX).await
+}
+
+/// As [`read`], for messages of up to `bytes_max`.
+pub(crate) async fn read_up_to<T: DeserializeOwned>(
+    stream: &mut (impl AsyncRead + Unpin),
+    bytes_max: usize,
+) -> Result<Option<T>> {
     let Ok(length) = stream.read_u32_le().await else { return Ok(None) };
-    if length as usize > BYTES_MAX {
+    if length as usize > bytes_max {
         return Err(lost("a message is too long"));
     }
     let mut bytes = vec![0; length as usize];
@@ -133,6 +150,6 @@ pub(crate) async fn read<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unp
         .map_err(|cause| lost(format!("a message cannot be read: {cause}")))
 }
 
-fn lost(why: impl std::fmt::Display) -> Error {
+pub(crate) fn lost(why: impl std::fmt::Display) -> Error {
     Error::new(SqlState::CONNECTION_FAILURE, format!("the connection to another node failed: {why}"))
 }

@@ -179,10 +179,10 @@ impl DisplayAs for VectorTopKExec {
             write!(f, ", within={within}")?;
         }
         write!(f, ", output=[{}]", self.outputs.names().collect::<Vec<_>>().join(", "))?;
-        match self.metrics.strategies() {
-            Some(strategies) => write!(f, ", searched=[{strategies}]"),
-            None => Ok(()),
+        if let Some(strategies) = self.metrics.strategies() {
+            write!(f, ", searched=[{strategies}]")?;
         }
+        self.metrics.nodes().iter().try_for_each(|node| write!(f, ", query node {node}"))
     }
 }
 

@@ -1,25 +1,36 @@
 //! What searches did, for EXPLAIN ANALYZE.
 
+use crate::search::Spread;
 use datafusion::physical_plan::metrics::{
     BaselineMetrics, Count, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet,
 };
 use parking_lot::Mutex;
 use quiver_storage::{SearchStats, Strategies};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Shared by a plan node and its runs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SearchMetrics {
     set: ExecutionPlanMetricsSet,
+    runs: Arc<Mutex<Runs>>,
+}
+
+/// What runs have done that no counter can tell.
+#[derive(Debug, Default)]
+struct Runs {
     /// How the latest run searched.
-    strategies: Arc<Mutex<Strategies>>,
+    strategies: Strategies,
+    /// By address: the segments that a query node has searched, and how many of them it had cached.
+    nodes: BTreeMap<String, (usize, usize)>,
 }
 
 /// One run's counters.
 #[derive(Debug)]
 pub(crate) struct Counters {
     pub(crate) baseline: BaselineMetrics,
-    strategies: Arc<Mutex<Strategies>>,
+    runs: Arc<Mutex<Runs>>,
+    asked_again: Count,
     segments: Count,
     segments_pruned: Count,
     memtable_rows: Count,
@@ -38,7 +49,8 @@ impl SearchMetrics {
         let counter = |name: &'static str| MetricBuilder::new(&self.set).counter(name, partition);
         Counters {
             baseline: BaselineMetrics::new(&self.set, partition),
-            strategies: self.strategies.clone(),
+            runs: self.runs.clone(),
+            asked_again: counter("segments_asked_again"),
             segments: counter("segments"),
             segments_pruned: counter("segments_pruned"),
             memtable_rows: counter("memtable_rows"),
@@ -59,11 +71,28 @@ impl SearchMetrics {
 
     /// How the latest run searched; `None` if it searched no segment.
     pub(crate) fn strategies(&self) -> Option<Strategies> {
-        Some(*self.strategies.lock()).filter(|strategies| !strategies.is_empty())
+        Some(self.runs.lock().strategies).filter(|strategies| !strategies.is_empty())
+    }
+
+    /// Describes the share of each query node that has answered.
+    pub(crate) fn nodes(&self) -> Vec<String> {
+        let describe = |(address, (segments, cached)): (_, &_)| {
+            format!("{address}: segments={segments} cached={cached}")
+        };
+        self.runs.lock().nodes.iter().map(describe).collect()
     }
 }
 
 impl Counters {
+    pub(crate) fn record_spread(&self, spread: &Spread) {
+        self.asked_again.add(spread.asked_again);
+        let nodes = &mut self.runs.lock().nodes;
+        for share in &spread.nodes {
+            let (segments, cached) = nodes.entry(share.address.clone()).or_default();
+            (*segments, *cached) = (*segments + share.segments, *cached + share.cached);
+        }
+    }
+
     pub(crate) fn record(&self, stats: &SearchStats) {
         self.segments.add(stats.segments as usize);
         self.segments_pruned.add(stats.segments_pruned as usize);
@@ -77,7 +106,7 @@ impl Counters {
         self.remote_reads.add(stats.remote_reads as usize);
         self.remote_bytes.add(stats.remote_bytes as usize);
         if !stats.strategies.is_empty() {
-            *self.strategies.lock() = stats.strategies;
+            self.runs.lock().strategies = stats.strategies;
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::context::Statement;
 use crate::filter::Predicate;
 use crate::indexed::{sparse_vector, zeros_and_ones};
 use crate::resolve::without_rows;
-use crate::search::{self, QueryVector, TableView, Values, VectorSource, Wanted};
+use crate::search::{self, Nearest, QueryVector, TableView, Values, VectorSource, Wanted};
 use arrow::array::{Array, AsArray, UInt32Array};
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::Schema;
@@ -40,7 +40,9 @@ pub(super) struct Search {
 impl Search {
     /// Whether all that it reads is in memory or in files of this machine.
     pub(super) fn is_local(&self, statement: &dyn Statement) -> quiver_base::Result<bool> {
-        Ok(statement.snapshots(&self.source.table)?.iter().all(|snapshot| snapshot.is_local()))
+        let snapshots = statement.snapshots(&self.source.table)?;
+        let is_spread = statement.query_nodes().is_some_and(|(nodes, mode)| nodes.spreads(&snapshots, mode));
+        Ok(!is_spread && snapshots.iter().all(|snapshot| snapshot.is_local()))
     }
 
     /// The same among rows that pass one more filter, over the table's columns.
@@ -79,8 +81,8 @@ impl Search {
         }
         wanted.k -= null_rows;
         let filter = search::prepare(self.predicate.as_ref(), statement).map_err(to_datafusion)?;
-        let (mut hits, stats) =
-            self.source.nearest(&view, statement.search(), query, wanted, filter).map_err(to_datafusion)?;
+        let Nearest { mut hits, stats, spread } =
+            self.source.nearest(&view, statement, query, wanted, filter, fetched).map_err(to_datafusion)?;
         let index = self.source.index.as_ref().filter(|_| statement.search().use_index);
         statement.count_scan(&self.source.table, index.map(|index| index.id));
         if stats.filtered_by.is_some() {
@@ -88,10 +90,12 @@ impl Search {
         }
         if let Some(counters) = counters {
             counters.record(&stats);
+            spread.iter().for_each(|spread| counters.record_spread(spread));
         }
         if nulls.is_some() {
             hits.retain(|hit| hit.hit.distance.is_some());
         }
+        let view = spread.map_or(view, |spread| spread.view);
         let rows = self.source.fetch(&view, &hits, fetched).map_err(to_datafusion)?;
         let rows = self.in_exact_order(rows, query, fetched)?;
         Ok(match nulls {

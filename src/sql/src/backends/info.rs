@@ -7,7 +7,7 @@ use crate::wire::connection::Encryption;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, InterruptFlag, SqlType, TableId};
-use quiver_cluster::{AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database};
+use quiver_cluster::{AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database, SpreadMode};
 use quiver_exec::{MergeJoins, Surroundings};
 use quiver_types::Clock;
 use quiver_types::calendar::{DAY_US, offset_at_s};
@@ -333,6 +333,15 @@ impl Surroundings for SessionInfo {
 
     fn now_us(&self) -> i64 {
         self.transaction_start_us()
+    }
+
+    fn spread_mode(&self) -> SpreadMode {
+        let mode = |word: &str| match word {
+            "off" => SpreadMode::Off,
+            "on" => SpreadMode::On,
+            _ => SpreadMode::Auto,
+        };
+        self.settings.get().map(|settings| settings.with("quiver.spread_searches", mode)).unwrap_or_default()
     }
 
     fn merge_joins(&self) -> MergeJoins {

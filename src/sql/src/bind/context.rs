@@ -102,6 +102,7 @@ impl Binder {
                 probes: ctx.settings.probes(),
                 use_index: ctx.settings.is_on("enable_indexscan"),
             },
+            query_nodes: ctx.cluster.query_nodes(),
             surroundings: ctx.session.clone(),
             cancel: ctx.cancel.clone(),
             given: ctx.locked_rows.clone(),

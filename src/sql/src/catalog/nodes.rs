@@ -16,7 +16,7 @@ pub(super) static NODES: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
     columns([
         ("id", SqlType::Int8),
         ("address", SqlType::Text),
-        // `leader`, `voter` or `learner`.
+        // `leader`, `voter`, `learner` or `leaving`; `query` or `data` for a node without state, which has no id.
         ("role", SqlType::Text),
         ("is_alive", SqlType::Bool),
         ("is_draining", SqlType::Bool),
@@ -34,6 +34,10 @@ pub(super) static NODES: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
         ("may_restart", SqlType::Bool),
         // Statements that it has answered since it started, without leading.
         ("follower_reads", SqlType::Int8),
+        // Searches that a query node has answered since it started.
+        ("searches", SqlType::Int8),
+        // Merges and index builds that it has done for a leader since it started.
+        ("jobs", SqlType::Int8),
     ])
 });
 
@@ -65,7 +69,7 @@ fn known(value: Option<u64>) -> Cell {
 pub(super) fn nodes(context: &CatalogContext, rows: &mut Rows<'_>) {
     for node in context.cluster.nodes() {
         rows.push([
-            ("id", number(node.number)),
+            ("id", known(node.number)),
             ("address", Some(node.address).filter(|address| !address.is_empty()).into()),
             ("role", node.role.into()),
             ("is_alive", node.is_alive.into()),
@@ -78,6 +82,8 @@ pub(super) fn nodes(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("clock_ahead_ms", node.clock_ahead.into()),
             ("may_restart", node.needed_because.is_none().into()),
             ("follower_reads", known(node.follower_reads)),
+            ("searches", known(node.searches)),
+            ("jobs", known(node.jobs)),
         ]);
     }
 }

@@ -364,6 +364,12 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         "Sets how old what is read there may be at the level bounded.",
     ),
     works(
+        "quiver.spread_searches",
+        Kind::Enum(&["auto", "on", "off"]),
+        "auto",
+        "Sets which vector searches are spread over query nodes; auto: those of tables that exceed the memory limit.",
+    ),
+    works(
         "quiver.session_token",
         Kind::Special(Special::SessionToken),
         "",

@@ -236,9 +236,11 @@ fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize
         text.truncate(at);
     }
     let (text, searched) = match text.rfind(", searched=[") {
-        Some(at) => (&text[..at], Some(text[at + 2..].to_owned())),
-        None => (text.as_str(), None),
+        Some(at) => (&text[..at], &text[at + 2..]),
+        None => (text.as_str(), ""),
     };
+    let mut searched = searched.split(", query node ").filter(|part| !part.is_empty());
+    let strategies = searched.next().map(str::to_owned);
     let line = brief(node.as_ref(), text, width.saturating_sub(rows.len())) + &rows;
     let reads_table = matches!(node.name(), "CollectionScanExec" | "VectorTopKExec" | "OptimisticTopKExec");
     let metrics = metrics.sorted_for_display();
@@ -251,7 +253,9 @@ fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize
     };
     let counts = metrics.iter().map(|metric| metric.value()).filter(is_told);
     let counts = counts.map(|value| format!("{}={value}", value.name()));
-    (line, wrapped(searched.into_iter().chain(counts), width.saturating_sub(2)))
+    let mut below = wrapped(strategies.into_iter().chain(counts), width.saturating_sub(2));
+    below.extend(searched.map(|node| format!("query node {node}")));
+    (line, below)
 }
 
 impl Explained {

@@ -4,12 +4,30 @@ use super::blocks::BLOCK_BYTES;
 use super::local::TempFile;
 use super::{ObjectRef, Objects};
 use quiver_base::{Error, Result};
+use std::cell::RefCell;
 use std::io::{self, Write};
 use std::sync::Arc;
 
 /// What is written at once, from a multiple of it on: Linux keeps such a piece in one huge page, if the file system can (ext4 from 6.16 on, XFS), and
 /// maps it so. A walk through a graph touches hundreds of pages.
 const PIECE_BYTES: usize = 2 << 20;
+
+thread_local! {
+    /// The paths that this thread has written, while [`listing_written`] runs.
+    static WRITTEN: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
+}
+
+/// Runs `work`, and lists the objects that it has written on this thread or has failed to finish.
+pub(crate) fn listing_written<T>(work: impl FnOnce() -> T) -> (T, Vec<String>) {
+    WRITTEN.set(Some(Vec::new()));
+    let result = work();
+    (result, WRITTEN.take().unwrap_or_default())
+}
+
+/// Notes that an object may exist from here on.
+pub(super) fn note_written(path: &str) {
+    WRITTEN.with_borrow_mut(|written| written.iter_mut().for_each(|paths| paths.push(path.to_owned())));
+}
 
 /// Writes one object. Dropped before [`ObjectWriter::finish`], it leaves nothing.
 #[derive(Debug)]

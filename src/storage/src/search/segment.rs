@@ -122,11 +122,11 @@ impl Search<'_> {
     /// nearest rows as one graph over all would, and no longer than for what is nearer than k rows of others. With a filter as hard as the query says.
     pub(super) fn effort_among(&self, rows: u32) -> Effort {
         let effort = self.query.effort;
-        if self.query.filter.is_some() {
+        if self.whole.is_filtered {
             return effort;
         }
-        let ef = ef_among(effort.ef, rows, self.rows);
-        let is_few = u64::from(rows) * FEW_OF_ALL <= self.rows;
+        let ef = ef_among(effort.ef, rows, self.whole.rows);
+        let is_few = u64::from(rows) * FEW_OF_ALL <= self.whole.rows;
         let looked_from = if is_few { LOOKED_FROM_IN_FEW } else { LOOKED_FROM };
         let rival = |score| Rival { score, looked_from };
         Effort { ef, rival: self.rival_score().map(rival), ..effort }

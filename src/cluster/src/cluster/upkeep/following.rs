@@ -176,8 +176,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Answers a node that has objects which none of its manifests names. An object that is being written is on the leader's disk before it is on any
-    /// other, until the leader deletes it.
+    /// Answers a node that has objects which none of its manifests names.
     pub(crate) async fn unneeded_among(self: &Arc<Self>, paths: Vec<String>) -> Answer {
         // What another leader has written since is not among them, and what earlier ones have published takes effect here.
         for group in self.data.values() {
@@ -193,10 +192,15 @@ impl Cluster {
         let cluster = self.clone();
         let unneeded = tokio::task::spawn_blocking(move || {
             let objects = cluster.objects();
+            // A follower that does a job has its objects before this node does. Asked first, so that a job that ends meanwhile is among the needed.
+            let running = cluster.running_jobs();
+            let folders: Vec<String> = running.iter().map(|it| format!("shards/{}/", it.job.shard)).collect();
             let needed: HashSet<String> =
                 cluster.shards().iter().flat_map(|shard| shard.needed_objects()).collect();
             let is_gone = |path: &String| {
-                !needed.contains(path) && objects.file_of(path).is_ok_and(|file| file.is_none())
+                !needed.contains(path)
+                    && !folders.iter().any(|folder| path.starts_with(folder))
+                    && objects.file_of(path).is_ok_and(|file| file.is_none())
             };
             paths.into_iter().filter(is_gone).collect()
         });

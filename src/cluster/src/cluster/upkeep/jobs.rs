@@ -1,5 +1,6 @@
 //! One job from its claim to its publish.
 
+use super::elsewhere::run_elsewhere;
 use super::{RunningJob, Upkeep};
 use crate::Table;
 use crate::cluster::Cluster;
@@ -7,13 +8,14 @@ use crate::command::{Command, Kind};
 use crate::data::DataGroup;
 use crate::proposer::Stamp;
 use crate::requests::Outcome;
+use crate::threads::{blocking, yielding};
 use bytes::Bytes;
-use quiver_base::{DatabaseId, Error, IndexId, Result, ShardId, SqlState, TableId, TxnId, yield_to_others};
+use quiver_base::{DatabaseId, Error, IndexId, Result, ShardId, SqlState, TableId, TxnId};
 use quiver_storage::{Job, JobControl, JobKind, Publish, Shard, TableLayout};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 
 /// How long a shard rests after a job failed.
@@ -183,11 +185,11 @@ impl Upkeep {
         group: &Arc<DataGroup>,
         place: Place,
         running: RunningJob,
-        permit: Option<OwnedSemaphorePermit>,
+        mut permit: Option<OwnedSemaphorePermit>,
     ) -> JoinHandle<Result<()>> {
         let (upkeep, cluster, group) = (self.clone(), cluster.clone(), group.clone());
         tokio::spawn(async move {
-            let result = run(&cluster, &group, &place, &running).await;
+            let result = run(&cluster, &group, &place, &running, &mut permit).await;
             if let Err(error) = &result {
                 upkeep.note_failure(&running, error);
             }
@@ -252,6 +254,7 @@ async fn run(
     group: &Arc<DataGroup>,
     place: &Place,
     running: &RunningJob,
+    permit: &mut Option<OwnedSemaphorePermit>,
 ) -> Result<()> {
     let oldest = group.leases.oldest(|| group.last_commit());
     let (shard, layout) = (place.shard.clone(), place.layout.clone());
@@ -261,7 +264,19 @@ async fn run(
     }
     let term = group.leader_term()?;
     let work = move || shard.run_job(&job, &layout, oldest, &control);
-    let publish = if running.is_gentle { yielding(work).await? } else { blocking(work).await? };
+    let publish = match run_elsewhere(cluster, place, running, oldest, permit).await? {
+        Some(publish) => publish,
+        None if running.is_gentle => yielding(work).await?,
+        None => blocking(work).await?,
+    };
+    // A flush frees memory, and waits for no other node.
+    if matches!(running.job.kind, JobKind::Compact | JobKind::Rewrite | JobKind::BuildIndex)
+        && let Some(nodes) = cluster.query_nodes()
+        && let Some(table) = cluster.layouts.table_of(place.table, &place.layout)
+    {
+        let shards = table.shards.iter().filter_map(|shard| group.shard(*shard));
+        nodes.preload(shards.flat_map(|shard| shard.segment_sizes()).collect(), &publish).await;
+    }
     let command = Command {
         blobs: vec![(place.shard.id().0, Bytes::from(publish.encode()))],
         ..Command::new(Kind::Publish, TxnId(0))
@@ -296,24 +311,6 @@ async fn discard(place: &Place, publish: Publish) -> Result<()> {
         Ok(())
     })
     .await
-}
-
-/// Runs work on a thread of its own that yields the processors to all others, as do threads that it starts: what searches wait for comes first.
-async fn yielding<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    let (done, result) = oneshot::channel();
-    let run = move || {
-        yield_to_others();
-        let _ = done.send(work());
-    };
-    let spawned = std::thread::Builder::new().name("quiver-upkeep".to_owned()).spawn(run);
-    spawned.map_err(|cause| Error::io("could not start a thread", cause))?;
-    result.await.unwrap_or_else(|_| Err(Error::internal("a storage task failed")))
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .unwrap_or_else(|panic| Err(Error::internal(format!("a storage task failed: {panic}"))))
 }
 
 impl Cluster {

@@ -1,0 +1,226 @@
+"""What more nodes give. One machine gets no faster by more processes, so this measures the processor time on each node.
+
+    target/bench/bin/python bench/scale.py PROGRAM [--only replicas|segments|faults]
+
+replicas  sessions spread evenly over 1, 2, 4 and 8 replicas
+segments  one search spread over 1, 2, 4 and 8 query nodes
+faults    the same search while query nodes are killed, frozen and added; with QUIVER_S3_SERVER set, over a bucket that hangs at times, too
+
+Prints Markdown tables. "Of 1/n" is 1.0 if the busiest of n nodes does an n-th of the work of one node.
+"""
+
+import argparse
+import concurrent.futures
+import contextlib
+import os
+import pathlib
+import random
+import signal
+import statistics
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+
+HERE = pathlib.Path(__file__).parent
+sys.path[:0] = [str(HERE.parent / "tests"), str(HERE.parent / "tests" / "cluster")]
+
+import nodes
+import pgbench
+import psycopg
+import servers
+import wire
+from datasets import WordNet
+
+COUNTS = [1, 2, 4, 8]
+SESSIONS, STATEMENTS = 16, 1_000
+SHARDS = 32
+# WordNet's vectors and graphs take more than three times as much.
+SMALL = ["--memory-limit", "64MB"]
+SEARCH = "SELECT id FROM words ORDER BY embedding <-> %b LIMIT 10"
+FAULT_SECONDS = 30
+
+
+def usage(node: nodes.Node) -> tuple[float, int]:
+    """The processor seconds that a node has used, and the bytes that it has read from sockets and files."""
+    assert node.process is not None
+    pid = node.process.pid
+    # Linux's number for the clock of another process, as clock_getcpuclockid(3) makes it.
+    return time.clock_gettime(~pid << 3 | 2), int(pathlib.Path(f"/proc/{pid}/io").read_text().split()[1])
+
+
+def costs(measured: list[nodes.Node], count: int, work: Callable[[], object]) -> list[tuple[float, float]]:
+    """Microseconds and bytes on each node for one of the `count` statements of `work`."""
+    before = [usage(node) for node in measured]
+    work()
+    after = [usage(node) for node in measured]
+    return [((a[0] - b[0]) * 1e6 / count, (a[1] - b[1]) / count) for a, b in zip(after, before, strict=True)]
+
+
+def row(*cells: object) -> None:
+    print("|", " | ".join(map(str, cells)), "|", flush=True)
+
+
+def head(*cells: str) -> None:
+    print()
+    row(*cells)
+    print("|---" * len(cells) + "|")
+
+
+def run_sessions(cluster: nodes.Cluster, script: pathlib.Path, level: str) -> None:
+    def on(node: nodes.Node) -> None:
+        options = ["-n", "-M", "prepared", "-c", str(SESSIONS // len(cluster.nodes)), "-t", str(STATEMENTS)]
+        settings = f"-c quiver.consistency={level} -c quiver.busy_poll_us=0"
+        pgbench.call(servers.Server(node.host, node.sql), *options, "-f", str(script), settings=settings)
+
+    with concurrent.futures.ThreadPoolExecutor(len(cluster.nodes)) as pool:
+        list(pool.map(on, cluster.running()))
+
+
+def replicas(program: str, data: WordNet, folder: pathlib.Path) -> None:
+    by_key = "\\set id random(0, 19999)\nSELECT gloss FROM words WHERE id = :id;\n"
+    scripts = {"look-up by key": by_key, "search": pgbench.from_table(data)[0]}
+    head("statement", "level", "replicas", "busiest node, µs", "of 1/n", "all nodes, µs")
+    found: dict[tuple[str, str], list[list[float]]] = {}
+    with nodes.cluster(program, str(folder), 1) as cluster:
+        first = servers.Server("127.0.0.1", cluster.nodes[1].sql)
+        with contextlib.closing(wire.connect(first.url())) as connection:
+            wire.load(connection, wire.copied(data)[:40])
+        pgbench.table_of_queries(first, data)
+        for count in COUNTS:
+            for number in range(len(cluster.nodes) + 1, count + 1):
+                cluster.start(number)
+            cluster.wait_for("all have caught up", partial(is_whole, cluster, count))
+            for name, script in scripts.items():
+                (folder / "script").write_text(script)
+                run_sessions(cluster, folder / "script", "bounded")
+                for level in ["strong", "bounded"]:
+                    work = partial(run_sessions, cluster, folder / "script", level)
+                    times = [micros for micros, _ in costs(cluster.running(), SESSIONS * STATEMENTS, work)]
+                    found.setdefault((name, level), []).append(times)
+    for (name, level), runs in found.items():
+        for times in runs:
+            share = runs[0][0] / len(times) / max(times)
+            row(name, level, len(times), f"{max(times):.1f}", f"{share:.2f}", f"{sum(times):.0f}")
+
+
+def is_whole(cluster: nodes.Cluster, count: int) -> bool:
+    states = cluster.states().values()
+    return len(states) == count and all(alive and lag == 0 and missing == 0 for *_, alive, lag, missing in states)
+
+
+@contextlib.contextmanager
+def large_table(program: str, data: WordNet, folder: pathlib.Path, store: str) -> Iterator[nodes.Cluster]:
+    """One replica with little memory, and WordNet in a segment for each shard."""
+    with nodes.cluster(program, str(folder), 1, options=["--object-store", store]) as cluster:
+        with contextlib.closing(wire.connect(cluster.conninfo())) as connection:
+            connection.execute(f"{wire.TABLE} WITH (shards = {SHARDS})")
+            wire.copy(connection, wire.copied(data))
+            connection.execute("VACUUM words")
+            connection.execute(wire.INDEX)
+        cluster.terminate(1)
+        cluster.options += SMALL
+        cluster.start(1)
+        cluster.wait_for("it serves again", cluster.connect)
+        yield cluster
+
+
+def searches(connection: psycopg.Connection, data: WordNet) -> list[tuple[list[int], float]]:
+    """The ids that each query finds, and its seconds."""
+    found = []
+    for query in data.queries:
+        begun = time.perf_counter()
+        ids = [id for (id,) in connection.execute(SEARCH, [wire.Vector(query)])]
+        found.append((ids, time.perf_counter() - begun))
+    return found
+
+
+def recall(found: list[tuple[list[int], float]], data: WordNet) -> str:
+    truths = [set(truth[:10].tolist()) for truth in data.truth]
+    return f"{statistics.mean(len(truths[at % len(truths)] & set(it[0])) / 10 for at, it in enumerate(found)):.4f}"
+
+
+def segments(program: str, data: WordNet, folder: pathlib.Path) -> None:
+    head("query nodes", "busiest, µs", "of 1/n", "all of them, µs", "gateway, µs", "median, ms", "recall")
+    with large_table(program, data, folder, f"file://{folder}/store") as cluster:
+        connection, of_one = wire.connect(cluster.conninfo()), 0.0
+        connection.execute("SET quiver.busy_poll_us = 0")
+        for count in [0, *COUNTS]:
+            cluster.add_stateless("query", *range(11 + len(cluster.stateless), 11 + count))
+            searches(connection, data)
+            found = searches(connection, data)
+            work = partial(searches, connection, data)
+            measured = [cluster.nodes[1], *cluster.stateless.values()]
+            gateway, *times = (micros for micros, _ in costs(measured, len(data.queries), work))
+            of_one = times[0] if count == 1 else of_one
+            shares = (
+                [f"{max(times):.0f}", f"{of_one / count / max(times):.2f}", f"{sum(times):.0f}"] if times else [""] * 3
+            )
+            median = statistics.median(seconds for _, seconds in found) * 1e3
+            row(count, *shares, f"{gateway:.0f}", f"{median:.2f}", recall(found, data))
+
+
+def hurt(cluster: nodes.Cluster, store: int | None, is_over: threading.Event) -> int:
+    """Kills or freezes a query node each second, and starts one with an empty cache for each that was killed."""
+    chance, faults = random.Random(1), 0
+    while not is_over.wait(0.5):
+        faults += 1
+        victim = chance.choice([number for number, node in cluster.stateless.items() if node.process])
+        if faults % 3 == 0:
+            cluster.signal(victim, signal.SIGSTOP)
+            time.sleep(0.5)
+            cluster.signal(victim, signal.SIGCONT)
+            continue
+        cluster.kill(victim)
+        cluster.add_stateless("query", max(cluster.stateless) + 1)
+        if faults % 4 == 1 and store:
+            os.kill(store, signal.SIGSTOP)
+            time.sleep(0.5)
+            os.kill(store, signal.SIGCONT)
+    return faults
+
+
+def faults(program: str, data: WordNet, folder: pathlib.Path) -> None:
+    head("store", "faults", "searches", "short", "recall", "on one server", "median, ms", "99 %, ms", "longest, ms")
+    with contextlib.ExitStack() as stack:
+        stores: dict[str, tuple[str, int | None]] = {"folder": (f"file://{folder}/store", None)}
+        if binary := os.environ.get("QUIVER_S3_SERVER"):
+            server, environment = stack.enter_context(servers.s3(binary, folder))
+            os.environ.update(environment)
+            stores["S3"] = ("s3://bucket/prefix", server.pid)
+        for name, (url, pid) in stores.items():
+            with large_table(program, data, folder / name, url) as cluster:
+                connection = wire.connect(cluster.conninfo())
+                alone = recall(searches(connection, data), data)
+                cluster.add_stateless("query", 11, 12, 13, 14)
+                searches(connection, data)
+                is_over, found = threading.Event(), []
+                threading.Timer(FAULT_SECONDS, is_over.set).start()
+                with concurrent.futures.ThreadPoolExecutor(1) as pool:
+                    hurting = pool.submit(hurt, cluster, pid, is_over)
+                    while not is_over.is_set():
+                        found += searches(connection, data)
+                times = sorted(seconds * 1e3 for _, seconds in found)
+                figures = (f"{times[int(share * (len(times) - 1))]:.1f}" for share in [0.5, 0.99, 1])
+                short = sum(len(set(ids)) < 10 for ids, _ in found)
+                row(name, hurting.result(), len(found), short, recall(found, data), alone, *figures)
+
+
+def main() -> None:
+    parts = {"replicas": replicas, "segments": segments, "faults": faults}
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("program", help="a quiver binary")
+    parser.add_argument("--only", choices=parts)
+    parser.add_argument("--data", type=pathlib.Path, default=HERE.parent.parent / "shared/data/wordnet")
+    arguments = parser.parse_args()
+    data = WordNet(arguments.data)
+    for name, part in parts.items():
+        if arguments.only in (None, name):
+            with tempfile.TemporaryDirectory() as folder:
+                part(arguments.program, data, pathlib.Path(folder))
+
+
+if __name__ == "__main__":
+    main()

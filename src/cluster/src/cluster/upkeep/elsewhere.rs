@@ -1,0 +1,77 @@
+//! Has a data node or a follower do a merge or an index build. If none can, or they fail, the leader does it itself.
+
+use super::RunningJob;
+use super::jobs::Place;
+use crate::cluster::Cluster;
+use crate::threads::blocking;
+use crate::workers::{JobOrder, Vacancy, needs_compiler};
+use quiver_base::{Error, Result, SqlState, Timestamp};
+use quiver_storage::Publish;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use tokio::sync::OwnedSemaphorePermit;
+
+/// A job stays here if its segments are smaller than this share of a full memtable: to move them would take longer than the work.
+const SMALL_SHARE: u64 = 16;
+/// Nodes that are tried for one job. A failure may lie in the job itself.
+const TRIES: usize = 2;
+/// How long a job that no statement waits for waits for a busy data node.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+const WAIT_POLL: Duration = Duration::from_millis(50);
+
+/// Returns the job's result, or `None` if it is to run here. `permit` is the job's thread of this node, which is free for other jobs while a data
+/// node works.
+pub(super) async fn run_elsewhere(
+    cluster: &Arc<Cluster>,
+    place: &Place,
+    running: &RunningJob,
+    oldest_read_ts: Timestamp,
+    permit: &mut Option<OwnedSemaphorePermit>,
+) -> Result<Option<Publish>> {
+    let is_large = place.shard.input_bytes(&running.job)
+        > cluster.config.storage.memtable_bytes_max as u64 / SMALL_SHARE;
+    let Some(table) = cluster.layouts.table_of(place.table, &place.layout).filter(|_| is_large) else {
+        return Ok(None);
+    };
+    let threads = permit.as_ref().map(|permit| permit.semaphore().clone());
+    let (begun, mut tried) = (Instant::now(), Vec::new());
+    while tried.len() < TRIES {
+        let may_wait = running.yields && begun.elapsed() < WAIT_MAX;
+        match cluster.vacancy(!needs_compiler(&place.layout), may_wait, &tried) {
+            Vacancy::None => break,
+            Vacancy::Soon => tokio::time::sleep(WAIT_POLL).await,
+            Vacancy::At(slot) => {
+                if slot.is_data_node() && permit.take().is_some() {
+                    cluster.upkeep.wake();
+                }
+                let address = slot.address().to_owned();
+                let (cluster, shard, running, table) =
+                    (cluster.clone(), place.shard.clone(), running.clone(), table.clone());
+                let work = move || {
+                    shard.run_job_elsewhere(&running.job, oldest_read_ts, &running.control, |inputs| {
+                        let order = JobOrder::new(&table, inputs, running.yields)?;
+                        slot.run(&order, &running.control, &|| cluster.is_serving())
+                    })
+                };
+                match blocking(work).await {
+                    Ok(publish) => return Ok(Some(publish)),
+                    Err(error) if error.state() == SqlState::QUERY_CANCELED => {}
+                    Err(error) => {
+                        tracing::warn!(node = address, %error, "a node has not finished a job, another one does it")
+                    }
+                }
+                tried.push(address);
+            }
+        }
+        if running.control.cancel.load(Ordering::Acquire) || !cluster.is_serving() {
+            return Err(Error::new(SqlState::QUERY_CANCELED, "background job was cancelled"));
+        }
+    }
+    if let (None, Some(threads)) = (&permit, threads) {
+        *permit = threads.acquire_owned().await.ok();
+    }
+    running.control.done_rows.store(0, Ordering::Relaxed);
+    running.control.total_rows.store(0, Ordering::Relaxed);
+    Ok(None)
+}

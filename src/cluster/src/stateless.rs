@@ -1,0 +1,276 @@
+//! A query node or a data node: a process with a cache over the cluster's object store, and no log, vote, catalog or sessions. It tells every
+//! replica that it is there, and does what they ask.
+
+use crate::cluster::{ClusterConfig, ownership};
+use crate::folder::{new_node, open_cache_only};
+use crate::layout::{Layouts, column_def};
+use crate::nodes::ask::{lost, read, read_up_to, write};
+use crate::nodes::{Purpose, SILENCE_MAX};
+use crate::threads::blocking;
+use crate::workers::{
+    Executor, Heartbeat, MESSAGE_BYTES_MAX, Replicas, SearchReply, SearchRequest, WorkerRole,
+};
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use quiver_base::{DiskSpace, Error, InterruptFlag, MemoryBudget, Result, SqlState};
+use quiver_rpc::{Endpoint, Hello, Host, Seldom, Stream};
+use quiver_storage::objects::ObjectsOptions;
+use quiver_storage::{Objects, SegmentCache, StorageEnv};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+
+/// Between heartbeats to a replica.
+const HEARTBEAT: Duration = Duration::from_secs(1);
+/// Between tries to reach one, and looks for new ones.
+const RETRY: Duration = Duration::from_millis(250);
+/// Searches at once. More than there are processors, as some wait for the object store.
+const SEARCHES_MAX: usize = 64;
+
+/// A running node without state.
+#[derive(Debug)]
+pub struct StatelessNode {
+    role: WorkerRole,
+    endpoint: Arc<Endpoint>,
+    env: Arc<StorageEnv>,
+    disk: Arc<DiskSpace>,
+    segments: SegmentCache,
+    searching: Arc<Semaphore>,
+    searches: AtomicU64,
+    layouts: Arc<Layouts>,
+    executor: Executor,
+    threads: usize,
+    join: Vec<String>,
+    /// For each replica that hears this node now, the replicas that it knows of.
+    heard_by: Mutex<BTreeMap<String, Vec<String>>>,
+    has_joined: AtomicBool,
+    /// Why a replica will never take this node.
+    refusal: Mutex<Option<Error>>,
+    warnings: Seldom,
+    _lock: File,
+}
+
+impl StatelessNode {
+    /// Opens the cache, waits until a cluster has marked the object store as its own, and takes calls of that cluster.
+    pub async fn open(config: ClusterConfig, role: WorkerRole) -> Result<Arc<StatelessNode>> {
+        let needs = |what: &str| {
+            Error::new(SqlState::CONFIG_FILE_ERROR, format!("a {} node needs {what}", role.name()))
+        };
+        let nodes =
+            config.nodes.filter(|nodes| !nodes.join.is_empty()).ok_or_else(|| needs("--rpc and --join"))?;
+        let url = config.object_store.ok_or_else(|| {
+            needs("--object-store").with_hint("Give it the one that the cluster's replicas share.")
+        })?;
+        let (lock, cache) = open_cache_only(&config.data_dir)?;
+        let disk = DiskSpace::open(&config.data_dir, None, config.disk_reserve)?;
+        let options =
+            ObjectsOptions { cache_bytes_max: config.cache_bytes_max, ..ObjectsOptions::new(cache) };
+        let objects = Objects::open_async(&url, options).await?;
+        objects.set_disk(disk.clone());
+        let (endpoint, listener) = Endpoint::bind(&nodes.rpc, new_node()).await?;
+        let warnings = Seldom::default();
+        loop {
+            endpoint.set_cluster(ownership::owner(objects.clone(), &url).await?);
+            if endpoint.cluster() != 0 {
+                break;
+            }
+            if warnings.is_due(&url) {
+                tracing::warn!(url, "waiting for a cluster to use the object store");
+            }
+            tokio::time::sleep(HEARTBEAT).await;
+        }
+        let env = StorageEnv::new(objects, config.memory, config.storage);
+        let node = Arc::new(StatelessNode {
+            role,
+            endpoint: endpoint.clone(),
+            segments: SegmentCache::new(env.clone(), config.cache_bytes_max),
+            env,
+            disk,
+            searching: Arc::new(Semaphore::new(SEARCHES_MAX)),
+            searches: AtomicU64::new(0),
+            layouts: Arc::default(),
+            executor: Executor::default(),
+            threads: config.background_threads,
+            join: nodes.join,
+            heard_by: Mutex::default(),
+            has_joined: AtomicBool::new(false),
+            refusal: Mutex::default(),
+            warnings,
+            _lock: lock,
+        });
+        tokio::spawn(endpoint.listen(listener, node.clone()));
+        Ok(node)
+    }
+
+    /// Where replicas call it.
+    pub fn address(&self) -> &str {
+        self.endpoint.address()
+    }
+
+    /// Whether a replica hears it.
+    pub fn is_ready(&self) -> bool {
+        !self.heard_by.lock().is_empty()
+    }
+
+    /// Searches that it has answered since it started.
+    pub fn searches(&self) -> u64 {
+        self.searches.load(Ordering::Relaxed)
+    }
+
+    /// Merges and index builds that it has done since it started.
+    pub fn jobs(&self) -> u64 {
+        self.executor.jobs_done()
+    }
+
+    /// The memory limit.
+    pub fn memory(&self) -> &Arc<MemoryBudget> {
+        &self.env.memory
+    }
+
+    /// Sends heartbeats to all replicas, following them as they come and go. Returns only if one refuses this node for good before any has
+    /// taken it.
+    pub async fn run(self: Arc<Self>) -> Error {
+        let mut beating: BTreeMap<String, JoinHandle<()>> = BTreeMap::new();
+        loop {
+            let mut wanted: BTreeSet<String> = self.heard_by.lock().values().flatten().cloned().collect();
+            if wanted.is_empty() {
+                // The replicas of `--join` may all have been replaced by now.
+                wanted.extend(self.join.iter().chain(beating.keys()).cloned());
+            }
+            for (address, task) in beating.extract_if(.., |address, _| !wanted.contains(address)) {
+                task.abort();
+                self.heard_by.lock().remove(&address);
+            }
+            for address in wanted {
+                beating.entry(address.clone()).or_insert_with(|| tokio::spawn(self.clone().beat(address)));
+            }
+            tokio::time::sleep(RETRY).await;
+            self.segments.drop_idle();
+            if let Some(refusal) =
+                self.refusal.lock().take().filter(|_| !self.has_joined.load(Ordering::Relaxed))
+            {
+                return refusal.with_hint(
+                    "Start it with the --object-store and the certificates of the cluster that it joins.",
+                );
+            }
+        }
+    }
+
+    async fn beat(self: Arc<Self>, address: String) {
+        loop {
+            let error = self.beat_on_one_connection(&address).await.unwrap_or_else(|error| error);
+            self.heard_by.lock().remove(&address);
+            if error.state() == SqlState::CONFIG_FILE_ERROR {
+                *self.refusal.lock() = Some(error.clone());
+            }
+            if self.warnings.is_due(&address) {
+                tracing::warn!(address, %error, "a replica does not hear this node");
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    /// Returns why the connection has ended.
+    async fn beat_on_one_connection(&self, address: &str) -> Result<Error> {
+        let mut stream = self.endpoint.call(address, Purpose::Heartbeats as u8, Vec::new()).await?;
+        loop {
+            let (searches, jobs, disk_free) = (self.searches(), self.jobs(), self.disk.free());
+            write(
+                &mut stream,
+                &Heartbeat { role: self.role, slots: self.threads, searches, jobs, disk_free },
+            )
+            .await?;
+            let Ok(Ok(Some(Replicas(replicas)))) = tokio::time::timeout(SILENCE_MAX, read(&mut stream)).await
+            else {
+                return Ok(lost("it does not answer"));
+            };
+            self.has_joined.store(true, Ordering::Relaxed);
+            self.heard_by.lock().insert(address.to_owned(), replicas);
+            tokio::time::sleep(HEARTBEAT).await;
+        }
+    }
+
+    /// Answers one request after the other. A gateway that closes the connection has given up on the search.
+    async fn serve_searches(self: &Arc<Self>, stream: Stream) -> Result<()> {
+        let mut stream = BufReader::new(stream);
+        while let Some(request) = read_up_to(&mut stream, MESSAGE_BYTES_MAX).await? {
+            let (node, interrupt) = (self.clone(), InterruptFlag::default());
+            let answered = async {
+                let (turn, interrupt) = (self.searching.clone().acquire_owned().await, interrupt.clone());
+                blocking(move || {
+                    let _turn = turn;
+                    node.answer(request, interrupt)
+                })
+                .await
+            };
+            let reply = tokio::select! {
+                biased;
+                reply = answered => reply.unwrap_or_else(|error| {
+                    if self.warnings.is_due(error.state().code()) {
+                        tracing::warn!(%error, "a search failed, and is asked of another node");
+                    }
+                    SearchReply::Failed(error.into())
+                }),
+                _ = stream.fill_buf() => {
+                    interrupt.store(true, Ordering::Relaxed);
+                    return Ok(());
+                }
+            };
+            write(&mut stream, &reply).await?;
+        }
+        Ok(())
+    }
+
+    fn answer(&self, request: SearchRequest, interrupt: InterruptFlag) -> Result<SearchReply> {
+        let (columns, query, segments) = match request {
+            SearchRequest::Search { columns, query, segments } => (columns, query, segments),
+            SearchRequest::Load(objects) => {
+                return self.segments.load(&objects).map(|()| SearchReply::Loaded);
+            }
+        };
+        match self.segments.search(columns.iter().map(column_def).collect(), query, segments, interrupt)? {
+            None => Ok(SearchReply::UnknownDigest),
+            Some(answer) if answer.bytes() > MESSAGE_BYTES_MAX / 2 => Err(Error::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                "the rows found are too long for one answer",
+            )),
+            Some(answer) => {
+                self.searches.fetch_add(1, Ordering::Relaxed);
+                Ok(SearchReply::Found(answer))
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Host for StatelessNode {
+    fn admit(&self, hello: &Hello) -> Result<()> {
+        let own = match self.role {
+            WorkerRole::Query => Purpose::Search,
+            WorkerRole::Data => Purpose::Job,
+        };
+        let refusal = if hello.purpose != own as u8 {
+            format!("is a {} node, not a replica", self.role.name())
+        } else if hello.cluster != self.endpoint.cluster() {
+            format!("belongs to another cluster than node {}", hello.address)
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(SqlState::CONFIG_FILE_ERROR, format!("node {} {refusal}", self.address())))
+    }
+
+    async fn serve(self: Arc<Self>, hello: Hello, stream: Stream) {
+        let served = match self.role {
+            WorkerRole::Query => self.serve_searches(stream).await,
+            WorkerRole::Data => self.executor.serve(&self.env, &self.layouts, self.threads, stream).await,
+        };
+        if let Err(error) = served {
+            tracing::debug!(address = hello.address, %error, "a call failed");
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! Runs blocking storage work for asynchronous callers. A panic becomes an error.
+
+use quiver_base::{Error, Result, yield_to_others};
+use tokio::sync::oneshot;
+
+/// Runs work on a thread of its own that yields the processors to all others, as do threads that it starts: what searches wait for comes first.
+pub(crate) async fn yielding<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let (done, result) = oneshot::channel();
+    let run = move || {
+        yield_to_others();
+        let _ = done.send(work());
+    };
+    let spawned = std::thread::Builder::new().name("quiver-upkeep".to_owned()).spawn(run);
+    spawned.map_err(|cause| Error::io("could not start a thread", cause))?;
+    result.await.unwrap_or_else(|_| Err(Error::internal("a storage task failed")))
+}
+
+/// Runs work on one of the runtime's blocking threads.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .unwrap_or_else(|panic| Err(Error::internal(format!("a storage task failed: {panic}"))))
+}

@@ -1,0 +1,173 @@
+//! The query and data nodes that this replica hears. A node counts from its first heartbeat until its connection ends or falls silent.
+
+use super::executor::Executor;
+use super::protocol::{Heartbeat, MESSAGE_BYTES_MAX, Replicas, SearchReply, SearchRequest, WorkerRole};
+use super::spread::{Latencies, QueryNodes};
+use crate::Cluster;
+use crate::nodes::ask::{lost, read, read_up_to, write};
+use crate::nodes::{Nodes, Purpose, SILENCE_MAX};
+use parking_lot::{Mutex, RwLock};
+use quiver_base::Result;
+use quiver_rpc::{Endpoint, Hello, Stream};
+use std::collections::{BTreeMap, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use tokio::io::BufReader;
+use tokio::sync::watch;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Connections to one query node that are kept between searches.
+const IDLE_STREAMS_MAX: usize = 64;
+/// Digests that a query node is remembered to know.
+const DIGESTS_MAX: usize = 16_384;
+
+/// A replica's view of who works for it, and of what it does for the leader.
+#[derive(Debug, Default)]
+pub(crate) struct Workers {
+    /// By address.
+    links: Mutex<BTreeMap<String, Arc<Link>>>,
+    /// Lets statements of a cluster without query nodes skip the lock below.
+    has_query_nodes: AtomicBool,
+    query_nodes: RwLock<Option<Arc<QueryNodes>>>,
+    latencies: Arc<Latencies>,
+    /// The address of the node that each job of this leader runs on.
+    pub(super) busy: Arc<Mutex<Vec<String>>>,
+    pub(crate) executor: Executor,
+}
+
+/// A node without state, for as long as it is heard.
+#[derive(Debug)]
+pub(crate) struct Link {
+    pub(crate) address: String,
+    pub(crate) release: String,
+    pub(crate) clock_ahead: Option<i64>,
+    /// Placement goes by the address, so that a node which starts again gets the segments that its cache has.
+    pub(super) seed: u64,
+    heartbeat: Mutex<Heartbeat>,
+    is_gone: watch::Sender<bool>,
+    idle: Mutex<Vec<BufReader<Stream>>>,
+    /// Digests that it probably knows. It says so if it does not.
+    pub(super) digests: Mutex<HashSet<u128>>,
+}
+
+impl Link {
+    /// Its latest heartbeat.
+    pub(crate) fn heartbeat(&self) -> Heartbeat {
+        *self.heartbeat.lock()
+    }
+
+    pub(super) fn is_gone(&self) -> bool {
+        *self.is_gone.borrow()
+    }
+
+    pub(super) fn note_known(&self, digests: impl Iterator<Item = u128>) {
+        let mut known = self.digests.lock();
+        if known.len() >= DIGESTS_MAX {
+            known.clear();
+        }
+        known.extend(digests);
+    }
+
+    /// Sends a request to a query node. It may take as long as the node's heartbeats go on: a cold node fetches gigabytes.
+    pub(super) async fn ask(&self, endpoint: &Endpoint, request: &SearchRequest) -> Result<SearchReply> {
+        let asked = async {
+            let idle = self.idle.lock().pop();
+            let mut stream = match idle {
+                Some(stream) => stream,
+                None => {
+                    BufReader::new(endpoint.call(&self.address, Purpose::Search as u8, Vec::new()).await?)
+                }
+            };
+            write(&mut stream, request).await?;
+            let reply =
+                read_up_to(&mut stream, MESSAGE_BYTES_MAX).await?.ok_or_else(|| lost("it was closed"))?;
+            let mut idle = self.idle.lock();
+            if idle.len() < IDLE_STREAMS_MAX {
+                idle.push(stream);
+            }
+            Ok(reply)
+        };
+        let mut is_gone = self.is_gone.subscribe();
+        tokio::select! {
+            biased;
+            reply = asked => reply,
+            _ = is_gone.wait_for(|is_gone| *is_gone) => Err(lost("its heartbeats have ended")),
+        }
+    }
+}
+
+impl Workers {
+    /// All nodes without state, by address.
+    pub(crate) fn links(&self) -> Vec<Arc<Link>> {
+        self.links.lock().values().cloned().collect()
+    }
+}
+
+impl Cluster {
+    /// The query nodes that this replica hears now, if there are any.
+    pub fn query_nodes(&self) -> Option<Arc<QueryNodes>> {
+        let workers = &self.workers;
+        workers.has_query_nodes.load(Ordering::Relaxed).then(|| workers.query_nodes.read().clone()).flatten()
+    }
+
+    /// Serves the heartbeats of a node without state.
+    pub(crate) async fn hear_worker(
+        cluster: Weak<Cluster>,
+        nodes: &Nodes,
+        hello: &Hello,
+        mut stream: Stream,
+    ) -> Result<()> {
+        let (mut link, clock_ahead) = (None::<Arc<Link>>, hello.clock_ahead());
+        let heard = async {
+            while let Ok(heartbeat) = tokio::time::timeout(SILENCE_MAX, read::<Heartbeat>(&mut stream)).await
+            {
+                let (Some(heartbeat), Some(cluster)) = (heartbeat?, cluster.upgrade()) else { break };
+                let link = link.get_or_insert_with(|| {
+                    let link = Arc::new(Link {
+                        address: hello.address.clone(),
+                        release: hello.release.clone(),
+                        clock_ahead,
+                        seed: xxh3_64(hello.address.as_bytes()),
+                        heartbeat: Mutex::new(heartbeat),
+                        is_gone: watch::Sender::new(false),
+                        idle: Mutex::default(),
+                        digests: Mutex::default(),
+                    });
+                    cluster
+                        .change_links(nodes, |links| drop(links.insert(link.address.clone(), link.clone())));
+                    link
+                });
+                *link.heartbeat.lock() = heartbeat;
+                let members = cluster.meta.view().members;
+                drop(cluster);
+                let replicas = members.present().map(|(_, member)| member.address.clone());
+                write(&mut stream, &Replicas(replicas.collect())).await?;
+            }
+            Ok(())
+        };
+        let ended = heard.await;
+        if let (Some(link), Some(cluster)) = (link, cluster.upgrade()) {
+            link.is_gone.send_replace(true);
+            // The node may have connected again meanwhile.
+            cluster.change_links(nodes, |links| links.retain(|_, other| !Arc::ptr_eq(other, &link)));
+        }
+        ended
+    }
+
+    fn change_links(&self, nodes: &Nodes, change: impl FnOnce(&mut BTreeMap<String, Arc<Link>>)) {
+        let mut all = self.workers.links.lock();
+        change(&mut all);
+        let links: Vec<_> =
+            all.values().filter(|link| link.heartbeat().role == WorkerRole::Query).cloned().collect();
+        self.workers.has_query_nodes.store(!links.is_empty(), Ordering::Relaxed);
+        *self.workers.query_nodes.write() = (!links.is_empty()).then(|| {
+            Arc::new(QueryNodes {
+                links,
+                endpoint: nodes.endpoint.clone(),
+                threads: nodes.threads().clone(),
+                memory: self.memory().clone(),
+                latencies: self.workers.latencies.clone(),
+            })
+        });
+    }
+}

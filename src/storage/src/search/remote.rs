@@ -1,0 +1,262 @@
+//! The gateway's half of a search that query nodes share, and the messages of both halves.
+//!
+//! The gateway decides which rows of each segment may be an answer, from its snapshot and the filter, and sends them as a bitmap. A query node
+//! therefore knows nothing of timestamps, deletes, transactions or expressions. Manifest entries and bitmaps are named by digests, and travel only
+//! to a node that lacks them.
+
+use super::source::Source;
+use super::{Hit, Search, SearchStats, VectorQuery, WholeSearch};
+use crate::damage::surviving;
+use crate::snapshot::part::Part;
+use crate::visibility::Alive;
+use crate::{Indexed, Locator, SegmentMeta, Shard, ShardWrite, Snapshot, TableLayout};
+use quiver_base::{ColumnId, Error, IndexId, MemoryBudget, Result, RowId, SegmentId};
+use quiver_index::{Element, Metric, RowSet, VectorIndexKind};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use xxhash_rust::xxh3::Xxh3;
+
+/// What placement knows of a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SegmentSize {
+    /// The segment.
+    pub id: SegmentId,
+    /// Its rows, dead ones included.
+    pub rows: u32,
+    /// Bytes of its vectors and vector indexes.
+    pub vector_bytes: u64,
+}
+
+impl SegmentSize {
+    pub(crate) fn of(meta: &SegmentMeta) -> SegmentSize {
+        let indexes = meta.graphs.iter().chain(&meta.index_vectors).map(|(_, object)| object.bytes);
+        let vector_bytes = meta.vectors.iter().map(|(_, object)| object.bytes).chain(indexes).sum();
+        SegmentSize { id: meta.id, rows: meta.rows, vector_bytes }
+    }
+}
+
+/// A search without its filter.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RemoteQuery {
+    /// The vector column; meaningless if the index has vectors of its own.
+    pub column: ColumnId,
+    pub(super) index: Option<RemoteIndex>,
+    pub(super) metric: Metric,
+    pub(super) vector: Vec<f32>,
+    pub(super) k: usize,
+    pub(super) ef: usize,
+    pub(super) probes: usize,
+    pub(super) exact: bool,
+    /// The columns to return of the rows found.
+    pub(super) fetched: Vec<ColumnId>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct RemoteIndex {
+    pub(super) id: IndexId,
+    pub(super) kind: VectorIndexKind,
+    /// Dimensions and element type, if the index has vectors of its own.
+    pub(super) own_vectors: Option<(u32, Element)>,
+}
+
+impl RemoteQuery {
+    /// Describes a search for another node. Returns `None` for sparse vectors, which have no flat files.
+    pub fn of(layout: &TableLayout, query: &VectorQuery, fetched: &[ColumnId]) -> Option<RemoteQuery> {
+        let def = query.index.and_then(|id| layout.vector_index(id));
+        let (column, own_vectors) = match def.map(|def| &def.of) {
+            Some(Indexed::Column { column, .. }) => (*column, None),
+            Some(Indexed::Computed(computed)) => (query.column, Some((computed.dim(), computed.element()))),
+            Some(Indexed::Unknown) | None => (query.column, None),
+        };
+        query.sparse.is_none().then(|| RemoteQuery {
+            column,
+            index: def.map(|def| RemoteIndex { id: def.id, kind: def.kind, own_vectors }),
+            metric: query.metric,
+            vector: query.query.clone(),
+            k: query.k,
+            ef: query.effort.ef,
+            probes: query.effort.probes,
+            exact: query.exact,
+            fetched: fetched.to_vec(),
+        })
+    }
+}
+
+/// A segment of a snapshot that a query node can search.
+#[derive(Debug)]
+pub struct RemoteSegment {
+    /// Its place in the snapshot.
+    pub part: u32,
+    meta: Arc<SegmentMeta>,
+    meta_digest: u128,
+    /// The rows that may be an answer, with their digest; `None` if all may.
+    allowed: Option<(Arc<RowSet>, u128)>,
+    is_empty: bool,
+    whole: WholeSearch,
+}
+
+/// A segment that a query node is asked to search.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SegmentRequest {
+    /// Tells the shards of a table apart; segments of one shard are adjacent.
+    pub(super) shard: u32,
+    pub(super) whole: WholeSearch,
+    pub(super) meta_digest: u128,
+    pub(super) meta: Option<SegmentMeta>,
+    pub(super) allowed_digest: Option<u128>,
+    /// The bitmap's words, little-endian, compressed by zstd.
+    pub(super) allowed: Option<Blob>,
+}
+
+impl RemoteSegment {
+    /// What placement knows of it.
+    pub fn size(&self) -> SegmentSize {
+        SegmentSize::of(&self.meta)
+    }
+
+    /// Whether none of its rows may be an answer.
+    pub fn is_empty(&self) -> bool {
+        self.is_empty
+    }
+
+    /// The digests that a node knows once it has answered for this segment.
+    pub fn digests(&self) -> impl Iterator<Item = u128> {
+        std::iter::once(self.meta_digest).chain(self.allowed.as_ref().map(|(_, digest)| *digest))
+    }
+
+    /// The request for a node. Only the digest travels of what `is_known` says that it has.
+    pub fn request(&self, shard: usize, is_known: impl Fn(u128) -> bool) -> Result<SegmentRequest> {
+        let compress = |(rows, _): &(Arc<RowSet>, u128)| {
+            let bytes: Vec<u8> = rows.words().iter().flat_map(|word| word.to_le_bytes()).collect();
+            zstd::bulk::compress(&bytes, 1)
+                .map(Blob)
+                .map_err(|cause| Error::io("compressing a bitmap", cause))
+        };
+        Ok(SegmentRequest {
+            shard: shard as u32,
+            whole: self.whole,
+            meta_digest: self.meta_digest,
+            meta: (!is_known(self.meta_digest)).then(|| SegmentMeta::clone(&self.meta)),
+            allowed_digest: self.allowed.as_ref().map(|(_, digest)| *digest),
+            allowed: self
+                .allowed
+                .as_ref()
+                .filter(|(_, digest)| !is_known(*digest))
+                .map(compress)
+                .transpose()?,
+        })
+    }
+}
+
+impl Shard {
+    /// The sizes of its committed segments.
+    pub fn segment_sizes(&self) -> Vec<SegmentSize> {
+        self.version().segments.iter().map(|sealed| SegmentSize::of(sealed.meta())).collect()
+    }
+}
+
+impl Snapshot {
+    /// Bytes of the vectors and vector indexes of its segments.
+    pub fn vector_bytes(&self) -> u64 {
+        let bytes = |part: &Part| match part {
+            Part::Segment(sealed) => SegmentSize::of(sealed.meta()).vector_bytes,
+            Part::Memory(_) => 0,
+        };
+        self.parts().iter().map(bytes).sum()
+    }
+
+    /// Lists the segments that have a flat file of the searched vectors and at least `bytes_min` of vectors and indexes, and evaluates the filter
+    /// on them. Blocks.
+    pub fn remote_segments(
+        &self,
+        layout: &TableLayout,
+        query: &VectorQuery,
+        bytes_min: u64,
+    ) -> Result<(Vec<RemoteSegment>, SearchStats)> {
+        let (source, whole) = (Source::of(layout, query)?, self.whole_search(query));
+        let (mut search, mut segments) = (Search::new(self, layout, query, source, whole), Vec::new());
+        for (at, part) in self.parts().iter().enumerate() {
+            let Part::Segment(sealed) = part else { continue };
+            let meta = sealed.segment.meta().clone();
+            if source.flat_object(&meta).is_none() || SegmentSize::of(&meta).vector_bytes < bytes_min {
+                continue;
+            }
+            let rows = surviving(|| search.allowed(at, part), || self.damage())??;
+            let is_empty = rows.len() == 0;
+            let allowed = match rows {
+                Alive::Some(set) if !is_empty && set.len() < meta.rows => {
+                    Some((set.clone(), digest_of_rows(&set)))
+                }
+                _ => None,
+            };
+            let meta_digest = digest_of_meta(&meta);
+            segments.push(RemoteSegment { part: at as u32, meta, meta_digest, allowed, is_empty, whole });
+        }
+        Ok((segments, search.stats))
+    }
+}
+
+/// Paths are never used twice, and those of the rows and of the vector indexes determine all that a query node reads.
+fn digest_of_meta(meta: &SegmentMeta) -> u128 {
+    let mut digest = Xxh3::new();
+    digest.update(meta.data.path.as_bytes());
+    meta.graphs.iter().for_each(|(_, object)| digest.update(object.path.as_bytes()));
+    digest.digest128()
+}
+
+fn digest_of_rows(rows: &RowSet) -> u128 {
+    let (mut digest, mut bytes) = (Xxh3::with_seed(rows.rows().into()), [0; 4096]);
+    for words in rows.words().chunks(bytes.len() / 8) {
+        bytes.chunks_exact_mut(8).zip(words).for_each(|(to, word)| to.copy_from_slice(&word.to_le_bytes()));
+        digest.update(&bytes[..words.len() * 8]);
+    }
+    digest.digest128()
+}
+
+/// The nearest rows of the segments that a query node was asked for.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RemoteAnswer {
+    /// Shard and distance of each row.
+    pub(super) hits: Vec<(u32, Option<f64>)>,
+    /// Their ids and columns, as a [`ShardWrite`] of one batch.
+    pub(super) rows: Blob,
+    /// What the search took.
+    pub stats: SearchStats,
+    /// How many of the segments the node had in its cache.
+    pub cached_segments: u32,
+}
+
+impl RemoteAnswer {
+    /// Bytes of the rows.
+    pub fn bytes(&self) -> usize {
+        self.rows.0.len()
+    }
+
+    /// Returns a snapshot to fetch the rows from, and each row with the position of its shard.
+    pub fn open(&self, memory: &Arc<MemoryBudget>) -> Result<(Arc<Snapshot>, Vec<(usize, Hit)>)> {
+        let rows =
+            ShardWrite::decode(&self.rows.0)?.inserts.pop().filter(|it| it.row_ids.len() == self.hits.len());
+        let rows = rows.ok_or_else(|| Error::corrupt("a query node's hits and rows differ in number"))?;
+        let hit = |(row, (row_id, (shard, distance))): (u32, (&RowId, &(u32, Option<f64>)))| {
+            (*shard as usize, Hit { distance: *distance, row_id: *row_id, locator: Locator { part: 0, row } })
+        };
+        let hits = (0..).zip(rows.row_ids.iter().zip(&self.hits)).map(hit).collect();
+        Ok((Arc::new(Snapshot::of_rows(rows, memory)), hits))
+    }
+}
+
+/// Bytes that serde writes as one value, and not as a list of numbers.
+#[derive(Debug)]
+pub(super) struct Blob(pub(super) Vec<u8>);
+
+impl Serialize for Blob {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Blob {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> std::result::Result<Blob, D::Error> {
+        <&[u8]>::deserialize(deserializer).map(|bytes| Blob(bytes.to_vec()))
+    }
+}

@@ -1,0 +1,51 @@
+//! Snapshots of part of a shard, for searches that several processes share.
+
+use super::Snapshot;
+use super::part::Part;
+use crate::RowBatch;
+use crate::chunk::{Born, Chunk};
+use crate::sealed::Sealed;
+use crate::visibility::Alive;
+use quiver_base::{MemoryBudget, Timestamp};
+use std::sync::{Arc, OnceLock};
+
+impl Snapshot {
+    fn of_parts(parts: Vec<Part>) -> Snapshot {
+        Snapshot::of(Timestamp::ZERO, parts, Default::default(), Default::default())
+    }
+
+    /// Segments of which exactly the given rows are visible.
+    pub(crate) fn of_segments(segments: Vec<(Sealed, Alive)>) -> Snapshot {
+        let (parts, alive) =
+            segments.into_iter().map(|(sealed, rows)| (Part::Segment(sealed), known(rows))).unzip();
+        Snapshot { alive, ..Snapshot::of_parts(parts) }
+    }
+
+    /// Rows that another process has found, as part 0.
+    pub(crate) fn of_rows(rows: Arc<RowBatch>, memory: &Arc<MemoryBudget>) -> Snapshot {
+        Snapshot::of_parts(vec![Part::own(Arc::new(Chunk::new(rows, Born::All(Timestamp::ZERO), memory)))])
+    }
+
+    /// A view in which only some segments, by part, have visible rows, and the rows in memory if `with_memory` is set. Its locators are those of this snapshot.
+    pub fn narrowed(&self, with_memory: bool, has_segment: impl Fn(u32) -> bool) -> Snapshot {
+        let alive = |(at, part): (usize, &Part)| match part {
+            Part::Memory(_) if with_memory => self.alive[at].clone(),
+            Part::Segment(_) if has_segment(at as u32) => self.alive[at].clone(),
+            _ => known(Alive::All(0)),
+        };
+        Snapshot {
+            alive: self.parts.iter().enumerate().map(alive).collect(),
+            memtable_indexes: if with_memory { self.memtable_indexes.clone() } else { Arc::default() },
+            ..Snapshot::of(self.read_ts, self.parts.clone(), self.tombstones.clone(), self.hidden.clone())
+        }
+    }
+
+    /// Whether a part is known to have no visible row.
+    pub(crate) fn is_known_empty(&self, part: usize) -> bool {
+        self.alive[part][0].get().is_some_and(|alive| alive.len() == 0)
+    }
+}
+
+fn known(rows: Alive) -> [OnceLock<Alive>; 2] {
+    [OnceLock::from(rows.clone()), OnceLock::from(rows)]
+}
