@@ -3,7 +3,8 @@
     QUIVER_BIN=target/release/quiver python tests/cluster/faults.py --minutes 60 --seed 1 --backups 60
 
 Prints each fault and how long nobody was served. With `--backups` a backup is taken every so many seconds, restored elsewhere and compared with what
-clients were told. CI runs a short round of it (`test_faults`).
+clients were told. With `--upgrade-from` the cluster starts on an earlier release and is upgraded node by node, under the same load, before the
+faults begin. CI runs a short round of it (`test_faults`).
 """
 
 import argparse
@@ -31,6 +32,8 @@ DISK_BYTES = 400 << 20
 # Log files go when there are 64 MiB of them.
 QUIET_BYTES = 72 << 20
 PADDING_BYTES = 1 << 20
+# How long each mix of releases serves during a rolling upgrade.
+MIXED_SECONDS = 5
 
 
 class Faults:
@@ -85,6 +88,25 @@ class Faults:
     def failed_over(self, name: str, moment: float) -> None:
         wait = self.load.first_success_after(moment)
         self.waits.setdefault(name, []).append(wait)
+
+    def rolling_upgrade(self, binary: str) -> None:
+        """Each release leads followers of the other one for a while."""
+        leader, first = self.leader(), self.follower()
+        time.sleep(MIXED_SECONDS)
+        self.cluster.binary = binary
+        self.restart(first)
+        self.cluster.execute(f"SELECT quiver.transfer_leadership({self.cluster.number_of(first)})")
+        self.cluster.wait_for("an upgraded leader", lambda: self.leader() == first)
+        time.sleep(MIXED_SECONDS)
+        for number in [leader, *({1, 2, 3} - {leader, first})]:
+            self.restart(number)
+
+    def restart(self, number: int) -> None:
+        self.cluster.terminate(number)
+        self.cluster.start(number)
+        self.cluster.wait_for(f"node {number} serves", lambda: self.cluster.connect(number).execute("SELECT 1"))
+        self.cluster.wait_whole(3)
+        time.sleep(MIXED_SECONDS)
 
     def leader_killed(self) -> None:
         leader = self.leader()
@@ -227,23 +249,39 @@ def small_disks(folder: str) -> Iterator[None]:
             subprocess.run(["umount", "--lazy", place], check=False)
 
 
-def round_of_faults(binary: str, seed: int, seconds: float, backup_pause: float | None = None) -> Faults:
+def round_of_faults(
+    binary: str,
+    seed: int,
+    seconds: float,
+    backup_pause: float | None = None,
+    pause: float = 0,
+    earlier: str | None = None,
+) -> Faults:
     """Faults in random order until the time is over, but each of them at least once if it is long enough."""
     dice = random.Random(seed)
     with contextlib.ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="quiver-faults-"))
         stack.enter_context(small_disks(folder))
         net = stack.enter_context(network.network(3))
-        cluster = stack.enter_context(nodes.cluster(binary, folder, net=net))
-        load = Workload(cluster, seed)
+        cluster = stack.enter_context(nodes.cluster(earlier or binary, folder, net=net))
+        load = Workload(cluster, seed, pause=pause)
+        stack.callback(load.stop)
         load.start()
+        faults = Faults(cluster, net, load, dice)
+        if earlier:
+
+            def upgraded() -> None:
+                faults.rolling_upgrade(binary)
+
+            faults.run(upgraded)
+        load.ledger.has_levels.set()
         backups = None
         if backup_pause:
             # Beside the nodes' small disks, not on them.
             place = stack.enter_context(tempfile.TemporaryDirectory(prefix="quiver-backups-"))
             backups = Backups(cluster, load, pathlib.Path(place), backup_pause)
             backups.start()
-        faults, deadline = Faults(cluster, net, load, dice), time.monotonic() + seconds
+        deadline = time.monotonic() + seconds
         try:
             while time.monotonic() < deadline:
                 for fault in dice.sample(faults.all(), len(faults.all())):
@@ -251,12 +289,13 @@ def round_of_faults(binary: str, seed: int, seconds: float, backup_pause: float 
                         break
                     faults.run(fault)
         finally:
-            load.over.set()
+            load.stop()
+            print(load.summary())
             if backups:
                 backups.finish()
                 print(backups.summary())
         load.finish()
-        print(load.summary())
+        print("every answer keeps the guarantee of its level")
         return faults
 
 
@@ -265,8 +304,11 @@ def main() -> None:
     parser.add_argument("--minutes", type=float, default=10)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--backups", type=float, metavar="SECONDS", help="take a backup every so many seconds")
+    parser.add_argument("--pause", type=float, default=0, metavar="SECONDS", help="between the requests of a client")
+    parser.add_argument("--upgrade-from", metavar="PROGRAM", help="start on this program and upgrade to QUIVER_BIN")
     arguments = parser.parse_args()
-    faults = round_of_faults(nodes.binary(), arguments.seed, arguments.minutes * 60, arguments.backups)
+    seconds, earlier = arguments.minutes * 60, arguments.upgrade_from
+    faults = round_of_faults(nodes.binary(), arguments.seed, seconds, arguments.backups, arguments.pause, earlier)
     print("seconds until somebody was served again:")
     for name, waits in sorted(faults.waits.items()):
         waits.sort()

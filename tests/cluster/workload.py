@@ -1,8 +1,8 @@
 """Clients that write and read while nodes fail, and what they were told.
 
-Four kinds of work: registers (reads, writes and compare-and-set, for the checker of `history`), rows that are only added, transfers between
-accounts whose sum never changes, and upserts of vectors that are searched. Each client stays with one node: clients that may choose gather at
-the leader after a fail-over, and all wait together once that one is frozen.
+Three kinds of work are done at the level strong: registers (reads, writes and compare-and-set, for the checker of `history`), rows that are
+only added, and transfers between accounts whose sum never changes. Each of these clients stays with one node: clients that may choose gather at
+the leader after a fail-over, and all wait together once that one is frozen. The clients of `ledger` run beside them and use all levels.
 """
 
 import contextlib
@@ -16,11 +16,14 @@ from collections.abc import Callable, Iterator
 import nodes
 import psycopg
 from history import Event, violations
+from ledger import Ledger
 
 ACCOUNTS, BALANCE = 8, 1_000
 # A register is left alone after so many requests: a long history takes long to check.
 REQUESTS_OF_KEY = 40
 TIMEOUT_SECONDS = 10
+# Reads that ask nobody would otherwise take all processors, most of all while there is no leader.
+LEDGER_PAUSE_MIN = 0.02
 # Sessions that end in a transaction are what this is about.
 logging.getLogger("psycopg").setLevel(logging.ERROR)
 
@@ -57,10 +60,12 @@ def writing(cluster: nodes.Cluster, table: str) -> Iterator[None]:
 
 
 class Workload:
-    """Clients over a cluster."""
+    """Clients over a cluster, each of which waits `pause` seconds between its requests."""
 
-    def __init__(self, cluster: nodes.Cluster, seed: int, clients: int = 2) -> None:
-        self.cluster, self.seed = cluster, seed
+    def __init__(self, cluster: nodes.Cluster, seed: int, clients: int = 2, pause: float = 0) -> None:
+        self.cluster, self.seed, self.pause = cluster, seed, pause
+        # Its requests are not among `successes`, which time fail-overs: some levels are served without a leader.
+        self.ledger = Ledger(self.connect, sorted(cluster.nodes), seed, max(pause / 2, LEDGER_PAUSE_MIN))
         self.events: list[Event] = []
         self.added: list[int] = []
         self.successes: list[float] = []
@@ -72,8 +77,8 @@ class Workload:
             threading.Thread(target=self._client, args=(kind, number)) for number, kind in enumerate(kinds * clients)
         ]
 
-    def connect(self, *numbers: int) -> psycopg.Connection:
-        options = f"-c statement_timeout={TIMEOUT_SECONDS}s"
+    def connect(self, *numbers: int, settings: str = "") -> psycopg.Connection:
+        options = f"-c statement_timeout={TIMEOUT_SECONDS}s {settings}"
         return psycopg.connect(
             self.cluster.conninfo(*numbers),
             autocommit=True,
@@ -87,13 +92,18 @@ class Workload:
             connection.execute("CREATE TABLE added (id int PRIMARY KEY, v vector(3))")
             connection.execute("CREATE TABLE accounts (id int PRIMARY KEY, balance int NOT NULL)")
             connection.execute("INSERT INTO accounts SELECT g, %s FROM generate_series(1, %s) g", [BALANCE, ACCOUNTS])
+        self.ledger.start()
         for thread in self.threads:
             thread.start()
+
+    def stop(self) -> None:
+        self.over.set()
+        self.ledger.over.set()
 
     def _client(self, work: Callable[[psycopg.Connection, random.Random], None], number: int) -> None:
         dice, connection = random.Random(f"{self.seed} {number}"), None
         node = sorted(self.cluster.nodes)[number % len(self.cluster.nodes)]
-        while not self.over.is_set():
+        while not self.over.wait(self.pause):
             try:
                 connection = connection or self.connect(node)
                 work(connection, dice)
@@ -161,7 +171,8 @@ class Workload:
             connection.execute("UPDATE accounts SET balance = balance - %s WHERE id = %s", [amount, min(one, other)])
             connection.execute("UPDATE accounts SET balance = balance + %s WHERE id = %s", [amount, max(one, other)])
         total = connection.execute("SELECT sum(balance) FROM accounts").fetchone()
-        assert total == (ACCOUNTS * BALANCE,), f"half a transfer was seen: {total}"
+        if total != (ACCOUNTS * BALANCE,):
+            self.unexpected.append(f"half a transfer was seen: {total}")
 
     def first_success_after(self, moment: float, patience: float = 60) -> float:
         """Seconds until somebody was served again."""
@@ -176,7 +187,7 @@ class Workload:
 
     def finish(self) -> None:
         """Stops the clients and checks all that they were told."""
-        self.over.set()
+        self.stop()
         for thread in self.threads:
             thread.join()
         assert not self.unexpected, self.unexpected[:5]
@@ -190,6 +201,8 @@ class Workload:
         assert not wrong, (
             f"no order explains what was told of registers {wrong[:5]}: {[it for it in self.events if it.key == wrong[0]]}"
         )
+        self.ledger.finish()
 
     def summary(self) -> str:
-        return f"{len(self.successes):,} requests served, {len(self.added):,} rows added, {len(self.events):,} events of registers checked"
+        served = f"{len(self.successes):,} requests served, {len(self.added):,} rows added"
+        return f"{served}, {len(self.events):,} events of registers\n{self.ledger.summary()}"
