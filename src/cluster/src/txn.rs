@@ -258,6 +258,7 @@ impl Txn {
             // A transaction that changed both the catalog and rows in the meantime must be seen whole.
             if self.cluster.meta.catalog().version == view.catalog.version {
                 self.has_snapshot = true;
+                self.options.reads.seen = Cut { catalog: view.catalog.version, ts: self.lease.read_ts };
                 return self.rebase(view.catalog);
             }
         }

@@ -11,7 +11,7 @@ use crate::settings::CarriedSettings;
 use crate::wire::connection::Connection;
 use crate::wire::frontend::Message;
 use quiver_base::{Error, Result, Timestamp};
-use quiver_cluster::Cut;
+use quiver_cluster::{Cut, Txn};
 use serde::{Deserialize, Serialize};
 
 /// A session.
@@ -96,8 +96,9 @@ impl Session {
 
     /// What another session has to set to see all that this one has seen.
     pub(super) fn token(&self) -> String {
+        let in_transaction = self.transaction.txn.as_ref().map(Txn::last_cut).unwrap_or_default();
         let seen = match self.follower {
-            Some(_) => self.seen,
+            Some(_) => self.reads().seen.max(in_transaction),
             None => self.shared.cluster.seen_now(self.info.database_id),
         };
         seen.to_token()

@@ -10,7 +10,7 @@ use crate::settings::SetScope;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{Catalog, Savepoint, Txn, TxnOptions};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Where a session stands.
 #[derive(Debug, Default)]
@@ -233,6 +233,8 @@ impl Session {
             return Ok("COMMIT");
         };
         self.seen = self.seen.max(txn.last_cut());
+        // A session that began on a follower writes here once that node leads.
+        let writes_here = self.follower.is_some() && txn.has_writes();
         let committed = match held {
             Ok(()) => txn.commit().await,
             Err(error) => {
@@ -240,6 +242,9 @@ impl Session {
                 Err(error)
             }
         };
+        if writes_here {
+            self.seen = self.seen.max(self.shared.cluster.seen_now(self.info.database_id));
+        }
         self.end(committed.is_ok()).await;
         committed.map(|()| "COMMIT")
     }
@@ -265,6 +270,8 @@ impl Session {
 
     /// An error: an implicit transaction is over; a block waits for ROLLBACK or for a way back to its last savepoint.
     pub(super) async fn fail(&mut self) {
+        // The next message of a pipeline may have arrived while this one ran, so it must not use this one's cut.
+        self.since = Instant::now();
         match self.transaction.block {
             Block::None => {}
             Block::Implicit => self.rollback().await,
@@ -283,6 +290,7 @@ impl Session {
             (Some(last), Some(txn)) => txn.rollback_to(last.savepoint),
             _ => {
                 if let Some(txn) = self.transaction.txn.take() {
+                    self.seen = self.seen.max(txn.last_cut());
                     txn.rollback().await;
                 }
             }
