@@ -3,15 +3,18 @@
 //!
 //! A position of the log would not do: the logs of the meta group and of a data group are applied independently.
 
+mod known;
+mod questions;
+
 use crate::data::DataGroup;
-use crate::nodes::ask::{Answer, Question, ask_on};
-use crate::nodes::{Nodes, Purpose};
+use crate::nodes::Nodes;
+use crate::nodes::ask::Answer;
+use crate::pause::now;
 use crate::{Catalog, Cluster};
-use futures::FutureExt;
-use futures::future::{BoxFuture, Shared};
+use known::{Known, KnownCut};
 use parking_lot::Mutex;
+use questions::Questions;
 use quiver_base::{DatabaseId, Error, GroupId, NodeId, Result, SqlState, Timestamp};
-use quiver_rpc::Stream;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -53,15 +56,6 @@ impl Cut {
     }
 }
 
-/// A cut, and what this node knew when it asked for it.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct KnownCut {
-    pub(crate) cut: Cut,
-    pub(crate) asked_at: Instant,
-    /// See [`DataGroup::installs`].
-    pub(crate) installs: u64,
-}
-
 /// What a transaction wants of its cuts.
 #[derive(Clone, Copy, Debug)]
 pub struct Reads {
@@ -85,8 +79,14 @@ impl Reads {
         let is_new = match self.consistency {
             Consistency::Strong => self.since.is_some_and(|since| known.asked_at >= since),
             Consistency::Session | Consistency::Eventual => true,
-            Consistency::Bounded(bound) => known.asked_at.elapsed() <= bound,
+            Consistency::Bounded(bound) => now() - known.asked_at <= bound,
         };
+        #[cfg(test)]
+        if crate::planted::has(crate::planted::Bug::LevelForgetsSeen)
+            && self.consistency != Consistency::Session
+        {
+            return is_new;
+        }
         is_new && known.cut.catalog >= self.seen.catalog && known.cut.ts >= self.seen.ts
     }
 }
@@ -100,24 +100,10 @@ impl Default for Reads {
 /// The cuts of this node.
 #[derive(Debug, Default)]
 pub(crate) struct Cuts {
-    known: Mutex<BTreeMap<GroupId, KnownCut>>,
-    desks: Mutex<BTreeMap<GroupId, Arc<Desk>>>,
+    known: Mutex<BTreeMap<GroupId, Known>>,
+    questions: Questions,
     /// Statements that have read here.
     pub(crate) reads: AtomicU64,
-}
-
-/// One question for all statements that waited when it was sent. A statement that begins later may not hear that answer.
-#[derive(Default)]
-struct Desk {
-    waiting: Mutex<Option<Shared<BoxFuture<'static, Result<KnownCut>>>>>,
-    /// The connection to the leader. Whoever has it is asking.
-    line: tokio::sync::Mutex<Option<(NodeId, Stream)>>,
-}
-
-impl std::fmt::Debug for Desk {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Desk").finish_non_exhaustive()
-    }
 }
 
 /// How long this node may take to apply a cut.
@@ -126,7 +112,16 @@ const APPLY_MAX: Duration = Duration::from_secs(10);
 impl Cluster {
     /// A cut with everything that was acknowledged before the call. 57P03 if this node does not lead.
     pub(crate) async fn newest_cut(&self, group: &DataGroup) -> Result<Cut> {
-        self.wait_readable(group).await?;
+        let readable = self.wait_readable(group);
+        #[cfg(test)]
+        let readable = async {
+            if crate::planted::has(crate::planted::Bug::DeposedLeaderAnswers) {
+                Ok(())
+            } else {
+                readable.await
+            }
+        };
+        readable.await?;
         loop {
             let view = self.meta.view();
             for (txn, _) in view.decisions.iter().filter(|(_, of)| **of == group.id) {
@@ -173,14 +168,16 @@ impl Cluster {
     /// Returns once this node has the catalog of now, for a login that begins; 57P03 if there is no leader.
     pub async fn catch_up(self: &Arc<Self>) -> Result<()> {
         let Some(group) = self.data.values().next() else { return Ok(()) };
-        let known = self.ask_cut(group).await?;
-        self.wait_applied(group, known.cut).await
+        self.fresh_cut(group).await.map(drop)
     }
 
     /// Whether sessions of this node read what it has while another one leads.
     pub fn reads_here(&self) -> bool {
         let takes_part = |nodes: &Arc<Nodes>| nodes.standing.takes_part() && !nodes.is_draining();
-        self.nodes.as_ref().is_some_and(takes_part) && self.catalog().version > 0 && !self.has_failed()
+        self.has_other_nodes()
+            && self.nodes.as_ref().is_none_or(takes_part)
+            && self.catalog().version > 0
+            && !self.has_failed()
     }
 
     /// What a statement reads here, with its catalog. Waits until that has been applied.
@@ -191,19 +188,49 @@ impl Cluster {
     ) -> Result<(KnownCut, Arc<Catalog>)> {
         self.meta.check()?;
         group.check()?;
-        let known = self.cuts.known.lock().get(&group.id).copied();
-        let known = known.filter(|known| reads.allow(known) && known.installs == group.installs());
+        let known =
+            self.known_cut(group).filter(|known| reads.allow(known) && known.installs == group.installs());
         let known = match known {
             Some(known) => known,
-            None => self.ask_cut(group).await?,
+            None => self.fresh_cut(group).await?,
         };
-        self.wait_applied(group, known.cut).await?;
+        #[cfg(test)]
+        if crate::planted::has(crate::planted::Bug::CatalogOutsideCut) {
+            return Ok((known, self.meta.catalog()));
+        }
         let catalog = self.meta.catalog_at(known.cut.catalog).ok_or_else(outdated)?;
         Ok((known, catalog))
     }
 
+    /// The newest cut that this node has heard of and applied.
+    fn known_cut(&self, group: &DataGroup) -> Option<KnownCut> {
+        self.cuts.known.lock().get_mut(&group.id)?.newest(|cut| self.is_applied(group, cut))
+    }
+
+    fn learn_cut(&self, group: &DataGroup, new: KnownCut) {
+        self.cuts.known.lock().entry(group.id).or_default().learn(new, |cut| self.is_applied(group, cut));
+    }
+
+    /// Asks the leader for a cut, and waits until this node has applied it.
+    async fn fresh_cut(self: &Arc<Self>, group: &Arc<DataGroup>) -> Result<KnownCut> {
+        let known = self.ask_cut(group).await?;
+        self.wait_applied(group, known.cut).await?;
+        self.learn_cut(group, known);
+        Ok(known)
+    }
+
+    fn is_applied(&self, group: &DataGroup, cut: Cut) -> bool {
+        // A commit takes two timestamps.
+        #[cfg(test)]
+        let cut = match crate::planted::has(crate::planted::Bug::WaitEndsEarly) {
+            true => Cut { ts: Timestamp(cut.ts.0.saturating_sub(2)), ..cut },
+            false => cut,
+        };
+        group.last_commit() >= cut.ts && self.meta.catalog().version >= cut.catalog
+    }
+
     async fn wait_applied(&self, group: &DataGroup, cut: Cut) -> Result<()> {
-        let has = || group.last_commit() >= cut.ts && self.meta.catalog().version >= cut.catalog;
+        let has = || self.is_applied(group, cut);
         if has() {
             return Ok(());
         }
@@ -225,64 +252,19 @@ impl Cluster {
             .map_err(|_| Error::new(SqlState::CANNOT_CONNECT_NOW, "this node is far behind the leader"))
     }
 
-    /// Asks the leader for a cut, together with all who wait for one.
-    async fn ask_cut(self: &Arc<Self>, group: &Arc<DataGroup>) -> Result<KnownCut> {
-        let desk = self.cuts.desks.lock().entry(group.id).or_default().clone();
-        let question = {
-            let mut waiting = desk.waiting.lock();
-            let new = || Cluster::question(self.clone(), group.clone(), desk.clone()).boxed().shared();
-            waiting.get_or_insert_with(new).clone()
-        };
-        question.await
-    }
-
-    async fn question(cluster: Arc<Cluster>, group: Arc<DataGroup>, desk: Arc<Desk>) -> Result<KnownCut> {
-        let mut line = desk.line.lock().await;
-        // Whoever comes from here on waits for the next question.
-        desk.waiting.lock().take();
-        let (asked_at, installs) = (Instant::now(), group.installs());
-        let no_leader = || Error::new(SqlState::CANNOT_CONNECT_NOW, "the cluster has no leader now");
-        let nodes = cluster.nodes.as_ref().ok_or_else(no_leader)?;
-        let leader = (*nodes.leader.borrow()).ok_or_else(no_leader)?;
-        // Taken out: a question whose answer nobody waited for leaves it behind on the connection.
-        let mut stream = match line.take().filter(|(node, _)| *node == leader) {
-            Some((_, stream)) => stream,
-            None => nodes.call_on_threads(leader, Purpose::Ask).await?,
-        };
-        match ask_on(&mut stream, &Question::Cut(group.id)).await {
-            Ok(Answer::Cut(catalog, ts)) => {
-                let cut = Cut { catalog, ts };
-                *line = Some((leader, stream));
-                let known = KnownCut { cut, asked_at, installs };
-                cluster.cuts.learn(group.id, known);
-                Ok(known)
-            }
-            Ok(_) => Err(no_leader()),
-            Err(error) => Err(Error::new(SqlState::CANNOT_CONNECT_NOW, error.message().to_owned())),
-        }
-    }
-
     /// Keeps what is known here from growing old, for those who ask nobody.
     pub(crate) async fn renew_cuts(self: &Arc<Self>, max_age: Duration) {
         if self.is_serving() || !self.reads_here() {
             return;
         }
         for group in self.data.values() {
-            let is_old = |known: &KnownCut| known.asked_at.elapsed() > max_age;
-            if self.cuts.known.lock().get(&group.id).is_none_or(is_old)
-                && let Err(error) = self.ask_cut(group).await
-            {
-                tracing::debug!(%error, "the leader was not asked what is new");
+            if self.known_cut(group).is_some_and(|known| now() - known.asked_at <= max_age) {
+                continue;
             }
-        }
-    }
-}
-
-impl Cuts {
-    fn learn(&self, group: GroupId, new: KnownCut) {
-        let mut known = self.known.lock();
-        if known.get(&group).is_none_or(|known| (known.installs, known.cut) <= (new.installs, new.cut)) {
-            known.insert(group, new);
+            match self.ask_cut(group).await {
+                Ok(known) => self.learn_cut(group, known),
+                Err(error) => tracing::debug!(%error, "the leader was not asked what is new"),
+            }
         }
     }
 }

@@ -29,6 +29,8 @@ mod meta;
 mod nodes;
 mod oracle;
 mod pause;
+#[cfg(test)]
+mod planted;
 mod proposer;
 mod recovery;
 mod requests;

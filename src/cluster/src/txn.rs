@@ -266,7 +266,7 @@ impl Txn {
 
     /// Whether another node leads its group: it can read then, and nothing else.
     fn follows(&self) -> bool {
-        self.cluster.nodes.is_some() && self.group.term.borrow().0 == 0
+        self.cluster.has_other_nodes() && self.group.term.borrow().0 == 0
     }
 
     /// The same on a node that follows.

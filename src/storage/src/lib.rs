@@ -26,6 +26,7 @@ pub mod objects;
 mod ordered;
 mod policy;
 mod publish;
+mod random;
 mod range_cache;
 mod remote_job;
 mod row_format;
@@ -53,6 +54,8 @@ pub use objects::{ObjectRef, Objects};
 pub use ordered::{FirstRows, IndexScan, OrderDef, OrderKey};
 pub use publish::{Publish, PublishOutcome};
 pub use remote_job::{JobInputs, JobOutput};
+#[cfg(feature = "testing")]
+pub use random::repeat_ids;
 pub use rows::{RowBatch, ShardWrite};
 pub use search::{
     Hit, RemoteAnswer, RemoteQuery, RemoteSegment, SearchResult, SearchStats, SegmentCache, SegmentRequest,

@@ -132,5 +132,5 @@ pub(crate) fn unknown_columns(layout: &TableLayout, part: &Part) -> Vec<ColumnId
 
 /// An id that no segment has had: drawn by chance, so that jobs that end in no publish leave no claim.
 fn new_segment_id() -> SegmentId {
-    SegmentId(uuid::Uuid::new_v4().as_u64_pair().0 >> 1)
+    SegmentId(crate::random::unique() >> 1)
 }

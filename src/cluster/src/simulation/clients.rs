@@ -1,13 +1,15 @@
 //! Clients of a simulated cluster. A table of accounts, each with money and the names of the transactions that changed it: money goes
-//! from one to another, accounts get other keys, some changes come with one of the catalog, and somebody reads all of it.
+//! from one to another, accounts get other keys, some changes come with one of the catalog, and the table is rewritten. Each client is a
+//! session that writes on the leader and reads all accounts on any node, at another consistency level each time.
 
 use super::Directory;
-use super::history::{History, Outcome, Seen};
+use super::history::{CATALOG_MARK, History, Outcome, Read, Seen, Write};
 use super::node::ready;
+use crate::pause::now;
 use crate::tests::{batch, create};
 use crate::{
-    BOOTSTRAP_ROLE, CatalogEdit, Cluster, ConflictMode, Isolation, LockOutcome, PUBLIC_SCHEMA, RowLock,
-    RowRef, Sequence, Table, Txn, TxnOptions,
+    BOOTSTRAP_ROLE, CatalogEdit, Cluster, ConflictMode, Consistency, Cut, Isolation, LockOutcome,
+    PUBLIC_SCHEMA, Reads, RowLock, RowRef, Sequence, Table, TableLock, Txn, TxnOptions,
 };
 use parking_lot::Mutex;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
@@ -18,11 +20,12 @@ use std::time::Duration;
 pub(super) const ACCOUNTS: i64 = 6;
 /// How long a client waits for an answer.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// What is commented on by transactions that change the catalog, too.
-const COMMENTED: (u32, u32, u32) = (1, 1, 0);
 
 pub(super) struct Client {
     pub(super) id: u64,
+    pub(super) reads_percent: u64,
+    /// The session's token.
+    pub(super) seen: Cut,
     pub(super) dice: Dice,
     pub(super) clock: SimulatedClock,
     pub(super) directory: Directory,
@@ -30,80 +33,124 @@ pub(super) struct Client {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Deed {
+pub(super) enum Deed {
     /// From one account to another.
     Transfer(i64),
     /// An account goes, and comes back under another key.
     Move(i64),
     /// A change of an account with one of the catalog.
     Comment,
+    /// The same, and all accounts move to new shards.
+    Rewrite,
 }
 
 impl Client {
     /// Works until all trouble is over and one more transaction has committed.
     pub(super) async fn work(mut self, end: Duration) {
-        let mut count = 0;
-        loop {
+        for count in 1.. {
             let is_over = self.clock.now() >= end;
-            let nodes = ready(&self.directory);
-            if nodes.is_empty() {
-                self.clock.sleep(Duration::from_millis(20 + self.dice.below(100))).await;
-                continue;
-            }
-            let node = nodes[self.dice.below(nodes.len() as u64) as usize].clone();
-            let began = self.clock.now();
-            if self.dice.chance(10) && !is_over {
-                if let Some(Ok(value)) = self.clock.timeout(PATIENCE, next_value(&node)).await {
-                    self.history.lock().take_value(value);
-                }
-            } else if self.dice.chance(40) && !is_over {
-                let read = Box::pin(read(&node));
-                if let Some(Ok(seen)) = self.clock.timeout(PATIENCE, read).await {
-                    self.history.lock().read(began, self.clock.now(), seen);
-                }
-            } else {
-                count += 1;
-                let name = format!("c{}n{count}", self.id);
-                let deed = match self.dice.below(10) {
-                    0 => Deed::Comment,
-                    // Often to a key that another account has.
-                    1..=3 => Deed::Move(self.dice.below(12) as i64),
-                    _ => Deed::Transfer(self.dice.below(20) as i64),
+            let leaders = ready(&self.directory);
+            if self.dice.chance(self.reads_percent) && !is_over {
+                let consistency = match self.dice.below(6) {
+                    0 => Consistency::Session,
+                    1 => Consistency::Bounded(Duration::from_millis(self.dice.below(700))),
+                    2 => Consistency::Eventual,
+                    _ => Consistency::Strong,
                 };
-                let options = TxnOptions {
-                    isolation: if self.dice.chance(50) {
-                        Isolation::ReadCommitted
-                    } else {
-                        Isolation::RepeatableRead
-                    },
-                    ..TxnOptions::default()
-                };
-                let places = [self.dice.below(64) as usize, self.dice.below(64) as usize];
-                let work = Box::pin(change(node, options, deed, places, name.clone()));
-                let outcome = match self.clock.timeout(PATIENCE, work).await {
-                    Some(Ok(())) => Outcome::Done,
-                    Some(Err(error)) if is_refusal(&error) => Outcome::Refused(error.to_string()),
-                    _ => Outcome::Unknown,
-                };
-                let is_last = is_over && outcome == Outcome::Done;
-                let rows = if matches!(deed, Deed::Transfer(_)) { 2 } else { 1 };
-                self.history.lock().write(began, self.clock.now(), name, rows, outcome);
-                if is_last {
+                self.read(consistency).await;
+            } else if let Some(leader) = self.choose(leaders) {
+                if self.dice.chance(15) && !is_over {
+                    if let Some(Ok(value)) = self.clock.timeout(PATIENCE, next_value(&leader)).await {
+                        self.history.lock().take_value(value);
+                    }
+                } else if self.write(leader, count).await && is_over {
                     break;
                 }
             }
             self.clock.sleep(Duration::from_millis(self.dice.below(150))).await;
         }
         // What is there in the end.
-        loop {
-            let began = self.clock.now();
-            if let Some(node) = ready(&self.directory).pop()
-                && let Some(Ok(seen)) = self.clock.timeout(PATIENCE, read(&node)).await
-            {
-                return self.history.lock().read(began, self.clock.now(), seen);
-            }
+        while !self.read(Consistency::Strong).await {
             self.clock.sleep(Duration::from_millis(50)).await;
         }
+    }
+
+    fn choose(&mut self, mut nodes: Vec<Arc<Cluster>>) -> Option<Arc<Cluster>> {
+        (!nodes.is_empty()).then(|| nodes.swap_remove(self.dice.below(nodes.len() as u64) as usize))
+    }
+
+    /// Reads on any node. Returns whether it was answered.
+    async fn read(&mut self, consistency: Consistency) -> bool {
+        let nodes = self.directory.lock().values().map(|machine| machine.cluster.clone()).collect();
+        let Some(node) = self.choose(nodes).filter(|node| node.reads_here()) else { return false };
+        let reads = Reads { consistency, seen: self.seen, since: Some(now()) };
+        // Some statements are slow to get from their cut to their table.
+        let planning = Duration::from_millis(if self.dice.chance(10) { self.dice.below(300) } else { 0 });
+        let (began, clock) = (self.clock.now(), &self.clock);
+        let statement = async {
+            let (txn, table) = begin(&node, TxnOptions { reads, ..TxnOptions::default() }).await?;
+            clock.sleep(planning).await;
+            let accounts =
+                txn.try_seen(&table)?.into_iter().map(|(key, account, _)| (key, account)).collect();
+            let comments = txn.database().comments.values().cloned().collect();
+            Ok::<_, Error>((txn.last_cut(), Seen { accounts, comments }))
+        };
+        match clock.timeout(PATIENCE, Box::pin(statement)).await {
+            Some(Ok((cut, seen))) => {
+                self.seen = self.seen.max(cut);
+                let staleness_max = match consistency {
+                    Consistency::Strong => Duration::ZERO,
+                    Consistency::Bounded(bound) => bound,
+                    Consistency::Session | Consistency::Eventual => Duration::MAX,
+                };
+                self.history.lock().read(Read {
+                    session: self.id,
+                    staleness_max,
+                    began,
+                    ended: clock.now(),
+                    seen,
+                });
+                true
+            }
+            Some(Err(error)) => {
+                assert_ne!(error.state(), SqlState::UNDEFINED_TABLE, "the session has seen the table");
+                false
+            }
+            None => false,
+        }
+    }
+
+    /// Returns whether the transaction is known to have committed.
+    async fn write(&mut self, leader: Arc<Cluster>, count: u64) -> bool {
+        let deed = match self.dice.below(20) {
+            0 => Deed::Rewrite,
+            1..=2 => Deed::Comment,
+            // Often to a key that another account has.
+            3..=8 => Deed::Move(self.dice.below(12) as i64),
+            _ => Deed::Transfer(self.dice.below(20) as i64),
+        };
+        let mark = if matches!(deed, Deed::Comment | Deed::Rewrite) { CATALOG_MARK } else { "" };
+        let name = format!("c{}n{count}{mark}", self.id);
+        let is_repeatable = self.dice.chance(50) && deed != Deed::Rewrite;
+        let isolation = if is_repeatable { Isolation::RepeatableRead } else { Isolation::ReadCommitted };
+        let options = TxnOptions { isolation, ..TxnOptions::default() };
+        let places = [self.dice.below(64) as usize, self.dice.below(64) as usize];
+        let began = self.clock.now();
+        let work = Box::pin(change(leader, options, deed, places, name.clone()));
+        let outcome = match self.clock.timeout(PATIENCE, work).await {
+            Some(Ok(cut)) => {
+                self.seen = self.seen.max(cut);
+                Outcome::Done
+            }
+            Some(Err(error)) if is_refusal(&error) => Outcome::Refused(error.to_string()),
+            _ => Outcome::Unknown,
+        };
+        let is_done = outcome == Outcome::Done;
+        let rows = if matches!(deed, Deed::Transfer(_)) { 2 } else { 1 };
+        self.history
+            .lock()
+            .write(name, Write { session: self.id, began, ended: self.clock.now(), rows, outcome });
+        is_done
     }
 }
 
@@ -112,19 +159,13 @@ fn is_refusal(error: &Error) -> bool {
     error.state().is_retryable() || error.state() == SqlState::UNIQUE_VIOLATION
 }
 
-async fn begin(cluster: &Arc<Cluster>, options: TxnOptions) -> Result<(Txn, Arc<Table>)> {
+pub(super) async fn begin(cluster: &Arc<Cluster>, options: TxnOptions) -> Result<(Txn, Arc<Table>)> {
     let mut txn = cluster.begin(cluster.database("postgres")?.id, options);
     txn.begin_statement().await?;
     let database = txn.database();
     let table = database.tables.values().find(|table| table.name == "accounts").cloned();
     let missing = || Error::new(SqlState::UNDEFINED_TABLE, "the table of accounts is gone");
     Ok((txn, table.ok_or_else(missing)?))
-}
-
-async fn read(cluster: &Arc<Cluster>) -> Result<Seen> {
-    let (txn, table) = begin(cluster, TxnOptions::default()).await?;
-    let comment = txn.database().comments.get(&COMMENTED).cloned();
-    Ok(Seen { accounts: txn.rows(&table), comment })
 }
 
 async fn next_value(cluster: &Arc<Cluster>) -> Result<i64> {
@@ -140,17 +181,21 @@ fn renamed(account: &str, money: i64, name: &str) -> String {
     format!("{};{names},{name}", old.parse::<i64>().unwrap() + money)
 }
 
-async fn change(
+/// Commits a transaction, and returns a cut that has it.
+pub(super) async fn change(
     cluster: Arc<Cluster>,
     options: TxnOptions,
     deed: Deed,
     places: [usize; 2],
     name: String,
-) -> Result<()> {
+) -> Result<Cut> {
     let (mut txn, table) = begin(&cluster, options).await?;
+    if deed == Deed::Rewrite {
+        txn.lock_table(table.id, TableLock::Exclusive).await?;
+    }
     let wanted = if matches!(deed, Deed::Transfer(_)) { 2 } else { 1 };
     let accounts = loop {
-        let mut accounts = txn.seen(&table);
+        let mut accounts = txn.try_seen(&table)?;
         let first = places[0] % accounts.len();
         let second = (first + 1 + places[1] % (accounts.len() - 1)) % accounts.len();
         let chosen: Vec<_> = [first, second].into_iter().take(wanted).collect();
@@ -176,10 +221,29 @@ async fn change(
         }
         Deed::Comment => {
             txn.update(&table, &rows, &batch(&[(*key, &renamed(account, 0, &name))])).await?;
-            txn.edit(vec![CatalogEdit::PutComment(txn.database().id, COMMENTED, Some(name))]).await?;
+            comment(&mut txn, name).await?;
+        }
+        Deed::Rewrite => {
+            txn.begin_statement().await?;
+            let (all, changed) = (txn.try_seen(&table)?, renamed(account, 0, &name));
+            let all: Vec<_> =
+                all.iter().map(|(at, old, _)| (*at, if at == key { &*changed } else { old })).collect();
+            let shards = txn.new_shards(table.shards.len());
+            let table = Arc::new(Table { shards, version: table.version + 1, ..(*table).clone() });
+            txn.edit(vec![CatalogEdit::PutTable(txn.database().id, table.clone())]).await?;
+            txn.insert(&table, &batch(&all), ConflictMode::Error).await?;
+            comment(&mut txn, name).await?;
         }
     }
-    txn.commit().await
+    let database = txn.database().id;
+    txn.commit().await?;
+    Ok(cluster.seen_now(database))
+}
+
+/// Leaves the transaction's name in the catalog.
+async fn comment(txn: &mut Txn, name: String) -> Result<()> {
+    let object = (1, txn.new_oid(), 0);
+    txn.edit(vec![CatalogEdit::PutComment(txn.database().id, object, Some(name))]).await
 }
 
 fn sequence(id: TableId) -> Sequence {
@@ -201,7 +265,7 @@ fn sequence(id: TableId) -> Sequence {
 }
 
 /// Makes the table with its accounts and a sequence, in one transaction.
-pub(super) async fn create_table(directory: Directory, clock: SimulatedClock) {
+pub(super) async fn create_table(directory: Directory, clock: SimulatedClock) -> Cut {
     loop {
         if let Some(cluster) = ready(&directory).pop() {
             let accounts: Vec<(i64, String)> =
@@ -214,7 +278,9 @@ pub(super) async fn create_table(directory: Directory, clock: SimulatedClock) {
             let sequence = Arc::new(sequence(TableId(txn.new_oid())));
             txn.edit(vec![CatalogEdit::PutSequence(txn.database().id, sequence)]).await.unwrap();
             txn.insert(&table, &batch(&accounts), ConflictMode::Error).await.unwrap();
-            return txn.commit().await.unwrap();
+            let database = txn.database().id;
+            txn.commit().await.unwrap();
+            return cluster.seen_now(database);
         }
         clock.sleep(Duration::from_millis(50)).await;
     }

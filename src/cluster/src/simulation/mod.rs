@@ -1,15 +1,20 @@
 //! Whole nodes in a simulated cluster: the real log, state machines, locks and transactions, and clients whose view of a table has to
-//! make sense. Left out is what has threads of its own: flushes, merges and index builds.
+//! make sense at every consistency level, on every node. Flushes and merges run in the simulation's thread; index builds are left out.
 //!
 //! `QUIVER_SEEDS=1000` runs more seeds, `QUIVER_SEED=7` one again.
 #![allow(clippy::unwrap_used, clippy::expect_used)] // tests
 
 mod clients;
+mod follower;
 mod history;
 mod leader;
 mod node;
+mod races;
 mod renewal;
+mod upkeep;
 
+use crate::Cut;
+use crate::planted::{self, Bug};
 use clients::Client;
 use history::History;
 use node::Machine;
@@ -28,7 +33,8 @@ use tokio::task::JoinHandle;
 const TROUBLE: Duration = Duration::from_secs(8);
 /// How long anything may take without trouble.
 const PATIENCE: Duration = Duration::from_secs(60);
-const CLIENTS: u64 = 4;
+/// For each client, the percentage of its requests that are reads.
+const CLIENTS: [u64; 6] = [40, 40, 40, 40, 100, 100];
 
 thread_local! {
     static CLOCK: RefCell<Option<SimulatedClock>> = const { RefCell::new(None) };
@@ -63,6 +69,7 @@ struct Simulated {
     simulation: Simulation,
     directory: Directory,
     plan: Plan,
+    dice: Dice,
     folder: TempDir,
     /// Of nodes that came back with an empty disk: their replicas since.
     renewed: BTreeMap<NodeId, ReplicaId>,
@@ -70,7 +77,9 @@ struct Simulated {
 }
 
 impl Simulated {
-    fn new(seed: u64) -> Simulated {
+    fn new(seed: u64, bug: Option<Bug>) -> Simulated {
+        planted::plant(bug);
+        quiver_storage::repeat_ids();
         let (folder, plan) = (tempfile::tempdir().unwrap(), Plan::of(seed));
         let mut simulation = Simulation::new(seed);
         CLOCK.set(Some(simulation.clock()));
@@ -81,6 +90,7 @@ impl Simulated {
             simulation,
             directory: Directory::default(),
             plan,
+            dice: Dice::new(seed ^ 0xC11E),
             folder,
             renewed: BTreeMap::new(),
             renewals: Vec::new(),
@@ -94,6 +104,9 @@ impl Simulated {
         let machine = Machine::start(&mut self.simulation, id, self.plan, renewed, self.folder.path());
         let machine = machine.unwrap_or_else(|error| panic!("node {id} does not start: {error}"));
         tokio::spawn(leader::follow(machine.clone(), self.simulation.clock()));
+        tokio::spawn(upkeep::keep(machine.clone(), self.simulation.clock()));
+        let dice = Dice::new(self.dice.below(u64::MAX));
+        follower::start(&machine, &self.directory, self.simulation.clock(), dice);
         self.directory.lock().insert(id, machine);
     }
 
@@ -124,24 +137,38 @@ impl Simulated {
         }
     }
 
-    async fn live_through(&mut self, seed: u64) -> u64 {
-        let mut dice = Dice::new(seed ^ 0xC11E);
+    /// Lets time pass until some work is done.
+    async fn finish<T: Send + 'static>(
+        &mut self,
+        what: &str,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        let task = tokio::spawn(work);
+        self.until(what, |_| task.is_finished()).await;
+        task.await.unwrap()
+    }
+
+    /// Returns a cut that has the table.
+    async fn create_table(&mut self) -> Cut {
+        self.finish("a table", clients::create_table(self.directory.clone(), self.simulation.clock())).await
+    }
+
+    async fn live_through(&mut self) -> u64 {
         let history = Arc::new(Mutex::new(History::default()));
-        let setup = tokio::spawn(clients::create_table(self.directory.clone(), self.simulation.clock()));
-        self.until("a table", |_| setup.is_finished()).await;
-        setup.await.unwrap();
+        let seen = self.create_table().await;
 
         let end = self.simulation.now() + TROUBLE;
-        let clients: Vec<_> = (0..CLIENTS)
-            .map(|id| {
-                let dice = Dice::new(dice.below(u64::MAX));
-                let clock = self.simulation.clock();
+        let clients: Vec<_> = (0..)
+            .zip(CLIENTS)
+            .map(|(id, reads_percent)| {
+                let dice = Dice::new(self.dice.below(u64::MAX));
+                let (clock, directory) = (self.simulation.clock(), self.directory.clone());
                 let client =
-                    Client { id, dice, clock, directory: self.directory.clone(), history: history.clone() };
+                    Client { id, reads_percent, seen, dice, clock, directory, history: history.clone() };
                 tokio::spawn(client.work(end))
             })
             .collect();
-        let mut nemesis = Nemesis::new(dice.below(u64::MAX));
+        let mut nemesis = Nemesis::new(self.dice.below(u64::MAX));
         nemesis.restores = usize::from(self.plan.is_restored);
         while self.simulation.now() < end {
             self.simulation.next().await;
@@ -186,20 +213,23 @@ impl Simulated {
     }
 }
 
+fn block_on<T>(work: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(work)
+}
+
 /// One run; returns its trace.
-fn run(seed: u64) -> u64 {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    runtime.block_on(async { Simulated::new(seed).live_through(seed).await })
+fn run(seed: u64, bug: Option<Bug>) -> u64 {
+    block_on(async { Simulated::new(seed, bug).live_through().await })
 }
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
     for seed in 1..3 {
-        assert_eq!(run(seed), run(seed), "seed {seed}");
+        assert_eq!(run(seed, None), run(seed, None), "seed {seed}");
     }
 }
 
 #[test]
 fn transactions_keep_their_promises_in_a_simulated_cluster() {
-    run_seeds(30, |seed| _ = run(seed));
+    run_seeds(30, |seed| _ = run(seed, None));
 }

@@ -11,7 +11,7 @@ use crate::{Cluster, ClusterConfig};
 use quiver_base::{DiskSpace, GroupId, MemoryBudget, NodeId, ReplicaId, Result};
 use quiver_raft::Peer;
 use quiver_raft::testing::Simulation;
-use quiver_storage::objects::RealFs;
+use quiver_storage::objects::testing::LossyFs;
 use quiver_storage::{Objects, StorageEnv, StorageOptions};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -54,7 +54,9 @@ impl Machine {
         let oracle = Arc::new(Oracle::default());
         let meta = MetaGroup::new(oracle.clone());
         open(GroupId::META, MetaMachine::new(meta.clone()))?;
-        let objects = Objects::local(&folder.join("objects"), Arc::new(RealFs))?;
+        // All nodes share one store. It never loses power; this layer only saves the time of real syncs.
+        let store = folder.join("objects");
+        let objects = Objects::local(&store, Arc::new(LossyFs::new(&store)))?;
         let memory = MemoryBudget::unlimited();
         let env = StorageEnv::new(objects, memory.clone(), StorageOptions::default());
         let data = DataGroup::new(DATA, env, oracle.clone());

@@ -149,11 +149,16 @@ pub(crate) fn batch(rows: &[(i64, &str)]) -> RecordBatch {
 impl Txn {
     /// What the current statement sees of a table, with references.
     pub(crate) fn seen(&self, table: &Arc<Table>) -> Vec<(i64, String, RowRef)> {
+        self.try_seen(table).unwrap()
+    }
+
+    /// The same for a statement that merges may have overtaken.
+    pub(crate) fn try_seen(&self, table: &Arc<Table>) -> Result<Vec<(i64, String, RowRef)>> {
         let view = self.read_view();
         let layout = view.layout(table);
         let request = ScanRequest { columns: vec![ID, NAME], filter: None, batch_rows: 1_000 };
         let mut rows = Vec::new();
-        for (shard, snapshot) in table.shards.iter().zip(view.snapshots(table).unwrap()) {
+        for (shard, snapshot) in table.shards.iter().zip(view.snapshots(table)?) {
             for part in snapshot.scan_parts(&layout, &request).unwrap() {
                 for scanned in snapshot.scan_part(&layout, &request, &part).unwrap() {
                     let ids = scanned.batch.column(0).as_any().downcast_ref::<Int64Array>().unwrap();
@@ -166,7 +171,7 @@ impl Txn {
             }
         }
         rows.sort_by_key(|(id, ..)| *id);
-        rows
+        Ok(rows)
     }
 
     pub(crate) fn rows(&self, table: &Arc<Table>) -> BTreeMap<i64, String> {

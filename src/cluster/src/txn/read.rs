@@ -67,6 +67,23 @@ impl SnapshotSource {
         Ok(found.into_iter().map(|hit| hit.map(|(row, _)| row).filter(is_left)).collect())
     }
 
+    /// Whether a snapshot may lack rows, because this node has merged or dropped its shard or has replaced its whole state.
+    fn is_overtaken(&self, shard: ShardId, snapshot: &Snapshot) -> bool {
+        let is_merged = snapshot.is_outdated();
+        let is_dropped = self.group.has_dropped(shard);
+        let is_replaced = self.installs != self.group.installs();
+        #[cfg(test)]
+        let (is_merged, is_dropped, is_replaced) = {
+            use crate::planted::{Bug, has};
+            (
+                is_merged && !has(Bug::HorizonIgnored),
+                is_dropped && !has(Bug::DropIgnored),
+                is_replaced && !has(Bug::InstallIgnored),
+            )
+        };
+        is_merged || is_dropped || is_replaced
+    }
+
     fn without_buffered(&self, shard: ShardId, read_ts: Timestamp) -> Arc<Snapshot> {
         match self.group.shard(shard) {
             Some(shard) => shard.snapshot(read_ts, self.staged),
@@ -112,10 +129,7 @@ impl ReadView {
                 return Ok(known.clone());
             }
             let new = source.snapshot(*shard, read_ts);
-            if new.is_outdated()
-                || source.group.has_dropped(*shard)
-                || source.installs != source.group.installs()
-            {
+            if source.is_overtaken(*shard, &new) {
                 return Err(outdated());
             }
             taken.insert(*shard, new.clone());

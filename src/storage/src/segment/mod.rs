@@ -39,7 +39,7 @@ const NAN_COLUMNS_KEY: &str = "quiver.nan_columns";
 
 /// A path that no object has had: a job that is tried again must not write over what a manifest names.
 fn unique_path(shard: ShardId, segment: SegmentId, name: &str, extension: &str) -> String {
-    let unique = uuid::Uuid::new_v4().as_fields().0;
+    let unique = (crate::random::unique() >> 32) as u32;
     format!("shards/{shard}/{segment}/{name}-{unique:08x}.{extension}")
 }
 

@@ -1,0 +1,121 @@
+//! How a follower asks the leader for cuts: one question at a time for each group, shared by all statements that waited when it was sent.
+
+use super::Cut;
+use super::known::KnownCut;
+use crate::Cluster;
+use crate::data::DataGroup;
+use crate::nodes::Purpose;
+use crate::nodes::ask::{Answer, Question, ask_on};
+use crate::pause::now;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
+use quiver_base::{Error, GroupId, NodeId, Result, SqlState};
+use quiver_rpc::Stream;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The questions of this node.
+#[derive(Default)]
+pub(super) struct Questions {
+    desks: Mutex<BTreeMap<GroupId, Arc<Desk>>>,
+    #[cfg(test)]
+    simulated: std::sync::OnceLock<SimulatedLine>,
+}
+
+impl std::fmt::Debug for Questions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Questions").finish_non_exhaustive()
+    }
+}
+
+/// The connection to the leader, between two questions.
+type Line = Option<(NodeId, Stream)>;
+
+/// The questions about one group.
+#[derive(Default)]
+struct Desk {
+    /// The question that has not been sent yet. A statement must not join one that has.
+    waiting: Mutex<Option<Shared<BoxFuture<'static, Result<KnownCut>>>>>,
+    /// Whoever holds this is asking.
+    line: tokio::sync::Mutex<Line>,
+}
+
+impl Cluster {
+    /// Whether another node can lead while this one runs.
+    pub(crate) fn has_other_nodes(&self) -> bool {
+        #[cfg(test)]
+        if self.cuts.questions.simulated.get().is_some() {
+            return true;
+        }
+        self.nodes.is_some()
+    }
+
+    /// Asks the leader for a cut, together with all who wait for one.
+    pub(super) async fn ask_cut(self: &Arc<Self>, group: &Arc<DataGroup>) -> Result<KnownCut> {
+        let desk = self.cuts.questions.desks.lock().entry(group.id).or_default().clone();
+        let question = {
+            let mut waiting = desk.waiting.lock();
+            let new = || Cluster::question(self.clone(), group.clone(), desk.clone()).boxed().shared();
+            waiting.get_or_insert_with(new).clone()
+        };
+        question.await
+    }
+
+    async fn question(cluster: Arc<Cluster>, group: Arc<DataGroup>, desk: Arc<Desk>) -> Result<KnownCut> {
+        let mut line = desk.line.lock().await;
+        // Whoever comes from here on waits for the next question.
+        let sent = desk.waiting.lock().take();
+        #[cfg(test)]
+        if crate::planted::has(crate::planted::Bug::JoinsSentQuestion) {
+            desk.waiting.lock().clone_from(&sent);
+        }
+        // This future must not hold a handle to itself, or it would keep the line after its last waiter has gone.
+        drop(sent);
+        let (asked_at, installs) = (now(), group.installs());
+        let answer = cluster.send_question(&mut line, group.id).await;
+        #[cfg(test)]
+        if crate::planted::has(crate::planted::Bug::JoinsSentQuestion) {
+            desk.waiting.lock().take();
+        }
+        match answer? {
+            Answer::Cut(catalog, ts) => Ok(KnownCut { cut: Cut { catalog, ts }, asked_at, installs }),
+            _ => Err(no_leader()),
+        }
+    }
+
+    async fn send_question(&self, line: &mut Line, group: GroupId) -> Result<Answer> {
+        #[cfg(test)]
+        if let Some(ask) = self.cuts.questions.simulated.get() {
+            return Ok(ask(group).await);
+        }
+        let nodes = self.nodes.as_ref().ok_or_else(no_leader)?;
+        let leader = (*nodes.leader.borrow()).ok_or_else(no_leader)?;
+        // The stream is taken out of the line: a question that is abandoned leaves its answer behind on it.
+        let mut stream = match line.take().filter(|(node, _)| *node == leader) {
+            Some((_, stream)) => stream,
+            None => nodes.call_on_threads(leader, Purpose::Ask).await?,
+        };
+        let answer = ask_on(&mut stream, &Question::Cut(group)).await;
+        let answer =
+            answer.map_err(|error| Error::new(SqlState::CANNOT_CONNECT_NOW, error.message().to_owned()))?;
+        *line = Some((leader, stream));
+        Ok(answer)
+    }
+}
+
+fn no_leader() -> Error {
+    Error::new(SqlState::CANNOT_CONNECT_NOW, "the cluster has no leader now")
+}
+
+/// Carries a question to the leader in a simulation, and its answer back.
+#[cfg(test)]
+type SimulatedLine = Box<dyn Fn(GroupId) -> BoxFuture<'static, Answer> + Send + Sync>;
+
+#[cfg(test)]
+impl Cluster {
+    /// Makes this node send its questions over that line.
+    pub(crate) fn simulate_questions(&self, line: SimulatedLine) {
+        assert!(self.cuts.questions.simulated.set(line).is_ok(), "a node has one line");
+    }
+}

@@ -1,0 +1,38 @@
+//! Bugs that tests plant in reads on followers, to show that the simulation finds them. Production has neither this file nor the places that call it.
+
+use std::cell::Cell;
+
+/// A race that a follower loses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Bug {
+    /// A statement uses whichever catalog its node has applied, although the logs of catalog and rows are applied independently.
+    CatalogOutsideCut,
+    /// A statement reads a shard below the horizon up to which it has been merged.
+    HorizonIgnored,
+    /// The wait for a cut ends one commit early.
+    WaitEndsEarly,
+    /// A statement joins a question that was sent before the statement began.
+    JoinsSentQuestion,
+    /// A node hands out cuts without making sure that it still leads.
+    DeposedLeaderAnswers,
+    /// A statement goes on reading after a Raft snapshot has replaced its node's state.
+    InstallIgnored,
+    /// A session forgets what it has seen when it leaves the level `session`.
+    LevelForgetsSeen,
+    /// A dropped shard is read as one that nobody has written to.
+    DropIgnored,
+}
+
+thread_local! {
+    static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
+}
+
+/// Sets the bug of all nodes that are simulated on this thread.
+pub(crate) fn plant(bug: Option<Bug>) {
+    PLANTED.set(bug);
+}
+
+/// Whether this bug is planted.
+pub(crate) fn has(bug: Bug) -> bool {
+    PLANTED.get() == Some(bug)
+}

@@ -1,0 +1,52 @@
+//! What a simulated node does because it follows: it asks the leader for cuts.
+//!
+//! The question takes a path of its own, which partitions do not cut, to any node that believes that it leads. That is harder than a real network:
+//! a follower learns of cuts that it cannot apply, and a deposed leader keeps being asked.
+
+use super::Directory;
+use super::node::{Machine, ready};
+use crate::nodes::ask::Answer;
+use parking_lot::Mutex;
+use quiver_base::GroupId;
+use quiver_raft::testing::{Dice, SimulatedClock};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a node renews the cut for statements that ask nobody.
+const ROUND: Duration = Duration::from_millis(500);
+/// How long a question may wait for its answer.
+const PATIENCE: Duration = Duration::from_millis(300);
+
+/// Connects a node to the others, and renews its cuts until it ends.
+pub(super) fn start(machine: &Machine, directory: &Directory, clock: SimulatedClock, dice: Dice) {
+    let (directory, dice, line_clock) = (Arc::downgrade(directory), Mutex::new(dice), clock.clone());
+    machine.cluster.simulate_questions(Box::new(move |group| {
+        let dice = Dice::new(dice.lock().below(u64::MAX));
+        Box::pin(ask(directory.upgrade().unwrap(), line_clock.clone(), dice, group))
+    }));
+    let cluster = machine.cluster.clone();
+    tokio::spawn(async move {
+        while cluster.proposer.raft().is_ok_and(|raft| raft.failure().is_none()) {
+            cluster.renew_cuts(ROUND / 2).await;
+            clock.sleep(ROUND).await;
+        }
+    });
+}
+
+async fn ask(directory: Directory, clock: SimulatedClock, mut dice: Dice, group: GroupId) -> Answer {
+    clock.sleep(delay(&mut dice)).await;
+    let leaders = ready(&directory);
+    if leaders.is_empty() {
+        return Answer::AskLeader(None);
+    }
+    let leader = &leaders[dice.below(leaders.len() as u64) as usize];
+    let answer = clock.timeout(PATIENCE, Box::pin(leader.cut_for_others(group))).await;
+    clock.sleep(delay(&mut dice)).await;
+    answer.unwrap_or(Answer::AskLeader(None))
+}
+
+/// Most messages are faster than replication, and some are slower than several commits.
+fn delay(dice: &mut Dice) -> Duration {
+    let micros_max = if dice.chance(15) { 150_000 } else { 300 };
+    Duration::from_micros(50 + dice.below(micros_max))
+}

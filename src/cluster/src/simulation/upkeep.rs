@@ -1,0 +1,74 @@
+//! The background work of a simulated leader, done in the simulation's thread: it flushes and merges shards, and drops those that no table names.
+//! As in production, none of it waits for readers on other nodes.
+
+use super::node::Machine;
+use crate::Table;
+use crate::command::{Command, Kind};
+use crate::proposer::Stamp;
+use bytes::Bytes;
+use quiver_base::{Result, ShardId, TxnId};
+use quiver_raft::testing::SimulatedClock;
+use quiver_storage::{JobControl, Shard};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+const ROUND: Duration = Duration::from_millis(300);
+/// How long a round may wait for its entries.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// A shard with this many segments is merged rather than flushed.
+const SEGMENTS_MAX: usize = 2;
+
+/// Goes on until the node ends.
+pub(super) async fn keep(machine: Machine, clock: SimulatedClock) {
+    while machine.cluster.proposer.raft().is_ok_and(|raft| raft.failure().is_none()) {
+        if machine.cluster.is_serving()
+            && let Some(Err(error)) = clock.timeout(PATIENCE, Box::pin(round(&machine))).await
+        {
+            tracing::debug!(%error, "background work is left to the next round");
+        }
+        clock.sleep(ROUND).await;
+    }
+}
+
+async fn round(machine: &Machine) -> Result<()> {
+    drop_orphans(machine).await?;
+    for table in machine.cluster.database("postgres")?.tables.values() {
+        for shard in table.shards.iter().filter_map(|shard| machine.data().shard(*shard)) {
+            merge(machine, table, &shard).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn merge(machine: &Machine, table: &Arc<Table>, shard: &Shard) -> Result<()> {
+    let (cluster, group) = (&machine.cluster, machine.data());
+    let stamp = Stamp::checked_in(group.leader_term()?);
+    let job = if shard.objects().len() < SEGMENTS_MAX { shard.flush_job() } else { shard.compact_job() };
+    let Some(job) = job else { return Ok(()) };
+    let oldest = group.leases.oldest(|| group.last_commit());
+    let control = JobControl { threads: 1, ..JobControl::default() };
+    let publish = shard.run_job(&job, &cluster.layouts.of(table), oldest, &control).unwrap();
+    let blobs = vec![(shard.id().0, Bytes::from(publish.encode()))];
+    cluster
+        .propose_data(group, &Command { blobs, ..Command::new(Kind::Publish, TxnId(0)) }, stamp)
+        .await
+        .map(drop)
+}
+
+async fn drop_orphans(machine: &Machine) -> Result<()> {
+    let (cluster, group) = (&machine.cluster, machine.data());
+    let stamp = Stamp::checked_in(group.leader_term()?);
+    let mut orphans: BTreeSet<ShardId> = group.shards().iter().map(|shard| shard.id()).collect();
+    let (unresolved, database) = (group.unresolved(), cluster.database("postgres")?);
+    let written = unresolved.values().flat_map(|txn| &txn.shards);
+    for used in database.tables.values().flat_map(|table| &table.shards).chain(written) {
+        orphans.remove(used);
+    }
+    if orphans.is_empty() {
+        return Ok(());
+    }
+    let blobs = orphans.iter().map(|shard| (shard.0, Bytes::new())).collect();
+    let command = Command { blobs, ..Command::new(Kind::DropShards, TxnId(0)) };
+    cluster.propose_data(group, &command, stamp).await.map(drop)
+}
