@@ -14,6 +14,9 @@ use quiver_base::{Error, Result, Timestamp};
 use quiver_cluster::{Cut, Txn};
 use serde::{Deserialize, Serialize};
 
+/// The name under which a statement that only a portal still has is prepared for a moment. No client can send it.
+const NAMELESS: &str = "\0";
+
 /// A session.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Carried {
@@ -22,8 +25,8 @@ pub(super) struct Carried {
     pub(super) block: Option<CarriedBlock>,
     /// Prepared statements that are new there, and names that mean none any more.
     pub(super) prepared: Vec<(String, Option<Announced>)>,
-    /// So many Bind messages follow whose client has been answered.
-    pub(super) binds: usize,
+    /// An entry for each Bind message that follows, whose client has been answered: its statement, if that was closed or replaced since.
+    pub(super) binds: Vec<Option<Announced>>,
     /// Messages that had been handled on the leader.
     pub(super) handled: u64,
     /// What the session has seen: a version of the catalog, a timestamp.
@@ -61,14 +64,19 @@ impl Session {
             self.info.resume_transaction(block.begun_us);
             self.settings.take_over(carried.settings);
         }
-        for _ in 0..carried.binds {
-            let Some(message) = conn.input.message().await? else { break };
-            if let Message::Bind(bind) = message {
-                self.prepare_announced(conn, &bind.statement).await?;
-                let answered = conn.output.buffer.len();
-                self.bind(conn, bind)?;
-                conn.output.buffer.truncate(answered);
+        for statement in carried.binds {
+            let Some(Message::Bind(mut bind)) = conn.input.message().await? else { break };
+            let answered = conn.output.buffer.len();
+            match statement {
+                Some(Announced { query, types }) => {
+                    bind.statement = NAMELESS.to_owned();
+                    self.parse(conn, NAMELESS.to_owned(), query, &types).await?;
+                }
+                None => self.prepare_announced(conn, &bind.statement).await?,
             }
+            self.bind(conn, bind)?;
+            self.statements.remove(NAMELESS);
+            conn.output.buffer.truncate(answered);
         }
         Ok(())
     }

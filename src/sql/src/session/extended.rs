@@ -208,7 +208,8 @@ impl Session {
         self.info.begin_statement();
         self.forget_run();
         let mut portal = self.take_portal(name)?;
-        self.executing.clone_from(&portal.bind);
+        // A portal that has sent rows must not begin again on the leader.
+        self.executing = portal.bind.clone().filter(|_| matches!(portal.state, PortalState::Ready { .. }));
         self.info.set_query(&portal.query);
         let limit = if rows_max == 0 { u64::MAX } else { u64::from(rows_max) };
         let begun = self.since;

@@ -7,6 +7,7 @@ use super::carried::{Carried, CarriedBlock, encode};
 use super::guard::{Watch, ends_session, shut_down, stopped};
 use super::placement::{Placement, placement};
 use super::portal::PortalState;
+use super::prepared::Announced;
 use super::transaction::Block;
 use super::{Flow, Session};
 use crate::backends::{SessionInfo, Stop};
@@ -97,7 +98,10 @@ impl Session {
             }
             // A portal that stays open would be in the way of what the transaction writes later.
             Message::Execute { portal, rows_max: 1.. } if in_block => {
-                return self.portals.get(portal).is_some_and(|portal| portal.bind.is_some());
+                return self
+                    .portals
+                    .get(portal)
+                    .is_some_and(|portal| portal.bind.is_some() && portal.columns.is_some());
             }
             _ => return false,
         };
@@ -144,10 +148,7 @@ impl Session {
 
     async fn forward_message(&mut self, conn: &mut Connection, message: &Bytes) -> Flow {
         conn.output.flush().await?;
-        let binds = self.portals.values().filter(|portal| matches!(portal.state, PortalState::Ready { .. }));
-        // That of a portal which could not run here is not among them any more.
-        let failed = self.executing.take().filter(|_| message.first() == Some(&b'E'));
-        let binds: Vec<Bytes> = binds.filter_map(|portal| portal.bind.clone()).chain(failed).collect();
+        let (binds, statements): (Vec<_>, Vec<_>) = self.binds().into_iter().unzip();
         let Some(mut follower) = self.follower.take() else { return Ok(()) };
         self.info.interrupt.start(Watch::default());
         let is_open = match &mut follower.upstream {
@@ -169,7 +170,7 @@ impl Session {
                 }
             }
         };
-        let carried = self.carried(binds.len()).await;
+        let carried = self.carried(statements).await;
         let mut ahead = Vec::new();
         backend::message(&mut ahead, CARRIED, |out| {
             out.extend_from_slice(&encode(&carried).unwrap_or_default())
@@ -189,8 +190,21 @@ impl Session {
         Ok(())
     }
 
+    /// The Bind messages of portals that have not run, each with its statement if the name in the message has lost that meaning.
+    fn binds(&mut self) -> Vec<(Bytes, Option<Announced>)> {
+        // The portal that has just failed to run here has left `portals`.
+        let failed = self.executing.take().map(|bind| (bind, None));
+        let ready = self.portals.values().filter_map(|portal| {
+            let PortalState::Ready { prepared, .. } = &portal.state else { return None };
+            let is_named =
+                self.statements.text(&portal.statement).is_some_and(|it| Arc::ptr_eq(&it, &prepared.query));
+            Some((portal.bind.clone()?, (!is_named).then(|| Announced::of(prepared))))
+        });
+        ready.chain(failed).collect()
+    }
+
     /// The session as the leader goes on with it. Here its transaction is over.
-    async fn carried(&mut self, binds: usize) -> Carried {
+    async fn carried(&mut self, binds: Vec<Option<Announced>>) -> Carried {
         let block = (self.transaction.block == Block::Explicit).then(|| CarriedBlock {
             savepoints: self.transaction.savepoint_names(),
             queried: self.transaction.queried,

@@ -35,6 +35,13 @@ pub(super) struct Announced {
     pub(super) types: Vec<u32>,
 }
 
+impl Announced {
+    pub(super) fn of(prepared: &Prepared) -> Announced {
+        let types = prepared.analyzed.params.iter().map(type_oid).collect();
+        Announced { query: prepared.query.to_string(), types }
+    }
+}
+
 /// Statements of one session.
 #[derive(Debug, Default)]
 pub(crate) struct Statements {
@@ -117,8 +124,7 @@ impl Statements {
         });
         for (name, prepared) in prepared.iter() {
             if told.get(name).is_none_or(|known| !Arc::ptr_eq(known, &prepared.query)) {
-                let types = prepared.analyzed.params.iter().map(type_oid).collect();
-                changes.push((name.clone(), Some(Announced { query: prepared.query.to_string(), types })));
+                changes.push((name.clone(), Some(Announced::of(prepared))));
                 told.insert(name.clone(), prepared.query.clone());
             }
         }

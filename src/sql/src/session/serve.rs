@@ -43,6 +43,7 @@ impl Session {
         self.ready(conn).await?;
         while let Some(message) = self.next_message(conn).await? {
             take_turns(turns(&message));
+            self.executing = None;
             let told = (conn.output.flushes, conn.output.buffer.len());
             let handled = match message {
                 Message::Terminate => return Ok(()),
