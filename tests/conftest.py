@@ -1,4 +1,4 @@
-"""The server that the suites speak to: started for them, or the one that QUIVER_TEST_DSN names."""
+"""The server that the suites speak to: started for them, in the topology that QUIVER_TEST_TOPOLOGY names, or the one at QUIVER_TEST_DSN."""
 
 import os
 
@@ -14,5 +14,8 @@ def server():
     binary = os.environ.get("QUIVER_BIN")
     if not binary:
         pytest.exit("QUIVER_BIN must name the server's binary, or QUIVER_TEST_DSN a running server", returncode=2)
-    with servers.quiver(binary) as started:
+    topology = servers.TOPOLOGIES.get(os.environ.get("QUIVER_TEST_TOPOLOGY", "single"))
+    if not topology:
+        pytest.exit(f"QUIVER_TEST_TOPOLOGY must be one of {', '.join(servers.TOPOLOGIES)}", returncode=2)
+    with topology(binary) as started:
         yield started

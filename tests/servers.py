@@ -14,7 +14,8 @@ import socket
 import subprocess
 import tempfile
 import threading
-from collections.abc import Iterator
+import time
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
@@ -99,7 +100,13 @@ def wait_until_ready(process: subprocess.Popen, log: str) -> tuple[str, int]:
 
 
 @contextlib.contextmanager
-def quiver(binary: str, folder: str | None = None, has_nodes: bool = True, under: list[str] | None = None):
+def quiver(
+    binary: str,
+    folder: str | None = None,
+    has_nodes: bool = True,
+    under: list[str] | None = None,
+    options: Sequence[str] = (),
+):
     """A node on ports of its own, which others could join or not, over a folder that is empty or was a node's before; over one that is gone afterwards, if none is named.
 
     `under`: a command that runs it, such as a profiler.
@@ -107,7 +114,7 @@ def quiver(binary: str, folder: str | None = None, has_nodes: bool = True, under
     with contextlib.ExitStack() as stack:
         folder = folder or stack.enter_context(tempfile.TemporaryDirectory(prefix="quiver-"))
         log = os.path.join(folder, "log")
-        command = [*(under or []), binary, "start", "--data-dir", os.path.join(folder, "data")]
+        command = [*(under or []), binary, "start", "--data-dir", os.path.join(folder, "data"), *options]
         for option in ["--listen", "--http", *(["--rpc"] if has_nodes else [])]:
             # The server takes a free port and says which. One that was looked for before may be somebody else's by then.
             command += [option, "127.0.0.1:0"]
@@ -123,6 +130,33 @@ def quiver(binary: str, folder: str | None = None, has_nodes: bool = True, under
                     process.wait(timeout=START_SECONDS)
                 except subprocess.TimeoutExpired:
                     process.kill()
+
+
+@contextlib.contextmanager
+def follower(binary: str) -> Iterator[Server]:
+    """A node that serves reads in a cluster of three and does not lead it."""
+    import psycopg
+
+    with contextlib.ExitStack() as stack:
+        leader = stack.enter_context(quiver(binary))
+        with psycopg.connect(leader.url()) as connection:
+            [(address,)] = connection.execute("SELECT address FROM quiver.nodes").fetchall()
+        _, last = (stack.enter_context(quiver(binary, options=["--join", address])) for _ in range(2))
+        # A node that has just joined passes whole sessions on to the leader, which would test nothing of its own.
+        deadline = time.monotonic() + START_SECONDS
+        while True:
+            try:
+                psycopg.connect(last.url(), target_session_attrs="standby").close()
+                break
+            except psycopg.OperationalError:
+                if time.monotonic() > deadline:
+                    raise
+                time.sleep(0.05)
+        yield last
+
+
+# What QUIVER_TEST_TOPOLOGY can name. Each takes the program and yields the server that clients connect to.
+TOPOLOGIES = {"single": quiver, "follower": follower}
 
 
 @contextlib.contextmanager

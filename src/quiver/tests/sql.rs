@@ -4,7 +4,8 @@ mod support;
 
 use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Runner};
 use std::path::{Path, PathBuf};
-use support::{Follower, Server, TestServer, try_connect};
+use support::topology::Topology;
+use support::try_connect;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 /// A connection as sqllogictest sees it: results as text.
@@ -99,24 +100,36 @@ fn chosen_files() -> Vec<PathBuf> {
     found
 }
 
+/// `QUIVER_TEST_TOPOLOGY=follower` runs them through a follower.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_file_answers_as_written() {
-    run(&chosen_files(), async || TestServer::start()).await;
+    run(&chosen_files(), Topology::chosen()).await;
 }
 
-/// Clients do not see that another node serves them. `EVERY=1` runs all files so; a few are enough to see that nothing is lost on the way.
+/// A cluster takes long to start, so the default run has time for only some of the files.
 #[tokio::test(flavor = "multi_thread")]
-async fn files_answer_the_same_through_a_follower() {
-    let every = std::env::var("EVERY").map_or(12, |every| every.parse().expect("a number"));
-    let files: Vec<PathBuf> = chosen_files().into_iter().step_by(every).collect();
-    run(&files, Follower::start).await;
+async fn some_files_answer_the_same_through_a_follower() {
+    let files: Vec<PathBuf> = chosen_files().into_iter().step_by(12).collect();
+    run(&files, Topology::Follower).await;
 }
 
-async fn run<S: Server>(found: &[PathBuf], start: impl AsyncFn() -> S) {
+/// These files read the leader's statistics, which do not count the statements that a follower answers.
+const OF_ONE_NODE: [&str; 4] = [
+    "catalog/stat_statements.slt",
+    "quiver/plan_cache.slt",
+    "quiver/plan_versions.slt",
+    "quiver/statistics.slt",
+];
+
+async fn run(found: &[PathBuf], topology: Topology) {
     let mut failures = Vec::new();
     for file in found {
-        let server = start().await;
-        let address = server.address();
+        if topology == Topology::Follower && OF_ONE_NODE.iter().any(|name| file.ends_with(name)) {
+            println!("skip {}", file.display());
+            continue;
+        }
+        let deployment = topology.start().await;
+        let address = deployment.address;
         let mut runner = Runner::new(move || async move { Ok(Wire { client: try_connect(address).await? }) });
         match runner.run_file_async(file).await {
             Ok(()) => println!("ok   {}", file.display()),

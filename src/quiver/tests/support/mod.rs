@@ -5,6 +5,7 @@
 
 pub(crate) mod raw;
 pub(crate) mod s3;
+pub(crate) mod topology;
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -25,8 +26,13 @@ pub(crate) struct TestServer {
 impl TestServer {
     /// A server on an empty folder.
     pub(crate) fn start() -> TestServer {
+        TestServer::start_with(&[])
+    }
+
+    /// The same with more options.
+    pub(crate) fn start_with(options: &[(&str, &str)]) -> TestServer {
         let temp = tempfile::tempdir().expect("temp dir");
-        let mut server = TestServer::start_on(temp.path(), &[]);
+        let mut server = TestServer::start_on(temp.path(), options);
         server._temp = Some(temp);
         server
     }
@@ -119,45 +125,6 @@ impl Drop for TestServer {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
-    }
-}
-
-/// What clients connect to.
-pub(crate) trait Server {
-    /// Where they do.
-    fn address(&self) -> SocketAddr;
-}
-
-impl Server for TestServer {
-    fn address(&self) -> SocketAddr {
-        self.address
-    }
-}
-
-/// A node of three that does not lead, with the others.
-pub(crate) struct Follower {
-    nodes: Vec<TestServer>,
-}
-
-impl Follower {
-    /// Three nodes on empty folders.
-    pub(crate) async fn start() -> Follower {
-        let start = |options: &[(&str, &str)]| {
-            let temp = tempfile::tempdir().expect("temp dir");
-            let mut node = TestServer::start_on(temp.path(), options);
-            node._temp = Some(temp);
-            node
-        };
-        let first = start(&[("--rpc", "127.0.0.1:0")]);
-        let address = value(&first.connect().await, "SELECT address FROM quiver.nodes").await;
-        let join = [("--rpc", "127.0.0.1:0"), ("--join", &*address)];
-        Follower { nodes: vec![first, start(&join), start(&join)] }
-    }
-}
-
-impl Server for Follower {
-    fn address(&self) -> SocketAddr {
-        self.nodes[2].address
     }
 }
 

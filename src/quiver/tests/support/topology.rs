@@ -1,0 +1,68 @@
+//! The shapes of deployment that one suite can run against. Clients must get the same answers from each.
+
+use super::{TestServer, try_connect, value};
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+/// How long a node may take to join its cluster.
+const JOIN_MAX: Duration = Duration::from_secs(60);
+
+/// Which processes run, and which of them clients connect to. `tests/servers.py` has the same for the suites in Python.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Topology {
+    /// One server.
+    Single,
+    /// A cluster of three, reached through a node that does not lead.
+    Follower,
+}
+
+/// The running processes of a topology. They are killed when this is dropped.
+pub(crate) struct Deployment {
+    /// Where clients connect.
+    pub(crate) address: SocketAddr,
+    _nodes: Vec<TestServer>,
+}
+
+impl Topology {
+    /// The one that `QUIVER_TEST_TOPOLOGY` names.
+    pub(crate) fn chosen() -> Topology {
+        match std::env::var("QUIVER_TEST_TOPOLOGY").as_deref() {
+            Err(_) | Ok("single") => Topology::Single,
+            Ok("follower") => Topology::Follower,
+            Ok(other) => panic!("QUIVER_TEST_TOPOLOGY is single or follower, not {other}"),
+        }
+    }
+
+    /// Starts its processes on empty folders.
+    pub(crate) async fn start(self) -> Deployment {
+        let nodes = match self {
+            Topology::Single => vec![TestServer::start()],
+            Topology::Follower => cluster().await,
+        };
+        Deployment { address: nodes.last().expect("a node").address(), _nodes: nodes }
+    }
+}
+
+/// Three nodes, of which the first leads.
+async fn cluster() -> Vec<TestServer> {
+    let first = TestServer::start_with(&[("--rpc", "127.0.0.1:0")]);
+    let address = value(&first.connect().await, "SELECT address FROM quiver.nodes").await;
+    let join = [("--rpc", "127.0.0.1:0"), ("--join", &*address)];
+    let nodes = vec![first, TestServer::start_with(&join), TestServer::start_with(&join)];
+    wait_until_it_reads(&nodes[2]).await;
+    nodes
+}
+
+/// A node that has just joined passes whole sessions on to the leader, which would test nothing of its own.
+async fn wait_until_it_reads(follower: &TestServer) {
+    let deadline = Instant::now() + JOIN_MAX;
+    loop {
+        if let Ok(client) = try_connect(follower.address()).await
+            && value(&client, "SELECT pg_is_in_recovery()").await == "t"
+        {
+            return;
+        }
+        assert!(Instant::now() < deadline, "the follower does not serve reads");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
