@@ -2,6 +2,7 @@
 
 use crate::Objects;
 use crate::column_cache::ColumnCache;
+use crate::open_files::OpenFiles;
 use crate::range_cache::RangeCache;
 use parking_lot::Mutex;
 use quiver_base::{MemoryBudget, ShardId};
@@ -20,6 +21,7 @@ pub struct StorageEnv {
     pub options: StorageOptions,
     pub(crate) columns: ColumnCache,
     pub(crate) ranges: RangeCache,
+    pub(crate) open_files: Arc<OpenFiles>,
     /// Shards whose manifests have changed since this node last looked after their objects.
     changed: Mutex<Changed>,
 }
@@ -37,7 +39,16 @@ impl StorageEnv {
     pub fn new(objects: Arc<Objects>, memory: Arc<MemoryBudget>, options: StorageOptions) -> Arc<StorageEnv> {
         let columns = ColumnCache::new(options.column_cache_bytes, memory.clone());
         let ranges = RangeCache::new(options.range_cache_bytes, memory.clone());
-        Arc::new(StorageEnv { objects, memory, options, columns, ranges, changed: Mutex::default() })
+        let open_files = OpenFiles::new(options.open_files_max);
+        Arc::new(StorageEnv {
+            objects,
+            memory,
+            options,
+            columns,
+            ranges,
+            open_files,
+            changed: Mutex::default(),
+        })
     }
 
     /// A shard may name objects that this node lacks, or have let go of some.
@@ -93,6 +104,8 @@ pub struct StorageOptions {
     pub column_cache_bytes: usize,
     /// Bytes of parts of remote objects kept in memory: of lists, and of vectors that they named.
     pub range_cache_bytes: usize,
+    /// Files of segments that stay open while nobody reads them. Each is a memory mapping.
+    pub open_files_max: usize,
     /// From this size on, in bytes, vectors in a remote store that are not in the cache folder stay there when they are searched through
     /// an `ivfflat` index: parts of them and of the lists are read. Smaller ones are fetched whole.
     pub cold_bytes_min: u64,
@@ -114,6 +127,7 @@ impl Default for StorageOptions {
             row_group_rows: 16_384,
             column_cache_bytes: 256 << 20,
             range_cache_bytes: 256 << 20,
+            open_files_max: 32_000,
             cold_bytes_min: 2 << 30,
             settle_after: Duration::from_secs(1),
         }

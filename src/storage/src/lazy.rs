@@ -20,30 +20,13 @@ impl<K, V> Default for Lazy<K, V> {
 
 impl<K: Eq + Hash, V: Clone> Lazy<K, V> {
     pub(crate) fn get(&self, key: K, make: impl FnOnce() -> Result<V>) -> Result<V> {
-        self.get_while(key, |_| true, make)
-    }
-
-    /// The same; a value that is not good any more is made anew.
-    pub(crate) fn get_while(
-        &self,
-        key: K,
-        is_good: impl FnOnce(&V) -> bool,
-        make: impl FnOnce() -> Result<V>,
-    ) -> Result<V> {
         let slot = self.slots.lock().entry(key).or_default().clone();
         let mut value = slot.lock();
-        drop(value.take_if(|value| !is_good(value)));
         if let Some(value) = &*value {
             return Ok(value.clone());
         }
         let made = make()?;
         Ok(value.insert(made).clone())
-    }
-
-    /// Those that are made, but for one that somebody is looking for just now.
-    pub(crate) fn made(&self) -> Vec<V> {
-        let slots = self.slots.lock();
-        slots.values().filter_map(|slot| slot.try_lock()?.clone()).collect()
     }
 
     /// Lets go of values whose keys are not wanted any more.

@@ -23,6 +23,7 @@ mod manifest;
 mod memtable;
 mod merge;
 pub mod objects;
+mod open_files;
 mod ordered;
 mod policy;
 mod publish;

@@ -24,7 +24,7 @@ const HEAD_BYTES: usize = 12;
 /// The names of the files in manifests. Releases that know no such files keep them, as an index whose kind has no others of this code.
 pub(crate) const ORDERED: (ColumnId, LookupCode) = (ColumnId(0), LookupCode::Order);
 
-/// Indexes that are open, or were made in memory.
+/// Indexes that were made in memory.
 pub(crate) type Orders = Lazy<IndexId, Arc<OrderIndex>>;
 
 /// Collects keys while rows go by.

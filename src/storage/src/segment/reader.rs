@@ -9,10 +9,10 @@ use super::{SegmentMeta, stored};
 use crate::chunk::code_cache::CodeCache;
 use crate::columns::{batch_of, conform, definition, schema_of};
 use crate::lazy::Lazy;
-use crate::lookup::Lookups;
 use crate::lookup::key_index::KeyIndex;
 use crate::objects::{ObjectMap, ObjectRef};
-use crate::ordered::Orders;
+use crate::open_files::Files;
+use crate::ordered::OrderIndex;
 use crate::{LookupCode, StorageEnv, TableLayout};
 use arrow::array::{ArrayRef, AsArray, FixedSizeListArray, Float32Array};
 use arrow::buffer::NullBuffer;
@@ -43,17 +43,17 @@ pub(super) struct Parts {
     pub(super) number: u64,
     pub(super) ahead: ReadAhead,
     pub(super) env: Arc<StorageEnv>,
-    pub(super) data: Lazy<(), Arc<DataFile>>,
-    pub(super) vectors: Lazy<ColumnId, Arc<Opened<VectorColumn>>>,
+    pub(super) data: Files<(), DataFile>,
+    pub(super) vectors: Files<ColumnId, Opened<VectorColumn>>,
     /// By object path.
-    pub(super) graphs: Lazy<String, Arc<Opened<VectorIndex>>>,
+    pub(super) graphs: Files<String, Opened<VectorIndex>>,
     /// Vectors of indexes, by object path.
-    pub(super) index_vectors: Lazy<String, Arc<Opened<VectorColumn>>>,
+    pub(super) index_vectors: Files<String, Opened<VectorColumn>>,
     /// Lists that are read in parts, by the paths of their object and their vectors'; nothing for a file that cannot be.
     pub(super) cold: Lazy<(String, String), Option<Arc<ColdLists>>>,
-    pub(super) keys: Lazy<(IndexId, Vec<ColumnId>), Arc<KeyIndex>>,
-    pub(super) lookups: Lookups,
-    pub(super) orders: Orders,
+    pub(super) keys: Files<(IndexId, Vec<ColumnId>), KeyIndex>,
+    pub(super) lookups: Files<(IndexId, ColumnId, LookupCode), KeyIndex>,
+    pub(super) orders: Files<IndexId, OrderIndex>,
 }
 
 impl Drop for Parts {
@@ -123,14 +123,14 @@ impl Segment {
             number: OPENED.fetch_add(1, Ordering::Relaxed),
             ahead: ReadAhead::default(),
             env: env.clone(),
-            data: Lazy::default(),
-            vectors: Lazy::default(),
-            graphs: Lazy::default(),
-            index_vectors: Lazy::default(),
+            data: Files::new(&env.open_files),
+            vectors: Files::new(&env.open_files),
+            graphs: Files::new(&env.open_files),
+            index_vectors: Files::new(&env.open_files),
             cold: Lazy::default(),
-            keys: Lazy::default(),
-            lookups: Lazy::default(),
-            orders: Lazy::default(),
+            keys: Files::new(&env.open_files),
+            lookups: Files::new(&env.open_files),
+            orders: Files::new(&env.open_files),
         });
         Segment { meta, parts, deletes: Arc::default(), codes: Arc::default() }
     }

@@ -87,8 +87,8 @@ impl LocalFs for NoSync {
 
 fn env_at(dir: &Path, settle_after: Duration) -> Arc<StorageEnv> {
     let options = StorageOptions {
+        open_files_max: 4,
         range_cache_bytes: 64 << 10,
-        cold_bytes_min: 2 << 30,
         memtable_bytes_max: 6_000,
         index_rows_min: 40,
         compaction_fan_in: 3,
@@ -98,8 +98,8 @@ fn env_at(dir: &Path, settle_after: Duration) -> Arc<StorageEnv> {
         row_group_rows: 16,
         column_cache_bytes: 1 << 20,
         settle_after,
-        trickle_bytes_per_second: 8 << 20,
         trickle_bytes_max: 3_000,
+        ..StorageOptions::default()
     };
     let objects = Objects::local(dir, Arc::new(NoSync)).unwrap();
     StorageEnv::new(objects, MemoryBudget::unlimited(), options)
