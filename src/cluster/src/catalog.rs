@@ -7,6 +7,7 @@ mod definitions;
 mod domain;
 mod edit;
 mod foreign_key;
+mod lookup;
 mod object;
 mod roles;
 mod user_type;
@@ -18,6 +19,7 @@ pub use definitions::Definitions;
 pub use domain::{Domain, DomainCheck};
 pub use foreign_key::{ForeignKey, ReferentialAction, Referrer};
 use imbl::OrdMap;
+use lookup::{Keys, ShardOwners};
 pub(crate) use object::{Basis, CatalogObject};
 use quiver_base::{ColumnId, DatabaseId, GroupId, IndexId, ShardId, SqlType, TableId};
 use quiver_index::{Metric, VectorIndexKind};
@@ -51,6 +53,8 @@ pub struct Catalog {
     /// Another one after each edit.
     #[serde(skip)]
     pub definitions: Definitions,
+    #[serde(skip)]
+    pub(crate) shard_owners: ShardOwners,
 }
 
 /// A database.
@@ -94,6 +98,8 @@ pub struct Database {
     pub extensions: OrdMap<String, u32>,
     /// Comments: (class oid, object oid, column number or 0) to text.
     pub comments: OrdMap<(u32, u32, u32), String>,
+    #[serde(skip)]
+    pub(crate) keys: Keys,
 }
 
 /// A schema.

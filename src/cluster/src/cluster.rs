@@ -210,6 +210,7 @@ impl Cluster {
     /// Indexes over expressions, or over some rows, are built and searched from now on.
     pub fn set_index_compiler(&self, compiler: Arc<dyn IndexCompiler>) {
         self.layouts.set_compiler(compiler);
+        self.meta.changes.note_all();
     }
 
     /// Where the log is archived.

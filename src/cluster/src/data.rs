@@ -1,6 +1,7 @@
 //! The replicated state of a data group: shards, what transactions staged or prepared, recent requests. Applying an entry touches
 //! memory only and cannot fail; an entry that this version cannot read stops the group, by name. Decides nothing: the leader has.
 
+use crate::changes::Changes;
 use crate::command::{Command, Kind};
 use crate::leases::Leases;
 use crate::oracle::Oracle;
@@ -27,6 +28,8 @@ pub(crate) struct DataGroup {
     last_commit: AtomicU64,
     /// Told whenever it has changed.
     pub(crate) applied: Notify,
+    /// Shards whose rows or manifests have changed, or whose jobs have ended.
+    pub(crate) changes: Changes,
     /// Shards that were dropped, and how often the whole state was replaced: who began to read before must not take them for empty.
     gone: Mutex<GoneShards>,
     installs: AtomicU64,
@@ -64,6 +67,7 @@ impl DataGroup {
             shards: RwLock::default(),
             last_commit: AtomicU64::new(0),
             applied: Notify::new(),
+            changes: Changes::default(),
             gone: Mutex::default(),
             installs: AtomicU64::new(0),
             unresolved: Mutex::default(),
@@ -117,8 +121,9 @@ impl DataGroup {
         self.shards.read().values().cloned().collect()
     }
 
-    /// All objects are to be looked after again.
+    /// All shards and their objects are to be looked after again.
     pub(crate) fn note_changed(&self) {
+        self.changes.note_all();
         self.shards.read().keys().for_each(|shard| self.env.note_changed(*shard));
     }
 
@@ -236,6 +241,7 @@ impl DataMachine {
             let write = writes.remove(&id).unwrap_or_default();
             let txn = staged_shards.contains(&id).then_some(command.txn);
             self.shard(id).commit(command.commit_ts, write, txn);
+            self.group.changes.note(id);
         }
         self.small.last_commit = command.commit_ts;
         // All shards have it: from here on it may be read.
@@ -255,6 +261,7 @@ impl DataMachine {
         for (id, write) in writes {
             unresolved.shards.insert(id);
             self.shard(id).stage(command.txn, write);
+            self.group.changes.note(id);
         }
         self.small.unresolved.insert(command.txn, unresolved.clone());
         self.group.unresolved.lock().insert(command.txn, unresolved);
@@ -266,6 +273,7 @@ impl DataMachine {
         for id in shards.unwrap_or_default() {
             if let Some(shard) = self.shards.get(&id) {
                 shard.abort(txn);
+                self.group.changes.note(id);
             }
         }
         self.forget(txn);
@@ -282,6 +290,7 @@ impl DataMachine {
         let (id, bytes) = command.blobs.first().ok_or_else(|| Error::corrupt("a publish without content"))?;
         let publish = Publish::decode(bytes)?;
         let outcome = self.shards.get(&ShardId(*id)).map(|shard| shard.publish(&publish));
+        self.group.changes.note(ShardId(*id));
         Ok(match outcome {
             Some(PublishOutcome::Done) => Outcome::Done,
             Some(PublishOutcome::Stale) | None => Outcome::Stale,
@@ -293,6 +302,7 @@ impl DataMachine {
         for (id, _) in &command.blobs {
             self.group.dropped.lock().extend(self.shards.remove(&ShardId(*id)));
             self.group.shards.write().remove(&ShardId(*id));
+            self.group.changes.note(ShardId(*id));
         }
         Outcome::Done
     }

@@ -15,6 +15,7 @@
 
 mod backup;
 mod catalog;
+mod changes;
 mod cluster;
 mod command;
 mod cuts;

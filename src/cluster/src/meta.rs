@@ -4,12 +4,15 @@
 mod members;
 
 use crate::catalog::Basis;
+use crate::changes::Changes;
 use crate::command::{Command, Kind};
 use crate::requests::{Outcome, Outcomes, Requests};
 use crate::{Catalog, CatalogEdit, Database};
 pub(crate) use members::{Member, Members};
 use parking_lot::{Mutex, RwLock};
-use quiver_base::{DatabaseId, Error, GroupId, NodeId, Result, SqlState, TableId, Term, Timestamp, TxnId};
+use quiver_base::{
+    DatabaseId, Error, GroupId, NodeId, Result, ShardId, SqlState, TableId, Term, Timestamp, TxnId,
+};
 use quiver_raft::{DecodedState, Entry, Leadership, SnapshotDecoder, SnapshotEncoder, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -39,6 +42,8 @@ pub(crate) struct MetaGroup {
     recent: Mutex<VecDeque<Arc<Catalog>>>,
     /// Told whenever an entry was applied.
     pub(crate) applied: Notify,
+    /// Shards whose tables were made, changed or dropped.
+    pub(crate) changes: Changes,
     pub(crate) oracle: Arc<Oracle>,
     pub(crate) term: watch::Sender<Term>,
     pub(crate) outcomes: Arc<Outcomes>,
@@ -70,6 +75,7 @@ impl MetaGroup {
             view: RwLock::default(),
             recent: Mutex::default(),
             applied: Notify::new(),
+            changes: Changes::default(),
             oracle,
             term: watch::Sender::new(Term(0)),
             outcomes: Arc::default(),
@@ -157,16 +163,16 @@ impl MetaMachine {
         if command.term != term {
             return Ok(Outcome::Refused);
         }
-        let mut outcome = Outcome::Done;
+        let (mut outcome, mut changed) = (Outcome::Done, Vec::new());
         match command.kind {
             Kind::Edit => {
                 let (group, edits) = content(command)?;
-                self.edit(command, group, &with_positions(edits));
+                changed = self.edit(command, group, &with_positions(edits));
             }
             Kind::Change => {
                 let (group, change): (_, CatalogChange) = content(command)?;
                 match self.state.catalog.is_as_known(&change.made_from) {
-                    true => self.edit(command, group, &change.edits),
+                    true => changed = self.edit(command, group, &change.edits),
                     false => outcome = Outcome::Outdated,
                 }
             }
@@ -199,14 +205,19 @@ impl MetaMachine {
         }
         self.state.requests.remember(command.request, outcome);
         self.publish();
+        changed.into_iter().for_each(|shard| self.group.changes.note(shard));
         Ok(outcome)
     }
 
-    fn edit(&mut self, command: &Command, group: u64, edits: &[CatalogEdit]) {
-        self.state.catalog = Arc::new(self.state.catalog.with_edits(edits));
+    /// Returns the shards that the changed tables had before or have afterwards.
+    fn edit(&mut self, command: &Command, group: u64, edits: &[CatalogEdit]) -> Vec<ShardId> {
+        let after = Arc::new(self.state.catalog.with_edits(edits));
+        let before = std::mem::replace(&mut self.state.catalog, after.clone());
         if command.staged {
             Arc::make_mut(&mut self.state.decisions).insert(command.txn, GroupId(group));
         }
+        let changed = |edit| [before.shards_changed_by(edit), after.shards_changed_by(edit)];
+        edits.iter().flat_map(changed).flatten().collect()
     }
 
     fn move_sequences(&mut self, command: &Command) -> Result<()> {
@@ -245,7 +256,10 @@ fn decode_state(snapshot: &[u8]) -> Result<State> {
     let [part] = crate::state_bytes::decode_any(&STATE_MAGICS, snapshot)?[..] else {
         return Err(Error::corrupt("the meta group's state"));
     };
-    rmp_serde::from_slice(part).map_err(|cause| Error::corrupt("the meta group's state").with_source(cause))
+    let mut state: State = rmp_serde::from_slice(part)
+        .map_err(|cause| Error::corrupt("the meta group's state").with_source(cause))?;
+    Arc::make_mut(&mut state.catalog).build_indexes();
+    Ok(state)
 }
 
 /// Edits of the first release: a sequence that was put went on where the edit said.
@@ -327,6 +341,7 @@ impl StateMachine for MetaMachine {
             state.downcast::<State>().map_err(|_| Error::internal("not the state of the meta group"))?;
         self.state = *state;
         self.publish();
+        self.group.changes.note_all();
         Ok(())
     }
 

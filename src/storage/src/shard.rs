@@ -1,5 +1,7 @@
 //! The door to one shard: apply, snapshot, background work.
 
+mod backlog;
+
 use crate::arrivals::Arrivals;
 use crate::gc::{self, Retired};
 use crate::job::{Job, JobControl, JobInput, JobKind};

@@ -1,6 +1,6 @@
 //! What exists in a cluster that was just made, and in a database that was just created.
 
-use super::{Catalog, CatalogEdit, Database, FIRST_USER_OID, Role, Schema};
+use super::{Catalog, CatalogEdit, Database, FIRST_USER_OID, Keys, Role, Schema};
 use imbl::OrdMap;
 use quiver_base::{DatabaseId, GroupId, INFORMATION_SCHEMA};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ impl Database {
             (INFORMATION_SCHEMA, "information_schema"),
         ]
         .map(|(id, name)| (id, Arc::new(Schema { id, name: name.to_owned(), owner: BOOTSTRAP_ROLE })));
-        Database {
+        let mut database = Database {
             id,
             name: name.into(),
             owner,
@@ -42,7 +42,10 @@ impl Database {
             domains: OrdMap::new(),
             extensions: OrdMap::unit("vector".to_owned(), PUBLIC_SCHEMA),
             comments: OrdMap::new(),
-        }
+            keys: Keys::default(),
+        };
+        database.build_keys();
+        database
     }
 }
 

@@ -2,7 +2,7 @@
 //! edits is applied on every replica: an edit whose database is gone does nothing.
 
 use super::{Catalog, CatalogEdit, Database, Definitions, Sequence};
-use quiver_base::DatabaseId;
+use quiver_base::{DatabaseId, ShardId};
 use std::sync::Arc;
 
 /// A sequence that is there keeps its position: values may have been given out since the edit was made.
@@ -16,6 +16,21 @@ fn with_position_of(present: Option<&Arc<Sequence>>, sequence: &Arc<Sequence>) -
     }
 }
 
+impl Database {
+    /// What is said about this database as a whole, with the contents of another.
+    fn with_contents_of(&self, other: &Database) -> Database {
+        Database {
+            name: self.name.clone(),
+            owner: self.owner,
+            connection_limit: self.connection_limit,
+            allow_connections: self.allow_connections,
+            is_template: self.is_template,
+            settings: self.settings.clone(),
+            ..other.clone()
+        }
+    }
+}
+
 impl Catalog {
     /// The catalog after `edits`; its version is one higher.
     #[must_use]
@@ -24,7 +39,9 @@ impl Catalog {
         next.version += 1;
         next.definitions = Definitions::new();
         for edit in edits {
+            edit.object().into_iter().for_each(|object| next.remove_entries(object));
             next.apply(edit);
+            edit.object().into_iter().for_each(|object| next.add_entries(object));
             next.note_change(edit);
         }
         next
@@ -34,7 +51,9 @@ impl Catalog {
         match edit {
             CatalogEdit::PutDatabase(database) => self.put_database(database),
             CatalogEdit::DropDatabase(id) => {
-                self.databases.remove(id);
+                if let Some(database) = self.databases.remove(id) {
+                    self.forget_shards(&database);
+                }
             }
             CatalogEdit::PutRole(role) => {
                 self.roles.insert(role.id, role.clone());
@@ -106,19 +125,38 @@ impl Catalog {
     /// Of a database that is there only what is said about it as a whole changes: what is in it may have changed since the edit
     /// was made.
     fn put_database(&mut self, database: &Arc<Database>) {
-        let put = match self.databases.get(&database.id) {
-            Some(present) => Arc::new(Database {
-                name: database.name.clone(),
-                owner: database.owner,
-                connection_limit: database.connection_limit,
-                allow_connections: database.allow_connections,
-                is_template: database.is_template,
-                settings: database.settings.clone(),
-                ..Database::clone(present)
-            }),
-            None => database.clone(),
-        };
-        self.databases.insert(put.id, put);
+        match self.databases.get_mut(&database.id) {
+            Some(present) => *present = Arc::new(database.with_contents_of(present)),
+            None => {
+                self.databases.insert(database.id, database.clone());
+                self.index_database(database.id);
+            }
+        }
+    }
+
+    /// The edit as the log gets it. A change of a database that exists leaves out its contents, which applying it would ignore.
+    pub(crate) fn shortened(&self, edit: &CatalogEdit) -> CatalogEdit {
+        match edit {
+            CatalogEdit::PutDatabase(database) if self.databases.contains_key(&database.id) => {
+                let empty = Database::new(database.id, "", database.owner, database.group);
+                CatalogEdit::PutDatabase(Arc::new(database.with_contents_of(&empty)))
+            }
+            _ => edit.clone(),
+        }
+    }
+
+    /// The shards of the tables that an edit puts or drops, as this catalog has them.
+    pub(crate) fn shards_changed_by(&self, edit: &CatalogEdit) -> Vec<ShardId> {
+        let tables = |id| self.databases.get(id).map(|database| &database.tables);
+        let of_table = |database, id| tables(database).and_then(|it| it.get(id)).map(|it| it.shards.clone());
+        match edit {
+            CatalogEdit::PutTable(database, table) => of_table(database, &table.id).unwrap_or_default(),
+            CatalogEdit::DropTable(database, id) => of_table(database, id).unwrap_or_default(),
+            CatalogEdit::DropDatabase(id) => {
+                tables(id).into_iter().flat_map(|it| it.values()).flat_map(|it| it.shards.clone()).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     fn change(&mut self, database: DatabaseId, change: impl FnOnce(&mut Database)) {

@@ -4,7 +4,7 @@
 use crate::catalog::CatalogObject;
 use crate::locks::Resource;
 use crate::{Catalog, CatalogEdit, Database, enum_within};
-use quiver_base::{DatabaseId, TableId};
+use quiver_base::{DatabaseId, IndexId, TableId};
 use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -89,9 +89,8 @@ fn local_name(database: DatabaseId, schema: u32, name: &str) -> Resource {
 fn commented(catalog: &Catalog, database: DatabaseId, class: u32, oid: u32) -> Option<CatalogObject> {
     match class {
         PG_CLASS => {
-            let mut tables = catalog.databases.get(&database)?.tables.values();
-            let of_index = tables.find(|table| table.indexes.iter().any(|index| index.id.0 == oid));
-            Some(CatalogObject::Relation(database, of_index.map_or(TableId(oid), |table| table.id)))
+            let of_index = catalog.databases.get(&database)?.index(IndexId(oid));
+            Some(CatalogObject::Relation(database, of_index.map_or(TableId(oid), |(table, _)| table.id)))
         }
         PG_NAMESPACE => Some(CatalogObject::Schema(database, oid)),
         _ => None,

@@ -90,7 +90,8 @@ impl Txn {
 
     /// What goes to the log.
     pub(super) fn catalog_change(&self) -> CatalogChange {
-        CatalogChange { edits: self.edits.clone(), made_from: self.made_from() }
+        let edits = self.edits.iter().map(|edit| self.base.shortened(edit)).collect();
+        CatalogChange { edits, made_from: self.made_from() }
     }
 
     /// Lays own edits over a newer catalog.

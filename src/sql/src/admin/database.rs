@@ -61,7 +61,8 @@ pub(super) async fn rename(ctx: &mut StatementContext<'_>, name: &str, to: &str)
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
     }
     let closed = close(ctx, &found)?;
-    let changed = Database { name: to.to_owned(), ..Database::clone(&found) };
+    let mut changed = Database::clone(&found);
+    to.clone_into(&mut changed.name);
     ctx.txn.edit(vec![CatalogEdit::PutDatabase(Arc::new(changed))]).await?;
     ctx.txn.keep(closed);
     Ok("ALTER DATABASE")

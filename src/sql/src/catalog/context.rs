@@ -48,7 +48,7 @@ impl CatalogContext {
     pub(super) fn search_path(&self) -> Vec<u32> {
         let mut path = vec![quiver_types::catalog::PG_CATALOG];
         for name in self.settings.search_path() {
-            let found = self.database.schemas.values().find(|schema| schema.name == name);
+            let found = self.database.schema_named(&name);
             path.extend(found.map(|schema| schema.id).filter(|oid| !path.contains(oid)));
         }
         path

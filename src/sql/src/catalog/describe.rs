@@ -5,7 +5,7 @@ use super::context::CatalogContext;
 use super::functions::{Arguments, Body, Returns, Value, int, is_visible, oid, text, user_table};
 use super::names;
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_CONSTRAINT};
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, IndexId, Result, SqlState, TableId};
 use quiver_types::catalog::{FixedTable, fixed};
 
 /// The rest of the catalog's functions.
@@ -148,7 +148,7 @@ fn describe_object(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
 
 fn describe_relation(context: &CatalogContext, object: u32, column: i64) -> Option<String> {
     let name = names::regclass_name(context, object);
-    let table = context.tables().find(|table| table.id.0 == object);
+    let table = context.database.tables.get(&TableId(object));
     if let Some(table) = table {
         let column = table.columns.iter().find(|it| i64::from(it.id.0) == column);
         return Some(match column {
@@ -156,7 +156,7 @@ fn describe_relation(context: &CatalogContext, object: u32, column: i64) -> Opti
             None => format!("table {name}"),
         });
     }
-    let is_index = context.tables().any(|table| table.indexes.iter().any(|index| index.id.0 == object));
+    let is_index = context.database.index(IndexId(object)).is_some();
     if is_index {
         return Some(format!("index {name}"));
     }

@@ -12,7 +12,7 @@ use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature,
     Volatility,
 };
-use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
+use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId};
 use quiver_cluster::{Constraint, Index, Table};
 use quiver_types::catalog::{PG_CATALOG, fixed};
 use quiver_types::encoding::Encoding;
@@ -221,7 +221,7 @@ pub(super) fn always(_: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
 }
 
 pub(super) fn user_table(context: &CatalogContext, oid: u32) -> Option<&Arc<Table>> {
-    context.tables().find(|table| table.id.0 == oid)
+    context.database.tables.get(&TableId(oid))
 }
 
 fn format_type(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
@@ -230,10 +230,7 @@ fn format_type(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
 }
 
 pub(super) fn find_index(context: &CatalogContext, oid: u32) -> Option<(&Table, &Index)> {
-    context.tables().find_map(|table| {
-        let index = table.indexes.iter().find(|it| it.id.0 == oid)?;
-        Some((table.as_ref(), index))
-    })
+    context.database.index(IndexId(oid)).map(|(table, at)| (table.as_ref(), &table.indexes[at]))
 }
 
 fn pg_get_indexdef(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {

@@ -2,7 +2,7 @@
 
 use super::context::CatalogContext;
 use super::functions::{Arguments, Body, Returns, Value, int, oid, text};
-use quiver_base::Result;
+use quiver_base::{IndexId, Result};
 use quiver_cluster::{Index, IndexMethod};
 
 /// Functions about properties of indexes.
@@ -29,7 +29,7 @@ pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
 
 fn index<'a>(context: &'a CatalogContext, args: Arguments<'_>) -> Option<&'a Index> {
     let oid = oid(args, 0)?;
-    context.tables().find_map(|table| table.indexes.iter().find(|index| index.id.0 == oid))
+    context.database.index(IndexId(oid)).map(|(table, at)| &table.indexes[at])
 }
 
 fn column_has_property(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {

@@ -96,7 +96,7 @@ fn push_column(
         _ => Cell::Null,
     };
     let yes_no = |it: bool| if it { "YES" } else { "NO" };
-    let table = context.tables().find(|table| table.schema == schema && table.name == relation);
+    let table = context.database.table_named(schema, relation);
     let generated = column.generated.as_ref().zip(table);
     let generated = generated.map(|(sql, table)| expression_text(table, sql, false));
     let domain = column.domain.and_then(|domain| context.database.domains.get(&domain));

@@ -2,7 +2,7 @@
 
 use super::context::CatalogContext;
 use super::{enum_types, row_types};
-use quiver_base::{Error, INFORMATION_SCHEMA, Result, SqlState, SqlType};
+use quiver_base::{Error, INFORMATION_SCHEMA, IndexId, Result, SqlState, SqlType, TableId};
 pub(super) use quiver_functions::quote_ident;
 use quiver_types::catalog::{PG_CATALOG, fixed};
 use quiver_types::oids;
@@ -70,25 +70,8 @@ fn fixed_relations() -> &'static HashMap<(u32, String), u32> {
 
 /// The relation (table, index, sequence, system relation) with this name in a schema.
 pub(super) fn relation_in(context: &CatalogContext, schema: u32, name: &str) -> Option<u32> {
-    for table in context.tables() {
-        if table.schema == schema {
-            if table.name == name {
-                return Some(table.id.0);
-            }
-            if let Some(index) = table.indexes.iter().find(|index| index.name == name) {
-                return Some(index.id.0);
-            }
-        }
-    }
-    let mut sequences = context.database.sequences.values();
-    if let Some(sequence) = sequences.find(|it| it.schema == schema && it.name == name) {
-        return Some(sequence.id.0);
-    }
-    let mut views = context.database.views.values();
-    if let Some(view) = views.find(|it| it.schema == schema && it.name == name) {
-        return Some(view.id.0);
-    }
-    fixed_relations().get(&(schema, name.to_owned())).copied()
+    let own = context.database.relation_named(schema, name);
+    own.or_else(|| fixed_relations().get(&(schema, name.to_owned())).copied())
 }
 
 /// `text::regclass`: an oid in digits, or a relation's name. `None` if there is none.
@@ -100,7 +83,7 @@ pub(super) fn regclass(context: &CatalogContext, text: &str) -> Result<Option<u3
     Ok(match parts.as_slice() {
         [name] => context.search_path().into_iter().find_map(|schema| relation_in(context, schema, name)),
         [.., schema, name] => {
-            let schema = context.database.schemas.values().find(|it| it.name == *schema);
+            let schema = context.database.schema_named(schema);
             schema.and_then(|schema| relation_in(context, schema.id, name))
         }
         [] => None,
@@ -109,18 +92,16 @@ pub(super) fn regclass(context: &CatalogContext, text: &str) -> Result<Option<u3
 
 /// A relation's schema and name.
 pub(super) fn relation(context: &CatalogContext, oid: u32) -> Option<(u32, String)> {
-    for table in context.tables() {
-        if table.id.0 == oid {
-            return Some((table.schema, table.name.clone()));
-        }
-        if let Some(index) = table.indexes.iter().find(|index| index.id.0 == oid) {
-            return Some((table.schema, index.name.clone()));
-        }
+    if let Some(table) = context.database.tables.get(&TableId(oid)) {
+        return Some((table.schema, table.name.clone()));
     }
-    if let Some(sequence) = context.database.sequences.values().find(|it| it.id.0 == oid) {
+    if let Some((table, at)) = context.database.index(IndexId(oid)) {
+        return Some((table.schema, table.indexes[at].name.clone()));
+    }
+    if let Some(sequence) = context.database.sequences.get(&TableId(oid)) {
         return Some((sequence.schema, sequence.name.clone()));
     }
-    if let Some(view) = context.database.views.values().find(|it| it.id.0 == oid) {
+    if let Some(view) = context.database.views.get(&TableId(oid)) {
         return Some((view.schema, view.name.clone()));
     }
     let ((schema, name), _) = fixed_relations().iter().find(|(_, fixed)| **fixed == oid)?;

@@ -192,6 +192,9 @@ fn drop_defaults(
     cascade: bool,
 ) -> Result<()> {
     let database = ctx.txn.database();
+    if !database.sequences.values().any(|sequence| goes(sequence)) {
+        return Ok(());
+    }
     let used = |column: &Column| {
         let id = column.default.as_ref()?.sequence?;
         database.sequences.get(&id).filter(|sequence| goes(sequence))

@@ -63,9 +63,7 @@ pub(super) fn new_owner(ctx: &StatementContext<'_>, owner: &Owner) -> Result<u32
 /// A schema by name; 3F000.
 pub(super) fn schema(database: &Database, name: &str) -> Result<Arc<Schema>> {
     database
-        .schemas
-        .values()
-        .find(|schema| schema.name == name)
+        .schema_named(name)
         .cloned()
         .ok_or_else(|| Error::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist")))
 }
@@ -146,36 +144,26 @@ pub(super) fn check_row_type(database: &Database, schema: u32, name: &str) -> Re
 /// A sequence by name.
 pub(super) fn sequence(ctx: &StatementContext<'_>, name: &RelationName) -> Option<Arc<Sequence>> {
     let database = ctx.txn.database();
-    schemas(ctx, name).into_iter().find_map(|schema| {
-        database.sequences.values().find(|found| found.schema == schema && found.name == name.name).cloned()
-    })
+    schemas(ctx, name).into_iter().find_map(|schema| database.sequence_named(schema, &name.name).cloned())
 }
 
 /// A view by name.
 pub(super) fn view(ctx: &StatementContext<'_>, name: &RelationName) -> Option<Arc<View>> {
     let database = ctx.txn.database();
-    schemas(ctx, name).into_iter().find_map(|schema| {
-        database.views.values().find(|found| found.schema == schema && found.name == name.name).cloned()
-    })
+    schemas(ctx, name).into_iter().find_map(|schema| database.view_named(schema, &name.name).cloned())
 }
 
 /// An index by name, with its table.
 pub(super) fn index(ctx: &StatementContext<'_>, name: &RelationName) -> Option<(Arc<Table>, usize)> {
     let database = ctx.txn.database();
     schemas(ctx, name).into_iter().find_map(|schema| {
-        database.tables.values().filter(|table| table.schema == schema).find_map(|table| {
-            let position = table.indexes.iter().position(|index| index.name == name.name)?;
-            Some((table.clone(), position))
-        })
+        database.index_named(schema, &name.name).map(|(table, position)| (table.clone(), position))
     })
 }
 
 /// Whether a name of the schema is taken by a table, index, sequence or view.
 pub(super) fn is_taken(database: &Database, schema: u32, name: &str) -> bool {
-    database.tables.values().any(|table| {
-        table.schema == schema && (table.name == name || table.indexes.iter().any(|index| index.name == name))
-    }) || database.sequences.values().any(|sequence| sequence.schema == schema && sequence.name == name)
-        || database.views.values().any(|view| view.schema == schema && view.name == name)
+    database.relation_named(schema, name).is_some()
 }
 
 /// `table_column_suffix`, shortened and numbered until nobody has it.

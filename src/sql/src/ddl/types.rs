@@ -66,8 +66,7 @@ pub(super) fn spelled(schema: &str, name: &str) -> String {
 
 /// 42710 if a type has the name: also that of a relation's rows.
 pub(super) fn check_free(database: &Database, schema: u32, name: &str) -> Result<()> {
-    let of_rows = database.tables.values().any(|it| it.schema == schema && it.name == name)
-        || database.views.values().any(|it| it.schema == schema && it.name == name);
+    let of_rows = database.table_named(schema, name).is_some() || database.view_named(schema, name).is_some();
     if of_rows || is_type(database, schema, name) {
         return Err(Error::new(SqlState::DUPLICATE_OBJECT, format!("type \"{name}\" already exists")));
     }

@@ -349,9 +349,9 @@ pub(crate) fn new_value(
 
 /// The call that gives an identity column its next value.
 fn next_of_identity(binder: &Binder, sequence: Option<TableId>) -> Result<ast::Expr> {
-    let found = binder.database.sequences.values().find(|it| Some(it.id) == sequence);
+    let found = sequence.and_then(|id| binder.database.sequences.get(&id));
     let found = found.ok_or_else(|| Error::internal("an identity column without its sequence"))?;
-    let schema = binder.database.schemas.values().find(|it| it.id == found.schema);
+    let schema = binder.database.schemas.get(&found.schema);
     let schema = schema.ok_or_else(|| Error::internal("a sequence without its schema"))?;
     let name = format!("{}.{}", quote_ident(&schema.name), quote_ident(&found.name));
     parse_expression(&format!("nextval('{}'::regclass)", name.replace('\'', "''")))

@@ -19,10 +19,7 @@ impl FunctionContext {
             [schema, name] => (Some(schema.clone()), name.clone()),
             _ => return Err(no_relation(text)),
         };
-        let find = |schema: &str| {
-            let id = self.database.schemas.values().find(|found| found.name == schema)?.id;
-            self.database.sequences.values().find(|sequence| sequence.schema == id && sequence.name == name)
-        };
+        let find = |schema: &str| self.database.sequence_named(self.database.schema_named(schema)?.id, &name);
         let found = match &schema {
             Some(schema) => find(schema),
             None => self.search_path.iter().find_map(|schema| find(schema)),

@@ -65,7 +65,7 @@ const CANCEL_STEP: Duration = Duration::from_millis(20);
 impl FunctionContext {
     /// Schemas of the search path that exist.
     fn schemas(&self) -> Vec<String> {
-        let exists = |name: &String| self.database.schemas.values().any(|schema| schema.name == *name);
+        let exists = |name: &String| self.database.schema_named(name).is_some();
         self.search_path.iter().filter(|name| exists(name)).cloned().collect()
     }
 }

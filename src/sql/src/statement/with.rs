@@ -182,7 +182,7 @@ fn name_whole(binder: &Binder, factor: &mut TableWithJoins, with: &With) -> Resu
         return Ok(());
     }
     let (table, _) = target_of(binder, &name)?;
-    let schema = binder.database.schemas.values().find(|schema| schema.id == table.schema);
+    let schema = binder.database.schemas.get(&table.schema);
     let schema = schema.ok_or_else(|| Error::internal("a table without its schema"))?;
     *written = ObjectName::from(vec![Ident::with_quote('"', &schema.name), ident.clone()]);
     let own = || TableAlias { explicit: true, name: ident.clone(), columns: Vec::new(), at: None };

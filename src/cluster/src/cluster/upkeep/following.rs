@@ -1,7 +1,7 @@
 //! What a node does for its copy of the data, so that it can take over at any moment: it has every object that the manifests name, none that
 //! they do not, and graphs over the rows that are in memory only.
 
-use super::{FULL_ROUND, Upkeep};
+use super::Upkeep;
 use crate::cluster::Cluster;
 use crate::data::DataGroup;
 use crate::nodes::ask::Answer;
@@ -12,6 +12,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
+/// Between looks at the objects of the shards that have changed.
+const MIRROR_ROUND: Duration = Duration::from_secs(1);
 /// Between looks at all objects on this node's disk.
 const DISK_ROUND: Duration = Duration::from_secs(600);
 /// The same after one that has failed: the leader may not have been there to say what it needs.
@@ -20,40 +22,18 @@ const DISK_AGAIN: Duration = Duration::from_secs(10);
 const NAMES_MAX: usize = 1_000;
 
 impl Upkeep {
-    /// One round of a node that does not lead.
-    pub(super) fn follow(self: &Arc<Self>, cluster: &Arc<Cluster>) {
-        let catalog = cluster.catalog();
-        for group in cluster.data.values() {
-            let seen = self.look_at(cluster, group);
-            if self.is_idle(group.id, seen) {
-                continue;
-            }
-            let mut found = false;
-            for database in catalog.databases.values().filter(|database| database.group == group.id) {
-                for table in database.tables.values() {
-                    for place in cluster.places_of(database.id, group, table) {
-                        found |= self.start_pending(cluster, group, place);
-                    }
-                }
-            }
-            if !found {
-                self.state.lock().idle_at.insert(group.id, seen);
-            }
-        }
-        self.mirror(cluster);
-    }
-
     /// Looks after the objects of this node, if it is time to.
-    pub(super) fn mirror(self: &Arc<Self>, cluster: &Arc<Cluster>) {
-        let serves = cluster.is_serving();
+    pub(super) fn mirror(self: &Arc<Self>, cluster: &Arc<Cluster>, serves: bool) {
         if self.state.lock().mirrored_as.replace(serves) != Some(serves) {
             // Who leads leaves other things to be done than who follows.
             cluster.data.values().for_each(|group| group.note_changed());
         }
         if serves && !cluster.objects().has_copies() {
+            // The leader has deleted the objects of the shards that it dropped. Their rows in memory go here.
+            cluster.data.values().for_each(|group| drop(group.take_dropped()));
             return;
         }
-        let is_due = |last: &Instant| last.elapsed() >= FULL_ROUND;
+        let is_due = |last: &Instant| last.elapsed() >= MIRROR_ROUND;
         if !self.state.lock().mirrored_at.as_ref().is_none_or(is_due) {
             return;
         }
@@ -149,7 +129,7 @@ impl Cluster {
     }
 
     fn shard(&self, id: ShardId) -> Option<Arc<Shard>> {
-        self.data.values().find_map(|group| group.shard(id))
+        self.locate(id).map(|(_, shard)| shard)
     }
 
     /// Fetches objects whose files have vanished. On a node that follows, also deletes those that neither it nor the leader needs: what came here and was

@@ -195,6 +195,7 @@ impl Upkeep {
             }
             upkeep.state.lock().running.retain(|other| other.id != running.id);
             drop(permit);
+            group.changes.note(place.shard.id());
             upkeep.ended.send_modify(|count| *count += 1);
             upkeep.wake();
             result

@@ -18,11 +18,16 @@ use std::time::{Duration, Instant};
 const SWEEP_AGAIN: Duration = Duration::from_secs(60);
 
 impl Upkeep {
-    /// Drops orphans whose last readers have gone. Run again after a restart, it finds what was left.
-    pub(super) async fn drop_orphans(&self, cluster: &Cluster, group: &Arc<DataGroup>) {
+    /// Drops those of the `unowned` shards that are orphans and whose last readers have gone.
+    pub(super) async fn drop_orphans(
+        &self,
+        cluster: &Cluster,
+        group: &Arc<DataGroup>,
+        unowned: Vec<Arc<Shard>>,
+    ) {
         // What is an orphan to this leader may be in use by the next.
         let Ok(term) = group.leader_term() else { return };
-        let orphans = self.ripe_orphans(cluster, group);
+        let orphans = self.ripe_orphans(cluster, group, unowned);
         if orphans.is_empty() {
             return;
         }
@@ -67,19 +72,21 @@ impl Upkeep {
         }));
     }
 
-    fn ripe_orphans(&self, cluster: &Cluster, group: &Arc<DataGroup>) -> Vec<Arc<Shard>> {
-        let shards = group.shards();
+    fn ripe_orphans(
+        &self,
+        cluster: &Cluster,
+        group: &Arc<DataGroup>,
+        shards: Vec<Arc<Shard>>,
+    ) -> Vec<Arc<Shard>> {
         let unresolved = group.unresolved();
         // Read last: a shard that is in use and in no unfinished transaction is in a catalog that is as new as this one.
         let catalog = cluster.catalog();
         let written: HashSet<ShardId> =
             unresolved.values().flat_map(|txn| txn.shards.iter().copied()).collect();
-        let tables = catalog.databases.values().flat_map(|database| database.tables.values());
-        let named: HashSet<ShardId> = tables.flat_map(|table| table.shards.iter().copied()).collect();
         let is_orphan = |shard: &Arc<Shard>| {
             let id = shard.id();
             // Ids that the catalog has not given out yet belong to a transaction that is about to commit.
-            id.0 < catalog.next_shard && !named.contains(&id) && !written.contains(&id)
+            id.0 < catalog.next_shard && catalog.owner_of(id).is_none() && !written.contains(&id)
         };
         let mut ripe: Vec<Arc<Shard>> = shards.into_iter().filter(is_orphan).collect();
         ripe.retain(|shard| self.has_no_readers(group, shard.id()));

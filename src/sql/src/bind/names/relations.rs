@@ -51,10 +51,7 @@ pub(crate) fn find_table<'a>(
     path: &[String],
     name: &RelationName,
 ) -> Option<&'a Arc<Table>> {
-    let in_schema = |schema: &str| {
-        let id = database.schemas.values().find(|found| found.name == schema)?.id;
-        database.tables.values().find(|table| table.schema == id && table.name == name.name)
-    };
+    let in_schema = |schema: &str| database.table_named(database.schema_named(schema)?.id, &name.name);
     match &name.schema {
         Some(schema) => in_schema(schema),
         None => path.iter().find_map(|schema| in_schema(schema)),
@@ -67,10 +64,7 @@ pub(crate) fn find_view<'a>(
     path: &[String],
     name: &RelationName,
 ) -> Option<&'a Arc<View>> {
-    let in_schema = |schema: &str| {
-        let id = database.schemas.values().find(|found| found.name == schema)?.id;
-        database.views.values().find(|view| view.schema == id && view.name == name.name)
-    };
+    let in_schema = |schema: &str| database.view_named(database.schema_named(schema)?.id, &name.name);
     match &name.schema {
         Some(schema) => in_schema(schema),
         None => path.iter().find_map(|schema| in_schema(schema)),

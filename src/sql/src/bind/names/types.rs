@@ -110,7 +110,7 @@ pub(crate) fn find_type<'a>(
     name: &RelationName,
 ) -> Option<&'a Arc<UserType>> {
     let in_schema = |schema: &String| {
-        let id = database.schemas.values().find(|found| found.name == *schema)?.id;
+        let id = database.schema_named(schema)?.id;
         database.types.values().find(|ty| ty.schema == id && ty.name == name.name)
     };
     match &name.schema {
@@ -127,7 +127,7 @@ pub(crate) fn find_domain<'a>(
     name: &RelationName,
 ) -> Option<&'a Arc<Domain>> {
     let in_schema = |schema: &String| {
-        let id = database.schemas.values().find(|found| found.name == *schema)?.id;
+        let id = database.schema_named(schema)?.id;
         database.domains.values().find(|domain| domain.schema == id && domain.name == name.name)
     };
     match &name.schema {

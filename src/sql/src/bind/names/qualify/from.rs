@@ -222,7 +222,7 @@ impl Binder {
                 return stored.is_some_and(|it| it.schema.as_deref().unwrap_or("pg_catalog") == schema);
             }
         };
-        self.database.schemas.values().any(|it| it.id == id && it.name == schema)
+        self.database.schemas.get(&id).is_some_and(|it| it.name == schema)
     }
 }
 

@@ -1,0 +1,245 @@
+//! The look at the shards that are on the agenda: starts the jobs that they need, finds their garbage, and decides when each needs another look.
+
+use super::Upkeep;
+use super::agenda::Again;
+use super::jobs::Place;
+use crate::Catalog;
+use crate::cluster::Cluster;
+use crate::data::DataGroup;
+use quiver_base::ShardId;
+use quiver_storage::{Job, JobKind, Shard};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+/// Rows in memory of one group, at most, in shards that are full: a checkpoint holds them all.
+const UNFLUSHED_SHARDS: usize = 16;
+
+/// A shard and the group that has it.
+type Located = (Arc<DataGroup>, Arc<Shard>);
+
+impl Upkeep {
+    /// One round of a node that leads: starts what shards need, as far as there are threads, and removes what nobody needs.
+    pub(super) async fn schedule(self: &Arc<Self>, cluster: &Arc<Cluster>) {
+        let (garbage, unowned) = self.look_at_due(cluster, true);
+        self.collect_garbage(cluster, garbage);
+        // What large transactions have staged for tables that only they know.
+        let uncommitted: Vec<_> = cluster.live_staged.lock().values().flatten().cloned().collect();
+        for group in cluster.data.values() {
+            for (database, table) in &uncommitted {
+                for place in cluster.places_of(*database, group, table) {
+                    self.start_pending(cluster, group, place);
+                }
+            }
+            let own = unowned.iter().filter(|(of, _)| of.id == group.id);
+            self.drop_orphans(cluster, group, own.map(|(_, shard)| shard.clone()).collect()).await;
+        }
+        let unflushed = self.agenda.lock().unflushed.of_fullest_group();
+        let is_full = unflushed as usize > UNFLUSHED_SHARDS * cluster.config.storage.memtable_bytes_max;
+        if self.pressure.swap(false, Ordering::AcqRel) || is_full {
+            self.flush_largest(cluster);
+        }
+    }
+
+    /// Looks at the shards that are due. If this node `leads`, returns those that may have garbage, and those that belong to no table.
+    pub(super) fn look_at_due(
+        self: &Arc<Self>,
+        cluster: &Arc<Cluster>,
+        leads: bool,
+    ) -> (Vec<Located>, Vec<Located>) {
+        let due = self.agenda.lock().due(cluster);
+        // The catalog is read afterwards, so that it has every change that has put a shard on the agenda by then.
+        let (begun, catalog) = (Instant::now(), cluster.catalog());
+        let (mut garbage, mut unowned) = (Vec::new(), Vec::new());
+        for id in due {
+            let mut again = Again::Never;
+            if let Some((group, shard)) = cluster.locate(id) {
+                if catalog.owner_of(id).is_some() {
+                    again = self.look_at(cluster, &catalog, &group, &shard);
+                } else if leads {
+                    // A shard with a newer id waits for the end of the transaction that made it.
+                    again = if id.0 < catalog.next_shard { Again::NextRound } else { Again::AfterPause };
+                    unowned.push((group.clone(), shard.clone()));
+                }
+                if leads && shard.may_have_garbage() {
+                    again = if again == Again::Never { Again::AfterPause } else { again };
+                    garbage.push((group, shard));
+                }
+            }
+            self.agenda.lock().looked_at(id, begun, again);
+        }
+        (garbage, unowned)
+    }
+
+    /// Starts the job that a table's shard needs most.
+    fn look_at(
+        self: &Arc<Self>,
+        cluster: &Arc<Cluster>,
+        catalog: &Catalog,
+        group: &Arc<DataGroup>,
+        shard: &Arc<Shard>,
+    ) -> Again {
+        if shard.is_too_small_for_jobs() {
+            return Again::Never;
+        }
+        let Some(place) = cluster.place_of(catalog, shard.clone()) else { return Again::Never };
+        let oldest = group.leases.oldest(|| group.last_commit());
+        // Asked first: a shard that comes to rest during the look may need what it did not need before.
+        let is_at_rest = shard.is_at_rest(oldest) && !self.state.lock().awaited.contains_key(&shard.id());
+        let layout = place.layout.clone();
+        if self.start_pending(cluster, group, place)
+            && shard.pending_work(&layout, &[], &[], oldest).is_some()
+        {
+            return Again::NextRound;
+        }
+        if is_at_rest { Again::Never } else { Again::AfterPause }
+    }
+
+    /// Deletes objects that have left the manifests, and those of aborted transactions and of jobs that a crash cut off. If an earlier collection
+    /// still runs, the shards wait for their next look.
+    fn collect_garbage(&self, cluster: &Arc<Cluster>, shards: Vec<Located>) {
+        if shards.is_empty() {
+            return;
+        }
+        let Ok(turn) = self.sweeping.clone().try_acquire_owned() else { return };
+        let cluster = cluster.clone();
+        drop(tokio::task::spawn_blocking(move || {
+            for (group, shard) in shards.iter().filter(|(_, shard)| !cluster.awaits_objects(shard)) {
+                if let Err(error) = shard.collect_garbage(&|| cluster.confirm_lead(group)) {
+                    tracing::warn!(shard = %shard.id(), %error, "objects that nobody needs are still there");
+                }
+            }
+            drop(turn);
+        }));
+    }
+
+    /// The shard with the most rows in memory gives them up.
+    fn flush_largest(self: &Arc<Self>, cluster: &Arc<Cluster>) {
+        let catalog = cluster.catalog();
+        let largest = self.agenda.lock().unflushed.largest().find(|id| catalog.owner_of(*id).is_some());
+        let Some((group, shard)) = largest.and_then(|id| cluster.locate(id)) else { return };
+        let Some(place) = cluster.place_of(&catalog, shard) else { return };
+        self.hurry(&place.shard);
+        // Beside a flush that was stopped just now: else that would begin anew first.
+        let flush = |running: &[Job], _| {
+            let flushing = running.iter().any(|job| job.kind == JobKind::Flush);
+            if flushing { None } else { place.shard.flush_job() }
+        };
+        if let Some(job) = self.claim(&place, flush) {
+            drop(self.spawn(cluster, &group, place, job, None));
+        }
+    }
+}
+
+impl Cluster {
+    pub(super) fn locate(&self, id: ShardId) -> Option<Located> {
+        self.data.values().find_map(|group| group.shard(id).map(|shard| (group.clone(), shard)))
+    }
+
+    fn place_of(&self, catalog: &Catalog, shard: Arc<Shard>) -> Option<Place> {
+        let (database, table) = catalog.owner_of(shard.id())?;
+        Some(Place { database, table: table.id, shard, layout: self.layouts.of(table) })
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use crate::tests::{Node, batch, create};
+    use crate::{CatalogEdit, ConflictMode, Table};
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    const TABLES: usize = 300;
+    /// The patrol, and the few shards that a test changes.
+    const LOOKS_MAX: usize = 12;
+
+    async fn until(mut done: impl FnMut() -> bool) {
+        for _ in 0..6_000 {
+            if done() {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        panic!("it did not happen");
+    }
+
+    /// A node with many tables of one row each, once its agenda is empty.
+    async fn with_many_tables() -> (Node, Vec<Arc<Table>>) {
+        let node = Node::with(|config| config.storage.memtable_bytes_max = 50_000).await;
+        let mut txn = node.begin().await;
+        let mut tables = Vec::new();
+        for number in 0..TABLES {
+            let table = create(&mut txn, &format!("t{number}"), 1).await;
+            txn.insert(&table, &batch(&[(0, "a")]), ConflictMode::Error).await.unwrap();
+            tables.push(table);
+        }
+        txn.commit().await.unwrap();
+        at_rest(&node).await;
+        node.cluster.upkeep.agenda.lock().looks.clear();
+        (node, tables)
+    }
+
+    async fn at_rest(node: &Node) {
+        until(|| {
+            let mut agenda = node.cluster.upkeep.agenda.lock();
+            agenda.catch_up(&node.cluster);
+            agenda.len() == 0
+        })
+        .await;
+    }
+
+    fn most_looks(node: &Node) -> usize {
+        node.cluster.upkeep.agenda.lock().looks.iter().copied().max().unwrap()
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn rounds_look_only_at_shards_that_are_written() {
+        let (node, tables) = with_many_tables().await;
+        let (table, words) = (&tables[TABLES - 1], "words ".repeat(1_000));
+        for key in 1..20 {
+            node.insert(table, &[(key, &words)]).await.unwrap();
+        }
+        until(|| node.cluster.table_stats(table).shards[0].segments > 0).await;
+        at_rest(&node).await;
+        assert!(most_looks(&node) <= LOOKS_MAX, "{}", most_looks(&node));
+        let in_memory: u64 = node.cluster.shards().iter().map(|shard| shard.stats().memtable_bytes).sum();
+        assert_eq!(node.cluster.upkeep.agenda.lock().unflushed.total(), in_memory);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_change_of_the_catalog_concerns_only_the_shards_of_its_tables() {
+        let (node, tables) = with_many_tables().await;
+        let before = node.cluster.upkeep.agenda.lock().unflushed.total();
+        node.table("another").await;
+        let mut txn = node.begin().await;
+        txn.edit(vec![CatalogEdit::DropTable(node.database(), tables[TABLES - 1].id)]).await.unwrap();
+        txn.commit().await.unwrap();
+        until(|| node.cluster.shards().len() == TABLES - 1).await;
+        at_rest(&node).await;
+        assert!(most_looks(&node) <= LOOKS_MAX, "{}", most_looks(&node));
+        assert_eq!(node.cluster.upkeep.agenda.lock().unflushed.total(), before - before / TABLES as u64);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_shard_stays_on_the_agenda_while_a_reader_holds_back_its_work() {
+        let node = Node::new().await;
+        let table = node.table("t").await;
+        node.insert(&table, &[(1, "a"), (2, "b")]).await.unwrap();
+        node.cluster.compact(node.database(), table.id, false).await.unwrap();
+        let reader = node.begin().await;
+        let mut txn = node.begin().await;
+        let row = txn.row(&table, 1);
+        txn.lock_rows(&table, &[row], crate::RowLock::Exclusive).await.unwrap();
+        txn.delete(&table, &[row]).await.unwrap();
+        txn.commit().await.unwrap();
+        let (_, shard) = node.cluster.locate(table.shards[0]).unwrap();
+        let group = node.cluster.data_group(reader.database().group);
+        until(|| shard.is_at_rest(group.last_commit())).await;
+        assert!(!shard.is_at_rest(group.leases.oldest(|| group.last_commit())));
+        assert_eq!(node.cluster.upkeep.agenda.lock().len(), 1);
+        drop(reader);
+        at_rest(&node).await;
+        assert_eq!(shard.stats().tombstones, 0, "the segment was written anew");
+    }
+}

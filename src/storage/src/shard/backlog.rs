@@ -1,0 +1,31 @@
+//! Whether a shard can still need background work, so that a scheduler may leave it alone until it changes.
+
+use super::Shard;
+use crate::policy::Pace;
+use quiver_base::Timestamp;
+
+impl Shard {
+    /// Whether no job is worth doing under any layout: all rows are in memory, and they are too few for a flush or a graph.
+    pub fn is_too_small_for_jobs(&self) -> bool {
+        let (version, options) = (self.version(), &self.env.options);
+        version.segments.is_empty()
+            && version.staged.is_empty()
+            && version.memtable.rows() < options.index_rows_min
+            && version.memtable.bytes() < options.memtable_bytes_max
+    }
+
+    /// Whether neither the passing of time nor the end of a read changes what [`Shard::pending_work`] finds: nothing was written for a while, and
+    /// every reader sees all deletes.
+    pub fn is_at_rest(&self, oldest_read_ts: Timestamp) -> bool {
+        let version = self.version();
+        let mut deletes = version.segments.iter().map(|sealed| &sealed.deletes);
+        self.pace() == Pace::Settled
+            && deletes.all(|deletes| deletes.settled_by(oldest_read_ts) == deletes.len())
+    }
+
+    /// Whether [`Shard::collect_garbage`] has anything to do, now or when readers have ended.
+    pub fn may_have_garbage(&self) -> bool {
+        let local = self.local.lock();
+        local.to_sweep || !local.retired.is_empty()
+    }
+}
