@@ -25,7 +25,7 @@ pub use ids::{
 pub use interrupts::{
     InterruptFlag, InterruptPace, Interruptible, check_interrupts, interrupt_flag, interruptible,
 };
-pub use memory::{MemoryBudget, Reservation};
+pub use memory::{MemoryBudget, MemoryQuota, Reservation};
 pub use records::RecordType;
 pub use scheduling::{Turns, allow_blocking, may_block, take_turns, yield_to_others};
 pub use types::{FIELD_ID_KEY, SQL_TYPE_KEY, SqlType, stored as stored_type};

@@ -228,6 +228,12 @@ impl Cluster {
         self.meta.catalog()
     }
 
+    /// The version of [`Cluster::catalog`], without taking a lock.
+    #[inline]
+    pub fn catalog_version(&self) -> u64 {
+        self.meta.catalog_version.load(Ordering::Acquire)
+    }
+
     /// How many data groups there are: see [`Catalog::least_used_group`].
     pub fn data_groups(&self) -> u16 {
         self.data.len() as u16

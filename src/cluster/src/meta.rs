@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::{Notify, watch};
 
 use crate::oracle::Oracle;
@@ -38,6 +38,8 @@ pub(crate) struct MetaView {
 #[derive(Debug)]
 pub(crate) struct MetaGroup {
     view: RwLock<MetaView>,
+    /// The version of the view's catalog, for those who ask with every statement.
+    pub(crate) catalog_version: AtomicU64,
     /// The last catalogs, the newest at the end: a statement on a node that follows may read an older one.
     recent: Mutex<VecDeque<Arc<Catalog>>>,
     /// Told whenever an entry was applied.
@@ -73,6 +75,7 @@ impl MetaGroup {
     pub(crate) fn new(oracle: Arc<Oracle>) -> Arc<MetaGroup> {
         Arc::new(MetaGroup {
             view: RwLock::default(),
+            catalog_version: AtomicU64::new(0),
             recent: Mutex::default(),
             applied: Notify::new(),
             changes: Changes::default(),
@@ -248,6 +251,7 @@ impl MetaMachine {
             members: self.state.members.clone(),
             backup_places: self.state.backup_places.clone(),
         };
+        self.group.catalog_version.store(catalog.version, Ordering::Release);
         self.group.applied.notify_waiters();
     }
 }

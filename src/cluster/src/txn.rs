@@ -22,7 +22,8 @@ use crate::{Catalog, CatalogEdit, Database, ReadView, Table};
 use buffer::Buffer;
 use own_keys::OwnKeys;
 use quiver_base::{
-    DatabaseId, Error, GroupId, IndexId, Reservation, Result, RowId, ShardId, SqlState, Term, TxnId,
+    DatabaseId, Error, GroupId, IndexId, MemoryBudget, Reservation, Result, RowId, ShardId, SqlState, Term,
+    TxnId,
 };
 use quiver_storage::TableLayout;
 use std::any::Any;
@@ -233,6 +234,11 @@ impl Txn {
             lock_memory,
             kept: Vec::new(),
         }
+    }
+
+    /// Reserves its rows and locks from `memory` in place of the node's. Call it before the first statement.
+    pub fn reserve_from(&mut self, memory: &Arc<MemoryBudget>) {
+        (self.memory, self.lock_memory) = (memory.empty(), memory.empty());
     }
 
     /// Takes the snapshot that the next statement reads: a new one under READ COMMITTED, the first again otherwise.

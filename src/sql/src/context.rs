@@ -6,7 +6,7 @@ use crate::notice::Notice;
 use crate::settings::Settings;
 use arrow::array::RecordBatch;
 use datafusion::scalar::ScalarValue;
-use quiver_base::Reservation;
+use quiver_base::{MemoryBudget, Reservation};
 use quiver_cluster::{Cluster, ReadView, RowRef, Txn};
 use quiver_exec::Engine;
 use std::collections::HashSet;
@@ -20,6 +20,8 @@ pub(crate) struct StatementContext<'a> {
     pub cluster: &'a Arc<Cluster>,
     /// The planner and executor.
     pub engine: &'a Arc<Engine>,
+    /// What it reserves memory from, within its session's quotas.
+    pub memory: &'a Arc<MemoryBudget>,
     /// The session's transaction, or the statement's own.
     pub txn: &'a mut Txn,
     /// Shared with the session: set_config writes here too.

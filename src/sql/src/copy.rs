@@ -61,7 +61,8 @@ async fn copy_in(
     };
     let binder = Binder::new(ctx, &[]);
     let positions = copied_columns(&table, columns)?;
-    let sink = CopyIn::new(&binder, table, positions, options, copy.selection.as_deref())?;
+    let sink =
+        CopyIn::new(&binder, table, positions, options, copy.selection.as_deref(), ctx.memory.empty())?;
     Ok(Outcome::CopyIn(Box::new(sink)))
 }
 

@@ -19,6 +19,7 @@ mod notice;
 mod outcome;
 mod parser;
 mod plan_cache;
+mod quotas;
 mod server;
 mod session;
 mod settings;

@@ -1,6 +1,7 @@
 //! One connection's state: who it is, its settings, its transaction, its prepared statements and portals. The life of a
 //! connection is in `serve`, of a query string in `simple`, of a message of the extended protocol in `extended`; both meet in `run`.
 
+mod admission;
 mod busy_poll;
 mod carried;
 mod constraints;
@@ -31,6 +32,7 @@ pub(crate) use guard::shut_down;
 use crate::backends::{Backends, Registered, SessionInfo};
 use crate::metrics::SqlMetrics;
 use crate::notice::{Notice, Severity};
+use crate::quotas::{Accounts, SessionQuotas};
 use crate::settings::{DEFINITIONS, Settings};
 use crate::stat_statements::Run;
 use crate::wire::backend;
@@ -46,7 +48,6 @@ use portal::Portal;
 use prepared::Statements;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{Cluster, Consistency, Cut, Reads};
-use quiver_exec::Engine;
 use std::sync::Arc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -57,8 +58,8 @@ use transaction::Transaction;
 pub(crate) struct Shared {
     /// The node.
     pub cluster: Arc<Cluster>,
-    /// The planner and executor.
-    pub engine: Arc<Engine>,
+    /// What sessions with quotas use, and the engines that all sessions plan and run with.
+    pub accounts: Accounts,
     /// All sessions.
     pub backends: Arc<Backends>,
     /// Counters.
@@ -104,6 +105,9 @@ pub(crate) struct Session {
     reads_newest: bool,
     /// The Bind message of the portal that runs, on such a node.
     executing: Option<Bytes>,
+    quotas: SessionQuotas,
+    /// Statements of the current message that were counted against the quotas.
+    counted_statements: usize,
 }
 
 impl Session {
@@ -119,6 +123,8 @@ impl Session {
         let statements = Arc::new(Statements::default());
         registered.info.show(&settings, statements.clone());
         Session {
+            quotas: shared.accounts.unread(),
+            counted_statements: 0,
             shared,
             info: registered.info.clone(),
             _registered: registered,

@@ -2,6 +2,7 @@
 
 mod carried;
 mod kind;
+mod quotas;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -9,6 +10,7 @@ mod value;
 
 pub(crate) use carried::CarriedSettings;
 pub(crate) use kind::{Definition, Effect, Kind};
+pub(crate) use quotas::{Holder, QuotaLimits, check_quota};
 pub(crate) use table::{DEFINITIONS, definition};
 
 use crate::wire::keepalive::{self, Limits};
@@ -56,6 +58,8 @@ struct State {
     read: OnceLock<Read>,
     /// What counts for the client's socket.
     limits: Limits,
+    /// The quotas of the role and of the database.
+    quotas: [QuotaLimits; 2],
 }
 
 /// Settings as statements use them.
@@ -168,7 +172,8 @@ impl Settings {
         if let Some(value) = state.limit(&lower) {
             return Ok(value);
         }
-        match (definition(&lower), state.current.get(&lower)) {
+        let quota = quotas::shown_quota(&state.quotas, &lower);
+        match (definition(&lower), quota.as_ref().or_else(|| state.current.get(&lower))) {
             (Some(definition), kept) => {
                 Ok(value::shown(definition, kept.map_or(definition.default, String::as_str)))
             }
@@ -182,6 +187,12 @@ impl Settings {
     pub(crate) fn described(&self, definition: &Definition) -> (String, String, &'static str) {
         let lower = definition.name.to_ascii_lowercase();
         let state = self.state.read();
+        if let Some(quota) =
+            quotas::shown_quota(&state.quotas, &lower).filter(|quota| quota != definition.default)
+        {
+            let source = if Holder::of_setting(&lower) == Some(Holder::Role) { "user" } else { "database" };
+            return (quota.clone(), quota, source);
+        }
         let (now, initial) = (state.current.get(&lower), state.initial.get(&lower));
         let source = match (now, initial) {
             (None, None) => "default",
@@ -271,6 +282,9 @@ impl Settings {
     }
 
     fn checked(&self, name: &str, value: &str) -> Result<String> {
+        if let Some(holder) = Holder::of_setting(name) {
+            return Err(holder.misplaced(name));
+        }
         match definition(name) {
             Some(Definition { effect: Effect::Fixed, name, .. }) => Err(cannot_change(name)),
             // SET ROLE and set_config know who may.

@@ -4,7 +4,7 @@ use super::database::database_named;
 use super::{actor, denied, name_of, put, role_named};
 use crate::context::StatementContext;
 use crate::parser::admin::{RoleSpec, SettingChange};
-use crate::settings::{SetScope, Settings};
+use crate::settings::{Holder, SetScope, Settings, check_quota};
 use quiver_base::{Error, Result};
 use quiver_cluster::{CatalogEdit, Database, DefaultSetting};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub(super) async fn of_role(
     if !actor.superuser && actor.id != role.id && !manages {
         return Err(denied("permission denied to alter role"));
     }
-    apply(ctx, &mut role.settings, database, change)?;
+    apply(ctx, Holder::Role, &mut role.settings, database, change)?;
     put(ctx, role).await?;
     Ok("ALTER ROLE")
 }
@@ -46,20 +46,24 @@ pub(super) async fn of_database(
     let found = database_named(ctx, name)?;
     super::database::require_owner(ctx, &found)?;
     let mut changed = Database::clone(&found);
-    apply(ctx, &mut changed.settings, 0, change)?;
+    apply(ctx, Holder::Database, &mut changed.settings, 0, change)?;
     ctx.txn.edit(vec![CatalogEdit::PutDatabase(Arc::new(changed))]).await?;
     Ok("ALTER DATABASE")
 }
 
 fn apply(
     ctx: &StatementContext<'_>,
+    holder: Holder,
     settings: &mut Vec<DefaultSetting>,
     database: u32,
     change: &SettingChange,
 ) -> Result<()> {
+    let is_superuser = actor(ctx).superuser;
     let (name, value) = match change {
         SettingChange::ResetAll => {
-            settings.retain(|setting| setting.database != database);
+            let stays =
+                |setting: &DefaultSetting| !is_superuser && Holder::of_setting(&setting.name).is_some();
+            settings.retain(|setting| setting.database != database || stays(setting));
             return Ok(());
         }
         SettingChange::Set(name, value) => (name, value.clone()),
@@ -67,10 +71,18 @@ fn apply(
         SettingChange::Reset(name) => (name, None),
     };
     let known = crate::settings::definition(name).map_or(name.as_str(), |definition| definition.name);
-    if let Some(value) = &value {
+    if let Some(of_quota) = Holder::of_setting(name) {
+        if !is_superuser {
+            return Err(denied(format!("permission denied to set parameter \"{known}\"")));
+        }
+        if of_quota != holder || database != 0 {
+            return Err(of_quota.misplaced(known));
+        }
+        value.iter().try_for_each(|value| check_quota(name, value))?;
+    } else if let Some(value) = &value {
         // Checked as a session of whoever asks would check it.
         let settings = Settings::new("");
-        settings.set_fixed("is_superuser", if actor(ctx).superuser { "on" } else { "off" });
+        settings.set_fixed("is_superuser", if is_superuser { "on" } else { "off" });
         settings.set(name, value, SetScope::Session)?;
     }
     let same =

@@ -37,8 +37,6 @@ use std::sync::atomic::AtomicBool;
 /// Plans one statement. Cheap to clone; clones share the types of parameters.
 #[derive(Clone)]
 pub(crate) struct Binder {
-    /// The node.
-    pub cluster: Arc<Cluster>,
     /// Plans and runs.
     pub engine: Arc<Engine>,
     /// DataFusion's side.
@@ -156,7 +154,6 @@ impl Binder {
         let mut planners: Vec<Arc<dyn ExprPlanner>> = vec![Arc::new(operators)];
         planners.extend(state.expr_planners().iter().cloned());
         Binder {
-            cluster: system.cluster.clone(),
             engine: engine.clone(),
             state,
             catalog: system.catalog.clone(),
@@ -185,7 +182,6 @@ impl Binder {
         let mut planners: Vec<Arc<dyn ExprPlanner>> = vec![Arc::new(operators)];
         planners.extend(self.state.expr_planners().iter().cloned());
         Binder {
-            cluster: self.cluster.clone(),
             engine: self.engine.clone(),
             state: self.state.clone(),
             catalog: self.catalog.clone(),

@@ -2,7 +2,7 @@
 
 use super::context::CatalogContext;
 use super::rows::{Cell, Rows};
-use crate::settings::{DEFINITIONS, Definition, Kind, definition};
+use crate::settings::{DEFINITIONS, Definition, Holder, Kind, definition};
 use quiver_types::catalog::fixed;
 
 /// pg_settings.
@@ -64,7 +64,7 @@ fn push_own_setting(context: &CatalogContext, definition: &Definition, rows: &mu
         ("unit", unit.into()),
         ("category", "Customized Options".into()),
         ("short_desc", definition.description.into()),
-        ("context", "user".into()),
+        ("context", if Holder::of_setting(definition.name).is_some() { "superuser" } else { "user" }.into()),
         ("vartype", vartype.into()),
         ("source", source.into()),
         ("min_val", least.as_deref().into()),

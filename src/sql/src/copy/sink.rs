@@ -84,6 +84,7 @@ impl CopyIn {
         positions: Vec<usize>,
         options: Options,
         selection: Option<&ast::Expr>,
+        memory: Reservation,
     ) -> Result<CopyIn> {
         let live = live_columns(&table);
         let types: Vec<SqlType> = positions.iter().map(|position| live[*position].ty.clone()).collect();
@@ -114,7 +115,7 @@ impl CopyIn {
             batch_bytes: 0,
             rows: 0,
             fields: Vec::new(),
-            memory: binder.cluster.memory().empty(),
+            memory,
         })
     }
 

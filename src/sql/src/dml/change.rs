@@ -367,7 +367,7 @@ pub(crate) async fn run_change(
     let mut attempt = 0;
     let (rows, batch, memory) = loop {
         let found = change.kept.rows(ctx, &change.plan, params, types).await?;
-        let mut held = Held::new(ctx.cluster.memory(), "rows to change");
+        let mut held = Held::new(ctx.memory, "rows to change");
         let schema = match &found {
             Rows::Stream(stream) => stream.schema(),
             Rows::Batches(batches) => batches
@@ -411,7 +411,7 @@ pub(crate) async fn run_change(
     let binder = LateBinder::new(ctx);
     let exprs = returning.prepare(Run { binder: &binder, params, types })?;
     let visible = change.visible_rows(&batch, columns)?;
-    let mut returned = Held::new(ctx.cluster.memory(), "rows of RETURNING");
+    let mut returned = Held::new(ctx.memory, "rows of RETURNING");
     returned.push(returning.evaluate(&exprs, &visible)?)?;
     drop(memory);
     Ok(rows_outcome(returning, returned, tag))

@@ -289,7 +289,7 @@ impl<'a> Writer<'a> {
             insert,
             run,
             returning,
-            returned: Held::new(ctx.cluster.memory(), "rows of RETURNING"),
+            returned: Held::new(ctx.memory, "rows of RETURNING"),
             written: super::conflict::Written::default(),
             rows: 0,
         })

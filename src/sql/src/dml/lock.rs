@@ -151,7 +151,7 @@ impl BoundLocking {
                 self.kept.rows(ctx, &self.plan, &values, &[types, &[SqlType::Int8]].concat()).await?
             }
         };
-        let mut held = Held::new(ctx.cluster.memory(), "rows to lock");
+        let mut held = Held::new(ctx.memory, "rows to lock");
         held.extend(rows).await?;
         Ok(held)
     }

@@ -6,6 +6,7 @@ use super::startup::{Started, start};
 use crate::backends::{Backends, Stop};
 use crate::index_compiler::Compiler;
 use crate::metrics::SqlMetrics;
+use crate::quotas::Accounts;
 use crate::session::{Shared, Talker};
 use crate::wire::backend;
 use crate::wire::client::Client;
@@ -106,8 +107,8 @@ impl SqlServer {
         Compiler::install(&cluster, &engine);
         let shared = Shared {
             backends: Backends::new(config.max_connections, hba, cluster.memory().empty()),
+            accounts: Accounts::new(&cluster, engine),
             cluster,
-            engine,
             metrics: Arc::new(SqlMetrics::default()),
             shutdown: CancellationToken::new(),
             processors: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),

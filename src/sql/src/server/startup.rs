@@ -5,7 +5,7 @@ use super::login::{admit, database_of};
 use super::passing::{Passed, pass_on};
 use crate::backends::Identity;
 use crate::session::{Follower, Session};
-use crate::settings::Settings;
+use crate::settings::{Holder, Settings};
 use crate::wire::backend;
 use crate::wire::client::Login;
 use crate::wire::connection::Connection;
@@ -314,7 +314,9 @@ fn settings_of(
         let all = role.into_iter().flat_map(|role| &role.settings);
         all.filter(move |setting| setting.database == database)
     };
-    for setting in database.settings.iter().chain(of_role(0)).chain(of_role(database.id.0)) {
+    let stored = database.settings.iter().chain(of_role(0)).chain(of_role(database.id.0));
+    // The session reads its quotas from the catalog itself.
+    for setting in stored.filter(|setting| Holder::of_setting(&setting.name).is_none()) {
         if let Err(error) = settings.set_initial(&setting.name, &setting.value) {
             tracing::warn!(%error, user = startup.user, "a stored setting was left out");
         }

@@ -498,7 +498,7 @@ impl Session {
             None => Keep::Window,
             Some(false) => Keep::Nothing,
         };
-        let memory = self.shared.cluster.memory().empty();
+        let memory = self.memory().empty();
         let state = PortalState::Scroll(ScrollRows::new(source, keep, memory));
         let portal = Portal {
             state,

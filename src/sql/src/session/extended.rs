@@ -258,6 +258,9 @@ impl Session {
     ) -> Result<()> {
         let analyzed = &prepared.analyzed;
         self.check_not_failed(&analyzed.parsed.statement)?;
+        if self.quotas.limits_rate() {
+            Box::pin(self.count_statement(&prepared.query)).await?;
+        }
         let alone = self.transaction.block != Block::Explicit;
         let step = Step { last: false, alone, query: portal.query.clone() };
         match &analyzed.parsed.statement {

@@ -131,6 +131,7 @@ impl Session {
 
     /// Has the leader go on with the last message, until the session can be here again.
     pub(super) async fn forward(&mut self, conn: &mut Connection) -> Flow {
+        self.uncount_statements();
         let message = conn.input.last_message();
         let forwarded = self.forward_message(conn, &message).await;
         match forwarded {

@@ -107,6 +107,14 @@ pub(super) fn placement(text: &str) -> Placement {
     }
 }
 
+/// The word that the first statement of a string begins with.
+pub(super) fn first_word(text: &str) -> Option<&str> {
+    Tokens(text).find_map(|token| match token {
+        Token::Word(word) => Some(word),
+        Token::Semicolon => None,
+    })
+}
+
 /// Words of a query string, without those in string constants and comments.
 struct Tokens<'a>(&'a str);
 

@@ -334,7 +334,7 @@ impl Session {
             match &mut portal.state {
                 PortalState::Scroll(rows) => rows.load(usize::MAX).await?,
                 PortalState::Rows { source, .. } => {
-                    let memory = self.shared.cluster.memory().empty();
+                    let memory = self.memory().empty();
                     let source = RowSource::of_batches(source.schema.clone(), source.collect().await?);
                     let mut rows = ScrollRows::new(source, Keep::All, memory);
                     rows.load(usize::MAX).await?;

@@ -134,7 +134,7 @@ impl Session {
         self.list_cursors();
         let lock_timeout = self.settings.timeout("lock_timeout");
         let reads = self.follower.is_some().then(|| self.reads());
-        let Session { shared, info, settings, transaction, notices, .. } = self;
+        let Session { shared, info, settings, transaction, notices, quotas, .. } = self;
         if let Some(txn) = &mut transaction.txn {
             txn.set_lock_timeout(lock_timeout);
             if let Some(reads) = reads {
@@ -143,7 +143,8 @@ impl Session {
         }
         Ok(StatementContext {
             cluster: &shared.cluster,
-            engine: &shared.engine,
+            engine: &quotas.resources.engine,
+            memory: &quotas.resources.memory,
             txn: transaction.txn.as_mut().ok_or_else(aborted)?,
             settings,
             session: info,

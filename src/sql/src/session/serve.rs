@@ -44,6 +44,7 @@ impl Session {
         while let Some(message) = self.next_message(conn).await? {
             take_turns(turns(&message));
             self.executing = None;
+            self.follow_quotas()?;
             let told = (conn.output.flushes, conn.output.buffer.len());
             let handled = match message {
                 Message::Terminate => return Ok(()),

@@ -38,6 +38,9 @@ impl Session {
     }
 
     async fn run_string(&mut self, conn: &mut Connection, query: &str) -> Result<()> {
+        if self.quotas.limits_rate() {
+            Box::pin(self.count_statement(query)).await?;
+        }
         let _memory = self.reserve_text(query)?;
         let whole: Arc<str> = query.into();
         if let Some(analyzed) = self.recall(conn, query, &[]).await? {
@@ -51,6 +54,9 @@ impl Session {
         let statements = self.parse_text(query)?;
         let count = statements.len();
         for (place, parsed) in statements.into_iter().enumerate() {
+            if place > 0 && self.quotas.limits_rate() {
+                Box::pin(self.count_statement(&parsed.sql)).await?;
+            }
             let offset = parsed.offset;
             let step = Step { last: place + 1 == count, alone: count == 1, query: whole.clone() };
             let run = Box::pin(self.run_parsed(conn, parsed, step)).await;

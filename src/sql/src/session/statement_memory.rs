@@ -28,11 +28,11 @@ impl Session {
     /// For a statement that is kept by name.
     pub(super) fn reserve_prepared(&self, text: &str) -> Result<Reservation> {
         let bytes = PREPARED_BYTES + text.len() * TEXT_COPIES;
-        self.shared.cluster.memory().try_reserve("a prepared statement", bytes)
+        self.memory_to_prepare(text).try_reserve("a prepared statement", bytes)
     }
 
     fn reserve(&self, what: &str, bytes: usize, copies: usize) -> Result<Option<Reservation>> {
-        let reserve = || self.shared.cluster.memory().try_reserve(what, bytes * copies);
+        let reserve = || self.memory().try_reserve(what, bytes * copies);
         (bytes > SHORT_BYTES).then(reserve).transpose()
     }
 }

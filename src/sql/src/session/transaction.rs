@@ -148,6 +148,11 @@ impl Session {
             block,
             ..Transaction::default()
         };
+        if self.quotas.limits_memory()
+            && let Some(txn) = &mut self.transaction.txn
+        {
+            txn.reserve_from(&self.quotas.resources.memory);
+        }
         self.limit_transaction();
         Ok(())
     }

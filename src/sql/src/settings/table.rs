@@ -381,6 +381,30 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         "100",
         "Sets for how many microseconds a session that answers short statements, and alone gets messages, asks its socket for the next before it sleeps.",
     ),
+    works(
+        "quiver.role_memory_limit",
+        kb(0),
+        "0",
+        "Sets the memory that the sessions of a role may use on each node.",
+    ),
+    works(
+        "quiver.role_max_statements_per_second",
+        int(0, INT_MAX),
+        "0",
+        "Sets how many statements the sessions of a role may run in a second on each node.",
+    ),
+    works(
+        "quiver.database_memory_limit",
+        kb(0),
+        "0",
+        "Sets the memory that the sessions of a database may use on each node.",
+    ),
+    works(
+        "quiver.database_max_statements_per_second",
+        int(0, INT_MAX),
+        "0",
+        "Sets how many statements the sessions of a database may run in a second on each node.",
+    ),
     ignored(
         "random_page_cost",
         Kind::Real { min: 0.0, max: f64::MAX },

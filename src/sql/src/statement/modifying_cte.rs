@@ -90,7 +90,7 @@ impl Part {
     ) -> Result<()> {
         let outcome = Box::pin(run_bound(ctx, &self.bound, params, types)).await?;
         if let (Outcome::Rows { rows, .. }, Some(kept)) = (outcome, &self.rows) {
-            let mut held = Held::new(ctx.cluster.memory(), "rows of a WITH query");
+            let mut held = Held::new(ctx.memory, "rows of a WITH query");
             held.extend(rows).await?;
             if let Some(modifying_cte) = &mut ctx.modifying_cte {
                 modifying_cte.memory.push(held.memory);

@@ -194,7 +194,7 @@ impl Subject {
         let plan = LogicalPlanBuilder::from(plan).filter(test).and_then(LogicalPlanBuilder::build);
         let stream = binder.start(&plan.map_err(from_datafusion)?).await?;
         let schema = stream.schema();
-        let mut held = Held::new(ctx.cluster.memory(), "rows that refer to others");
+        let mut held = Held::new(ctx.memory, "rows that refer to others");
         held.read(stream).await?;
         let batch = arrow::compute::concat_batches(&schema, &held.batches)?;
         let values: Vec<ArrayRef> = columns.iter().map(|place| batch.column(*place).clone()).collect();
