@@ -19,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-READY = re.compile(r"quiver is ready: postgres ([^:]+):(\d+), http")
+READY = re.compile(r"quiver is ready: (?:postgres|query node) ([^:]+):(\d+), http")
 START_SECONDS = 60
 NOBODY = 65534
 
@@ -155,8 +155,23 @@ def follower(binary: str) -> Iterator[Server]:
         yield last
 
 
+@contextlib.contextmanager
+def query_nodes(binary: str) -> Iterator[Server]:
+    """A server that spreads all searches over two query nodes."""
+    import psycopg
+
+    with contextlib.ExitStack() as stack:
+        store = ["--object-store", f"file://{stack.enter_context(tempfile.TemporaryDirectory())}/store"]
+        gateway = stack.enter_context(quiver(binary, options=[*store, "--session-options=-c quiver.spread_searches=on"]))
+        with psycopg.connect(gateway.url()) as connection:
+            [(address,)] = connection.execute("SELECT address FROM quiver.nodes").fetchall()
+        for _ in range(2):
+            stack.enter_context(quiver(binary, options=[*store, "--role", "query", "--join", address]))
+        yield gateway
+
+
 # What QUIVER_TEST_TOPOLOGY can name. Each takes the program and yields the server that clients connect to.
-TOPOLOGIES = {"single": quiver, "follower": follower}
+TOPOLOGIES = {"single": quiver, "follower": follower, "query-nodes": query_nodes}
 
 
 @contextlib.contextmanager

@@ -269,7 +269,9 @@ def test_nodes_without_state_work_over_a_store_in_trouble(
 def test_a_node_that_cannot_join_says_why(cluster: nodes.Cluster, tmp_path: pathlib.Path) -> None:
     def refusal(*options: str, folder: pathlib.Path = tmp_path / "own") -> str:
         command = [nodes.binary(), "start", "--role", "query", "--data-dir", str(folder), "--http", "127.0.0.1:0"]
-        ended = subprocess.run([*command, *options], capture_output=True, text=True, timeout=nodes.PATIENCE)
+        ended = subprocess.run(
+            [*command, *options], capture_output=True, text=True, timeout=nodes.PATIENCE, check=False
+        )
         assert ended.returncode == 1
         return ended.stderr
 

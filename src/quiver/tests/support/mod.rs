@@ -138,7 +138,8 @@ pub(crate) async fn try_connect(address: SocketAddr) -> Result<Client, tokio_pos
 }
 
 fn parse_ready(line: &str) -> Option<(SocketAddr, SocketAddr)> {
-    let rest = line.trim().strip_prefix("quiver is ready: postgres ")?;
+    let rest = line.trim().strip_prefix("quiver is ready: ")?;
+    let rest = rest.strip_prefix("postgres ").or_else(|| rest.strip_prefix("query node "))?;
     let (postgres, http) = rest.split_once(", http ")?;
     Some((postgres.parse().ok()?, http.parse().ok()?))
 }

@@ -14,6 +14,8 @@ pub(crate) enum Topology {
     Single,
     /// A cluster of three, reached through a node that does not lead.
     Follower,
+    /// One server that spreads all searches over two query nodes.
+    QueryNodes,
 }
 
 /// The running processes of a topology. They are killed when this is dropped.
@@ -29,7 +31,8 @@ impl Topology {
         match std::env::var("QUIVER_TEST_TOPOLOGY").as_deref() {
             Err(_) | Ok("single") => Topology::Single,
             Ok("follower") => Topology::Follower,
-            Ok(other) => panic!("QUIVER_TEST_TOPOLOGY is single or follower, not {other}"),
+            Ok("query-nodes") => Topology::QueryNodes,
+            Ok(other) => panic!("QUIVER_TEST_TOPOLOGY is single, follower or query-nodes, not {other}"),
         }
     }
 
@@ -38,6 +41,7 @@ impl Topology {
         let nodes = match self {
             Topology::Single => vec![TestServer::start()],
             Topology::Follower => cluster().await,
+            Topology::QueryNodes => with_query_nodes().await,
         };
         Deployment { address: nodes.last().expect("a node").address(), _nodes: nodes }
     }
@@ -51,6 +55,19 @@ async fn cluster() -> Vec<TestServer> {
     let nodes = vec![first, TestServer::start_with(&join), TestServer::start_with(&join)];
     wait_until_it_reads(&nodes[2]).await;
     nodes
+}
+
+/// Two query nodes, then their gateway.
+async fn with_query_nodes() -> Vec<TestServer> {
+    let temp = tempfile::tempdir().expect("temp dir");
+    let store = format!("file://{}/store", temp.path().display());
+    let shared = [("--rpc", "127.0.0.1:0"), ("--object-store", &*store)];
+    let spreads = [("--session-options", "-c quiver.spread_searches=on")];
+    let mut gateway = TestServer::start_on(temp.path(), &[&shared[..], &spreads].concat());
+    gateway._temp = Some(temp);
+    let address = value(&gateway.connect().await, "SELECT address FROM quiver.nodes").await;
+    let options = [&shared[..], &[("--role", "query"), ("--join", &*address)]].concat();
+    vec![TestServer::start_with(&options), TestServer::start_with(&options), gateway]
 }
 
 /// A node that has just joined passes whole sessions on to the leader, which would test nothing of its own.
