@@ -14,6 +14,7 @@ use quiver_base::{Error, GroupId, NodeId, Result, SqlState};
 use quiver_rpc::Stream;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokio::io::BufReader;
 
 /// The questions of this node.
 #[derive(Default)]
@@ -30,7 +31,7 @@ impl std::fmt::Debug for Questions {
 }
 
 /// The connection to the leader, between two questions.
-type Line = Option<(NodeId, Stream)>;
+type Line = Option<(NodeId, BufReader<Stream>)>;
 
 /// The questions about one group.
 #[derive(Default)]
@@ -94,7 +95,7 @@ impl Cluster {
         // The stream is taken out of the line: a question that is abandoned leaves its answer behind on it.
         let mut stream = match line.take().filter(|(node, _)| *node == leader) {
             Some((_, stream)) => stream,
-            None => nodes.call_on_threads(leader, Purpose::Ask).await?,
+            None => BufReader::new(nodes.call_on_threads(leader, Purpose::Ask).await?),
         };
         let answer = ask_on(&mut stream, &Question::Cut(group)).await;
         let answer =

@@ -12,6 +12,7 @@ use quiver_rpc::{Hello, Host, Stream};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
+use tokio::io::BufReader;
 
 /// Who takes calls. It does before there is a cluster, so that nodes which start together hear of each other.
 pub(crate) struct NodeHost {
@@ -145,11 +146,11 @@ impl Host for NodeHost {
         Ok(())
     }
 
-    async fn serve(self: Arc<Self>, hello: Hello, mut stream: Stream) {
+    async fn serve(self: Arc<Self>, hello: Hello, stream: Stream) {
         let served = async {
             match hello.purpose {
                 purpose if purpose == Purpose::Ask as u8 => {
-                    let mut reported_at = None;
+                    let (mut stream, mut reported_at) = (BufReader::new(stream), None);
                     let asked = async {
                         while let Some(question) = read(&mut stream).await? {
                             let is_report = matches!(question, Question::Report(_));

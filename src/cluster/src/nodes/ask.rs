@@ -2,7 +2,7 @@
 
 use super::Purpose;
 use quiver_base::{Error, GroupId, LogIndex, NodeId, ReplicaId, Result, SqlState, Timestamp};
-use quiver_rpc::{Endpoint, Stream};
+use quiver_rpc::Endpoint;
 use quiver_storage::objects::ObjectRef;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -109,7 +109,10 @@ pub(crate) async fn ask(endpoint: &Endpoint, address: &str, question: &Question)
 }
 
 /// Asks a question on a connection that others may follow on.
-pub(crate) async fn ask_on(stream: &mut Stream, question: &Question) -> Result<Answer> {
+pub(crate) async fn ask_on(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    question: &Question,
+) -> Result<Answer> {
     let asked = async {
         write(stream, question).await?;
         read(stream).await?.ok_or_else(|| lost("it was closed"))
