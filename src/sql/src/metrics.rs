@@ -50,7 +50,7 @@ struct Latencies {
 impl StatementKind {
     /// By the tag that a client is told.
     pub(crate) fn of_tag(tag: &str) -> StatementKind {
-        match tag.split(' ').next().unwrap_or_default() {
+        match &tag[..tag.bytes().position(|byte| byte == b' ').unwrap_or(tag.len())] {
             "SELECT" | "FETCH" => StatementKind::Select,
             "INSERT" => StatementKind::Insert,
             "UPDATE" => StatementKind::Update,

@@ -82,7 +82,7 @@ pub(crate) struct Session {
     settings: Settings,
     transaction: Transaction,
     statements: Arc<Statements>,
-    portals: HashMap<String, Portal>,
+    portals: HashMap<String, Box<Portal>>,
     notices: Vec<Notice>,
     described: Described,
     /// What the client was last told, in the order of the reported settings.

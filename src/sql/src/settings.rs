@@ -395,6 +395,7 @@ impl Settings {
     }
 
     /// Whether a setting that is a boolean is on.
+    #[inline(always)] // so that the name is looked up at compile time
     pub(crate) fn is_on(&self, name: &str) -> bool {
         match SWITCHES.iter().position(|switch| *switch == name) {
             Some(place) => self.read(|read| read.switches[place]),
@@ -403,6 +404,7 @@ impl Settings {
     }
 
     /// A setting that is a whole number, in its base unit.
+    #[inline(always)] // so that the name is looked up at compile time
     pub(crate) fn number(&self, name: &str) -> i64 {
         match NUMBERS.iter().position(|number| *number == name) {
             Some(place) => self.read(|read| read.numbers[place]),
@@ -411,6 +413,7 @@ impl Settings {
     }
 
     /// A setting in milliseconds; 0 means none.
+    #[inline(always)] // so that the name is looked up at compile time
     pub(crate) fn timeout(&self, name: &str) -> Option<Duration> {
         match TIMEOUTS.iter().position(|timeout| *timeout == name) {
             Some(place) => self.read(|read| read.timeouts[place]),
@@ -456,6 +459,7 @@ impl Settings {
     }
 
     /// Looks at the kept value of a setting of the table; the name in lower case.
+    #[inline(always)] // so that the name is looked up at compile time
     pub(crate) fn with<R>(&self, name: &str, look: impl FnOnce(&str) -> R) -> R {
         match WORDS.iter().position(|word| *word == name) {
             Some(place) => self.read(|read| look(&read.words[place])),

@@ -54,9 +54,9 @@ pub use manifest::objects_of_state;
 pub use objects::{ObjectRef, Objects};
 pub use ordered::{FirstRows, IndexScan, OrderDef, OrderKey};
 pub use publish::{Publish, PublishOutcome};
-pub use remote_job::{JobInputs, JobOutput};
 #[cfg(feature = "testing")]
 pub use random::repeat_ids;
+pub use remote_job::{JobInputs, JobOutput};
 pub use rows::{RowBatch, ShardWrite};
 pub use search::{
     Hit, RemoteAnswer, RemoteQuery, RemoteSegment, SearchResult, SearchStats, SegmentCache, SegmentRequest,

@@ -513,7 +513,7 @@ impl Session {
             memory: None,
             bind: None,
         };
-        self.portals.insert(cursor.name, portal);
+        self.portals.insert(cursor.name, Box::new(portal));
         Ok(())
     }
 

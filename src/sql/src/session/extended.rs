@@ -159,7 +159,7 @@ impl Session {
             bind: conn.input.keeps_last.then(|| conn.input.last_message()),
             state: PortalState::Ready { prepared, params },
         };
-        self.portals.insert(bind.portal, portal);
+        self.portals.insert(bind.portal, Box::new(portal));
         backend::bare(&mut conn.output.buffer, b'2');
         Ok(())
     }

@@ -79,7 +79,8 @@ impl Session {
     /// The statement has ended well. Its tag says how many rows it gave.
     pub(super) fn count_run(&mut self, tag: &str) {
         if let Some(run) = self.running.take() {
-            run.end(tag.rsplit(' ').next().and_then(|rows| rows.parse().ok()).unwrap_or(0));
+            let last_word = tag.bytes().rposition(|byte| byte == b' ').map_or(0, |blank| blank + 1);
+            run.end(tag[last_word..].parse().unwrap_or(0));
         }
     }
 }

@@ -246,7 +246,7 @@ impl Session {
     }
 
     /// A portal by name, taken out of the list.
-    pub(super) fn take_portal(&mut self, name: &str) -> Result<Portal> {
+    pub(super) fn take_portal(&mut self, name: &str) -> Result<Box<Portal>> {
         self.portals.remove(name).ok_or_else(|| no_portal(name))
     }
 

@@ -363,7 +363,8 @@ pub(super) struct Executed {
 /// The tag after so many rows.
 pub(super) fn tag_of(tag: &Tag, rows: u64) -> String {
     match tag {
-        Tag::Counted(word) => format!("{word} {rows}"),
+        // Every query ends here, and `format!` takes four times as long.
+        Tag::Counted(word) => [word, " ", itoa::Buffer::new().format(rows)].concat(),
         Tag::Fixed(tag) => tag.clone(),
     }
 }
