@@ -84,6 +84,19 @@ def test_what_no_index_orders_is_hashed(tables: psycopg.Connection) -> None:
         assert "SortMergeJoin" not in plan(tables, query)
 
 
+def test_merge_joins_that_wait_for_their_clients_hold_no_threads(server: servers.Server) -> None:
+    with psycopg.connect(server.url(), autocommit=True) as connection, psycopg.connect(server.url()) as waiting:
+        if not server.pid:
+            pytest.skip("it needs Quiver's shards")
+        connection.execute("CREATE TABLE many (id int PRIMARY KEY) WITH (shards = 64)")
+        connection.execute("INSERT INTO many SELECT generate_series(1, 60000)")
+        waiting.execute("SET enable_hashjoin = off; SET statement_timeout = '30s'")
+        for cursor in "abcde":
+            waiting.execute(f"DECLARE {cursor} CURSOR FOR SELECT id FROM many x JOIN many y USING (id) ORDER BY id")
+            assert waiting.execute(f"FETCH 1 FROM {cursor}").fetchall() == [(1,)]
+        assert waiting.execute("SELECT sum(id) FROM many").fetchall() == [(60000 * 60001 // 2,)]
+
+
 def test_tables_beyond_the_memory_limit_are_merged(monkeypatch: pytest.MonkeyPatch) -> None:
     if "QUIVER_BIN" not in os.environ:
         pytest.skip("it needs a server of its own")
@@ -92,12 +105,12 @@ def test_tables_beyond_the_memory_limit_are_merged(monkeypatch: pytest.MonkeyPat
     query = "SELECT count(*), sum(vector_norm(x.v + y.v))::int FROM x JOIN y USING (id)"
     with servers.quiver(os.environ["QUIVER_BIN"]) as own, psycopg.connect(own.url(), autocommit=True) as connection:
         for table in "xy":
-            connection.execute(f"CREATE TABLE {table} (id int PRIMARY KEY, v vector(256))")
-            for first in range(0, 60_000, 2_000):
-                rows = f"SELECT g, %s::vector FROM generate_series({first + 1}, {first + 2_000}) g"
-                connection.execute(f"INSERT INTO {table} {rows}", [str([1] + [0] * 255)])
+            connection.execute(f"CREATE TABLE {table} (id int PRIMARY KEY, v vector(1536))")
+            for first in range(0, 12_000, 400):
+                rows = f"SELECT g, %s::vector FROM generate_series({first + 1}, {first + 400}) g"
+                connection.execute(f"INSERT INTO {table} {rows}", [str([1] + [0] * 1535)])
         assert "SortMergeJoin" in plan(connection, query)
-        assert connection.execute(query).fetchall() == [(60_000, 120_000)]
+        assert connection.execute(query).fetchall() == [(12_000, 24_000)]
         connection.execute("SET enable_mergejoin = off")
         with pytest.raises(psycopg.errors.OutOfMemory):
             connection.execute(query)

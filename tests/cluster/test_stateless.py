@@ -4,6 +4,7 @@ import contextlib
 import os
 import pathlib
 import re
+import shutil
 import signal
 import subprocess
 import threading
@@ -174,6 +175,22 @@ def test_no_answer_is_short_while_nodes_are_killed_frozen_and_added(
     finally:
         cluster.signal(12, signal.SIGCONT)
     cluster.wait_for("it is back", lambda: len(cluster.stateless_states()) == 3)
+
+
+def test_the_gateway_searches_what_a_stalled_node_does_not(tmp_path: pathlib.Path) -> None:
+    with shared(tmp_path, 1) as cluster, cluster.connect() as connection:
+        create(connection, "docs")
+        expected = connection.execute(nearest("docs", 1)).fetchall()
+        # A store that is the cluster's by its mark, and in which each read waits for ever.
+        shutil.copytree(tmp_path / "store", tmp_path / "stalled")
+        for file in nodes.file_sizes(tmp_path / "stalled" / "shards"):
+            file.unlink()
+            os.mkfifo(file)
+        cluster.options = ["--object-store", f"file://{tmp_path}/stalled"]
+        cluster.add_stateless("query", 11)
+        connection.execute("SET quiver.spread_searches = on; SET statement_timeout = '50s'")
+        assert connection.execute(nearest("docs", 1)).fetchall() == expected
+        assert len(cluster.stateless_states()) == 1
 
 
 def test_query_nodes_follow_a_new_leader(cluster: nodes.Cluster) -> None:

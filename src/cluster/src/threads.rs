@@ -7,12 +7,20 @@ use tokio::sync::oneshot;
 pub(crate) async fn yielding<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    let (done, result) = oneshot::channel();
-    let run = move || {
+    on_own_thread(move || {
         yield_to_others();
-        let _ = done.send(work());
-    };
-    let spawned = std::thread::Builder::new().name("quiver-upkeep".to_owned()).spawn(run);
+        work()
+    })
+    .await
+}
+
+/// Runs work on a thread of its own, which leaves the runtime's blocking threads to statements.
+pub(crate) async fn on_own_thread<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let (done, result) = oneshot::channel();
+    let spawned =
+        std::thread::Builder::new().name("quiver-upkeep".to_owned()).spawn(move || drop(done.send(work())));
     spawned.map_err(|cause| Error::io("could not start a thread", cause))?;
     result.await.unwrap_or_else(|_| Err(Error::internal("a storage task failed")))
 }

@@ -7,7 +7,7 @@
 //! | `protocol.rs` | the messages |
 //! | `registry.rs` | the nodes without state that a replica hears |
 //! | `placement.rs` | which query node has which segment |
-//! | `spread.rs` | a search over several query nodes, with second questions |
+//! | `spread.rs` | searches over several query nodes, with second questions |
 //! | `dispatch.rs` | the leader's end of a job |
 //! | `executor.rs` | the other end |
 

@@ -2,13 +2,15 @@
 //! `enable_hashjoin` is off. The join itself is DataFusion's; its sides are index scans, so nothing is sorted or held whole.
 
 use crate::columns::substitute;
+use crate::context::BATCH_ROWS;
 use crate::listed::widens;
 use crate::scan::{ASCENDING, CollectionScanExec, OrderedScanExec};
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, Schema};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{JoinType, internal_err};
 use datafusion::error::Result;
+use datafusion::execution::memory_pool::MemoryLimit;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::expressions::{CastExpr, Column};
 use datafusion::physical_expr::{Distribution, PhysicalExpr};
@@ -30,6 +32,9 @@ const HASH_SHARE: usize = 3;
 const HASH_ENTRY_BYTES: usize = 32;
 /// Bytes that a value of varying length is assumed to have.
 const VARYING_BYTES: usize = 64;
+/// A batch of a merge join takes up to this share of the memory limit, even if such values are as long as `LONG_BYTES`. The join holds several.
+const BATCH_SHARE: usize = 64;
+const LONG_BYTES: usize = 32 << 10;
 
 /// When the session wants merge joins, by `enable_hashjoin` and `enable_mergejoin`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -98,6 +103,17 @@ impl ChooseMergeJoins {
     }
 }
 
+/// Bytes of a row, if each value of varying length has `varying` of them.
+fn row_bytes(schema: &Schema, varying: usize) -> usize {
+    let width = |ty: &DataType| match ty {
+        DataType::FixedSizeList(item, len) => Some(item.data_type().primitive_width()? * *len as usize),
+        DataType::FixedSizeBinary(len) => Some(*len as usize),
+        DataType::Boolean => Some(1),
+        other => other.primitive_width(),
+    };
+    schema.fields().iter().map(|field| width(field.data_type()).unwrap_or(varying)).sum()
+}
+
 /// A side of a join that is a scan, perhaps below a projection.
 struct Side<'a> {
     plan: &'a Arc<dyn ExecutionPlan>,
@@ -115,15 +131,8 @@ impl<'a> Side<'a> {
     /// Estimates a hash table of its rows. Returns `None` if nothing tells how many rows pass the filter: they may be few, and then a hash join
     /// looks their partners up.
     fn hash_bytes(&self) -> Option<usize> {
-        let width = |ty: &DataType| match ty {
-            DataType::FixedSizeList(item, len) => Some(item.data_type().primitive_width()? * *len as usize),
-            DataType::FixedSizeBinary(len) => Some(*len as usize),
-            DataType::Boolean => Some(1),
-            other => other.primitive_width(),
-        };
-        let schema = self.plan.schema();
-        let values = schema.fields().iter().map(|field| width(field.data_type()).unwrap_or(VARYING_BYTES));
-        Some((self.scan.known_rows()? as usize).saturating_mul(values.sum::<usize>() + HASH_ENTRY_BYTES))
+        let row_bytes = row_bytes(&self.plan.schema(), VARYING_BYTES) + HASH_ENTRY_BYTES;
+        Some((self.scan.known_rows()? as usize).saturating_mul(row_bytes))
     }
 
     /// The scan's column whose order a join key has.
@@ -230,7 +239,14 @@ impl ExecutionPlan for MergeJoinExec {
     }
 
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        self.join.execute(partition, task)
+        let MemoryLimit::Finite(limit) = task.memory_pool().memory_limit() else {
+            return self.join.execute(partition, task);
+        };
+        let row_bytes: usize = self.children().iter().map(|side| row_bytes(&side.schema(), LONG_BYTES)).sum();
+        let batch_rows = (limit / BATCH_SHARE / row_bytes).clamp(1, BATCH_ROWS);
+        let config = task.session_config().clone().with_batch_size(batch_rows);
+        let task = TaskContext::default().with_session_config(config).with_runtime(task.runtime_env());
+        self.join.execute(partition, Arc::new(task))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {

@@ -60,11 +60,13 @@ pub use remote_job::{JobInputs, JobOutput};
 pub use rows::{RowBatch, ShardWrite};
 pub use search::{
     Hit, RemoteAnswer, RemoteQuery, RemoteSegment, SearchResult, SearchStats, SegmentCache, SegmentRequest,
-    SegmentSize, Strategies, VectorQuery, search_each,
+    SegmentSize, Strategies, VectorQuery, remote_segments, search_each,
 };
 pub use segment::{
     BuiltIndex, DeletesRef, IndexedRows, KeyMatch, Opened, RowIds, Segment, SegmentMeta, SegmentStatistics,
     SegmentWriter,
 };
 pub use shard::{Shard, ShardStats};
-pub use snapshot::{IndexReader, Locator, OwnRows, PartRows, ScanBatch, ScanPart, ScanRequest, Snapshot};
+pub use snapshot::{
+    IndexPosition, IndexReader, Locator, OwnRows, PartRows, ScanBatch, ScanPart, ScanRequest, Snapshot,
+};

@@ -7,7 +7,7 @@ pub(crate) mod part;
 mod point;
 mod scan;
 
-pub use in_order::IndexReader;
+pub use in_order::{IndexPosition, IndexReader};
 pub(crate) use point::interleave_batches;
 pub use scan::PartRows;
 pub(crate) use scan::passing;

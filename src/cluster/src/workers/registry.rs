@@ -157,8 +157,11 @@ impl Cluster {
     fn change_links(&self, nodes: &Nodes, change: impl FnOnce(&mut BTreeMap<String, Arc<Link>>)) {
         let mut all = self.workers.links.lock();
         change(&mut all);
-        let links: Vec<_> =
-            all.values().filter(|link| link.heartbeat().role == WorkerRole::Query).cloned().collect();
+        // Another release may not read these requests, or the segments.
+        let searches = |link: &&Arc<Link>| {
+            link.heartbeat().role == WorkerRole::Query && link.release == env!("CARGO_PKG_VERSION")
+        };
+        let links: Vec<_> = all.values().filter(searches).cloned().collect();
         self.workers.has_query_nodes.store(!links.is_empty(), Ordering::Relaxed);
         *self.workers.query_nodes.write() = (!links.is_empty()).then(|| {
             Arc::new(QueryNodes {

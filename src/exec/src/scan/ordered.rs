@@ -1,14 +1,14 @@
 //! Reads a whole table in the order of a btree index, a batch at a time. Merge joins read their sides this way.
 
 use super::CollectionScanExec;
-use crate::context::{BATCH_ROWS, Statement, running_statement};
+use crate::context::{Statement, running_statement};
 use arrow::array::{Array, UInt32Array};
 use arrow::compute::{SortOptions, take_record_batch};
 use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Statistics, internal_err};
-use datafusion::error::Result as DfResult;
+use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::expressions::Column;
@@ -17,22 +17,23 @@ use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, Sched
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::sorts::streaming_merge::StreamingMergeBuilder;
 use datafusion::physical_plan::statistics::StatisticsArgs;
-use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, ReplaceChildrenOptions,
 };
-use quiver_base::{Error, IndexId, Result, RowId, batch_bytes};
-use quiver_storage::{FirstRows, IndexScan, Locator, OrderKey};
+use futures::{TryStreamExt, stream};
+use quiver_base::{Error, IndexId, Result, RowId, ShardId, batch_bytes};
+use quiver_storage::{FirstRows, IndexPosition, IndexScan, Locator, OrderKey, RowFilter, Snapshot};
 use quiver_types::{from_datafusion, to_datafusion};
 use std::fmt;
 use std::sync::Arc;
-use tokio::sync::mpsc::Sender;
+use tokio::task::spawn_blocking;
 
 /// The order in which both sides of a merge join are read.
 pub(crate) const ASCENDING: SortOptions = SortOptions { descending: false, nulls_first: false };
 
 /// Rows of the first fetch, which shows how long rows are.
-const FIRST_ROWS: usize = 64;
+const FIRST_ROWS: usize = 8;
 /// A fetch takes up to this share of the memory limit. Rows in index order are scattered over the table's blocks, and each fetch decodes the
 /// blocks that the cache lacks, so fetches should be few.
 const FETCH_SHARE: usize = 32;
@@ -80,48 +81,67 @@ impl OrderedScanExec {
             metrics: ExecutionPlanMetricsSet::new(),
         })
     }
+}
 
-    /// Sends the rows of the shard at position `at`. Blocks.
-    fn read_shard(
-        &self,
-        statement: &dyn Statement,
-        at: usize,
-        fetch_bytes: usize,
-        memory: &MemoryReservation,
-        out: &Sender<DfResult<RecordBatch>>,
-    ) -> Result<()> {
-        let table = &self.scan.table;
-        let (snapshot, layout) = (statement.snapshots(table)?.swap_remove(at), statement.layout(table));
-        let filter = self.scan.predicate.as_ref().map(|it| it.prepare(statement)).transpose()?;
-        let order = IndexScan::choose(&layout, &self.wanted, None, &[])?.filter(IndexScan::is_sorted);
+/// Reads one shard, a fetch at a time. It holds no thread between fetches: a join of many shards would take all that there are.
+struct ShardReader {
+    exec: Arc<OrderedScanExec>,
+    statement: Arc<dyn Statement>,
+    shard: ShardId,
+    snapshot: Arc<Snapshot>,
+    filter: Option<Arc<dyn RowFilter>>,
+    position: IndexPosition,
+    /// Rows of the next fetch.
+    fetch_rows: usize,
+    fetch_bytes: usize,
+    batch_rows: usize,
+    memory: MemoryReservation,
+}
+
+impl ShardReader {
+    fn into_stream(self) -> SendableRecordBatchStream {
+        let schema = self.exec.schema();
+        let fetches = stream::try_unfold(self, |mut reader| async move {
+            let fetched = spawn_blocking(move || Ok(reader.fetch()?.map(|batches| (batches, reader)))).await;
+            fetched.map_err(|cause| DataFusionError::ExecutionJoin(Box::new(cause)))?.map_err(to_datafusion)
+        });
+        let batches = fetches.map_ok(|batches| stream::iter(batches.into_iter().map(Ok))).try_flatten();
+        Box::pin(RecordBatchStreamAdapter::new(schema, batches))
+    }
+
+    /// Returns the next rows, or `None` at the end. Blocks.
+    fn fetch(&mut self) -> Result<Option<Vec<RecordBatch>>> {
+        self.statement.check_cancel()?;
+        let (scan, snapshot) = (&self.exec.scan, &self.snapshot);
+        let layout = self.statement.layout(&scan.table);
+        let order = IndexScan::choose(&layout, &self.exec.wanted, None, &[])?.filter(IndexScan::is_sorted);
         let order = order.ok_or_else(|| Error::internal("the index of a merge join is gone"))?;
-        let stored = self.scan.stored_columns();
-        snapshot.index_reader(&order)?.all_rows(&order, FIRST_ROWS, |mut rows| {
-            statement.check_cancel()?;
-            let locators = |rows: &[(RowId, Locator)]| rows.iter().map(|(_, at)| *at).collect::<Vec<_>>();
-            let (looked_at, mut row_bytes) = (rows.len(), ENTRY_BYTES);
-            if let Some(filter) = &filter {
-                let inputs = snapshot.fetch(&layout, &locators(&rows), filter.columns())?;
-                row_bytes += batch_bytes(&inputs) / looked_at;
-                let (passes, mut places) = (filter.evaluate(&inputs)?, 0..);
-                rows.retain(|_| places.next().is_some_and(|at| passes.is_valid(at) && passes.value(at)));
-            }
-            let fetched = snapshot.fetch(&layout, &locators(&rows), &stored)?;
-            memory.try_resize(batch_bytes(&fetched) + looked_at * ENTRY_BYTES).map_err(from_datafusion)?;
-            row_bytes += batch_bytes(&fetched) / rows.len().max(1);
-            let row_ids: Vec<RowId> = rows.iter().map(|(id, _)| *id).collect();
-            let columns = self.scan.output_columns(&fetched, table.shards[at], &row_ids);
-            let batch = RecordBatch::try_new(self.schema(), columns)?;
-            // The join counts a slice as large as the arrays that it is cut from, so pieces are copies.
-            for start in (0..rows.len()).step_by(BATCH_ROWS) {
-                let piece: UInt32Array = (start as u32..rows.len().min(start + BATCH_ROWS) as u32).collect();
-                if out.blocking_send(Ok(take_record_batch(&batch, &piece)?)).is_err() {
-                    return Ok(0);
-                }
-            }
-            // Growing by steps keeps the first rows quick.
-            Ok((fetch_bytes / row_bytes).clamp(1, looked_at * 8))
-        })
+        let mut rows = snapshot.next_in_order(&order, &mut self.position, self.fetch_rows)?;
+        let (looked_at, mut row_bytes) = (rows.len(), ENTRY_BYTES);
+        if looked_at == 0 {
+            return Ok(None);
+        }
+        let locators = |rows: &[(RowId, Locator)]| rows.iter().map(|(_, at)| *at).collect::<Vec<_>>();
+        if let Some(filter) = &self.filter {
+            let inputs = snapshot.fetch(&layout, &locators(&rows), filter.columns())?;
+            row_bytes += batch_bytes(&inputs) / looked_at;
+            let (passes, mut places) = (filter.evaluate(&inputs)?, 0..);
+            rows.retain(|_| places.next().is_some_and(|at| passes.is_valid(at) && passes.value(at)));
+        }
+        let fetched = snapshot.fetch(&layout, &locators(&rows), &scan.stored_columns())?;
+        self.memory.try_resize(batch_bytes(&fetched)).map_err(from_datafusion)?;
+        row_bytes += batch_bytes(&fetched) / rows.len().max(1);
+        // Growing by steps keeps the first rows quick.
+        self.fetch_rows = (self.fetch_bytes / row_bytes).clamp(1, looked_at * 8);
+        let row_ids: Vec<RowId> = rows.iter().map(|(id, _)| *id).collect();
+        let batch = RecordBatch::try_new(scan.schema(), scan.output_columns(&fetched, self.shard, &row_ids))?;
+        // The join counts a slice as large as the arrays that it is cut from, so pieces are copies.
+        let piece = |start: usize| {
+            let places: UInt32Array =
+                (start as u32..rows.len().min(start + self.batch_rows) as u32).collect();
+            Ok(take_record_batch(&batch, &places)?)
+        };
+        (0..rows.len()).step_by(self.batch_rows).map(piece).collect::<Result<_>>().map(Some)
     }
 }
 
@@ -183,21 +203,29 @@ impl ExecutionPlan for OrderedScanExec {
             MemoryLimit::Finite(limit) => FETCH_BYTES_MAX.min(limit / FETCH_SHARE),
             _ => FETCH_BYTES_MAX,
         } / shards;
-        let of_shard = |at| {
-            let mut builder = RecordBatchReceiverStreamBuilder::new(self.schema(), 1);
-            let (scan, statement, memory, out) =
-                (self.clone(), statement.clone(), reservation(), builder.tx());
-            builder.spawn_blocking(move || {
-                scan.read_shard(statement.as_ref(), at, fetch_bytes, &memory, &out).map_err(to_datafusion)
-            });
-            builder.build()
+        let (exec, batch_rows) = (Arc::new(self.clone()), task.session_config().batch_size());
+        let filter = self.scan.predicate.as_ref().map(|predicate| predicate.prepare(statement.as_ref()));
+        let filter = filter.transpose().map_err(to_datafusion)?;
+        let snapshots = statement.snapshots(&self.scan.table).map_err(to_datafusion)?;
+        let reader = |(shard, snapshot): (&ShardId, _)| ShardReader {
+            exec: exec.clone(),
+            statement: statement.clone(),
+            shard: *shard,
+            snapshot,
+            filter: filter.clone(),
+            position: IndexPosition::default(),
+            fetch_rows: FIRST_ROWS,
+            fetch_bytes,
+            batch_rows,
+            memory: reservation(),
         };
+        let readers = self.scan.table.shards.iter().zip(snapshots).map(reader);
         StreamingMergeBuilder::new()
-            .with_streams((0..shards).map(of_shard).collect())
+            .with_streams(readers.map(ShardReader::into_stream).collect())
             .with_schema(self.schema())
             .with_expressions(&self.ordering)
             .with_metrics(BaselineMetrics::new(&self.metrics, partition))
-            .with_batch_size(BATCH_ROWS)
+            .with_batch_size(batch_rows)
             .with_reservation(reservation())
             .build()
     }

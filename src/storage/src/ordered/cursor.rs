@@ -18,6 +18,9 @@ pub(crate) struct Run<'a> {
     pub(crate) alive: &'a Alive,
 }
 
+/// The entries of a part's run that a cursor has still to pass.
+pub(crate) type Rest = (u32, Arc<OrderIndex>, Range<usize>);
+
 /// Where an entry comes in the wanted order: the parts of its key that say so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank<'a> {
@@ -97,6 +100,18 @@ impl<'a> Cursor<'a> {
             }
         }
         cursor
+    }
+
+    /// Goes on where an earlier cursor has stopped. `runs` has the run of each of its `rests`.
+    pub(crate) fn resume(scan: &'a IndexScan<'a>, runs: &'a [Run<'a>], rests: &[Rest]) -> Cursor<'a> {
+        let mut cursor = Cursor { scan, heads: BinaryHeap::new(), is_lost: false, skipped: 0 };
+        runs.iter().zip(rests).for_each(|(run, (.., entries))| cursor.add(run, entries.clone()));
+        cursor
+    }
+
+    /// What is left to read.
+    pub(crate) fn rests(&self) -> Vec<Rest> {
+        self.heads.iter().map(|head| (head.run.part, head.run.index.clone(), head.entries.clone())).collect()
     }
 
     fn add(&mut self, run: &'a Run<'a>, entries: Range<usize>) {

@@ -4,6 +4,7 @@
 //! therefore knows nothing of timestamps, deletes, transactions or expressions. Manifest entries and bitmaps are named by digests, and travel only
 //! to a node that lacks them.
 
+use super::parallel::side_by_side;
 use super::source::Source;
 use super::{Hit, Search, SearchStats, VectorQuery, WholeSearch};
 use crate::damage::surviving;
@@ -85,7 +86,9 @@ impl RemoteQuery {
 /// A segment of a snapshot that a query node can search.
 #[derive(Debug)]
 pub struct RemoteSegment {
-    /// Its place in the snapshot.
+    /// Its shard's position in the table.
+    pub shard: usize,
+    /// Its place in that shard's snapshot.
     pub part: u32,
     meta: Arc<SegmentMeta>,
     meta_digest: u128,
@@ -119,13 +122,18 @@ impl RemoteSegment {
         self.is_empty
     }
 
+    /// The digest that a node knows once it has the segment in its cache.
+    pub fn digest(&self) -> u128 {
+        self.meta_digest
+    }
+
     /// The digests that a node knows once it has answered for this segment.
     pub fn digests(&self) -> impl Iterator<Item = u128> {
         std::iter::once(self.meta_digest).chain(self.allowed.as_ref().map(|(_, digest)| *digest))
     }
 
     /// The request for a node. Only the digest travels of what `is_known` says that it has.
-    pub fn request(&self, shard: usize, is_known: impl Fn(u128) -> bool) -> Result<SegmentRequest> {
+    pub fn request(&self, is_known: impl Fn(u128) -> bool) -> Result<SegmentRequest> {
         let compress = |(rows, _): &(Arc<RowSet>, u128)| {
             let bytes: Vec<u8> = rows.words().iter().flat_map(|word| word.to_le_bytes()).collect();
             zstd::bulk::compress(&bytes, 1)
@@ -133,7 +141,7 @@ impl RemoteSegment {
                 .map_err(|cause| Error::io("compressing a bitmap", cause))
         };
         Ok(SegmentRequest {
-            shard: shard as u32,
+            shard: self.shard as u32,
             whole: self.whole,
             meta_digest: self.meta_digest,
             meta: (!is_known(self.meta_digest)).then(|| SegmentMeta::clone(&self.meta)),
@@ -164,36 +172,50 @@ impl Snapshot {
         };
         self.parts().iter().map(bytes).sum()
     }
+}
 
-    /// Lists the segments that have a flat file of the searched vectors and at least `bytes_min` of vectors and indexes, and evaluates the filter
-    /// on them. Blocks.
-    pub fn remote_segments(
-        &self,
-        layout: &TableLayout,
-        query: &VectorQuery,
-        bytes_min: u64,
-    ) -> Result<(Vec<RemoteSegment>, SearchStats)> {
-        let (source, whole) = (Source::of(layout, query)?, self.whole_search(query));
-        let (mut search, mut segments) = (Search::new(self, layout, query, source, whole), Vec::new());
-        for (at, part) in self.parts().iter().enumerate() {
-            let Part::Segment(sealed) = part else { continue };
-            let meta = sealed.segment.meta().clone();
-            if source.flat_object(&meta).is_none() || SegmentSize::of(&meta).vector_bytes < bytes_min {
-                continue;
+/// Lists the segments of a table's shards that have a flat file of the searched vectors and at least `bytes_min` of vectors and indexes, and
+/// evaluates the filter on them. Blocks.
+pub fn remote_segments(
+    snapshots: &[&Arc<Snapshot>],
+    layout: &TableLayout,
+    query: &VectorQuery,
+    bytes_min: u64,
+) -> Result<(Vec<RemoteSegment>, SearchStats)> {
+    let (source, mut places) = (Source::of(layout, query)?, Vec::new());
+    for (shard, snapshot) in snapshots.iter().enumerate() {
+        let whole = snapshot.whole_search(query);
+        for (at, part) in snapshot.parts().iter().enumerate() {
+            if let Part::Segment(sealed) = part
+                && source.flat_object(sealed.meta()).is_some()
+                && SegmentSize::of(sealed.meta()).vector_bytes >= bytes_min
+            {
+                places.push((shard, at, sealed.segment.meta(), whole));
             }
-            let rows = surviving(|| search.allowed(at, part), || self.damage())??;
-            let is_empty = rows.len() == 0;
-            let allowed = match rows {
-                Alive::Some(set) if !is_empty && set.len() < meta.rows => {
-                    Some((set.clone(), digest_of_rows(&set)))
-                }
-                _ => None,
-            };
-            let meta_digest = digest_of_meta(&meta);
-            segments.push(RemoteSegment { part: at as u32, meta, meta_digest, allowed, is_empty, whole });
         }
-        Ok((segments, search.stats))
     }
+    let describe = |place: usize| {
+        let (shard, at, meta, whole) = places[place];
+        let snapshot = snapshots[shard];
+        let mut search = Search::new(snapshot, layout, query, source, whole);
+        let rows = surviving(|| search.allowed(at, &snapshot.parts()[at]), || snapshot.damage())??;
+        let is_empty = rows.len() == 0;
+        let allowed = match rows {
+            Alive::Some(set) if !is_empty && set.len() < meta.rows => {
+                Some((set.clone(), digest_of_rows(&set)))
+            }
+            _ => None,
+        };
+        let (part, meta, meta_digest) = (at as u32, meta.clone(), digest_of_meta(meta));
+        Ok((RemoteSegment { shard, part, meta, meta_digest, allowed, is_empty, whole }, search.stats))
+    };
+    let described: Vec<_> = match query.filter {
+        Some(_) => side_by_side(places.len(), describe)?,
+        None => (0..places.len()).map(describe).collect::<Result<_>>()?,
+    };
+    let mut stats = SearchStats::default();
+    described.iter().for_each(|(_, own)| stats.add(own));
+    Ok((described.into_iter().map(|(segment, _)| segment).collect(), stats))
 }
 
 /// Paths are never used twice, and those of the rows and of the vector indexes determine all that a query node reads.

@@ -1,7 +1,7 @@
 //! The first rows in an index's order: entries are read from where the order begins until enough of their rows are visible and pass the filter.
 
 use super::{Locator, Snapshot};
-use crate::ordered::cursor::{Cursor, Rank, Run};
+use crate::ordered::cursor::{Cursor, Rank, Rest, Run};
 use crate::{IndexScan, RowFilter};
 use arrow::array::Array;
 use quiver_base::{Error, Result, RowId, check_interrupts};
@@ -24,6 +24,10 @@ pub struct IndexReader<'a> {
     runs: Vec<Run<'a>>,
 }
 
+/// How far a snapshot has been read in an index's order. The default is its beginning.
+#[derive(Debug, Default)]
+pub struct IndexPosition(Option<Vec<Rest>>);
+
 impl Snapshot {
     /// Opens the index of a scan. Parts without a file for it are sorted in memory, once: 53200 if there is no room for that.
     pub fn index_reader(&self, scan: &IndexScan<'_>) -> Result<IndexReader<'_>> {
@@ -35,6 +39,38 @@ impl Snapshot {
             }
         }
         Ok(IndexReader { snapshot: self, runs })
+    }
+
+    /// Returns the next `count` visible rows in the index's order, fewer only at its end, and moves `position` past them. The scan must have no
+    /// filter, and keys of a fixed width: others may be cut.
+    pub fn next_in_order(
+        &self,
+        scan: &IndexScan<'_>,
+        position: &mut IndexPosition,
+        count: usize,
+    ) -> Result<Vec<(RowId, Locator)>> {
+        let reopen = |(part, index, _): &Rest| {
+            Ok(Run { part: *part, index: index.clone(), alive: self.committed(*part as usize)? })
+        };
+        let runs = match &position.0 {
+            None => self.index_reader(scan)?.runs,
+            Some(rests) => rests.iter().map(reopen).collect::<Result<_>>()?,
+        };
+        let mut cursor = match &position.0 {
+            None => Cursor::new(scan, &runs),
+            Some(rests) => Cursor::resume(scan, &runs, rests),
+        };
+        let entries = std::iter::from_fn(|| cursor.next_if(|_| true)).map(|(_, row)| row);
+        let mut rows = Vec::new();
+        for row in entries.filter(|row| !self.is_hidden(*row)).take(count) {
+            rows.extend(self.part(row.part)?.row_id(row.row).map(|id| (id, row)));
+        }
+        runs.iter().try_for_each(|run| run.index.intact())?;
+        if cursor.is_lost {
+            return Err(Error::internal("an index key is too long to be read in order"));
+        }
+        position.0 = Some(cursor.rests());
+        Ok(rows)
     }
 }
 
@@ -48,31 +84,6 @@ impl IndexReader<'_> {
         let is_done = read.groups()?;
         self.runs.iter().try_for_each(|run| run.index.intact())?;
         Ok(is_done.then_some(read.found))
-    }
-
-    /// Passes all visible rows to `take` in the index's order, `first` rows at once. `take` returns how many it wants next, or 0 to stop. The
-    /// scan must have no filter, and keys of a fixed width: others may be cut.
-    pub fn all_rows(
-        &self,
-        scan: &IndexScan<'_>,
-        first: usize,
-        mut take: impl FnMut(Vec<(RowId, Locator)>) -> Result<usize>,
-    ) -> Result<()> {
-        let (mut cursor, mut wanted) = (Cursor::new(scan, &self.runs), first);
-        while wanted > 0 {
-            check_interrupts()?;
-            let entries = std::iter::from_fn(|| cursor.next_if(|_| true)).map(|(_, row)| row);
-            let mut rows = Vec::new();
-            for row in entries.filter(|row| !self.snapshot.is_hidden(*row)).take(wanted) {
-                rows.extend(self.snapshot.part(row.part)?.row_id(row.row).map(|id| (id, row)));
-            }
-            self.runs.iter().try_for_each(|run| run.index.intact())?;
-            if cursor.is_lost {
-                return Err(Error::internal("an index key is too long to be read in order"));
-            }
-            wanted = if rows.is_empty() { 0 } else { take(rows)? };
-        }
-        Ok(())
     }
 }
 

@@ -26,18 +26,19 @@ impl Snapshot {
         Snapshot::of_parts(vec![Part::own(Arc::new(Chunk::new(rows, Born::All(Timestamp::ZERO), memory)))])
     }
 
-    /// A view in which only some segments, by part, have visible rows, and the rows in memory if `with_memory` is set. Its locators are those of this snapshot.
-    pub fn narrowed(&self, with_memory: bool, has_segment: impl Fn(u32) -> bool) -> Snapshot {
-        let alive = |(at, part): (usize, &Part)| match part {
-            Part::Memory(_) if with_memory => self.alive[at].clone(),
-            Part::Segment(_) if has_segment(at as u32) => self.alive[at].clone(),
-            _ => known(Alive::All(0)),
+    /// Returns a view in which only some segments, by part, have visible rows, and the rows in memory if `with_memory` is set; `None` if that
+    /// leaves no part. Its locators are those of this snapshot.
+    pub fn narrowed(&self, with_memory: bool, has_segment: impl Fn(u32) -> bool) -> Option<Snapshot> {
+        let stays = |at: usize| match self.parts[at] {
+            Part::Memory(_) => with_memory,
+            Part::Segment(_) => has_segment(at as u32),
         };
-        Snapshot {
-            alive: self.parts.iter().enumerate().map(alive).collect(),
+        let alive = |at| if stays(at) { self.alive[at].clone() } else { known(Alive::All(0)) };
+        (0..self.parts.len()).any(stays).then(|| Snapshot {
+            alive: (0..self.parts.len()).map(alive).collect(),
             memtable_indexes: if with_memory { self.memtable_indexes.clone() } else { Arc::default() },
             ..Snapshot::of(self.read_ts, self.parts.clone(), self.tombstones.clone(), self.hidden.clone())
-        }
+        })
     }
 
     /// Whether a part is known to have no visible row.

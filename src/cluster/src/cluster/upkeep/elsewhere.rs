@@ -3,7 +3,7 @@
 use super::RunningJob;
 use super::jobs::Place;
 use crate::cluster::Cluster;
-use crate::threads::blocking;
+use crate::threads::on_own_thread;
 use crate::workers::{JobOrder, Vacancy, needs_compiler};
 use quiver_base::{Error, Result, SqlState, Timestamp};
 use quiver_storage::Publish;
@@ -54,7 +54,7 @@ pub(super) async fn run_elsewhere(
                         slot.run(&order, &running.control, &|| cluster.is_serving())
                     })
                 };
-                match blocking(work).await {
+                match on_own_thread(work).await {
                     Ok(publish) => return Ok(Some(publish)),
                     Err(error) if error.state() == SqlState::QUERY_CANCELED => {}
                     Err(error) => {

@@ -276,7 +276,9 @@ async fn run(
         && let Some(table) = cluster.layouts.table_of(place.table, &place.layout)
     {
         let shards = table.shards.iter().filter_map(|shard| group.shard(*shard));
-        nodes.preload(shards.flat_map(|shard| shard.segment_sizes()).collect(), &publish).await;
+        nodes
+            .preload(shards.flat_map(|shard| shard.segment_sizes()).collect(), &publish, &running.control)
+            .await;
     }
     let command = Command {
         blobs: vec![(place.shard.id().0, Bytes::from(publish.encode()))],
