@@ -235,6 +235,9 @@ fn digest_of_rows(rows: &RowSet) -> u128 {
     digest.digest128()
 }
 
+/// A hit, after the position of its shard.
+type ShardHit = (usize, Hit);
+
 /// The nearest rows of the segments that a query node was asked for.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RemoteAnswer {
@@ -255,7 +258,7 @@ impl RemoteAnswer {
     }
 
     /// Returns a snapshot to fetch the rows from, and each row with the position of its shard.
-    pub fn open(&self, memory: &Arc<MemoryBudget>) -> Result<(Arc<Snapshot>, Vec<(usize, Hit)>)> {
+    pub fn open(&self, memory: &Arc<MemoryBudget>) -> Result<(Arc<Snapshot>, Vec<ShardHit>)> {
         let rows =
             ShardWrite::decode(&self.rows.0)?.inserts.pop().filter(|it| it.row_ids.len() == self.hits.len());
         let rows = rows.ok_or_else(|| Error::corrupt("a query node's hits and rows differ in number"))?;

@@ -186,9 +186,16 @@ impl ComputedVectors for StoredVectors {
 /// Values by digest, bounded in weight and number. The least recently used ones leave first.
 #[derive(Debug)]
 struct Lru<V> {
-    /// The entries with their weights and last uses, and the sum of the weights.
-    state: Mutex<(HashMap<u128, (V, u64, Instant)>, u64)>,
+    /// The entries, and the sum of their weights.
+    state: Mutex<(HashMap<u128, Entry<V>>, u64)>,
     weight_max: u64,
+}
+
+#[derive(Debug)]
+struct Entry<V> {
+    value: V,
+    weight: u64,
+    used: Instant,
 }
 
 impl<V: Clone> Lru<V> {
@@ -198,35 +205,36 @@ impl<V: Clone> Lru<V> {
 
     fn get(&self, digest: u128) -> Option<V> {
         let mut state = self.state.lock();
-        let (value, _, used) = state.0.get_mut(&digest)?;
-        *used = Instant::now();
-        Some(value.clone())
+        let entry = state.0.get_mut(&digest)?;
+        entry.used = Instant::now();
+        Some(entry.value.clone())
     }
 
     fn put(&self, digest: u128, value: V, weight: u64) {
         let weight = weight.max(self.weight_max / ENTRIES_MAX);
         let (entries, total) = &mut *self.state.lock();
         *total += weight;
-        *total -= entries.insert(digest, (value, weight, Instant::now())).map_or(0, |old| old.1);
+        *total -=
+            entries.insert(digest, Entry { value, weight, used: Instant::now() }).map_or(0, |old| old.weight);
         if *total <= self.weight_max {
             return;
         }
         let mut by_age: Vec<(Instant, u128)> =
-            entries.iter().map(|(digest, entry)| (entry.2, *digest)).collect();
+            entries.iter().map(|(digest, entry)| (entry.used, *digest)).collect();
         by_age.sort_unstable();
         // Some more than necessary leave, so that not every new entry sorts all others.
         for (_, oldest) in by_age.into_iter().filter(|(_, other)| *other != digest) {
             if *total <= self.weight_max - self.weight_max / 32 {
                 break;
             }
-            *total -= entries.remove(&oldest).map_or(0, |old| old.1);
+            *total -= entries.remove(&oldest).map_or(0, |old| old.weight);
         }
     }
 
     fn drop_idle(&self) {
         let (entries, total) = &mut *self.state.lock();
-        entries.retain(|_, entry| entry.2.elapsed() < IDLE_MAX);
-        *total = entries.values().map(|entry| entry.1).sum();
+        entries.retain(|_, entry| entry.used.elapsed() < IDLE_MAX);
+        *total = entries.values().map(|entry| entry.weight).sum();
     }
 }
 
