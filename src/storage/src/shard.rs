@@ -309,7 +309,8 @@ impl Shard {
         self.with_job(job, oldest_read_ts, control, |version, as_of| {
             let (publish, objects) = (work(JobInputs::of(job, version, as_of)?)?, &self.env.objects);
             publish.objects().into_iter().try_for_each(|object| objects.fetch_missing(object))?;
-            self.prefetch(publish.searched_objects().into_iter())?;
+            // A job that runs here leaves its objects in the cache. Writers look keys up in them, and must not wait for the store.
+            self.prefetch(publish.objects().into_iter())?;
             Ok(publish)
         })
     }
@@ -439,8 +440,8 @@ impl Shard {
         self.prefetch(version.segments.iter().flat_map(|sealed| sealed.meta().searched_objects()))
     }
 
-    fn prefetch<'a>(&self, searched: impl Iterator<Item = &'a ObjectRef>) -> Result<()> {
-        let mut kept = searched.filter(|object| object.bytes < self.env.options.cold_bytes_min);
+    fn prefetch<'a>(&self, objects: impl Iterator<Item = &'a ObjectRef>) -> Result<()> {
+        let mut kept = objects.filter(|object| object.bytes < self.env.options.cold_bytes_min);
         kept.try_for_each(|object| self.env.objects.prefetch(object))
     }
 
