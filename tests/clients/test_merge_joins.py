@@ -1,7 +1,9 @@
 """Merge joins over btree indexes give the answers of hash joins, and join tables that no hash table has room for."""
 
+import functools
 import itertools
 import os
+import pathlib
 import random
 from collections.abc import Iterator
 
@@ -97,18 +99,19 @@ def test_merge_joins_that_wait_for_their_clients_hold_no_threads(server: servers
         assert waiting.execute("SELECT sum(id) FROM many").fetchall() == [(60000 * 60001 // 2,)]
 
 
-def test_tables_beyond_the_memory_limit_are_merged(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tables_beyond_the_memory_limit_are_merged(tmp_path: pathlib.Path) -> None:
     if "QUIVER_BIN" not in os.environ:
         pytest.skip("it needs a server of its own")
-    monkeypatch.setenv("QUIVER_MEMORY_LIMIT", "64MB")
-    monkeypatch.setenv("QUIVER_MEMTABLE_SIZE", "4MB")
-    query = "SELECT count(*), sum(vector_norm(x.v + y.v))::int FROM x JOIN y USING (id)"
-    with servers.quiver(os.environ["QUIVER_BIN"]) as own, psycopg.connect(own.url(), autocommit=True) as connection:
+    start = functools.partial(servers.quiver, os.environ["QUIVER_BIN"], str(tmp_path))
+    # Writing segments of such rows takes more than the limit that the join has to keep.
+    with start() as own, psycopg.connect(own.url(), autocommit=True) as connection:
         for table in "xy":
             connection.execute(f"CREATE TABLE {table} (id int PRIMARY KEY, v vector(1536))")
-            for first in range(0, 12_000, 400):
-                rows = f"SELECT g, %s::vector FROM generate_series({first + 1}, {first + 400}) g"
-                connection.execute(f"INSERT INTO {table} {rows}", [str([1] + [0] * 1535)])
+            rows = "SELECT g, %s::vector FROM generate_series(1, 12000) g"
+            connection.execute(f"INSERT INTO {table} {rows}", [str([1] + [0] * 1535)])
+            connection.execute(f"VACUUM {table}")
+    query = "SELECT count(*), sum(vector_norm(x.v + y.v))::int FROM x JOIN y USING (id)"
+    with start(options=["--memory-limit", "64MB"]) as own, psycopg.connect(own.url(), autocommit=True) as connection:
         assert "SortMergeJoin" in plan(connection, query)
         assert connection.execute(query).fetchall() == [(12_000, 24_000)]
         connection.execute("SET enable_mergejoin = off")
