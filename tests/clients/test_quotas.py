@@ -170,6 +170,15 @@ def test_memory_past_the_limit_is_refused(tenant: Tenant, holder: str, statement
     connection.execute(statement)
 
 
+def test_a_sort_names_the_quota_wherever_it_runs_out(tenant: Tenant) -> None:
+    connection = tenant.connect()
+    tenant.limit("role", MEMORY, "1MB")
+    # Which reservation is refused depends on the order in which the sort's threads run.
+    for _ in range(30):
+        with pytest.raises(errors.OutOfMemory, match=f'for role "{tenant.name}"'):
+            connection.execute(LARGE_SORT)
+
+
 def test_sessions_share_the_memory_of_their_database(tenant: Tenant) -> None:
     tenant.limit("database", MEMORY, "256kB")
     holding, other = tenant.connect(), tenant.connect(f"{tenant.name}_guest")

@@ -36,7 +36,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::SessionConfig;
-use quiver_base::{MemoryBudget, Result};
+use quiver_base::{Error, MemoryBudget, Result};
 use quiver_functions::{pgvector, steady};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -46,6 +46,7 @@ use std::sync::Arc;
 pub struct Engine {
     /// Everything a statement's state has but its context. Cloning it shares rules and functions.
     template: SessionState,
+    pool: Arc<BudgetPool>,
 }
 
 impl Engine {
@@ -54,7 +55,8 @@ impl Engine {
         cancel::hand_on_interrupts();
         let steady = steady(&memory, pgvector::sized::all(&memory));
         let merge_joins = Arc::new(ChooseMergeJoins { memory_limit_bytes: memory.limit_bytes() });
-        let runtime = runtime(memory)?;
+        let pool = Arc::new(BudgetPool::new(memory));
+        let runtime = runtime(pool.clone())?;
         // First the query's own order is written down as a requirement; then sorts may go.
         let mut rules: Vec<_> =
             PhysicalOptimizer::new().rules.into_iter().map(crate::pushdown::careful).collect();
@@ -84,7 +86,12 @@ impl Engine {
         for function in pgvector::aggregate_functions(&builtin) {
             template.register_udaf(function).map_err(from_datafusion)?;
         }
-        Ok(Arc::new(Engine { template }))
+        Ok(Arc::new(Engine { template, pool }))
+    }
+
+    /// The refusal of memory that has led to an error, if the error itself does not name the limit.
+    pub fn refusal_behind(&self, error: &Error) -> Option<Error> {
+        self.pool.refusal_behind(error)
     }
 
     /// A session state for one statement: functions registered, rules installed, `context` attached.
@@ -200,10 +207,10 @@ pub fn evaluate(exprs: &[Arc<dyn PhysicalExpr>], batch: &RecordBatch) -> Result<
     exprs.iter().map(|expr| evaluate_one(expr).map_err(from_datafusion)).collect()
 }
 
-fn runtime(memory: Arc<MemoryBudget>) -> Result<Arc<RuntimeEnv>> {
+fn runtime(pool: Arc<BudgetPool>) -> Result<Arc<RuntimeEnv>> {
     let no_disk = DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled);
     RuntimeEnvBuilder::new()
-        .with_memory_pool(Arc::new(BudgetPool::new(memory)))
+        .with_memory_pool(pool)
         .with_disk_manager_builder(no_disk)
         .build_arc()
         .map_err(from_datafusion)

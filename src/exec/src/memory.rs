@@ -3,7 +3,7 @@
 use datafusion::error::Result;
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation};
 use parking_lot::Mutex;
-use quiver_base::{MemoryBudget, Reservation};
+use quiver_base::{Error, MemoryBudget, Reservation, SqlState};
 use std::fmt;
 use std::sync::Arc;
 
@@ -12,12 +12,21 @@ use std::sync::Arc;
 pub(crate) struct BudgetPool {
     budget: Arc<MemoryBudget>,
     held: Mutex<Reservation>,
+    last_refusal: Mutex<Option<Error>>,
 }
 
 impl BudgetPool {
     pub(crate) fn new(budget: Arc<MemoryBudget>) -> Self {
         let held = Mutex::new(budget.empty());
-        BudgetPool { budget, held }
+        BudgetPool { budget, held, last_refusal: Mutex::default() }
+    }
+
+    /// A sort drops a refusal, tries to spill, and reports only that it cannot. For such an error this returns the pool's last refusal, which
+    /// names the limit that was reached.
+    pub(crate) fn refusal_behind(&self, error: &Error) -> Option<Error> {
+        let is_spill = error.state() == SqlState::OUT_OF_MEMORY
+            && error.detail().is_some_and(|detail| detail.contains("DiskManager is disabled"));
+        is_spill.then(|| self.last_refusal.lock().clone()).flatten()
     }
 }
 
@@ -44,6 +53,7 @@ impl MemoryPool for BudgetPool {
         self.held
             .lock()
             .try_grow(reservation.consumer().name(), additional)
+            .inspect_err(|refusal| *self.last_refusal.lock() = Some(refusal.clone()))
             // Not ResourcesExhausted: operators answer that by spilling, and there is nowhere to spill to.
             .map_err(quiver_types::to_datafusion)
     }

@@ -245,7 +245,8 @@ impl Session {
         self.shared.metrics.count_error();
         tracing::debug!(pid = self.info.pid, state = error.state().code(), %error, "statement failed");
         self.tell(conn);
-        backend::error(&mut conn.output.buffer, error, fatal);
+        let refusal = self.quotas.resources.engine.refusal_behind(error);
+        backend::error(&mut conn.output.buffer, refusal.as_ref().unwrap_or(error), fatal);
     }
 }
 
