@@ -110,7 +110,9 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
         server.serve(signals.clone(), demo).await
     });
     // A statement that computes without a pause is not waited for: what was acknowledged is in the log.
-    runtime.shutdown_background();
+    // The runtime is not shut down either. That would detach threads as they exit, and glibc's pthread_detach can then read a stack that has
+    // been unmapped.
+    std::mem::forget(runtime);
     match ended {
         Err(error) if error.state() == SqlState::SNAPSHOT_TOO_OLD => Err(start_again(&error)),
         ended => ended,
