@@ -104,7 +104,7 @@ impl Session {
 
     /// What another session has to set to see all that this one has seen.
     pub(super) fn token(&self) -> String {
-        let in_transaction = self.transaction.txn.as_ref().map(Txn::last_cut).unwrap_or_default();
+        let in_transaction = self.transaction.txn.as_deref().map(Txn::last_cut).unwrap_or_default();
         let seen = match self.follower {
             Some(_) => self.reads().seen.max(in_transaction),
             None => self.shared.cluster.seen_now(self.info.database_id),

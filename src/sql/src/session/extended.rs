@@ -135,8 +135,10 @@ impl Session {
                 Some(encoding) => value_from_binary(ty, &recode::from_client(encoding, ty, bytes)?),
             },
         };
-        let params: Vec<ParamValue> =
-            bind.values.iter().zip(formats).zip(types).map(decode).collect::<Result<_>>()?;
+        let mut params: Vec<ParamValue> = Vec::with_capacity(types.len());
+        for param in bind.values.iter().zip(formats).zip(types) {
+            params.push(decode(param)?);
+        }
         let columns = prepared.analyzed.columns.clone();
         if let Some(columns) = &columns {
             self.described.shape(columns, &bind.result_formats)?;
@@ -151,7 +153,8 @@ impl Session {
             formats: bind.result_formats,
             depth: self.transaction.depth(),
             hold: false,
-            created_us: crate::backends::now_us(),
+            // pg_cursors does not list the unnamed portal.
+            created_us: if bind.portal.is_empty() { 0 } else { crate::backends::now_us() },
             query: prepared.query.clone(),
             statement: bind.statement,
             run: None,

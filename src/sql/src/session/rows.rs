@@ -120,13 +120,11 @@ impl RowFormat {
 
     /// Sends a batch as DataRow messages, waiting for the client whenever the buffer is full.
     pub(super) async fn send(&self, conn: &mut Connection, batch: &RecordBatch) -> Result<()> {
-        let encoders = self
-            .shape
-            .types
-            .iter()
-            .zip(batch.columns())
-            .map(|(ty, array)| ColumnEncoder::new(ty, array, &self.style))
-            .collect::<Result<Vec<_>>>()?;
+        // Collecting results would copy each encoder four times, and allocate room for four.
+        let mut encoders = Vec::with_capacity(batch.num_columns());
+        for (ty, array) in self.shape.types.iter().zip(batch.columns()) {
+            encoders.push(ColumnEncoder::new(ty, array, &self.style)?);
+        }
         let mut row = 0;
         while row < batch.num_rows() {
             while row < batch.num_rows() && conn.output.buffer.len() < FLUSH_BYTES {

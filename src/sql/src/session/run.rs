@@ -145,7 +145,7 @@ impl Session {
             cluster: &shared.cluster,
             engine: &quotas.resources.engine,
             memory: &quotas.resources.memory,
-            txn: transaction.txn.as_mut().ok_or_else(aborted)?,
+            txn: transaction.txn.as_deref_mut().ok_or_else(aborted)?,
             settings,
             session: info,
             cancel: watch.flag.clone(),
@@ -277,7 +277,7 @@ impl Session {
 
     /// What the reg types look up, as the session's transaction sees the catalog.
     pub(super) fn names(&self) -> Result<Arc<SessionNames>> {
-        let txn = self.transaction.txn.as_ref();
+        let txn = self.transaction.txn.as_deref();
         Ok(Arc::new(SessionNames::new(&self.shared.cluster, &self.info, &self.settings, txn)?))
     }
 
@@ -363,8 +363,8 @@ pub(super) struct Executed {
 /// The tag after so many rows.
 pub(super) fn tag_of(tag: &Tag, rows: u64) -> String {
     match tag {
-        // Every query ends here, and `format!` takes four times as long.
-        Tag::Counted(word) => [word, " ", itoa::Buffer::new().format(rows)].concat(),
+        // Every query ends here, and `format!` takes six times as long.
+        Tag::Counted(word) => String::with_capacity(16) + word + " " + itoa::Buffer::new().format(rows),
         Tag::Fixed(tag) => tag.clone(),
     }
 }

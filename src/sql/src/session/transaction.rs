@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 #[derive(Debug, Default)]
 pub(crate) struct Transaction {
     /// Open; `None` also in a failed block that has no savepoint to go back to.
-    pub txn: Option<Txn>,
+    pub txn: Option<Box<Txn>>,
     pub(super) block: Block,
     pub(super) failed: bool,
     savepoints: Vec<SavepointOfName>,
@@ -118,7 +118,7 @@ impl Session {
         }
         self.transaction
             .txn
-            .as_mut()
+            .as_deref_mut()
             .ok_or_else(|| Error::internal("a transaction that was just opened is gone"))
     }
 
@@ -144,7 +144,7 @@ impl Session {
         let (session, reads) = (self.info.owner(), self.reads());
         let options = TxnOptions { isolation, read_only, lock_timeout, session, reads };
         self.transaction = Transaction {
-            txn: Some(self.shared.cluster.begin(self.info.database_id, options)),
+            txn: Some(Box::new(self.shared.cluster.begin(self.info.database_id, options))),
             block,
             ..Transaction::default()
         };
@@ -241,9 +241,14 @@ impl Session {
         // A session that began on a follower writes here once that node leads.
         let writes_here = self.follower.is_some() && txn.has_writes();
         let committed = match held {
-            Ok(()) => txn.commit().await,
+            Ok(()) if !txn.has_writes() => {
+                drop(txn);
+                Ok(())
+            }
+            // Boxed: every statement would otherwise copy these large futures.
+            Ok(()) => Box::pin(txn.commit()).await,
             Err(error) => {
-                txn.rollback().await;
+                Box::pin(txn.rollback()).await;
                 Err(error)
             }
         };
@@ -258,7 +263,7 @@ impl Session {
     pub(super) async fn rollback(&mut self) {
         if let Some(txn) = self.transaction.txn.take() {
             self.seen = self.seen.max(txn.last_cut());
-            txn.rollback().await;
+            Box::pin(txn.rollback()).await;
         }
         if self.transaction.block != Block::None {
             self.end(false).await;
@@ -296,7 +301,7 @@ impl Session {
             _ => {
                 if let Some(txn) = self.transaction.txn.take() {
                     self.seen = self.seen.max(txn.last_cut());
-                    txn.rollback().await;
+                    Box::pin(txn.rollback()).await;
                 }
             }
         }
