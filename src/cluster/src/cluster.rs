@@ -375,12 +375,23 @@ impl Cluster {
         self.keep_bound_ahead().await?;
         let encoded = command.encode();
         self.disk.admit_entry(encoded.len())?;
-        self.proposer.propose(group.id, &group.outcomes, encoded, stamp, locks).await
+        let proposal = self.proposer.propose(group.id, &group.outcomes, encoded, stamp, locks);
+        if command.kind != Kind::Commit || !self.has_other_nodes() {
+            return proposal.await;
+        }
+        let term = *group.term.borrow();
+        self.cuts.read_leases.suspend(group.id, term).await.during(proposal).await
     }
 
     /// Appends to the meta group's log and waits for the outcome.
     pub(crate) async fn propose_meta(&self, command: &Command, stamp: Stamp) -> Result<Outcome> {
-        self.proposer.propose(GroupId::META, &self.meta.outcomes, command.encode(), stamp, None).await
+        let proposal =
+            self.proposer.propose(GroupId::META, &self.meta.outcomes, command.encode(), stamp, None);
+        if !matches!(command.kind, Kind::Edit | Kind::Change) || !self.has_other_nodes() {
+            return proposal.await;
+        }
+        let term = *self.meta.term.borrow();
+        self.cuts.read_leases.suspend(GroupId::META, term).await.during(proposal).await
     }
 
     /// A timestamp that nothing else has or will have.

@@ -5,6 +5,7 @@
 
 mod known;
 mod questions;
+mod read_leases;
 
 use crate::data::DataGroup;
 use crate::nodes::Nodes;
@@ -15,6 +16,7 @@ use known::{Known, KnownCut};
 use parking_lot::Mutex;
 use questions::Questions;
 use quiver_base::{DatabaseId, Error, GroupId, NodeId, Result, SqlState, Timestamp};
+use read_leases::ReadLeases;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -63,7 +65,7 @@ pub struct Reads {
     pub consistency: Consistency,
     /// The session has seen this one: none before it.
     pub seen: Cut,
-    /// When the statement came: a cut that was asked for later will do. `None`: each asks anew.
+    /// When the statement came: a cut that was asked for later, or was leased until then, will do. `None`: each asks anew.
     pub since: Option<Instant>,
 }
 
@@ -77,7 +79,7 @@ impl Reads {
 
     fn allow(&self, known: &KnownCut) -> bool {
         let is_new = match self.consistency {
-            Consistency::Strong => self.since.is_some_and(|since| known.asked_at >= since),
+            Consistency::Strong => self.since.is_some_and(|since| known.asked_at + known.lease >= since),
             Consistency::Session | Consistency::Eventual => true,
             Consistency::Bounded(bound) => now() - known.asked_at <= bound,
         };
@@ -102,6 +104,8 @@ impl Default for Reads {
 pub(crate) struct Cuts {
     known: Mutex<BTreeMap<GroupId, Known>>,
     questions: Questions,
+    /// What this node has promised followers while it leads.
+    pub(crate) read_leases: ReadLeases,
     /// Statements that have read here.
     pub(crate) reads: AtomicU64,
 }
@@ -136,11 +140,18 @@ impl Cluster {
     }
 
     /// Answers another node.
-    pub(crate) async fn cut_for_others(&self, group: GroupId) -> Answer {
+    pub(crate) async fn cut_for_others(&self, group: GroupId, wants_lease: bool) -> Answer {
         match self.data.get(&group) {
             Some(group) if self.is_serving() => {
+                // The lease comes first, so that nothing commits between the cut and its promise.
+                let lease = match (self.meta.leader_term(), group.leader_term()) {
+                    (Ok(meta), Ok(data)) if wants_lease => {
+                        self.cuts.read_leases.grant([(GroupId::META, meta), (group.id, data)])
+                    }
+                    _ => Duration::ZERO,
+                };
                 let cut = self.newest_cut(group).await;
-                cut.map_or(Answer::AskLeader(None), |cut| Answer::Cut(cut.catalog, cut.ts))
+                cut.map_or(Answer::AskLeader(None), |cut| Answer::Cut(cut.catalog, cut.ts, lease))
             }
             _ => Answer::AskLeader(None),
         }

@@ -21,6 +21,8 @@ pub(crate) enum Bug {
     LevelForgetsSeen,
     /// A dropped shard is read as one that nobody has written to.
     DropIgnored,
+    /// A commit does not wait for the end of read leases.
+    CommitIgnoresLease,
 }
 
 thread_local! {

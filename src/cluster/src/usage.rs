@@ -11,6 +11,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// So many tables and indexes are counted, dropped ones included; then all begin anew.
 const RELATIONS_MAX: usize = 65_536;
 
+/// Tables and indexes in one report of a follower; the others are in the next.
+const REPORTED_MAX: usize = 16_384;
+
 /// Counters by oid.
 #[derive(Debug)]
 pub struct Usage {
@@ -57,17 +60,25 @@ impl Default for Usage {
 impl Usage {
     /// A scan of a table that reads its rows one after the other.
     pub fn scanned_table(&self, table: TableId) {
-        self.scanned(table.0);
+        self.scanned(table.0, 1);
     }
 
     /// A scan or a search through an index.
     pub fn scanned_index(&self, index: IndexId) {
-        self.scanned(index.0);
+        self.scanned(index.0, 1);
     }
 
-    fn scanned(&self, oid: u32) {
+    /// Takes the scans that a follower has counted, by oid, for its report to the leader.
+    pub(crate) fn take_scans(&self) -> Vec<(u32, u64)> {
+        let mut relations = self.relations.write();
+        let taken = relations.extract_if(|_, _| true).take(REPORTED_MAX);
+        taken.map(|(oid, counters)| (oid, counters.scans.load(Ordering::Relaxed))).collect()
+    }
+
+    /// Counts scans of a table or an index.
+    pub(crate) fn scanned(&self, oid: u32, scans: u64) {
         self.count(oid, |counters| {
-            counters.scans.fetch_add(1, Ordering::Relaxed);
+            counters.scans.fetch_add(scans, Ordering::Relaxed);
             counters.last_scan_us.store(now_us(), Ordering::Relaxed);
         });
     }

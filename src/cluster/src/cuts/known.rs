@@ -1,13 +1,15 @@
 //! The cuts of one group that a follower remembers, for statements that need not ask the leader.
 
 use super::Cut;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// A cut, and what this node knew when it asked for it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KnownCut {
     pub(crate) cut: Cut,
     pub(crate) asked_at: Instant,
+    /// The cut stays the newest one for so long after `asked_at`.
+    pub(crate) lease: Duration,
     /// See [`crate::data::DataGroup::installs`].
     pub(crate) installs: u64,
 }
@@ -58,6 +60,7 @@ mod tests {
         let at = |ts| KnownCut {
             cut: Cut { catalog: 1, ts: Timestamp(ts) },
             asked_at: Instant::now(),
+            lease: Duration::ZERO,
             installs: 0,
         };
         let up_to = |ts| move |cut: Cut| cut.ts.0 <= ts;

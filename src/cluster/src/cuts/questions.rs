@@ -14,7 +14,11 @@ use quiver_base::{Error, GroupId, NodeId, Result, SqlState};
 use quiver_rpc::Stream;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tokio::io::BufReader;
+
+/// A follower whose last answer came no longer ago than this asks for a read lease. An idle one would only hold commits up.
+const BUSY_WITHIN: Duration = Duration::from_millis(10);
 
 /// The questions of this node.
 #[derive(Default)]
@@ -40,6 +44,7 @@ struct Desk {
     waiting: Mutex<Option<Shared<BoxFuture<'static, Result<KnownCut>>>>>,
     /// Whoever holds this is asking.
     line: tokio::sync::Mutex<Line>,
+    answered_at: Mutex<Option<Instant>>,
 }
 
 impl Cluster {
@@ -74,21 +79,25 @@ impl Cluster {
         // This future must not hold a handle to itself, or it would keep the line after its last waiter has gone.
         drop(sent);
         let (asked_at, installs) = (now(), group.installs());
-        let answer = cluster.send_question(&mut line, group.id).await;
+        let wants_lease = desk.answered_at.lock().is_some_and(|last| asked_at - last <= BUSY_WITHIN);
+        let answer = cluster.send_question(&mut line, group.id, wants_lease).await;
+        *desk.answered_at.lock() = Some(now());
         #[cfg(test)]
         if crate::planted::has(crate::planted::Bug::JoinsSentQuestion) {
             desk.waiting.lock().take();
         }
         match answer? {
-            Answer::Cut(catalog, ts) => Ok(KnownCut { cut: Cut { catalog, ts }, asked_at, installs }),
+            Answer::Cut(catalog, ts, lease) => {
+                Ok(KnownCut { cut: Cut { catalog, ts }, asked_at, lease, installs })
+            }
             _ => Err(no_leader()),
         }
     }
 
-    async fn send_question(&self, line: &mut Line, group: GroupId) -> Result<Answer> {
+    async fn send_question(&self, line: &mut Line, group: GroupId, wants_lease: bool) -> Result<Answer> {
         #[cfg(test)]
         if let Some(ask) = self.cuts.questions.simulated.get() {
-            return Ok(ask(group).await);
+            return Ok(ask(group, wants_lease).await);
         }
         let nodes = self.nodes.as_ref().ok_or_else(no_leader)?;
         let leader = (*nodes.leader.borrow()).ok_or_else(no_leader)?;
@@ -97,7 +106,7 @@ impl Cluster {
             Some((_, stream)) => stream,
             None => BufReader::new(nodes.call_on_threads(leader, Purpose::Ask).await?),
         };
-        let answer = ask_on(&mut stream, &Question::Cut(group)).await;
+        let answer = ask_on(&mut stream, &Question::Cut(group, wants_lease)).await;
         let answer =
             answer.map_err(|error| Error::new(SqlState::CANNOT_CONNECT_NOW, error.message().to_owned()))?;
         *line = Some((leader, stream));
@@ -111,7 +120,7 @@ fn no_leader() -> Error {
 
 /// Carries a question to the leader in a simulation, and its answer back.
 #[cfg(test)]
-type SimulatedLine = Box<dyn Fn(GroupId) -> BoxFuture<'static, Answer> + Send + Sync>;
+type SimulatedLine = Box<dyn Fn(GroupId, bool) -> BoxFuture<'static, Answer> + Send + Sync>;
 
 #[cfg(test)]
 impl Cluster {

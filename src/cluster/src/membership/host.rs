@@ -62,7 +62,12 @@ impl NodeHost {
             Question::Report(_) if cluster.has_left(hello.node) => {
                 Answer::Never(format!("node {} was removed from the cluster", hello.address))
             }
-            Question::Report(report) => {
+            Question::Report(mut report) => {
+                for (oid, scans) in
+                    std::mem::take(&mut report.scans).into_iter().filter(|(_, scans)| *scans > 0)
+                {
+                    cluster.usage().scanned(oid, scans);
+                }
                 let mut reports = self.nodes.reports.lock();
                 if let Some((at, known)) = reports.get(&hello.node)
                     && known.address != report.address
@@ -81,7 +86,7 @@ impl NodeHost {
             Question::Unneeded(paths) => cluster.unneeded_among(paths).await,
             Question::AmINeeded if cluster.is_serving() => Answer::Needed(cluster.why_needed(hello.node)),
             Question::AmINeeded => Answer::AskLeader(None),
-            Question::Cut(group) => cluster.cut_for_others(group).await,
+            Question::Cut(group, wants_lease) => cluster.cut_for_others(group, wants_lease).await,
             Question::Drain(is_on) => {
                 self.nodes.is_draining.store(is_on, Ordering::Release);
                 if is_on {

@@ -99,6 +99,7 @@ impl Cluster {
             has_failed: self.has_failed(),
             takes_jobs: self.takes_jobs() && self.workers.executor.has_time_to_spare(),
             jobs: Some(self.workers.executor.jobs_done()),
+            scans: Vec::new(),
         }
     }
 
@@ -114,6 +115,7 @@ impl Cluster {
             *line = Some((leader, nodes.call(leader, Purpose::Ask, Vec::new()).await?));
         }
         let Some((_, stream)) = line else { return Ok(()) };
+        let report = Report { scans: self.usage().take_scans(), ..report };
         match ask_on(stream, &Question::Report(report)).await? {
             Answer::Never(why) => {
                 nodes.note_refusal(&Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, why));

@@ -40,8 +40,8 @@ pub(crate) enum Question {
     Unneeded(Vec<String>),
     /// Why the asker may not be restarted now.
     AmINeeded,
-    /// What a statement on the asker that begins now has to see of a group.
-    Cut(GroupId),
+    /// What a statement on the asker that begins now has to see of a group, and whether the asker wants a read lease.
+    Cut(GroupId, bool),
 }
 
 /// What a node tells of itself.
@@ -70,6 +70,9 @@ pub(crate) struct Report {
     /// Merges and index builds that it has done for a leader since it started.
     #[serde(default)]
     pub(crate) jobs: Option<u64>,
+    /// Scans of tables and indexes since its last report, by oid.
+    #[serde(default)]
+    pub(crate) scans: Vec<(u32, u64)>,
 }
 
 /// What it hears.
@@ -98,8 +101,8 @@ pub(crate) enum Answer {
     Unneeded(Vec<String>),
     /// Why; `None`: it may be restarted.
     Needed(Option<String>),
-    /// A version of the catalog, and a timestamp that belongs to it.
-    Cut(u64, Timestamp),
+    /// A version of the catalog, a timestamp that belongs to it, and the length of a read lease on both.
+    Cut(u64, Timestamp, Duration),
 }
 
 /// Asks one question.

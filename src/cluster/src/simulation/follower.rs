@@ -20,9 +20,9 @@ const PATIENCE: Duration = Duration::from_millis(300);
 /// Connects a node to the others, and renews its cuts until it ends.
 pub(super) fn start(machine: &Machine, directory: &Directory, clock: SimulatedClock, dice: Dice) {
     let (directory, dice, line_clock) = (Arc::downgrade(directory), Mutex::new(dice), clock.clone());
-    machine.cluster.simulate_questions(Box::new(move |group| {
+    machine.cluster.simulate_questions(Box::new(move |group, wants_lease| {
         let dice = Dice::new(dice.lock().below(u64::MAX));
-        Box::pin(ask(directory.upgrade().unwrap(), line_clock.clone(), dice, group))
+        Box::pin(ask(directory.upgrade().unwrap(), line_clock.clone(), dice, group, wants_lease))
     }));
     let cluster = machine.cluster.clone();
     tokio::spawn(async move {
@@ -33,14 +33,20 @@ pub(super) fn start(machine: &Machine, directory: &Directory, clock: SimulatedCl
     });
 }
 
-async fn ask(directory: Directory, clock: SimulatedClock, mut dice: Dice, group: GroupId) -> Answer {
+async fn ask(
+    directory: Directory,
+    clock: SimulatedClock,
+    mut dice: Dice,
+    group: GroupId,
+    wants_lease: bool,
+) -> Answer {
     clock.sleep(delay(&mut dice)).await;
     let leaders = ready(&directory);
     if leaders.is_empty() {
         return Answer::AskLeader(None);
     }
     let leader = &leaders[dice.below(leaders.len() as u64) as usize];
-    let answer = clock.timeout(PATIENCE, Box::pin(leader.cut_for_others(group))).await;
+    let answer = clock.timeout(PATIENCE, Box::pin(leader.cut_for_others(group, wants_lease))).await;
     clock.sleep(delay(&mut dice)).await;
     answer.unwrap_or(Answer::AskLeader(None))
 }

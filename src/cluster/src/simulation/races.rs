@@ -81,6 +81,40 @@ async fn read_beside_a_deposed_leader(bug: Option<Bug>) -> BTreeSet<bool> {
     are_new
 }
 
+/// Random clients seldom leave a group quiet for long enough, so this run follows a script.
+#[test]
+fn a_commit_within_a_read_lease_is_found() {
+    let are_new = |bug| block_on(read_after_commits_under_leases(bug));
+    assert_eq!(are_new(None), BTreeSet::from([true]));
+    assert!(are_new(Some(Bug::CommitIgnoresLease)).contains(&false));
+}
+
+/// Whether strong reads on a follower see a commit that began just after the follower got a lease.
+async fn read_after_commits_under_leases(bug: Option<Bug>) -> BTreeSet<bool> {
+    let mut simulated = Simulated::new(0, bug);
+    let (_, follower) = simulated.follower_with_table().await;
+    let mut are_new = BTreeSet::new();
+    for number in 0..40 {
+        let quiet = simulated.simulation.now() + Duration::from_millis(600);
+        simulated.until("a quiet while", |it| it.simulation.now() > quiet).await;
+        let (leader, follower) = (ready(&simulated.directory).remove(0), follower.cluster.clone());
+        let read = simulated.finish("a commit and a read", async move {
+            // The second question asks for a lease.
+            for _ in 0..2 {
+                follower.catch_up().await?;
+            }
+            let mark = format!("n{number}");
+            clients::change(leader, TxnOptions::default(), Deed::Transfer(1), [0, 0], mark.clone()).await?;
+            let reads = Reads { since: Some(crate::pause::now()), ..Reads::STRONG };
+            let (txn, table) =
+                clients::begin(&follower, TxnOptions { reads, ..TxnOptions::default() }).await?;
+            txn.try_seen(&table).map(|rows| rows[0].1.ends_with(&mark))
+        });
+        are_new.extend(read.await);
+    }
+    are_new
+}
+
 /// Random faults seldom fit a rewrite, a drop and a Raft snapshot into one statement, so this run follows a script.
 #[test]
 fn a_snapshot_that_is_installed_under_a_statement_is_found() {
