@@ -157,12 +157,13 @@ def follower(binary: str) -> Iterator[Server]:
 
 @contextlib.contextmanager
 def query_nodes(binary: str) -> Iterator[Server]:
-    """A server that spreads all searches over two query nodes."""
+    """A server that spreads all searches and scans over two query nodes."""
     import psycopg
 
     with contextlib.ExitStack() as stack:
         store = ["--object-store", f"file://{stack.enter_context(tempfile.TemporaryDirectory())}/store"]
-        gateway = stack.enter_context(quiver(binary, options=[*store, "--session-options=-c quiver.spread_searches=on"]))
+        spreads = "--session-options=-c quiver.spread_searches=on -c quiver.spread_scans=on"
+        gateway = stack.enter_context(quiver(binary, options=[*store, spreads]))
         with psycopg.connect(gateway.url()) as connection:
             [(address,)] = connection.execute("SELECT address FROM quiver.nodes").fetchall()
         for _ in range(2):

@@ -75,4 +75,7 @@ pub use txn::{
     TableLock, Txn, TxnOptions,
 };
 pub use usage::{RelationUsage, Usage};
-pub use workers::{NodeShare, QueryNodes, SpreadHits, SpreadMode, SpreadSearch, SpreadStats, WorkerRole};
+pub use workers::{
+    FragmentInput, FragmentRunner, NodeShare, QueryNodes, ScanAnswer, SpreadHits, SpreadMode, SpreadScan,
+    SpreadSearch, SpreadStats, WorkerRole,
+};

@@ -61,6 +61,8 @@ pub(crate) enum Purpose {
     Search = 7,
     /// A merge or an index build for the one who is called.
     Job = 8,
+    /// A part of a large scan for a query node.
+    Scan = 9,
 }
 
 /// How long a node counts as there after its last report.

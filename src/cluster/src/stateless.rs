@@ -8,7 +8,8 @@ use crate::nodes::ask::{lost, read, read_up_to, write};
 use crate::nodes::{Purpose, SILENCE_MAX};
 use crate::threads::blocking;
 use crate::workers::{
-    Executor, Heartbeat, MESSAGE_BYTES_MAX, Replicas, SearchReply, SearchRequest, WorkerRole,
+    Executor, FragmentRunner, Heartbeat, MESSAGE_BYTES_MAX, Replicas, Scanner, SearchReply, SearchRequest,
+    WorkerRole,
 };
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -39,7 +40,8 @@ pub struct StatelessNode {
     endpoint: Arc<Endpoint>,
     env: Arc<StorageEnv>,
     disk: Arc<DiskSpace>,
-    segments: SegmentCache,
+    segments: Arc<SegmentCache>,
+    scanner: Scanner,
     searching: Arc<Semaphore>,
     searches: AtomicU64,
     layouts: Arc<Layouts>,
@@ -57,7 +59,11 @@ pub struct StatelessNode {
 
 impl StatelessNode {
     /// Opens the cache, waits until a cluster has marked the object store as its own, and takes calls of that cluster.
-    pub async fn open(config: ClusterConfig, role: WorkerRole) -> Result<Arc<StatelessNode>> {
+    pub async fn open(
+        config: ClusterConfig,
+        role: WorkerRole,
+        runner: Arc<dyn FragmentRunner>,
+    ) -> Result<Arc<StatelessNode>> {
         let needs = |what: &str| {
             Error::new(SqlState::CONFIG_FILE_ERROR, format!("a {} node needs {what}", role.name()))
         };
@@ -85,10 +91,12 @@ impl StatelessNode {
             tokio::time::sleep(HEARTBEAT).await;
         }
         let env = StorageEnv::new(objects, config.memory, config.storage);
+        let segments = Arc::new(SegmentCache::new(env.clone(), config.cache_bytes_max));
         let node = Arc::new(StatelessNode {
             role,
             endpoint: endpoint.clone(),
-            segments: SegmentCache::new(env.clone(), config.cache_bytes_max),
+            scanner: Scanner::new(runner, segments.clone(), env.memory.clone()),
+            segments,
             env,
             disk,
             searching: Arc::new(Semaphore::new(SEARCHES_MAX)),
@@ -120,6 +128,11 @@ impl StatelessNode {
     /// Searches that it has answered since it started.
     pub fn searches(&self) -> u64 {
         self.searches.load(Ordering::Relaxed)
+    }
+
+    /// Scans that it has answered since it started.
+    pub fn scans(&self) -> u64 {
+        self.scanner.scans_done()
     }
 
     /// Merges and index builds that it has done since it started.
@@ -250,11 +263,11 @@ impl StatelessNode {
 #[async_trait]
 impl Host for StatelessNode {
     fn admit(&self, hello: &Hello) -> Result<()> {
-        let own = match self.role {
-            WorkerRole::Query => Purpose::Search,
-            WorkerRole::Data => Purpose::Job,
+        let own: &[Purpose] = match self.role {
+            WorkerRole::Query => &[Purpose::Search, Purpose::Scan],
+            WorkerRole::Data => &[Purpose::Job],
         };
-        let refusal = if hello.purpose != own as u8 {
+        let refusal = if !own.iter().any(|purpose| hello.purpose == *purpose as u8) {
             format!("is a {} node, not a replica", self.role.name())
         } else if hello.cluster != self.endpoint.cluster() {
             format!("belongs to another cluster than node {}", hello.address)
@@ -266,6 +279,7 @@ impl Host for StatelessNode {
 
     async fn serve(self: Arc<Self>, hello: Hello, stream: Stream) {
         let served = match self.role {
+            WorkerRole::Query if hello.purpose == Purpose::Scan as u8 => self.scanner.serve(stream).await,
             WorkerRole::Query => self.serve_searches(stream).await,
             WorkerRole::Data => self.executor.serve(&self.env, &self.layouts, self.threads, stream).await,
         };

@@ -95,7 +95,7 @@ fn asking(filter: &JoinFilter) -> JoinFilter {
 
 /// An expression that fails once its statement is to stop.
 #[derive(Debug)]
-struct Asking(Arc<dyn PhysicalExpr>);
+pub(crate) struct Asking(pub(crate) Arc<dyn PhysicalExpr>);
 
 impl PartialEq for Asking {
     fn eq(&self, other: &Self) -> bool {

@@ -6,12 +6,12 @@ use arrow::record_batch::RecordBatch;
 use datafusion::execution::TaskContext;
 use datafusion::prelude::SessionConfig;
 use quiver_base::{Error, IndexId, Result, SqlState};
-use quiver_cluster::{QueryNodes, ReadView, SpreadMode, Table, Usage};
+use quiver_cluster::{FragmentInput, QueryNodes, ReadView, SpreadMode, Table, Usage};
 use quiver_storage::{Snapshot, TableLayout};
 use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Rows of a batch.
 pub(crate) const BATCH_ROWS: usize = 8192;
@@ -40,7 +40,11 @@ pub trait Surroundings: Send + Sync + fmt::Debug {
     /// What `now` means, in microseconds since 1970.
     fn now_us(&self) -> i64;
     /// Which searches the session wants spread over query nodes.
-    fn spread_mode(&self) -> SpreadMode {
+    fn spread_searches(&self) -> SpreadMode {
+        SpreadMode::default()
+    }
+    /// Which scans the session wants spread over query nodes.
+    fn spread_scans(&self) -> SpreadMode {
         SpreadMode::default()
     }
     /// When the session wants merge joins.
@@ -122,7 +126,7 @@ impl Statement for QueryContext {
     }
 
     fn query_nodes(&self) -> Option<(&QueryNodes, SpreadMode)> {
-        self.query_nodes.as_deref().map(|nodes| (nodes, self.surroundings.spread_mode()))
+        self.query_nodes.as_deref().map(|nodes| (nodes, self.surroundings.spread_searches()))
     }
 
     fn is_cancelled(&self) -> bool {
@@ -135,13 +139,54 @@ impl Statement for QueryContext {
     }
 }
 
+/// The statement that the scan of a plan fragment reads through: see [`crate::spread`].
+#[derive(Debug)]
+pub(crate) struct FragmentStatement {
+    input: FragmentInput,
+    /// No other run in this process has this number.
+    run: u64,
+}
+
+impl FragmentStatement {
+    pub(crate) fn new(input: FragmentInput) -> FragmentStatement {
+        static RUNS: AtomicU64 = AtomicU64::new(0);
+        FragmentStatement { input, run: RUNS.fetch_add(1, Ordering::Relaxed) }
+    }
+}
+
+impl Statement for FragmentStatement {
+    fn snapshots(&self, _table: &Table) -> Result<Vec<Arc<Snapshot>>> {
+        Ok(self.input.snapshots.clone())
+    }
+
+    fn layout(&self, _table: &Arc<Table>) -> Arc<TableLayout> {
+        self.input.layout.clone()
+    }
+
+    fn search(&self) -> SearchSettings {
+        SearchSettings::default()
+    }
+
+    fn is_cancelled(&self) -> bool {
+        self.input.cancel.load(Ordering::Relaxed)
+    }
+
+    /// Each function carries what it sees of the session, so nothing that depends on that may be shared with another run.
+    fn surroundings(&self, _with_time: bool) -> String {
+        format!("fragment {}", self.run)
+    }
+}
+
 /// The statement that a session's config belongs to, if it belongs to one.
 pub(crate) fn statement(config: &SessionConfig) -> Option<Arc<dyn Statement>> {
     #[cfg(test)]
     if let Some(statement) = config.get_extension::<crate::testing::TestStatement>() {
         return Some(statement);
     }
-    config.get_extension::<QueryContext>().map(|context| context as Arc<dyn Statement>)
+    match config.get_extension::<QueryContext>() {
+        Some(context) => Some(context),
+        None => Some(config.get_extension::<FragmentStatement>()?),
+    }
 }
 
 /// The statement that a task runs for.

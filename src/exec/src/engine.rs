@@ -2,7 +2,7 @@
 
 use crate::aggregates::AggregatesForEachGroup;
 use crate::append::UnionsInOrder;
-use crate::context::BATCH_ROWS;
+use crate::context::{BATCH_ROWS, Statement};
 use crate::empties::WithoutEmpties;
 use crate::extremes::ExtremesByOrder;
 use crate::guards::{FiltersBeforeArguments, PushDownInTurn, lowered_expr};
@@ -42,10 +42,10 @@ use quiver_types::from_datafusion;
 use std::sync::Arc;
 
 /// DataFusion with our rules, operators, functions and memory limit.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Engine {
     /// Everything a statement's state has but its context. Cloning it shares rules and functions.
-    template: SessionState,
+    template: Arc<SessionState>,
     pool: Arc<BudgetPool>,
 }
 
@@ -86,7 +86,7 @@ impl Engine {
         for function in pgvector::aggregate_functions(&builtin) {
             template.register_udaf(function).map_err(from_datafusion)?;
         }
-        Ok(Arc::new(Engine { template, pool }))
+        Ok(Arc::new(Engine { template: Arc::new(template), pool }))
     }
 
     /// The refusal of memory that has led to an error, if the error itself does not name the limit.
@@ -96,7 +96,7 @@ impl Engine {
 
     /// A session state for one statement: functions registered, rules installed, `context` attached.
     pub fn state(&self, context: Arc<QueryContext>) -> SessionState {
-        let mut state = self.template.clone();
+        let mut state = SessionState::clone(&self.template);
         state.config_mut().set_extension(context);
         state.mark_start_execution();
         state
@@ -104,7 +104,7 @@ impl Engine {
 
     /// A session state without data, to plan and evaluate what reads no table.
     pub fn bare_state(&self) -> SessionState {
-        let mut state = self.template.clone();
+        let mut state = SessionState::clone(&self.template);
         state.mark_start_execution();
         state
     }
@@ -112,6 +112,16 @@ impl Engine {
     /// Optimises and plans.
     pub async fn plan(&self, state: &SessionState, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
         state.create_physical_plan(plan).await.map_err(from_datafusion)
+    }
+
+    /// Moves the joins, aggregates and sorts over a plan's large scans to the statement's query nodes. The result runs once.
+    pub fn spread(
+        &self,
+        state: &SessionState,
+        plan: Arc<dyn ExecutionPlan>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let Some(context) = state.config().get_extension::<QueryContext>() else { return Ok(plan) };
+        crate::spread::spread(self, plan, &context).map_err(from_datafusion)
     }
 
     /// Runs a physical plan as one stream.
@@ -123,13 +133,23 @@ impl Engine {
         execute_stream(plan, state.task_ctx()).map_err(from_datafusion)
     }
 
+    /// The functions and options that all statements share.
+    pub(crate) fn functions(&self) -> &SessionState {
+        &self.template
+    }
+
+    /// The budget behind the memory pool.
+    pub(crate) fn memory(&self) -> &Arc<MemoryBudget> {
+        &self.pool.budget
+    }
+
     /// What all queries draw memory from.
     pub(crate) fn runtime(&self) -> &Arc<RuntimeEnv> {
         self.template.runtime_env()
     }
 
     /// What a plan runs with that was made for an earlier statement: the state without what only planning needs.
-    pub(crate) fn task(&self, context: Arc<QueryContext>) -> Arc<TaskContext> {
+    pub(crate) fn task(&self, context: Arc<impl Statement + 'static>) -> Arc<TaskContext> {
         let mut config = self.template.config().clone();
         config.set_extension(context);
         let (session, runtime) = (self.template.session_id().to_owned(), self.template.runtime_env().clone());

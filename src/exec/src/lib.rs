@@ -43,6 +43,7 @@ mod scan;
 mod search;
 mod sort_bound;
 mod sorts_by_index;
+mod spread;
 mod stable;
 mod subqueries;
 mod table;

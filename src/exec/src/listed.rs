@@ -32,8 +32,8 @@ pub fn one_of(each: Arc<ScalarUDF>, negated: bool) -> Arc<ScalarUDF> {
 /// See [`one_of`].
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct OneOf {
-    each: Arc<ScalarUDF>,
-    negated: bool,
+    pub(crate) each: Arc<ScalarUDF>,
+    pub(crate) negated: bool,
 }
 
 impl OneOf {
@@ -192,8 +192,18 @@ impl Listed {
         Listed { members, negated, name, signature: Signature::any(1, Volatility::Immutable) }
     }
 
+    /// Its items, whether its list was empty before values that no row can have were left out, and whether it is negated.
+    pub(crate) fn to_parts(&self) -> Result<(ArrayRef, bool, bool)> {
+        Ok((self.members.items()?, self.members.is_empty(), self.negated))
+    }
+
+    /// Undoes [`Self::to_parts`].
+    pub(crate) fn of_parts(items: &ArrayRef, is_empty: bool, negated: bool) -> Result<Listed> {
+        Ok(Listed::new(Members::of_items(items.clone(), is_empty)?, negated))
+    }
+
     /// Its call in a physical plan.
-    fn over(self, value: Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
+    pub(crate) fn over(self, value: Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
         // Nothing of it is looked at, and making one for each run takes long.
         static CONFIG: LazyLock<Arc<ConfigOptions>> = LazyLock::new(Arc::default);
         let (name, field) = (self.name.clone(), Arc::new(Field::new(&self.name, DataType::Boolean, true)));

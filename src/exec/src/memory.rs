@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// All queries' memory, as one reservation that grows and shrinks.
 #[derive(Debug)]
 pub(crate) struct BudgetPool {
-    budget: Arc<MemoryBudget>,
+    pub(crate) budget: Arc<MemoryBudget>,
     held: Mutex<Reservation>,
     last_refusal: Mutex<Option<Error>>,
 }

@@ -21,8 +21,9 @@ use crate::optimistic::OptimisticTopKExec;
 use crate::params::{Expected, Slots};
 use crate::recursion::RecursionExec;
 use crate::scan::CollectionScanExec;
+use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::sorts_by_index::{has_bounded_sort, with_sort_bounds};
-use crate::table::PARALLEL_SCAN_ROWS_MIN;
+use crate::spread::spread;
 use crate::topk::VectorTopKExec;
 use crate::work_table::WorkTableExec;
 use crate::{Engine, MergeJoins, QueryContext};
@@ -228,6 +229,7 @@ impl Engine {
         if ready.sorts {
             plan = with_sort_bounds(plan).map_err(from_datafusion)?;
         }
+        let plan = spread(self, plan, &context).map_err(from_datafusion)?;
         let rows = execute_stream(plan, self.task(context)).map_err(from_datafusion)?;
         Ok(Rows::Stream(match &ready.projected {
             Some(projected) => projected.clone().over(rows),

@@ -49,6 +49,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
+/// Fewer rows than this are scanned by one task: handing them to more costs more than it saves.
+pub(crate) const PARALLEL_SCAN_ROWS_MIN: u64 = 32_768;
+
 /// Reads a collection through the statement's snapshots.
 #[derive(Clone, Debug)]
 pub(crate) struct CollectionScanExec {
@@ -372,6 +375,16 @@ impl ExecutionPlan for CollectionScanExec {
 impl CollectionScanExec {
     pub(crate) fn partitions(&self) -> usize {
         self.properties.partitioning.partition_count()
+    }
+
+    /// Whether it is expected to go through much of its table, and not to find a few rows by an index.
+    pub(crate) fn reads_many_rows(&self) -> bool {
+        let is_narrow = |(passing, all): (u64, u64)| passing < PARALLEL_SCAN_ROWS_MIN && passing < all / 2;
+        self.lookup.is_none()
+            && self.limit.is_none()
+            && self.wanted_partners.is_none()
+            && self.order_index().is_none()
+            && !self.passing_estimate.zip(self.rows_estimate).is_some_and(is_narrow)
     }
 
     /// How many rows the scan returns, unless that would be a guess.

@@ -6,7 +6,7 @@ use crate::filter::Predicate;
 use crate::join_keys::unique_key;
 use crate::keys::{self, KeyLookup};
 use crate::params::Expected;
-use crate::scan::CollectionScanExec;
+use crate::scan::{CollectionScanExec, PARALLEL_SCAN_ROWS_MIN};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::DFSchema;
@@ -26,9 +26,6 @@ use std::sync::Arc;
 pub const SHARD_COLUMN: &str = "__quiver_shard";
 /// Hidden column (bigint): the row's id in its shard.
 pub const ROW_COLUMN: &str = "__quiver_row";
-
-/// Fewer rows than this are scanned by one task: handing them to more costs more than it saves.
-pub(crate) const PARALLEL_SCAN_ROWS_MIN: u64 = 32_768;
 
 /// A table provider over a catalog table. Holds no snapshot: a scan finds the statement's through the task context.
 #[derive(Debug)]
@@ -139,6 +136,17 @@ impl CollectionTable {
         snapshots.iter().map(|snapshot| snapshot.passing_rows(&layout, filter.as_ref()).ok()?).sum()
     }
 
+    /// A scan of some columns of all rows.
+    pub(crate) fn plain_scan(&self, projection: Vec<usize>, partitions: usize) -> Result<CollectionScanExec> {
+        CollectionScanExec::new(
+            self.table.clone(),
+            self.schema.clone(),
+            self.columns.clone(),
+            projection,
+            partitions,
+        )
+    }
+
     /// Plans a scan.
     fn plan_scan(
         &self,
@@ -182,10 +190,7 @@ impl CollectionTable {
             _ => None,
         };
         let parallel = lookup.is_none() && rows_estimate.is_none_or(|rows| rows >= PARALLEL_SCAN_ROWS_MIN);
-        let scan = CollectionScanExec::new(
-            self.table.clone(),
-            self.schema.clone(),
-            self.columns.clone(),
+        let scan = self.plain_scan(
             projection.cloned().unwrap_or_else(|| (0..self.columns.len()).collect()),
             if parallel { state.config().target_partitions() } else { 1 },
         )?;

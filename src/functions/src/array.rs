@@ -2,6 +2,7 @@
 
 use super::ordering::{lengths, unsigned_zeros};
 use super::{Args, Function};
+use crate::recipe::{Recipe, Symbol};
 use arrow::array::*;
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::compute::kernels::cmp;
@@ -13,7 +14,7 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
 
 /// ANY or ALL.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Quantifier {
     /// True if one comparison is.
     Any,
@@ -40,6 +41,7 @@ pub fn compare_array(operator: &'static str, quantifier: Quantifier) -> Function
     })
     .keeping_constants()
     .operator(if quantifier == Quantifier::Any { "= ANY" } else { "<> ALL" })
+    .made_by(Recipe::CompareArray(Symbol(operator), quantifier))
 }
 
 /// Compares every row with the items of one list, an item after the other: a pattern is compiled once.

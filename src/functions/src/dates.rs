@@ -2,6 +2,7 @@
 
 use super::SessionContext;
 use super::{Args, Function};
+use crate::recipe::{Recipe, Type, ZoneName};
 use arrow::array::*;
 use arrow::datatypes::*;
 use chrono_tz::Tz;
@@ -316,6 +317,7 @@ pub fn extract(name: &str, zone: Tz) -> Function {
             })
         },
     )
+    .made_by(Recipe::Extract(name.to_owned(), ZoneName(zone)))
 }
 
 /// A number that may be of `extract`, whose infinity is no number to compute with: 0A000 for it.
@@ -323,14 +325,18 @@ pub fn finite(value: Expr, ty: &SqlType) -> Expr {
     if !matches!(ty, SqlType::Numeric(Some((38, _)))) || matches!(value, Expr::Literal(..)) {
         return value;
     }
-    let checked = Function::new(&format!("finite {ty}"), Volatility::Immutable, ty.clone(), |args| {
+    Expr::ScalarFunction(ScalarFunction::new_udf(finite_check(ty).udf(), vec![value]))
+}
+
+pub(crate) fn finite_check(ty: &SqlType) -> Function {
+    Function::new(&format!("finite {ty}"), Volatility::Immutable, ty.clone(), |args| {
         let digits = args.array(0).as_primitive_opt::<Decimal128Type>();
         match digits.is_some_and(|digits| digits.iter().flatten().any(is_infinite)) {
             true => Err(Error::unsupported("the numeric value Infinity")),
             false => Ok(args.array(0).clone()),
         }
-    });
-    Expr::ScalarFunction(ScalarFunction::new_udf(checked.udf(), vec![value]))
+    })
+    .made_by(Recipe::Finite(Type::of(ty)))
 }
 
 pub(super) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {

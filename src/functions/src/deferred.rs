@@ -197,6 +197,11 @@ pub fn labelled_aggregate(other: Arc<AggregateUDF>, ty: SqlType, distinct: bool)
     Arc::new(AggregateUDF::new_from_impl(Labelled { other, ty, distinct }))
 }
 
+/// The arguments of [`labelled_aggregate`], if that has made the aggregate.
+pub(crate) fn label_of(function: &AggregateUDF) -> Option<(&AggregateUDF, &SqlType, bool)> {
+    function.inner().downcast_ref::<Labelled>().map(|it| (it.other.as_ref(), &it.ty, it.distinct))
+}
+
 impl AggregateUDFImpl for Labelled {
     fn name(&self) -> &str {
         self.other.name()

@@ -40,6 +40,11 @@ pub fn for_each_group(
     Ok(Arc::new(same.build()?))
 }
 
+/// Undoes [`for_each_group`].
+pub fn for_one_group(call: &AggregateFunctionExpr) -> &AggregateFunctionExpr {
+    call.fun().inner().downcast_ref::<EachGroup>().map_or(call, |each| &each.call)
+}
+
 /// A call whose accumulators are made by itself.
 #[derive(Debug)]
 struct EachGroup {

@@ -3,6 +3,7 @@
 use super::json_contains::{Part, is_text};
 use super::json_text::{as_text, as_written, elements, members};
 use super::{Args, Function};
+use crate::recipe::Recipe;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanBuilder, StringBuilder};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -63,7 +64,7 @@ pub fn json_operator(symbol: &str) -> Result<Function> {
         Ok(if types.first() == Some(&SqlType::Json) { SqlType::Json } else { SqlType::Jsonb })
     };
     let immutable = Volatility::Immutable;
-    Ok(match symbol {
+    let function = match symbol {
         "->" => Function::typed("json_get", immutable, kept, |args| get(args, as_written)).operator("->"),
         "->>" => Function::new("json_get_text", immutable, SqlType::Text, |args| get(args, as_text))
             .operator("->>"),
@@ -84,7 +85,8 @@ pub fn json_operator(symbol: &str) -> Result<Function> {
                 format!("operator does not exist: jsonb {other}"),
             ));
         }
-    })
+    };
+    Ok(function.made_by(Recipe::Json(symbol.to_owned())))
 }
 
 /// A text for each document; NULL stays NULL.

@@ -5,6 +5,7 @@ mod array;
 mod bit_aggregate;
 mod bits;
 mod bytes;
+mod cast;
 mod collect;
 mod containment;
 mod date_parse;
@@ -47,6 +48,7 @@ mod pattern;
 pub mod pgvector;
 mod pieces;
 mod real_sum;
+mod recipe;
 mod records;
 mod regex;
 mod regexp;
@@ -63,12 +65,13 @@ mod zones;
 
 pub use array::{Quantifier, compare_array};
 pub use bit_aggregate::bit_aggregate;
+pub use cast::{LABEL, PgCast, beyond_timestamps, first_instant, is_time, label};
 pub use collect::{aggregate, array_agg, bytes_collected, is_collected, on_lines};
 pub use dates::{extract, finite};
 pub use deferred::{
     deferred, deferred_aggregate, deferred_as, labelled_aggregate, settled, settled_aggregate,
 };
-pub use each_group::for_each_group;
+pub use each_group::{for_each_group, for_one_group};
 pub use each_item::each_item;
 pub use empty_array::array_of_nothing;
 pub use framed::{Edge, FRAME_CALL, Frame, frame_mark, framed};
@@ -82,6 +85,7 @@ pub use numeric_math::numeric_division;
 pub use ordering::{extreme, frame_key, has_key, has_several_forms, is_key, key, one_zero};
 pub use pattern::{like_escape, similar_to_escape};
 pub use real_sum::real_sum;
+pub use recipe::{PortableAggregate, PortableFunction};
 pub use records::{
     FIELD_CALL, ROW_CALL, ROWS_CALL, RowForm, named as record_function, planned_row, row_form, row_is_null,
     row_values, settled_row,
@@ -102,6 +106,7 @@ use datafusion::logical_expr::{
 use pieces::Pace;
 use quiver_base::{Result, SqlType, check_interrupts};
 use quiver_types::{CastContext, CastStyle, Clock, cast_array, is_unknown_field, only_value, to_datafusion};
+use recipe::{Recipe, Style, Type};
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, OnceLock};
@@ -126,6 +131,8 @@ pub struct Function {
     body: Body,
     signature: Signature,
     pace: Pace,
+    /// How another node makes it, if it is in no table of functions and needs no catalog.
+    recipe: Option<Recipe>,
 }
 
 impl Function {
@@ -157,7 +164,13 @@ impl Function {
             body: Arc::new(body),
             signature: Signature::variadic_any(volatility),
             pace: Pace::default(),
+            recipe: None,
         }
+    }
+
+    fn made_by(mut self, recipe: Recipe) -> Function {
+        self.recipe = Some(recipe);
+        self
     }
 
     /// Printed between its arguments.
@@ -322,6 +335,7 @@ fn relabelled(array: ArrayRef, promised: &DataType) -> DfResult<ArrayRef> {
 /// The same values with a type that Arrow's does not say.
 pub fn typed_as(ty: &SqlType) -> Function {
     Function::new(&format!("as {ty}"), Volatility::Immutable, ty.clone(), |args| Ok(args.array(0).clone()))
+        .made_by(Recipe::TypedAs(Type::of(ty)))
 }
 
 /// Evaluated arguments.
@@ -469,5 +483,6 @@ pub fn session_functions(context: &Arc<SessionContext>) -> impl Iterator<Item = 
         text::functions(context),
         json_build::functions(context),
     ];
-    lists.into_iter().flatten()
+    let recipe = Recipe::Session(Style(context.style.clone()), context.started_us);
+    lists.into_iter().flatten().map(move |function| function.made_by(recipe.clone()))
 }

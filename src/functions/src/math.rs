@@ -1,6 +1,7 @@
 //! Arithmetic that fails where PostgreSQL's fails: integers past their range, division by zero; and days as integers.
 
 use super::{Args, Function};
+use crate::recipe::{Recipe, Symbol, Type};
 use arrow::array::{Array, ArrayRef, AsArray, Date32Array, Float64Array};
 use arrow::compute::kernels::numeric;
 use arrow::datatypes::{
@@ -41,6 +42,7 @@ pub fn int_math(operator: &'static str, ty: &SqlType) -> Function {
         Ok(computed)
     })
     .operator(operator)
+    .made_by(Recipe::IntMath(Symbol(operator), Type::of(ty)))
 }
 
 /// 22003 where finite operands give infinity, or others than zero give zero.
@@ -123,7 +125,11 @@ pub fn date_math(operator: &'static str, left: &SqlType, right: &SqlType) -> Opt
         }
         _ => return None,
     };
-    Some(function.operator(operator))
+    Some(function.operator(operator).made_by(Recipe::DateMath(
+        Symbol(operator),
+        Type::of(left),
+        Type::of(right),
+    )))
 }
 
 fn days(args: &Args<'_>, index: usize) -> Result<ArrayRef> {

@@ -3,6 +3,7 @@
 
 use super::decimals::{Decimals, decimals};
 use super::{Args, Function};
+use crate::recipe::Recipe;
 use arrow::array::{ArrayRef, Decimal256Builder};
 use datafusion::logical_expr::Volatility;
 use num_bigint::BigInt;
@@ -26,7 +27,7 @@ const LOG10_E: f64 = std::f64::consts::LOG10_E;
 
 /// `numeric / numeric`.
 pub fn numeric_division() -> Function {
-    two("numeric_div", quotient).operator("/")
+    two("numeric_div", quotient).operator("/").made_by(Recipe::NumericDivision)
 }
 
 /// A function of one numeric; `None` if there is none of that name.

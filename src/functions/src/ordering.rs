@@ -2,6 +2,7 @@
 
 use super::json_key::document_key;
 use super::{Args, Function};
+use crate::recipe::{Recipe, Type};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, Decimal128Builder, Float64Array, ListArray,
     StringArray, UInt32Array, make_comparator,
@@ -30,6 +31,7 @@ pub fn extreme(greatest: bool, ty: &SqlType) -> Function {
         move |_| Ok(returned.clone()),
         move |args| choose(args, greatest),
     )
+    .made_by(Recipe::Extreme(greatest, Type::of(ty)))
 }
 
 /// Whether values of the type compare by keys.
@@ -53,6 +55,10 @@ pub fn has_several_forms(ty: &SqlType) -> bool {
 
 /// What a value of the type compares by; `None` if by itself.
 pub fn key(ty: &SqlType, value: Expr) -> Option<Expr> {
+    Some(Expr::ScalarFunction(ScalarFunction::new_udf(key_function(ty)?.udf(), vec![value])))
+}
+
+pub(crate) fn key_function(ty: &SqlType) -> Option<Function> {
     let function = match ty {
         SqlType::Interval(_) => interval_key(),
         SqlType::Jsonb => jsonb_key(),
@@ -62,7 +68,7 @@ pub fn key(ty: &SqlType, value: Expr) -> Option<Expr> {
         ty if has_key(ty) => array_key(),
         _ => return None,
     };
-    Some(Expr::ScalarFunction(ScalarFunction::new_udf(function.udf(), vec![value])))
+    Some(function.made_by(Recipe::Key(Type::of(ty))))
 }
 
 /// Whether an expression is the key of another.
@@ -229,12 +235,14 @@ fn comparable(values: ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
 
 /// A float whose zero has no sign.
 pub fn one_zero(value: Expr) -> ScalarFunction {
-    static UDF: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
-        let returns = |types: &[SqlType]| Ok(types[0].clone());
-        let body = |args: &Args<'_>| Ok(unsigned_zeros(args.array(0)));
-        Function::typed("one_zero", Volatility::Immutable, returns, body).udf()
-    });
+    static UDF: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| unsigned_zero().udf());
     ScalarFunction::new_udf(UDF.clone(), vec![value])
+}
+
+pub(crate) fn unsigned_zero() -> Function {
+    let returns = |types: &[SqlType]| Ok(types[0].clone());
+    let body = |args: &Args<'_>| Ok(unsigned_zeros(args.array(0)));
+    Function::typed("one_zero", Volatility::Immutable, returns, body).made_by(Recipe::OneZero)
 }
 
 /// Floats whose zeros have no sign; anything else as it is.

@@ -2,6 +2,7 @@
 
 use super::pattern::marked_expression;
 use super::{Args, Function};
+use crate::recipe::{Recipe, Symbol};
 use crate::regexp::{Regex, Spans, compiled};
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, BooleanBuilder, Int32Builder, ListBuilder, StringArray,
@@ -53,7 +54,9 @@ pub fn regex_operator(operator: &'static str) -> Function {
     let of_pairs = move |args: &Args<'_>| {
         Ok(Arc::new(matches_of(&args.text(0)?, &args.text(1)?, operator)?) as ArrayRef)
     };
-    Function::new(name, Volatility::Immutable, SqlType::Bool, of_pairs).operator(operator)
+    Function::new(name, Volatility::Immutable, SqlType::Bool, of_pairs)
+        .operator(operator)
+        .made_by(Recipe::Regex(Symbol(operator)))
 }
 
 /// `left ~ right` and its kin: each text with its pattern, or with the only one.

@@ -4,6 +4,7 @@ use super::SessionContext;
 use super::series::later;
 use super::time::{out_of_range, zone};
 use super::{Args, Function};
+use crate::recipe::{Recipe, Symbol, Type, ZoneName};
 use arrow::array::{Array, ArrayRef, AsArray, TimestampMicrosecondArray};
 use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType};
 use chrono_tz::Tz;
@@ -219,6 +220,7 @@ pub fn interval_math(operator: &'static str, ty: &SqlType, zone: Tz) -> Function
         Ok(if is_local { Arc::new(moved) as ArrayRef } else { Arc::new(moved.with_timezone("+00:00")) })
     })
     .operator(operator)
+    .made_by(Recipe::IntervalMath(Symbol(operator), Type::of(ty), ZoneName(zone)))
 }
 
 fn negated(step: IntervalMonthDayNano, sign: i32) -> Option<IntervalMonthDayNano> {

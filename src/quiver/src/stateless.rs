@@ -9,13 +9,15 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use quiver_base::{Error, MemoryBudget, Result};
 use quiver_cluster::{StatelessNode, WorkerRole};
+use quiver_exec::Engine;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
 /// Serves until the future is dropped, or the cluster refuses the node.
 pub(crate) async fn serve(config: &Config, role: WorkerRole) -> Result<()> {
     let memory = MemoryBudget::new(config.memory_limit_bytes);
-    let node = StatelessNode::open(cluster_config(config, memory), role).await?;
+    let engine = Engine::new(memory.clone())?;
+    let node = StatelessNode::open(cluster_config(config, memory), role, engine).await?;
     let cannot_listen = |cause| Error::io(format!("cannot listen on {}", config.http), cause);
     let http = TcpListener::bind(config.http).await.map_err(cannot_listen)?;
     let address = http.local_addr().map_err(cannot_listen)?;
@@ -49,6 +51,7 @@ async fn metrics(State(node): State<Arc<StatelessNode>>) -> impl IntoResponse {
         ("memory_limit_bytes", "gauge", "The memory limit", memory.limit_bytes() as u64),
         ("ready", "gauge", "1 if a replica hears this node", node.is_ready().into()),
         ("searches_total", "counter", "Searches answered since the start", node.searches()),
+        ("scans_total", "counter", "Parts of scans answered since the start", node.scans()),
         ("jobs_total", "counter", "Merges and index builds done since the start", node.jobs()),
     ];
     let lines = |(name, kind, help, value)| {

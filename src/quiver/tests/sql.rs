@@ -113,7 +113,7 @@ async fn some_files_answer_the_same_through_a_follower() {
     run(&files, Topology::Follower).await;
 }
 
-/// These files read the leader's statistics, which do not count the statements that a follower answers.
+/// These files read the leader's statistics, which count a follower's scans only with its next report, and its statements never.
 const OF_ONE_NODE: [&str; 4] = [
     "catalog/stat_statements.slt",
     "quiver/plan_cache.slt",

@@ -24,9 +24,7 @@ pub(crate) use queries::exactness::check_query;
 pub(crate) use queries::query::{BoundQuery, conform, conform_stream};
 pub(crate) use queries::subquery::{as_value, has_subquery};
 pub(crate) use reads::Reads;
-pub(crate) use types::casts::{
-    PgCast, about_literal, can_assign, cast_expr, cast_scalar, literal, names_time,
-};
+pub(crate) use types::casts::{about_literal, can_assign, cast_expr, cast_scalar, literal, names_time};
 pub(crate) use types::domains::DomainChecks;
 pub(crate) use types::modifiers::of_expression;
 pub(crate) use types::params::index as param_index;

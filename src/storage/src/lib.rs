@@ -59,8 +59,8 @@ pub use random::repeat_ids;
 pub use remote_job::{JobInputs, JobOutput};
 pub use rows::{RowBatch, ShardWrite};
 pub use search::{
-    Hit, RemoteAnswer, RemoteQuery, RemoteSegment, SearchResult, SearchStats, SegmentCache, SegmentRequest,
-    SegmentSize, Strategies, VectorQuery, remote_segments, search_each,
+    Blob, Hit, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SearchResult, SearchStats,
+    SegmentCache, SegmentRequest, SegmentSize, Strategies, VectorQuery, remote_segments, search_each,
 };
 pub use segment::{
     BuiltIndex, DeletesRef, IndexedRows, KeyMatch, Opened, RowIds, Segment, SegmentMeta, SegmentStatistics,

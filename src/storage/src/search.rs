@@ -10,7 +10,9 @@ mod segment;
 mod segment_cache;
 mod source;
 
-pub use remote::{RemoteAnswer, RemoteQuery, RemoteSegment, SegmentRequest, SegmentSize, remote_segments};
+pub use remote::{
+    Blob, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SegmentRequest, SegmentSize, remote_segments,
+};
 pub use segment_cache::SegmentCache;
 
 use crate::damage::surviving;

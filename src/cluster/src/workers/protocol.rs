@@ -3,7 +3,9 @@
 use crate::{Column, Table};
 use quiver_base::{Error, IndexId, Result, SqlState};
 use quiver_index::VectorIndexKind;
-use quiver_storage::{JobInputs, ObjectRef, Publish, RemoteAnswer, RemoteQuery, SegmentRequest};
+use quiver_storage::{
+    Blob, JobInputs, ObjectRef, Publish, RemoteAnswer, RemoteQuery, ScanSegment, SegmentRequest,
+};
 use serde::{Deserialize, Serialize};
 
 /// The longest request or answer.
@@ -59,6 +61,25 @@ pub(crate) enum SearchReply {
     Loaded,
     /// A digest is not known here: the request has to come again, with all that its digests stand for.
     UnknownDigest,
+    Failed(Failure),
+}
+
+/// The only request on the connection of a scan, which ends with it. The fragment follows, as `fragment_bytes` raw bytes.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ScanRequest {
+    /// The table as the catalog stores it, in JSON.
+    pub(super) table: String,
+    pub(super) segments: Vec<ScanSegment>,
+    pub(super) fragment_bytes: usize,
+}
+
+/// What a query node sends back for a scan.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum ScanReply {
+    /// The next batch of the fragment's result.
+    Batch(Blob),
+    /// The result is complete. So many of the segments were in the node's cache.
+    End(usize),
     Failed(Failure),
 }
 

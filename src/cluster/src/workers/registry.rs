@@ -87,6 +87,11 @@ impl Link {
             }
             Ok(reply)
         };
+        self.while_heard(asked).await
+    }
+
+    /// Awaits an exchange with the node, unless the node's heartbeats end first.
+    pub(super) async fn while_heard<T>(&self, asked: impl Future<Output = Result<T>>) -> Result<T> {
         let mut is_gone = self.is_gone.subscribe();
         tokio::select! {
             biased;

@@ -18,13 +18,13 @@ use std::sync::Arc;
 
 /// Two conditions, one after the other.
 #[derive(Debug)]
-pub(super) struct InOrder {
-    left: Arc<dyn PhysicalExpr>,
-    right: Arc<dyn PhysicalExpr>,
+pub(crate) struct InOrder {
+    pub(crate) left: Arc<dyn PhysicalExpr>,
+    pub(crate) right: Arc<dyn PhysicalExpr>,
     /// OR; AND otherwise.
-    either: bool,
+    pub(crate) either: bool,
     /// Of a filter, for which NULL is as good as false.
-    filters: bool,
+    pub(crate) filters: bool,
 }
 
 /// The expression with all of its ANDs and ORs in order. `filters`: it is a filter's condition.

@@ -3,6 +3,7 @@
 
 use super::in_order::in_order;
 use super::turn::{is_mark, unmarked};
+use crate::columns::substitute;
 use crate::params::Param;
 use arrow::array::{Array, ArrayRef, new_null_array};
 use arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
@@ -18,7 +19,7 @@ use datafusion::logical_expr::{
     Signature, TypeSignature, Volatility,
 };
 use datafusion::physical_expr::expressions::{self, Literal};
-use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, create_physical_expr};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -92,6 +93,14 @@ fn argument(at: usize) -> Expr {
 /// Whether nothing is left to do for an expression.
 pub(super) fn is_lazy(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(call) if !is_mark(call) && call.func.inner().is::<Lazy>())
+}
+
+/// The expression inside a call of such a function, over the call's own input; `None` for any other expression.
+pub(crate) fn inlined(expr: &Arc<dyn PhysicalExpr>) -> Result<Option<Arc<dyn PhysicalExpr>>> {
+    let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() else { return Ok(None) };
+    let Some(lazy) = call.fun().inner().downcast_ref::<Lazy>() else { return Ok(None) };
+    let args: Vec<_> = call.args().iter().map(|arg| (arg.clone(), String::new())).collect();
+    substitute(lazy.program.clone(), &args).map(Some)
 }
 
 impl Lazy {

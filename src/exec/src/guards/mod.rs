@@ -18,6 +18,8 @@ mod turn;
 
 pub(crate) use failure::{Failure, failure};
 pub(crate) use filtered::FiltersBeforeArguments;
+pub(crate) use in_order::InOrder;
+pub(crate) use lazy::inlined;
 pub(crate) use lower::{lowered, lowered_expr};
 pub(crate) use projection::ProjectionsAboveFilters;
 pub(crate) use pushdown::PushDownInTurn;

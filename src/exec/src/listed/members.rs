@@ -1,10 +1,12 @@
 //! The values of a list that rows are compared with: looked up as a set, and what others want to know of them.
 
 use super::set::{Forms, Set};
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray, UInt32Array, make_comparator};
+use arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, ListArray, UInt32Array, make_comparator, new_null_array,
+};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::compute::kernels::cmp::not_distinct;
-use arrow::compute::{CastOptions, SortOptions, cast_with_options, filter, is_not_null, sort, take};
+use arrow::compute::{CastOptions, SortOptions, cast_with_options, concat, filter, is_not_null, sort, take};
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
@@ -59,9 +61,21 @@ impl Members {
         if !are_alike(values.data_type(), ty) || !Forms::exist(ty) {
             return Ok(None);
         }
-        let (has_null, is_empty) = (values.null_count() > 0, values.is_empty());
-        let values = if has_null { filter(&values, &is_not_null(&values)?)? } else { values };
-        Ok(Some(Members::new(values, has_null, is_empty)))
+        let is_empty = values.is_empty();
+        Members::of_items(values, is_empty).map(Some)
+    }
+
+    /// The members of a list of items that make a set.
+    pub(super) fn of_items(items: ArrayRef, is_empty: bool) -> Result<Members> {
+        let has_null = items.null_count() > 0;
+        let values = if has_null { filter(&items, &is_not_null(&items)?)? } else { items };
+        Ok(Members::new(values, has_null, is_empty))
+    }
+
+    /// The values, and a NULL if the list has one.
+    pub(super) fn items(&self) -> Result<ArrayRef> {
+        let null = new_null_array(self.values.data_type(), self.has_null.into());
+        Ok(concat(&[&self.values, &null])?)
     }
 
     fn new(values: ArrayRef, has_null: bool, is_empty: bool) -> Members {

@@ -62,7 +62,7 @@ async fn with_query_nodes() -> Vec<TestServer> {
     let temp = tempfile::tempdir().expect("temp dir");
     let store = format!("file://{}/store", temp.path().display());
     let shared = [("--rpc", "127.0.0.1:0"), ("--object-store", &*store)];
-    let spreads = [("--session-options", "-c quiver.spread_searches=on")];
+    let spreads = [("--session-options", "-c quiver.spread_searches=on -c quiver.spread_scans=on")];
     let mut gateway = TestServer::start_on(temp.path(), &[&shared[..], &spreads].concat());
     gateway._temp = Some(temp);
     let address = value(&gateway.connect().await, "SELECT address FROM quiver.nodes").await;

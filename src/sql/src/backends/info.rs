@@ -288,7 +288,7 @@ impl SessionInfo {
         activity.query.clear();
         activity.query.push_str(&query[..end.unwrap_or(0)]);
         activity.state = "active";
-        activity.state_change_us = now_us();
+        activity.state_change_us = self.statement_start_us();
     }
 
     pub(crate) fn set_application_name(&self, name: &str) {
@@ -335,13 +335,12 @@ impl Surroundings for SessionInfo {
         self.transaction_start_us()
     }
 
-    fn spread_mode(&self) -> SpreadMode {
-        let mode = |word: &str| match word {
-            "off" => SpreadMode::Off,
-            "on" => SpreadMode::On,
-            _ => SpreadMode::Auto,
-        };
-        self.settings.get().map(|settings| settings.with("quiver.spread_searches", mode)).unwrap_or_default()
+    fn spread_searches(&self) -> SpreadMode {
+        self.settings.get().map(|it| it.with("quiver.spread_searches", spread_mode)).unwrap_or_default()
+    }
+
+    fn spread_scans(&self) -> SpreadMode {
+        self.settings.get().map(|it| it.with("quiver.spread_scans", spread_mode)).unwrap_or_default()
     }
 
     fn merge_joins(&self) -> MergeJoins {
@@ -350,6 +349,14 @@ impl Surroundings for SessionInfo {
             Some(settings) if !settings.is_on("enable_hashjoin") => MergeJoins::Always,
             _ => MergeJoins::WhenLarge,
         }
+    }
+}
+
+fn spread_mode(word: &str) -> SpreadMode {
+    match word {
+        "off" => SpreadMode::Off,
+        "on" => SpreadMode::On,
+        _ => SpreadMode::Auto,
     }
 }
 

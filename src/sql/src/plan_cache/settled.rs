@@ -1,7 +1,7 @@
 //! Which plans mean the same in every statement. A statement is analysed anew when its session reads and writes values in another way, so that what
 //! depends on that alone may be kept; what the clock says is a value that each run is given, as a parameter's is.
 
-use crate::bind::{BoundQuery, PgCast};
+use crate::bind::BoundQuery;
 use datafusion::common::ScalarValue;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -14,6 +14,7 @@ use datafusion::logical_expr::{
 };
 use quiver_base::Result;
 use quiver_exec::{CollectionTable, WorkTable};
+use quiver_functions::PgCast;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 

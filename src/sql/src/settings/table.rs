@@ -364,6 +364,12 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         "Sets how old what is read there may be at the level bounded.",
     ),
     works(
+        "quiver.spread_scans",
+        Kind::Enum(&["auto", "on", "off"]),
+        "auto",
+        "Sets which joins, aggregates and sorts are spread over query nodes; auto: those over large tables.",
+    ),
+    works(
         "quiver.spread_searches",
         Kind::Enum(&["auto", "on", "off"]),
         "auto",

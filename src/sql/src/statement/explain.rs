@@ -165,7 +165,7 @@ async fn run(
 ) -> Result<()> {
     let start = Instant::now();
     let plan = binder.fill(logical.clone(), params, types)?;
-    let physical = binder.engine.plan(&binder.state, &plan).await?;
+    let physical = binder.engine.spread(&binder.state, binder.engine.plan(&binder.state, &plan).await?)?;
     explained.planning_ms = start.elapsed().as_secs_f64() * 1000.0;
     explained.nodes = Some(physical.clone());
     let mut left = vec![physical.clone()];
@@ -237,10 +237,13 @@ fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize
     }
     let (text, searched) = match text.rfind(", searched=[") {
         Some(at) => (&text[..at], &text[at + 2..]),
+        None if node.name() == "SpreadExec" => {
+            text.split_at(text.find(", query node ").unwrap_or(text.len()))
+        }
         None => (text.as_str(), ""),
     };
-    let mut searched = searched.split(", query node ").filter(|part| !part.is_empty());
-    let strategies = searched.next().map(str::to_owned);
+    let mut searched = searched.split(", query node ");
+    let strategies = searched.next().filter(|part| !part.is_empty()).map(str::to_owned);
     let line = brief(node.as_ref(), text, width.saturating_sub(rows.len())) + &rows;
     let reads_table = matches!(node.name(), "CollectionScanExec" | "VectorTopKExec" | "OptimisticTopKExec");
     let metrics = metrics.sorted_for_display();

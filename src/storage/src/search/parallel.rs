@@ -7,6 +7,7 @@ use rayon::{ThreadPool, ThreadPoolBuilder};
 use std::num::NonZero;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 /// Threads that are searching now.
 static SEARCHING: AtomicUsize = AtomicUsize::new(0);
@@ -54,6 +55,22 @@ pub(super) fn side_by_side<T: Send>(
     work: impl Fn(usize) -> Result<T> + Sync,
 ) -> Result<Vec<T>> {
     on_threads(idle().min(pieces.saturating_sub(1)), pieces, work)
+}
+
+/// As [`side_by_side`], but other threads help only if the first piece shows that the rest takes long. A helper spins for some hundred
+/// microseconds before it sleeps again.
+pub(super) fn side_by_side_if_long<T: Send>(
+    pieces: usize,
+    work: impl Fn(usize) -> Result<T> + Sync,
+) -> Result<Vec<T>> {
+    const LONG: Duration = Duration::from_millis(1);
+    let Some(rest) = pieces.checked_sub(1) else { return Ok(Vec::new()) };
+    let (begun, mut done) = (Instant::now(), Vec::with_capacity(pieces));
+    done.push(work(0)?);
+    let is_long = begun.elapsed().mul_f64(rest as f64) >= LONG;
+    let helpers = if is_long { idle().min(rest.saturating_sub(1)) } else { 0 };
+    done.extend(on_threads(helpers, rest, |piece| work(piece + 1))?);
+    Ok(done)
 }
 
 fn on_threads<T: Send>(
@@ -123,7 +140,7 @@ mod tests {
     fn a_panic_of_a_helper_is_one_of_the_search() {
         let panicked = std::panic::catch_unwind(|| {
             on_threads(2, 8, |piece| {
-                std::thread::sleep(std::time::Duration::from_millis(1));
+                std::thread::sleep(Duration::from_millis(1));
                 assert_ne!(piece, 5, "five");
                 Ok(piece)
             })

@@ -1,4 +1,4 @@
-//! The gateway's half of a search that query nodes share, and the messages of both halves.
+//! The gateway's half of a search or scan that query nodes share, and the messages of both halves.
 //!
 //! The gateway decides which rows of each segment may be an answer, from its snapshot and the filter, and sends them as a bitmap. A query node
 //! therefore knows nothing of timestamps, deletes, transactions or expressions. Manifest entries and bitmaps are named by digests, and travel only
@@ -134,12 +134,6 @@ impl RemoteSegment {
 
     /// The request for a node. Only the digest travels of what `is_known` says that it has.
     pub fn request(&self, is_known: impl Fn(u128) -> bool) -> Result<SegmentRequest> {
-        let compress = |(rows, _): &(Arc<RowSet>, u128)| {
-            let bytes: Vec<u8> = rows.words().iter().flat_map(|word| word.to_le_bytes()).collect();
-            zstd::bulk::compress(&bytes, 1)
-                .map(Blob)
-                .map_err(|cause| Error::io("compressing a bitmap", cause))
-        };
         Ok(SegmentRequest {
             shard: self.shard as u32,
             whole: self.whole,
@@ -150,10 +144,23 @@ impl RemoteSegment {
                 .allowed
                 .as_ref()
                 .filter(|(_, digest)| !is_known(*digest))
-                .map(compress)
+                .map(|(rows, _)| compressed(rows))
                 .transpose()?,
         })
     }
+}
+
+fn compressed(rows: &RowSet) -> Result<Blob> {
+    let bytes: Vec<u8> = rows.words().iter().flat_map(|word| word.to_le_bytes()).collect();
+    zstd::bulk::compress(&bytes, 1).map(Blob).map_err(|cause| Error::io("compressing a bitmap", cause))
+}
+
+/// A segment that a query node is asked to scan. A scan takes so much longer than its request that no digests stand in for anything.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ScanSegment {
+    pub(super) meta: SegmentMeta,
+    /// Its visible rows, as in [`SegmentRequest`]; `None` if all are.
+    pub(super) visible: Option<Blob>,
 }
 
 impl Shard {
@@ -164,6 +171,24 @@ impl Shard {
 }
 
 impl Snapshot {
+    /// Its segments: the part that each one is, its size, and the bytes of its file of rows.
+    pub fn segments(&self) -> impl Iterator<Item = (u32, SegmentSize, u64)> {
+        (0..).zip(self.parts()).filter_map(|(at, part)| match part {
+            Part::Segment(sealed) => Some((at, SegmentSize::of(sealed.meta()), sealed.meta().data.bytes)),
+            Part::Memory(_) => None,
+        })
+    }
+
+    /// Describes one of its segments for a scan on a query node. Blocks.
+    pub fn scan_segment(&self, part: u32) -> Result<ScanSegment> {
+        let Part::Segment(sealed) = self.part(part)? else {
+            return Err(Error::internal("a query node cannot scan rows in memory"));
+        };
+        let alive = surviving(|| self.alive(part as usize), || self.damage())??;
+        let visible = (alive.len() < sealed.meta().rows).then(|| compressed(&alive.to_set()));
+        Ok(ScanSegment { meta: sealed.meta().clone(), visible: visible.transpose()? })
+    }
+
     /// Bytes of the vectors and vector indexes of its segments.
     pub fn vector_bytes(&self) -> u64 {
         let bytes = |part: &Part| match part {
@@ -272,7 +297,7 @@ impl RemoteAnswer {
 
 /// Bytes that serde writes as one value, and not as a list of numbers.
 #[derive(Debug)]
-pub(super) struct Blob(pub(super) Vec<u8>);
+pub struct Blob(pub Vec<u8>);
 
 impl Serialize for Blob {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {

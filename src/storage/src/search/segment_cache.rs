@@ -1,7 +1,7 @@
-//! A query node's half of a shared search: the segments and bitmaps that gateways have described to it, and the search over them.
+//! A query node's half of a shared search or scan: the segments and bitmaps that gateways have described to it, and the search over them.
 
-use super::parallel::side_by_side;
-use super::remote::{Blob, RemoteAnswer, RemoteQuery, SegmentRequest};
+use super::parallel::side_by_side_if_long;
+use super::remote::{Blob, RemoteAnswer, RemoteQuery, ScanSegment, SegmentRequest};
 use super::{Hit, SearchStats, VectorQuery, compare_hits};
 use crate::objects::ObjectRef;
 use crate::sealed::Sealed;
@@ -18,6 +18,7 @@ use quiver_index::{Effort, Element, RowSet};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use xxhash_rust::xxh3::Xxh3;
 
 /// Entries of each cache. An open segment maps a few files, and a process may map 65,530.
 const ENTRIES_MAX: u64 = 8_192;
@@ -84,7 +85,7 @@ impl SegmentCache {
         let shards: Vec<(usize, Snapshot)> =
             requests.chunk_by(|a, b| a.shard == b.shard).map(of_shard).collect();
         let search = |at: usize| shards[at].1.search_within(&layout, &query, requests[shards[at].0].whole);
-        let found = interruptible(Some(interrupt), || side_by_side(shards.len(), search))?;
+        let found = interruptible(Some(interrupt), || side_by_side_if_long(shards.len(), search))?;
         let (mut hits, mut stats) = (Vec::<Hit>::new(), SearchStats::default());
         for ((first, _), result) in shards.iter().zip(found) {
             let among_all = |hit: Hit| Hit {
@@ -107,6 +108,28 @@ impl SegmentCache {
         }))
     }
 
+    /// Returns a snapshot of the visible rows of some segments, and how many of the segments were open already. Blocks.
+    pub fn snapshot(&self, requested: Vec<ScanSegment>) -> Result<(Arc<Snapshot>, usize)> {
+        let (mut segments, mut cached) = (Vec::with_capacity(requested.len()), 0);
+        for ScanSegment { meta, visible } in requested {
+            // A scan may read any index, and fetches no vectors ahead: its entry is not that of searches.
+            let mut digest = Xxh3::with_seed(1);
+            let read = std::iter::once(&meta.data).chain(meta.index_objects().map(|(_, object)| object));
+            read.for_each(|object| digest.update(object.path.as_bytes()));
+            let (digest, rows, bytes) = (digest.digest128(), meta.rows, meta.data.bytes);
+            let known = self.segments.get(digest);
+            cached += usize::from(known.is_some());
+            let sealed = known.unwrap_or_else(|| {
+                let sealed = Sealed::new(&self.env, meta, Default::default());
+                self.segments.put(digest, sealed.clone(), bytes);
+                sealed
+            });
+            let visible = visible.map(|visible| decompressed(&visible, rows)).transpose()?;
+            segments.push((sealed, visible.map_or(Alive::All(rows), Alive::Some)));
+        }
+        Ok((Arc::new(Snapshot::of_segments(segments)), cached))
+    }
+
     /// Opens the segment that a request describes, if it does.
     fn open(&self, request: &SegmentRequest) -> Option<Result<Sealed>> {
         let meta = request.meta.as_ref()?;
@@ -126,13 +149,17 @@ impl SegmentCache {
         let Some(compressed) = &request.allowed else { return Ok(None) };
         let length = (rows as usize).div_ceil(64) * 8;
         let memory = self.env.memory.try_reserve("rows of a search", length)?;
-        let bytes = zstd::bulk::decompress(&compressed.0, length)
-            .map_err(|cause| Error::corrupt(format!("the rows of a search: {cause}")))?;
-        let words = bytes.as_chunks().0.iter().map(|word| u64::from_le_bytes(*word));
-        let set = Arc::new(RowSet::from_words(rows, words.collect()));
+        let set = decompressed(compressed, rows)?;
         self.bitmaps.put(digest, Arc::new((set.clone(), memory)), length as u64);
         Ok(Some(Alive::Some(set)))
     }
+}
+
+fn decompressed(bitmap: &Blob, rows: u32) -> Result<Arc<RowSet>> {
+    let bytes = zstd::bulk::decompress(&bitmap.0, (rows as usize).div_ceil(64) * 8)
+        .map_err(|cause| Error::corrupt(format!("a bitmap of rows from a gateway: {cause}")))?;
+    let words = bytes.as_chunks().0.iter().map(|word| u64::from_le_bytes(*word));
+    Ok(Arc::new(RowSet::from_words(rows, words.collect())))
 }
 
 /// Makes the layout and the query that a local search takes.

@@ -287,7 +287,7 @@ impl Binder {
     /// Optimises, plans and starts a query whose parameters are filled in.
     pub(crate) async fn start(&self, plan: &LogicalPlan) -> Result<SendableRecordBatchStream> {
         let physical = self.engine.plan(&self.state, plan).await?;
-        let stream = self.engine.run(&self.state, physical)?;
+        let stream = self.engine.run(&self.state, self.engine.spread(&self.state, physical)?)?;
         Ok(if may_wait(plan) { in_task_of_its_own(stream) } else { stream })
     }
 }

@@ -2,90 +2,20 @@
 //! otherwise.
 
 use crate::parser::needs_label;
-use arrow::datatypes::{DataType, FieldRef};
+use arrow::datatypes::FieldRef;
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::expr::{Cast, ScalarFunction};
-use datafusion::logical_expr::{
-    ColumnarValue, Expr, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, Volatility,
-};
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use quiver_base::{Error, Result, SqlState, SqlType, Subject};
-use quiver_cluster::enum_within;
+use quiver_functions::{PgCast, is_time, label};
 use quiver_types::catalog::{Reach, can_coerce};
 use quiver_types::oids::type_oid;
 use quiver_types::{
-    CastContext, CastStyle, can_cast, cast_array, from_datafusion, is_integer, is_oid, to_datafusion,
-    without_modifier,
+    CastContext, CastStyle, can_cast, cast_array, from_datafusion, is_integer, without_modifier,
 };
-use std::borrow::Cow;
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
-
-/// `CAST(x AS t)` by PostgreSQL's rules.
-#[derive(Debug)]
-pub(crate) struct PgCast {
-    from: SqlType,
-    to: SqlType,
-    context: CastContext,
-    style: Arc<CastStyle>,
-    signature: Signature,
-}
-
-impl PartialEq for PgCast {
-    fn eq(&self, other: &Self) -> bool {
-        self.from == other.from && self.to == other.to && self.context == other.context
-    }
-}
-
-impl Eq for PgCast {}
-
-impl Hash for PgCast {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.from.hash(state);
-        self.to.hash(state);
-        self.context.hash(state);
-    }
-}
-
-impl ScalarUDFImpl for PgCast {
-    fn name(&self) -> &str {
-        "cast"
-    }
-
-    fn display_name(&self, args: &[Expr]) -> DfResult<String> {
-        Ok(format!("CAST({} AS {})", args[0], self.to))
-    }
-
-    fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
-        Ok(format!("CAST({} AS {})", args[0].schema_name(), self.to))
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _args: &[DataType]) -> DfResult<DataType> {
-        Ok(self.to.arrow_type())
-    }
-
-    fn return_field_from_args(&self, _args: ReturnFieldArgs<'_>) -> DfResult<FieldRef> {
-        Ok(Arc::new(self.to.field("cast", true)))
-    }
-
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let scalar = matches!(args.args[0], ColumnarValue::Scalar(_));
-        let rows = if scalar { 1 } else { args.number_rows };
-        let array = args.args[0].to_array(rows)?;
-        let style = if is_time(&self.to) { self.style.at_run() } else { Cow::Borrowed(&*self.style) };
-        let result = cast_array(&array, &self.from, &self.to, self.context, &style).map_err(to_datafusion)?;
-        if scalar {
-            return Ok(ColumnarValue::Scalar(quiver_types::only_value(&result)?));
-        }
-        Ok(ColumnarValue::Array(result))
-    }
-}
 
 /// A literal that knows its SQL type even where Arrow's type does not say it, and that is not taken for an untyped one.
 pub(crate) fn literal(value: ScalarValue, ty: &SqlType) -> Expr {
@@ -148,26 +78,7 @@ pub(crate) fn cast_expr(
     if is_lossless(from, to) {
         return Ok(Expr::Cast(Cast::new(Box::new(expr), to.arrow_type())));
     }
-    let function = PgCast {
-        from: from.clone(),
-        to: to.clone(),
-        context,
-        style: style.clone(),
-        signature: Signature::any(1, volatility(from, to)),
-    };
-    Ok(Expr::ScalarFunction(ScalarFunction::new_udf(
-        Arc::new(ScalarUDF::new_from_impl(function)),
-        vec![expr],
-    )))
-}
-
-impl PgCast {
-    /// Whether it depends on its argument and on the session's time zone and style alone: a time as another kind of time, or as text. What reads text may
-    /// find the word for the time, and names behind oids and labels change.
-    pub(crate) fn is_by_style(&self) -> bool {
-        let is_one_time = |ty: &SqlType| is_time(ty) && !matches!(ty, SqlType::Array(_));
-        is_one_time(&self.from) && (is_one_time(&self.to) || self.to.arrow_type().is_string())
-    }
+    Ok(Expr::ScalarFunction(ScalarFunction::new_udf(PgCast::udf(from, to, context, style), vec![expr])))
 }
 
 /// The error of a literal that is no value of a type: it is about the literal, unless that only does not fit the type's modifier.
@@ -177,94 +88,20 @@ pub(crate) fn about_literal(error: Error, text: &str, to: &SqlType, style: &Cast
     if base != *to && fits() { error } else { error.about(Subject::Literal(text.to_owned())) }
 }
 
-/// Text of dates, times and names behind oids means something only in a session; so does a date in a time zone. Labels of enums are
-/// renamed.
-fn volatility(from: &SqlType, to: &SqlType) -> Volatility {
-    let is_fixed = |ty: &SqlType| {
-        matches!(ty, SqlType::Date | SqlType::Time(_) | SqlType::Timestamp(_) | SqlType::Interval(_))
-    };
-    if is_fixed(from) && is_fixed(to) {
-        return Volatility::Immutable;
-    }
-    let depends = |ty: &SqlType| is_oid(ty) || is_time(ty) || enum_within(ty).is_some();
-    if depends(from) || depends(to) { Volatility::Stable } else { Volatility::Immutable }
-}
-
 /// Whether a text may hold a word for the time at which it is read.
 pub(crate) fn names_time(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
     ["now", "today", "tomorrow", "yesterday"].iter().any(|word| text.contains(word))
 }
 
-fn is_time(ty: &SqlType) -> bool {
-    match ty {
-        SqlType::Date
-        | SqlType::Time(_)
-        | SqlType::Timestamp(_)
-        | SqlType::Timestamptz(_)
-        | SqlType::Interval(_) => true,
-        SqlType::Array(item) => is_time(item) || is_oid(item),
-        _ => false,
-    }
-}
-
 /// An array whose items say what they are, whatever made it.
 pub(in crate::bind) fn relabelled(expr: Expr, ty: &SqlType, style: &Arc<CastStyle>) -> Expr {
-    let function = PgCast {
-        from: ty.clone(),
-        to: ty.clone(),
-        context: CastContext::Explicit,
-        style: style.clone(),
-        signature: Signature::any(1, Volatility::Immutable),
-    };
-    Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(ScalarUDF::new_from_impl(function)), vec![expr]))
+    Expr::ScalarFunction(ScalarFunction::new_udf(PgCast::relabelling(ty, style), vec![expr]))
 }
-
-/// Says what SQL type its argument is, where DataFusion's own expressions do not; the value stays as it is.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Label {
-    ty: SqlType,
-    signature: Signature,
-}
-
-impl ScalarUDFImpl for Label {
-    fn name(&self) -> &str {
-        LABEL
-    }
-
-    fn display_name(&self, args: &[Expr]) -> DfResult<String> {
-        Ok(args[0].to_string())
-    }
-
-    fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
-        Ok(args[0].schema_name().to_string())
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, args: &[DataType]) -> DfResult<DataType> {
-        Ok(args[0].clone())
-    }
-
-    fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DfResult<FieldRef> {
-        let label = [(quiver_base::SQL_TYPE_KEY.to_owned(), self.ty.metadata())];
-        Ok(Arc::new(args.arg_fields[0].as_ref().clone().with_nullable(true).with_metadata(label.into())))
-    }
-
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        Ok(args.args[0].clone())
-    }
-}
-
-/// The name of the function that only says a type.
-pub(in crate::bind) const LABEL: &str = "label";
 
 /// An expression of the engine's own, with the SQL type that its field does not say.
 pub(in crate::bind) fn labelled(expr: Expr, ty: &SqlType) -> Expr {
-    let function = Label { ty: ty.clone(), signature: Signature::any(1, Volatility::Immutable) };
-    Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(ScalarUDF::new_from_impl(function)), vec![expr]))
+    Expr::ScalarFunction(ScalarFunction::new_udf(label(ty), vec![expr]))
 }
 
 /// Items of arrays say what they are, as the arrays do.

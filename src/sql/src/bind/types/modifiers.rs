@@ -2,7 +2,6 @@
 //! from a column or a cast unchanged: what is computed has none, whatever the type that carries it here. And the table's column
 //! that each is, if it is one: drivers update rows through it.
 
-use super::casts::LABEL;
 use crate::wire::backend::{COMPUTED, ORIGIN};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
@@ -11,6 +10,7 @@ use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use quiver_base::{FIELD_ID_KEY, SQL_TYPE_KEY};
 use quiver_exec::CollectionTable;
+use quiver_functions::LABEL;
 use std::sync::Arc;
 
 /// A field of what is computed by an expression, marked unless it is a column or a cast.

@@ -1,0 +1,214 @@
+//! Casts by PostgreSQL's rules as a function, and the function that only says of which SQL type its argument is.
+
+use crate::Function;
+use crate::recipe::{Recipe, Style, Type};
+use arrow::array::{ArrayRef, AsArray};
+use arrow::datatypes::{DataType, Date32Type, FieldRef, TimestampMicrosecondType};
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+use quiver_base::SqlType;
+use quiver_types::calendar::DAY_US;
+use quiver_types::{CastContext, CastStyle, cast_array, is_oid, to_datafusion};
+use std::borrow::Cow;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+/// `CAST(x AS t)` by PostgreSQL's rules.
+#[derive(Debug)]
+pub struct PgCast {
+    from: SqlType,
+    to: SqlType,
+    context: CastContext,
+    style: Arc<CastStyle>,
+    signature: Signature,
+}
+
+impl PartialEq for PgCast {
+    fn eq(&self, other: &Self) -> bool {
+        self.from == other.from && self.to == other.to && self.context == other.context
+    }
+}
+
+impl Eq for PgCast {}
+
+impl Hash for PgCast {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.from.hash(state);
+        self.to.hash(state);
+        self.context.hash(state);
+    }
+}
+
+impl ScalarUDFImpl for PgCast {
+    fn name(&self) -> &str {
+        "cast"
+    }
+
+    fn display_name(&self, args: &[Expr]) -> DfResult<String> {
+        Ok(format!("CAST({} AS {})", args[0], self.to))
+    }
+
+    fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
+        Ok(format!("CAST({} AS {})", args[0].schema_name(), self.to))
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _args: &[DataType]) -> DfResult<DataType> {
+        Ok(self.to.arrow_type())
+    }
+
+    fn return_field_from_args(&self, _args: ReturnFieldArgs<'_>) -> DfResult<FieldRef> {
+        Ok(Arc::new(self.to.field("cast", true)))
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+        let scalar = matches!(args.args[0], ColumnarValue::Scalar(_));
+        let rows = if scalar { 1 } else { args.number_rows };
+        let array = args.args[0].to_array(rows)?;
+        let style = if is_time(&self.to) { self.style.at_run() } else { Cow::Borrowed(&*self.style) };
+        let result = cast_array(&array, &self.from, &self.to, self.context, &style).map_err(to_datafusion)?;
+        if scalar {
+            return Ok(ColumnarValue::Scalar(quiver_types::only_value(&result)?));
+        }
+        Ok(ColumnarValue::Array(result))
+    }
+}
+
+impl PgCast {
+    /// The cast as a function.
+    pub fn udf(from: &SqlType, to: &SqlType, context: CastContext, style: &Arc<CastStyle>) -> Arc<ScalarUDF> {
+        let volatility = if from == to { Volatility::Immutable } else { volatility(from, to) };
+        let (from, to, style, signature) =
+            (from.clone(), to.clone(), style.clone(), Signature::any(1, volatility));
+        Arc::new(ScalarUDF::new_from_impl(PgCast { from, to, context, style, signature }))
+    }
+
+    /// A cast of an array to its own type, after which its items say what they are.
+    pub fn relabelling(ty: &SqlType, style: &Arc<CastStyle>) -> Arc<ScalarUDF> {
+        PgCast::udf(ty, ty, CastContext::Explicit, style)
+    }
+
+    pub(crate) fn recipe(&self) -> Recipe {
+        let is_explicit = self.context == CastContext::Explicit;
+        Recipe::Cast(Type::of(&self.from), Type::of(&self.to), is_explicit, Style(self.style.clone()))
+    }
+
+    /// Whether it depends on its argument and on the session's time zone and style alone: a time as another kind of time, or as text. What reads text may
+    /// find the word for the time, and names behind oids and labels change.
+    pub fn is_by_style(&self) -> bool {
+        let is_one_time = |ty: &SqlType| is_time(ty) && !matches!(ty, SqlType::Array(_));
+        is_one_time(&self.from) && (is_one_time(&self.to) || self.to.arrow_type().is_string())
+    }
+}
+
+/// Text of dates, times and names behind oids means something only in a session; so does a date in a time zone. Labels of enums are
+/// renamed.
+fn volatility(from: &SqlType, to: &SqlType) -> Volatility {
+    let is_fixed = |ty: &SqlType| {
+        matches!(ty, SqlType::Date | SqlType::Time(_) | SqlType::Timestamp(_) | SqlType::Interval(_))
+    };
+    if is_fixed(from) && is_fixed(to) {
+        return Volatility::Immutable;
+    }
+    let depends = |ty: &SqlType| is_oid(ty) || is_time(ty) || has_enum(ty);
+    if depends(from) || depends(to) { Volatility::Stable } else { Volatility::Immutable }
+}
+
+fn has_enum(ty: &SqlType) -> bool {
+    match ty {
+        SqlType::Array(item) => has_enum(item),
+        ty => matches!(ty, SqlType::Enum(_)),
+    }
+}
+
+/// Whether the text form of a type depends on the session: dates, times, and arrays of those or of oids.
+pub fn is_time(ty: &SqlType) -> bool {
+    match ty {
+        SqlType::Date
+        | SqlType::Time(_)
+        | SqlType::Timestamp(_)
+        | SqlType::Timestamptz(_)
+        | SqlType::Interval(_) => true,
+        SqlType::Array(item) => is_time(item) || is_oid(item),
+        _ => false,
+    }
+}
+
+/// Says what SQL type its argument is, where DataFusion's own expressions do not; the value stays as it is.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Label {
+    pub(crate) ty: SqlType,
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for Label {
+    fn name(&self) -> &str {
+        LABEL
+    }
+
+    fn display_name(&self, args: &[Expr]) -> DfResult<String> {
+        Ok(args[0].to_string())
+    }
+
+    fn schema_name(&self, args: &[Expr]) -> DfResult<String> {
+        Ok(args[0].schema_name().to_string())
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, args: &[DataType]) -> DfResult<DataType> {
+        Ok(args[0].clone())
+    }
+
+    fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DfResult<FieldRef> {
+        let label = [(quiver_base::SQL_TYPE_KEY.to_owned(), self.ty.metadata())];
+        Ok(Arc::new(args.arg_fields[0].as_ref().clone().with_nullable(true).with_metadata(label.into())))
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+        Ok(args.args[0].clone())
+    }
+}
+
+/// The name of the function that only says a type.
+pub const LABEL: &str = "label";
+
+/// The function that says that its argument is of a type.
+pub fn label(ty: &SqlType) -> Arc<ScalarUDF> {
+    Arc::new(ScalarUDF::new_from_impl(Label {
+        ty: ty.clone(),
+        signature: Signature::any(1, Volatility::Immutable),
+    }))
+}
+
+/// Casts days to their first instant, also those that are further away than timestamps go.
+pub fn first_instant(to: &SqlType, style: &Arc<CastStyle>) -> Function {
+    let recipe = Recipe::FirstInstant(Type::of(to), Style(style.clone()));
+    let (style, ty) = (style.clone(), to.clone());
+    let volatility =
+        if matches!(to, SqlType::Timestamptz(_)) { Volatility::Stable } else { Volatility::Immutable };
+    Function::new(&format!("first instant as {to}"), volatility, to.clone(), move |args| {
+        let days = args.array(0).as_primitive::<Date32Type>();
+        let first = |day: i32| i64::from(day).checked_mul(DAY_US).unwrap_or_else(|| beyond_timestamps(day));
+        let times: ArrayRef = Arc::new(days.unary::<_, TimestampMicrosecondType>(first));
+        cast_array(&times, &SqlType::Timestamp(None), &ty, CastContext::Explicit, &style)
+    })
+    .made_by(recipe)
+}
+
+/// The instant that stands for a day past the last timestamp, or before the first: infinity for itself, and its neighbour for any other.
+pub fn beyond_timestamps(day: i32) -> i64 {
+    match day {
+        i32::MAX => i64::MAX,
+        i32::MIN => i64::MIN,
+        1.. => i64::MAX - 1,
+        _ => i64::MIN + 1,
+    }
+}

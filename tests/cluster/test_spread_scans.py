@@ -1,0 +1,175 @@
+"""Joins, aggregates and sorts on query nodes give what they give on one node."""
+
+import collections
+import pathlib
+import re
+import signal
+import sys
+import threading
+import time
+from collections.abc import Iterator
+
+import nodes
+import psycopg
+import pytest
+from test_stateless import asked, plan, shared
+
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "differential"))
+
+from queries import SETUP, queries
+
+TABLES = """
+CREATE TYPE mood AS ENUM ('sad', 'glad');
+CREATE TABLE sales (
+    id int PRIMARY KEY, shop int, price numeric(10, 2), weight float8, note text, at timestamptz, day date, tags text[],
+    meta jsonb, v vector(2), mood mood
+) WITH (shards = 6);
+INSERT INTO sales
+SELECT g, nullif(g % 53, 7), g % 1000 / 4.0, g % 17, CASE WHEN g % 3 = 0 THEN (g % 90)::text ELSE 'note ' || g % 90 END,
+    '2024-03-01'::timestamptz + g * interval '7 minutes', '2024-01-01'::date + g % 400, ARRAY['t' || g % 5, 't' || g % 7],
+    jsonb_build_object('size', g % 9), ARRAY[g % 5, g % 3]::vector, (ARRAY['sad', 'glad'])[g % 2 + 1]::mood
+FROM generate_series(1, 36000) g;
+CREATE TABLE shops (id int PRIMARY KEY, name text, region int) WITH (shards = 2);
+INSERT INTO shops SELECT g, 'shop ' || g, g % 4 FROM generate_series(0, 45) g;
+"""
+
+GROUPED = "SELECT shop, count(*), sum(price), avg(price), min(note), max(at) FROM sales GROUP BY 1 ORDER BY 1"
+JOINED = "SELECT region, sum(price * (1 - weight::int)) FROM sales s JOIN shops h ON h.id = shop GROUP BY 1 ORDER BY 1"
+SORTED = "SELECT id, note FROM sales ORDER BY weight DESC, shop NULLS FIRST, id LIMIT 30 OFFSET 5"
+SPREAD = [
+    GROUPED,
+    JOINED,
+    SORTED,
+    "SELECT id FROM sales WHERE note LIKE '%7' ORDER BY price, id DESC",
+    "SELECT count(*), count(DISTINCT shop), count(DISTINCT note), bool_or(weight > 15), avg(v)::text FROM sales",
+    "SELECT count(*) FILTER (WHERE day > '2024-06-01'), sum(id::bigint) FROM sales WHERE shop IN (1, 2, 3, 5, 8)",
+    "SELECT sum(id) FROM sales WHERE id < 0 OR weight = 99",
+    "SELECT date_trunc('day', at), extract(hour FROM at), count(*) FROM sales GROUP BY 1, 2 ORDER BY 1, 2",
+    "SELECT to_char(at + interval '1 month', 'YYYY-MM'), max(at::text), max(day + 1) FROM sales GROUP BY 1 ORDER BY 1",
+    "SELECT count(*) FROM sales WHERE at < now() AND note <> current_user AND at::date < day",
+    "SELECT meta->>'size', count(*) FROM sales WHERE meta ? 'size' AND 't3' = ANY (tags) GROUP BY 1 ORDER BY 1",
+    "SELECT sum(note::int) FROM sales WHERE note ~ '^[0-9]+$' AND note::int > 10",
+    "SELECT sum(CASE WHEN weight <> 0 THEN 10 / weight::int END), max(coalesce(shop, -1)) FROM sales",
+    "SELECT count(*) FROM sales WHERE price > (SELECT avg(price) FROM sales)",
+    f"SELECT count(*) FROM sales WHERE shop <> ALL (ARRAY{list(range(0, 60, 2))})",
+    "SELECT shop % 3, mood, count(*) FROM sales GROUP BY ROLLUP (1, 2) ORDER BY 1, 2, 3",
+    "SELECT DISTINCT upper(note) FROM sales ORDER BY 1",
+    "SELECT count(*), count(name) FROM sales LEFT JOIN shops h ON h.id = shop AND region < weight",
+    "SELECT count(*) FROM sales WHERE NOT EXISTS (SELECT FROM shops h WHERE h.id = shop)",
+    "SELECT count(*) FROM sales a JOIN sales b ON a.id = b.id + 1 WHERE a.weight = 3",
+    "SELECT id, rank() OVER (PARTITION BY shop ORDER BY price, id) FROM sales WHERE weight = 1 ORDER BY 1",
+    "SELECT count(*) FROM sales WHERE v <-> '[1,1]' < 1.5",
+]
+ON_THE_GATEWAY = [
+    "SELECT count(*) FROM sales",
+    "SELECT sum(price) FROM sales WHERE id = 7",
+    "SELECT id FROM sales ORDER BY id LIMIT 3",
+    "SELECT id FROM sales JOIN shops USING (id) LIMIT 3",
+    "SELECT sum(price) FROM sales WHERE random() < 2",
+    "SELECT max(mood::text) FROM sales",
+]
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[nodes.Cluster]:
+    with shared(tmp_path_factory.mktemp("scans"), 1) as cluster:
+        with cluster.connect() as connection:
+            connection.execute(TABLES)
+            connection.execute("VACUUM")
+        cluster.add_stateless("query", 11, 12, 13)
+        yield cluster
+
+
+@pytest.fixture
+def session(cluster: nodes.Cluster) -> Iterator[psycopg.Connection]:
+    with cluster.connect() as connection:
+        connection.execute("SET quiver.spread_scans = on; SET TimeZone = 'America/New_York'")
+        cluster.wait_for("three query nodes answer", lambda: len(asked(connection, GROUPED)) == 3)
+        yield connection
+
+
+def on_one_node(session: psycopg.Connection, query: str, values: list | None = None) -> list[tuple]:
+    session.execute("SET quiver.spread_scans = off")
+    try:
+        return session.execute(query, values).fetchall()
+    finally:
+        session.execute("SET quiver.spread_scans = on")
+
+
+@pytest.mark.parametrize("query", SPREAD)
+def test_a_spread_query_gives_the_same_rows(session: psycopg.Connection, query: str) -> None:
+    explained = plan(session, query)
+    assert "query node" in explained and "asked_again" not in explained, explained
+    assert session.execute(query).fetchall() == on_one_node(session, query)
+
+
+def test_small_and_unportable_queries_stay_on_the_gateway(session: psycopg.Connection) -> None:
+    assert [query for query in ON_THE_GATEWAY if "Spread" in plan(session, query)] == []
+    session.execute("RESET quiver.spread_scans")
+    assert "Spread" not in plan(session, GROUPED)
+
+
+def test_kept_plans_are_spread_with_the_values_of_each_run(session: psycopg.Connection) -> None:
+    query = "SELECT count(*), max(price + %s) FROM sales WHERE shop = ANY (%s) AND at > %s::timestamptz"
+    for run in range(8):
+        values = [run, [run, 20, None], f"2024-0{run + 1}-01"]
+        assert session.execute(query, values, prepare=True).fetchall() == on_one_node(session, query, values)
+
+
+def test_a_transaction_sees_its_own_changes(session: psycopg.Connection) -> None:
+    with session.transaction(force_rollback=True):
+        session.execute("DELETE FROM sales WHERE id % 3 = 0")
+        session.execute("UPDATE sales SET price = 1, shop = 2 WHERE id % 100 = 1")
+        session.execute("ALTER TABLE sales ADD COLUMN added int DEFAULT 7")
+        for query in [GROUPED, JOINED, SORTED, "SELECT sum(added) FROM sales"]:
+            assert asked(session, query)
+            assert session.execute(query).fetchall() == on_one_node(session, query)
+
+
+def test_an_error_on_a_query_node_reaches_the_client(session: psycopg.Connection) -> None:
+    with pytest.raises(psycopg.errors.DivisionByZero):
+        session.execute("SELECT sum(1 / (id - 30000)) FROM sales")
+
+
+def test_random_queries_give_the_same_rows(session: psycopg.Connection) -> None:
+    session.execute("CREATE SCHEMA random; SET search_path = random, public")
+    for statement in [*SETUP, "VACUUM"]:
+        session.execute(statement)
+    spread = 0
+    for query in queries(1, 150):
+        try:
+            expected = on_one_node(session, query.text)
+        except psycopg.Error:
+            continue
+        found = session.execute(query.text).fetchall()
+        assert collections.Counter(map(repr, found)) == collections.Counter(map(repr, expected)), query.text
+        spread += any("Spread" in line for (line,) in session.execute(f"EXPLAIN {query.text}"))
+    assert spread > 20
+
+
+def test_each_row_counts_once_while_nodes_are_frozen_killed_and_added(
+    cluster: nodes.Cluster, session: psycopg.Connection
+) -> None:
+    expected = [on_one_node(session, query) for query in [GROUPED, JOINED, SORTED]]
+    cluster.signal(11, signal.SIGSTOP)
+    explained = plan(session, GROUPED)
+    cluster.signal(11, signal.SIGCONT)
+    assert re.search("segments_asked_again=[1-9]", explained), explained
+    is_over, rounds = threading.Event(), []
+
+    def ask() -> None:
+        while not is_over.is_set():
+            rounds.append(False)
+            rounds[-1] = [session.execute(query).fetchall() for query in [GROUPED, JOINED, SORTED]] == expected
+
+    asking = threading.Thread(target=ask)
+    asking.start()
+    try:
+        for number in [11, 12, 13]:
+            time.sleep(0.3)
+            cluster.kill(number)
+        cluster.add_stateless("query", 11, 12, 13)
+    finally:
+        is_over.set()
+        asking.join()
+    assert rounds and all(rounds)
