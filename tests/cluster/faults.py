@@ -25,8 +25,9 @@ sys.path.insert(0, str(pathlib.Path(__file__).parent.parent))
 
 import network
 import nodes
+import psycopg
 from backups import Backups
-from workload import Workload
+from workload import Workload, read_after_seldom_writes
 
 DISK_BYTES = 400 << 20
 # Log files go when there are 64 MiB of them.
@@ -63,6 +64,7 @@ class Faults:
             self.clocks_jump,
             self.older_copy_restored,
             self.quiet_groups_restarted,
+            self.writes_seldom,
         ]
 
     def run(self, fault: Callable[[], None]) -> None:
@@ -208,6 +210,17 @@ class Faults:
                 connection.execute("TRUNCATE padding")
                 connection.execute("CHECKPOINT")
         self.all_killed()
+
+    def writes_seldom(self) -> None:
+        """The other clients pause, so that followers hold read leases when a write comes."""
+        self.load.ledger.is_awake.clear()
+        try:
+            with contextlib.suppress(psycopg.OperationalError), contextlib.ExitStack() as stack:
+                leader = self.leader()
+                places = {number: stack.enter_context(self.load.connect(number)) for number in [1, 2, 3]}
+                read_after_seldom_writes(places.pop(leader), list(places.values()), 8)
+        finally:
+            self.load.ledger.is_awake.set()
 
     def clocks_jump(self) -> None:
         for number in [1, 2, 3]:

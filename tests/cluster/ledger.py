@@ -40,6 +40,9 @@ class Ledger:
         self.counts: collections.Counter[str] = collections.Counter()
         self.numbers = itertools.count(1)
         self.over = threading.Event()
+        # Cleared while no client is to send anything.
+        self.is_awake = threading.Event()
+        self.is_awake.set()
         # Until this is set, clients use neither levels nor tokens: a node of an earlier release does not know them.
         self.has_levels = threading.Event()
         # One client stays at each level, and two change theirs.
@@ -120,6 +123,7 @@ class Client:
     def run(self) -> None:
         work = [self.read, self.write, self.move, self.change_level, self.vacuum]
         while not self.ledger.over.wait(self.ledger.pause):
+            self.ledger.is_awake.wait()
             action = self.dice.choices(work, weights=[70, 10, 8, 10, 2])[0]
             try:
                 action()

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import nodes
 import psycopg
 import pytest
+from workload import read_after_seldom_writes
 
 
 @pytest.fixture(scope="module")
@@ -42,6 +43,19 @@ def test_what_was_acknowledged_is_read_on_every_node_at_once(cluster):
     for n in range(20):
         places[n % 3].execute(f"CREATE TABLE made_{n} AS SELECT {n} AS n")
         assert [value(place, f"SELECT n FROM made_{n}") for place in places] == [n] * 3
+
+
+def test_a_write_after_a_quiet_while_is_read_at_once(cluster):
+    read_after_seldom_writes(cluster.connect(cluster.leader()), [cluster.connect(it) for it in followers(cluster)], 6)
+
+
+def test_the_statistics_of_a_table_count_scans_on_followers(cluster):
+    with cluster.connect(followers(cluster)[0]) as connection:
+        connection.execute("CREATE TABLE scanned AS SELECT 1 AS n")
+        scans = "SELECT seq_scan FROM pg_stat_user_tables WHERE relname = 'scanned'"
+        for _ in range(3):
+            connection.execute("SELECT n FROM scanned")
+        cluster.wait_for("the follower has reported", lambda: value(connection, scans) == 3)
 
 
 def test_a_transaction_begins_here_and_writes_there(cluster):

@@ -59,6 +59,18 @@ def writing(cluster: nodes.Cluster, table: str) -> Iterator[None]:
     assert set(written) <= found and len(written) > 100
 
 
+def read_after_seldom_writes(writer: psycopg.Connection, readers: list[psycopg.Connection], rounds: int) -> None:
+    """Writes seldom enough for followers to get read leases, and checks that each write is read at once."""
+    writer.execute("CREATE TABLE IF NOT EXISTS seldom AS SELECT 0::bigint AS n")
+    for _ in range(rounds):
+        time.sleep(0.45)
+        for reader in readers * 3:
+            reader.execute("SELECT n FROM seldom", prepare=True)
+        written = writer.execute("UPDATE seldom SET n = n + 1 RETURNING n", prepare=True).fetchall()
+        read = [reader.execute("SELECT n FROM seldom", prepare=True).fetchall() for reader in reversed(readers)]
+        assert read == [written] * len(readers), f"{read} was read after {written} had been acknowledged"
+
+
 class Workload:
     """Clients over a cluster, each of which waits `pause` seconds between its requests."""
 
@@ -104,6 +116,7 @@ class Workload:
         dice, connection = random.Random(f"{self.seed} {number}"), None
         node = sorted(self.cluster.nodes)[number % len(self.cluster.nodes)]
         while not self.over.wait(self.pause):
+            self.ledger.is_awake.wait()
             try:
                 connection = connection or self.connect(node)
                 work(connection, dice)
