@@ -1,8 +1,8 @@
 """What a cluster costs: one server alone, a cluster of one, and three nodes on this machine, asked through the leader and a follower.
 
-    target/bench/bin/python bench/cluster.py PROGRAM
+    target/bench/bin/python bench/cluster.py PROGRAM [--writes N]
 
-The servers take turns. Prints the median of each speed (statements a second) and what it is to the first one's.
+With `--writes` another client inserts N rows a second meanwhile, so that followers get no read leases. The servers take turns. Prints the median of each speed (statements a second) and what it is to the first one's.
 """
 
 import argparse
@@ -11,6 +11,7 @@ import pathlib
 import statistics
 import sys
 import tempfile
+import threading
 from collections.abc import Callable
 
 HERE = pathlib.Path(__file__).parent
@@ -53,10 +54,17 @@ def prepare(server: servers.Server, data: WordNet) -> None:
     pgbench.table_of_queries(server, data)
 
 
+def write(server: servers.Server, rate: float, is_over: threading.Event) -> None:
+    with contextlib.closing(wire.connect(server.url())) as connection:
+        while not is_over.wait(1 / rate):
+            connection.execute(INSERT)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", help="a quiver binary")
     parser.add_argument("--data", type=pathlib.Path, default=HERE.parent.parent / "shared/data/wordnet")
+    parser.add_argument("--writes", type=float, help="rows a second that are inserted into the cluster of three")
     arguments = parser.parse_args()
     data = WordNet(arguments.data)
     with contextlib.ExitStack() as running:
@@ -71,6 +79,12 @@ def main() -> None:
         through = {number: servers.Server("127.0.0.1", three.nodes[number].sql) for number in [leader, follower]}
         prepare(through[leader], data)
         three.wait_whole(3)
+        if arguments.writes:
+            is_over = threading.Event()
+            writer = threading.Thread(target=write, args=(through[leader], arguments.writes, is_over))
+            writer.start()
+            running.callback(writer.join)
+            running.callback(is_over.set)
         places = [speeds(server, data) for server in [alone, one, through[leader], through[follower]]]
         print(f"{'':28}{'alone':>10}{'of one':>17}{'leader of three':>17}{'follower':>17}")
         for name in places[0]:

@@ -1,13 +1,14 @@
 """Measures two or more builds of the server, all running, in turn: what a machine does meanwhile meets them alike.
 
-    target/bench/bin/python bench/compare.py PROGRAM PROGRAM … [--only searches|transactions|reports]
+    target/bench/bin/python bench/compare.py PROGRAM PROGRAM … [--only searches|transactions|reports] [--turns N]
 
-Prints the median of each speed (statements, transactions or rows a second) and what it is to the first one's.
+Prints the median of each speed (statements, transactions or rows a second), and the median of its ratios to the first one's in the same turn.
 """
 
 import argparse
 import contextlib
 import functools
+import operator
 import pathlib
 import statistics
 import sys
@@ -23,7 +24,7 @@ import tpch
 import wire
 from datasets import WordNet
 
-SECONDS, TURNS = 1, 5
+SECONDS = 1
 TPC_B_SCALE = 10
 
 # What measures each speed, by its name.
@@ -72,7 +73,7 @@ def reports(server: servers.Server, rows: pathlib.Path) -> Speeds:
     }
 
 
-def compare(programs: list[str], prepare: Callable[[servers.Server], Speeds]) -> None:
+def compare(programs: list[str], prepare: Callable[[servers.Server], Speeds], turns: int) -> None:
     with contextlib.ExitStack() as running:
         measures = []
         for program in programs:
@@ -80,26 +81,34 @@ def compare(programs: list[str], prepare: Callable[[servers.Server], Speeds]) ->
             measures.append(prepare(server))
             wire.settle(server.pid)
         for name in measures[0]:
-            turns = [[measure[name]() for measure in measures] for _ in range(TURNS)]
-            middles = [statistics.median(speed) for speed in zip(*turns, strict=True)]
-            print(f"{name:36}", *(f"{it:12,.1f} ({it / middles[0]:.2f})" for it in middles), flush=True)
+            speeds: list[list[float]] = [[] for _ in programs]
+            for turn in range(turns):
+                # Every other turn goes backwards, so that no program always follows the same one.
+                for at in sorted(range(len(programs)), reverse=turn % 2 == 1):
+                    speeds[at].append(measures[at][name]())
+            ratios = [statistics.median(map(operator.truediv, own, speeds[0])) for own in speeds]
+            cells = (
+                f"{statistics.median(own):12,.1f} ({ratio:.2f})" for own, ratio in zip(speeds, ratios, strict=True)
+            )
+            print(f"{name:36}", *cells, flush=True)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("programs", nargs="+", help="quiver binaries")
     parser.add_argument("--only", choices=["searches", "transactions", "reports"])
+    parser.add_argument("--turns", type=int, default=5, help="how often each speed is measured")
     wordnet = HERE.parent.parent / "shared/data/wordnet"
     parser.add_argument("--data", type=pathlib.Path, default=wordnet, help="the folder of the WordNet set")
     options = parser.parse_args()
     if options.only in (None, "searches"):
-        compare(options.programs, functools.partial(searches, data=WordNet(options.data)))
+        compare(options.programs, functools.partial(searches, data=WordNet(options.data)), options.turns)
     if options.only in (None, "transactions"):
-        compare(options.programs, transactions)
+        compare(options.programs, transactions, options.turns)
     if options.only in (None, "reports"):
         with tempfile.TemporaryDirectory(prefix="tpch-") as folder:
             tpch.generate(pathlib.Path(folder))
-            compare(options.programs, functools.partial(reports, rows=pathlib.Path(folder)))
+            compare(options.programs, functools.partial(reports, rows=pathlib.Path(folder)), options.turns)
 
 
 if __name__ == "__main__":

@@ -1,12 +1,13 @@
 """What more nodes give. One machine gets no faster by more processes, so this measures the processor time on each node.
 
-    target/bench/bin/python bench/scale.py PROGRAM [--only replicas|segments|faults]
+    target/bench/bin/python bench/scale.py PROGRAM [--only replicas|segments|reports|faults]
 
 replicas  sessions spread evenly over 1, 2, 4 and 8 replicas
 segments  one search spread over 1, 2, 4 and 8 query nodes
-faults    the same search while query nodes are killed, frozen and added; with QUIVER_S3_SERVER set, over a bucket that hangs at times, too
+reports   TPC-H on one server, through a follower, and over 2, 4 and 8 query nodes; fails if an answer differs
+faults    the spread search while query nodes are killed, frozen and added; with QUIVER_S3_SERVER set, over a bucket that hangs at times, too
 
-Prints Markdown tables. "Of 1/n" is 1.0 if the busiest of n nodes does an n-th of the work of one node.
+Needs `ss` (Debian: iproute2). Prints Markdown tables. "Of 1/n" is 1.0 if the busiest of n nodes does an n-th of the work of one node.
 """
 
 import argparse
@@ -15,8 +16,10 @@ import contextlib
 import os
 import pathlib
 import random
+import re
 import signal
 import statistics
+import subprocess
 import sys
 import tempfile
 import threading
@@ -31,12 +34,13 @@ import nodes
 import pgbench
 import psycopg
 import servers
+import tpch
 import wire
 from datasets import WordNet
 
 COUNTS = [1, 2, 4, 8]
 SESSIONS, STATEMENTS = 16, 1_000
-SHARDS = 32
+SHARDS, TURNS = 32, 5
 # WordNet's vectors and graphs take more than three times as much.
 SMALL = ["--memory-limit", "64MB"]
 SEARCH = "SELECT id FROM words ORDER BY embedding <-> %b LIMIT 10"
@@ -44,11 +48,21 @@ FAULT_SECONDS = 30
 
 
 def usage(node: nodes.Node) -> tuple[float, int]:
-    """The processor seconds that a node has used, and the bytes that it has read from sockets and files."""
+    """The processor seconds that a node has used, and the bytes that its sockets have received."""
     assert node.process is not None
     pid = node.process.pid
     # Linux's number for the clock of another process, as clock_getcpuclockid(3) makes it.
-    return time.clock_gettime(~pid << 3 | 2), int(pathlib.Path(f"/proc/{pid}/io").read_text().split()[1])
+    seconds = time.clock_gettime(~pid << 3 | 2)
+    sockets = subprocess.run(["ss", "-HtinpO"], check=True, capture_output=True, text=True).stdout.splitlines()
+    own = "".join(line for line in sockets if f"pid={pid}," in line)
+    return seconds, sum(map(int, re.findall(r"bytes_received:(\d+)", own)))
+
+
+def mapped_bytes(node: nodes.Node) -> int:
+    """The bytes of the store's files that a node has read into its address space since it started."""
+    assert node.process is not None
+    maps = pathlib.Path(f"/proc/{node.process.pid}/smaps").read_text()
+    return sum(int(kb) << 10 for kb in re.findall(r"/store/.*\n(?:.*\n)*?Rss: +(\d+)", maps))
 
 
 def costs(measured: list[nodes.Node], count: int, work: Callable[[], object]) -> list[tuple[float, float]]:
@@ -98,7 +112,8 @@ def replicas(program: str, data: WordNet, folder: pathlib.Path) -> None:
                 run_sessions(cluster, folder / "script", "bounded")
                 for level in ["strong", "bounded"]:
                     work = partial(run_sessions, cluster, folder / "script", level)
-                    times = [micros for micros, _ in costs(cluster.running(), SESSIONS * STATEMENTS, work)]
+                    turns = [costs(cluster.running(), SESSIONS * STATEMENTS, work) for _ in range(3)]
+                    times = [statistics.median_low(own)[0] for own in zip(*turns, strict=True)]
                     found.setdefault((name, level), []).append(times)
     for (name, level), runs in found.items():
         for times in runs:
@@ -143,23 +158,69 @@ def recall(found: list[tuple[list[int], float]], data: WordNet) -> str:
 
 
 def segments(program: str, data: WordNet, folder: pathlib.Path) -> None:
-    head("query nodes", "busiest, µs", "of 1/n", "all of them, µs", "gateway, µs", "median, ms", "recall")
+    of_nodes = ["busiest, µs", "of 1/n", "all of them, µs", "request, bytes", "files read, MB"]
+    head("query nodes", *of_nodes, "gateway, µs", "answers, bytes", "median, ms", "recall")
     with large_table(program, data, folder, f"file://{folder}/store") as cluster:
         connection, of_one = wire.connect(cluster.conninfo()), 0.0
         connection.execute("SET quiver.busy_poll_us = 0")
         for count in [0, *COUNTS]:
-            cluster.add_stateless("query", *range(11 + len(cluster.stateless), 11 + count))
+            replace_query_nodes(cluster, count)
             searches(connection, data)
             found = searches(connection, data)
-            work = partial(searches, connection, data)
-            measured = [cluster.nodes[1], *cluster.stateless.values()]
-            gateway, *times = (micros for micros, _ in costs(measured, len(data.queries), work))
-            of_one = times[0] if count == 1 else of_one
-            shares = (
-                [f"{max(times):.0f}", f"{of_one / count / max(times):.2f}", f"{sum(times):.0f}"] if times else [""] * 3
-            )
+            measured = [cluster.nodes[1], *query_nodes(cluster)]
+            turns = [costs(measured, len(data.queries), partial(searches, connection, data)) for _ in range(TURNS)]
+            gateway, *others = (statistics.median_low(own) for own in zip(*turns, strict=True))
+            shares = [""] * len(of_nodes)
+            if others:
+                (busiest, request), files = max(others), max(map(mapped_bytes, measured[1:]))
+                of_one = busiest if count == 1 else of_one
+                shares = [f"{busiest:.0f}", f"{of_one / count / busiest:.2f}", f"{sum(it[0] for it in others):.0f}"]
+                shares += [f"{request:.0f}", f"{files / 1e6:.0f}"]
             median = statistics.median(seconds for _, seconds in found) * 1e3
-            row(count, *shares, f"{gateway:.0f}", f"{median:.2f}", recall(found, data))
+            row(count, *shares, *(f"{it:.0f}" for it in gateway), f"{median:.2f}", recall(found, data))
+
+
+def query_nodes(cluster: nodes.Cluster) -> list[nodes.Node]:
+    return [node for node in cluster.stateless.values() if node.process]
+
+
+def replace_query_nodes(cluster: nodes.Cluster, count: int) -> None:
+    for node in query_nodes(cluster):
+        cluster.terminate(node.number)
+    first = max(cluster.stateless, default=10) + 1
+    cluster.add_stateless("query", *range(first, first + count))
+
+
+def reports(program: str, _: WordNet, folder: pathlib.Path) -> None:
+    tpch.generate(folder)
+    with nodes.cluster(
+        program, str(folder / "nodes"), 2, options=["--object-store", f"file://{folder}/store"]
+    ) as cluster:
+        leader = wire.connect(cluster.conninfo(cluster.leader()))
+        tpch.load(leader, folder, SHARDS)
+        expected = [leader.execute(query).fetchall() for query in tpch.QUERIES]
+
+        def check(connection: psycopg.Connection) -> None:
+            differing = [
+                at + 1 for at, it in enumerate(tpch.QUERIES) if connection.execute(it).fetchall() != expected[at]
+            ]
+            assert not differing, f"other answers to TPC-H {differing}"
+
+        check(wire.connect(cluster.conninfo(3 - cluster.leader())))
+        leader.execute("SET quiver.spread_scans = on")
+        head(
+            "query nodes", "queries spread", "all 22: busiest, ms", "gateway, ms", "query 1: busiest, ms", "gateway, ms"
+        )
+        for count in [0, *COUNTS]:
+            replace_query_nodes(cluster, count)
+            check(leader)
+            spread = sum("Spread" in str(leader.execute(f"EXPLAIN {query}").fetchall()) for query in tpch.QUERIES)
+            measured, cells = [cluster.nodes[cluster.leader()], *query_nodes(cluster)], []
+            works: list[Callable[[], object]] = [partial(check, leader), partial(leader.execute, tpch.QUERIES[0])]
+            for work in works:
+                gateway, *others = (micros / 1e3 for micros, _ in costs(measured, 1, work))
+                cells += [f"{max(others):.0f}" if others else "", f"{gateway:.0f}"]
+            row(count, spread, *cells)
 
 
 def hurt(cluster: nodes.Cluster, store: int | None, is_over: threading.Event) -> int:
@@ -209,7 +270,7 @@ def faults(program: str, data: WordNet, folder: pathlib.Path) -> None:
 
 
 def main() -> None:
-    parts = {"replicas": replicas, "segments": segments, "faults": faults}
+    parts = {"replicas": replicas, "segments": segments, "reports": reports, "faults": faults}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", help="a quiver binary")
     parser.add_argument("--only", choices=parts)

@@ -3,7 +3,7 @@
     target/bench/bin/python bench/statement_instructions.py PROGRAM [--keep]
 
 Fails if one takes over a tenth more than bench/statement_instructions.json says; `--keep` writes the counts there. They are those of the program of
-`CARGO_INCREMENTAL=1 cargo build --release`. Needs valgrind (Debian: valgrind).
+`cargo build --release`. Needs valgrind (Debian: valgrind).
 """
 
 import argparse

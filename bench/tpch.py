@@ -19,11 +19,11 @@ def generate(folder: pathlib.Path) -> None:
     )
 
 
-def load(connection: psycopg.Connection, folder: pathlib.Path) -> float:
+def load(connection: psycopg.Connection, folder: pathlib.Path, shards: int | None = None) -> float:
     """Makes the tables anew. Returns the rows a second that COPY took."""
     files = sorted(folder.glob("*.csv"))
     connection.execute(f"DROP TABLE IF EXISTS {', '.join(file.stem for file in files)}")
-    connection.execute(TABLES)
+    connection.execute(TABLES.replace(");", f") WITH (shards = {shards});") if shards else TABLES)
     rows, begun = 0, time.perf_counter()
     for file in files:
         cursor = connection.cursor()
