@@ -277,7 +277,9 @@ impl Found {
             return Err(out_of_range());
         }
         let days = match self.day_of_year {
-            Some(day) if (1..=366).contains(&day) => days_from_civil(self.year, 1, 1) + day - 1,
+            Some(day) if (1..=337 + i64::from(days_in_month(self.year, 2))).contains(&day) => {
+                days_from_civil(self.year, 1, 1) + day - 1
+            }
             Some(_) => return Err(out_of_range()),
             None => days_from_civil(self.year, month, day),
         };

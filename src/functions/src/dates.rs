@@ -1,4 +1,4 @@
-//! Fields and parts of dates, times and intervals: extract, date_part, age, justify_….
+//! Fields and parts of dates, times and intervals: extract, date_part, age.
 
 use super::SessionContext;
 use super::{Args, Function};
@@ -99,7 +99,7 @@ fn parts(args: &Args<'_>, index: usize, zone: Tz) -> Result<Vec<Option<Parts>>> 
             each(array, &|row| {
                 let instant = values.value(row);
                 let offset = offset_at_s(zone, instant);
-                let local = instant + i64::from(offset) * 1_000_000;
+                let local = instant.saturating_add(i64::from(offset) * 1_000_000);
                 Parts { offset_s: Some(offset), instant_us: instant, ..of_local(local) }
             })
         }
@@ -146,9 +146,11 @@ fn field(name: &str, parts: &Parts, ty: &SqlType) -> Result<(i128, u8)> {
         _ if parts.is_time => Err(unsupported(name, ty)),
         "day" => whole(parts.day),
         "month" => whole(parts.month),
+        "quarter" if is_span => whole(parts.month / 3 + 1),
         "quarter" => whole(parts.month.max(1).saturating_sub(1) / 3 + 1),
         // There is no year 0.
         "year" => whole(if is_span { parts.year } else { in_era(parts.year) }),
+        "decade" if is_span => whole(parts.year / 10),
         "decade" => whole(parts.year.div_euclid(10)),
         "century" if is_span => whole(parts.year / 100),
         "millennium" if is_span => whole(parts.year / 1000),
@@ -415,16 +417,6 @@ pub(super) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
             });
             Ok(Arc::new(ages.collect::<Result<IntervalMonthDayNanoArray>>()?))
         }),
-        intervals("justify_days", |it| {
-            let months = it.months + it.days / 30;
-            same_sign_days(IntervalMonthDayNano::new(months, it.days % 30, it.nanoseconds))
-        }),
-        intervals("justify_hours", justify_hours),
-        intervals("justify_interval", |it| {
-            let it = justify_hours(it);
-            let it = IntervalMonthDayNano::new(it.months + it.days / 30, it.days % 30, it.nanoseconds);
-            same_sign_time(same_sign_days(same_sign_time(it)))
-        }),
         Function::new("isfinite", Volatility::Immutable, SqlType::Bool, |args| {
             let array = args.array(0);
             let is_finite = |row: usize| match args.ty(0) {
@@ -466,45 +458,6 @@ pub(super) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
 
 pub(super) fn out_of_range(what: &str) -> Error {
     Error::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("{what} out of range"))
-}
-
-fn intervals(name: &str, change: fn(IntervalMonthDayNano) -> IntervalMonthDayNano) -> Function {
-    Function::new(name, Volatility::Immutable, SqlType::Interval(None), move |args| {
-        let values = args.cast(0, &SqlType::Interval(None))?;
-        let values = values.as_primitive::<IntervalMonthDayNanoType>();
-        Ok(Arc::new(values.unary::<_, IntervalMonthDayNanoType>(change)))
-    })
-}
-
-const DAY_NS: i64 = DAY_US * 1000;
-
-fn justify_hours(it: IntervalMonthDayNano) -> IntervalMonthDayNano {
-    let days = i32::try_from(it.nanoseconds / DAY_NS).unwrap_or(0);
-    same_sign_time(IntervalMonthDayNano::new(
-        it.months,
-        it.days.saturating_add(days),
-        it.nanoseconds % DAY_NS,
-    ))
-}
-
-/// Days and time with one sign.
-fn same_sign_time(it: IntervalMonthDayNano) -> IntervalMonthDayNano {
-    match (it.days.signum(), it.nanoseconds.signum()) {
-        (1, -1) => IntervalMonthDayNano::new(it.months, it.days - 1, it.nanoseconds + DAY_NS),
-        (-1, 1) => IntervalMonthDayNano::new(it.months, it.days + 1, it.nanoseconds - DAY_NS),
-        _ => it,
-    }
-}
-
-/// Months and days with one sign.
-fn same_sign_days(it: IntervalMonthDayNano) -> IntervalMonthDayNano {
-    let rest =
-        if it.days == 0 { i32::try_from(it.nanoseconds.signum()).unwrap_or(0) } else { it.days.signum() };
-    match (it.months.signum(), rest) {
-        (1, -1) => IntervalMonthDayNano::new(it.months - 1, it.days + 30, it.nanoseconds),
-        (-1, 1) => IntervalMonthDayNano::new(it.months + 1, it.days - 30, it.nanoseconds),
-        _ => it,
-    }
 }
 
 /// The date and time that `age` counts with. As in PostgreSQL `infinity` is the last number of microseconds since 2000, and

@@ -123,6 +123,10 @@ fn build_object(args: &Args<'_>, ty: &SqlType, style: &CastStyle) -> Result<Arra
         let mut pairs = Vec::with_capacity(columns.len() / 2);
         for pair in columns.chunks_exact(2) {
             let key = pair[0][row].as_deref().ok_or_else(null_key)?;
+            if key.starts_with(['[', '{']) {
+                let message = "key value must be scalar, not array, composite, or json";
+                return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
             pairs.push(format!("{} : {}", as_key(key), or_null(&pair[1][row])));
         }
         out.push(Some(format!("{{{}}}", pairs.join(", "))));

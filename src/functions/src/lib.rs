@@ -26,6 +26,7 @@ mod framed;
 mod identifiers;
 mod interval_extreme;
 mod interval_mean;
+mod intervals;
 mod json;
 mod json_build;
 mod json_contains;
@@ -416,6 +417,7 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             enums::functions(),
             exact::functions(),
             vec![frame_mark()],
+            intervals::functions(),
             json::functions(),
             lists::functions(),
             math::functions(),

@@ -110,7 +110,7 @@ fn clock(args: &Args<'_>, from: usize, row: usize) -> Result<Option<i64>> {
     }
     let (hour, minute, second) = (hours.value(row), minutes.value(row), seconds.value(row));
     let fits = (0..=24).contains(&hour) && (0..60).contains(&minute) && (0.0..=60.0).contains(&second);
-    if !fits {
+    if !fits || (hour * 3_600 + minute * 60) as f64 + second > 86_400.0 {
         let message = format!("time field value out of range: {hour}:{minute:02}:{:0>2}", general(second));
         return Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, message));
     }

@@ -5,7 +5,8 @@ use crate::recipe::{Recipe, Symbol, Type};
 use arrow::array::{Array, ArrayRef, AsArray, Date32Array, Float64Array};
 use arrow::compute::kernels::numeric;
 use arrow::datatypes::{
-    DataType, Date32Type, Decimal256Type, Int32Type, TimeUnit, TimestampMicrosecondType, i256,
+    DataType, Date32Type, Decimal256Type, Float32Type, Float64Type, Int32Type, TimeUnit,
+    TimestampMicrosecondType, i256,
 };
 use arrow::error::ArrowError;
 use datafusion::logical_expr::Volatility;
@@ -71,12 +72,16 @@ fn division_by_zero() -> Error {
     Error::new(SqlState::DIVISION_BY_ZERO, "division by zero")
 }
 
-/// Floats divide by zero without complaint in Arrow. NULL / 0 is NULL.
+/// Floats divide by zero without complaint in Arrow. NULL / 0 is NULL, and NaN / 0 is NaN.
 fn check_zero(left: &ArrayRef, right: &ArrayRef) -> Result<()> {
     let right = arrow::compute::cast(right, &DataType::Float64)?;
     let right: &Float64Array = right.as_primitive();
-    let zero =
-        (0..right.len()).any(|row| right.is_valid(row) && left.is_valid(row) && right.value(row) == 0.0);
+    let is_nan = |row: usize| {
+        left.as_primitive_opt::<Float64Type>().is_some_and(|left| left.value(row).is_nan())
+            || left.as_primitive_opt::<Float32Type>().is_some_and(|left| left.value(row).is_nan())
+    };
+    let zero = (0..right.len())
+        .any(|row| right.value(row) == 0.0 && right.is_valid(row) && left.is_valid(row) && !is_nan(row));
     if zero { Err(division_by_zero()) } else { Ok(()) }
 }
 
@@ -225,7 +230,7 @@ fn truncation() -> Function {
         move |types: &[SqlType]| Ok(if exact(types) { SqlType::Numeric(None) } else { SqlType::Float8 });
     Function::typed("trunc", Volatility::Immutable, returns, move |args| {
         if !exact(args.types) {
-            return Ok(Arc::new(args.float8(0)?.unary::<_, arrow::datatypes::Float64Type>(f64::trunc)));
+            return Ok(Arc::new(args.float8(0)?.unary::<_, Float64Type>(f64::trunc)));
         }
         let places = if args.count() > 1 { Some(args.int8(1)?) } else { None };
         let mut out = super::numeric_math::builder(args.rows())?;
@@ -263,7 +268,7 @@ fn rounding(name: &'static str, direction: Rounding) -> Function {
                     Rounding::Down => f64::floor,
                     Rounding::Up => f64::ceil,
                 };
-                return Ok(Arc::new(args.float8(0)?.unary::<_, arrow::datatypes::Float64Type>(round)));
+                return Ok(Arc::new(args.float8(0)?.unary::<_, Float64Type>(round)));
             }
             let values = args.cast(0, &SqlType::Numeric(None))?;
             let unit = i256::from_i128(10i128.pow(SqlType::NUMERIC_SCALE_DEFAULT.unsigned_abs().into()));

@@ -2,13 +2,15 @@
 //! what the result's type is, where DataFusion's aggregate does not.
 
 use arrow::array::ArrayRef;
+use arrow::compute::concat;
 use arrow::datatypes::{DataType, FieldRef, Schema};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature};
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
-use quiver_base::SqlType;
+use quiver_base::{SqlType, check_interrupts};
+use quiver_types::to_datafusion;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -57,8 +59,11 @@ impl AggregateUDFImpl for Windowed {
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
         let maker = Maker::new(self.other.clone(), &args);
+        // To subtract a float does not undo its addition: NaN would stay, and a large value would take the small ones with it.
+        let adds_floats = args.expr_fields.iter().any(|field| field.data_type().is_floating())
+            && !matches!(self.name(), "count" | "min" | "max");
         let own = self.other.create_sliding_accumulator(args)?;
-        match own.supports_retract_batch() {
+        match own.supports_retract_batch() && !adds_floats {
             true => Ok(own),
             false => Ok(Box::new(Replayed { maker, rows: VecDeque::new() })),
         }
@@ -115,6 +120,9 @@ impl Maker {
     }
 }
 
+/// A frame of numbers in more batches is copied into one.
+const BATCHES_MAX: usize = 8;
+
 /// The rows of the frame, in batches as they came.
 #[derive(Debug)]
 struct Replayed {
@@ -151,6 +159,14 @@ impl Accumulator for Replayed {
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
+        check_interrupts().map_err(to_datafusion)?;
+        // Rows come one by one, and each batch costs as much as a hundred numbers.
+        if self.rows.len() > BATCHES_MAX && self.rows[0].iter().all(|array| array.data_type().is_primitive())
+        {
+            let column =
+                |at: usize| concat(&self.rows.iter().map(|batch| batch[at].as_ref()).collect::<Vec<_>>());
+            self.rows = [(0..self.rows[0].len()).map(column).collect::<Result<_, _>>()?].into();
+        }
         let mut own = self.maker.accumulator()?;
         self.rows.iter().try_for_each(|batch| own.update_batch(batch))?;
         own.evaluate()

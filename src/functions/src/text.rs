@@ -174,7 +174,10 @@ fn format(text: &str, values: &[Option<&str>]) -> Result<String> {
         }
         let digits = rest.len() - rest.trim_start_matches(|c: char| c.is_ascii_digit()).len();
         if digits > 0 && rest[digits..].starts_with('$') {
-            next = rest[..digits].parse::<usize>().unwrap_or(1).saturating_sub(1);
+            let position = rest[..digits].parse::<usize>().unwrap_or(usize::MAX).checked_sub(1);
+            next = position.ok_or_else(|| {
+                invalid("format specifies argument 0, but arguments are numbered from 1".to_owned())
+            })?;
             rest = &rest[digits + 1..];
         }
         let flush_left = rest.starts_with('-');

@@ -10,7 +10,7 @@ use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType, Timestamp
 use chrono_tz::Tz;
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_types::calendar::{instant_of_local_us, is_instant, offset_at_s};
+use quiver_types::calendar::{instant_of_local_us, is_instant, offset_at_s, posix_offset_s};
 use quiver_types::decode::abbreviated_offset_s;
 use quiver_types::{CastContext, cast_array};
 use std::sync::Arc;
@@ -65,28 +65,6 @@ impl Zone {
         };
         instant_us.checked_add(east_s * 1_000_000)
     }
-}
-
-/// `+05:30`, `-8`, or with letters before it: `UTC+3`.
-fn posix_offset_s(name: &str) -> Option<i64> {
-    let digits = name.trim_start_matches(|c: char| c.is_ascii_alphabetic());
-    if name.len() - digits.len() == 1 || name.contains('/') {
-        return None;
-    }
-    let (sign, digits) = match (digits.strip_prefix('-'), digits.strip_prefix('+')) {
-        (Some(digits), _) => (-1, digits),
-        (_, Some(digits)) => (1, digits),
-        _ => (1, digits),
-    };
-    let parts = digits.split(':').map(|part| part.parse::<u8>().ok().map(i64::from));
-    let parts = parts.collect::<Option<Vec<i64>>>()?;
-    let seconds = match parts.as_slice() {
-        [hours] => hours * 3_600,
-        [hours, minutes] => hours * 3_600 + minutes * 60,
-        [hours, minutes, seconds] => hours * 3_600 + minutes * 60 + seconds,
-        _ => return None,
-    };
-    (seconds <= 167 * 3_600).then_some(sign * seconds)
 }
 
 /// A zone by what it is ahead of UTC.

@@ -67,9 +67,48 @@ pub fn iana_zone(name: &str) -> Option<Tz> {
     })
 }
 
+/// The seconds west of Greenwich of a zone that is named as POSIX has it: `+05:30`, `-8`, `UTC+3`.
+pub fn posix_offset_s(name: &str) -> Option<i64> {
+    let digits = name.trim_start_matches(|c: char| c.is_ascii_alphabetic());
+    if name.len() - digits.len() == 1 || name.contains('/') {
+        return None;
+    }
+    let (sign, digits) = match (digits.strip_prefix('-'), digits.strip_prefix('+')) {
+        (Some(digits), _) => (-1, digits),
+        (_, Some(digits)) => (1, digits),
+        _ => (1, digits),
+    };
+    let parts = digits.split(':').map(|part| part.parse::<u8>().ok().map(i64::from));
+    let parts = parts.collect::<Option<Vec<i64>>>()?;
+    let seconds = match parts.as_slice() {
+        [hours] => hours * 3_600,
+        [hours, minutes] => hours * 3_600 + minutes * 60,
+        [hours, minutes, seconds] => hours * 3_600 + minutes * 60 + seconds,
+        _ => return None,
+    };
+    (seconds <= 167 * 3_600).then_some(sign * seconds)
+}
+
+/// The tables of zones end with this year.
+const LAST_TABULATED_YEAR: i64 = 2099;
+
+/// Moves a later time into the last tabulated year with the same calendar, in which summer time begins and ends on the same days.
+fn tabulated_us(us: i64) -> i64 {
+    if us < days_from_civil(LAST_TABULATED_YEAR + 1, 1, 1) * DAY_US || !is_instant(us) {
+        return us;
+    }
+    let first_day = |year| days_from_civil(year, 1, 1);
+    let calendar = |year| (first_day(year).rem_euclid(7), days_in_month(year, 2));
+    let (year, ..) = civil_from_days(us.div_euclid(DAY_US));
+    // All fourteen calendars occur within 28 years.
+    let alike =
+        (LAST_TABULATED_YEAR - 27..=LAST_TABULATED_YEAR).find(|other| calendar(*other) == calendar(year));
+    alike.map_or(us, |alike| us - (first_day(year) - first_day(alike)) * DAY_US)
+}
+
 /// The zone's offset east of Greenwich, in seconds, at an instant. Instants that chrono cannot hold count as UTC.
 pub fn offset_at_s(zone: Tz, instant_us: i64) -> i32 {
-    match DateTime::from_timestamp_micros(instant_us) {
+    match DateTime::from_timestamp_micros(tabulated_us(instant_us)) {
         Some(instant) => zone.offset_from_utc_datetime(&instant.naive_utc()).fix().local_minus_utc(),
         None => 0,
     }
@@ -78,7 +117,8 @@ pub fn offset_at_s(zone: Tz, instant_us: i64) -> i32 {
 /// The instant of a wall-clock time in a zone. A time that a clock change skips is read with the offset before it, one that
 /// comes twice with standard time, as in PostgreSQL.
 pub fn instant_of_local_us(zone: Tz, local_us: i64) -> i64 {
-    let Some(local) = DateTime::from_timestamp_micros(local_us).map(|local| local.naive_utc()) else {
+    let Some(local) = DateTime::from_timestamp_micros(tabulated_us(local_us)).map(|local| local.naive_utc())
+    else {
         return local_us;
     };
     let offset_s = match zone.offset_from_local_datetime(&local) {
@@ -88,7 +128,7 @@ pub fn instant_of_local_us(zone: Tz, local_us: i64) -> i64 {
         }
         MappedLocalTime::None => offset_before(zone, local),
     };
-    local_us - i64::from(offset_s) * 1_000_000
+    local_us.saturating_sub(i64::from(offset_s) * 1_000_000)
 }
 
 fn offset_before(zone: Tz, local: NaiveDateTime) -> i32 {

@@ -5,7 +5,7 @@ use crate::bind::functions::{forms, frames, json_aggregates, ordered_sets, sets}
 use crate::bind::operators::{as_calls, composites, rows};
 use crate::bind::queries::array_query::{array_of, array_subquery};
 use crate::bind::queries::{clauses, exactness};
-use crate::bind::types::value_lists;
+use crate::bind::types::{intervals, value_lists};
 use datafusion::sql::sqlparser::ast::*;
 use quiver_base::{Error, Result, SqlState};
 use std::ops::ControlFlow;
@@ -186,6 +186,9 @@ fn change(expr: &mut Expr) -> Result<Option<Expr>> {
                 None => exactness::large_number(&text),
             }
         }
+        Expr::Cast {
+            expr: inner, data_type: DataType::Interval { fields: Some(fields), precision }, ..
+        } => Some(intervals::Fields::of_type(fields, *precision).cast(inner)),
         Expr::Cast { expr: inner, data_type, .. } => {
             exactness::float_literal(inner, data_type);
             forms::cast_items(inner, data_type).then(|| (**inner).clone())
@@ -377,12 +380,7 @@ fn interval_literal(interval: &Interval) -> Result<Expr> {
         Some(text) => text,
         None => value.to_string(),
     };
-    let text = match &interval.leading_field {
-        Some(field) if text.parse::<f64>().is_ok() => format!("{text} {field}"),
-        _ => text,
-    };
-    let literal = Expr::value(Value::SingleQuotedString(text));
-    Ok(cast(literal, DataType::Interval { fields: None, precision: None }))
+    Ok(intervals::Fields::of_literal(interval).literal(&text))
 }
 
 /// Functions of pg_catalog and public are found without their schema.

@@ -2,6 +2,7 @@
 
 pub(super) mod casts;
 pub(super) mod domains;
+pub(super) mod intervals;
 pub(super) mod keys;
 pub(super) mod lost_types;
 pub(super) mod modifiers;

@@ -167,11 +167,12 @@ pub(super) fn character_sets(context: &CatalogContext, rows: &mut Rows<'_>) {
     ]);
 }
 
-/// information_schema.enabled_roles: the session's role, and every role if it is a superuser.
+/// information_schema.enabled_roles: the current role, and every role if it is a superuser.
 pub(super) fn enabled_roles(context: &CatalogContext, rows: &mut Rows<'_>) {
-    let own = context.catalog.roles.get(&context.session.role);
+    let current = crate::backends::current_role(&context.catalog, &context.settings);
+    let own = context.catalog.roles.get(&current);
     let all = own.is_some_and(|role| role.superuser);
-    for role in context.catalog.roles.values().filter(|role| all || role.id == context.session.role) {
+    for role in context.catalog.roles.values().filter(|role| all || role.id == current) {
         rows.push([("role_name", role.name.as_str().into())]);
     }
     if let (true, Some(table)) = (all, fixed().tables.get("pg_authid")) {

@@ -65,7 +65,7 @@ pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &Create
     };
     let mut maker = TableMaker::new(ctx, table);
     if let Some(CreateTableLikeKind::Parenthesized(like) | CreateTableLikeKind::Plain(like)) = &create.like {
-        copy_columns(ctx, &mut maker, &like.name)?;
+        copy_columns(ctx, &mut maker, like)?;
     }
     let query = match &create.query {
         Some(query) => Some(query_columns(ctx, &mut maker, query, &create.columns)?),
@@ -135,14 +135,19 @@ fn table_options(options: &CreateTableOptions) -> Result<(usize, Vec<(String, St
     Ok((shards, kept))
 }
 
-/// LIKE: names, types and NOT NULL.
-fn copy_columns(ctx: &StatementContext<'_>, maker: &mut TableMaker, name: &ast::ObjectName) -> Result<()> {
-    let source = table(ctx, &split(ctx, name)?)?;
+/// LIKE: names, types and NOT NULL, and defaults if they are asked for.
+fn copy_columns(
+    ctx: &StatementContext<'_>,
+    maker: &mut TableMaker,
+    like: &ast::CreateTableLike,
+) -> Result<()> {
+    let source = table(ctx, &split(ctx, &like.name)?)?;
+    let has_defaults = like.defaults == Some(ast::CreateTableLikeDefaults::Including);
     for column in live_columns(&source) {
         let id = quiver_base::ColumnId(u16::try_from(maker.table.columns.len() + 1).unwrap_or(u16::MAX));
         maker.table.columns.push(Column {
             id,
-            default: None,
+            default: column.default.clone().filter(|_| has_defaults),
             identity: None,
             missing: None,
             dropped: false,

@@ -99,6 +99,9 @@ fn second_digits(precision: Option<u64>) -> Option<u8> {
 fn custom(name: &ObjectName, modifiers: &[String], made: Made<'_>) -> Result<SqlType> {
     let quoted = name.0.last().and_then(|part| part.as_ident()).is_some_and(|i| i.quote_style.is_some());
     let last = last_part(name).unwrap_or_default();
+    if let Some(ty) = with_modifiers(&last, modifiers) {
+        return ty;
+    }
     Ok(match last.as_str() {
         "vector" => SqlType::Vector(short_dimensions("vector", modifiers)?),
         "halfvec" => SqlType::Halfvec(short_dimensions("halfvec", modifiers)?),
@@ -147,6 +150,28 @@ fn custom(name: &ObjectName, modifiers: &[String], made: Made<'_>) -> Result<Sql
             return made(name).ok_or_else(|| unknown(&parts.collect::<Vec<_>>().join(".")));
         }
     })
+}
+
+/// A built-in type that has modifiers and is named as in pg_type, such as `bpchar(3)` or `pg_catalog.numeric(8, 2)`.
+fn with_modifiers(name: &str, modifiers: &[String]) -> Option<Result<SqlType>> {
+    let numbers =
+        modifiers.iter().map(|it| it.trim_matches('\'').parse().ok()).collect::<Option<Vec<u64>>>()?;
+    let characters = |length| Some(CharacterLength::IntegerLength { length, unit: None });
+    let keyword = match (name, numbers.as_slice()) {
+        ("bpchar", &[length]) => DataType::Char(characters(length)),
+        ("varchar", &[length]) => DataType::Varchar(characters(length)),
+        ("bit", &[length]) => DataType::Bit(Some(length)),
+        ("varbit", &[length]) => DataType::VarBit(Some(length)),
+        ("numeric", &[precision]) => DataType::Numeric(ExactNumberInfo::Precision(precision)),
+        ("numeric", &[precision, scale]) => {
+            DataType::Numeric(ExactNumberInfo::PrecisionAndScale(precision, scale.try_into().ok()?))
+        }
+        ("time", &[digits]) => DataType::Time(Some(digits), TimezoneInfo::None),
+        ("timestamp", &[digits]) => DataType::Timestamp(Some(digits), TimezoneInfo::None),
+        ("timestamptz", &[digits]) => DataType::Timestamp(Some(digits), TimezoneInfo::Tz),
+        _ => return None,
+    };
+    Some(named_type(&keyword, &|_| None))
 }
 
 fn unknown(name: &str) -> Error {

@@ -4,6 +4,7 @@ use super::builder::{DateOrder, InputStyle};
 use super::number::trim;
 use crate::calendar::{
     DAY_US, FIRST_DAY, LAST_DAY, days_from_civil, days_in_month, iana_zone, instant_of_local_us, offset_at_s,
+    posix_offset_s,
 };
 use chrono_tz::Tz;
 use quiver_base::{Error, Result, SqlState};
@@ -105,18 +106,14 @@ enum Zone {
 enum Special {
     Epoch,
     Now,
-    /// Midnight, so many days from today.
-    Day(i64),
 }
 
 impl Special {
     /// As wall-clock time in the session's zone.
     fn local_us(self, style: &InputStyle) -> i64 {
-        let now_local_us = style.now_us + i64::from(offset_at_s(style.time_zone, style.now_us)) * 1_000_000;
         match self {
             Special::Epoch => 0,
-            Special::Now => now_local_us,
-            Special::Day(ahead) => (now_local_us.div_euclid(DAY_US) + ahead) * DAY_US,
+            Special::Now => style.now_us + i64::from(offset_at_s(style.time_zone, style.now_us)) * 1_000_000,
         }
     }
 
@@ -124,7 +121,6 @@ impl Special {
         match self {
             Special::Epoch => 0,
             Special::Now => style.now_us,
-            Special::Day(_) => instant_of_local_us(style.time_zone, self.local_us(style)),
         }
     }
 }
@@ -133,6 +129,8 @@ impl Special {
 #[derive(Debug, Default)]
 struct Fields {
     special: Option<Special>,
+    /// The day since 1970 that `today`, `tomorrow` or `yesterday` names.
+    named_day: Option<i64>,
     /// Parts of a date in the order they came; a month given by name apart.
     numbers: Vec<(i64, usize)>,
     month: Option<u32>,
@@ -153,7 +151,9 @@ impl Fields {
         while let Some(first) = rest.chars().next() {
             rest = match first {
                 c if c.is_ascii_whitespace() || c == ',' || c == '_' => &rest[1..],
-                c if c.is_ascii_alphabetic() => fields.word(rest).ok_or_else(|| invalid(type_name, text))?,
+                c if c.is_ascii_alphabetic() => {
+                    fields.word(rest, style).ok_or_else(|| invalid(type_name, text))?
+                }
                 c if c.is_ascii_digit() => fields.digits(rest, text, type_name)?,
                 '+' | '-' if fields.time_us.is_some() || fields.has_date() => {
                     fields.offset(rest, text).ok_or_else(|| invalid(type_name, text))??
@@ -161,16 +161,20 @@ impl Fields {
                 _ => return Err(invalid(type_name, text)),
             };
         }
+        let has_numbers = !fields.numbers.is_empty() || fields.month.is_some();
+        if fields.named_day.is_some() && (has_numbers || fields.special.is_some()) {
+            return Err(invalid(type_name, text));
+        }
         fields.apply_meridian(text)?;
         Ok(fields)
     }
 
     fn has_date(&self) -> bool {
-        self.numbers.len() + usize::from(self.month.is_some()) >= 3
+        self.named_day.is_some() || self.numbers.len() + usize::from(self.month.is_some()) >= 3
     }
 
     /// A word at the front; returns what follows it.
-    fn word<'a>(&mut self, rest: &'a str) -> Option<&'a str> {
+    fn word<'a>(&mut self, rest: &'a str, style: &InputStyle) -> Option<&'a str> {
         let inside = |c: char| c.is_ascii_alphabetic() || matches!(c, '_' | '/');
         let end = rest.find(|c| !inside(c)).unwrap_or(rest.len());
         let (word, after) = rest.split_at(end);
@@ -182,20 +186,37 @@ impl Fields {
             self.month = Some(month);
             return Some(after.strip_prefix(['-', '.']).unwrap_or(after));
         }
+        let today = || Special::Now.local_us(style).div_euclid(DAY_US);
         match lower.as_str() {
             "epoch" => self.special = Some(Special::Epoch),
             "now" => self.special = Some(Special::Now),
-            "today" => self.special = Some(Special::Day(0)),
-            "tomorrow" => self.special = Some(Special::Day(1)),
-            "yesterday" => self.special = Some(Special::Day(-1)),
+            "today" => self.named_day = Some(today()),
+            "tomorrow" => self.named_day = Some(today() + 1),
+            "yesterday" => self.named_day = Some(today() - 1),
             "allballs" => self.time_us = Some(0),
             "am" => self.afternoon = Some(false),
             "pm" => self.afternoon = Some(true),
             "bc" => self.before_christ = true,
             "ad" | "at" | "on" => {}
             _ if is_weekday(&lower) => {}
-            _ => self.zone = Some(zone_by_name(word)?),
+            _ => return self.zone_name(rest, end),
         }
+        Some(after)
+    }
+
+    /// A zone whose name begins with the first `letters` of `rest`; returns what follows it.
+    fn zone_name<'a>(&mut self, rest: &'a str, letters: usize) -> Option<&'a str> {
+        let inside = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '/' | '+' | '-' | ':');
+        let (whole, after) = rest.split_at(rest.find(|c| !inside(c)).unwrap_or(rest.len()));
+        // `GMT-4` is four hours east of Greenwich, as POSIX has it. JavaScript's `GMT+0200` is no such name.
+        let is_posix = whole[letters..].split(':').next().is_some_and(|hours| hours.len() <= 3);
+        let posix = || Some(Zone::Fixed(-i32::try_from(posix_offset_s(whole).filter(|_| is_posix)?).ok()?));
+        let (zone, after) =
+            match (whole.len() > letters).then(|| posix().or_else(|| iana_zone(whole).map(Zone::Named))) {
+                Some(Some(zone)) => (zone, after),
+                _ => (zone_by_name(&rest[..letters])?, &rest[letters..]),
+            };
+        self.zone = Some(zone);
         Some(after)
     }
 
@@ -370,6 +391,9 @@ impl Fields {
 
     /// The date as a day since 1970.
     fn day(&self, text: &str, type_name: &str) -> Result<i64> {
+        if let Some(day) = self.named_day {
+            return Ok(day);
+        }
         let (year, month, day) = self.parts().ok_or_else(|| match self.numbers[..] {
             // A number alone is a month, or a day where days come first.
             [(number, ..=2)] if self.month.is_none() && !self.may_be_first(number) => {

@@ -204,7 +204,10 @@ impl Reader<'_> {
             if self.words(&["hour", "to"]) {
                 self.expect_word("minute")?;
             }
-            return Ok(Some(text.split(':').next().unwrap_or_default().to_owned()));
+            // Only whole hours are zones here: any other offset is refused as it was written.
+            let (hours, rest) = text.split_once(':').unwrap_or((&text, ""));
+            let is_whole = rest.chars().all(|c| matches!(c, '0' | ':'));
+            return Ok(Some(if is_whole { hours } else { &text }.to_owned()));
         }
         self.value()
     }

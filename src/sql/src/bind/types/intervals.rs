@@ -1,0 +1,75 @@
+//! Interval literals and casts that name fields: `INTERVAL '1 2' DAY TO HOUR`, `x::interval year`. The last field says what a number without a
+//! unit counts, and whatever is finer is dropped.
+
+use crate::bind::prepare::{call, cast};
+use datafusion::sql::sqlparser::ast::{DataType, DateTimeField, Expr, Interval, IntervalFields, Value};
+
+/// The fields that a type of intervals has, in lower case.
+#[derive(Clone, Debug)]
+pub(in crate::bind) struct Fields {
+    first: String,
+    last: String,
+    /// The digits that seconds keep.
+    precision: Option<u64>,
+}
+
+impl Fields {
+    /// The fields of a type.
+    pub(in crate::bind) fn of_type(fields: &IntervalFields, precision: Option<u64>) -> Fields {
+        let text = fields.to_string().to_lowercase();
+        let (first, last) = text.split_once(" to ").unwrap_or((&text, &text));
+        Fields { first: first.to_owned(), last: last.to_owned(), precision }
+    }
+
+    /// The fields that follow a literal; seconds if none do.
+    pub(in crate::bind) fn of_literal(interval: &Interval) -> Fields {
+        let name = |field: &DateTimeField| field.to_string().to_lowercase();
+        let first = interval.leading_field.as_ref().map_or_else(|| "second".to_owned(), name);
+        let last = interval.last_field.as_ref().map_or_else(|| first.clone(), name);
+        let precision = interval.fractional_seconds_precision.or(interval.leading_precision);
+        Fields { precision: precision.filter(|_| last == "second"), first, last }
+    }
+
+    /// Reads a text as an interval with these fields.
+    pub(in crate::bind) fn literal(&self, text: &str) -> Expr {
+        let mut words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
+        let is_number = |word: &String| word.parse::<f64>().is_ok();
+        match words.as_mut_slice() {
+            [.., days, hours] if self.last == "hour" && is_number(days) && is_number(hours) => {
+                days.push_str(" day");
+                hours.push_str(" hour");
+            }
+            [.., last] if is_number(last) => *last = format!("{last} {}", self.last),
+            [.., clock]
+                if self.first == "minute" && self.last == "second" && clock.matches(':').count() == 1 =>
+            {
+                clock.insert_str(usize::from(clock.starts_with(['-', '+'])), "0:");
+            }
+            _ => words = vec![text.to_owned()],
+        }
+        let literal = Expr::value(Value::SingleQuotedString(words.join(" ")));
+        // A whole number of the last field has nothing to drop.
+        match text.trim().parse::<i64>() {
+            Ok(_) => cast(literal, DataType::Interval { fields: None, precision: None }),
+            Err(_) => self.cut(literal),
+        }
+    }
+
+    /// Casts a value to an interval with these fields.
+    pub(in crate::bind) fn cast(&self, value: &Expr) -> Expr {
+        match value {
+            Expr::Value(text) if let Value::SingleQuotedString(text) = &text.value => self.literal(text),
+            value => self.cut(value.clone()),
+        }
+    }
+
+    fn cut(&self, value: Expr) -> Expr {
+        let interval = cast(value, DataType::Interval { fields: None, precision: self.precision });
+        match self.last.as_str() {
+            "year" | "month" | "day" | "hour" | "minute" => {
+                call(&format!("interval_to_{}", self.last), vec![interval])
+            }
+            _ => interval,
+        }
+    }
+}
