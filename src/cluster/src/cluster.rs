@@ -7,7 +7,7 @@ pub(crate) mod sequences;
 pub(crate) mod upkeep;
 
 use crate::backup::{Archiver, BackupProgress, url_of};
-use crate::cluster::leadership::Office;
+use crate::cluster::leadership::ServingTerms;
 use crate::cluster::open::{Opened, Seat};
 use crate::cluster::sequences::Sequences;
 use crate::cluster::upkeep::Upkeep;
@@ -121,7 +121,7 @@ pub struct Cluster {
     pub(crate) live_staged: Mutex<HashMap<TxnId, OwnTables>>,
     pub(crate) next_rows: Mutex<HashMap<ShardId, u64>>,
     /// The terms in which this node serves.
-    pub(crate) office: watch::Sender<Office>,
+    pub(crate) serving_terms: watch::Sender<ServingTerms>,
     /// The other nodes, on a server that may have some.
     pub(crate) nodes: Option<Arc<Nodes>>,
     /// The backup that is being made.
@@ -184,7 +184,7 @@ impl Cluster {
             next_shard: AtomicU64::new(1),
             live_staged: Mutex::default(),
             next_rows: Mutex::default(),
-            office: watch::Sender::new(Office::new()),
+            serving_terms: watch::Sender::new(ServingTerms::new()),
             nodes: opened.nodes,
             backup: Mutex::default(),
             archiver: Archiver::default(),

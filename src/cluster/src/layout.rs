@@ -198,7 +198,7 @@ impl Layouts {
         };
         let compiled = self.compiler.get().map(|compiler| compiler.compile_key(table, index, part));
         if let Some(Err(error)) = &compiled {
-            tracing::error!(%error, index = index.name, "what an index is over cannot be read");
+            tracing::error!(%error, index = index.name, "cannot compile the index expression");
         }
         let of = compiled.and_then(Result::ok);
         let is_read = of.is_some();
@@ -224,7 +224,7 @@ impl Layouts {
     fn compiled(&self, table: &Table, index: &Index) -> Indexed {
         let Some(compiler) = self.compiler.get() else { return Indexed::Unknown };
         compiler.compile(table, index).unwrap_or_else(|error| {
-            tracing::error!(%error, index = index.name, "what an index is over cannot be read");
+            tracing::error!(%error, index = index.name, "cannot compile the index expression");
             Indexed::Unknown
         })
     }
@@ -251,7 +251,7 @@ impl ComputedValues for Unreadable {
     }
 
     fn evaluate(&self, _batch: &RecordBatch) -> Result<ArrayRef> {
-        Err(Error::internal(format!("what index \"{}\" is over cannot be read", self.0)))
+        Err(Error::internal(format!("cannot compile the expression of index \"{}\"", self.0)))
     }
 }
 

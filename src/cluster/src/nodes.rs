@@ -13,7 +13,7 @@ use ask::Report;
 use book::AddressBook;
 use parking_lot::Mutex;
 use quiver_base::{Error, NodeId, Result, SqlState};
-use quiver_rpc::{Endpoint, Hello, RpcConfig, Seldom, Stream};
+use quiver_rpc::{Endpoint, Hello, LogThrottle, RpcConfig, Stream};
 pub(crate) use standing::Standing;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -103,7 +103,7 @@ pub(crate) struct Nodes {
     listening: Mutex<Option<AbortHandle>>,
     /// By how many milliseconds the clocks of others were ahead when they called last.
     clocks: Mutex<BTreeMap<NodeId, i64>>,
-    pub(crate) said: Seldom,
+    pub(crate) said: LogThrottle,
 }
 
 /// A runtime that may be dropped anywhere.
@@ -156,7 +156,7 @@ impl Nodes {
             removing: tokio::sync::Mutex::default(),
             listening: Mutex::default(),
             clocks: Mutex::default(),
-            said: Seldom::default(),
+            said: LogThrottle::default(),
         })
     }
 

@@ -14,7 +14,7 @@ use crate::workers::{
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use quiver_base::{DiskSpace, Error, InterruptFlag, MemoryBudget, Result, SqlState};
-use quiver_rpc::{Endpoint, Hello, Host, Seldom, Stream};
+use quiver_rpc::{Endpoint, Hello, Host, LogThrottle, Stream};
 use quiver_storage::objects::ObjectsOptions;
 use quiver_storage::{Objects, SegmentCache, StorageEnv};
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,7 +53,7 @@ pub struct StatelessNode {
     has_joined: AtomicBool,
     /// Why a replica will never take this node.
     refusal: Mutex<Option<Error>>,
-    warnings: Seldom,
+    warnings: LogThrottle,
     _lock: File,
 }
 
@@ -79,7 +79,7 @@ impl StatelessNode {
         let objects = Objects::open_async(&url, options).await?;
         objects.set_disk(disk.clone());
         let (endpoint, listener) = Endpoint::bind(&nodes.rpc, new_node()).await?;
-        let warnings = Seldom::default();
+        let warnings = LogThrottle::default();
         loop {
             endpoint.set_cluster(ownership::owner(objects.clone(), &url).await?);
             if endpoint.cluster() != 0 {

@@ -168,7 +168,7 @@ pub struct Txn {
     /// What it has changed, in the versions that the changes were made from.
     made_from: BTreeMap<CatalogObject, Option<u64>>,
     /// Others have changed the catalog before the statement had its locks.
-    is_outrun: bool,
+    catalog_changed_meanwhile: bool,
     /// The committed catalog that `catalog` was made from.
     base: Arc<Catalog>,
     catalog: Arc<Catalog>,
@@ -222,7 +222,7 @@ impl Txn {
             edits: Vec::new(),
             edits_before: 0,
             made_from: BTreeMap::new(),
-            is_outrun: false,
+            catalog_changed_meanwhile: false,
             catalog: base.clone(),
             base,
             database,
@@ -248,7 +248,7 @@ impl Txn {
         }
         self.cluster.wait_readable(&self.group).await?;
         self.installs = self.group.installs();
-        (self.edits_before, self.is_outrun) = (self.edits.len(), false);
+        (self.edits_before, self.catalog_changed_meanwhile) = (self.edits.len(), false);
         loop {
             let view = self.cluster.meta.view();
             for (txn, _) in view.decisions.iter().filter(|(_, group)| **group == self.group.id) {

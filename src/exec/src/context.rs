@@ -26,7 +26,7 @@ pub struct QueryContext {
     /// The query nodes that were heard when the statement began.
     pub query_nodes: Option<Arc<QueryNodes>>,
     /// What functions may look at beside their arguments.
-    pub surroundings: Arc<dyn Surroundings>,
+    pub session_inputs: Arc<dyn SessionInputs>,
     /// Set when the statement is cancelled or timed out: blocking work stops at its next batch with 57014.
     pub cancel: Arc<AtomicBool>,
     /// Rows that were found before the plan runs: see [`crate::WorkTable::given`].
@@ -34,7 +34,7 @@ pub struct QueryContext {
 }
 
 /// What the results of functions depend on that are not immutable: settings, who asks, what day it is.
-pub trait Surroundings: Send + Sync + fmt::Debug {
+pub trait SessionInputs: Send + Sync + fmt::Debug {
     /// Text that two statements share only if such functions give both the same results for the same rows.
     fn text(&self) -> String;
     /// What `now` means, in microseconds since 1970.
@@ -54,7 +54,7 @@ pub trait Surroundings: Send + Sync + fmt::Debug {
 }
 
 /// Those of a statement without a session.
-impl Surroundings for () {
+impl SessionInputs for () {
     fn text(&self) -> String {
         String::new()
     }
@@ -83,8 +83,8 @@ pub(crate) trait Statement: Send + Sync + fmt::Debug {
         None
     }
     fn is_cancelled(&self) -> bool;
-    /// What functions that are not immutable look at; see [`Surroundings::text`]. `with_time`: the moment as well, not only the day.
-    fn surroundings(&self, with_time: bool) -> String;
+    /// What functions that are not immutable look at; see [`SessionInputs::text`]. `with_time`: the moment as well, not only the day.
+    fn session_inputs(&self, with_time: bool) -> String;
 
     /// Counts a scan: through an index, or of the rows one after the other.
     fn count_scan(&self, table: &Table, index: Option<IndexId>) {
@@ -122,20 +122,20 @@ impl Statement for QueryContext {
     }
 
     fn merge_joins(&self) -> MergeJoins {
-        self.surroundings.merge_joins()
+        self.session_inputs.merge_joins()
     }
 
     fn query_nodes(&self) -> Option<(&QueryNodes, SpreadMode)> {
-        self.query_nodes.as_deref().map(|nodes| (nodes, self.surroundings.spread_searches()))
+        self.query_nodes.as_deref().map(|nodes| (nodes, self.session_inputs.spread_searches()))
     }
 
     fn is_cancelled(&self) -> bool {
         self.cancel.load(Ordering::Relaxed)
     }
 
-    fn surroundings(&self, with_time: bool) -> String {
-        let time = with_time.then(|| self.surroundings.now_us());
-        format!("{} {time:?} {}", self.view.catalog().version, self.surroundings.text())
+    fn session_inputs(&self, with_time: bool) -> String {
+        let time = with_time.then(|| self.session_inputs.now_us());
+        format!("{} {time:?} {}", self.view.catalog().version, self.session_inputs.text())
     }
 }
 
@@ -172,7 +172,7 @@ impl Statement for FragmentStatement {
     }
 
     /// Each function carries what it sees of the session, so nothing that depends on that may be shared with another run.
-    fn surroundings(&self, _with_time: bool) -> String {
+    fn session_inputs(&self, _with_time: bool) -> String {
         format!("fragment {}", self.run)
     }
 }

@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 /// The rule, in the place of DataFusion's.
 #[derive(Debug, Default)]
-pub(crate) struct WithoutEmpties(PropagateEmptyRelation);
+pub(crate) struct PruneEmptyUnionInputs(PropagateEmptyRelation);
 
-impl OptimizerRule for WithoutEmpties {
+impl OptimizerRule for PruneEmptyUnionInputs {
     fn name(&self) -> &str {
         self.0.name()
     }

@@ -3,7 +3,7 @@
 use crate::aggregates::AggregatesForEachGroup;
 use crate::append::UnionsInOrder;
 use crate::context::{BATCH_ROWS, Statement};
-use crate::empties::WithoutEmpties;
+use crate::empties::PruneEmptyUnionInputs;
 use crate::extremes::ExtremesByOrder;
 use crate::guards::{FiltersBeforeArguments, PushDownInTurn, lowered_expr};
 use crate::join_keys::JOIN_KEYS_MAX;
@@ -204,7 +204,7 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
                 rules.push(Arc::new(FiltersBeforeArguments));
                 rules.push(rule);
             }
-            "propagate_empty_relation" => rules.push(Arc::new(WithoutEmpties::default())),
+            "propagate_empty_relation" => rules.push(Arc::new(PruneEmptyUnionInputs::default())),
             "push_down_filter" => {
                 let ours: [Arc<dyn OptimizerRule + Send + Sync>; 2] =
                     [Arc::new(FiltersBeforeSubqueries), Arc::new(PushDownInTurn::default())];

@@ -55,7 +55,7 @@ mod work_table;
 
 pub use apply::plan_for_each_row;
 pub use compile_index::{compile_index, compile_key};
-pub use context::{QueryContext, SearchSettings, Surroundings};
+pub use context::{QueryContext, SearchSettings, SessionInputs};
 pub use engine::{Engine, evaluate};
 pub use filter::indexed_values::one_key;
 pub use indexed::{IndexChecks, IndexedType};

@@ -58,7 +58,7 @@ const BUILD_ROWS_MAX: usize = 2_000_000;
 /// Returns the plan with its fragments on the statement's query nodes.
 pub(crate) fn spread(engine: &Engine, plan: Plan, context: &QueryContext) -> Result<Plan> {
     let Some(nodes) = &context.query_nodes else { return Ok(plan) };
-    match context.surroundings.spread_scans() {
+    match context.session_inputs.spread_scans() {
         SpreadMode::Off => Ok(plan),
         mode => Divider { engine, context, nodes, mode }.visit(plan, false),
     }

@@ -32,7 +32,7 @@ pub(crate) struct TestStatement {
     layouts: Mutex<HashMap<TableId, Arc<TableLayout>>>,
     pub(crate) search: Mutex<SearchSettings>,
     pub(crate) cancelled: AtomicBool,
-    pub(crate) surroundings: Mutex<String>,
+    pub(crate) session_inputs: Mutex<String>,
 }
 
 impl Statement for TestStatement {
@@ -52,8 +52,8 @@ impl Statement for TestStatement {
         self.cancelled.load(Ordering::Relaxed)
     }
 
-    fn surroundings(&self, _with_time: bool) -> String {
-        self.surroundings.lock().clone()
+    fn session_inputs(&self, _with_time: bool) -> String {
+        self.session_inputs.lock().clone()
     }
 }
 

@@ -70,7 +70,7 @@ impl Node {
             view: txn.read_view(),
             query_nodes: None,
             search: SearchSettings { ef_search: 100, ..SearchSettings::default() },
-            surroundings: Arc::new(()),
+            session_inputs: Arc::new(()),
             cancel: Arc::default(),
         };
         let mut state = self.engine.state(Arc::new(context));

@@ -337,7 +337,7 @@ fn slice(args: &Args<'_>) -> Result<ArrayRef> {
     let items = take(list.values(), &indices.finish(), None)?;
     let field = match list.data_type() {
         DataType::List(field) => field.clone(),
-        _ => return Err(Error::internal("a list is no list")),
+        _ => return Err(Error::internal("expected a list array")),
     };
     let offsets = arrow::buffer::OffsetBuffer::from_lengths(lengths);
     Ok(Arc::new(ListArray::try_new(field, offsets, items, list.nulls().cloned())?))

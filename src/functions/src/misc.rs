@@ -242,7 +242,7 @@ fn trim_array() -> Function {
             let items = take(list.values(), &UInt32Array::from(indices), None)?;
             let field = match list.data_type() {
                 arrow::datatypes::DataType::List(field) => field.clone(),
-                _ => return Err(Error::internal("a list is no list")),
+                _ => return Err(Error::internal("expected a list array")),
             };
             let offsets = arrow::buffer::OffsetBuffer::from_lengths(counts);
             Ok(Arc::new(ListArray::try_new(field, offsets, items, list.nulls().cloned())?))

@@ -80,7 +80,7 @@ fn without_items(lists: &ListArray, lengths: Vec<usize>) -> Result<ArrayRef> {
     let items = arrow::compute::filter(&lists.values().slice(start, keep.len()), &keep)?;
     let field = match lists.data_type() {
         DataType::List(field) => field.clone(),
-        _ => return Err(Error::internal("a list is no list")),
+        _ => return Err(Error::internal("expected a list array")),
     };
     let offsets = OffsetBuffer::from_lengths(lengths);
     Ok(Arc::new(ListArray::try_new(field, offsets, items, lists.nulls().cloned())?))

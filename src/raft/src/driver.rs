@@ -31,7 +31,7 @@ pub(crate) trait Driver: Send + Sync {
     /// Returns once the event loop, which was told to stop, has ended.
     fn join(&self);
     /// Takes a proposal, or gives it back for the event loop's queue.
-    fn carry_out(&self, _group: GroupId, proposal: Proposal) -> Option<Proposal> {
+    fn try_commit_inline(&self, _group: GroupId, proposal: Proposal) -> Option<Proposal> {
         Some(proposal)
     }
 }
@@ -77,8 +77,8 @@ impl Driver for Threads {
         }
     }
 
-    fn carry_out(&self, group: GroupId, proposal: Proposal) -> Option<Proposal> {
-        self.group_commit.carry_out(group, proposal)
+    fn try_commit_inline(&self, group: GroupId, proposal: Proposal) -> Option<Proposal> {
+        self.group_commit.try_commit_inline(group, proposal)
     }
 }
 

@@ -83,7 +83,7 @@ impl GroupCommit {
     }
 
     /// Carries a proposal out, or waits while another proposer does. Gives it back if the Raft thread has to.
-    pub(crate) fn carry_out(&self, group: GroupId, proposal: Proposal) -> Option<Proposal> {
+    pub(crate) fn try_commit_inline(&self, group: GroupId, proposal: Proposal) -> Option<Proposal> {
         if !may_block() {
             return Some(proposal);
         }

@@ -309,7 +309,7 @@ impl RaftNode {
         let place = self.place(&self.0.places, "writes").await?;
         let (done, answer) = oneshot::channel();
         let proposal = Proposal { build: Box::new(build), done, place };
-        if let Some(proposal) = self.0.driver.carry_out(group, proposal) {
+        if let Some(proposal) = self.0.driver.try_commit_inline(group, proposal) {
             self.command(Command::Propose(group, proposal))?;
         }
         answer.await.unwrap_or_else(|_| Err(self.0.shared.failure()))

@@ -1,8 +1,8 @@
 //! A node's end of all its connections with others: listens, calls, and says who it is.
 
 use crate::hello::{Hello, answer, clock_now, greet, hear};
+use crate::log_throttle::LogThrottle;
 use crate::renewed::{Renewed, WATCH};
-use crate::seldom::Seldom;
 use crate::stream::Stream;
 use crate::tls::{Tls, TlsConfig};
 use async_trait::async_trait;
@@ -64,7 +64,7 @@ pub struct Endpoint {
     address: String,
     identity: RwLock<Identity>,
     tls: Option<Renewed<Tls>>,
-    said: Seldom,
+    said: LogThrottle,
 }
 
 impl std::fmt::Debug for Endpoint {
@@ -78,7 +78,7 @@ impl Endpoint {
     pub async fn bind(config: &RpcConfig, node: NodeId) -> Result<(Arc<Endpoint>, TcpListener)> {
         let tls = config.tls.as_ref().map(Tls::renewed).transpose()?;
         let (host, _) = split(&config.address)?;
-        let (begun, tries) = (Instant::now(), Seldom::default());
+        let (begun, tries) = (Instant::now(), LogThrottle::default());
         let listener = loop {
             let error = match open(&config.address, tls.is_some()).await {
                 Ok(listener) => break listener,
@@ -97,7 +97,7 @@ impl Endpoint {
         let port = listener.local_addr().map_err(|cause| unreachable(&config.address, &cause))?.port();
         let address = format!("{host}:{port}");
         let identity = RwLock::new(Identity { node, cluster: 0, incarnation: None });
-        Ok((Arc::new(Endpoint { address, identity, tls, said: Seldom::default() }), listener))
+        Ok((Arc::new(Endpoint { address, identity, tls, said: LogThrottle::default() }), listener))
     }
 
     /// Where others call this node.

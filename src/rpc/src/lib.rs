@@ -8,15 +8,15 @@
 
 mod endpoint;
 mod hello;
+mod log_throttle;
 pub mod pem;
 mod renewed;
-mod seldom;
 mod stream;
 mod tls;
 
 pub use endpoint::{Endpoint, Host, RpcConfig};
 pub use hello::Hello;
+pub use log_throttle::LogThrottle;
 pub use renewed::{Renewed, WATCH};
-pub use seldom::Seldom;
 pub use stream::Stream;
 pub use tls::TlsConfig;

@@ -53,7 +53,7 @@ impl Analyzed {
     }
 
     /// The same for a client that will hear of the columns once there are rows. A plan with others is not shared with those who were told.
-    pub(crate) fn untold(self) -> Analyzed {
+    pub(crate) fn not_yet_described(self) -> Analyzed {
         let plan = Arc::new(Mutex::new(self.plan.lock().clone()));
         Analyzed { is_told: false, plan, ..self }
     }
@@ -382,7 +382,7 @@ async fn change_catalog(ctx: &mut StatementContext<'_>, statement: &Statement) -
             Statement::Admin(command) => admin::execute(ctx, command).await,
             _ => Err(Error::internal("a statement that leaves the catalog alone")),
         };
-        if !ctx.txn.begins_anew().await? {
+        if !ctx.txn.restart_if_catalog_changed().await? {
             return outcome;
         }
         ctx.notices.truncate(told);

@@ -1,6 +1,6 @@
-//! Who serves. One node leads all groups: the data groups follow the meta group's leader. It takes office once everything that earlier leaders
+//! Who serves. One node leads all groups: the data groups follow the meta group's leader. It starts serving once everything that earlier leaders
 //! had acknowledged takes effect here and what they left open is finished; only then are sessions served and background work begun. All that
-//! it has in memory (locks, ranges of sequences, row ids, timestamps) counts for the terms that it took office in.
+//! it has in memory (locks, ranges of sequences, row ids, timestamps) counts for the terms that it started serving in.
 
 use super::{Cluster, wait_for_term};
 use crate::catalog::first_edits;
@@ -24,11 +24,11 @@ const REPLAY_POLL: Duration = Duration::from_millis(5);
 /// How long a node that is to stop waits for another one to lead.
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
 
-/// The terms of all groups in which a node took office, the meta group's first; empty if it has not.
-pub(crate) type Office = Vec<Term>;
+/// The terms of all groups in which a node started serving, the meta group's first; empty if it has not.
+pub(crate) type ServingTerms = Vec<Term>;
 
 impl Cluster {
-    /// Becomes leader of every group and takes office.
+    /// Becomes leader of every group and starts serving.
     pub(crate) async fn lead(self: &Arc<Self>) -> Result<()> {
         let raft = self.proposer.raft()?;
         for group in self.groups() {
@@ -38,7 +38,7 @@ impl Cluster {
         for group in self.data.values() {
             wait_for_term(&group.term).await?;
         }
-        self.take_office().await
+        self.start_serving().await
     }
 
     /// Takes the lead if no other node votes. Whether that is so shows once the log has been replayed: others may have come since the last
@@ -70,7 +70,7 @@ impl Cluster {
     }
 
     /// The terms in which this node leads all groups; `None` if it does not.
-    fn terms(&self) -> Option<Office> {
+    fn terms(&self) -> Option<ServingTerms> {
         let meta = self.meta.leader_term().ok()?;
         let data = self.data.values().map(|group| group.leader_term().ok());
         std::iter::once(Some(meta)).chain(data).collect()
@@ -78,19 +78,19 @@ impl Cluster {
 
     /// Whether sessions are served here.
     pub fn is_serving(&self) -> bool {
-        let office = self.office.borrow();
-        !office.is_empty() && self.terms().is_some_and(|terms| terms == *office)
+        let serving_terms = self.serving_terms.borrow();
+        !serving_terms.is_empty() && self.terms().is_some_and(|terms| terms == *serving_terms)
     }
 
     /// Tells when this node begins or ends to serve sessions; the value is whether it does.
     pub async fn serving_is(&self, wanted: bool) {
-        let mut office = self.office.subscribe();
+        let mut serving_terms = self.serving_terms.subscribe();
         // The sender lives as long as the cluster.
-        let _ = office.wait_for(|office| office.is_empty() != wanted).await;
+        let _ = serving_terms.wait_for(|serving_terms| serving_terms.is_empty() != wanted).await;
     }
 
     /// Makes the first catalog if there is none, ends what earlier leaders left open, and serves.
-    async fn take_office(self: &Arc<Self>) -> Result<()> {
+    async fn start_serving(self: &Arc<Self>) -> Result<()> {
         let not_leading = || Error::new(SqlState::CANNOT_CONNECT_NOW, "this node does not lead every group");
         let terms = self.terms().ok_or_else(not_leading)?;
         self.raise_bound().await?;
@@ -109,7 +109,7 @@ impl Cluster {
         if self.terms().as_ref() != Some(&terms) {
             return Err(not_leading());
         }
-        self.office.send_replace(terms);
+        self.serving_terms.send_replace(terms);
         self.upkeep.wake();
         Ok(())
     }
@@ -125,7 +125,7 @@ impl Cluster {
         }));
     }
 
-    /// Follows the terms of all groups: takes office when this node leads, and leaves it when it does not.
+    /// Follows the terms of all groups: starts serving when this node leads, and stops when it does not.
     pub(crate) async fn watch_leadership(cluster: Weak<Cluster>) {
         let Some(first) = cluster.upgrade() else { return };
         let mut terms: Vec<watch::Receiver<Term>> = std::iter::once(first.meta.term.subscribe())
@@ -160,15 +160,15 @@ impl Cluster {
             self.hand_over_once(nodes).await?;
         }
         let terms = self.terms();
-        if self.office.borrow().as_slice() != terms.as_deref().unwrap_or_default() {
+        if self.serving_terms.borrow().as_slice() != terms.as_deref().unwrap_or_default() {
             // What was served in other terms is over, also if this node leads again already.
-            self.office.send_if_modified(|office| !std::mem::take(office).is_empty());
+            self.serving_terms.send_if_modified(|serving_terms| !std::mem::take(serving_terms).is_empty());
         }
         if self.is_serving() || self.meta.leader_term().is_err() {
             return Ok(());
         }
         if terms.is_some() {
-            self.take_office().await?;
+            self.start_serving().await?;
             self.sweep_in_background();
             return Ok(());
         }

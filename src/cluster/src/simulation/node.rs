@@ -95,7 +95,7 @@ impl std::fmt::Debug for Machine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Machine")
             .field("groups", &self.cluster.proposer.raft().map(|raft| raft.statuses()))
-            .field("office", &*self.cluster.office.borrow())
+            .field("serving_terms", &*self.cluster.serving_terms.borrow())
             .field("unresolved", &self.data().unresolved())
             .field("decisions", &self.cluster.meta.view().decisions)
             .field("locks", &self.cluster.lock_counts())

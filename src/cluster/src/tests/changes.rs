@@ -23,7 +23,7 @@ async fn add_column(txn: &mut Txn, table: TableId, name: &str) -> Result<usize> 
         changed.columns.push(Column { id, name: name.to_owned(), ..changed.columns[1].clone() });
         changed.version += 1;
         let edited = txn.edit(vec![CatalogEdit::PutTable(database.id, Arc::new(changed))]).await;
-        if !txn.begins_anew().await? {
+        if !txn.restart_if_catalog_changed().await? {
             return edited.map(|()| attempt);
         }
     }
@@ -81,7 +81,7 @@ async fn what_is_referred_to_stays_until_the_reference_is_committed() {
         mover.commit().await.unwrap();
         assert_eq!(waiting.await.unwrap_err().state(), SqlState::SERIALIZATION_FAILURE);
     }
-    assert!(dropper.begins_anew().await.unwrap());
+    assert!(dropper.restart_if_catalog_changed().await.unwrap());
     assert_eq!(dropper.database().tables[&table.id].schema, 20_000, "it is told who is in there");
 }
 

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 impl Txn {
     /// Locks a table for a statement that changes it and looks at its rows before. An error may mean that the statement is to be bound
-    /// anew: ask [`Txn::begins_anew`].
+    /// anew: ask [`Txn::restart_if_catalog_changed`].
     pub async fn lock_table(&mut self, table: TableId, lock: TableLock) -> Result<()> {
         let mode = match lock {
             TableLock::Shared => Mode::Shared,
@@ -25,7 +25,7 @@ impl Txn {
     }
 
     /// Changes the catalog inside this transaction, from the catalog as the statement found it when it began. Takes the locks that this needs.
-    /// An error may mean that the statement is to be bound anew: ask [`Txn::begins_anew`].
+    /// An error may mean that the statement is to be bound anew: ask [`Txn::restart_if_catalog_changed`].
     pub async fn edit(&mut self, edits: Vec<CatalogEdit>) -> Result<()> {
         self.refuse_read_only()?;
         let next = self.catalog.with_edits(&edits);
@@ -57,14 +57,14 @@ impl Txn {
         if self.locks.gained() == gained || self.cluster.meta.catalog().version == self.base.version {
             return Ok(());
         }
-        self.is_outrun = true;
+        self.catalog_changed_meanwhile = true;
         Err(outrun())
     }
 
     /// Whether a statement failed only because others changed the catalog before it had its locks. It has begun again then, without what it had
     /// changed in the catalog, and is to be bound anew.
-    pub async fn begins_anew(&mut self) -> Result<bool> {
-        if !std::mem::take(&mut self.is_outrun) {
+    pub async fn restart_if_catalog_changed(&mut self) -> Result<bool> {
+        if !std::mem::take(&mut self.catalog_changed_meanwhile) {
             return Ok(false);
         }
         self.undo_edits(self.edits_before);

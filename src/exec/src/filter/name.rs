@@ -54,7 +54,7 @@ impl Sight {
 
     /// What is seen, as text; `None` if nothing is.
     pub(super) fn text(self, statement: &dyn Statement) -> Option<String> {
-        (self != Sight::Nothing).then(|| statement.surroundings(self == Sight::Clock))
+        (self != Sight::Nothing).then(|| statement.session_inputs(self == Sight::Clock))
     }
 }
 

@@ -59,7 +59,7 @@ async fn nobody_gets_what_a_filter_says_to_others() {
                  ORDER BY l2_distance(embedding, '[0,0,0,0,0,0,0,0]') LIMIT 400) t";
     for least in [0, 300, 390, 0, 300] {
         setting.store(least, Ordering::Relaxed);
-        *fixture.statement.surroundings.lock() = format!("least {least}");
+        *fixture.statement.session_inputs.lock() = format!("least {least}");
         assert_eq!(fixture.rows(query).await, [least.to_string()]);
     }
 }

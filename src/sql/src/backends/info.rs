@@ -8,7 +8,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, InterruptFlag, SqlType, TableId};
 use quiver_cluster::{AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database, SpreadMode};
-use quiver_exec::{MergeJoins, Surroundings};
+use quiver_exec::{MergeJoins, SessionInputs};
 use quiver_types::Clock;
 use quiver_types::calendar::{DAY_US, offset_at_s};
 use std::net::SocketAddr;
@@ -320,7 +320,7 @@ impl SessionInfo {
 }
 
 /// Functions see of a session how it writes and reads values, who asks, where names are looked for, and what day it is there.
-impl Surroundings for SessionInfo {
+impl SessionInputs for SessionInfo {
     fn text(&self) -> String {
         let Some(settings) = self.settings.get() else { return format!("session {}", self.pid) };
         let (style, path) = (settings.style_mark(), settings.search_path());

@@ -101,7 +101,7 @@ impl Binder {
                 use_index: ctx.settings.is_on("enable_indexscan"),
             },
             query_nodes: ctx.cluster.query_nodes(),
-            surroundings: ctx.session.clone(),
+            session_inputs: ctx.session.clone(),
             cancel: ctx.cancel.clone(),
             given: ctx.locked_rows.clone(),
         }

@@ -568,7 +568,7 @@ pub(super) async fn truncate(ctx: &mut StatementContext<'_>, truncate: &Truncate
             let start = |it: &Arc<Sequence>| CatalogEdit::RestartSequence(database.id, it.id, Some(it.start));
             edits.extend(owned.map(start));
         }
-        super::little_data::notice_of_empty(ctx, &table);
+        super::ivfflat_notices::notice_of_empty(ctx, &table);
         edits.push(put(ctx, changed));
     }
     ctx.txn.edit(edits).await?;

@@ -47,7 +47,7 @@ pub(super) async fn create_index(ctx: &mut StatementContext<'_>, create: &Create
         index.name =
             choose(&found.name, &names.join("_"), "idx", |name| is_taken(&database, found.schema, name));
     }
-    super::little_data::notice(ctx, &found, &index)?;
+    super::ivfflat_notices::notice(ctx, &found, &index)?;
     add(ctx, &found, index).await
 }
 

@@ -33,7 +33,7 @@ pub(crate) async fn create_restored(
         };
         let table = Arc::new(own_parts(ctx, table, &source.name)?);
         ctx.txn.edit(vec![CatalogEdit::PutTable(ctx.session.database_id, table.clone())]).await?;
-        if !ctx.txn.begins_anew().await? {
+        if !ctx.txn.restart_if_catalog_changed().await? {
             return Ok(table);
         }
     }

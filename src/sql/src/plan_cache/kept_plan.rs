@@ -42,8 +42,8 @@ enum State {
     /// It is worth a plan to keep.
     Wanted,
     /// A run has the plan, or makes it. Another that begins meanwhile has one of its own.
-    Away,
-    Here(Box<Kept>),
+    InUse,
+    Idle(Box<Kept>),
     /// No plan can be kept.
     Never,
 }
@@ -80,8 +80,8 @@ impl KeptPlan {
     ) -> Result<Option<Rows>> {
         let Some(kept) = self.take_here() else { return Ok(None) };
         // Puts the plan back however the run ends.
-        let lent = Lent { home: self.clone(), kept: Some(kept), refused: false };
-        let Some(kept) = lent.kept.as_ref().filter(|kept| kept.is_for(values)) else { return Ok(None) };
+        let guard = PlanGuard { home: self.clone(), kept: Some(kept), refused: false };
+        let Some(kept) = guard.kept.as_ref().filter(|kept| kept.is_for(values)) else { return Ok(None) };
         let page = kept.page.as_ref().map(|(page, _)| page.rows(values)).transpose()?;
         let rows = if kept.ready.reads_nothing() {
             self.kept.fetch_add(1, Ordering::Relaxed);
@@ -95,7 +95,7 @@ impl KeptPlan {
             self.kept.fetch_add(1, Ordering::Relaxed);
             let values = kept.values(ctx, values, types)?;
             match ctx.engine.run_ready(&kept.ready, context, values)? {
-                Rows::Stream(stream) => Rows::Stream(lent.until_end_of(stream)),
+                Rows::Stream(stream) => Rows::Stream(guard.until_end_of(stream)),
                 all => all,
             }
         };
@@ -141,13 +141,13 @@ impl KeptPlan {
         types: &[SqlType],
     ) {
         let limits_vary = match self.take() {
-            State::Here(old) => old.page.is_some() || !old.has_limits(values),
+            State::Idle(old) => old.page.is_some() || !old.has_limits(values),
             State::Wanted => false,
             _ => return,
         };
-        let mut lent = Lent { home: self.clone(), kept: None, refused: false };
-        lent.kept = make(ctx, plan, values, types, limits_vary).await.map(Box::new);
-        lent.refused = lent.kept.is_none();
+        let mut guard = PlanGuard { home: self.clone(), kept: None, refused: false };
+        guard.kept = make(ctx, plan, values, types, limits_vary).await.map(Box::new);
+        guard.refused = guard.kept.is_none();
     }
 
     /// What is here; what is left says that it is gone.
@@ -155,7 +155,7 @@ impl KeptPlan {
         let mut state = self.state.lock();
         let left = match &*state {
             State::New => State::Wanted,
-            State::Wanted | State::Here(_) | State::Away => State::Away,
+            State::Wanted | State::Idle(_) | State::InUse => State::InUse,
             State::Never => State::Never,
         };
         std::mem::replace(&mut *state, left)
@@ -163,8 +163,8 @@ impl KeptPlan {
 
     fn take_here(&self) -> Option<Box<Kept>> {
         let mut state = self.state.lock();
-        match std::mem::replace(&mut *state, State::Away) {
-            State::Here(kept) => Some(kept),
+        match std::mem::replace(&mut *state, State::InUse) {
+            State::Idle(kept) => Some(kept),
             other => {
                 *state = other;
                 None
@@ -174,31 +174,31 @@ impl KeptPlan {
 }
 
 /// A plan while a run has it.
-struct Lent {
+struct PlanGuard {
     home: Arc<KeptPlan>,
     kept: Option<Box<Kept>>,
     /// It was found that there can be none.
     refused: bool,
 }
 
-impl Lent {
+impl PlanGuard {
     fn until_end_of(self, stream: SendableRecordBatchStream) -> SendableRecordBatchStream {
         let schema = stream.schema();
         // The stream first: what it has begun must be over before another run fills the slots.
-        let both = futures::stream::unfold((stream, self), |(mut stream, lent)| async move {
+        let both = futures::stream::unfold((stream, self), |(mut stream, guard)| async move {
             let batch = stream.next().await?;
-            Some((batch, (stream, lent)))
+            Some((batch, (stream, guard)))
         });
         Box::pin(RecordBatchStreamAdapter::new(schema, both))
     }
 }
 
-impl Drop for Lent {
+impl Drop for PlanGuard {
     fn drop(&mut self) {
         *self.home.state.lock() = match self.kept.take() {
             Some(kept) => {
                 kept.ready.forget_values();
-                State::Here(kept)
+                State::Idle(kept)
             }
             None if self.refused => State::Never,
             // Cancelled while it was made.

@@ -68,7 +68,7 @@ impl Session {
                 if step.alone {
                     self.remember(&step.query, &[], &analyzed);
                 }
-                self.run_analyzed(conn, &analyzed.untold(), &step).await
+                self.run_analyzed(conn, &analyzed.not_yet_described(), &step).await
             }
         }
     }
@@ -375,7 +375,7 @@ async fn withdraw(cluster: Arc<Cluster>, database: DatabaseId, table: TableId, i
     let mut txn = cluster.begin(database, options);
     loop {
         let dropped = drop_index(&mut txn, database, table, index).await;
-        if !txn.begins_anew().await? {
+        if !txn.restart_if_catalog_changed().await? {
             dropped?;
             return txn.commit().await;
         }

@@ -10,9 +10,9 @@ const KNOWN_MAX: usize = 256;
 
 /// What was said lately.
 #[derive(Debug, Default)]
-pub struct Seldom(Mutex<HashMap<String, Instant>>);
+pub struct LogThrottle(Mutex<HashMap<String, Instant>>);
 
-impl Seldom {
+impl LogThrottle {
     /// Whether this is to be said: it has not been for a while.
     pub fn is_due(&self, what: &str) -> bool {
         let mut known = self.0.lock();
@@ -33,7 +33,7 @@ mod tests {
 
     #[test]
     fn the_same_is_said_once() {
-        let seldom = Seldom::default();
+        let seldom = LogThrottle::default();
         assert!(seldom.is_due("a") && seldom.is_due("b") && !seldom.is_due("a"));
     }
 }
