@@ -152,6 +152,47 @@ def test_locks_and_cancels_reach_the_leader(cluster):
             holder.execute("SELECT count(*) FROM generate_series(1, 100000) a, generate_series(1, 100000) b")
 
 
+@pytest.mark.parametrize(
+    ("function", "error"),
+    [("pg_cancel_backend", psycopg.errors.QueryCanceled), ("pg_terminate_backend", psycopg.errors.AdminShutdown)],
+)
+def test_a_read_on_a_follower_is_listed_and_can_be_stopped(cluster, function, error):
+    one, other = followers(cluster)
+    report = "SELECT count(*) FROM generate_series(1, 1000000) a, generate_series(1, 1000000) b"
+    with cluster.connect(one) as reader, cluster.connect(other) as operator:
+
+        def stop() -> None:
+            stops = f"SELECT {function}(pid) FROM pg_stat_activity WHERE state = 'active' AND query = %s"
+            cluster.wait_for("the report is listed", lambda: operator.execute(stops, [report]).fetchall())
+
+        reader.execute("SET statement_timeout = '30s'")
+        stopping = threading.Thread(target=stop)
+        stopping.start()
+        with pytest.raises(error, match="user request|administrator command"):
+            reader.execute(report)
+        stopping.join()
+
+
+def test_an_idle_session_of_a_follower_can_be_terminated(cluster):
+    with cluster.connect(followers(cluster)[0]) as idle, cluster.connect(cluster.leader()) as operator:
+        assert value(operator, "SELECT pg_terminate_backend(%s)", idle.info.backend_pid)
+        with pytest.raises(psycopg.OperationalError):
+            for _ in range(100):
+                idle.execute("SELECT pg_sleep(0.05)")
+
+
+def test_current_setting_gives_a_token_that_covers_the_sessions_writes(cluster):
+    one, other = followers(cluster)
+    with cluster.connect(one) as writer, cluster.connect(other) as reader:
+        writer.execute("CREATE TABLE by_setting AS SELECT 0 AS n; SET quiver.consistency = 'eventual'")
+        reader.execute("SET quiver.consistency = 'eventual'")
+        for n in range(1, 10):
+            writer.execute("UPDATE by_setting SET n = %s", [n])
+            token = value(writer, "SELECT current_setting('quiver.session_token')")
+            reader.execute("SELECT set_config('quiver.session_token', %s, false)", [token])
+            assert value(reader, "SELECT n FROM by_setting") == n
+
+
 def test_views_over_what_the_leader_remembers_are_read_there(cluster):
     number = followers(cluster)[0]
     with cluster.connect(number) as connection, cluster.connect(cluster.leader()) as other:

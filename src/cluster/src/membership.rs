@@ -9,10 +9,12 @@ mod keeper;
 mod recover;
 mod restarts;
 mod restore;
+mod session_service;
 mod sessions;
 mod start;
 mod status;
 
 pub use restore::{RestoreReport, restore};
+pub use session_service::SessionService;
 pub use sessions::Served;
 pub use status::NodeStatus;

@@ -2,6 +2,7 @@
 
 mod counts;
 mod info;
+mod remote;
 mod roles;
 mod watchdog;
 
@@ -10,6 +11,7 @@ pub(crate) use info::{
     Identity, ListedCursor, ListedPlan, ListedStatement, ListsStatements, PlanCounts, Running, SessionInfo,
     Stop, now_us,
 };
+pub(crate) use remote::{LocalSessions, Status, is_remote, remote_statuses, stop_anywhere};
 pub(crate) use roles::{current_role, is_superuser, set_authorization, set_role};
 
 use crate::stat_statements::StatStatements;
@@ -99,10 +101,10 @@ impl Backends {
     }
 
     /// Ends the other sessions of a database; false if some are still there after a while.
-    pub(crate) async fn end_others_in(&self, database: DatabaseId, own: i32) -> bool {
-        for info in self.sessions.lock().others_in(database, own) {
-            info.interrupt.request(Stop::Terminate);
-        }
+    pub(crate) async fn end_others_in(&self, cluster: &Cluster, database: DatabaseId, own: i32) -> bool {
+        let others: Vec<_> = self.sessions.lock().others_in(database, own).cloned().collect();
+        futures::future::join_all(others.iter().map(|info| stop_anywhere(cluster, info, Stop::Terminate)))
+            .await;
         // As long as PostgreSQL waits.
         for _ in 0..50 {
             if self.sessions.lock().others_in(database, own).next().is_none() {
@@ -142,10 +144,14 @@ impl Backends {
 const PIDS: i32 = 1 << 20;
 const NUMBERED_NODES: u64 = 2_047;
 
+fn first_pid(node: u64) -> i32 {
+    i32::try_from(node % NUMBERED_NODES).unwrap_or(0) * PIDS
+}
+
 impl Sessions {
     /// One that no session of the cluster has.
     fn new_pid(&mut self, node: u64) -> i32 {
-        let first = i32::try_from(node % NUMBERED_NODES).unwrap_or(0) * PIDS;
+        let first = first_pid(node);
         loop {
             self.last_pid = self.last_pid % (PIDS - 1) + 1;
             if !self.by_pid.contains_key(&(first + self.last_pid)) {

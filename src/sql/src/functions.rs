@@ -9,6 +9,7 @@ mod signal;
 mod stat_statements;
 
 pub(crate) use advisory::WAITING;
+pub(crate) use sequence::wait;
 pub(crate) use session::FunctionContext;
 
 use datafusion::execution::session_state::SessionState;

@@ -86,6 +86,10 @@ impl NodeHost {
             Question::Unneeded(paths) => cluster.unneeded_among(paths).await,
             Question::AmINeeded if cluster.is_serving() => Answer::Needed(cluster.why_needed(hello.node)),
             Question::AmINeeded => Answer::AskLeader(None),
+            Question::Sessions(request) => cluster
+                .session_service
+                .get()
+                .map_or(Answer::Done, |service| Answer::Sessions(service.answer(&request))),
             Question::Cut(group, wants_lease) => cluster.cut_for_others(group, wants_lease).await,
             Question::Drain(is_on) => {
                 self.nodes.is_draining.store(is_on, Ordering::Release);

@@ -42,6 +42,8 @@ pub(crate) enum Question {
     AmINeeded,
     /// What a statement on the asker that begins now has to see of a group, and whether the asker wants a read lease.
     Cut(GroupId, bool),
+    /// A request for the node's [`crate::SessionService`].
+    Sessions(String),
 }
 
 /// What a node tells of itself.
@@ -103,6 +105,7 @@ pub(crate) enum Answer {
     Needed(Option<String>),
     /// A version of the catalog, a timestamp that belongs to it, and the length of a read lease on both.
     Cut(u64, Timestamp, Duration),
+    Sessions(String),
 }
 
 /// Asks one question.

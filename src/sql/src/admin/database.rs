@@ -94,7 +94,7 @@ pub(super) async fn drop(
         Err(_) if force => {
             let backends = ctx.session.backends.upgrade().ok_or_else(stopping)?;
             let (closed, _) = backends.close_database(found.id, ctx.session.pid);
-            if !backends.end_others_in(found.id, ctx.session.pid).await {
+            if !backends.end_others_in(ctx.cluster, found.id, ctx.session.pid).await {
                 return Err(in_use(&found, 1));
             }
             closed

@@ -3,10 +3,11 @@
 
 use super::context::CatalogContext;
 use super::rows::{Cell, Rows};
+use crate::backends::{Status, is_remote, remote_statuses};
 use crate::wire::hba::{Address, Kind, Method, Name, Rule};
+use futures::FutureExt;
 use quiver_base::Result;
 use quiver_cluster::{BOOTSTRAP_ROLE, DefaultSetting, Role};
-use quiver_types::Clock;
 use quiver_types::catalog::fixed;
 
 /// UTF8's number in pg_encoding.
@@ -292,10 +293,16 @@ fn shown_address(rule: &Rule) -> (Option<String>, Option<String>) {
 pub(super) fn activity(context: &CatalogContext, rows: &mut Rows<'_>) {
     let Some(backends) = context.session.backends.upgrade() else { return };
     let is_superuser = acts_as_superuser(context);
-    for session in backends.list() {
-        let activity = session.activity();
+    let (sessions, cluster) = (backends.list(), &context.cluster);
+    let mut remote = match sessions.iter().any(|session| is_remote(cluster, session.pid)) {
+        true => crate::functions::wait(remote_statuses(cluster).map(Ok)).unwrap_or_default(),
+        false => Default::default(),
+    };
+    for session in sessions {
+        let activity = Status::of(&session).or_remote(remote.remove(&session.pid));
+        let state = activity.state();
         let sees = is_superuser || session.user == context.session.user;
-        let in_transaction = activity.state != "idle";
+        let in_transaction = state != "idle";
         rows.push([
             ("datid", session.database_id.0.into()),
             ("datname", session.database.as_str().into()),
@@ -307,10 +314,10 @@ pub(super) fn activity(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("client_addr", session.client.map(|client| client.ip().to_string()).into()),
             ("client_port", session.client.map(|client| i32::from(client.port())).into()),
             ("backend_start", session.started_us.into()),
-            ("xact_start", Some(session.transaction_start_us()).filter(|_| sees && in_transaction).into()),
-            ("query_start", Some(session.statement_start_us()).filter(|_| sees).into()),
+            ("xact_start", Some(activity.transaction_start_us).filter(|_| sees && in_transaction).into()),
+            ("query_start", Some(activity.statement_start_us).filter(|_| sees).into()),
             ("state_change", Some(activity.state_change_us).filter(|_| sees).into()),
-            ("state", Some(activity.state).filter(|_| sees).into()),
+            ("state", Some(state).filter(|_| sees).into()),
             ("query", if sees { activity.query } else { "<insufficient privilege>".to_owned() }.into()),
             ("backend_xid", Cell::Null),
             ("backend_xmin", Cell::Null),

@@ -73,7 +73,7 @@ fn split(text: &str) -> Vec<String> {
 }
 
 /// Waits for a future from code that is not async.
-pub(super) fn wait<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
+pub(crate) fn wait<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     match tokio::runtime::Handle::try_current() {
         Ok(handle) => off_the_runtime(|| handle.block_on(future)),
         Err(_) => Err(Error::internal("a function outside of the server's threads")),

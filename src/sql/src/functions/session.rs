@@ -185,7 +185,12 @@ fn current_schemas(context: &Arc<FunctionContext>) -> Function {
 }
 
 fn current_setting(context: &Arc<FunctionContext>) -> Function {
-    let settings = context.settings.clone();
+    let context = context.clone();
+    let show = move |name: &str| match name.eq_ignore_ascii_case("quiver.session_token") {
+        // The statement reads a cut that covers all that its session has seen, and this node has applied that cut.
+        true => Ok(context.cluster.seen_now(context.session.database_id).to_token()),
+        false => context.settings.show(name),
+    };
     Function::new("current_setting", Volatility::Volatile, SqlType::Text, move |args| {
         let names = args.text(0)?;
         let missing_ok = if args.count() > 1 { Some(args.bool(1)?) } else { None };
@@ -195,7 +200,7 @@ fn current_setting(context: &Arc<FunctionContext>) -> Function {
                 out.append_null();
                 continue;
             }
-            match settings.show(names.value(row)) {
+            match show(names.value(row)) {
                 Ok(value) => out.append_value(value),
                 Err(error) => match &missing_ok {
                     Some(ok) if ok.is_valid(row) && ok.value(row) => out.append_null(),

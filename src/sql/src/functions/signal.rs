@@ -1,9 +1,11 @@
 //! pg_cancel_backend and pg_terminate_backend: one session stops another. pg_reload_conf: the server reads its configuration again.
 
 use super::FunctionContext;
-use crate::backends::Stop;
+use super::sequence::wait;
+use crate::backends::{Stop, stop_anywhere};
 use arrow::array::BooleanArray;
 use datafusion::logical_expr::Volatility;
+use futures::FutureExt;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::Function;
 use std::sync::Arc;
@@ -57,6 +59,6 @@ fn send(context: &FunctionContext, pid: i64, stop: Stop) -> Result<bool> {
         return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to {what}"))
             .with_detail(format!("Only roles with privileges of the role whose {doing} may do so.")));
     }
-    other.interrupt.request(stop);
+    wait(stop_anywhere(&context.cluster, &other, stop).map(Ok))?;
     Ok(true)
 }

@@ -3,7 +3,7 @@
 use super::connection_threads::ConnectionThreads;
 use super::reload::{Reload, SessionOptions, refuse_open, watch_certificates};
 use super::startup::{Started, start};
-use crate::backends::{Backends, Stop};
+use crate::backends::{Backends, LocalSessions, Stop};
 use crate::index_compiler::Compiler;
 use crate::metrics::SqlMetrics;
 use crate::quotas::Accounts;
@@ -105,8 +105,10 @@ impl SqlServer {
         let local_addr =
             listener.local_addr().map_err(|error| Error::io("could not read the listen address", error))?;
         Compiler::install(&cluster, &engine);
+        let backends = Backends::new(config.max_connections, hba, cluster.memory().empty());
+        cluster.set_session_service(Arc::new(LocalSessions(Arc::downgrade(&backends))));
         let shared = Shared {
-            backends: Backends::new(config.max_connections, hba, cluster.memory().empty()),
+            backends,
             accounts: Accounts::new(&cluster, engine),
             cluster,
             metrics: Arc::new(SqlMetrics::default()),

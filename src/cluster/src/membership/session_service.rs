@@ -1,0 +1,38 @@
+//! Requests about sessions, from one replica to all others: what they run, and that one is to stop. Their text means nothing to this crate.
+
+use crate::Cluster;
+use crate::nodes::ask::{Answer, Question, ask};
+use futures::future::join_all;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long another replica may take to answer.
+const ANSWER_MAX: Duration = Duration::from_secs(1);
+
+/// Answers other replicas' requests about this node's sessions.
+pub trait SessionService: Send + Sync + fmt::Debug {
+    /// The answer, of less than a megabyte.
+    fn answer(&self, request: &str) -> String;
+}
+
+impl Cluster {
+    /// Has `service` answer from now on. The first one counts.
+    pub fn set_session_service(&self, service: Arc<dyn SessionService>) {
+        let _ = self.session_service.set(service);
+    }
+
+    /// Returns the answers of those other replicas that have reported lately and answer in time.
+    pub async fn ask_about_sessions(&self, request: &str) -> Vec<String> {
+        let Some(nodes) = &self.nodes else { return Vec::new() };
+        let (members, question) = (self.meta.view().members, &Question::Sessions(request.to_owned()));
+        let others = members.present().filter(|(node, _)| *node != nodes.node);
+        let asked = others.filter_map(|(node, _)| nodes.reported_address(node)).map(|address| async move {
+            match tokio::time::timeout(ANSWER_MAX, ask(&nodes.endpoint, &address, question)).await {
+                Ok(Ok(Answer::Sessions(answer))) => Some(answer),
+                _ => None,
+            }
+        });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+}
