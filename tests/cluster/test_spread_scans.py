@@ -31,15 +31,21 @@ SELECT g, nullif(g % 53, 7), g % 1000 / 4.0, g % 17, CASE WHEN g % 3 = 0 THEN (g
 FROM generate_series(1, 36000) g;
 CREATE TABLE shops (id int PRIMARY KEY, name text, region int) WITH (shards = 2);
 INSERT INTO shops SELECT g, 'shop ' || g, g % 4 FROM generate_series(0, 45) g;
+CREATE TABLE returns AS SELECT nullif(g % 300, 0) * 100 AS sale FROM generate_series(1, 3000) g;
 """
 
 GROUPED = "SELECT shop, count(*), sum(price), avg(price), min(note), max(at) FROM sales GROUP BY 1 ORDER BY 1"
 JOINED = "SELECT region, sum(price * (1 - weight::int)) FROM sales s JOIN shops h ON h.id = shop GROUP BY 1 ORDER BY 1"
 SORTED = "SELECT id, note FROM sales ORDER BY weight DESC, shop NULLS FIRST, id LIMIT 30 OFFSET 5"
+# Too many rows for the gateway to look their partners up, and so few keys that each node does.
+BY_KEY = "SELECT count(*), sum(price) FROM returns JOIN sales ON id = sale"
 SPREAD = [
+    BY_KEY,
+    "SELECT count(*) FROM sales WHERE id IN (SELECT sale FROM returns)",
     GROUPED,
     JOINED,
     SORTED,
+    "SELECT s.id, name FROM sales s JOIN shops h ON h.id = shop ORDER BY price DESC, s.id LIMIT 10",
     "SELECT id FROM sales WHERE note LIKE '%7' ORDER BY price, id DESC",
     "SELECT count(*), count(DISTINCT shop), count(DISTINCT note), bool_or(weight > 15), avg(v)::text FROM sales",
     "SELECT count(*) FILTER (WHERE day > '2024-06-01'), sum(id::bigint) FROM sales WHERE shop IN (1, 2, 3, 5, 8)",
@@ -121,7 +127,7 @@ def test_a_transaction_sees_its_own_changes(session: psycopg.Connection) -> None
         session.execute("DELETE FROM sales WHERE id % 3 = 0")
         session.execute("UPDATE sales SET price = 1, shop = 2 WHERE id % 100 = 1")
         session.execute("ALTER TABLE sales ADD COLUMN added int DEFAULT 7")
-        for query in [GROUPED, JOINED, SORTED, "SELECT sum(added) FROM sales"]:
+        for query in [GROUPED, JOINED, SORTED, BY_KEY, "SELECT sum(added) FROM sales"]:
             assert asked(session, query)
             assert session.execute(query).fetchall() == on_one_node(session, query)
 
@@ -129,6 +135,35 @@ def test_a_transaction_sees_its_own_changes(session: psycopg.Connection) -> None
 def test_an_error_on_a_query_node_reaches_the_client(session: psycopg.Connection) -> None:
     with pytest.raises(psycopg.errors.DivisionByZero):
         session.execute("SELECT sum(1 / (id - 30000)) FROM sales")
+
+
+def test_a_memory_quota_holds_on_query_nodes(cluster: nodes.Cluster, session: psycopg.Connection) -> None:
+    session.execute("CREATE ROLE frugal LOGIN; ALTER ROLE frugal SET quiver.role_memory_limit = '4MB'")
+    with psycopg.connect(cluster.conninfo(), user="frugal", autocommit=True) as tenant:
+        tenant.execute("SET quiver.spread_scans = on")
+        assert asked(tenant, GROUPED)
+        with pytest.raises(psycopg.errors.OutOfMemory, match="frugal"):
+            tenant.execute("SELECT id FROM sales ORDER BY repeat(note, 1000) LIMIT 1")
+
+
+def test_an_empty_build_side_spares_the_scan(session: psycopg.Connection) -> None:
+    query = "SELECT count(*) FROM sales s JOIN shops h ON h.id = shop WHERE name = 'none' AND 1 / (s.id - 5) > 0"
+    assert session.execute(query).fetchall() == on_one_node(session, query) == [(0,)]
+
+
+def test_the_gateway_reads_each_row_once_when_no_node_answers(
+    cluster: nodes.Cluster, session: psycopg.Connection
+) -> None:
+    with session.transaction(force_rollback=True):
+        session.execute("UPDATE sales SET price = 1 WHERE id % 1000 = 0")
+        expected = on_one_node(session, BY_KEY)
+        try:
+            for number in [11, 12, 13]:
+                cluster.signal(number, signal.SIGSTOP)
+            assert session.execute(BY_KEY).fetchall() == expected
+        finally:
+            for number in [11, 12, 13]:
+                cluster.signal(number, signal.SIGCONT)
 
 
 def test_random_queries_give_the_same_rows(session: psycopg.Connection) -> None:

@@ -70,6 +70,16 @@ impl MemoryBudget {
         Arc::new(MemoryBudget { limit_bytes: self.limit_bytes, used_bytes: self.used_bytes.clone(), quotas })
     }
 
+    /// The quotas that its reservations count against.
+    pub fn quotas(&self) -> &[MemoryQuota] {
+        &self.quotas
+    }
+
+    /// The least of the limit and the quotas, in bytes.
+    pub fn least_limit_bytes(&self) -> usize {
+        self.quotas.iter().map(|quota| quota.limit_bytes).fold(self.limit_bytes, usize::min)
+    }
+
     /// No limit, for tests and tools.
     pub fn unlimited() -> Arc<Self> {
         Self::new(usize::MAX)

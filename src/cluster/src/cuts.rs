@@ -16,7 +16,7 @@ use known::{Known, KnownCut};
 use parking_lot::Mutex;
 use questions::Questions;
 use quiver_base::{DatabaseId, Error, GroupId, NodeId, Result, SqlState, Timestamp};
-use read_leases::ReadLeases;
+use read_leases::{ReadLeases, Suspended};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -155,6 +155,12 @@ impl Cluster {
             }
             _ => Answer::AskLeader(None),
         }
+    }
+
+    /// Waits for the end of all read leases, before the lead is handed over: an heir of an earlier release does not wait for them.
+    pub(crate) async fn suspend_read_leases(&self) -> Suspended<'_> {
+        let term = *self.meta.term.borrow();
+        self.cuts.read_leases.suspend(GroupId::META, term).await
     }
 
     /// What a session of a database has seen at the least once it has been answered on the node that leads.

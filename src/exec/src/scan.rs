@@ -382,7 +382,7 @@ impl CollectionScanExec {
         let is_narrow = |(passing, all): (u64, u64)| passing < PARALLEL_SCAN_ROWS_MIN && passing < all / 2;
         self.lookup.is_none()
             && self.limit.is_none()
-            && self.wanted_partners.is_none()
+            && (self.wanted_partners.is_none() || self.join_keys.is_none())
             && self.order_index().is_none()
             && !self.passing_estimate.zip(self.rows_estimate).is_some_and(is_narrow)
     }

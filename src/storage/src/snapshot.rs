@@ -102,6 +102,8 @@ pub struct Snapshot {
     read_ts: Timestamp,
     /// Rows that were there at that time are gone.
     is_outdated: bool,
+    /// Only `alive` says which rows are visible: they are some of those that its timestamp shows, or another node has chosen them.
+    is_narrowed: bool,
     parts: Vec<Part>,
     tombstones: OrdMap<RowId, Timestamp>,
     /// Rows that the reading transaction has ended itself.
@@ -140,8 +142,8 @@ impl Snapshot {
         hidden: [Arc<HashSet<RowId>>; 2],
     ) -> Snapshot {
         let alive = parts.iter().map(|_| Default::default()).collect();
-        let (is_outdated, memtable_indexes) = Default::default();
-        Snapshot { read_ts, is_outdated, parts, tombstones, hidden, alive, memtable_indexes }
+        let (is_outdated, is_narrowed, memtable_indexes) = Default::default();
+        Snapshot { read_ts, is_outdated, is_narrowed, parts, tombstones, hidden, alive, memtable_indexes }
     }
 
     /// A view of a shard that holds nothing: of a table that its own transaction made.
@@ -271,6 +273,9 @@ impl Snapshot {
 
     /// Whether one row is visible, without looking at its neighbours.
     pub(crate) fn is_visible(&self, row: RowId, at: Locator) -> Result<bool> {
+        if self.is_narrowed {
+            return Ok(self.alive(at.part as usize)?.contains(at.row));
+        }
         if self.hidden.iter().any(|set| set.contains(&row)) {
             return Ok(false);
         }

@@ -215,9 +215,7 @@ impl Cluster {
             Some(((order, lag_of(it.replica)), it.replica))
         });
         if let Some((_, heir)) = heirs.min() {
-            // An heir of an earlier release does not wait for this node's read leases.
-            let term = *self.meta.term.borrow();
-            let _no_leases = self.cuts.read_leases.suspend(GroupId::META, term).await;
+            let _no_leases = self.suspend_read_leases().await;
             for status in &led {
                 raft.transfer_leader(status.group, heir).await?;
             }

@@ -6,7 +6,7 @@
 
 use crate::pause::{now, pause};
 use parking_lot::Mutex;
-use quiver_base::{GroupId, Term};
+use quiver_base::{GroupId, Result, SqlState, Term};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -82,7 +82,7 @@ impl ReadLeases {
             group.committing += 1;
             (group.leased_until, group.unknown)
         };
-        let guard = Suspended { leases: self, id, term, unknown, outcome: CommitOutcome::NotProposed };
+        let guard = Suspended { leases: self, id, term, unknown, outcome: CommitOutcome::NoEffect };
         #[cfg(test)]
         let leased_until = match crate::planted::has(crate::planted::Bug::CommitIgnoresLease) {
             true => now(),
@@ -108,18 +108,22 @@ pub(crate) struct Suspended<'a> {
 
 #[derive(Clone, Copy, Debug)]
 enum CommitOutcome {
-    NotProposed,
+    NoEffect,
     Unknown,
     Applied,
 }
 
 impl Suspended<'_> {
-    /// Awaits a proposal. If that fails or is abandoned, the group grants no lease until a later one has been applied.
-    pub(crate) async fn during<T, E>(mut self, proposal: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+    /// Awaits a proposal. If its outcome is unknown, or it is abandoned, the group grants no lease until a later one has been applied.
+    pub(crate) async fn during<T>(mut self, proposal: impl Future<Output = Result<T>>) -> Result<T> {
         self.outcome = CommitOutcome::Unknown;
-        let applied = proposal.await?;
-        self.outcome = CommitOutcome::Applied;
-        Ok(applied)
+        let ended = proposal.await;
+        self.outcome = match &ended {
+            Ok(_) => CommitOutcome::Applied,
+            Err(error) if error.state() == SqlState::TRANSACTION_RESOLUTION_UNKNOWN => CommitOutcome::Unknown,
+            Err(_) => CommitOutcome::NoEffect,
+        };
+        ended
     }
 }
 
@@ -163,7 +167,7 @@ mod tests {
         let commit = leases.suspend(DATA, Term(1)).await;
         assert!(granted_at.elapsed() >= LEASE_MAX);
         assert!(grant_after_a_quiet_second(&leases).is_zero(), "a commit is under way");
-        commit.during(async { Ok::<_, ()>(()) }).await.unwrap();
+        commit.during(async { Ok(()) }).await.unwrap();
         assert_eq!(grant_after_a_quiet_second(&leases), length);
     }
 
@@ -172,10 +176,12 @@ mod tests {
         let leases = ReadLeases::default();
         leases.grant(LED);
         let earlier = leases.suspend(DATA, Term(1)).await;
-        leases.suspend(DATA, Term(1)).await.during(async { Err::<(), _>(()) }).await.unwrap_err();
-        earlier.during(async { Ok::<_, ()>(()) }).await.unwrap();
+        let unknown =
+            quiver_base::Error::new(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, "the leader has changed");
+        leases.suspend(DATA, Term(1)).await.during(async { Err::<(), _>(unknown) }).await.unwrap_err();
+        earlier.during(async { Ok(()) }).await.unwrap();
         assert!(grant_after_a_quiet_second(&leases).is_zero());
-        leases.suspend(DATA, Term(1)).await.during(async { Ok::<_, ()>(()) }).await.unwrap();
+        leases.suspend(DATA, Term(1)).await.during(async { Ok(()) }).await.unwrap();
         assert!(!grant_after_a_quiet_second(&leases).is_zero());
     }
 }

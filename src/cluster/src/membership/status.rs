@@ -278,6 +278,7 @@ impl Cluster {
             return refused("it is drained, or has failed");
         }
         let raft = self.proposer.raft()?;
+        let _no_leases = self.suspend_read_leases().await;
         for _ in 0..TRANSFER_TRIES {
             for group in self.groups().filter(|group| raft.is_leader(*group)) {
                 match raft.transfer_leader(group, ReplicaId(number)).await {

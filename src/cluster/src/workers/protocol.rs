@@ -71,11 +71,15 @@ pub(super) struct ScanRequest {
     pub(super) table: String,
     pub(super) segments: Vec<ScanSegment>,
     pub(super) fragment_bytes: usize,
+    /// The statement's memory quotas: the holder and the bytes of each.
+    pub(super) quotas: Vec<(String, usize)>,
 }
 
 /// What a query node sends back for a scan.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum ScanReply {
+    /// The scan goes on.
+    Working,
     /// The next batch of the fragment's result.
     Batch(Blob),
     /// The result is complete. So many of the segments were in the node's cache.

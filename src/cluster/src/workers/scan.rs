@@ -1,13 +1,13 @@
 //! The gateway's end of a scan that query nodes share. Each node gets one task: the segments that it owns, and a plan fragment to run over them,
 //! which is opaque here.
 //!
-//! A task's answer counts whole or not at all, so it is kept until it is complete. A task whose node fails or is late goes to another node, and at
+//! A task's answer counts whole or not at all, so it is kept until it is complete. A task whose node fails or falls silent goes to another node, and at
 //! last back to the caller.
 
 use super::placement::owners;
 use super::protocol::{MESSAGE_BYTES_MAX, ScanReply, ScanRequest};
 use super::registry::Link;
-use super::spread::{FETCH_BYTES_PER_SECOND, NodeShare, QueryNodes, SpreadMode};
+use super::spread::{NodeShare, QueryNodes, SpreadMode};
 use crate::Table;
 use crate::nodes::Purpose;
 use crate::nodes::ask::{lost, read_up_to, write};
@@ -28,10 +28,13 @@ const TABLE_ROWS_MIN: u64 = 1_000_000;
 const SEGMENT_BYTES_MIN: u64 = 256 << 10;
 /// Nodes that are asked for a task before the gateway does it.
 const TRIES_MAX: usize = 3;
-/// A node is late once it has taken this many times as long for each row as the median of those that are done, and at least `LATE_MIN`.
-const LATE_FACTOR: f64 = 4.0;
-const LATE_MIN: Duration = Duration::from_millis(250);
-/// Between looks at whether a node is late.
+/// A node that scans sends a message ten times a second. One that is silent for so long is frozen, or busy with other scans.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// A node gets the time that a fragment takes to arrive at so many bytes a second, too.
+const SENT_BYTES_PER_SECOND: f64 = 20e6;
+/// The answers to one scan take up to this share of the memory limit.
+const ANSWER_SHARE: usize = 4;
+/// Between looks at whether a node is silent.
 const POLL: Duration = Duration::from_millis(50);
 
 /// A scan of one table, divided into a task for each query node that owns some of its segments.
@@ -41,8 +44,6 @@ pub struct SpreadScan {
     table: Arc<Table>,
     snapshots: Vec<Arc<Snapshot>>,
     tasks: Vec<Task>,
-    /// The seconds for each row that finished tasks have taken.
-    paces: Mutex<Vec<f64>>,
     asked_again: AtomicUsize,
 }
 
@@ -59,13 +60,6 @@ struct Segment {
     part: u32,
     size: SegmentSize,
     data_bytes: u64,
-}
-
-impl Segment {
-    /// Stands among a link's digests for the segment's having been scanned there.
-    fn digest(&self) -> u128 {
-        self.size.id.0.into()
-    }
 }
 
 /// A task's result.
@@ -110,8 +104,8 @@ impl QueryNodes {
             (0..self.links.len()).map(|owner| Task { owner, segments: Vec::new() }).collect();
         segments.into_iter().zip(owners).for_each(|(segment, owner)| tasks[owner].segments.push(segment));
         tasks.retain(|task| !task.segments.is_empty());
-        let (nodes, table, (paces, asked_again)) = (self.clone(), table.clone(), Default::default());
-        Some(Arc::new(SpreadScan { nodes, table, snapshots, tasks, paces, asked_again }))
+        let (nodes, table, asked_again) = (self.clone(), table.clone(), Default::default());
+        Some(Arc::new(SpreadScan { nodes, table, snapshots, tasks, asked_again }))
     }
 }
 
@@ -166,15 +160,15 @@ impl SpreadScan {
         let mut untried = in_turn.filter(|link| !link.is_gone()).take(TRIES_MAX);
         // Dropping it closes the connections, which stops the scans there.
         let mut running = JoinSet::new();
-        let (mut tries, mut latest) = (0, None::<(Instant, u64)>);
+        let (mut tries, due) = (0, Arc::new(Mutex::new(Instant::now())));
         loop {
-            let is_late = latest.is_some_and(|(sent, cold_bytes)| self.is_late(task, sent, cold_bytes));
-            if running.is_empty() || is_late {
+            if running.is_empty() || Instant::now() > *due.lock() {
                 self.asked_again.fetch_add(if tries > 0 { segments.len() } else { 0 }, Ordering::Relaxed);
                 let link = untried.next()?;
-                let cold = segments.iter().filter(|it| !link.digests.lock().contains(&it.digest()));
-                (tries, latest) = (tries + 1, Some((Instant::now(), cold.map(|it| it.data_bytes).sum())));
-                let asked = self.clone().ask_node(task, link.clone(), fragment.clone(), memory.clone());
+                let sending = Duration::from_secs_f64(fragment.len() as f64 / SENT_BYTES_PER_SECOND);
+                (tries, *due.lock()) = (tries + 1, Instant::now() + sending + SILENCE_MAX);
+                let asked =
+                    self.clone().ask_node(task, link.clone(), fragment.clone(), memory.clone(), due.clone());
                 running.spawn_on(asked, &self.nodes.threads);
             }
             match tokio::time::timeout(POLL, running.join_next()).await {
@@ -191,27 +185,19 @@ impl SpreadScan {
         }
     }
 
-    fn is_late(&self, task: usize, sent: Instant, cold_bytes: u64) -> bool {
-        let paces = self.paces.lock();
-        // The quickest of many nodes says little about the others.
-        if paces.is_empty() || paces.len() < self.tasks.len() / 2 {
-            return false;
-        }
-        let usual = paces[paces.len() / 2] * self.tasks[task].rows();
-        let allowed =
-            LATE_MIN.as_secs_f64().max(usual * LATE_FACTOR) + cold_bytes as f64 / FETCH_BYTES_PER_SECOND;
-        sent.elapsed().as_secs_f64() > allowed
-    }
-
+    /// Each message of the node moves `due`, the moment at which another one is asked.
     async fn ask_node(
         self: Arc<Self>,
         task: usize,
         link: Arc<Link>,
         fragment: Bytes,
         memory: Arc<MemoryBudget>,
+        due: Arc<Mutex<Instant>>,
     ) -> Result<ScanAnswer> {
-        let (scan, fragment_bytes, begun) = (self.clone(), fragment.len(), Instant::now());
-        let request = blocking(move || scan.request(task, fragment_bytes)).await?;
+        let (scan, fragment_bytes) = (self.clone(), fragment.len());
+        let mut room = memory.least_limit_bytes() / ANSWER_SHARE / self.tasks.len();
+        let quotas = memory.quotas().iter().map(|quota| (quota.holder.clone(), quota.limit_bytes)).collect();
+        let request = blocking(move || scan.request(task, fragment_bytes, quotas)).await?;
         let exchange = async {
             let stream = self.nodes.endpoint.call(&link.address, Purpose::Scan as u8, Vec::new()).await?;
             let (mut stream, mut batches) = (BufReader::new(stream), Vec::new());
@@ -219,11 +205,12 @@ impl SpreadScan {
             stream.write_all(&fragment).await.map_err(lost)?;
             stream.flush().await.map_err(lost)?;
             loop {
-                match read_up_to(&mut stream, MESSAGE_BYTES_MAX)
-                    .await?
-                    .ok_or_else(|| lost("it was closed"))?
-                {
+                let reply = read_up_to(&mut stream, MESSAGE_BYTES_MAX).await?;
+                *due.lock() = Instant::now() + SILENCE_MAX;
+                match reply.ok_or_else(|| lost("it was closed"))? {
+                    ScanReply::Working => {}
                     ScanReply::Batch(batch) => {
+                        room = room.checked_sub(batch.0.len()).ok_or_else(too_large)?;
                         let reserved = memory.try_reserve("rows of a query node", batch.0.len());
                         batches.push((batch.0, reserved.map_err(|_| too_large())?));
                     }
@@ -233,17 +220,18 @@ impl SpreadScan {
             }
         };
         let (batches, cached) = link.while_heard(exchange).await?;
-        let task = &self.tasks[task];
-        link.note_known(task.segments.iter().map(Segment::digest));
-        let mut paces = self.paces.lock();
-        paces.push(begun.elapsed().as_secs_f64() / task.rows());
-        paces.sort_by(f64::total_cmp);
-        let node = NodeShare { address: link.address.clone(), segments: task.segments.len(), cached };
+        let node =
+            NodeShare { address: link.address.clone(), segments: self.tasks[task].segments.len(), cached };
         Ok(ScanAnswer { batches, node })
     }
 
     /// Blocks.
-    fn request(&self, task: usize, fragment_bytes: usize) -> Result<ScanRequest> {
+    fn request(
+        &self,
+        task: usize,
+        fragment_bytes: usize,
+        quotas: Vec<(String, usize)>,
+    ) -> Result<ScanRequest> {
         // To compile an index over an expression or over some rows takes a catalog.
         let mut table = Table::clone(&self.table);
         table.indexes.retain(|index| index.is_plain());
@@ -251,17 +239,13 @@ impl SpreadScan {
             .map_err(|cause| Error::internal(format!("a scan's table: {cause}")))?;
         let segments =
             self.tasks[task].segments.iter().map(|it| self.snapshots[it.shard].scan_segment(it.part));
-        Ok(ScanRequest { table, segments: segments.collect::<Result<_>>()?, fragment_bytes })
+        Ok(ScanRequest { table, segments: segments.collect::<Result<_>>()?, fragment_bytes, quotas })
     }
 }
 
 impl Task {
     fn has(&self, shard: usize, part: u32) -> bool {
         self.segments.iter().any(|it| (it.shard, it.part) == (shard, part))
-    }
-
-    fn rows(&self) -> f64 {
-        self.segments.iter().map(|it| f64::from(it.size.rows)).sum::<f64>().max(1.0)
     }
 }
 

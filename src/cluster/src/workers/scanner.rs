@@ -7,18 +7,23 @@ use crate::nodes::ask::{lost, read_up_to, write};
 use crate::threads::blocking;
 use futures::stream::BoxStream;
 use futures::{FutureExt, TryStreamExt};
-use quiver_base::{Error, InterruptFlag, Interruptible, MemoryBudget, Result};
+use parking_lot::Mutex;
+use quiver_base::{Error, InterruptFlag, Interruptible, MemoryBudget, MemoryQuota, Result};
 use quiver_rpc::Stream;
 use quiver_storage::{Blob, SegmentCache, Snapshot, TableLayout};
+use std::collections::HashMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::sync::Semaphore;
 
 /// Scans at once. Each uses all processors, so more would only take more memory.
 const SCANS_MAX: usize = 8;
+/// Between two messages of a scan, at most. They tell the gateway that it need not ask another node.
+const NEWS_EVERY: Duration = Duration::from_millis(100);
 
 /// The rows that a plan fragment reads.
 #[derive(Debug)]
@@ -35,8 +40,13 @@ pub struct FragmentInput {
 
 /// Runs the plan fragments that gateways send.
 pub trait FragmentRunner: Send + Sync + fmt::Debug {
-    /// Starts an encoded fragment, and returns the encoded batches of its result.
-    fn run(&self, fragment: Vec<u8>, input: FragmentInput) -> Result<BoxStream<'static, Result<Vec<u8>>>>;
+    /// Starts an encoded fragment within `memory`, and returns the encoded batches of its result.
+    fn run(
+        &self,
+        fragment: Vec<u8>,
+        input: FragmentInput,
+        memory: &Arc<MemoryBudget>,
+    ) -> Result<BoxStream<'static, Result<Vec<u8>>>>;
 }
 
 /// Serves the scans that a query node is sent, and counts them.
@@ -45,6 +55,8 @@ pub(crate) struct Scanner {
     runner: Arc<dyn FragmentRunner>,
     segments: Arc<SegmentCache>,
     memory: Arc<MemoryBudget>,
+    /// What the running scans of each holder of a quota have reserved.
+    reserved: Mutex<HashMap<String, Arc<AtomicUsize>>>,
     layouts: Layouts,
     turns: Semaphore,
     done: AtomicU64,
@@ -56,8 +68,8 @@ impl Scanner {
         segments: Arc<SegmentCache>,
         memory: Arc<MemoryBudget>,
     ) -> Scanner {
-        let (layouts, done) = Default::default();
-        Scanner { runner, segments, memory, layouts, turns: Semaphore::new(SCANS_MAX), done }
+        let (reserved, layouts, done) = Default::default();
+        Scanner { runner, segments, memory, reserved, layouts, turns: Semaphore::new(SCANS_MAX), done }
     }
 
     /// Scans that it has answered.
@@ -98,6 +110,17 @@ impl Scanner {
         write(&mut to, &reply).await
     }
 
+    /// The node's memory, for a scan that shares quotas with other scans of the same holders.
+    fn within(&self, quotas: Vec<(String, usize)>) -> Arc<MemoryBudget> {
+        let mut reserved = self.reserved.lock();
+        reserved.retain(|_, used| Arc::strong_count(used) > 1);
+        let quota = |(holder, limit_bytes): (String, usize)| {
+            let used_bytes = reserved.entry(holder.clone()).or_default().clone();
+            MemoryQuota { holder, setting: "of the statement", limit_bytes, used_bytes }
+        };
+        self.memory.with_quotas(quotas.into_iter().map(quota).collect())
+    }
+
     /// Sends all batches of the result, and returns how many of the segments were in the cache.
     async fn scan(
         &self,
@@ -109,13 +132,20 @@ impl Scanner {
         let table: Table = serde_json::from_str(&request.table)
             .map_err(|cause| Error::internal(format!("a scan's table cannot be read: {cause}")))?;
         let (table, segments) = (Arc::new(table), self.segments.clone());
+        let memory = self.within(request.quotas);
         let (snapshot, cached) = blocking(move || segments.snapshot(request.segments)).await?;
         let input =
             FragmentInput { layout: self.layouts.of(&table), table, snapshots: vec![snapshot], cancel };
-        let mut batches = self.runner.run(fragment, input)?;
-        while let Some(batch) = batches.try_next().await? {
-            write(to, &ScanReply::Batch(Blob(batch))).await?;
+        let mut batches = self.runner.run(fragment, input, &memory)?;
+        loop {
+            let reply = match tokio::time::timeout(NEWS_EVERY, batches.try_next()).await {
+                Err(_) => ScanReply::Working,
+                Ok(batch) => match batch? {
+                    Some(batch) => ScanReply::Batch(Blob(batch)),
+                    None => return Ok(cached),
+                },
+            };
+            write(to, &reply).await?;
         }
-        Ok(cached)
     }
 }

@@ -25,8 +25,6 @@ use tokio::runtime::Handle;
 const SEGMENT_BYTES_MIN: u64 = 4 << 20;
 /// Each node returns k rows with their columns, so a search for more stays on the gateway.
 const K_MAX: usize = 16_384;
-/// A node that has to fetch segments gets the time that this takes at so many bytes a second, too.
-pub(super) const FETCH_BYTES_PER_SECOND: f64 = 20e6;
 /// How long the publish of a merge waits for the owners of its segments to fetch them.
 const PRELOAD_MAX: Duration = Duration::from_secs(30);
 const PRELOAD_POLL: Duration = Duration::from_millis(100);

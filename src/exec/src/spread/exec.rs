@@ -34,6 +34,8 @@ use std::sync::{Arc, OnceLock};
 
 /// If the build sides of a fragment's joins turn out larger than this, the gateway runs it alone.
 const BROADCAST_BYTES_MAX: usize = 64 << 20;
+/// Or larger than this share of the memory limit: each task that comes back to the gateway builds a hash table of its own.
+const BROADCAST_SHARE: usize = 16;
 
 /// Runs a pipeline on query nodes, once.
 #[derive(Clone)]
@@ -91,13 +93,16 @@ impl SpreadExec {
             builds.push((schema, rows));
         }
         let rows = |(_, batches): &BuildSide| batches.iter().map(|batch| batch.num_rows()).sum::<usize>();
-        // An index finds the partners of a few keys without a scan.
+        // An index finds the partners of a few keys without a scan, and no keys need none.
         let looks_up =
             pipeline.scan.join_keys.is_some() && builds.first().is_some_and(|it| rows(it) <= JOIN_KEYS_MAX);
-        let bytes = memory.bytes();
-        let is_sent =
-            !looks_up && bytes <= BROADCAST_BYTES_MAX && memory.try_grow("a plan fragment", bytes).is_ok();
+        let bytes_max = BROADCAST_BYTES_MAX.min(engine.memory().least_limit_bytes() / BROADCAST_SHARE);
+        let is_sent = !looks_up && builds.iter().all(|it| rows(it) > 0) && memory.bytes() <= bytes_max;
         let message = is_sent.then(|| fragment.encode(&builds).map(Bytes::from)).transpose()?;
+        // From here on the reservation stands for the message. A join that runs here counts its build side itself.
+        if !is_sent {
+            memory.shrink(memory.bytes());
+        }
         Ok(Prepared { table: pipeline.scan.table.clone(), fragment, builds, message, _memory: memory })
     }
 
@@ -142,7 +147,7 @@ impl SpreadExec {
         let (table, cancel) = (prepared.table.clone(), context.cancel.clone());
         let input = FragmentInput { layout: context.layout(&table), table, snapshots, cancel };
         let batches = prepared.fragment.start(&self.engine, &prepared.builds, input)?;
-        // The statement's lease and the build sides' memory last as long as the rows are read.
+        // The statement's lease lasts as long as the rows are read.
         let held = (prepared, context);
         let batches = batches.inspect(move |_| _ = &held);
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))

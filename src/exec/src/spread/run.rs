@@ -8,7 +8,7 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::execute_stream;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use quiver_base::Result;
+use quiver_base::{MemoryBudget, Result};
 use quiver_cluster::{FragmentInput, FragmentRunner};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -27,9 +27,16 @@ impl Fragment {
 }
 
 impl FragmentRunner for Engine {
-    fn run(&self, fragment: Vec<u8>, input: FragmentInput) -> Result<BoxStream<'static, Result<Vec<u8>>>> {
+    fn run(
+        &self,
+        fragment: Vec<u8>,
+        input: FragmentInput,
+        memory: &Arc<MemoryBudget>,
+    ) -> Result<BoxStream<'static, Result<Vec<u8>>>> {
         let (fragment, builds) = Fragment::decode(&fragment).map_err(from_datafusion)?;
-        let batches = fragment.start(self, &builds, input).map_err(from_datafusion)?;
+        let limited = (!memory.quotas().is_empty()).then(|| Engine::new(memory.clone())).transpose()?;
+        let batches =
+            fragment.start(limited.as_deref().unwrap_or(self), &builds, input).map_err(from_datafusion)?;
         let encoded = batches.map(|batch| batch.and_then(|batch| ipc::encode(&batch.schema(), &[batch])));
         Ok(encoded.map(|batch| batch.map_err(from_datafusion)).boxed())
     }

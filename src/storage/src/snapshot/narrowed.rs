@@ -1,4 +1,4 @@
-//! Snapshots of part of a shard, for searches that several processes share.
+//! Snapshots of part of a shard, for searches and scans that several processes share.
 
 use super::Snapshot;
 use super::part::Part;
@@ -18,7 +18,7 @@ impl Snapshot {
     pub(crate) fn of_segments(segments: Vec<(Sealed, Alive)>) -> Snapshot {
         let (parts, alive) =
             segments.into_iter().map(|(sealed, rows)| (Part::Segment(sealed), known(rows))).unzip();
-        Snapshot { alive, ..Snapshot::of_parts(parts) }
+        Snapshot { alive, is_narrowed: true, ..Snapshot::of_parts(parts) }
     }
 
     /// Rows that another process has found, as part 0.
@@ -35,6 +35,7 @@ impl Snapshot {
         };
         let alive = |at| if stays(at) { self.alive[at].clone() } else { known(Alive::All(0)) };
         (0..self.parts.len()).any(stays).then(|| Snapshot {
+            is_narrowed: true,
             alive: (0..self.parts.len()).map(alive).collect(),
             memtable_indexes: if with_memory { self.memtable_indexes.clone() } else { Arc::default() },
             ..Snapshot::of(self.read_ts, self.parts.clone(), self.tombstones.clone(), self.hidden.clone())

@@ -4,7 +4,7 @@
 //! left, or all that were asked are overdue, the gateway searches it. So an answer is never short, whatever happens to query nodes.
 
 use super::latency::SearchKind;
-use super::{FETCH_BYTES_PER_SECOND, NodeShare, QueryNodes, SpreadHits, SpreadSearch, SpreadStats};
+use super::{NodeShare, QueryNodes, SpreadHits, SpreadSearch, SpreadStats};
 use crate::workers::placement::owners;
 use crate::workers::protocol::{SearchReply, SearchRequest};
 use quiver_base::{ColumnId, Error, Result, RowId, check_interrupts};
@@ -21,6 +21,8 @@ const OVERDUE_FACTOR: u32 = 4;
 const OVERDUE_MIN: Duration = Duration::from_secs(1);
 /// Overdue nodes make the next search wait longer, until a node is late only after this time.
 const PATIENCE_MAX: Duration = Duration::from_secs(4);
+/// A node that has to fetch segments gets the time that this takes at so many bytes a second, too.
+const FETCH_BYTES_PER_SECOND: f64 = 20e6;
 /// Between looks for late nodes and for a cancellation.
 const POLL: Duration = Duration::from_millis(5);
 
