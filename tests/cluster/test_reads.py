@@ -173,6 +173,15 @@ def test_a_read_on_a_follower_is_listed_and_can_be_stopped(cluster, function, er
         stopping.join()
 
 
+def test_set_role_finds_a_role_that_was_just_created(cluster):
+    with cluster.connect(followers(cluster)[0]) as connection, cluster.connect(cluster.leader()) as other:
+        for n, form in enumerate(["SET ROLE", "SET role =", "SET SESSION AUTHORIZATION"] * 3):
+            other.execute(f"CREATE ROLE fresh_{n}")
+            connection.execute(f"{form} fresh_{n}")
+            assert value(connection, "SELECT current_user") == f"fresh_{n}"
+            connection.execute("RESET SESSION AUTHORIZATION; RESET ROLE")
+
+
 def test_an_idle_session_of_a_follower_can_be_terminated(cluster):
     with cluster.connect(followers(cluster)[0]) as idle, cluster.connect(cluster.leader()) as operator:
         assert value(operator, "SELECT pg_terminate_backend(%s)", idle.info.backend_pid)

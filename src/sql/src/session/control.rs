@@ -49,16 +49,11 @@ impl Session {
         describe: bool,
         step: Step,
     ) -> Result<()> {
-        if self.transaction.failed
-            && !matches!(
-                command,
-                SessionCommand::Commit { .. }
-                    | SessionCommand::Rollback { .. }
-                    | SessionCommand::RollbackTo(_)
-            )
-        {
+        use SessionCommand::{Commit, Rollback, RollbackTo};
+        if self.transaction.failed && !matches!(command, Commit { .. } | Rollback { .. } | RollbackTo(_)) {
             return Err(super::transaction::aborted());
         }
+        self.read_roles_for(&command).await?;
         match self.reply(conn, command, &step).await? {
             Reply::Tag(tag) => self.complete(conn, &tag, step.last).await,
             Reply::Rows(schema, batches, tag) => {

@@ -5,7 +5,7 @@ use super::Session;
 use crate::backends::{SessionInfo, Stop, current_role, is_superuser};
 use crate::constraints::PendingChecks;
 use crate::notice::Notice;
-use crate::parser::session_command::{TransactionModes, isolation_named};
+use crate::parser::session_command::{SessionCommand, TransactionModes, isolation_named};
 use crate::settings::SetScope;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{Catalog, Savepoint, Txn, TxnOptions};
@@ -391,6 +391,26 @@ impl Session {
             Some(txn) => txn.catalog(),
             None => self.shared.cluster.catalog(),
         }
+    }
+
+    /// On a follower, a command that looks a role up needs a catalog as new as a query would read.
+    pub(super) async fn read_roles_for(&mut self, command: &SessionCommand) -> Result<()> {
+        let names_role = match command {
+            SessionCommand::SetRole { name, .. } | SessionCommand::SetAuthorization { name, .. } => {
+                name.is_some()
+            }
+            SessionCommand::Set { name, .. } => {
+                ["role", "session_authorization"].iter().any(|it| name.eq_ignore_ascii_case(it))
+            }
+            _ => false,
+        };
+        if !names_role || self.follower.is_none() || self.shared.cluster.is_serving() {
+            return Ok(());
+        }
+        let reads = self.reads();
+        let txn = self.ensure_transaction()?;
+        txn.set_reads(reads);
+        Box::pin(txn.begin_statement()).await
     }
 
     /// Keeps `is_superuser` true to the role that the session acts as.
