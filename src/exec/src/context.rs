@@ -139,7 +139,7 @@ impl Statement for QueryContext {
     }
 }
 
-/// The statement that the scan of a plan fragment reads through: see [`crate::spread`].
+/// The statement that the scan of a plan fragment reads through.
 #[derive(Debug)]
 pub(crate) struct FragmentStatement {
     input: FragmentInput,

@@ -14,7 +14,7 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
 
 /// ANY or ALL.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quantifier {
     /// True if one comparison is.
     Any,
@@ -41,7 +41,7 @@ pub fn compare_array(operator: &'static str, quantifier: Quantifier) -> Function
     })
     .keeping_constants()
     .operator(if quantifier == Quantifier::Any { "= ANY" } else { "<> ALL" })
-    .made_by(Recipe::CompareArray(Symbol(operator), quantifier))
+    .made_by(Recipe::CompareArray(Symbol(operator), quantifier == Quantifier::Any))
 }
 
 /// Compares every row with the items of one list, an item after the other: a pattern is compiled once.

@@ -1,6 +1,6 @@
 //! Casts by PostgreSQL's rules as a function, and the function that only says of which SQL type its argument is.
 
-use crate::Function;
+use super::Function;
 use crate::recipe::{Recipe, Style, Type};
 use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Date32Type, FieldRef, TimestampMicrosecondType};

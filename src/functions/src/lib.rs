@@ -48,6 +48,7 @@ mod overlaps;
 mod pattern;
 pub mod pgvector;
 mod pieces;
+mod portable;
 mod real_sum;
 mod recipe;
 mod records;
@@ -85,8 +86,8 @@ pub use nested_arrays::{array_of_arrays, matching_arrays};
 pub use numeric_math::numeric_division;
 pub use ordering::{extreme, frame_key, has_key, has_several_forms, is_key, key, one_zero};
 pub use pattern::{like_escape, similar_to_escape};
+pub use portable::{PortableAggregate, PortableFunction};
 pub use real_sum::real_sum;
-pub use recipe::{PortableAggregate, PortableFunction};
 pub use records::{
     FIELD_CALL, ROW_CALL, ROWS_CALL, RowForm, named as record_function, planned_row, row_form, row_is_null,
     row_values, settled_row,

@@ -178,7 +178,12 @@ impl Reader<'_> {
             ));
         }
         if self.word("role") {
-            let name = if self.word("none") { None } else { self.values("role")? };
+            let is_assigned = self.symbol('=') || self.word("to");
+            let name = if self.word("none") || (is_assigned && self.word("default")) {
+                None
+            } else {
+                self.values("role")?
+            };
             return Ok(SessionCommand::SetRole { name, scope });
         }
         if self.words(&["session", "authorization"]) {
