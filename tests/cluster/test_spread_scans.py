@@ -109,6 +109,16 @@ def test_a_spread_query_gives_the_same_rows(session: psycopg.Connection, query: 
     assert session.execute(query).fetchall() == on_one_node(session, query)
 
 
+def test_rows_of_different_shards_are_told_apart(session: psycopg.Connection) -> None:
+    """The first rows of all shards have the same row ids, and each query node has several shards."""
+    with session.transaction(force_rollback=True):
+        session.execute("UPDATE returns SET sale = sale / 100")
+        query = "SELECT count(*), count(DISTINCT id), sum(id) FROM returns JOIN sales ON id = sale"
+        explained = plan(session, query)
+        assert "query node" in explained and "join keys=id" in explained, explained
+        assert session.execute(query).fetchall() == [(2990, 299, 10 * sum(range(300)))]
+
+
 def test_small_and_unportable_queries_stay_on_the_gateway(session: psycopg.Connection) -> None:
     assert [query for query in ON_THE_GATEWAY if "Spread" in plan(session, query)] == []
     session.execute("RESET quiver.spread_scans")

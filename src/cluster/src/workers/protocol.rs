@@ -69,7 +69,8 @@ pub(crate) enum SearchReply {
 pub(super) struct ScanRequest {
     /// The table as the catalog stores it, in JSON.
     pub(super) table: String,
-    pub(super) segments: Vec<ScanSegment>,
+    /// The segments by shard: rows of different shards can have the same id, so they never share a snapshot.
+    pub(super) shards: Vec<Vec<ScanSegment>>,
     pub(super) fragment_bytes: usize,
     /// The statement's memory quotas: the holder and the bytes of each.
     pub(super) quotas: Vec<(String, usize)>,

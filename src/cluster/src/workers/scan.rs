@@ -51,6 +51,7 @@ pub struct SpreadScan {
 struct Task {
     /// A position among the query nodes.
     owner: usize,
+    /// In the order of their shards.
     segments: Vec<Segment>,
 }
 
@@ -237,9 +238,10 @@ impl SpreadScan {
         table.indexes.retain(|index| index.is_plain());
         let table = serde_json::to_string(&table)
             .map_err(|cause| Error::internal(format!("a scan's table: {cause}")))?;
-        let segments =
-            self.tasks[task].segments.iter().map(|it| self.snapshots[it.shard].scan_segment(it.part));
-        Ok(ScanRequest { table, segments: segments.collect::<Result<_>>()?, fragment_bytes, quotas })
+        let described = |it: &Segment| self.snapshots[it.shard].scan_segment(it.part);
+        let shards = self.tasks[task].segments.chunk_by(|a, b| a.shard == b.shard);
+        let shards = shards.map(|shard| shard.iter().map(described).collect()).collect::<Result<_>>()?;
+        Ok(ScanRequest { table, shards, fragment_bytes, quotas })
     }
 }
 

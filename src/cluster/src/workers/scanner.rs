@@ -133,16 +133,16 @@ impl Scanner {
             .map_err(|cause| Error::internal(format!("a scan's table cannot be read: {cause}")))?;
         let (table, segments) = (Arc::new(table), self.segments.clone());
         let memory = self.within(request.quotas);
-        let (snapshot, cached) = blocking(move || segments.snapshot(request.segments)).await?;
-        let input =
-            FragmentInput { layout: self.layouts.of(&table), table, snapshots: vec![snapshot], cancel };
+        let open = move || request.shards.into_iter().map(|shard| segments.snapshot(shard)).collect();
+        let (snapshots, cached): (Vec<_>, Vec<usize>) = blocking(open).await?;
+        let input = FragmentInput { layout: self.layouts.of(&table), table, snapshots, cancel };
         let mut batches = self.runner.run(fragment, input, &memory)?;
         loop {
             let reply = match tokio::time::timeout(NEWS_EVERY, batches.try_next()).await {
                 Err(_) => ScanReply::Working,
                 Ok(batch) => match batch? {
                     Some(batch) => ScanReply::Batch(Blob(batch)),
-                    None => return Ok(cached),
+                    None => return Ok(cached.iter().sum()),
                 },
             };
             write(to, &reply).await?;

@@ -108,7 +108,7 @@ impl SegmentCache {
         }))
     }
 
-    /// Returns a snapshot of the visible rows of some segments, and how many of the segments were open already. Blocks.
+    /// Returns a snapshot of the visible rows of some segments of one shard, and how many of the segments were open already. Blocks.
     pub fn snapshot(&self, requested: Vec<ScanSegment>) -> Result<(Arc<Snapshot>, usize)> {
         let (mut segments, mut cached) = (Vec::with_capacity(requested.len()), 0);
         for ScanSegment { meta, visible } in requested {

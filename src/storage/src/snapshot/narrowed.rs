@@ -14,7 +14,8 @@ impl Snapshot {
         Snapshot::of(Timestamp::ZERO, parts, Default::default(), Default::default())
     }
 
-    /// Segments of which exactly the given rows are visible.
+    /// Segments of which exactly the given rows are visible. Row ids are unique only within a shard, so a snapshot of several shards' segments
+    /// serves for nothing but to fetch rows by their locators.
     pub(crate) fn of_segments(segments: Vec<(Sealed, Alive)>) -> Snapshot {
         let (parts, alive) =
             segments.into_iter().map(|(sealed, rows)| (Part::Segment(sealed), known(rows))).unzip();
