@@ -16,6 +16,7 @@ use crate::optimistic::{NoSlowAttempts, SearchesNeedNoAttempt};
 use crate::planning::Asks;
 use crate::query_planner::EngineQueryPlanner;
 use crate::recursion::Recursions;
+use crate::row_by_row::EffectsRowByRow;
 use crate::stable::without_stable_calls;
 use crate::topk::{FirstBeforeRanks, SearchBeforeJoin, VectorTopK};
 use crate::volatile::SortsBeforeVolatile;
@@ -69,6 +70,7 @@ impl Engine {
         rules.push(Arc::new(JoinsByIndex));
         rules.push(Arc::new(NoSlowAttempts));
         rules.push(Arc::new(AggregatesForEachGroup));
+        rules.push(Arc::new(EffectsRowByRow));
         rules.push(Arc::new(cancel::Stops));
         let mut template = SessionStateBuilder::new()
             .with_config(config())

@@ -294,6 +294,30 @@ fn places<T>(
     (0..args.rows()).map(row).collect()
 }
 
+/// `array_remove`: the arrays without the items that are not distinct from a value, which may be NULL.
+fn remove(args: &Args<'_>) -> Result<ArrayRef> {
+    let Some(list) = list(args, 0)? else { return Ok(args.array(0).clone()) };
+    if matches!(item_type(args.ty(0)), SqlType::Array(_)) {
+        let message = "removing elements from multidimensional arrays is not supported";
+        return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    let (mut kept, mut lengths) = (Vec::new(), Vec::with_capacity(args.rows()));
+    for (row, found) in places(args, |places| Ok(places.collect::<Vec<i32>>()))?.into_iter().enumerate() {
+        let (start, before) = (list.value_offsets()[row], kept.len());
+        if let Some(found) = found {
+            kept.extend(
+                (0..list.value_length(row))
+                    .filter(|at| found.binary_search(&(at + 1)).is_err())
+                    .map(|at| start + at),
+            );
+        }
+        lengths.push(kept.len() - before);
+    }
+    let items = take(list.values(), &Int32Array::from(kept), None)?;
+    let (field, _, _, nulls) = list.into_parts();
+    Ok(Arc::new(ListArray::try_new(field, arrow::buffer::OffsetBuffer::from_lengths(lengths), items, nulls)?))
+}
+
 /// `array[n]`.
 fn subscript(args: &Args<'_>) -> Result<ArrayRef> {
     let item = item_type(args.ty(0));
@@ -384,6 +408,7 @@ pub(super) fn functions() -> Vec<Function> {
         Function::new("array_ndims", Volatility::Immutable, SqlType::Int4, |args| {
             integers(args, |_, dimensions| i64::try_from(dimensions.len()).ok().filter(|count| *count > 0))
         }),
+        Function::typed("array_remove", Volatility::Immutable, |types| Ok(types[0].clone()), remove),
         Function::new("array_dims", Volatility::Immutable, SqlType::Text, array_dims),
         Function::new("array_position", Volatility::Immutable, SqlType::Int4, |args| {
             let found = places(args, |places| Ok(places.next()))?;

@@ -12,6 +12,11 @@ pub(super) fn functions() -> Vec<Function> {
         Function::new(name, Volatility::Immutable, ty, body)
     };
     vec![
+        function("bytea_bit_count", SqlType::Int8, |args| {
+            let ones = |bytes: &[u8]| bytes.iter().map(|byte| i64::from(byte.count_ones())).sum::<i64>();
+            let values = args.array(0).as_binary::<i32>().iter();
+            Ok(Arc::new(values.map(|bytes| bytes.map(ones)).collect::<arrow::array::Int64Array>()))
+        }),
         function("bytea_substr", SqlType::Bytea, substring),
         function("bytea_btrim", SqlType::Bytea, |args| trimmed(args, true, true)),
         function("bytea_ltrim", SqlType::Bytea, |args| trimmed(args, true, false)),

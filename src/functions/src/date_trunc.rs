@@ -2,7 +2,7 @@
 
 use super::Args;
 use super::dates::{HOUR_US, of_local, unit};
-use super::zones::{Zone, timestamp_out_of_range};
+use super::zones::{instant_in, local_in, timestamp_out_of_range, zone_named};
 use arrow::array::*;
 use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType};
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -32,24 +32,24 @@ pub(super) fn binned(args: &Args<'_>) -> Result<ArrayRef> {
 }
 
 fn bin(stride: IntervalMonthDayNano, source_us: i64, origin_us: i64) -> Result<i64> {
+    let out_of_range =
+        |what: &str| Error::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("{what} out of range"));
+    if !is_instant(source_us) {
+        return Ok(source_us);
+    }
+    if !is_instant(origin_us) {
+        return Err(out_of_range("origin"));
+    }
     if stride.months != 0 {
         let message = "timestamps cannot be binned into intervals containing months or years";
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    let out_of_range =
-        |what: &str| Error::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("{what} out of range"));
     let stride_us = i64::from(stride.days).checked_mul(DAY_US);
     let stride_us = stride_us.and_then(|us| us.checked_add(stride.nanoseconds / 1_000));
     let stride_us = stride_us.ok_or_else(|| out_of_range("interval"))?;
     if stride_us <= 0 {
         let message = "stride must be greater than zero";
         return Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, message));
-    }
-    if !is_instant(origin_us) {
-        return Err(out_of_range("origin"));
-    }
-    if !is_instant(source_us) {
-        return Ok(source_us);
     }
     let since = source_us.checked_sub(origin_us).ok_or_else(|| out_of_range("interval"))?;
     let whole = since.checked_sub(since.rem_euclid(stride_us));
@@ -97,11 +97,11 @@ pub(super) fn truncated(args: &Args<'_>, style: &CastStyle) -> Result<ArrayRef> 
             true => truncated_local(unit, values.value(row))?,
             false => {
                 let zone = match &zones {
-                    Some(zones) => Zone::by_name(zones.value(row))?,
-                    None => Zone::Named(style.input.time_zone),
+                    Some(zones) => zone_named(zones.value(row))?,
+                    None => style.input.time_zone,
                 };
-                let local = zone.local_us(values.value(row)).ok_or_else(timestamp_out_of_range)?;
-                zone.instant_us(truncated_local(unit, local)?).ok_or_else(timestamp_out_of_range)?
+                let local = local_in(zone, values.value(row)).ok_or_else(timestamp_out_of_range)?;
+                instant_in(zone, truncated_local(unit, local)?).ok_or_else(timestamp_out_of_range)?
             }
         });
     }
@@ -159,6 +159,11 @@ fn truncated_interval(name: &str, it: IntervalMonthDayNano) -> Result<IntervalMo
         "decade" => months(120),
         "century" => months(1_200),
         "millennium" => months(12_000),
+        _ if name == "week" => {
+            let error =
+                Error::new(SqlState::FEATURE_NOT_SUPPORTED, "unit \"week\" not supported for type interval");
+            return Err(error.with_detail("Months usually have fractional weeks."));
+        }
         _ => return Err(not_recognized(name, "interval")),
     })
 }

@@ -5,10 +5,10 @@ use super::{Args, Function};
 use crate::recipe::{Recipe, Type, ZoneName};
 use arrow::array::*;
 use arrow::datatypes::*;
-use chrono_tz::Tz;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, Volatility};
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_types::calendar::Zone;
 use quiver_types::calendar::{
     DAY_US, POSTGRES_EPOCH_DAYS, civil_from_days, days_from_civil, days_in_month, is_day, is_instant,
     offset_at_s,
@@ -69,7 +69,7 @@ fn of_day(days: i64) -> Parts {
 }
 
 /// The parts of every row; `zone` is where a timestamptz is looked at.
-fn parts(args: &Args<'_>, index: usize, zone: Tz) -> Result<Vec<Option<Parts>>> {
+fn parts(args: &Args<'_>, index: usize, zone: Zone) -> Result<Vec<Option<Parts>>> {
     let each = |array: &ArrayRef, part: &dyn Fn(usize) -> Parts| {
         (0..array.len()).map(|row| array.is_valid(row).then(|| part(row))).collect()
     };
@@ -261,7 +261,7 @@ pub(super) fn iso_week(days: i64) -> (i64, i64) {
 }
 
 /// `extract(field FROM source)` with a field that is known: its scale is the result's.
-pub fn extract(name: &str, zone: Tz) -> Function {
+pub fn extract(name: &str, zone: Zone) -> Function {
     let scale: i8 = match unit(name) {
         "second" | "epoch" => 6,
         "milliseconds" => 3,

@@ -126,7 +126,7 @@ fn character(code: i64) -> Result<String> {
         return refused("null character not permitted".to_owned());
     }
     if code < 0 {
-        return refused("character number must be positive".to_owned());
+        return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, "character number must be positive"));
     }
     match u32::try_from(code).ok().and_then(char::from_u32) {
         Some(character) => Ok(character.to_string()),

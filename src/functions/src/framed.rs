@@ -1,7 +1,6 @@
 //! Window functions over frames of RANGE with offsets, by PostgreSQL's arithmetic of every type, and over frames whose offsets are
 //! computed. A partition is computed at once: its rows come sorted, with their sort key and the offsets beside the arguments.
 
-use super::Function;
 use super::ordering::length;
 use super::relabelled;
 use super::series::later;
@@ -11,7 +10,6 @@ use arrow::datatypes::{
     Decimal256Type, FieldRef, Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, Schema,
     Time64MicrosecondType, TimestampMicrosecondType, i256,
 };
-use chrono_tz::Tz;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::function::{AccumulatorArgs, PartitionEvaluatorArgs, WindowUDFFieldArgs};
@@ -22,14 +20,12 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_types::calendar::Zone;
 use quiver_types::to_datafusion;
 use quiver_types::{CastContext, CastStyle, cast_array};
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
-
-/// The sort key that carries a frame: `quiver_frame('ROWS', 'PRECEDING', 1, 'CURRENT ROW', NULL)`.
-pub const FRAME_CALL: &str = "quiver_frame";
 
 /// Where a frame begins or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -57,14 +53,7 @@ pub struct Frame {
     /// Where rows without a sort key are.
     pub nulls_first: bool,
     /// Whose calendar intervals are added by.
-    pub zone: Tz,
-}
-
-/// What carries a frame through the planner.
-pub fn frame_mark() -> Function {
-    Function::new(FRAME_CALL, Volatility::Immutable, SqlType::Bool, |_| {
-        Err(Error::internal("the frame of a window was not taken"))
-    })
+    pub zone: Zone,
 }
 
 /// A window function over a frame; `None` of one that is the same over any.
@@ -357,7 +346,7 @@ fn by_intervals(
         }
         ty => {
             let to = if *ty == SqlType::Timestamptz(None) { ty.clone() } else { SqlType::Timestamp(None) };
-            let zone = if *ty == SqlType::Timestamptz(None) { frame.zone } else { Tz::UTC };
+            let zone = if *ty == SqlType::Timestamptz(None) { frame.zone } else { Zone::UTC };
             let keys = cast_array(key, ty, &to, CastContext::Explicit, &CastStyle::utc())?;
             let keys = keys.as_primitive::<TimestampMicrosecondType>().iter().collect();
             by_keys(frame, keys, |key: i64, at, up, _| {

@@ -12,7 +12,6 @@ mod date_parse;
 mod date_trunc;
 mod dates;
 mod decimals;
-mod deferred;
 mod degrees;
 mod digits;
 mod each_group;
@@ -33,6 +32,7 @@ mod json_contains;
 mod json_edit;
 mod json_key;
 mod json_text;
+mod labelled;
 mod lists;
 mod make_dates;
 mod math;
@@ -70,28 +70,22 @@ pub use bit_aggregate::bit_aggregate;
 pub use cast::{LABEL, PgCast, beyond_timestamps, first_instant, is_time, label};
 pub use collect::{aggregate, array_agg, bytes_collected, is_collected, on_lines};
 pub use dates::{extract, finite};
-pub use deferred::{
-    deferred, deferred_aggregate, deferred_as, labelled_aggregate, settled, settled_aggregate,
-};
 pub use each_group::{for_each_group, for_one_group};
 pub use each_item::each_item;
 pub use empty_array::array_of_nothing;
-pub use framed::{Edge, FRAME_CALL, Frame, frame_mark, framed};
+pub use framed::{Edge, Frame, framed};
 pub use identifiers::quote_ident;
 pub use interval_extreme::interval_extreme_aggregate;
 pub use json::json_operator;
+pub use labelled::labelled_aggregate;
 pub use math::{date_math, int_math};
-pub use misc::EVERY_DIGIT;
 pub use nested_arrays::{array_of_arrays, matching_arrays};
 pub use numeric_math::numeric_division;
 pub use ordering::{extreme, frame_key, has_key, has_several_forms, is_key, key, one_zero};
 pub use pattern::{like_escape, similar_to_escape};
 pub use portable::{PortableAggregate, PortableFunction};
 pub use real_sum::real_sum;
-pub use records::{
-    FIELD_CALL, ROW_CALL, ROWS_CALL, RowForm, named as record_function, planned_row, row_form, row_is_null,
-    row_values, settled_row,
-};
+pub use records::{make_row, row_field, row_is_null, row_values};
 pub use regex::{check_pattern, plain_pattern, regex_operator};
 pub use sliding::windowed;
 pub use steady::steady;
@@ -417,7 +411,6 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             encodings::functions(),
             enums::functions(),
             exact::functions(),
-            vec![frame_mark()],
             intervals::functions(),
             json::functions(),
             lists::functions(),

@@ -43,7 +43,7 @@ pub(super) fn functions() -> Vec<Function> {
     ];
     for (prefix, ty) in [("json", SqlType::Json), ("jsonb", SqlType::Jsonb)] {
         let mut add = |name: &str, item: SqlType, take: Take| {
-            let body = move |args: &Args<'_>| documents(args, take);
+            let body = move |args: &Args<'_>| documents(args, prefix == "jsonb", take);
             let name = format!("{prefix}_{name}_list");
             list.push(Function::new(&name, Volatility::Immutable, array(item), body));
         };
@@ -116,10 +116,10 @@ fn options(args: &Args<'_>, part: fn(&str) -> Option<String>) -> Result<ArrayRef
     Ok(Arc::new(out.finish()))
 }
 
-fn documents(args: &Args<'_>, take: Take) -> Result<ArrayRef> {
+fn documents(args: &Args<'_>, is_jsonb: bool, take: Take) -> Result<ArrayRef> {
     let documents = args.text(0)?;
     // A literal has no type yet: its text is not a jsonb's.
-    let untyped = matches!(args.ty(0), SqlType::Unknown | SqlType::Text);
+    let untyped = is_jsonb && matches!(args.ty(0), SqlType::Unknown | SqlType::Text);
     let mut out = texts();
     for document in &documents {
         if let Some(text) = document {

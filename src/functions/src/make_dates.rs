@@ -1,14 +1,14 @@
 //! make_date, make_time, make_timestamp, make_timestamptz and make_interval: dates and times put together from their parts.
 
+use super::Args;
 use super::Function;
 use super::SessionContext;
 use super::dates::{HOUR_US, out_of_range};
-use super::{Args, time};
 use arrow::array::*;
 use arrow::datatypes::IntervalMonthDayNano;
-use chrono_tz::Tz;
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_types::calendar::Zone;
 use quiver_types::calendar::{DAY_US, days_from_civil, days_in_month, instant_of_local_us};
 use std::sync::Arc;
 
@@ -53,10 +53,10 @@ fn in_zone(local_us: i64, name: &str) -> Result<i64> {
         return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
             .with_hint("Numeric time zones must have \"-\" or \"+\" as first character."));
     }
-    let zone = |zone: Tz| instant_of_local_us(zone, local_us);
+    let zone = |zone: Zone| instant_of_local_us(zone, local_us);
     match offset_s(name) {
         Some(offset) => Ok(local_us - offset * 1_000_000),
-        None => time::zone(name).map(zone),
+        None => super::zones::zone_named(name).map(zone),
     }
 }
 

@@ -27,13 +27,6 @@ pub(super) fn functions() -> Vec<Function> {
         width_bucket(),
         Function::new("width_bucket_text", Volatility::Immutable, SqlType::Int4, width_bucket_text),
         array_fill(),
-        // A time of a type that keeps all digits of its seconds, where a cast would change nothing.
-        Function::typed(
-            EVERY_DIGIT,
-            Volatility::Immutable,
-            |types| Ok(types[0].clone()),
-            |args| Ok(args.array(0).clone()),
-        ),
         trim_array(),
         Function::new("encode", Volatility::Immutable, SqlType::Text, encode),
         Function::new("decode", Volatility::Immutable, SqlType::Bytea, decode),
@@ -50,7 +43,7 @@ fn sign() -> Function {
     };
     Function::typed("sign", Volatility::Immutable, returns, move |args| {
         let signs = args.float8(0)?.unary::<_, arrow::datatypes::Float64Type>(|value| {
-            if value == 0.0 || value.is_nan() { value } else { value.signum() }
+            if value == 0.0 || value.is_nan() { 0.0 } else { value.signum() }
         });
         let signs: ArrayRef = Arc::new(signs);
         Ok(match returns(args.types)? {
@@ -101,6 +94,9 @@ fn width_bucket() -> Function {
             if value.is_nan() || low.is_nan() || high.is_nan() {
                 return Err(invalid("operand, lower bound, and upper bound cannot be NaN"));
             }
+            if low.is_infinite() || high.is_infinite() {
+                return Err(invalid("lower and upper bounds must be finite"));
+            }
             #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation)] // counts are small
             let bucket = match (low < high, value) {
                 (true, value) if value < low => 0,
@@ -142,9 +138,6 @@ fn width_bucket_text(args: &Args<'_>) -> Result<ArrayRef> {
     };
     Ok(Arc::new((0..args.rows()).map(bucket).collect::<Result<Int32Array>>()?))
 }
-
-/// The function that takes from a time how many digits its type keeps.
-pub const EVERY_DIGIT: &str = "every_digit";
 
 /// `array_fill(value, ARRAY[n])`.
 fn array_fill() -> Function {
@@ -227,7 +220,8 @@ fn trim_array() -> Function {
             let (mut indices, mut counts) = (Vec::new(), Vec::new());
             for row in 0..args.rows() {
                 let length = i64::from(list.value_length(row));
-                let drop = if dropped.is_valid(row) { dropped.value(row) } else { length };
+                let drop =
+                    if dropped.is_valid(row) && list.is_valid(row) { dropped.value(row) } else { length };
                 if !(0..=length).contains(&drop) {
                     let message = format!("number of elements to trim must be between 0 and {length}");
                     return Err(Error::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));

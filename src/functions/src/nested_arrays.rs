@@ -1,7 +1,7 @@
 //! Arrays made of arrays: all of them have the same dimensions, as those of PostgreSQL must.
 
 use super::Function;
-use super::deferred::reversed;
+use super::labelled::reversed;
 use arrow::array::{Array, ArrayRef, AsArray, ListArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, FieldRef};

@@ -387,7 +387,7 @@ impl<'a> Writer<'a> {
     }
 
     fn put_ordinal(&mut self, upper: bool) {
-        if self.negative || !self.fraction.is_empty() {
+        if self.negative || !self.fraction.is_empty() || self.out.contains('.') {
             return;
         }
         let digits: String = self.whole.iter().copied().map(char::from).collect();

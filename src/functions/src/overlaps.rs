@@ -5,10 +5,10 @@ use super::series::later;
 use super::{Args, Function};
 use arrow::array::{AsArray, BooleanArray};
 use arrow::datatypes::{IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType};
-use chrono_tz::Tz;
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::calendar::DAY_US;
+use quiver_types::calendar::Zone;
 use std::sync::Arc;
 
 pub(super) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
@@ -33,12 +33,12 @@ fn moments(args: &Args<'_>, index: usize) -> Result<Vec<Option<i64>>> {
     Ok(times.as_primitive::<TimestampMicrosecondType>().iter().collect())
 }
 
-fn ends(args: &Args<'_>, index: usize, starts: &[Option<i64>], zone: Tz) -> Result<Vec<Option<i64>>> {
+fn ends(args: &Args<'_>, index: usize, starts: &[Option<i64>], zone: Zone) -> Result<Vec<Option<i64>>> {
     if *args.ty(index) != SqlType::Interval(None) {
         return moments(args, index);
     }
     let steps = args.array(index).as_primitive::<IntervalMonthDayNanoType>();
-    let zone = if *args.ty(index - 1) == SqlType::Timestamptz(None) { zone } else { Tz::UTC };
+    let zone = if *args.ty(index - 1) == SqlType::Timestamptz(None) { zone } else { Zone::UTC };
     let is_time = *args.ty(index - 1) == SqlType::Time(None);
     let end = |(start, step): (&Option<i64>, _)| match (start, step) {
         (Some(start), Some(step)) if is_time => {

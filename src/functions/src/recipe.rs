@@ -1,7 +1,7 @@
 //! How a function was made. Most functions here are closures; a recipe names the constructor and its arguments, for [`crate::PortableFunction`].
 
-use chrono_tz::Tz;
 use quiver_base::SqlType;
+use quiver_types::calendar::Zone;
 use quiver_types::decode::{DateOrder, InputStyle};
 use quiver_types::encode::OutputStyle;
 use quiver_types::{CastStyle, Clock};
@@ -78,7 +78,7 @@ impl<'de> Deserialize<'de> for Symbol {
 
 /// A time zone, serialised by its name.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ZoneName(pub(crate) Tz);
+pub(crate) struct ZoneName(pub(crate) Zone);
 
 impl Serialize for ZoneName {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -88,7 +88,8 @@ impl Serialize for ZoneName {
 
 impl<'de> Deserialize<'de> for ZoneName {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ZoneName, D::Error> {
-        String::deserialize(deserializer)?.parse().map(ZoneName).map_err(D::Error::custom)
+        let name = String::deserialize(deserializer)?;
+        Zone::named(&name).map(ZoneName).ok_or_else(|| D::Error::custom(format!("no time zone {name}")))
     }
 }
 

@@ -1,15 +1,15 @@
 //! generate_series as a list: of integers, numerics and points in time.
 
 use super::SessionContext;
-use super::zones::Zone;
+use super::zones::zone_named;
 use super::{Args, Function};
 use arrow::array::*;
 use arrow::datatypes::{
     Decimal256Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType, i256,
 };
-use chrono_tz::Tz;
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, InterruptPace, Result, SqlState, SqlType};
+use quiver_types::calendar::Zone;
 use quiver_types::calendar::{
     DAY_US, FIRST_DAY, civil_from_days, days_from_civil, days_in_month, instant_of_local_us, is_instant,
     offset_at_s,
@@ -161,7 +161,7 @@ fn times(args: &Args<'_>, item: &SqlType, style: &CastStyle) -> Result<ArrayRef>
     let (start, stop) =
         (start.as_primitive::<TimestampMicrosecondType>(), stop.as_primitive::<TimestampMicrosecondType>());
     let step = step.as_primitive::<IntervalMonthDayNanoType>();
-    let own = if *item == SqlType::Timestamptz(None) { style.input.time_zone } else { Tz::UTC };
+    let own = if *item == SqlType::Timestamptz(None) { style.input.time_zone } else { Zone::UTC };
     let names = if args.count() > 3 { Some(args.text(3)?) } else { None };
     let mut items = Items::<i64>::new(args.rows());
     for row in 0..args.rows() {
@@ -170,7 +170,7 @@ fn times(args: &Args<'_>, item: &SqlType, style: &CastStyle) -> Result<ArrayRef>
             items.counts.push(0);
             continue;
         }
-        let zone = names.as_ref().map_or(Ok(Zone::Named(own)), |names| Zone::by_name(names.value(row)))?;
+        let zone = names.as_ref().map_or(Ok(own), |names| zone_named(names.value(row)))?;
         let step = step.value(row);
         let length = i128::from(step.months) * 30 * i128::from(DAY_US)
             + i128::from(step.days) * i128::from(DAY_US)
@@ -180,7 +180,7 @@ fn times(args: &Args<'_>, item: &SqlType, style: &CastStyle) -> Result<ArrayRef>
         }
         items.push_row(start.value(row), stop.value(row), length > 0, |at| {
             let out_of_range = || Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range");
-            zone.later(at, step).map(Some).ok_or_else(out_of_range)
+            later(at, step, zone).map(Some).ok_or_else(out_of_range)
         })?;
     }
     let values = PrimitiveArray::<TimestampMicrosecondType>::from(items.values);
@@ -188,7 +188,7 @@ fn times(args: &Args<'_>, item: &SqlType, style: &CastStyle) -> Result<ArrayRef>
 }
 
 /// A point in time an interval later: months and days by the zone's calendar, the rest as it passes.
-pub(super) fn later(at_us: i64, step: IntervalMonthDayNano, zone: Tz) -> Option<i64> {
+pub(super) fn later(at_us: i64, step: IntervalMonthDayNano, zone: Zone) -> Option<i64> {
     if !is_instant(at_us) {
         return Some(at_us);
     }

@@ -6,7 +6,6 @@ use arrow::array::{
     Array, ArrayRef, AsArray, Date32Array, IntervalMonthDayNanoBuilder, TimestampMicrosecondArray,
 };
 use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType};
-use chrono_tz::Tz;
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::{CastContext, cast_array};
@@ -71,14 +70,6 @@ pub(super) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
     list.push(scaled("interval_mul", |part, factor| part * factor));
     list.push(scaled("interval_div", |part, factor| part / factor));
     list
-}
-
-/// A time zone by name.
-pub(super) fn zone(name: &str) -> Result<Tz> {
-    let found = chrono_tz::TZ_VARIANTS.iter().find(|zone| zone.name().eq_ignore_ascii_case(name));
-    found.copied().ok_or_else(|| {
-        Error::new(SqlState::INVALID_PARAMETER_VALUE, format!("time zone \"{name}\" not recognized"))
-    })
 }
 
 /// An interval times or divided by a number; fractions of months become days, of days time.

@@ -4,10 +4,9 @@ use super::dates::{iso_week, of_local};
 use super::{Args, Function};
 use arrow::array::{Array, ArrayRef, AsArray, StringBuilder};
 use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType};
-use chrono::{DateTime, TimeZone};
-use chrono_tz::{OffsetName, Tz};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_types::calendar::Zone;
 use quiver_types::calendar::{DAY_US, days_from_civil, is_instant, offset_at_s};
 use std::fmt::Write;
 use std::sync::Arc;
@@ -38,11 +37,11 @@ const DAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday",
 const ROMAN: [&str; 12] = ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
 
 /// The function; `zone` is where timestamptz is shown.
-pub(super) fn function(zone: Tz) -> Function {
+pub(super) fn function(zone: Zone) -> Function {
     Function::new("to_char", Volatility::Stable, SqlType::Text, move |args| to_char(args, zone))
 }
 
-fn to_char(args: &Args<'_>, zone: Tz) -> Result<ArrayRef> {
+fn to_char(args: &Args<'_>, zone: Zone) -> Result<ArrayRef> {
     match args.ty(0) {
         SqlType::Timestamptz(_) => rows(args, &SqlType::Timestamptz(None), |us| Moment::zoned(us, zone)),
         SqlType::Timestamp(_) | SqlType::Date => rows(args, &SqlType::Timestamp(None), Moment::local),
@@ -110,11 +109,9 @@ impl Moment {
         Moment { days, day_of_year: days - first + 1, ..moment }.at(local_us.rem_euclid(DAY_US))
     }
 
-    fn zoned(instant_us: i64, zone: Tz) -> Moment {
+    fn zoned(instant_us: i64, zone: Zone) -> Moment {
         let offset_s = offset_at_s(zone, instant_us);
-        let name = DateTime::from_timestamp_micros(instant_us).and_then(|instant| {
-            zone.offset_from_utc_datetime(&instant.naive_utc()).abbreviation().map(str::to_owned)
-        });
+        let name = zone.abbreviation_at(instant_us);
         let local = Moment::local(instant_us + i64::from(offset_s) * 1_000_000);
         Moment { zone: Some((name.unwrap_or_default(), offset_s)), ..local }
     }
@@ -240,6 +237,8 @@ impl Moment {
             "MON" => (name(&MONTHS, self.month - 1).chars().take(3).collect(), 0),
             "DAY" => (name(&DAYS, (self.days + 4).rem_euclid(7)).to_owned(), 9),
             "DY" => (name(&DAYS, (self.days + 4).rem_euclid(7)).chars().take(3).collect(), 0),
+            // The months of a negative interval count back from December.
+            "RM" if self.month < 0 => (name(&ROMAN, 12 + self.month).to_owned(), 4),
             "RM" => (name(&ROMAN, self.month - 1).to_owned(), 4),
             "AM" | "PM" => (if afternoon { "PM" } else { "AM" }.to_owned(), 0),
             "A.M." | "P.M." => (if afternoon { "P.M." } else { "A.M." }.to_owned(), 0),

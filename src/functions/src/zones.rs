@@ -2,16 +2,16 @@
 
 use super::SessionContext;
 use super::series::later;
-use super::time::{out_of_range, zone};
+use super::time::out_of_range;
 use super::{Args, Function};
 use crate::recipe::{Recipe, Symbol, Type, ZoneName};
 use arrow::array::{Array, ArrayRef, AsArray, TimestampMicrosecondArray};
 use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType};
-use chrono_tz::Tz;
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_types::calendar::Zone;
 use quiver_types::calendar::{instant_of_local_us, is_instant, offset_at_s, posix_offset_s};
-use quiver_types::decode::abbreviated_offset_s;
+use quiver_types::decode::zone_by_name;
 use quiver_types::{CastContext, cast_array};
 use std::sync::Arc;
 
@@ -19,51 +19,28 @@ pub(super) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
     vec![at_time_zone(context), moved("date_add", 1, context), moved("date_subtract", -1, context)]
 }
 
-/// Where a time is looked at.
-#[derive(Clone, Copy)]
-pub(super) enum Zone {
-    Named(Tz),
-    /// Seconds east of Greenwich.
-    Fixed(i64),
+/// A zone by an abbreviation, its name, or an offset as POSIX has it: to the west. 22023 if there is none.
+pub(super) fn zone_named(name: &str) -> Result<Zone> {
+    let posix = || Some(Zone::Fixed(-i32::try_from(posix_offset_s(name)?).ok()?));
+    posix().or_else(|| zone_by_name(name)).ok_or_else(|| {
+        Error::new(SqlState::INVALID_PARAMETER_VALUE, format!("time zone \"{name}\" not recognized"))
+    })
 }
 
-impl Zone {
-    /// By an abbreviation, its name, or an offset as POSIX has it: to the west.
-    pub(super) fn by_name(name: &str) -> Result<Zone> {
-        if let Some(east_s) = abbreviated_offset_s(name) {
-            return Ok(Zone::Fixed(east_s));
-        }
-        match posix_offset_s(name) {
-            Some(west_s) => Ok(Zone::Fixed(-west_s)),
-            None => zone(name).map(Zone::Named),
-        }
+/// The instant of a wall-clock time. Infinity stays.
+pub(super) fn instant_in(zone: Zone, local_us: i64) -> Option<i64> {
+    match zone {
+        _ if !is_instant(local_us) => Some(local_us),
+        Zone::Fixed(east_s) => local_us.checked_sub(i64::from(east_s) * 1_000_000),
+        Zone::Named(_) => Some(instant_of_local_us(zone, local_us)),
     }
+}
 
-    pub(super) fn instant_us(self, local_us: i64) -> Option<i64> {
-        match self {
-            _ if !is_instant(local_us) => Some(local_us),
-            Zone::Named(zone) => Some(instant_of_local_us(zone, local_us)),
-            Zone::Fixed(east_s) => local_us.checked_sub(east_s * 1_000_000),
-        }
-    }
-
-    /// An interval later, by the zone's calendar.
-    pub(super) fn later(self, instant_us: i64, step: IntervalMonthDayNano) -> Option<i64> {
-        match self {
-            Zone::Named(zone) => later(instant_us, step, zone),
-            Zone::Fixed(_) => self.instant_us(later(self.local_us(instant_us)?, step, Tz::UTC)?),
-        }
-    }
-
-    pub(super) fn local_us(self, instant_us: i64) -> Option<i64> {
-        if !is_instant(instant_us) {
-            return Some(instant_us);
-        }
-        let east_s = match self {
-            Zone::Named(zone) => i64::from(offset_at_s(zone, instant_us)),
-            Zone::Fixed(east_s) => east_s,
-        };
-        instant_us.checked_add(east_s * 1_000_000)
+/// The wall-clock time of an instant. Infinity stays.
+pub(super) fn local_in(zone: Zone, instant_us: i64) -> Option<i64> {
+    match is_instant(instant_us) {
+        true => instant_us.checked_add(i64::from(offset_at_s(zone, instant_us)) * 1_000_000),
+        false => Some(instant_us),
     }
 }
 
@@ -73,7 +50,7 @@ fn by_interval(offset: IntervalMonthDayNano) -> Result<Zone> {
         let message = "interval time zone must not include months or days";
         return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
-    Ok(Zone::Fixed(offset.nanoseconds / 1_000_000_000))
+    i32::try_from(offset.nanoseconds / 1_000_000_000).map(Zone::Fixed).map_err(|_| out_of_range())
 }
 
 /// The zone of every row that wants one.
@@ -90,7 +67,7 @@ fn zones(args: &Args<'_>, index: usize, is_wanted: impl Fn(usize) -> bool) -> Re
     let mut zone = |name: &str| match &last {
         Some((known, zone)) if known == name => Ok(*zone),
         _ => {
-            let zone = Zone::by_name(name)?;
+            let zone = zone_named(name)?;
             last = Some((name.to_owned(), zone));
             Ok(zone)
         }
@@ -123,7 +100,7 @@ fn at_time_zone(context: &Arc<SessionContext>) -> Function {
         let zones = zones(args, 0, |row| times.is_valid(row) && is_instant(times.value(row)))?;
         let moved = times.iter().zip(zones).enumerate().map(|(row, pair)| match pair {
             (Some(time), Some(zone)) => {
-                let moved = if is_local { zone.instant_us(time) } else { zone.local_us(time) };
+                let moved = if is_local { instant_in(zone, time) } else { local_in(zone, time) };
                 moved.map(Some).ok_or_else(timestamp_out_of_range)
             }
             (Some(time), None) if named.is_valid(row) => Ok(Some(time)),
@@ -159,10 +136,9 @@ fn moved(name: &str, sign: i32, context: &Arc<SessionContext>) -> Function {
             if times.is_null(row) || steps.is_null(row) || !known {
                 return Ok(None);
             }
-            let zone =
-                names.as_ref().map_or(Ok(Zone::Named(own)), |names| Zone::by_name(names.value(row)))?;
+            let zone = names.as_ref().map_or(Ok(own), |names| zone_named(names.value(row)))?;
             let step = negated(steps.value(row), sign).ok_or_else(out_of_range)?;
-            zone.later(times.value(row), step).map(Some).ok_or_else(timestamp_out_of_range)
+            later(times.value(row), step, zone).map(Some).ok_or_else(timestamp_out_of_range)
         });
         let moved = moved.collect::<Result<TimestampMicrosecondArray>>()?;
         Ok(Arc::new(moved.with_timezone("+00:00")))
@@ -170,7 +146,7 @@ fn moved(name: &str, sign: i32, context: &Arc<SessionContext>) -> Function {
 }
 
 /// A timestamp and an interval: months and days are added by the calendar of a zone. 22008 past the range.
-pub fn interval_math(operator: &'static str, ty: &SqlType, zone: Tz) -> Function {
+pub fn interval_math(operator: &'static str, ty: &SqlType, zone: Zone) -> Function {
     let is_local = *ty == SqlType::Timestamp(None);
     // PostgreSQL's names for these types: calls are resolved by them.
     let (name, sign) = match (is_local, operator) {
@@ -179,7 +155,7 @@ pub fn interval_math(operator: &'static str, ty: &SqlType, zone: Tz) -> Function
         (false, "+") => ("timestamptz_pl_interval", 1),
         (false, _) => ("timestamptz_mi_interval", -1),
     };
-    let zone = if is_local { Tz::UTC } else { zone };
+    let zone = if is_local { Zone::UTC } else { zone };
     let volatility = if is_local { Volatility::Immutable } else { Volatility::Stable };
     let own = ty.clone();
     Function::new(name, volatility, ty.clone(), move |args| {

@@ -1,30 +1,50 @@
-//! From sqlparser's tree to a typed logical plan: names by search_path, types by PostgreSQL's rules, parameters inferred.
-//! DataFusion's SqlToRel does the relational part; this folder is what it asks, what it is given, and what is done after it.
+//! The analyser: from sqlparser's tree to a typed logical plan, in one walk.
+//!
+//! [`Analyzer`] does what PostgreSQL's `transformStmt` does. It goes through a statement once, clause by clause in
+//! PostgreSQL's order, so that the first error is the same. It keeps a scope for each query level. An expression comes back
+//! as a DataFusion expression whose names are resolved, whose operators and functions are chosen, and whose casts are written
+//! out. Only string literals, NULL and parameters may still lack a type: the construct that uses them gives them one. A query
+//! comes back as a logical plan with the names of its columns. DataFusion's own SQL planner is not involved.
+//!
+//! - `names`: scopes, and what a name means in them: relations, columns, types, views.
+//! - `expressions`: the walk over expressions: literals, casts, conditions, rows, calls, subqueries.
+//! - `queries`: the walk over queries: FROM, select lists, grouping, windows, ordering, set operations, WITH.
+//! - `types`, `operators`, `functions`: PostgreSQL's rules over operands that are analysed already. They know no syntax.
+//! - `context`, `statement`: what a statement is analysed against, and what becomes of its plan.
+//!
+//! Two facts about DataFusion shape the plans. It finds columns by name, so every relation of a statement and every column of
+//! a plan node gets a name of its own (`t`, `t_1`), and the names that clients see are kept beside the plan. And it knows
+//! Arrow types only, so a value whose SQL type is not told by its Arrow type is wrapped in a call that says it.
+//!
+//! Aggregates, window functions and set-returning functions stay inside their expressions until a SELECT has been read whole.
+//! `queries::grouping`, `queries::windows` and `queries::set_returning` then move them into plan nodes, in that order.
 
-mod coerce;
+mod analyzer;
+mod build;
+mod clause;
 mod context;
-mod errors;
+mod expressions;
 mod functions;
 mod late;
 mod names;
 mod operators;
-mod prepare;
 mod queries;
 mod reads;
+mod statement;
 mod types;
 
-pub(crate) use coerce::coerce_expr;
+pub(crate) use analyzer::Analyzer;
+pub(crate) use build::has_subquery;
+pub(crate) use clause::Clause;
 pub(crate) use context::{Binder, cast_style};
 pub(crate) use late::LateBinder;
 pub(crate) use names::relations::{RelationName, find_table, find_view, relation_name};
 pub(crate) use names::types::{TypeNames, find_domain, find_type};
 pub(crate) use operators::quantified::equals_one_of;
-pub(crate) use prepare::{bare_select, query_of};
-pub(crate) use queries::exactness::check_query;
-pub(crate) use queries::query::{BoundQuery, conform, conform_stream};
-pub(crate) use queries::subquery::{as_value, has_subquery};
+pub(crate) use queries::ctes::check_volatile_ctes;
 pub(crate) use reads::Reads;
-pub(crate) use types::casts::{about_literal, can_assign, cast_expr, cast_scalar, literal, names_time};
+pub(crate) use statement::{BoundQuery, conform, conform_stream};
+pub(crate) use types::casts::{about_literal, can_assign, cast_scalar, names_time};
 pub(crate) use types::domains::DomainChecks;
 pub(crate) use types::modifiers::of_expression;
 pub(crate) use types::params::index as param_index;

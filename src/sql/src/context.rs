@@ -30,7 +30,7 @@ pub(crate) struct StatementContext<'a> {
     pub session: &'a Arc<SessionInfo>,
     /// Set on cancel, timeout and disconnect.
     pub cancel: Arc<AtomicBool>,
-    /// Inside BEGIN, or one of several statements of a string: VACUUM and CREATE DATABASE are refused then.
+    /// Inside BEGIN, or one of several statements of a string: CREATE DATABASE and its kin are refused then.
     pub in_block: bool,
     /// While several parts of one statement write: what they have in common.
     pub modifying_cte: Option<ModifyingCte>,

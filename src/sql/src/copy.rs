@@ -14,14 +14,15 @@ mod tests;
 
 pub(crate) use sink::CopyIn;
 
-use crate::bind::{Binder, bare_select, query_of, relation_name};
+use crate::bind::{Binder, relation_name};
 use crate::catalog::live_columns;
 use crate::context::StatementContext;
 use crate::dml::target_columns;
 use crate::outcome::Outcome;
 use crate::parser::{CopySource, CopyStatement, CopyTarget};
+use crate::parser::{bare_select, query_of, table_factor};
 use crate::wire::backend::CopyFormat;
-use datafusion::sql::sqlparser::ast::{self, Expr, Ident, SelectItem, TableFactor, TableWithJoins};
+use datafusion::sql::sqlparser::ast::{self, Expr, Ident, SelectItem, TableWithJoins};
 use options::{Format, Options};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Table;
@@ -104,18 +105,7 @@ fn table_query(ctx: &StatementContext<'_>, name: &ast::ObjectName, columns: &[Id
         }
         Err(error) => return Err(error),
     }
-    let relation = TableFactor::Table {
-        name: name.clone(),
-        alias: None,
-        args: None,
-        with_hints: Vec::new(),
-        version: None,
-        with_ordinality: false,
-        partitions: Vec::new(),
-        json_path: None,
-        sample: None,
-        index_hints: Vec::new(),
-    };
+    let relation = table_factor(name.clone());
     select.from = vec![TableWithJoins { relation, joins: Vec::new() }];
     Ok(query_of(select))
 }

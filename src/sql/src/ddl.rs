@@ -3,6 +3,7 @@
 mod alter;
 mod alter_view;
 mod changes;
+mod column_checks;
 mod constant;
 mod constraint;
 mod create;

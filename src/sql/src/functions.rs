@@ -14,8 +14,8 @@ pub(crate) use session::FunctionContext;
 
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::ScalarUDF;
-use quiver_functions::{SessionContext, by_name, extension_function, fixed};
-use std::collections::HashMap;
+use quiver_functions::{SessionContext, by_name, fixed};
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
 /// Every scalar function that a statement may call, found by name: the session's, ours, DataFusion's and the vector
@@ -39,24 +39,13 @@ impl FunctionSet {
         if let Some(function) = fixed().get(name) {
             return Some(function.clone());
         }
-        if let Some(function) = quiver_functions::record_function(name) {
-            return Some(function);
+        // The names are the same in every session, and making the functions takes longer than analysing a statement.
+        static NAMES: OnceLock<HashSet<String>> = OnceLock::new();
+        let session = || self.session.get_or_init(|| session_functions(&self.context));
+        match NAMES.get_or_init(|| session().keys().cloned().collect()).contains(name) {
+            true => session().get(name).cloned(),
+            false => self.engine.scalar_functions().get(name).cloned(),
         }
-        let session = self.session.get_or_init(|| session_functions(&self.context));
-        session.get(name).or_else(|| self.engine.scalar_functions().get(name)).cloned()
-    }
-
-    /// Whether it is the engine's own, and PostgreSQL has one of that name.
-    pub(crate) fn is_of_engine(&self, function: &Arc<ScalarUDF>) -> bool {
-        let known = self.engine.scalar_functions().get(function.name());
-        known.is_some_and(|known| Arc::ptr_eq(known, function))
-            && extension_function(function.name()).is_none()
-            && quiver_types::catalog::is_function(postgresql_name(function.name()))
-    }
-
-    /// All names, for suggestions.
-    pub(crate) fn names(&self) -> Vec<String> {
-        self.engine.scalar_functions().keys().chain(fixed().keys()).cloned().collect()
     }
 }
 
@@ -81,7 +70,6 @@ fn session_functions(context: &Arc<FunctionContext>) -> HashMap<String, Arc<Scal
 /// a list.
 pub(crate) fn postgresql_name(planned: &str) -> &str {
     match planned {
-        "array_remove_all" => "array_remove",
         "array_replace_all" => "array_replace",
         planned => planned.strip_suffix("_list").unwrap_or(planned),
     }

@@ -1,6 +1,6 @@
 //! Makes of an index's expression and condition, which the catalog keeps as text, what storage evaluates.
 
-use crate::bind::{Binder, coerce_expr};
+use crate::bind::{Binder, Clause};
 use crate::parser::{folded, parse_expression};
 use datafusion::common::{Column as ColumnName, DFSchema, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
@@ -41,8 +41,7 @@ fn rows_of(binder: &Binder, table: &Arc<Table>, index: &Index) -> Result<Logical
     let plan = LogicalPlanBuilder::from(binder.scan(table)?);
     let Some(predicate) = &index.predicate else { return Ok(plan) };
     let schema = plan.schema().clone();
-    let expr = binder.expression(as_written(table, &predicate.sql)?, &schema)?;
-    let expr = coerce_expr(expr, &schema, &binder.params, &binder.style)?;
+    let expr = binder.expression(&as_written(table, &predicate.sql)?, &schema, Clause::IndexPredicate)?;
     let expr = binder.boolean(expr, &schema, "WHERE")?;
     plan.filter(expr).map_err(from_datafusion)
 }
@@ -50,8 +49,8 @@ fn rows_of(binder: &Binder, table: &Arc<Table>, index: &Index) -> Result<Logical
 /// A key of an index as an expression over its rows, and its type.
 fn value_of(binder: &Binder, table: &Table, key: &KeyColumn, schema: &DFSchema) -> Result<(Expr, SqlType)> {
     if let Some(text) = &key.expression {
-        let expr = binder.expression(as_written(table, &text.sql)?, schema)?;
-        return Ok((coerce_expr(expr, schema, &binder.params, &binder.style)?, text.ty.clone()));
+        let expr = binder.expression(&as_written(table, &text.sql)?, schema, Clause::IndexExpression)?;
+        return Ok((expr, text.ty.clone()));
     }
     let column = table.columns.iter().find(|column| column.id == key.column);
     let column = column.ok_or_else(|| Error::internal("an index over no column"))?;

@@ -24,6 +24,7 @@ pub(crate) mod session_command;
 mod statement;
 mod substrings;
 mod text;
+mod tree;
 mod types;
 mod utility;
 
@@ -33,11 +34,12 @@ mod tests;
 pub(crate) use backup::{BackupCommand, RestoreTable};
 pub(crate) use domain::{CreateDomain, DomainChange, DomainCommand};
 pub(crate) use foreign_keys::{NULLS_EQUAL, SET_SEPARATOR};
-pub(crate) use names::{MARK, column_name, folded, shown, without_marks};
-pub(crate) use place::{first_parameter, located, placed, twins};
+pub(crate) use names::{NAME_BYTES_MAX, column_name, cut, folded, shown, without_marks};
+pub(crate) use place::{first_parameter, located, placed};
 pub(crate) use relation::{AlterRelation, AlterWord, RelationChange};
 pub(crate) use rows_from::ROWS_FROM;
 pub(crate) use statement::{Parsed, Statement, is_write, refuse_writes, writes};
+pub(crate) use tree::{at_name, at_span, bare_select, idents, query_of, select_all, table_factor};
 pub(crate) use types::{is_lost_in_choice, needs_label, serial, sql_type, sql_type_or};
 pub(crate) use utility::{
     AlterSequence, CopyOption, CopySource, CopyStatement, CopyTarget, MaintenanceCommand, SequenceOption,
@@ -116,6 +118,9 @@ pub(crate) fn parse_expression(sql: &str) -> Result<ast::Expr> {
 fn known_forms(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut follows_period = false;
     for token in &mut tokens {
+        if let Token::Word(word) = &mut token.token {
+            word.value.truncate(cut(&word.value).len());
+        }
         match &mut token.token {
             // Behind a period any word is a name.
             Token::Word(word) if follows_period || FOREIGN_KEYWORDS.contains(&word.keyword) => {
@@ -167,6 +172,7 @@ fn parse_one(text: &Text<'_>, tokens: &[TokenWithSpan]) -> Result<Parsed> {
     let sequences = identity::take_names(&mut tokens);
     conflict_target::name_targets(&mut tokens);
     locking::say_plain_strengths(&mut tokens);
+    locking::move_behind_limits(&mut tokens);
     let overriding = take_overriding(&mut tokens);
     let concurrently = take_drop_concurrently(&mut tokens);
     depth::check(&tokens)?;

@@ -23,7 +23,6 @@ mod serve;
 mod simple;
 mod statement_memory;
 mod transaction;
-mod twins;
 
 pub(crate) use busy_poll::Talker;
 pub(crate) use forward::Follower;

@@ -4,6 +4,12 @@ mod carried;
 mod kind;
 mod quotas;
 mod table;
+/// Whether a part of a setting's name could be written without quotes.
+fn is_identifier(part: &str) -> bool {
+    let is_first = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
+    part.starts_with(is_first) && part.chars().all(|c| is_first(c) || c.is_ascii_digit() || c == '$')
+}
+
 #[cfg(test)]
 mod tests;
 mod value;
@@ -14,10 +20,10 @@ pub(crate) use quotas::{Holder, QuotaLimits, check_quota};
 pub(crate) use table::{DEFINITIONS, definition};
 
 use crate::wire::keepalive::{self, Limits};
-use chrono_tz::Tz;
 use hashbrown::HashMap;
 use parking_lot::RwLock;
 use quiver_base::{Error, Result, SqlState};
+use quiver_types::calendar::Zone;
 use quiver_types::decode::{DateOrder, InputStyle, bool_word};
 use quiver_types::encode::OutputStyle;
 use quiver_types::encoding::Encoding;
@@ -76,7 +82,7 @@ struct Read {
 /// How text is read and written.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Style {
-    time_zone: Tz,
+    time_zone: Zone,
     date_order: DateOrder,
     iso_intervals: bool,
     escape_bytea: bool,
@@ -301,7 +307,14 @@ impl Settings {
                         )
                         .with_detail(format!("\"{prefix}\" is a reserved prefix.")))
                     }
-                    Some(_) => Ok(value.to_owned()),
+                    Some(_) if name.split('.').all(is_identifier) => Ok(value.to_owned()),
+                    Some(_) => Err(Error::new(
+                        SqlState::INVALID_NAME,
+                        format!("invalid configuration parameter name \"{name}\""),
+                    )
+                    .with_detail(
+                        "Custom parameter names must be two or more simple identifiers separated by dots.",
+                    )),
                     None => Err(unrecognized(name)),
                 }
             }
@@ -486,7 +499,7 @@ impl Read {
         let schema = |name: String| if name == "$user" { state.current_user().to_owned() } else { name };
         Read {
             style: Style {
-                time_zone: value::zone("TimeZone", state.kept("timezone")).unwrap_or(Tz::UTC),
+                time_zone: value::zone("TimeZone", state.kept("timezone")).unwrap_or(Zone::UTC),
                 date_order: value::date_order(state.kept("datestyle")),
                 iso_intervals: state.kept("intervalstyle") == "iso_8601",
                 escape_bytea: state.kept("bytea_output") == "escape",

@@ -1,7 +1,7 @@
 //! Days, years and zones: what dates mean, not how they are written.
 
 use chrono::{DateTime, MappedLocalTime, NaiveDateTime, Offset, TimeZone};
-use chrono_tz::Tz;
+use chrono_tz::{OffsetName, Tz};
 
 /// Microseconds of a day.
 pub const DAY_US: i64 = 86_400_000_000;
@@ -60,11 +60,53 @@ pub fn days_in_month(year: i64, month: u32) -> u32 {
     }
 }
 
-/// A zone by its IANA name, in any case.
-pub fn iana_zone(name: &str) -> Option<Tz> {
-    name.parse().ok().or_else(|| {
-        chrono_tz::TZ_VARIANTS.iter().copied().find(|zone| zone.name().eq_ignore_ascii_case(name))
-    })
+/// A time zone: one of the IANA database, or an offset that never changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Zone {
+    /// With the rules of a place.
+    Named(Tz),
+    /// Seconds east of Greenwich.
+    Fixed(i32),
+}
+
+impl Zone {
+    /// Coordinated universal time.
+    pub const UTC: Zone = Zone::Named(Tz::UTC);
+
+    /// The zone by its IANA name in any case, or by the name that [`Zone::name`] gives an offset.
+    pub fn named(name: &str) -> Option<Zone> {
+        if let Some((_, west)) = name.strip_prefix('<').and_then(|rest| rest.split_once('>')) {
+            return Some(Zone::Fixed(-i32::try_from(posix_offset_s(west)?).ok()?));
+        }
+        let in_any_case =
+            || chrono_tz::TZ_VARIANTS.iter().copied().find(|zone| zone.name().eq_ignore_ascii_case(name));
+        name.parse().ok().or_else(in_any_case).map(Zone::Named)
+    }
+
+    /// The IANA name, or an offset as POSIX and PostgreSQL write it: `<-01:30>+01:30`.
+    pub fn name(self) -> String {
+        match self {
+            Zone::Named(zone) => zone.name().to_owned(),
+            Zone::Fixed(east_s) => format!("<{}>{}", offset_text(east_s), offset_text(-east_s)),
+        }
+    }
+
+    /// What the zone's time is called at an instant, such as `CEST`.
+    pub fn abbreviation_at(self, instant_us: i64) -> Option<String> {
+        match self {
+            Zone::Named(zone) => {
+                let instant = DateTime::from_timestamp_micros(instant_us)?.naive_utc();
+                zone.offset_from_utc_datetime(&instant).abbreviation().map(str::to_owned)
+            }
+            Zone::Fixed(east_s) => Some(offset_text(east_s)),
+        }
+    }
+}
+
+fn offset_text(offset_s: i32) -> String {
+    let (sign, seconds) = (if offset_s < 0 { '-' } else { '+' }, offset_s.abs());
+    let text = format!("{sign}{:02}:{:02}:{:02}", seconds / 3_600, seconds / 60 % 60, seconds % 60);
+    text.trim_end_matches(":00").to_owned()
 }
 
 /// The seconds west of Greenwich of a zone that is named as POSIX has it: `+05:30`, `-8`, `UTC+3`.
@@ -107,7 +149,11 @@ fn tabulated_us(us: i64) -> i64 {
 }
 
 /// The zone's offset east of Greenwich, in seconds, at an instant. Instants that chrono cannot hold count as UTC.
-pub fn offset_at_s(zone: Tz, instant_us: i64) -> i32 {
+pub fn offset_at_s(zone: Zone, instant_us: i64) -> i32 {
+    let zone = match zone {
+        Zone::Named(zone) => zone,
+        Zone::Fixed(east_s) => return east_s,
+    };
     match DateTime::from_timestamp_micros(tabulated_us(instant_us)) {
         Some(instant) => zone.offset_from_utc_datetime(&instant.naive_utc()).fix().local_minus_utc(),
         None => 0,
@@ -116,7 +162,12 @@ pub fn offset_at_s(zone: Tz, instant_us: i64) -> i32 {
 
 /// The instant of a wall-clock time in a zone. A time that a clock change skips is read with the offset before it, one that
 /// comes twice with standard time, as in PostgreSQL.
-pub fn instant_of_local_us(zone: Tz, local_us: i64) -> i64 {
+pub fn instant_of_local_us(zone: Zone, local_us: i64) -> i64 {
+    let zone = match zone {
+        Zone::Named(zone) => zone,
+        Zone::Fixed(_) if !is_instant(local_us) => return local_us,
+        Zone::Fixed(east_s) => return local_us.saturating_sub(i64::from(east_s) * 1_000_000),
+    };
     let Some(local) = DateTime::from_timestamp_micros(tabulated_us(local_us)).map(|local| local.naive_utc())
     else {
         return local_us;

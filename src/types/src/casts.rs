@@ -1,6 +1,7 @@
 //! Casts of whole columns between SQL types, with PostgreSQL's rounding, limits and words. Knows no expressions.
 
 use crate::calendar::{DAY_US, is_day, is_instant};
+use crate::calendar::{Zone, instant_of_local_us, offset_at_s};
 use crate::catalog::{Reach, can_coerce};
 use crate::decode::{ColumnBuilder, InputStyle, parse_oid, rounded};
 use crate::encode::{ColumnEncoder, OutputStyle, is_infinite};
@@ -14,8 +15,6 @@ use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int32Type, Int64Type,
     IntervalMonthDayNano, IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
 };
-use chrono::{NaiveDateTime, TimeZone};
-use chrono_tz::Tz;
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use std::borrow::Cow;
 use std::fmt;
@@ -53,7 +52,7 @@ impl CastStyle {
     /// For functions whose arguments do not depend on the session.
     pub fn utc() -> CastStyle {
         CastStyle {
-            input: InputStyle { time_zone: Tz::UTC, now_us: 0, date_order: Default::default() },
+            input: InputStyle { time_zone: Zone::UTC, now_us: 0, date_order: Default::default() },
             output: OutputStyle::default(),
             oids: None,
             session: None,
@@ -474,33 +473,31 @@ fn times_of_intervals(array: &ArrayRef) -> ArrayRef {
     Arc::new(times.collect::<Time64MicrosecondArray>())
 }
 
-fn to_utc(array: &ArrayRef, zone: Tz) -> Result<ArrayRef> {
+fn to_utc(array: &ArrayRef, zone: Zone) -> Result<ArrayRef> {
     let local = native(array, &SqlType::Timestamp(None))?;
     let utc: TimestampMicrosecondArray = local
         .as_primitive::<TimestampMicrosecondType>()
         .iter()
-        .map(|value| {
-            value
-                .map(|us| shift(us, |time| zone.from_local_datetime(&time).earliest().map(|t| t.naive_utc())))
-        })
+        .map(|value| value.map(|us| instant_of_local_us(zone, us)))
         .collect();
     Ok(Arc::new(utc.with_timezone("+00:00")))
 }
 
-fn to_local(array: &ArrayRef, zone: Tz) -> Result<ArrayRef> {
+fn to_local(array: &ArrayRef, zone: Zone) -> Result<ArrayRef> {
     let local: TimestampMicrosecondArray = array
         .as_primitive::<TimestampMicrosecondType>()
         .iter()
-        .map(|value| value.map(|us| shift(us, |time| Some(zone.from_utc_datetime(&time).naive_local()))))
+        .map(|value| {
+            value.map(|us| {
+                if is_instant(us) {
+                    us.saturating_add(i64::from(offset_at_s(zone, us)) * 1_000_000)
+                } else {
+                    us
+                }
+            })
+        })
         .collect();
     Ok(Arc::new(local))
-}
-
-/// Moves microseconds since 1970 between zones; what chrono cannot express (infinity) stays.
-fn shift(us: i64, by: impl Fn(NaiveDateTime) -> Option<NaiveDateTime>) -> i64 {
-    chrono::DateTime::from_timestamp_micros(us)
-        .and_then(|time| by(time.naive_utc()))
-        .map_or(us, |time| time.and_utc().timestamp_micros())
 }
 
 /// Rows field by field.

@@ -16,7 +16,7 @@ mod vector;
 
 pub(crate) use builder::parse_oid;
 pub use builder::{ColumnBuilder, DateOrder, InputStyle, utf8, value_from_binary, value_from_text};
-pub use datetime::abbreviated_offset_s;
+pub use datetime::zone_by_name;
 pub use json::{canonical_jsonb, put_string};
 pub use json_tree::Json;
 pub use number::{bool_word, parse_int, parse_numeric};

@@ -1,5 +1,6 @@
 //! AND and OR from left to right: the right side is evaluated for the rows that the left side leaves open, and for no others.
 
+use super::coalesce::{FirstNotNull, is_coalesce_once};
 use arrow::array::{Array, AsArray, BooleanArray, new_null_array};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::{and_kleene, filter_record_batch, or_kleene};
@@ -10,6 +11,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::{ColumnarValue, Operator};
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::BinaryExpr;
 use datafusion::physical_expr_common::utils::scatter;
 use std::fmt;
@@ -36,7 +38,10 @@ pub(super) fn in_order(expr: Arc<dyn PhysicalExpr>, filters: bool) -> Result<Arc
         return Ok(Arc::new(InOrder { left, right, either, filters }));
     }
     let inside = expr.map_children(|part| in_order(part, false).map(Transformed::yes))?;
-    Ok(inside.data)
+    Ok(match inside.data.downcast_ref::<ScalarFunctionExpr>() {
+        Some(call) if is_coalesce_once(call.fun()) => Arc::new(FirstNotNull(call.args().to_vec())),
+        _ => inside.data,
+    })
 }
 
 fn is_logical(binary: &BinaryExpr) -> bool {

@@ -1,5 +1,6 @@
 //! The finished plan with lazy functions in the place of conditions of which a later part can fail.
 
+use super::coalesce::is_coalesce_once;
 use super::failure::{Columns, Failure, failure, failure_on_row, reads_rows};
 use super::lazy::{is_lazy, lazy};
 use super::turn::{is_mark, unmarked};
@@ -37,7 +38,7 @@ fn is_to_do(expr: &Expr, columns: &dyn ExprSchema) -> Result<bool> {
     expr.exists(|part| {
         Ok(match part {
             Expr::BinaryExpr(_) => has_later_failure(part, columns),
-            Expr::ScalarFunction(call) => is_mark(call),
+            Expr::ScalarFunction(call) => is_mark(call) || is_coalesce_once(&call.func),
             _ => false,
         })
     })
@@ -132,7 +133,8 @@ fn of_value(expr: Expr, columns: &dyn ExprSchema, props: &ExecutionProps) -> Res
         if is_lazy(&part) {
             return Ok(Transformed::new(part, false, TreeNodeRecursion::Jump));
         }
-        if has_deep_failure(&part, columns)? {
+        let is_coalesce = matches!(&part, Expr::ScalarFunction(call) if is_coalesce_once(&call.func));
+        if is_coalesce || has_deep_failure(&part, columns)? {
             return Ok(Transformed::new(
                 lazy(part, false, None, columns, props)?,
                 true,

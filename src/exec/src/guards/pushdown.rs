@@ -33,7 +33,7 @@ impl OptimizerRule for PushDownInTurn {
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let plan = match plan {
-            LogicalPlan::Filter(filter) if has_row_of_nothing(&filter.input) => {
+            LogicalPlan::Filter(filter) if has_row_of_nothing(&filter.input) || counts_rows(&filter) => {
                 return Ok(Transformed::no(LogicalPlan::Filter(filter)));
             }
             LogicalPlan::Filter(filter) => in_filter(filter)?,
@@ -206,4 +206,13 @@ fn own_conditions(side: Arc<LogicalPlan>, own: &[Expr]) -> Arc<LogicalPlan> {
         }
         None => kept.input,
     }
+}
+
+/// Whether a volatile condition would be asked about other rows below its input.
+fn counts_rows(filter: &Filter) -> bool {
+    let rearranges = matches!(
+        filter.input.as_ref(),
+        LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) | LogicalPlan::Window(_)
+    );
+    rearranges && filter.predicate.is_volatile()
 }

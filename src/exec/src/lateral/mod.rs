@@ -20,6 +20,11 @@ pub(crate) use join::first_for_each;
 pub(crate) use rows_at_once::{OuterRows, RowsAtOnce};
 pub(crate) use rule::{CorrelatedToJoins, FiltersBeforeSubqueries};
 
+/// The columns of rows further out that a subquery reads, be it in a subquery of its own.
+pub fn outer_columns(subquery: &LogicalPlan) -> Vec<Column> {
+    scope::free(subquery)
+}
+
 /// Whether a subquery reads a row further out, be it in a subquery of its own.
 pub fn is_correlated(subquery: &LogicalPlan) -> bool {
     !scope::free(subquery).is_empty()
@@ -169,7 +174,7 @@ pub(crate) fn optimized(state: &SessionState, plan: &LogicalPlan) -> Result<Logi
 }
 
 /// Whether a query may give other rows when it runs again.
-pub(crate) fn is_volatile(plan: &LogicalPlan) -> bool {
+pub fn is_volatile(plan: &LogicalPlan) -> bool {
     let mut found = false;
     let visited = plan.apply_with_subqueries(|node| {
         node.apply_expressions(|expr| {

@@ -1,22 +1,19 @@
 //! Finds lateral joins and correlated subqueries, wherever in a plan they are, and puts joins in their place. That is done before the
 //! optimizer begins, which refuses most of them.
 
-use super::scope::{free, unwrapped, with_current_subqueries, with_own_schema};
+use super::scope::{unwrapped, with_current_subqueries, with_own_schema};
 use super::semi::rows_with;
 use super::values::{Wider, has_correlated, reads_only};
 use super::{LateralApply, columns_of, join};
-use datafusion::common::Column;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::error::{DataFusionError, Result};
+use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Exists, Sort as SortExpr};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Aggregate, Expr, Extension, Filter, LogicalPlan, Projection, Sort, Window};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{AnalyzerRule, OptimizerConfig, OptimizerRule};
-use quiver_base::{Error, SqlState};
-use quiver_types::to_datafusion;
 use std::sync::Arc;
 
 /// The rule.
@@ -41,25 +38,8 @@ impl AnalyzerRule for CorrelatedToJoins {
         };
         // What was not NULL may be now.
         let renew = |node| with_own_schema(with_current_subqueries(node)?).map(Transformed::yes);
-        let plan = plan.transform_down_up_with_subqueries(join, renew).data()?;
-        match free(&plan).first() {
-            Some(column) if has_groups(&plan) => Err(ungrouped(column)),
-            _ => Ok(plan),
-        }
+        plan.transform_down_up_with_subqueries(join, renew).data()
     }
-}
-
-fn has_groups(plan: &LogicalPlan) -> bool {
-    plan.exists(|node| Ok(matches!(node, LogicalPlan::Aggregate(_)))).unwrap_or(false)
-}
-
-/// Names are resolved before: what no row around a subquery has was lost where rows became groups.
-fn ungrouped(column: &Column) -> DataFusionError {
-    let shown = |name: &str| name.split('\u{1}').next().unwrap_or_default().to_owned();
-    let relation = column.relation.as_ref().map(|relation| format!("{}.", shown(relation.table())));
-    let name = format!("{}{}", relation.unwrap_or_default(), shown(&column.name));
-    let message = format!("subquery uses ungrouped column \"{name}\" from outer query");
-    to_datafusion(Error::new(SqlState::GROUPING_ERROR, message))
 }
 
 /// DataFusion marks the right side of a lateral join, and more than that.

@@ -1,12 +1,8 @@
-//! Functions: which one a call means, and calls that become others.
+//! Functions, aggregates and window functions: which one a call means, given the types of its arguments.
 
-pub(super) mod call;
-pub(super) mod forms;
-pub(super) mod frames;
-pub(super) mod json_aggregates;
-pub(super) mod missing;
+pub(super) mod aggregates;
+mod call;
 pub(super) mod nesting;
-pub(super) mod ordered_sets;
 pub(super) mod resolve;
-pub(super) mod sets;
 pub(super) mod vectors;
+pub(super) mod windows;

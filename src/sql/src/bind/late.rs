@@ -6,7 +6,6 @@ use crate::catalog::CatalogContext;
 use crate::context::StatementContext;
 use quiver_exec::{Engine, QueryContext};
 use quiver_types::CastStyle;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 /// A binder over what the statement saw when this was made.
@@ -15,7 +14,6 @@ pub(crate) struct LateBinder {
     engine: Arc<Engine>,
     context: Arc<QueryContext>,
     style: Arc<CastStyle>,
-    cancel: Arc<AtomicBool>,
     made: OnceLock<Binder>,
 }
 
@@ -27,7 +25,6 @@ impl LateBinder {
             engine: ctx.engine.clone(),
             context: Arc::new(Binder::query_context(ctx, Binder::view_of(ctx))),
             style: Arc::new(cast_style(ctx)),
-            cancel: ctx.cancel.clone(),
             made: OnceLock::new(),
         }
     }
@@ -42,7 +39,7 @@ impl LateBinder {
         self.made.get_or_init(|| {
             let state = self.engine.state(self.context.clone());
             let (system, style) = (self.system.clone(), self.style.clone());
-            Binder::over(system, &self.engine, state, style, self.cancel.clone(), &[])
+            Binder::over(system, &self.engine, state, style, &[])
         })
     }
 }

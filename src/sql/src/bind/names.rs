@@ -1,7 +1,9 @@
-//! Names: which relation, column or view a name means, and names behind oids.
+//! What the names in a statement stand for: relations, columns, types, views, oids.
 
+pub(super) mod columns;
+pub(super) mod errors;
 pub(super) mod oids;
-pub(super) mod qualify;
 pub(super) mod relations;
+pub(super) mod scope;
 pub(super) mod types;
-pub(super) mod views;
+mod views;

@@ -1,14 +1,13 @@
-//! Operators, and what has a syntax of its own in expressions: conditions, CASE, rows.
+//! Operators, conditions, CASE and rows, given the types of their operands.
 
-pub(super) mod as_calls;
 pub(super) mod binary;
 pub(super) mod choices;
-pub(super) mod composites;
+mod comparison;
 pub(super) mod conditions;
-pub(super) mod date_bounds;
-pub(super) mod numbers;
-pub(super) mod patterns;
+mod date_bounds;
+mod numbers;
+mod patterns;
 pub(super) mod quantified;
 pub(super) mod records;
-pub(super) mod rows;
+pub(super) mod subscripts;
 pub(super) mod unary;

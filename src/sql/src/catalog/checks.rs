@@ -16,23 +16,35 @@ pub(super) fn condition(sql: &str, table: &Table, pretty: bool) -> String {
         let column = table.columns.iter().find(|it| it.name == name && !it.dropped)?;
         Some((quote_ident(name), quiver_types::without_modifier(&column.ty)))
     };
-    shown(sql, &column, pretty)
+    match shown(sql, &column, pretty) {
+        Some(text) => text,
+        None if has_list(sql) => super::index_text::expression_text(table, sql, pretty),
+        None => as_written(sql, pretty),
+    }
 }
 
 /// A condition of a domain over that type.
 pub(super) fn condition_of_value(sql: &str, base: &SqlType, pretty: bool) -> String {
     let value =
         |name: &str| (name == "value").then(|| ("VALUE".to_owned(), quiver_types::without_modifier(base)));
-    shown(sql, &value, pretty)
+    shown(sql, &value, pretty).unwrap_or_else(|| as_written(sql, pretty))
 }
 
-fn shown(sql: &str, column: Columns<'_>, pretty: bool) -> String {
-    let shown =
-        crate::parser::parse_expression(sql).ok().and_then(|expr| Shower { column, pretty }.show(&expr));
-    match (shown, pretty) {
-        (Some(shown), _) => shown.text,
-        (None, true) => sql.to_owned(),
-        (None, false) => format!("({sql})"),
+fn shown(sql: &str, column: Columns<'_>, pretty: bool) -> Option<String> {
+    Some(Shower { column, pretty }.show(&crate::parser::parse_expression(sql).ok()?)?.text)
+}
+
+fn as_written(sql: &str, pretty: bool) -> String {
+    if pretty { sql.to_owned() } else { format!("({sql})") }
+}
+
+/// Whether a condition looks a column up in a list, which is printed as in an index.
+fn has_list(sql: &str) -> bool {
+    match crate::parser::parse_expression(sql) {
+        Ok(Expr::InList { expr, .. } | Expr::AnyOp { left: expr, compare_op: Op::Eq, .. }) => {
+            matches!(*expr, Expr::Identifier(_))
+        }
+        _ => false,
     }
 }
 

@@ -5,7 +5,7 @@ use super::names::quote_ident;
 use crate::catalog::live_columns;
 use crate::parser::{folded, parse_expression, sql_type};
 use datafusion::sql::sqlparser::ast::{
-    Array, ArrayElemTypeDef, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
+    ArrayElemTypeDef, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
     FunctionArguments, UnaryOperator, Value,
 };
 use quiver_base::SqlType;
@@ -69,6 +69,7 @@ impl Printer<'_> {
             Expr::Value(value) => constant(&value.value),
             Expr::Cast { expr, data_type, .. } => self.cast(expr, data_type),
             Expr::Function(call) => self.call(call),
+            Expr::Array(array) => self.array(&array.elem, None),
             Expr::BinaryOp { left, op, right } => self.binary(left, op, right),
             Expr::UnaryOp { op: UnaryOperator::Not, expr } => {
                 let inner = self.print(expr);
@@ -156,14 +157,31 @@ impl Printer<'_> {
             };
             return Printed { text: format!("{text}::{name}"), ty, shape: Shape::Simple, constant: true };
         }
-        if let (Expr::Array(array), Some(SqlType::Array(item))) = (inner, &ty)
-            && let Some(items) = strings_of(array)
-        {
-            let items: Vec<String> = items.iter().map(|text| format!("{text}::{item}")).collect();
-            return simple(format!("ARRAY[{}]", items.join(", ")), ty);
+        if let (Expr::Array(array), Some(SqlType::Array(item))) = (inner, &ty) {
+            return self.array(&array.elem, Some(item));
         }
         let inner = self.print(inner);
         simple(self.cast_text(&inner, &name), ty)
+    }
+
+    /// `ARRAY[…]` with each item of the type that the array is cast to, or in which the items meet.
+    fn array(&self, items: &[Expr], item_type: Option<&SqlType>) -> Printed {
+        let items: Vec<Printed> = items.iter().map(|item| self.print(item)).collect();
+        let known = || items.iter().filter_map(|item| item.ty.as_ref()).filter(|ty| **ty != SqlType::Unknown);
+        let met = known().find(|ty| matches!(ty, SqlType::Numeric(_))).or_else(|| known().next());
+        let ty = item_type.or(met).cloned().unwrap_or(SqlType::Text);
+        let item = |item: &Printed| match &item.ty {
+            _ if item.text == "NULL" || item.ty == Some(SqlType::Unknown) => format!("{}::{ty}", item.text),
+            Some(own) if *own != ty && !matches!(own, SqlType::Array(_)) => {
+                self.cast_text(item, &ty.to_string())
+            }
+            _ => item.text.clone(),
+        };
+        let text = match items.is_empty() {
+            true => format!("ARRAY[]::{ty}[]"),
+            false => format!("ARRAY[{}]", items.iter().map(item).collect::<Vec<_>>().join(", ")),
+        };
+        simple(text, Some(SqlType::Array(Box::new(ty))))
     }
 
     fn cast_text(&self, inner: &Printed, ty: &str) -> String {
@@ -346,15 +364,6 @@ pub(super) fn type_text(ty: &DataType) -> String {
         }
         ty => ty.to_string().to_lowercase(),
     }
-}
-
-/// The items of an array of nothing but strings, which have the type that it is cast to.
-fn strings_of(array: &Array) -> Option<Vec<String>> {
-    let text = |item: &Expr| match item {
-        Expr::Value(value) => untyped(&value.value),
-        _ => None,
-    };
-    array.elem.iter().map(text).collect()
 }
 
 /// A string or NULL, which has the type that it is cast to.

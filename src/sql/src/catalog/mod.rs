@@ -36,12 +36,12 @@ mod views;
 
 pub(crate) use context::CatalogContext;
 pub(crate) use functions::function;
-pub(crate) use names::type_name;
 pub(crate) use objects::{extension_views, is_of_extension};
 pub(crate) use references::{object_name, object_oid};
+pub(crate) use relations::REPLICA_IDENTITY;
 pub(crate) use session_names::SessionNames;
 pub(crate) use shared::predefined_role;
-pub(crate) use table::{is_always_empty, is_table_function, table, table_function};
+pub(crate) use table::{is_table_function, table, table_function};
 
 /// Columns that exist, in order: what rows of the table consist of.
 pub(crate) fn live_columns(table: &Table) -> Vec<&Column> {

@@ -147,11 +147,6 @@ pub(super) fn types() -> &'static HashMap<u32, TypeName> {
     })
 }
 
-/// A type's name in pg_type.
-pub(crate) fn type_name(oid: u32) -> String {
-    types().get(&oid).map_or_else(String::new, |found| found.name.clone())
-}
-
 /// `format_type(oid, typmod)`.
 pub(super) fn format_type(oid: u32, modifier: Option<i32>) -> String {
     if oid == 0 {

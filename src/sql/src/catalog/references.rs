@@ -35,6 +35,16 @@ pub(super) fn find(context: &CatalogContext, ty: &SqlType, name: &str) -> Result
     if let Ok(oid) = name.trim().parse() {
         return Ok(Some(oid));
     }
+    // Functions and operators are in these schemas only.
+    let path = name.split('(').next().and_then(|path| path.rsplit_once('.'));
+    if matches!(ty, SqlType::Regproc | SqlType::Regprocedure | SqlType::Regoper | SqlType::Regoperator)
+        && let Some((schema, _)) = path
+        && !split_name(schema)?
+            .last()
+            .is_some_and(|schema| matches!(schema.as_str(), "pg_catalog" | "public" | "information_schema"))
+    {
+        return Ok(None);
+    }
     match ty {
         SqlType::Regclass => regclass(context, name),
         SqlType::Regtype => regtype(context, name),

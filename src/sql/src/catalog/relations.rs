@@ -43,6 +43,9 @@ fn options(list: &[(String, String)]) -> Cell {
     }
 }
 
+/// The option of a table under which its letter for `relreplident` is kept, unless that is the default.
+pub(crate) const REPLICA_IDENTITY: &str = "replica identity";
+
 /// pg_class.
 pub(super) fn pg_class(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<()> {
     if let Some(table) = fixed().tables.get("pg_class") {
@@ -89,6 +92,8 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
         table.constraints.iter().filter(|it| matches!(it.kind, ConstraintKind::Check { .. })).count();
     // psql looks for foreign keys where there are triggers, by which PostgreSQL enforces them.
     let has_references = !table.referrers.is_empty() || table.foreign_keys().next().is_some();
+    let (identity, given): (Vec<_>, Vec<_>) =
+        table.options.iter().cloned().partition(|(name, _)| name == REPLICA_IDENTITY);
     rows.push([
         ("oid", table.id.0.into()),
         ("relname", table.name.as_str().into()),
@@ -106,8 +111,8 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
         ("relnatts", table.columns.len().into()),
         ("relchecks", checks.into()),
         ("relispopulated", true.into()),
-        ("relreplident", "d".into()),
-        ("reloptions", options(&table.options)),
+        ("relreplident", identity.first().map_or("d", |(_, letter)| letter.as_str()).into()),
+        ("reloptions", options(&given)),
     ]);
 }
 

@@ -55,11 +55,6 @@ pub(crate) fn table(
     })))
 }
 
-/// Whether a relation of pg_catalog never has a row, as nothing of its kind can exist here.
-pub(crate) fn is_always_empty(name: &str) -> bool {
-    matches!(source(true, name), Some(Source::Empty))
-}
-
 /// Functions that return what a system view of pg_catalog shows.
 const VIEWED: [(&str, &str); 8] = [
     ("pg_show_all_settings", "pg_settings"),

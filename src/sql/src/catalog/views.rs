@@ -166,7 +166,7 @@ pub(super) fn time_zones(context: &CatalogContext, rows: &mut Rows<'_>) {
     use chrono_tz::OffsetName;
     let now = context.session.statement_start_us();
     for zone in chrono_tz::TZ_VARIANTS {
-        let offset = quiver_types::calendar::offset_at_s(zone, now);
+        let offset = quiver_types::calendar::offset_at_s(quiver_types::calendar::Zone::Named(zone), now);
         let Some(local) = chrono::DateTime::from_timestamp_micros(now) else { continue };
         let zoned = local.with_timezone(&zone);
         let summer = zoned.offset().dst_offset().num_seconds() != 0;

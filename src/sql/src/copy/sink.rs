@@ -4,7 +4,7 @@ use super::binary::{self, Tuple};
 use super::lines::{LineEnds, bad_encoding, check_encoding};
 use super::options::{Format, Header, Options};
 use super::{csv, text};
-use crate::bind::{Binder, cast_scalar, coerce_expr};
+use crate::bind::{Binder, Clause, cast_scalar};
 use crate::catalog::live_columns;
 use crate::context::StatementContext;
 use crate::dml::{DefaultValues, Defaults, References, RowChecks, row_schema, settle};
@@ -408,8 +408,7 @@ fn filter(binder: &Binder, table: &Arc<Table>, selection: &ast::Expr) -> Result<
         row_schema(table).as_ref(),
     )
     .map_err(from_datafusion)?;
-    let expr = binder.expression(selection.clone(), &schema)?;
-    let expr = coerce_expr(expr, &schema, &binder.params, &binder.style)?;
+    let expr = binder.expression(selection, &schema, Clause::CopyWhere)?;
     let expr = binder.boolean(expr, &schema, "COPY FROM WHERE")?;
     binder.engine.bind_expr(&binder.state, expr, &schema)
 }

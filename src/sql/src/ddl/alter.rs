@@ -7,7 +7,7 @@ use super::foreign_key::{cascades, forget};
 use super::names::{cut, is_missing, is_taken, last_part, split, table};
 use super::retype::{Conversion, change_type, move_rows, rewrite};
 use super::view::{changed_readers, check_readers};
-use crate::bind::{Binder, coerce_expr};
+use crate::bind::{Binder, Clause};
 use crate::catalog::live_columns;
 use crate::context::StatementContext;
 use crate::dml::{DefaultValues, Defaults, RowChecks, default_of, verify};
@@ -44,9 +44,18 @@ pub(super) async fn alter_table(ctx: &mut StatementContext<'_>, alter: &AlterTab
     ctx.txn.lock_table(found.id, TableLock::Exclusive).await?;
     let mut maker = TableMaker::new(ctx, (*found).clone());
     maker.table.version = maker.table.version.max(1);
-    for operation in &alter.operations {
+    // As in PostgreSQL, what is dropped goes first, wherever it is written.
+    let is_drop = |operation: &&AlterTableOperation| {
+        matches!(
+            operation,
+            AlterTableOperation::DropConstraint { .. } | AlterTableOperation::DropColumn { .. }
+        )
+    };
+    let (drops, others): (Vec<_>, Vec<_>) = alter.operations.iter().partition(is_drop);
+    for operation in drops.into_iter().chain(others) {
         apply(ctx, &mut maker, operation).await?;
     }
+    maker.add_later_foreign_keys(ctx)?;
     let (keys, checks, not_null) =
         (maker.new_keys.clone(), maker.new_checks.clone(), maker.new_not_null.clone());
     let foreign_keys = maker.new_foreign_keys.clone();
@@ -223,7 +232,8 @@ async fn apply(
             maker.table.owner = super::names::new_owner(ctx, new_owner)?;
             Ok(())
         }
-        Op::ReplicaIdentity { .. } | Op::SetOptionsParens { .. } => Ok(()),
+        Op::ReplicaIdentity { identity } => maker.set_replica_identity(identity),
+        Op::SetOptionsParens { .. } => Ok(()),
         other => Err(Error::unsupported(format!("ALTER TABLE {other}"))),
     }
 }
@@ -242,8 +252,9 @@ async fn add_missing(
     if own_values && has_rows {
         return Err(Error::unsupported("adding a serial or identity column to a table with rows"));
     }
-    if !has_default {
-        if column.not_null && !own_values && has_rows {
+    // A sequence of its own does not exist yet, and no row asks for a value of it.
+    if !has_default || own_values {
+        if column.not_null && has_rows {
             return Err(Error::new(
                 SqlState::NOT_NULL_VIOLATION,
                 format!(
@@ -257,9 +268,9 @@ async fn add_missing(
     let binder = Binder::new(ctx, &[]);
     if let Some(default) = &column.default {
         let schema = DFSchema::empty();
-        let expr = binder.expression(crate::parser::parse_expression(&default.sql)?, &schema)?;
+        let expr =
+            binder.expression(&crate::parser::parse_expression(&default.sql)?, &schema, Clause::Default)?;
         if expr.is_volatile() {
-            let expr = coerce_expr(expr, &schema, &binder.params, &binder.style)?;
             let value = binder.assigned(expr, &schema, &column.ty, &column.name, CastContext::Assignment)?;
             if has_rows {
                 maker.conversions.push(Conversion::of_new(&maker.table, column.id, value));

@@ -1,12 +1,13 @@
 //! Adds columns and constraints to a table that is being made or altered.
 
 use super::changes::Changes;
+use super::column_checks::check_column;
 use super::constant::{is_string_of, text_of_constant};
-use super::index_key::{self, Place};
+use super::index_key::{self};
 use super::names::{choose, cut, is_taken};
 use super::retype::Conversion;
 use super::sequence::{SequenceSpec, next_value};
-use crate::bind::{Binder, RelationName, coerce_expr};
+use crate::bind::{Binder, Clause, RelationName};
 use crate::catalog::live_columns;
 use crate::context::StatementContext;
 use crate::ddl::names::own_text;
@@ -48,6 +49,8 @@ pub(super) struct TableMaker {
     pub conversions: Vec<Conversion>,
     /// Tables that foreign keys refer to, or did.
     pub others: Changes,
+    /// Foreign keys that are written and not yet added, each with its name and its columns.
+    later_foreign_keys: Vec<(Option<String>, Vec<Ident>, ast::ForeignKeyConstraint)>,
     pub(super) schema_name: String,
     database: Arc<Database>,
 }
@@ -69,6 +72,7 @@ impl TableMaker {
             new_domains: false,
             conversions: Vec::new(),
             others: Changes::new(ctx),
+            later_foreign_keys: Vec::new(),
             schema_name,
             database,
         }
@@ -80,7 +84,10 @@ impl TableMaker {
     }
 
     pub(super) fn is_taken(&self, name: &str) -> bool {
-        is_taken(&self.database, self.table.schema, name)
+        // The table's own indexes are as this statement has left them.
+        let before = self.database.tables.get(&self.table.id);
+        let was_own = before.is_some_and(|table| table.indexes.iter().any(|index| index.name == name));
+        is_taken(&self.database, self.table.schema, name) && !was_own
             || self.table.name == name
             || self.table.indexes.iter().any(|index| index.name == name)
             || self
@@ -120,6 +127,7 @@ impl TableMaker {
             Some(ty) => ty.clone(),
             None => type_names(ctx).sql_type(&definition.data_type)?,
         };
+        check_column(&name, &self.table.name, &ty, definition)?;
         let domain = type_names(ctx).domain(&definition.data_type);
         let id =
             ColumnId(u16::try_from(self.table.columns.len() + 1).map_err(|_| {
@@ -210,7 +218,7 @@ impl TableMaker {
                 let name = check.name.as_ref().map(|name| cut(&folded(name))).or(name);
                 self.add_check(ctx, name, &check.expr)?;
             }
-            ColumnOption::ForeignKey(key) => self.add_foreign_key(ctx, name, &[ident], key, true)?,
+            ColumnOption::ForeignKey(key) => self.later_foreign_keys.push((name, vec![ident], key.clone())),
             ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
                 let always = *generated_as == ast::GeneratedAs::Always;
                 self.set_identity(ctx, id, always, sequence_options.as_deref().unwrap_or_default())?;
@@ -266,16 +274,7 @@ impl TableMaker {
     ) -> Result<()> {
         let binder = Binder::new(ctx, &[]);
         let schema = DFSchema::empty();
-        let bound = binder.expression(expr.clone(), &schema).map_err(|error| {
-            if error.state() == SqlState::UNDEFINED_COLUMN {
-                return Error::new(
-                    SqlState::FEATURE_NOT_SUPPORTED,
-                    "cannot use column reference in DEFAULT expression",
-                );
-            }
-            error
-        })?;
-        let bound = coerce_expr(bound, &schema, &binder.params, &binder.style)?;
+        let bound = binder.expression(expr, &schema, Clause::Default)?;
         let column = self.column_mut(id);
         let base = without_modifier(&column.ty);
         let value = is_string_of(expr, &base, &type_names(ctx))
@@ -334,7 +333,7 @@ impl TableMaker {
                 return Err(Error::new(SqlState::SYNTAX_ERROR, message));
             }
             let parsed = crate::parser::parse_expression(sql)?;
-            let (expr, schema) = index_key::bound(ctx, &self.table, &parsed, Place::Generation)?;
+            let (expr, schema) = index_key::bound(ctx, &self.table, &parsed, Clause::Generation)?;
             let generated = |name: &str| self.column(name).is_some_and(|column| column.generated.is_some());
             let mut other = None;
             expr.apply(|part| {
@@ -384,10 +383,21 @@ impl TableMaker {
             }
             TableConstraint::Check(check) => self.add_check(ctx, named(&check.name), &check.expr),
             TableConstraint::ForeignKey(key) => {
-                self.add_foreign_key(ctx, named(&key.name), &key.columns, key, true)
+                self.later_foreign_keys.push((named(&key.name), key.columns.clone(), key.clone()));
+                Ok(())
             }
+            TableConstraint::PrimaryKeyUsingIndex(key) => self.add_key_of_index(ctx, key, true),
+            TableConstraint::UniqueUsingIndex(key) => self.add_key_of_index(ctx, key, false),
             other => Err(Error::unsupported(other)),
         }
+    }
+
+    /// Adds the foreign keys that were written so far. They wait for the statement's other keys, to which they may refer.
+    pub(super) fn add_later_foreign_keys(&mut self, ctx: &mut StatementContext<'_>) -> Result<()> {
+        for (name, columns, key) in std::mem::take(&mut self.later_foreign_keys) {
+            self.add_foreign_key(ctx, name, &columns, &key, true)?;
+        }
+        Ok(())
     }
 
     fn add_check(
@@ -447,26 +457,16 @@ impl TableMaker {
             .collect();
         let schema =
             DFSchema::new_with_metadata(fields, std::collections::HashMap::new()).map_err(from_datafusion)?;
-        let bound = binder.expression(expr.clone(), &schema)?;
-        let bound = coerce_expr(bound, &schema, &binder.params, &binder.style)?;
+        let bound = binder.expression(expr, &schema, Clause::Check)?;
         let mut columns = Vec::new();
-        let mut subquery = false;
         bound
             .apply(|expr| {
-                match expr {
-                    Expr::Column(column) => columns.extend(self.column(&column.name).map(|column| column.id)),
-                    Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_) => subquery = true,
-                    _ => {}
+                if let Expr::Column(column) = expr {
+                    columns.extend(self.column(&column.name).map(|column| column.id));
                 }
                 Ok(TreeNodeRecursion::Continue)
             })
             .map_err(from_datafusion)?;
-        if subquery {
-            return Err(Error::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "cannot use subquery in check constraint",
-            ));
-        }
         binder.boolean(bound, &schema, "CHECK")?;
         columns.sort();
         columns.dedup();

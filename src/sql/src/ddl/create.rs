@@ -80,6 +80,7 @@ pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &Create
     for constraint in &create.constraints {
         maker.add_constraint(ctx, constraint)?;
     }
+    maker.add_later_foreign_keys(ctx)?;
     maker.table.shard_key = shard_key(&maker.table);
     let id = maker.table.id;
     let edits = maker.finish(ctx);

@@ -8,7 +8,7 @@ use super::names::{creation_schema, cut, new_owner, own_text, schema, split, typ
 use super::type_texts::TypeTexts;
 use super::types::{check_free, spelled};
 use super::{alter::drop_comments, done};
-use crate::bind::{Binder, DomainChecks, coerce_expr, find_domain};
+use crate::bind::{Binder, Clause, DomainChecks, find_domain};
 use crate::catalog::live_columns;
 use crate::context::StatementContext;
 use crate::outcome::Outcome;
@@ -83,8 +83,7 @@ async fn create_domain(ctx: &mut StatementContext<'_>, create: &CreateDomain) ->
 /// A default as the catalog keeps it; `None` for NULL.
 fn default_text(ctx: &StatementContext<'_>, expr: &ast::Expr, base: &SqlType) -> Result<Option<String>> {
     let (binder, schema) = (Binder::new(ctx, &[]), DFSchema::empty());
-    let bound = binder.expression(expr.clone(), &schema)?;
-    let bound = coerce_expr(bound, &schema, &binder.params, &binder.style)?;
+    let bound = binder.expression(expr, &schema, Clause::Default)?;
     let plain = without_modifier(base);
     match binder.assigned(bound, &schema, &plain, "value", CastContext::Assignment)? {
         Expr::Literal(value, _) if value.is_null() => Ok(None),

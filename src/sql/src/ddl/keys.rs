@@ -2,9 +2,10 @@
 
 use super::constraint::TableMaker;
 use super::names::choose;
+use crate::catalog::REPLICA_IDENTITY;
 use crate::context::StatementContext;
 use crate::parser::folded;
-use datafusion::sql::sqlparser::ast::Ident;
+use datafusion::sql::sqlparser::ast::{ConstraintUsingIndex, Ident, ReplicaIdentity};
 use quiver_base::{Error, IndexId, Result, SqlState, SqlType};
 use quiver_cluster::{Constraint, ConstraintKind, Index, IndexMethod, KeyColumn};
 
@@ -16,14 +17,7 @@ impl TableMaker {
         columns: &[Ident],
         primary: bool,
     ) -> Result<()> {
-        let has_primary =
-            self.table.constraints.iter().any(|c| matches!(c.kind, ConstraintKind::PrimaryKey { .. }));
-        if primary && has_primary {
-            return Err(Error::new(
-                SqlState::INVALID_TABLE_DEFINITION,
-                format!("multiple primary keys for table \"{}\" are not allowed", self.table.name),
-            ));
-        }
+        self.check_one_primary(primary)?;
         let columns: Vec<String> = columns.iter().map(folded).collect();
         let keys = self.keys(&columns)?;
         let mut name = name;
@@ -98,6 +92,90 @@ impl TableMaker {
             own.into_iter().for_each(|constraint| constraint.name.clone_from(&name));
         }
         true
+    }
+
+    /// 42P16 for a second primary key.
+    fn check_one_primary(&self, primary: bool) -> Result<()> {
+        let has_primary =
+            self.table.constraints.iter().any(|c| matches!(c.kind, ConstraintKind::PrimaryKey { .. }));
+        if primary && has_primary {
+            return Err(Error::new(
+                SqlState::INVALID_TABLE_DEFINITION,
+                format!("multiple primary keys for table \"{}\" are not allowed", self.table.name),
+            ));
+        }
+        Ok(())
+    }
+
+    /// `PRIMARY KEY USING INDEX` and `UNIQUE USING INDEX`: a unique index becomes that of a constraint, and takes its name.
+    pub(super) fn add_key_of_index(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        key: &ConstraintUsingIndex,
+        primary: bool,
+    ) -> Result<()> {
+        let old = folded(&key.index_name);
+        let at = self.table.indexes.iter().position(|index| index.name == old);
+        let at = at.ok_or_else(|| {
+            Error::new(SqlState::UNDEFINED_OBJECT, format!("index \"{old}\" does not exist"))
+        })?;
+        let (index, id) = (&self.table.indexes[at], self.table.indexes[at].id);
+        let kinds = [ConstraintKind::Unique { index: id }, ConstraintKind::PrimaryKey { index: id }];
+        if self.table.constraints.iter().any(|constraint| kinds.contains(&constraint.kind)) {
+            let message = format!("index \"{old}\" is already associated with a constraint");
+            return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        let problem = match index {
+            _ if !index.unique => Some(format!("\"{old}\" is not a unique index")),
+            _ if index.columns.iter().any(|key| key.expression.is_some()) => {
+                Some(format!("index \"{old}\" contains expressions"))
+            }
+            _ if index.predicate.is_some() => Some(format!("\"{old}\" is a partial index")),
+            _ => index.columns.iter().position(|key| key.descending || key.nulls_first).map(|at| {
+                format!("index \"{old}\" column number {} does not have default sorting behavior", at + 1)
+            }),
+        };
+        if let Some(message) = problem {
+            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_detail("Cannot create a primary key or unique constraint using such an index."));
+        }
+        self.check_one_primary(primary)?;
+        let name = key.name.as_ref().map_or_else(|| old.clone(), folded);
+        if name != old && self.is_taken(&name) || self.has_constraint(&name) {
+            return Err(Error::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
+        }
+        for key in self.table.indexes[at].columns.clone().into_iter().filter(|_| primary) {
+            self.column_mut(key.column).not_null = true;
+            self.new_not_null.push(key.column);
+        }
+        self.table.indexes[at].name.clone_from(&name);
+        let kind = kinds[usize::from(primary)].clone();
+        self.table.constraints.push(Constraint { id: ctx.txn.new_oid(), name, kind });
+        Ok(())
+    }
+
+    /// REPLICA IDENTITY, which the catalog shows and nothing else reads.
+    pub(super) fn set_replica_identity(&mut self, identity: &ReplicaIdentity) -> Result<()> {
+        let letter = match identity {
+            ReplicaIdentity::Default => None,
+            ReplicaIdentity::Nothing => Some("n"),
+            ReplicaIdentity::Full => Some("f"),
+            ReplicaIdentity::Index(name) => {
+                let (name, table) = (folded(name), &self.table);
+                let index = table.indexes.iter().find(|index| index.name == name).ok_or_else(|| {
+                    let message = format!("index \"{name}\" for table \"{}\" does not exist", table.name);
+                    Error::new(SqlState::UNDEFINED_OBJECT, message)
+                })?;
+                if !index.unique {
+                    let message = format!("cannot use non-unique index \"{name}\" as replica identity");
+                    return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+                }
+                Some("i")
+            }
+        };
+        self.table.options.retain(|(name, _)| name != REPLICA_IDENTITY);
+        self.table.options.extend(letter.map(|letter| (REPLICA_IDENTITY.to_owned(), letter.to_owned())));
+        Ok(())
     }
 
     /// Key columns by name; 42703, 42701, and 42704 for types without an order.

@@ -3,6 +3,7 @@
 use crate::bind::TypeNames;
 use crate::bind::{RelationName, find_table, relation_name};
 use crate::context::StatementContext;
+use crate::parser::NAME_BYTES_MAX;
 use crate::parser::folded;
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Owner, visit_expressions_mut};
 use quiver_base::{Error, Result, SqlState};
@@ -10,16 +11,9 @@ use quiver_cluster::{Database, Schema, Sequence, Table, View};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// Identifiers are cut to this many bytes.
-pub(super) const NAME_BYTES_MAX: usize = 63;
-
-/// Cuts an identifier as PostgreSQL does.
+/// As much of a name as counts.
 pub(super) fn cut(name: &str) -> String {
-    let mut end = name.len().min(NAME_BYTES_MAX);
-    while !name.is_char_boundary(end) {
-        end -= 1;
-    }
-    name[..end].to_owned()
+    crate::parser::cut(name).to_owned()
 }
 
 /// Takes a name apart; 3F000 if it names a schema that is not there.

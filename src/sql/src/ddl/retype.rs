@@ -6,8 +6,9 @@ use super::drop::generated_from;
 use super::foreign_key::check_all_types;
 use super::index::{check_dimensions, check_used};
 use super::index_class::{Method, key_class, vector_class};
-use super::index_key::{self, Place};
+use super::index_key::{self};
 use super::sequence::retyped;
+use crate::bind::Clause;
 use crate::bind::{Binder, can_assign, conform};
 use crate::catalog::live_columns;
 use crate::context::StatementContext;
@@ -129,7 +130,7 @@ fn value(
 ) -> Result<Expr> {
     let binder = Binder::new(ctx, &[]);
     let (expr, schema) = match using {
-        Some(using) => index_key::bound(ctx, table, using, Place::Transform)?,
+        Some(using) => index_key::bound(ctx, table, using, Clause::Transform)?,
         None => (column_of(table, name), index_key::row(table)?),
     };
     let from = binder.type_of(&expr, &schema)?;
@@ -165,8 +166,8 @@ fn check_default(ctx: &StatementContext<'_>, column: &quiver_cluster::Column, to
     let Some(default) = &column.default else { return Ok(()) };
     let binder = Binder::new(ctx, &[]);
     let schema = DFSchema::empty();
-    let expr = binder.expression(crate::parser::parse_expression(&default.sql)?, &schema)?;
-    let expr = crate::bind::coerce_expr(expr, &schema, &binder.params, &binder.style)?;
+    let expr =
+        binder.expression(&crate::parser::parse_expression(&default.sql)?, &schema, Clause::Default)?;
     let from = binder.type_of(&expr, &schema)?;
     // Its value had the column's type before it is cast.
     let old = if from == SqlType::Unknown { &column.ty } else { &from };
@@ -187,7 +188,11 @@ fn check_default(ctx: &StatementContext<'_>, column: &quiver_cluster::Column, to
 fn check_index(ctx: &StatementContext<'_>, table: &Table, index: &Index) -> Result<()> {
     for text in index.columns.iter().filter_map(|key| key.expression.as_ref()).chain(&index.predicate) {
         let expr = crate::parser::parse_expression(&text.sql)?;
-        let place = if Some(text) == index.predicate.as_ref() { Place::Predicate } else { Place::Expression };
+        let place = if Some(text) == index.predicate.as_ref() {
+            Clause::IndexPredicate
+        } else {
+            Clause::IndexExpression
+        };
         let (bound, schema) = index_key::bound(ctx, table, &expr, place)?;
         let ty = Binder::new(ctx, &[]).type_of(&bound, &schema)?;
         if without_modifier(&ty) != without_modifier(&text.ty) {

@@ -88,7 +88,7 @@ impl TypeTexts {
     pub(super) fn rewrite_view(&self, view: &mut View) -> Result<()> {
         let mut query = query_of(view)?;
         let found =
-            self.rewrite(&mut query, |sql| self.binder.view_plan(&View { sql, ..view.clone() }).map(drop));
+            self.rewrite(&mut query, |sql| self.binder.view_columns(&View { sql, ..view.clone() }).map(drop));
         if found {
             view.sql = text_of(&query);
         }

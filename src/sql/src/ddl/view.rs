@@ -166,7 +166,7 @@ pub(super) fn check_readers_of(
 /// Views whose columns are others since a relation has changed, or that do not find what they read.
 pub(super) fn changed_readers(ctx: &StatementContext<'_>, id: TableId) -> Vec<Arc<View>> {
     let binder = Binder::new(ctx, &[]);
-    let is_same = |view: &Arc<View>| binder.view_plan(view).is_ok_and(|(_, columns)| columns == view.columns);
+    let is_same = |view: &Arc<View>| binder.view_columns(view).is_ok_and(|columns| columns == view.columns);
     let mut readers = readers(&ctx.txn.database(), &[id]);
     readers.retain(|view| !is_same(view));
     readers

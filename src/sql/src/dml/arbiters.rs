@@ -2,7 +2,7 @@
 //! condition allows.
 
 use super::target::{column_position, last_ident, qualified};
-use crate::bind::{Binder, coerce_expr};
+use crate::bind::{Binder, Clause};
 use crate::catalog::live_columns;
 use crate::parser::conflict_target::{CONDITION, EXPRESSION};
 use crate::parser::{folded, parse_expression};
@@ -60,8 +60,7 @@ fn of_constraint(table: &Table, name: &str) -> Result<Vec<IndexId>> {
 /// An expression over a row of the table.
 fn over_row(binder: &Binder, table: &Table, sql: &str) -> Result<Expr> {
     let schema = qualified(table, &table.name)?;
-    let expr = binder.expression(parse_expression(sql)?, &schema)?;
-    coerce_expr(expr, &schema, &binder.params, &binder.style)
+    binder.expression(&parse_expression(sql)?, &schema, Clause::IndexExpression)
 }
 
 impl Wanted {

@@ -9,14 +9,15 @@ use super::references::References;
 use super::returning::Returning;
 use super::target::{column_position, last_ident};
 use super::values::is_default;
-use crate::bind::{Binder, LateBinder, bare_select, coerce_expr, query_of};
+use crate::bind::{Analyzer, Binder, Clause, LateBinder};
 use crate::catalog::live_columns;
 use crate::context::StatementContext;
 use crate::dml::Held;
 use crate::dml::default_of;
 use crate::dml::target::target;
 use crate::outcome::Outcome;
-use crate::parser::{folded, parse_expression, shown};
+use crate::parser::{bare_select, query_of};
+use crate::parser::{folded, parse_expression};
 use crate::plan_cache::{KeptPlan, is_settled};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Int64Type, Schema};
@@ -59,13 +60,16 @@ pub(crate) struct BoundChange {
     kept: Arc<KeptPlan>,
 }
 
+/// Begins the names of the columns with the values that an UPDATE writes. No name in a statement is this long.
+const NEW_VALUE: &str = "value that the statement assigns to the column of the table at position";
+
 /// Binds an UPDATE.
 pub(crate) fn bind_update(
     binder: &Binder,
     update: &ast::Update,
     with: Option<&ast::With>,
 ) -> Result<BoundChange> {
-    let (name, alias) = target_factor(&update.table)?;
+    let (name, _) = target_factor(&update.table)?;
     let (table, _) = target(binder, &name)?;
     let binder = binder.clone().with_target(table.id);
     let mut from = vec![update.table.clone()];
@@ -75,9 +79,9 @@ pub(crate) fn bind_update(
         }
         None => {}
     }
-    let plan = source(&binder, with, from, update.selection.clone())?;
-    let qualifier = alias.unwrap_or_else(|| table.name.clone());
-    let mut found = Places::find(&plan, &table, &qualifier)?;
+    let mut analyzer = Analyzer::new(&binder);
+    let plan = analyzer.rows_of(with, &from, update.selection.as_ref())?;
+    let mut found = Places::find(&plan, &table)?;
     let mut assigned: Vec<Option<Expr>> = vec![None; live_columns(&table).len()];
     for assignment in &update.assignments {
         for (column, value) in pairs(assignment)? {
@@ -88,7 +92,7 @@ pub(crate) fn bind_update(
                     format!("multiple assignments to same column \"{}\"", folded(&column)),
                 ));
             }
-            assigned[position] = Some(new_value(&binder, &table, position, &value, plan.schema())?);
+            assigned[position] = Some(new_value(&mut analyzer, &table, position, &value, plan.schema())?);
         }
     }
     let width = plan.schema().fields().len();
@@ -97,7 +101,7 @@ pub(crate) fn bind_update(
     for (position, expr) in assigned.into_iter().enumerate() {
         if let Some(expr) = expr {
             new[position] = exprs.len();
-            exprs.push(expr.alias(format!("\u{1}new{position}")));
+            exprs.push(expr.alias(format!("{NEW_VALUE} {position}")));
         }
     }
     let plan = LogicalPlanBuilder::from(plan)
@@ -106,7 +110,7 @@ pub(crate) fn bind_update(
         .map_err(from_datafusion)?;
     found.visible.retain(|position| *position < width);
     let checks = Some(RowChecks::new(&binder, &table)?);
-    finish(&binder, table, plan, found, Some(new), checks, update.returning.as_deref())
+    finish(&mut analyzer, table, plan, found, Some(new), checks, update.returning.as_deref())
 }
 
 /// Binds a DELETE.
@@ -119,20 +123,20 @@ pub(crate) fn bind_delete(
     let [only] = tables.as_slice() else {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "DELETE takes one table; others go into USING"));
     };
-    let (name, alias) = target_factor(only)?;
+    let (name, _) = target_factor(only)?;
     let (table, _) = target(binder, &name)?;
     let binder = binder.clone().with_target(table.id);
     let mut from = vec![only.clone()];
     from.extend(delete.using.iter().flatten().cloned());
-    let plan = source(&binder, with, from, delete.selection.clone())?;
-    let qualifier = alias.unwrap_or_else(|| table.name.clone());
-    let found = Places::find(&plan, &table, &qualifier)?;
-    finish(&binder, table, plan, found, None, None, delete.returning.as_deref())
+    let mut analyzer = Analyzer::new(&binder);
+    let plan = analyzer.rows_of(with, &from, delete.selection.as_ref())?;
+    let found = Places::find(&plan, &table)?;
+    finish(&mut analyzer, table, plan, found, None, None, delete.returning.as_deref())
 }
 
 #[allow(clippy::too_many_arguments)] // what both statements come to
 fn finish(
-    binder: &Binder,
+    analyzer: &mut Analyzer<'_>,
     table: Arc<Table>,
     plan: LogicalPlan,
     found: Places,
@@ -143,11 +147,11 @@ fn finish(
     let returning = match returning {
         Some(items) => {
             let schema = pick(plan.schema(), &found.visible)?;
-            Some(Returning::bind(binder, &table, items, &schema)?)
+            Some(Returning::bind(analyzer, items, &schema)?)
         }
         None => None,
     };
-    let references = References::of(&binder.database, &table)?;
+    let references = References::of(&analyzer.binder.database, &table)?;
     let references = match &new {
         None => references,
         Some(new) => {
@@ -179,23 +183,7 @@ pub(crate) fn target_factor(table: &TableWithJoins) -> Result<(ast::ObjectName, 
     }
 }
 
-/// `SELECT * FROM … WHERE …`.
-fn source(
-    binder: &Binder,
-    with: Option<&ast::With>,
-    from: Vec<TableWithJoins>,
-    selection: Option<ast::Expr>,
-) -> Result<LogicalPlan> {
-    let mut select = bare_select();
-    select.projection = vec![SelectItem::Wildcard(ast::WildcardAdditionalOptions::default())];
-    select.from = from;
-    select.selection = selection;
-    let mut query = query_of(select);
-    query.with = with.cloned();
-    Ok(binder.bind(&query)?.plan)
-}
-
-/// Where the target's columns are in a plan's output.
+/// Where the target's columns are in a plan's output. The target is the first relation, so a name's first column is its own.
 struct Places {
     shard: usize,
     row: usize,
@@ -204,13 +192,11 @@ struct Places {
 }
 
 impl Places {
-    fn find(plan: &LogicalPlan, table: &Table, qualifier: &str) -> Result<Places> {
+    fn find(plan: &LogicalPlan, table: &Table) -> Result<Places> {
         let find = |name: &str| {
             plan.schema()
                 .iter()
-                .position(|(q, field)| {
-                    field.name() == name && q.is_some_and(|q| shown(q.table()) == qualifier)
-                })
+                .position(|(_, field)| field.name() == name)
                 .ok_or_else(|| Error::internal(format!("column {name} is not in the plan of a change")))
         };
         let visible = plan
@@ -311,13 +297,13 @@ fn column_of(query: &ast::Query, column: usize, width: usize) -> ast::Expr {
 
 /// What SET writes into a column: the expression, or its default; refused for a column that is always generated.
 pub(crate) fn new_value(
-    binder: &Binder,
+    analyzer: &mut Analyzer<'_>,
     table: &Table,
     position: usize,
     value: &ast::Expr,
     schema: &DFSchema,
 ) -> Result<Expr> {
-    let column = live_columns(table)[position];
+    let (binder, column) = (analyzer.binder, live_columns(table)[position]);
     if column.generated.is_some() && !is_default(value) {
         let message = format!("column \"{}\" can only be updated to DEFAULT", column.name);
         return Err(Error::new(SqlState::GENERATED_ALWAYS, message)
@@ -342,8 +328,7 @@ pub(crate) fn new_value(
         (true, Some(default)) => parse_expression(default)?,
         (true, None) => ast::Expr::value(ast::Value::Null),
     };
-    let expr = binder.expression(value, schema)?;
-    let expr = coerce_expr(expr, schema, &binder.params, &binder.style)?;
+    let expr = analyzer.expression(&value, Clause::Update)?;
     binder.assigned(expr, schema, &column.ty, &column.name, CastContext::Assignment)
 }
 

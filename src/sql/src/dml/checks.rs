@@ -1,7 +1,7 @@
 //! NOT NULL and CHECK, over the rows about to be written.
 
 use super::target::{qualified, row_schema};
-use crate::bind::{Binder, DomainChecks, coerce_expr};
+use crate::bind::{Binder, Clause, DomainChecks};
 use crate::catalog::live_columns;
 use crate::parser::parse_expression;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray};
@@ -60,8 +60,7 @@ impl RowChecks {
         for (place, column) in live_columns(table).into_iter().enumerate() {
             let Some(sql) = &column.generated else { continue };
             let schema = qualified(table, &table.name)?;
-            let expr = binder.expression(parse_expression(sql)?, &schema)?;
-            let expr = coerce_expr(expr, &schema, &binder.params, &binder.style)?;
+            let expr = binder.expression(&parse_expression(sql)?, &schema, Clause::Generation)?;
             let expr = binder.assigned(expr, &schema, &column.ty, &column.name, CastContext::Assignment)?;
             generated.push((place, binder.engine.bind_expr(&binder.state, expr, &schema)?));
         }
@@ -224,7 +223,6 @@ fn shortened(text: &str) -> String {
 /// A condition over a row of the table, from the text that the catalog keeps.
 pub(crate) fn row_condition(binder: &Binder, table: &Arc<Table>, sql: &str) -> Result<Arc<dyn PhysicalExpr>> {
     let schema = qualified(table, &table.name)?;
-    let expr = binder.expression(parse_expression(sql)?, &schema)?;
-    let expr = coerce_expr(expr, &schema, &binder.params, &binder.style)?;
+    let expr = binder.expression(&parse_expression(sql)?, &schema, Clause::Check)?;
     binder.engine.bind_expr(&binder.state, expr, &schema)
 }

@@ -7,10 +7,9 @@ use super::evaluate::{RowExpr, Run, evaluate_over};
 use super::insert::take_rows;
 use super::references::References;
 use super::target::{column_position, last_ident, row_schema};
-use crate::bind::{Binder, coerce_expr};
+use crate::bind::{Analyzer, Binder, Clause};
 use crate::catalog::live_columns;
 use crate::context::StatementContext;
-use crate::dml::target::without_schema;
 use crate::parser::folded;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{Field, Schema};
@@ -81,16 +80,21 @@ pub(super) fn bind_conflict(
                 };
                 for (name, value) in names.into_iter().zip(values) {
                     let position = column_position(table, &folded(&last_ident(name)?))?;
-                    let value = without_schema(binder, table, value.clone());
-                    let value = new_value(binder, table, position, &value, &schema)?;
+                    let value = new_value(
+                        &mut Analyzer::over_table(binder, table, &schema),
+                        table,
+                        position,
+                        &value,
+                        &schema,
+                    )?;
                     assignments.push((position, RowExpr::new(value)));
                 }
             }
             let condition = match &update.selection {
                 Some(condition) => {
                     let expr =
-                        binder.expression(without_schema(binder, table, condition.clone()), &schema)?;
-                    Some(RowExpr::new(coerce_expr(expr, &schema, &binder.params, &binder.style)?))
+                        Analyzer::over_table(binder, table, &schema).expression(condition, Clause::Update)?;
+                    Some(RowExpr::new(expr))
                 }
                 None => None,
             };

@@ -1,6 +1,6 @@
 //! Values of columns that a statement does not give.
 
-use crate::bind::{Binder, coerce_expr};
+use crate::bind::{Binder, Clause};
 use crate::catalog::live_columns;
 use crate::parser::parse_expression;
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, RecordBatchOptions, new_null_array};
@@ -54,8 +54,7 @@ fn source(binder: &Binder, column: &Column) -> Result<Source> {
     }
     let Some(default) = default_of(&binder.database, column) else { return Ok(Source::Null) };
     let schema = DFSchema::empty();
-    let expr = binder.expression(parse_expression(default)?, &schema)?;
-    let expr = coerce_expr(expr, &schema, &binder.params, &binder.style)?;
+    let expr = binder.expression(&parse_expression(default)?, &schema, Clause::Default)?;
     let typed = binder.assigned(expr, &schema, &column.ty, &column.name, CastContext::Assignment)?;
     Ok(Source::Expression(binder.engine.bind_expr(&binder.state, typed, &schema)?))
 }

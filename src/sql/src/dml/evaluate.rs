@@ -1,7 +1,7 @@
 //! Values of expressions over rows in memory. One that holds a subquery is planned as a query over these rows, others are evaluated as they are,
 //! and made ready for that once if they hold no parameter.
 
-use crate::bind::{LateBinder, as_value, has_subquery};
+use crate::bind::{LateBinder, has_subquery};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion::catalog::MemTable;
@@ -114,7 +114,7 @@ fn over(exprs: &[Expr], schema: &DFSchemaRef, rows: &RecordBatch) -> Result<Logi
         .map(|(at, (qualifier, field))| column(name(at)).alias_qualified(qualifier.cloned(), field.name()));
     let mut values = Vec::with_capacity(exprs.len() + 1);
     for (at, expr) in exprs.iter().enumerate() {
-        values.push(expr.clone().transform_up(as_value).map_err(from_datafusion)?.data.alias(name(at)));
+        values.push(expr.clone().alias(name(at)));
     }
     values.push(row.clone());
     LogicalPlanBuilder::scan("rows", provider_as_source(Arc::new(table)), None)

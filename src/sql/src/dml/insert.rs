@@ -8,7 +8,7 @@ use super::references::References;
 use super::returning::Returning;
 use super::target::{last_ident, qualified, row_schema, target_columns};
 use super::values::{Cell, Evaluation, bind_cell};
-use crate::bind::{Binder, BoundQuery, LateBinder, can_assign};
+use crate::bind::{Analyzer, Binder, BoundQuery, LateBinder, can_assign};
 use crate::catalog::live_columns;
 use crate::context::StatementContext;
 use crate::dml::Held;
@@ -93,7 +93,9 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
     };
     let schema = qualified(&table, &alias)?;
     let returning = match &insert.returning {
-        Some(items) => Some(Returning::bind(binder, &table, items, &schema)?),
+        Some(items) => {
+            Some(Returning::bind(&mut Analyzer::over_table(binder, &table, &schema), items, &schema)?)
+        }
         None => None,
     };
     let conflict = match &insert.on {

@@ -1,18 +1,14 @@
 //! RETURNING: expressions over the rows that were written.
 
 use super::evaluate::{RowExpr, Run};
-use super::target::without_schema;
-use crate::bind::{Binder, coerce_expr, of_expression};
-use crate::parser::{column_name, shown};
+use crate::bind::{Analyzer, Clause, of_expression};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
-use datafusion::common::{Column, DFSchemaRef, TableReference};
+use datafusion::common::DFSchemaRef;
 use datafusion::logical_expr::{Expr, ExprSchemable};
 use datafusion::physical_plan::PhysicalExpr;
-use datafusion::sql::sqlparser::ast::{SelectItem, SelectItemQualifiedWildcardKind};
-use quiver_base::{Error, Result, SqlType};
-use quiver_cluster::Table;
-use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
+use datafusion::sql::sqlparser::ast::SelectItem;
+use quiver_base::{Result, SqlType};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
@@ -26,37 +22,14 @@ pub(crate) struct Returning {
 }
 
 impl Returning {
-    /// Binds the clause. `target`: the qualifier of the written table, whose columns a bare `*` begins with.
+    /// Binds the clause over the relations that an analyser has in scope, whose columns are `input`.
     pub(crate) fn bind(
-        binder: &Binder,
-        table: &Table,
+        analyzer: &mut Analyzer<'_>,
         items: &[SelectItem],
         input: &DFSchemaRef,
     ) -> Result<Returning> {
-        let mut exprs = Vec::new();
-        let mut names = Vec::new();
-        for item in items {
-            match item {
-                SelectItem::Wildcard(_) => all(input, None, &mut exprs, &mut names),
-                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
-                    let qualifier = name.0.last().and_then(|part| part.as_ident()).map(crate::parser::folded);
-                    all(input, qualifier.as_deref(), &mut exprs, &mut names);
-                }
-                SelectItem::UnnamedExpr(expr) => {
-                    names.push(column_name(expr));
-                    exprs.push(binder.expression(without_schema(binder, table, expr.clone()), input)?);
-                }
-                SelectItem::ExprWithAlias { expr, alias } => {
-                    names.push(crate::parser::folded(alias));
-                    exprs.push(binder.expression(without_schema(binder, table, expr.clone()), input)?);
-                }
-                other => return Err(Error::unsupported(format!("RETURNING {other}"))),
-            }
-        }
-        let exprs = exprs
-            .into_iter()
-            .map(|expr| coerce_expr(expr, input, &binder.params, &binder.style))
-            .collect::<Result<Vec<_>>>()?;
+        let (names, exprs): (Vec<String>, Vec<Expr>) =
+            analyzer.select_list(items, Clause::Returning)?.into_iter().unzip();
         let fields = exprs
             .iter()
             .zip(&names)
@@ -66,7 +39,7 @@ impl Returning {
                     Some(SqlType::Unknown) | None => SqlType::Text,
                     Some(ty) => ty,
                 };
-                Ok(of_expression(ty.field(shown(name), true), expr))
+                Ok(of_expression(ty.field(name, true), expr))
             })
             .collect::<Result<Vec<_>>>()?;
         let exprs = exprs.into_iter().map(RowExpr::new).collect();
@@ -95,19 +68,5 @@ impl Returning {
         let options = arrow::array::RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
         let batch = RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)?;
         crate::bind::conform(&batch, &self.schema)
-    }
-}
-
-fn all(input: &DFSchemaRef, only: Option<&str>, exprs: &mut Vec<Expr>, names: &mut Vec<String>) {
-    for (qualifier, field) in input.iter() {
-        let hidden = field.name() == SHARD_COLUMN || field.name() == ROW_COLUMN;
-        let wanted =
-            only.is_none_or(|only| qualifier.is_some_and(|q: &TableReference| shown(q.table()) == only));
-        // excluded.* is in scope of ON CONFLICT only.
-        if hidden || !wanted {
-            continue;
-        }
-        exprs.push(Expr::Column(Column::new(qualifier.cloned(), field.name())));
-        names.push(field.name().clone());
     }
 }

@@ -5,11 +5,10 @@ use crate::catalog::live_columns;
 use crate::parser::folded;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
-use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName, visit_expressions_mut};
+use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Table;
 use quiver_types::from_datafusion;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// The Arrow schema of the table's rows.
@@ -25,22 +24,6 @@ pub(crate) fn qualified(table: &Table, qualifier: &str) -> Result<DFSchemaRef> {
         DFSchema::try_from_qualified_schema(TableReference::bare(qualifier), row_schema(table).as_ref())
             .map_err(from_datafusion)?;
     Ok(Arc::new(schema))
-}
-
-/// `schema.table.column` as `table.column`, where the written table is meant.
-pub(super) fn without_schema(binder: &Binder, table: &Table, mut expr: Expr) -> Expr {
-    let schema = binder.database.schemas.get(&table.schema).map(|schema| schema.name.as_str());
-    let _ = visit_expressions_mut(&mut expr, |expr| {
-        if let Expr::CompoundIdentifier(parts) = expr
-            && let [of, name, _, ..] = parts.as_slice()
-            && schema == Some(folded(of).as_str())
-            && folded(name) == table.name
-        {
-            parts.remove(0);
-        }
-        ControlFlow::<()>::Continue(())
-    });
-    expr
 }
 
 /// The table of an INSERT, UPDATE or DELETE; system relations cannot be written.

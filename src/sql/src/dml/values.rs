@@ -2,7 +2,7 @@
 
 use super::defaults::{DefaultValues, Defaults};
 use super::evaluate::{RowExpr, Run, evaluate_over};
-use crate::bind::{Binder, about_literal, cast_scalar, coerce_expr};
+use crate::bind::{Binder, Clause, about_literal, cast_scalar};
 use arrow::array::{Array, ArrayRef, new_null_array};
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::{self, UnaryOperator, Value, ValueWithSpan};
@@ -36,8 +36,7 @@ pub(super) fn bind_cell(binder: &Binder, expr: &ast::Expr, ty: &SqlType, column:
         return Ok(cell);
     }
     let schema = DFSchema::empty();
-    let bound = binder.expression(expr.clone(), &schema)?;
-    let bound = coerce_expr(bound, &schema, &binder.params, &binder.style)?;
+    let bound = binder.expression(expr, &schema, Clause::Values)?;
     let bound = binder.assigned(bound, &schema, ty, column, CastContext::Assignment)?;
     Ok(Cell::Expression(Box::new(RowExpr::new(bound))))
 }

@@ -33,6 +33,15 @@ impl FunctionContext {
         }
     }
 
+    /// 25006 in a transaction that only reads.
+    fn check_writable(&self, function: &str) -> Result<()> {
+        if !self.settings.is_on("transaction_read_only") {
+            return Ok(());
+        }
+        let message = format!("cannot execute {function}() in a read-only transaction");
+        Err(Error::new(SqlState::READ_ONLY_SQL_TRANSACTION, message))
+    }
+
     fn sequence_by_id(&self, id: TableId) -> Result<Arc<Sequence>> {
         self.database.sequences.get(&id).cloned().ok_or_else(|| no_relation(&id.to_string()))
     }
@@ -96,6 +105,7 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     let (next, current, last, set) = (context.clone(), context.clone(), context.clone(), context.clone());
     vec![
         Function::new("nextval", Volatility::Volatile, SqlType::Int8, move |args| {
+            next.check_writable("nextval")?;
             each(args, |name| next.next_value(next.sequence(name)?.id))
         }),
         Function::new("currval", Volatility::Volatile, SqlType::Int8, move |args| {
@@ -126,6 +136,7 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
 }
 
 fn set_value(args: &Args<'_>, context: &FunctionContext) -> Result<ArrayRef> {
+    context.check_writable("setval")?;
     let (names, values) = (args.text(0)?, args.int8(1)?);
     let called = if args.count() > 2 { Some(args.bool(2)?) } else { None };
     for row in 0..args.rows() {

@@ -50,18 +50,23 @@ pub(super) fn in_brackets(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_solid = |token: &&TokenWithSpan| !matches!(token.token, Token::Whitespace(_));
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     for (at, token) in tokens.iter().enumerate() {
+        if !at_word(token, "array") {
+            out.push(token.clone());
+            continue;
+        }
         let before = out.iter().rev().find(is_solid);
         let ends_type = before.is_some_and(|before| {
             before.token == Token::RParen || TYPE_ENDS.iter().any(|word| at_word(before, word))
         });
-        if !ends_type || !at_word(token, "array") {
-            out.push(token.clone());
-            continue;
-        }
+        // Without brackets of its own the word is no constructor, and follows a type of any name unless it is an alias.
+        let is_name =
+            |before: &TokenWithSpan| matches!(before.token, Token::Word(_)) && !at_word(before, "as");
+        let follows_name = before.is_some_and(is_name);
         match tokens[at + 1..].iter().find(is_solid).map(|after| &after.token) {
             // The brackets are there.
-            Some(Token::LBracket) => {}
-            Some(Token::LParen) => out.push(token.clone()),
+            Some(Token::LBracket) if ends_type => {}
+            Some(Token::LBracket | Token::LParen) => out.push(token.clone()),
+            _ if !ends_type && !follows_name => out.push(token.clone()),
             _ => out.extend([Token::LBracket, Token::RBracket].map(|it| TokenWithSpan::new(it, token.span))),
         }
     }

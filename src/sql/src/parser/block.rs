@@ -26,21 +26,36 @@ pub(crate) enum Step {
     Execute(String),
     /// Conditions with what is done if one is true, and what else.
     If(Vec<(String, Vec<Step>)>, Vec<Step>),
-    /// RAISE: the level in lower case, the message and what goes in its place holders.
-    Raise(String, String, Vec<String>),
+    /// RAISE with a message.
+    Raise(Raise),
+    /// RETURN: the whole block ends.
+    Return,
     /// The error that a handler deals with, again.
     RaiseAgain,
     /// A block within.
     Block(Block),
 }
 
+/// A RAISE. Its values are expressions as text.
+#[derive(Clone, Debug)]
+pub(crate) struct Raise {
+    /// In lower case.
+    pub level: &'static str,
+    /// The message with its place holders.
+    pub format: Option<String>,
+    /// What goes in their places.
+    pub values: Vec<String>,
+    /// The options behind USING, by their names in lower case.
+    pub options: Vec<(&'static str, String)>,
+}
+
 /// Steps within each other.
 const DEPTH_MAX: usize = 200;
 
 /// What the language has and this server has not.
-const REFUSED: [&str; 19] = [
-    "declare", "for", "foreach", "while", "loop", "case", "return", "get", "open", "fetch", "move", "close",
-    "call", "assert", "commit", "rollback", "exit", "continue", "<<",
+const REFUSED: [&str; 18] = [
+    "declare", "for", "foreach", "while", "loop", "case", "get", "open", "fetch", "move", "close", "call",
+    "assert", "commit", "rollback", "exit", "continue", "<<",
 ];
 
 /// The body of a DO statement; `None` if it is none.
@@ -171,6 +186,10 @@ impl Reader<'_> {
             self.end_of_step()?;
             return Ok(None);
         }
+        if self.word("return") {
+            self.end_of_step()?;
+            return Ok(Some(Step::Return));
+        }
         if self.word("if") {
             return self.condition().map(Some);
         }
@@ -231,20 +250,34 @@ impl Reader<'_> {
         }
         let levels = ["debug", "log", "info", "notice", "warning", "exception"];
         let level = levels.into_iter().find(|level| self.word(level)).unwrap_or("exception");
-        let Some(Token::SingleQuotedString(message)) = self.tokens.get(self.at).map(|it| it.token.clone())
-        else {
-            return Err(refused("RAISE without a message"));
-        };
-        self.at += 1;
-        if self.has("using") {
-            return Err(refused("RAISE … USING"));
+        let mut raise = Raise { level, format: None, values: Vec::new(), options: Vec::new() };
+        if let Some(Token::SingleQuotedString(format)) = self.tokens.get(self.at).map(|it| &it.token) {
+            raise.format = Some(format.clone());
+            self.at += 1;
+        } else if self.word("sqlstate") {
+            raise.options.push(("errcode", self.until(&["using"])?));
+        } else if !self.is("using") {
+            let condition = self.until(&["using"])?;
+            raise.options.push(("errcode", quiver_functions::quote_literal(&condition.to_lowercase())));
         }
-        let mut values = Vec::new();
         while self.symbol(&Token::Comma) {
-            values.push(self.until(&[","])?);
+            raise.values.push(self.until(&[",", "using"])?);
+        }
+        let mut has_more = self.word("using");
+        while has_more {
+            let names = ["errcode", "message", "detail", "hint", "column", "constraint"];
+            let name = names
+                .into_iter()
+                .find(|name| self.word(name))
+                .ok_or_else(|| refused("this option of RAISE"))?;
+            if !self.symbol(&Token::Eq) && !self.symbol(&Token::Assignment) {
+                return Err(self.unexpected());
+            }
+            raise.options.push((name, self.until(&[","])?));
+            has_more = self.symbol(&Token::Comma);
         }
         self.end_of_step()?;
-        Ok(Step::Raise(level.to_owned(), message, values))
+        Ok(Step::Raise(raise))
     }
 
     /// Whether a word comes before the next semicolon.

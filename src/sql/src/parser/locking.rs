@@ -39,3 +39,29 @@ pub(super) fn say_plain_strengths(tokens: &mut Vec<TokenWithSpan>) {
         tokens.remove(place);
     }
 }
+
+/// FOR UPDATE and FOR SHARE may stand before LIMIT, OFFSET and FETCH, where sqlparser does not read them. Moves them behind these.
+pub(super) fn move_behind_limits(tokens: &mut [TokenWithSpan]) {
+    let is_any = |token: &TokenWithSpan, words: &[&str]| words.iter().any(|word| at_word(token, word));
+    for start in 0..tokens.len() {
+        let mut rest = tokens[start..].iter().filter(|token| !matches!(token.token, Token::Whitespace(_)));
+        if !at_word(&tokens[start], "for")
+            || !rest.nth(1).is_some_and(|token| is_any(token, &["update", "share"]))
+        {
+            continue;
+        }
+        // The query ends with its parentheses, or where an INSERT goes on.
+        let (mut depth, mut limit, mut end) = (0, None, tokens.len());
+        for (at, token) in tokens.iter().enumerate().skip(start) {
+            depth += i32::from(token.token == Token::LParen) - i32::from(token.token == Token::RParen);
+            if depth < 0 || depth == 0 && is_any(token, &["on", "returning"]) {
+                end = at;
+                break;
+            }
+            limit = limit.or((depth == 0 && is_any(token, &["limit", "offset", "fetch"])).then_some(at));
+        }
+        if let Some(limit) = limit {
+            tokens[start..end].rotate_left(limit - start);
+        }
+    }
+}

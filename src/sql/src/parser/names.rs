@@ -29,6 +29,14 @@ pub(crate) fn without_marks(text: &str) -> String {
     shown
 }
 
+/// The most bytes of a name.
+pub(crate) const NAME_BYTES_MAX: usize = 63;
+
+/// As much of a name as counts.
+pub(crate) fn cut(name: &str) -> &str {
+    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
+}
+
 /// An identifier as it is looked up: folded unless quoted.
 pub(crate) fn folded(ident: &Ident) -> String {
     match ident.quote_style {
@@ -56,10 +64,13 @@ fn figure(expr: &Expr) -> Option<(String, u8)> {
         },
         Expr::TypedString(typed) => Some((type_name(&typed.data_type), 1)),
         Expr::Interval(_) => Some(("interval".to_owned(), 1)),
-        Expr::CompoundFieldAccess { root, access_chain } => match access_chain.last() {
-            Some(AccessExpr::Dot(Expr::Identifier(field))) => Some((folded(field), 2)),
-            _ => figure(root),
-        },
+        Expr::CompoundFieldAccess { root, access_chain } => {
+            let field = access_chain.iter().rev().find_map(|step| match step {
+                AccessExpr::Dot(Expr::Identifier(field)) => Some((folded(field), 2)),
+                _ => None,
+            });
+            field.or_else(|| figure(root))
+        }
         Expr::Case { else_result, .. } => match else_result.as_ref().and_then(|result| figure(result)) {
             Some((name, 2)) => Some((name, 2)),
             _ => Some(("case".to_owned(), 1)),

@@ -1,7 +1,7 @@
 //! Operators that sqlparser does not read as PostgreSQL does: those named by `OPERATOR(schema.symbol)`, before ANY and ALL too, and
 //! any operator but a comparison before these.
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, UnaryOperator};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, Expr, Ident, TypedString, UnaryOperator};
 use datafusion::sql::sqlparser::dialect::{Dialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -62,6 +62,22 @@ fn quantifier(parser: &Parser<'_>, at: usize) -> Option<Keyword> {
 pub(super) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Option<Parse<Expr>> {
     if is_named(parser) {
         return Some(named_infix(parser, left, precedence));
+    }
+    // sqlparser lets the right operand reach over AND and OR.
+    for (words, is_distinct) in [
+        (&[Keyword::IS, Keyword::DISTINCT][..], true),
+        (&[Keyword::IS, Keyword::NOT, Keyword::DISTINCT], false),
+    ] {
+        if parser.parse_keywords(words) {
+            let test = if is_distinct { Expr::IsDistinctFrom } else { Expr::IsNotDistinctFrom };
+            let right = parser.expect_keyword(Keyword::FROM).and_then(|_| parser.parse_subexpr(precedence));
+            return Some(right.map(|right| test(Box::new(left.clone()), Box::new(right))));
+        }
+    }
+    // sqlparser reads COLLATE behind an operand, but not behind its cast.
+    if parser.parse_keyword(Keyword::COLLATE) {
+        let collation = parser.parse_object_name(false);
+        return Some(collation.map(|collation| Expr::Collate { expr: Box::new(left.clone()), collation }));
     }
     // sqlparser has comparisons there only.
     let token = &parser.peek_nth_token_ref(0).token;
@@ -133,6 +149,27 @@ pub(super) fn prefix(parser: &mut Parser<'_>, dialect: &dyn Dialect) -> Option<P
         let name = Ident::new(&word.value);
         parser.next_token();
         return Some(Ok(Expr::Identifier(name)));
+    }
+    // `interval(0) '1.5 s'`.
+    let ahead = |at| &parser.peek_nth_token_ref(at).token;
+    if super::at_word(parser.peek_token_ref(), "interval")
+        && let (Token::LParen, Token::Number(digits, _), Token::RParen, Token::SingleQuotedString(_)) =
+            (ahead(1), ahead(2), ahead(3), ahead(4))
+    {
+        let data_type = DataType::Interval { fields: None, precision: digits.parse().ok() };
+        (0..4).for_each(|_| parser.advance_token());
+        return Some(
+            parser
+                .parse_value()
+                .map(|value| Expr::TypedString(TypedString { data_type, value, uses_odbc_syntax: false })),
+        );
+    }
+    // A minus binds tighter than `^`: `-2 ^ 2` is 4.
+    if parser.consume_token(&Token::Minus) {
+        let operand = parser.parse_subexpr(dialect.prec_value(Precedence::Caret));
+        return Some(
+            operand.map(|operand| Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(operand) }),
+        );
     }
     is_named(parser).then(|| {
         let parts = named(parser)?;

@@ -9,9 +9,6 @@ use crate::parser::Parsed;
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 use quiver_base::{Error, SqlState, Subject};
 
-/// Literals of one text in a statement beyond which it is not told which of them is meant.
-const TWINS_MAX: usize = 8;
-
 /// The error of a name that says where it stands, with that position if PostgreSQL gives it one.
 pub(crate) fn located(error: Error, parsed: &Parsed) -> Error {
     let (first, indent) = parsed.start;
@@ -49,25 +46,6 @@ pub(crate) fn placed(error: Error, sql: &str) -> Error {
     match find::find(&place, &tokens).filter(|_| is_placed(&tokens, &place)) {
         Some(at) => error.with_position(Text::new(sql).character(tokens[at].span.start)),
         None => error,
-    }
-}
-
-/// If a statement has several literals of the text that an error is about: the position of each, and the statement with NULL in its place.
-pub(crate) fn twins(error: &Error, sql: &str) -> Vec<(u32, String)> {
-    let (Some(Subject::Literal(literal)), None) = (error.subject(), error.position()) else {
-        return Vec::new();
-    };
-    let text = Text::new(sql);
-    let tokens = tokens(sql).unwrap_or_default();
-    let same = tokens.iter().filter(|token| find::is_literal(&token.token, literal));
-    let variant = |token: &TokenWithSpan| {
-        let (start, end) = (text.byte(token.span.start), text.byte(token.span.end));
-        (text.character(token.span.start), format!("{}NULL{}", &sql[..start], &sql[end..]))
-    };
-    let places: Vec<&TokenWithSpan> = same.collect();
-    match places.len() {
-        2..=TWINS_MAX => places.into_iter().map(variant).collect(),
-        _ => Vec::new(),
     }
 }
 
@@ -408,10 +386,6 @@ mod tests {
             assert_eq!(pointed(error(text), sql).as_deref(), Some(expected), "{sql}");
         }
         assert_eq!(pointed(error("x"), "ALTER TABLE t ADD a int DEFAULT 'x'"), None);
-        let found = twins(&error("a"), "SELECT 'a', $$a$$::int, 'b'");
-        let expected = [(8, "SELECT NULL, $$a$$::int, 'b'"), (13, "SELECT 'a', NULL::int, 'b'")];
-        assert_eq!(found, expected.map(|(at, sql)| (at, sql.to_owned())));
-        assert_eq!(twins(&error("b"), "SELECT 'a', 'b'"), []);
     }
 
     #[test]

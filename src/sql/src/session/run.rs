@@ -3,13 +3,12 @@
 use super::guard::{Watch, guarded};
 use super::rows::{RowFormat, RowSource};
 use super::transaction::{Block, aborted};
-use super::twins::placed_among_twins;
 use super::{Session, in_query};
 use crate::catalog::SessionNames;
 use crate::context::{ParamValue, StatementContext};
 use crate::outcome::{CopyChunk, Outcome, Tag};
 use crate::parser::session_command::SessionCommand;
-use crate::parser::{Parsed, Statement, first_parameter, located, placed};
+use crate::parser::{MaintenanceCommand, Parsed, Statement, first_parameter, located, placed};
 use crate::statement;
 use crate::statement::Analyzed;
 use crate::wire::backend;
@@ -100,13 +99,8 @@ impl Session {
         let statement = parsed.clone();
         let analyze = async {
             ctx.txn.begin_statement().await?;
-            match statement::analyze(&mut ctx, parsed, declared).await {
-                Err(error) => {
-                    let error = located(error, &statement);
-                    Err(placed_among_twins(&mut ctx, error, &statement.sql, declared).await)
-                }
-                analyzed => analyzed,
-            }
+            let analyzed = statement::analyze(&mut ctx, parsed, declared).await;
+            analyzed.map_err(|error| placed(located(error, &statement), &statement.sql))
         };
         guarded(&mut conn.input, &info, &watch, Box::pin(analyze)).await
     }
@@ -186,6 +180,15 @@ impl Session {
         step: &Step,
     ) -> Result<Executed> {
         let watch = self.watch();
+        // Unlike in PostgreSQL, VACUUM may be one of several statements of a string.
+        if self.transaction.block == Block::Explicit
+            && matches!(&analyzed.parsed.statement, Statement::Maintenance(MaintenanceCommand::Vacuum { .. }))
+        {
+            return Err(Error::new(
+                SqlState::ACTIVE_SQL_TRANSACTION,
+                "VACUUM cannot run inside a transaction block",
+            ));
+        }
         let in_block = !step.alone || self.transaction.block == Block::Explicit;
         self.transaction.queried = true;
         self.measure(&analyzed.parsed);

@@ -140,6 +140,13 @@ impl Session {
                 self.settings.set(name, value, SetScope::Local)?;
             }
         }
+        if let Some(deferrable) = modes.deferrable {
+            self.settings.set(
+                "transaction_deferrable",
+                if deferrable { "on" } else { "off" },
+                SetScope::Local,
+            )?;
+        }
         let lock_timeout = self.settings.timeout("lock_timeout");
         let (session, reads) = (self.info.owner(), self.reads());
         let options = TxnOptions { isolation, read_only, lock_timeout, session, reads };

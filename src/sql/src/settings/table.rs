@@ -500,7 +500,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
     ignored("transform_null_equals", Kind::Bool, "off", "Treats \"expr=NULL\" as \"expr IS NULL\"."),
     ignored(
         "vacuum_cost_delay",
-        Kind::Real { min: 0.0, max: 100.0 },
+        Kind::Int { min: 0, max: 100, unit: super::kind::Unit::Milliseconds },
         "0",
         "Vacuum cost delay in milliseconds.",
     ),

@@ -1,10 +1,10 @@
 //! Values of settings: checked when set, printed as SHOW prints them.
 
 use super::kind::{Definition, Kind, Special, Unit};
-use chrono_tz::Tz;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Cut;
-use quiver_types::calendar::iana_zone;
+use quiver_types::calendar::Zone;
+use quiver_types::calendar::posix_offset_s;
 use quiver_types::decode::{DateOrder, bool_word};
 use quiver_types::encoding::Encoding;
 
@@ -24,7 +24,7 @@ pub(super) fn canonical(definition: &Definition, value: &str) -> Result<String> 
         }
         Kind::Text => Ok(value.to_owned()),
         Kind::Special(special) => match special {
-            Special::TimeZone => zone(name, value).map(|zone| zone.name().to_owned()),
+            Special::TimeZone => zone(name, value).map(|zone| zone.name()),
             Special::DateStyle => date_style(name, value),
             Special::ClientEncoding => encoding(name, value),
             Special::SessionToken if value.is_empty() || Cut::of_token(value).is_some() => {
@@ -163,20 +163,22 @@ fn word(name: &str, value: &str, words: &[&str]) -> Result<String> {
     }
 }
 
-/// A time zone as SET takes it: a name, or whole hours east of Greenwich.
-pub(super) fn zone(name: &str, value: &str) -> Result<Tz> {
+/// A time zone as SET takes it: a name or an offset.
+pub(super) fn zone(name: &str, value: &str) -> Result<Zone> {
     let trimmed = value.trim();
-    if let Some(zone) = iana_zone(trimmed) {
+    if let Some(zone) = Zone::named(trimmed) {
         return Ok(zone);
     }
-    let hours = trimmed.strip_prefix("UTC").unwrap_or(trimmed).parse::<f64>();
-    let whole = hours.ok().filter(|hours| hours.fract() == 0.0 && (-12.0..=14.0).contains(hours));
+    // A number counts hours to the east; with minutes it is POSIX's, and counts to the west.
+    let east_s = match trimmed.strip_prefix("UTC").unwrap_or(trimmed).parse::<f64>() {
+        Ok(hours) if hours.abs() < 168.0 => (hours * 3_600.0) as i32,
+        _ => -posix_offset_s(trimmed)
+            .and_then(|west_s| i32::try_from(west_s).ok())
+            .ok_or_else(|| refused(name, value))?,
+    };
     // The sign of these zones' names is the other way round.
-    match whole {
-        Some(0.0) => Ok(Tz::UTC),
-        Some(hours) => iana_zone(&format!("Etc/GMT{:+}", -hours)).ok_or_else(|| refused(name, value)),
-        None => Err(refused(name, value)),
-    }
+    let whole = || Zone::named(&format!("Etc/GMT{:+}", -east_s / 3_600)).filter(|_| east_s % 3_600 == 0);
+    Ok(if east_s == 0 { Zone::UTC } else { whole().unwrap_or(Zone::Fixed(east_s)) })
 }
 
 fn date_style(name: &str, value: &str) -> Result<String> {

@@ -4,7 +4,7 @@ use super::{analyze, execute};
 use crate::context::StatementContext;
 use crate::notice::{Notice, Severity};
 use crate::outcome::Outcome;
-use crate::parser::block::{Block, Step};
+use crate::parser::block::{Block, Raise, Step};
 use crate::parser::{Statement, parse, parse_expression};
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::compute::cast;
@@ -16,6 +16,7 @@ use quiver_base::{Error, Result, SqlState};
 use quiver_exec::Rows;
 use quiver_functions::quote_literal;
 use quiver_types::from_datafusion;
+use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -26,6 +27,8 @@ pub(super) struct Variables {
     found: bool,
     /// The error that a handler deals with: SQLERRM and SQLSTATE.
     error: Option<Error>,
+    /// Whether RETURN has ended the block.
+    has_returned: bool,
 }
 
 impl Variables {
@@ -132,6 +135,9 @@ fn is_caught(condition: &str, error: &Error) -> Result<bool> {
 
 async fn run_steps(ctx: &mut StatementContext<'_>, steps: &[Step], variables: &mut Variables) -> Result<()> {
     for step in steps {
+        if variables.has_returned {
+            break;
+        }
         match step {
             Step::Sql(sql) => variables.found = run_sql(ctx, sql, true, variables).await?,
             Step::Perform(sql) => variables.found = run_sql(ctx, sql, false, variables).await?,
@@ -152,7 +158,8 @@ async fn run_steps(ctx: &mut StatementContext<'_>, steps: &[Step], variables: &m
                 }
                 Box::pin(run_steps(ctx, chosen, variables)).await?;
             }
-            Step::Raise(level, message, values) => raise(ctx, level, message, values, variables).await?,
+            Step::Raise(written) => raise(ctx, written, variables).await?,
+            Step::Return => variables.has_returned = true,
             Step::RaiseAgain => {
                 let message = "RAISE without parameters cannot be used outside an exception handler";
                 let outside = || Error::new(SqlState::NO_ACTIVE_HANDLER, message);
@@ -233,39 +240,65 @@ async fn value(
     Ok(text.is_valid(0).then(|| text.value(0).to_owned()))
 }
 
-/// Stands for a percent sign while place holders are looked for.
-const PERCENT: &str = "\u{1}";
-
-async fn raise(
+/// A RAISE's message with values in its place holders. `%%` is a percent sign.
+async fn formatted(
     ctx: &mut StatementContext<'_>,
-    level: &str,
-    message: &str,
+    format: &str,
     values: &[String],
     variables: &Variables,
-) -> Result<()> {
-    // `%%` is a percent sign.
-    let message = message.replace("%%", PERCENT);
-    let mut parts = message.split('%');
-    let mut text = parts.next().unwrap_or_default().replace(PERCENT, "%");
-    let mut values = values.iter();
-    for part in parts {
-        let Some(expression) = values.next() else {
-            let message = "too few parameters specified for RAISE";
-            return Err(Error::new(SqlState::SYNTAX_ERROR, message));
-        };
-        text.push_str(&value(ctx, expression, variables).await?.unwrap_or_else(|| "<NULL>".to_owned()));
-        text.push_str(&part.replace(PERCENT, "%"));
+) -> Result<String> {
+    let (mut text, mut values, mut characters) = (String::new(), values.iter(), format.chars().peekable());
+    let miscounted =
+        |word: &str| Error::new(SqlState::SYNTAX_ERROR, format!("too {word} parameters specified for RAISE"));
+    while let Some(character) = characters.next() {
+        if character != '%' || characters.next_if_eq(&'%').is_some() {
+            text.push(character);
+            continue;
+        }
+        let expression = values.next().ok_or_else(|| miscounted("few"))?;
+        text.push_str(value(ctx, expression, variables).await?.as_deref().unwrap_or("<NULL>"));
     }
-    let severity = match level {
-        "exception" => return Err(Error::new(SqlState::RAISE_EXCEPTION, text)),
-        "debug" => Severity::Debug,
-        "log" => Severity::Log,
-        "info" => Severity::Info,
-        "warning" => Severity::Warning,
-        _ => Severity::Notice,
+    if values.next().is_some() { Err(miscounted("many")) } else { Ok(text) }
+}
+
+async fn raise(ctx: &mut StatementContext<'_>, raise: &Raise, variables: &Variables) -> Result<()> {
+    let mut options = HashMap::new();
+    if let Some(format) = &raise.format {
+        options.insert("message", formatted(ctx, format, &raise.values, variables).await?);
+    }
+    for (name, expression) in &raise.options {
+        let is_null =
+            || Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, "RAISE statement option cannot be null");
+        if options.insert(name, value(ctx, expression, variables).await?.ok_or_else(is_null)?).is_some() {
+            let message = format!("RAISE option already specified: {}", name.to_uppercase());
+            return Err(Error::new(SqlState::SYNTAX_ERROR, message));
+        }
+    }
+    let (severity, usual) = match raise.level {
+        "exception" => (None, SqlState::RAISE_EXCEPTION),
+        "warning" => (Some(Severity::Warning), SqlState::WARNING),
+        "debug" => (Some(Severity::Debug), SqlState::SUCCESSFUL_COMPLETION),
+        "log" => (Some(Severity::Log), SqlState::SUCCESSFUL_COMPLETION),
+        "info" => (Some(Severity::Info), SqlState::SUCCESSFUL_COMPLETION),
+        _ => (Some(Severity::Notice), SqlState::SUCCESSFUL_COMPLETION),
     };
-    let state =
-        if severity == Severity::Warning { SqlState::WARNING } else { SqlState::SUCCESSFUL_COMPLETION };
-    ctx.notices.push(Notice { severity, ..Notice::new(state, text) });
-    Ok(())
+    let condition = options.remove("errcode");
+    let state = match &condition {
+        None => usual,
+        Some(name) => SqlState::of_code(name).or_else(|| SqlState::of_condition(name)).ok_or_else(|| {
+            Error::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized exception condition \"{name}\""))
+        })?,
+    };
+    let message = options.remove("message").or(condition).unwrap_or_else(|| state.code().to_owned());
+    if let Some(severity) = severity {
+        let (detail, hint) = (options.remove("detail"), options.remove("hint"));
+        ctx.notices.push(Notice { severity, state, message, detail, hint });
+        return Ok(());
+    }
+    Err(options.into_iter().fold(Error::new(state, message), |error, (name, text)| match name {
+        "detail" => error.with_detail(text),
+        "hint" => error.with_hint(text),
+        "column" => error.with_column(&text),
+        _ => error.with_constraint(&text),
+    }))
 }

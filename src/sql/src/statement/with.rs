@@ -2,19 +2,20 @@
 //! expressions; where one of them writes, a query takes its place that reads the rows it returned.
 
 use super::modifying_cte::{BoundWith, Part};
-use crate::bind::{Binder, bare_select, check_query, query_of};
+use crate::bind::{Binder, check_volatile_ctes};
 use crate::dml::target_factor;
 use crate::dml::target_of;
 use crate::dml::{bind_delete, bind_insert, bind_update};
 use crate::parser::folded;
 use crate::parser::is_write;
 use crate::parser::refuse_writes;
+use crate::parser::{query_of, select_all, table_factor};
 use crate::statement::Bound;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::MemTable;
 use datafusion::sql::sqlparser::ast::{
-    Cte, FromTable, Ident, ObjectName, Query, SelectItem, SetExpr, Statement, TableAlias, TableFactor,
-    TableWithJoins, VisitMut, Visitor, VisitorMut, WildcardAdditionalOptions, With,
+    Cte, FromTable, Ident, ObjectName, Query, SetExpr, Statement, TableAlias, TableFactor, TableWithJoins,
+    VisitMut, Visitor, VisitorMut, With,
 };
 use datafusion::sql::sqlparser::ast::{Delete, Insert, Update, Visit};
 use quiver_base::{Error, Result, SqlState};
@@ -28,7 +29,7 @@ const MADE: &str = "\u{1}made";
 
 /// Binds one that [`writes`](crate::parser::writes).
 pub(crate) fn bind_with(binder: &Binder, query: &Query) -> Result<Bound> {
-    check_query(query)?;
+    check_volatile_ctes(query)?;
     let mut query = query.clone();
     let Some(with) = query.with.take() else { return bind_one(binder, &query, None) };
     if !with.cte_tables.iter().any(|cte| is_write(&cte.query)) {
@@ -217,22 +218,8 @@ fn give_with(tree: &mut impl VisitMut, with: &With) {
 
 /// `SELECT * FROM name`.
 pub(crate) fn select_all_of(name: &str) -> Query {
-    let mut select = bare_select();
-    select.projection = vec![SelectItem::Wildcard(WildcardAdditionalOptions::default())];
-    let relation = TableFactor::Table {
-        name: ObjectName::from(vec![Ident::with_quote('"', name)]),
-        alias: None,
-        args: None,
-        with_hints: Vec::new(),
-        version: None,
-        with_ordinality: false,
-        partitions: Vec::new(),
-        json_path: None,
-        sample: None,
-        index_hints: Vec::new(),
-    };
-    select.from = vec![TableWithJoins { relation, joins: Vec::new() }];
-    query_of(select)
+    let relation = table_factor(vec![Ident::with_quote('"', name)].into());
+    query_of(select_all(vec![TableWithJoins { relation, joins: Vec::new() }]))
 }
 
 /// The columns of RETURNING.

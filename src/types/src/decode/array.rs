@@ -97,7 +97,7 @@ impl Items<'_> {
     fn level(&mut self, depth: usize) -> Result<usize> {
         self.depth = self.depth.max(depth);
         self.skip_space();
-        if self.eat('}') {
+        if depth == 1 && self.eat('}') {
             return Ok(0);
         }
         let (mut count, mut inner) = (0, None);

@@ -7,13 +7,13 @@ use super::precision::rounded;
 use super::record::RecordBuilder;
 use super::vector::{DenseBuilder, list_end, nulls, offsets};
 use super::{datetime, interval, json};
+use crate::calendar::Zone;
 use crate::calendar::{
     DAY_US, FIRST_DAY, LAST_DAY, POSTGRES_EPOCH_DAYS, POSTGRES_EPOCH_US, is_day, is_instant,
 };
 use crate::vector::{BitLength, parse_sparse, read_sparse};
 use arrow::array::*;
 use arrow::datatypes::{DataType, Field, i256};
-use chrono_tz::Tz;
 use datafusion::scalar::ScalarValue;
 use quiver_base::{EnumType, Error, Result, SqlState, SqlType};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub enum DateOrder {
 #[derive(Clone, Copy, Debug)]
 pub struct InputStyle {
     /// The zone of a timestamptz that names none.
-    pub time_zone: Tz,
+    pub time_zone: Zone,
     /// What `now` and `today` mean: the transaction's start, in microseconds since 1970.
     pub now_us: i64,
     /// DateStyle's order.
@@ -41,7 +41,7 @@ pub struct InputStyle {
 
 impl Default for InputStyle {
     fn default() -> Self {
-        InputStyle { time_zone: Tz::UTC, now_us: 0, date_order: DateOrder::Mdy }
+        InputStyle { time_zone: Zone::UTC, now_us: 0, date_order: DateOrder::Mdy }
     }
 }
 

@@ -2,11 +2,11 @@
 
 use super::builder::{DateOrder, InputStyle};
 use super::number::trim;
+use crate::calendar::Zone;
 use crate::calendar::{
-    DAY_US, FIRST_DAY, LAST_DAY, days_from_civil, days_in_month, iana_zone, instant_of_local_us, offset_at_s,
+    DAY_US, FIRST_DAY, LAST_DAY, days_from_civil, days_in_month, instant_of_local_us, offset_at_s,
     posix_offset_s,
 };
-use chrono_tz::Tz;
 use quiver_base::{Error, Result, SqlState};
 
 /// The only type whose text may be bare digits of a clock.
@@ -66,7 +66,7 @@ pub(super) fn parse_timestamptz(text: &str, style: &InputStyle) -> Result<i64> {
         Some(Zone::Fixed(offset_s)) => {
             local_us.checked_sub(i64::from(offset_s) * 1_000_000).ok_or_else(|| overflow(text))
         }
-        Some(Zone::Named(zone)) => Ok(instant_of_local_us(zone, local_us)),
+        Some(zone) => Ok(instant_of_local_us(zone, local_us)),
         None => Ok(instant_of_local_us(style.time_zone, local_us)),
     }
 }
@@ -92,13 +92,6 @@ fn out_of_range(text: &str) -> Error {
 
 fn overflow(text: &str) -> Error {
     Error::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("timestamp out of range: \"{text}\""))
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Zone {
-    /// Seconds east of Greenwich.
-    Fixed(i32),
-    Named(Tz),
 }
 
 /// A word that stands for a moment.
@@ -211,11 +204,10 @@ impl Fields {
         // `GMT-4` is four hours east of Greenwich, as POSIX has it. JavaScript's `GMT+0200` is no such name.
         let is_posix = whole[letters..].split(':').next().is_some_and(|hours| hours.len() <= 3);
         let posix = || Some(Zone::Fixed(-i32::try_from(posix_offset_s(whole).filter(|_| is_posix)?).ok()?));
-        let (zone, after) =
-            match (whole.len() > letters).then(|| posix().or_else(|| iana_zone(whole).map(Zone::Named))) {
-                Some(Some(zone)) => (zone, after),
-                _ => (zone_by_name(&rest[..letters])?, &rest[letters..]),
-            };
+        let (zone, after) = match (whole.len() > letters).then(|| posix().or_else(|| Zone::named(whole))) {
+            Some(Some(zone)) => (zone, after),
+            _ => (zone_by_name(&rest[..letters])?, &rest[letters..]),
+        };
         self.zone = Some(zone);
         Some(after)
     }
@@ -501,21 +493,23 @@ fn is_weekday(lower: &str) -> bool {
 }
 
 /// A zone by its IANA name or a usual abbreviation.
-fn zone_by_name(name: &str) -> Option<Zone> {
+pub fn zone_by_name(name: &str) -> Option<Zone> {
     match abbreviated_offset_s(name) {
         Some(offset_s) => i32::try_from(offset_s).ok().map(Zone::Fixed),
-        None => iana_zone(name).map(Zone::Named),
+        // Moscow's standard time has been three and four hours ahead.
+        None if name.eq_ignore_ascii_case("msk") => Zone::named("Europe/Moscow"),
+        None => Zone::named(name),
     }
 }
 
 /// What a usual abbreviation of a zone is ahead of UTC.
-pub fn abbreviated_offset_s(name: &str) -> Option<i64> {
+fn abbreviated_offset_s(name: &str) -> Option<i64> {
     let hours = match name.to_ascii_lowercase().as_str() {
         "z" | "utc" | "gmt" | "zulu" | "ut" => 0,
         "wet" => 0,
         "cet" | "met" | "west" | "bst" => 1,
         "cest" | "mest" | "eet" | "sast" => 2,
-        "eest" | "msk" => 3,
+        "eest" => 3,
         "jst" | "kst" => 9,
         "aest" => 10,
         "est" | "cdt" => -5,

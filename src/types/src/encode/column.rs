@@ -3,10 +3,10 @@
 use super::scalar::*;
 use super::vector::Floats;
 use super::{binary, list, record, vector};
+use crate::calendar::Zone;
 use arrow::array::*;
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, TimeUnit};
-use chrono_tz::Tz;
 use quiver_base::{Error, Result, SqlType};
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub trait ObjectNames: fmt::Debug + Send + Sync {
 #[derive(Clone, Debug)]
 pub struct OutputStyle {
     /// The zone that timestamptz is shown in.
-    pub time_zone: Tz,
+    pub time_zone: Zone,
     /// IntervalStyle is iso_8601, else postgres.
     pub iso_intervals: bool,
     /// bytea_output is escape, else hex.
@@ -32,7 +32,7 @@ pub struct OutputStyle {
 
 impl Default for OutputStyle {
     fn default() -> Self {
-        OutputStyle { time_zone: Tz::UTC, iso_intervals: false, escape_bytea: false, names: None }
+        OutputStyle { time_zone: Zone::UTC, iso_intervals: false, escape_bytea: false, names: None }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The text forms of single values, digit for digit as PostgreSQL prints them.
 
+use crate::calendar::Zone;
 use crate::calendar::{DAY_US, civil_from_days, is_day, is_instant, offset_at_s};
-use chrono_tz::Tz;
 use std::io::Write;
 
 /// Writing to a `Vec` cannot fail.
@@ -176,7 +176,7 @@ fn put_moment(timestamp_us: i64, out: &mut Vec<u8>) -> bool {
 }
 
 /// timestamptz in a zone, from microseconds since 1970.
-pub fn put_timestamptz(timestamp_us: i64, zone: Tz, out: &mut Vec<u8>) {
+pub fn put_timestamptz(timestamp_us: i64, zone: Zone, out: &mut Vec<u8>) {
     if !is_instant(timestamp_us) {
         return put_infinity(timestamp_us > 0, out);
     }

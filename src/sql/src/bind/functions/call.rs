@@ -1,20 +1,17 @@
-//! Calls of functions whose arguments are typed already: the function that their types mean, its arguments as it takes them.
+//! Calls of functions whose arguments are analysed: the function that their types mean, with its arguments as it takes them.
 
-use super::{missing, nesting, resolve};
-use crate::bind::coerce::{boxed, call, placeholders_as};
-use crate::bind::functions::vectors;
-use crate::bind::operators::quantified::quantified;
-use crate::bind::operators::unary::bit_not;
-use crate::bind::operators::{choices, numbers};
-use crate::bind::prepare::{ALL_CALL, ANY_CALL, BIT_NOT, DISTINCT, USING};
+use super::{nesting, resolve, vectors};
+use crate::bind::build::{boxed, call, null};
+use crate::bind::operators::choices;
 use crate::bind::types::casts::labelled;
-use crate::bind::types::typing::Typing;
+use crate::bind::types::keys;
+use crate::bind::types::typing::{Typing, is_untyped};
 use crate::parser::{is_lost_in_choice, needs_label};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Case, ScalarFunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ScalarUDF};
-use quiver_base::{Result, SqlType};
-use quiver_functions::{FRAME_CALL, Quantifier, extreme, has_key, matching_arrays, row_form, settled};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::{extreme, has_key, matching_arrays};
 use quiver_types::{is_number, is_vector_like, without_modifier};
 use std::sync::Arc;
 
@@ -41,12 +38,12 @@ fn extreme_of_vectors(name: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Resul
             None => case,
         })
     });
-    chosen.unwrap_or_else(|| Err(quiver_base::Error::internal("a choice among nothing")))
+    chosen.unwrap_or_else(|| Err(Error::internal("a choice among nothing")))
 }
 
 /// The type of the value that is chosen among some, where the engine's own choice does not say it.
 fn chosen_type(args: &[Expr], typing: &Typing<'_>) -> Result<Option<SqlType>> {
-    let types = args.iter().map(|arg| typing.of(arg)).collect::<Result<Vec<_>>>()?;
+    let types = typing.all_of(&args)?;
     let Some(first) = types.first().filter(|ty| is_lost_in_choice(ty)) else { return Ok(None) };
     Ok(Some(if types.iter().all(|ty| ty == first) { first.clone() } else { without_modifier(first) }))
 }
@@ -70,90 +67,120 @@ fn exact_form(
     }
 }
 
-/// A call with its arguments brought to what the function takes.
-pub(in crate::bind) fn coerce_function(function: ScalarFunction, typing: &Typing<'_>) -> Result<Expr> {
-    if let Some(computed) = numbers::replanned(&function, typing)? {
-        return Ok(computed);
+impl Typing<'_> {
+    /// A call of the function that a name means for these arguments; 42883 if there is none.
+    pub(in crate::bind) fn call(&self, name: &str, args: Vec<Expr>) -> Result<Expr> {
+        let Some(func) = self.binder.function(name) else {
+            let types: Vec<SqlType> = self.all_of(&args)?.iter().map(without_modifier).collect();
+            return Err(resolve::no_function(name, &types));
+        };
+        let (func, args) = exact_form(func, args, self)?;
+        match func.name() {
+            "nullif" => nullif(func, args, self),
+            "greatest" | "least" => greatest_or_least(func, args, self),
+            "coalesce" => coalesce(func, args, self),
+            "make_array" => make_array(func, args, self),
+            "pg_typeof" if args.first().is_some_and(is_untyped) => Ok(called(func, vec![null()])),
+            // The engine has one function for both, PostgreSQL has patterns for this name only.
+            _ if name == "substring" => resolved(name, func, args, self),
+            own => resolved(own, func.clone(), args, self),
+        }
     }
-    let ScalarFunction { func, args } = function;
-    if let Some(form) = row_form(&func) {
-        return crate::bind::operators::records::settled(form, args, typing);
+}
+
+fn called(func: Arc<ScalarUDF>, args: Vec<Expr>) -> Expr {
+    Expr::ScalarFunction(ScalarFunction { func, args })
+}
+
+/// A call with its arguments brought to the types that PostgreSQL's function of this name takes.
+fn resolved(name: &str, func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    let resolved = resolve::arguments(crate::functions::postgresql_name(name), args, typing)?;
+    if let Some(function) = resolved.function {
+        return resolve::strict(called(function, resolved.args), None, typing);
     }
-    if func.name() == FRAME_CALL {
-        // Its arguments are typed with the window whose frame it says.
-        return Ok(Expr::ScalarFunction(ScalarFunction { func, args }));
+    // A function that gives the rows of a set as a list has a type of its own.
+    let result = resolved.result.filter(|_| !name.ends_with("_list"));
+    let args = placeholders_as(resolved.args, typing, &SqlType::Text)?;
+    let func = resolve::of_bytes_or_pattern(name, &args, typing)?.unwrap_or(func);
+    let call = declared(called(func, args), result.clone(), typing)?;
+    if resolved.strict { resolve::strict(call, result, typing) } else { Ok(call) }
+}
+
+/// A call that gives one of its arguments, with the type of these.
+fn choice(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    Ok(match chosen_type(&args, typing)? {
+        Some(ty) => labelled(called(func, args), &ty),
+        None => called(func, args),
+    })
+}
+
+fn greatest_or_least(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    let args = typing.unify(args, &func.name().to_uppercase())?;
+    let types = typing.all_of(&args)?;
+    types.iter().try_for_each(|ty| keys::check_comparable(ty, "a comparison function"))?;
+    if types.iter().any(is_vector_like) {
+        return extreme_of_vectors(func.name(), args, typing);
     }
-    missing::refuse(&func, &args, typing)?;
-    let (func, args) = exact_form(func, args, typing)?;
-    let args = match func.name() {
-        ANY_CALL => return quantified(args, typing, Quantifier::Any),
-        ALL_CALL => return quantified(args, typing, Quantifier::All),
-        "nullif" => return crate::bind::types::keys::nullif(args, typing),
-        name @ ("greatest" | "least") => {
-            let args = typing.unify(args, &name.to_uppercase())?;
-            let types = args.iter().map(|arg| typing.of(arg)).collect::<Result<Vec<_>>>()?;
-            if types.contains(&SqlType::Json) {
-                return Err(crate::bind::types::unordered::not_identified("a comparison function"));
-            }
-            if types.iter().any(is_vector_like) {
-                return extreme_of_vectors(name, args, typing);
-            }
-            if let Some(ty) = types.first().filter(|ty| has_key(ty)) {
-                return Ok(call(extreme(name == "greatest", ty), args));
-            }
-            if let Some(ty) = chosen_type(&args, typing)? {
-                let call = Expr::ScalarFunction(ScalarFunction { func: settled(func), args });
-                return Ok(labelled(call, &ty));
-            }
-            args
+    match types.first().filter(|ty| has_key(ty)) {
+        Some(ty) => Ok(call(extreme(func.name() == "greatest", ty), args)),
+        None => choice(func, args, typing),
+    }
+}
+
+fn coalesce(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    match choices::coalesced(args, typing)? {
+        (_, Some(constant)) => Ok(constant),
+        (args, None) if args.iter().rev().skip(1).any(Expr::is_volatile) => {
+            choice(quiver_exec::coalesce_once(), args, typing)
         }
-        "coalesce" => {
-            let (args, constant) = choices::coalesced(args, typing)?;
-            if let Some(constant) = constant {
-                return Ok(constant);
-            }
-            let args = nesting::flat_coalesce(args)?;
-            if let Some(ty) = chosen_type(&args, typing)? {
-                let call = Expr::ScalarFunction(ScalarFunction { func: settled(func), args });
-                return Ok(labelled(call, &ty));
-            }
-            args
+        (args, None) => choice(func, nesting::flat_coalesce(args)?, typing),
+    }
+}
+
+fn make_array(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    let args = vectors::alike(typing.unify(args, "ARRAY")?, typing)?;
+    let array_of = |item: &SqlType| SqlType::Array(Box::new(without_modifier(item)));
+    Ok(match args.first().map(|arg| typing.of(arg)).transpose()? {
+        Some(ty @ SqlType::Array(_)) => {
+            labelled(call(matching_arrays(), vec![called(func, args)]), &array_of(&ty))
         }
-        "make_array" => {
-            let args = vectors::alike(typing.unify(args, "ARRAY")?, typing)?;
-            let first = args.first().map(|arg| typing.of(arg)).transpose()?;
-            if let Some(ty @ SqlType::Array(_)) = first {
-                let array = Expr::ScalarFunction(ScalarFunction { func: settled(func), args });
-                let array = call(matching_arrays(), vec![array]);
-                return Ok(labelled(array, &SqlType::Array(boxed_type(&ty))));
-            }
-            if let Some(ty) = first.filter(needs_label) {
-                let call = Expr::ScalarFunction(ScalarFunction { func, args });
-                let array = SqlType::Array(boxed_type(&ty));
-                return Ok(labelled(call, &array));
-            }
-            args
-        }
-        "pg_typeof" if args.first().is_some_and(resolve::is_untyped) => {
-            vec![Expr::Literal(ScalarValue::Null, None)]
-        }
-        BIT_NOT => return bit_not(args, typing),
-        DISTINCT => return distinct(args, typing),
-        USING => return merged(args, typing),
-        name => {
-            let resolved = resolve::arguments(crate::functions::postgresql_name(name), args, typing)?;
-            if let Some(function) = resolved.function {
-                let call = Expr::ScalarFunction(ScalarFunction::new_udf(function, resolved.args));
-                return resolve::strict(call, None, typing);
-            }
-            let args = placeholders_as(resolved.args, typing, &SqlType::Text)?;
-            let func = resolve::of_bytes_or_pattern(name, &args, typing)?.unwrap_or_else(|| settled(func));
-            let call = Expr::ScalarFunction(ScalarFunction { func, args });
-            let call = declared(call, resolved.result.clone(), typing)?;
-            return if resolved.strict { resolve::strict(call, resolved.result, typing) } else { Ok(call) };
-        }
+        Some(ty) if needs_label(&ty) => labelled(called(func, args), &array_of(&ty)),
+        _ => called(func, args),
+    })
+}
+
+/// NULL where the two are equal, else the first: DataFusion's own loses rows of outer joins.
+fn nullif(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    let Ok([value, other]) = <[Expr; 2]>::try_from(args) else {
+        return Err(Error::new(SqlState::SYNTAX_ERROR, "NULLIF takes two arguments"));
     };
-    Ok(Expr::ScalarFunction(ScalarFunction { func: settled(func), args }))
+    nesting::check_nullif(&value)?;
+    let own = typing.of(&value)?;
+    let (left, right, ty, _) = typing.pair(value.clone(), other, "=")?;
+    // The value is the result as it is, whatever it was turned into to be compared.
+    let (value, ty) = if own == SqlType::Unknown { (keys::bare(left.clone()), ty) } else { (value, own) };
+    // The choice has the value twice, and a volatile one must be computed once.
+    if value.is_volatile() && value == left {
+        return choice(func, vec![left, right], typing);
+    }
+    let equal = Expr::BinaryExpr(BinaryExpr::new(Box::new(left), Operator::Eq, Box::new(right)));
+    let null = typing.adapt(Expr::Literal(ScalarValue::Null, None), &ty)?;
+    let case = Expr::Case(Case {
+        expr: None,
+        when_then_expr: vec![(Box::new(Expr::IsTrue(Box::new(equal))), Box::new(null))],
+        else_expr: Some(Box::new(value)),
+    });
+    // A varchar is compared as text and is text then.
+    Ok(if keys::is_lost(&ty) { labelled(case, &ty) } else { case })
+}
+
+fn placeholders_as(args: Vec<Expr>, typing: &Typing<'_>, ty: &SqlType) -> Result<Vec<Expr>> {
+    args.into_iter()
+        .map(|arg| match arg {
+            Expr::Placeholder(_) => typing.adapt(arg, ty),
+            other => Ok(other),
+        })
+        .collect()
 }
 
 /// A call with the type that the catalog says its result has.
@@ -166,28 +193,4 @@ fn declared(call: Expr, result: Option<SqlType>, typing: &Typing<'_>) -> Result<
     };
     let other_number = numbers(&ty) && numbers(&result) && without_modifier(&ty) != result;
     if other_number { typing.cast(call, &result) } else { Ok(call) }
-}
-
-pub(in crate::bind) fn boxed_type(ty: &SqlType) -> Box<SqlType> {
-    Box::new(without_modifier(ty))
-}
-
-/// The merged column of a join: a plain one if there is one, as it can be looked up.
-fn merged(mut args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
-    let either = args.len() == 3;
-    args.truncate(2);
-    let mut both = typing.unify(args, "JOIN/USING")?;
-    let plain = both.iter().position(|arg| matches!(arg, Expr::Column(_))).filter(|_| either);
-    Ok(both.swap_remove(plain.unwrap_or(0)))
-}
-
-/// IS DISTINCT FROM, negated if there is a third operand.
-fn distinct(args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
-    let op = if args.len() == 3 { Operator::IsNotDistinctFrom } else { Operator::IsDistinctFrom };
-    let mut args = args.into_iter();
-    let (Some(left), Some(right)) = (args.next(), args.next()) else {
-        return Err(quiver_base::Error::internal("IS DISTINCT FROM has two operands"));
-    };
-    let (left, right, ..) = typing.pair(left, right, "=")?;
-    Ok(Expr::BinaryExpr(BinaryExpr::new(boxed(left), op, boxed(right))))
 }

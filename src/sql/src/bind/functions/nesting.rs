@@ -9,12 +9,24 @@ use quiver_types::{from_datafusion, to_datafusion};
 /// itself an argument of one, the first of a nullif.
 const MAX_DOUBLED: usize = 10;
 
-/// The arguments of a coalesce with those of a coalesce among them in its place, which means the same.
+/// The arguments of a coalesce with those of a coalesce among them in its place, which means the same. Two levels stay as they are
+/// written, as the inner call may be a key of GROUP BY.
 pub(in crate::bind) fn flat_coalesce(args: Vec<Expr>) -> Result<Vec<Expr>> {
     let mut flat = Vec::with_capacity(args.len());
     for arg in args {
         match arg {
-            Expr::ScalarFunction(call) if call.func.name() == "coalesce" => flat.extend(call.args),
+            Expr::ScalarFunction(call)
+                if call.func.name() == "coalesce" && call.args.iter().any(is_coalesce) =>
+            {
+                for inner in call.args {
+                    match inner {
+                        Expr::ScalarFunction(call) if call.func.name() == "coalesce" => {
+                            flat.extend(call.args)
+                        }
+                        other => flat.push(other),
+                    }
+                }
+            }
             other => flat.push(other),
         }
     }

@@ -1,8 +1,8 @@
 //! Brings the arguments of a call and the operands of an operator to the types of the function or operator that PostgreSQL
 //! would choose, and refuses what PostgreSQL has none for. What computes the result is for others to know.
 
-use crate::bind::types::casts::cast_expr;
-use crate::bind::types::typing::{Typing, no_operator};
+use crate::bind::types::casts::{cast_expr, literal};
+use crate::bind::types::typing::{Typing, is_untyped, no_operator};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, ScalarUDF};
@@ -20,7 +20,7 @@ pub(in crate::bind) fn operands(
     right: Expr,
     typing: &Typing<'_>,
 ) -> Result<(Expr, Expr)> {
-    let (left, right) = (typing.settle(left)?, typing.settle(right)?);
+    let (left, right) = (typing.settle(left), typing.settle(right));
     let (a, b) = (without_modifier(&typing.of(&left)?), without_modifier(&typing.of(&right)?));
     match chosen_operator(symbol, &[type_oid(&a), type_oid(&b)]) {
         None => Ok((left, right)),
@@ -53,7 +53,7 @@ pub(in crate::bind) fn of_bytes_or_pattern(
     args: &[Expr],
     typing: &Typing<'_>,
 ) -> Result<Option<Arc<ScalarUDF>>> {
-    let types = args.iter().map(|arg| typing.of(arg)).collect::<Result<Vec<_>>>()?;
+    let types = typing.all_of(&args)?;
     Ok(match (name, types.as_slice()) {
         ("substring", [SqlType::Bytea, ..]) => exact("bytea_substr"),
         ("width_bucket", [_, SqlType::Array(item)]) if is_text(item) => exact("width_bucket_text"),
@@ -62,15 +62,6 @@ pub(in crate::bind) fn of_bytes_or_pattern(
         ("substring", [_, pattern, _]) if is_text(pattern) => exact("substring_similar"),
         _ => None,
     })
-}
-
-/// Whether an expression is a literal or a parameter that has no type yet.
-pub(in crate::bind) fn is_untyped(expr: &Expr) -> bool {
-    match expr {
-        Expr::Literal(ScalarValue::Null | ScalarValue::Utf8(_), None) => true,
-        Expr::Placeholder(placeholder) => placeholder.field.is_none(),
-        _ => false,
-    }
 }
 
 /// Whether whatever is of no type is a literal or a parameter, and no expression whose type is just not known here.
@@ -94,7 +85,7 @@ pub(in crate::bind) fn strict(call: Expr, result: Option<SqlType>, typing: &Typi
         SqlType::Unknown => Ok(call),
         ty => {
             let null = ScalarValue::try_from(&ty.arrow_type()).map_err(from_datafusion)?;
-            Ok(crate::bind::literal(null, &ty))
+            Ok(literal(null, &ty))
         }
     }
 }
@@ -112,7 +103,7 @@ pub(in crate::bind) struct Resolved {
 
 /// Arguments of a function by its name, and the type of its result; as they are if PostgreSQL has no such name.
 pub(in crate::bind) fn arguments(name: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Resolved> {
-    let args = args.into_iter().map(|arg| typing.settle(arg)).collect::<Result<Vec<_>>>()?;
+    let args = args.into_iter().map(|arg| typing.settle(arg)).collect::<Vec<_>>();
     let types = args.iter().map(|arg| Ok(without_modifier(&typing.of(arg)?))).collect::<Result<Vec<_>>>()?;
     let oids: Vec<u32> = types.iter().map(type_oid).collect();
     // Text has both names for it, bytes and bits only one.
@@ -143,8 +134,6 @@ pub(in crate::bind) fn arguments(name: &str, args: Vec<Expr>, typing: &Typing<'_
         });
     }
     let result = type_among(signature.result, &types).filter(|_| !is_open(signature.result));
-    // What is planned as a list of the rows has a type of its own.
-    let result = result.filter(|_| super::sets::rows_of(name).is_none());
     Ok(Resolved { args: typed, result, strict: signature.strict, function })
 }
 

@@ -38,7 +38,8 @@ pub(in crate::bind) fn operator_call(
     let operands = [left, right].into_iter().zip(&types).zip(args.into_iter().filter_map(type_of_oid));
     let operands = operands.map(|((operand, from), to)| argument(operand, from, &to, typing));
     let operands = operands.collect::<Result<Vec<_>>>()?;
-    Ok(Ok(Expr::ScalarFunction(ScalarFunction::new_udf(function, operands))))
+    super::resolve::strict(Expr::ScalarFunction(ScalarFunction::new_udf(function, operands)), None, typing)
+        .map(Ok)
 }
 
 /// The type in which two values of these types are compared; `None` if they cannot be.
@@ -129,7 +130,7 @@ pub(in crate::bind) fn comparison(
 
 /// Values of one column of a result or one list: all of one type, modifiers left out where they differ.
 pub(in crate::bind) fn alike(exprs: Vec<Expr>, typing: &Typing<'_>) -> Result<Vec<Expr>> {
-    let types = exprs.iter().map(|expr| typing.of(expr)).collect::<Result<Vec<_>>>()?;
+    let types = typing.all_of(&exprs)?;
     let Some(first) = types.iter().find(|ty| is_vector_like(ty)) else { return Ok(exprs) };
     if types.iter().all(|ty| ty == first) {
         return Ok(exprs);
@@ -158,7 +159,8 @@ pub(in crate::bind) fn frame_key(expr: Expr, typing: &Typing<'_>) -> Result<Expr
         ty if is_vector_like(&ty) => call("order_key_text", vec![expr]),
         // Texts of them sort as they do.
         SqlType::Uuid => typing.cast(expr, &SqlType::Text),
-        // Microseconds, since the planner knows no frames of times.
+        SqlType::Bytea => typing.call("encode", vec![expr, crate::bind::build::untyped("hex")]),
+        // Microseconds, since the engine knows no frames of times.
         SqlType::Time(_) => Ok(Expr::Cast(Cast::new(Box::new(expr), DataType::Int64))),
         _ => Ok(expr),
     }
@@ -178,4 +180,9 @@ pub(in crate::bind) fn sort_key(expr: Expr, typing: &Typing<'_>) -> Result<Expr>
         true => call("order_key", vec![expr]),
         false => Ok(expr),
     }
+}
+
+/// Sort keys that order vectors and bit strings as PostgreSQL does.
+pub(in crate::bind) fn sort_keys(order: Vec<Sort>, typing: &Typing<'_>) -> Result<Vec<Sort>> {
+    order.into_iter().map(|key| Ok(Sort { expr: sort_key(key.expr, typing)?, ..key })).collect()
 }

@@ -2,18 +2,10 @@
 
 use super::relations::{RelationName, relation_name};
 use crate::parser::{sql_type, sql_type_or};
-use arrow::datatypes::FieldRef;
-use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::planner::TypePlanner;
-use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, visit_expressions_mut,
-};
-use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
-use datafusion::sql::sqlparser::parser::Parser;
-use quiver_base::{EnumType, Error, Result, SqlType};
+use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, Ident, visit_expressions_mut};
+use quiver_base::{Error, Result, SqlType};
 use quiver_cluster::{Database, Domain, UserType};
 use quiver_functions::quote_ident;
-use quiver_types::to_datafusion;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -96,13 +88,6 @@ impl TypeNames {
     }
 }
 
-impl TypePlanner for TypeNames {
-    fn plan_type_field(&self, ty: &DataType) -> DfResult<Option<FieldRef>> {
-        let ty = self.sql_type(ty).map_err(to_datafusion)?;
-        Ok(Some(Arc::new(ty.field("", true))))
-    }
-}
-
 /// A type that a statement made, by name, along the search path.
 pub(crate) fn find_type<'a>(
     database: &'a Database,
@@ -135,14 +120,4 @@ pub(crate) fn find_domain<'a>(
         Some(schema) => in_schema(schema),
         None => path.iter().find_map(in_schema),
     }
-}
-
-/// An enum type as a statement writes it.
-pub(in crate::bind) fn written(ty: &EnumType) -> Option<DataType> {
-    let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(&ty.name);
-    parser.and_then(|mut parser| parser.parse_object_name(false)).ok().map(custom)
-}
-
-fn custom(name: ObjectName) -> DataType {
-    DataType::Custom(name, Vec::new())
 }

@@ -1,48 +1,90 @@
-//! Views: their queries, parsed from text and bound where they are used.
+//! Views: their queries are kept as text with `*` spelled out, and analysed where they are used.
 
+use super::scope::Reference;
+use crate::bind::analyzer::{Analyzer, Untyped};
+use crate::bind::build::{columns, project};
 use crate::bind::context::Binder;
-use crate::bind::queries::query::BoundQuery;
+use crate::bind::statement::shown_type;
 use crate::bind::types::params::Params;
-use datafusion::catalog::TableProvider;
-use datafusion::datasource::ViewTable;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
-use datafusion::sql::sqlparser::ast::Statement as Ast;
+use crate::parser::{Statement, idents};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::sql::sqlparser::ast::{self, Ident, SelectItem, SelectItemQualifiedWildcardKind, SetExpr};
 use quiver_base::{Error, Result, SqlType};
 use quiver_cluster::View;
-use quiver_types::from_datafusion;
-use std::sync::Arc;
 
-impl Binder {
-    /// A view as a table whose scan is its query.
-    pub(in crate::bind) fn view(&self, view: &View) -> Result<Arc<dyn TableProvider>> {
-        let (plan, _) = self.view_plan(view)?;
-        Ok(Arc::new(ViewTable::new(plan, None)))
-    }
-
-    /// A view's query with the view's names for its columns, and what these are.
-    pub(crate) fn view_plan(&self, view: &View) -> Result<(LogicalPlan, Vec<(String, SqlType)>)> {
+impl Analyzer<'_> {
+    /// The plan of a view's query, which sees nothing of the statement that uses it.
+    pub(in crate::bind) fn view(&mut self, view: &View) -> Result<LogicalPlan> {
         let parsed = crate::parser::parse(&view.sql)?;
         let query = match parsed.first().map(|parsed| &parsed.statement) {
-            Some(crate::parser::Statement::Plannable(statement)) => match statement.as_ref() {
-                Ast::Query(query) => query.as_ref().clone(),
-                _ => return Err(Error::internal("a view is no query")),
-            },
+            Some(Statement::Plannable(statement))
+                if let ast::Statement::Query(query) = statement.as_ref() =>
+            {
+                query
+            }
             _ => return Err(Error::internal("a view is no query")),
         };
-        let inside = self.inside(Params::default(), view.search_path.clone());
-        let BoundQuery { plan, schema } = inside.bind(&query)?;
-        if schema.fields().len() < view.columns.len() {
-            return Err(Error::internal(format!("view \"{}\" has lost columns", view.name)));
+        let binder = self.binder.inside(Params::default(), view.search_path.clone());
+        let mut inside =
+            Analyzer { qualifiers: std::mem::take(&mut self.qualifiers), ..Analyzer::new(&binder) };
+        let plan = inside.query(query, Untyped::AsText)?.plan;
+        self.qualifiers = inside.qualifiers;
+        match plan.schema().fields().len().cmp(&view.columns.len()) {
+            std::cmp::Ordering::Less => {
+                Err(Error::internal(format!("view \"{}\" has lost columns", view.name)))
+            }
+            std::cmp::Ordering::Equal => Ok(plan),
+            std::cmp::Ordering::Greater => {
+                let own = columns(&plan).into_iter().take(view.columns.len()).collect();
+                project(plan, own)
+            }
         }
-        let types: Vec<SqlType> =
-            schema.fields().iter().map(|field| SqlType::of_field(field).unwrap_or(SqlType::Text)).collect();
-        let names = || view.columns.iter().map(|(name, _)| name.clone());
-        let columns: Vec<Expr> =
-            plan.schema().iter().zip(names()).map(|(column, name)| Expr::from(column).alias(name)).collect();
-        let plan = LogicalPlanBuilder::from(plan)
-            .project(columns)
-            .and_then(LogicalPlanBuilder::build)
-            .map_err(from_datafusion)?;
-        Ok((plan, names().zip(types).collect()))
+    }
+}
+
+impl Binder {
+    /// The names of a view's columns, with the types that its query gives them.
+    pub(crate) fn view_columns(&self, view: &View) -> Result<Vec<(String, SqlType)>> {
+        let plan = Analyzer::new(self).view(view)?;
+        let names = view.columns.iter().map(|(name, _)| name.clone());
+        Ok(names.zip(plan.schema().fields().iter().map(|field| shown_type(field))).collect())
+    }
+
+    /// The query with each `*` of its select list replaced by the columns that it stands for. Nothing else is changed.
+    pub(crate) fn spelled_out(&self, query: &ast::Query) -> Result<ast::Query> {
+        let mut query = query.clone();
+        let SetExpr::Select(select) = query.body.as_mut() else { return Ok(query) };
+        let is_star =
+            |item: &SelectItem| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
+        if !select.projection.iter().any(is_star) {
+            return Ok(query);
+        }
+        let mut analyzer = Analyzer::new(self);
+        analyzer.rows_of(query.with.as_ref(), &select.from, None)?;
+        let scope = &analyzer.scope;
+        for item in std::mem::take(&mut select.projection) {
+            let all = match &item {
+                SelectItem::Wildcard(_) => scope.listed(&scope.visible.columns),
+                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
+                    let (_, relation) = analyzer.relation(&idents(name))?;
+                    scope.relations[relation].listed().map(|at| Reference::Column(relation, at)).collect()
+                }
+                _ => {
+                    select.projection.push(item);
+                    continue;
+                }
+            };
+            select.projection.extend(all.iter().map(|column| {
+                let quoted = |name: &str| Ident::with_quote('"', name);
+                let name = quoted(scope.name_of(column));
+                SelectItem::UnnamedExpr(match column {
+                    Reference::Column(at, _) if let Some(relation) = &scope.relations[*at].name => {
+                        ast::Expr::CompoundIdentifier(vec![quoted(relation), name])
+                    }
+                    _ => ast::Expr::Identifier(name),
+                })
+            }));
+        }
+        Ok(query)
     }
 }

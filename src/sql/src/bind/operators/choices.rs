@@ -1,15 +1,83 @@
-//! CASE and COALESCE: their results of one type; where it is known which one is taken, that one, with its own length.
+//! Several values of one type, as CASE, COALESCE, VALUES and UNION want them. Where it is known which value is chosen, that one stands
+//! for the whole, with its own length.
 
 use super::conditions::is_padded;
-use crate::bind::coerce::{alike_arrays, boxed};
-use crate::bind::types::casts::labelled;
+use crate::bind::build::{boxed, contains};
+use crate::bind::functions::vectors::alike;
+use crate::bind::types::casts::{labelled, literal, relabelled};
 use crate::bind::types::typing::Typing;
-use crate::parser::is_lost_in_choice;
+use crate::parser::{is_lost_in_choice, needs_label};
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Case;
-use quiver_base::{Result, SqlType};
-use quiver_types::without_modifier;
+use datafusion::logical_expr::{Expr, ExprSchemable};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_types::catalog::{Reach, can_coerce, common};
+use quiver_types::oids::{type_of_oid, type_oid};
+use quiver_types::{from_datafusion, is_vector_like, without_modifier};
+
+impl Typing<'_> {
+    /// Brings several expressions to one type, as CASE, COALESCE, VALUES and UNION do; 42804 in the name of `construct`.
+    pub(crate) fn unify(&self, exprs: Vec<Expr>, construct: &str) -> Result<Vec<Expr>> {
+        let exprs = exprs.into_iter().map(|expr| self.settle(expr)).collect::<Vec<_>>();
+        let types = self.all_of(&exprs)?;
+        let mut target = meeting(&types, construct)?;
+        // Strings of different lengths meet in one of any length.
+        let strings = |ty: &SqlType| matches!(ty, SqlType::Varchar(_) | SqlType::Bpchar(_));
+        let null = |expr: &Expr| matches!(expr, Expr::Literal(ScalarValue::Null, _));
+        let may_be_null = construct == "COALESCE";
+        let one_length =
+            exprs.iter().zip(&types).all(|(expr, ty)| *ty == target || (may_be_null && null(expr)));
+        if strings(&target) && !one_length {
+            target = without_modifier(&target);
+        }
+        // Numerics of different scales meet in the one that holds every scale.
+        let differs = |ty: &SqlType| *ty != target && *ty != SqlType::Unknown;
+        if matches!(target, SqlType::Numeric(Some(_))) && types.iter().any(differs) {
+            target = SqlType::Numeric(None);
+        }
+        let typed = exprs
+            .into_iter()
+            .map(|expr| {
+                let ty = self.of(&expr)?;
+                if ty == SqlType::Unknown {
+                    let as_it_is = matches!(target, SqlType::Numeric(_)) || (strings(&target) && null(&expr));
+                    let to = if as_it_is { target.clone() } else { without_modifier(&target) };
+                    return self.adapt(expr, &to);
+                }
+                let any_length = strings(&target) && without_modifier(&target) == target;
+                let open = (target == SqlType::Numeric(None) || any_length) && ty != target;
+                match open || without_modifier(&ty) != without_modifier(&target) {
+                    true => self.cast(expr, &without_modifier(&target)),
+                    false => Ok(expr),
+                }
+            })
+            .collect::<Result<Vec<_>>>()?;
+        if is_vector_like(&target) { alike(typed, self) } else { Ok(typed) }
+    }
+}
+
+/// The type in which values of these types meet, with the modifier of the first of it.
+pub(in crate::bind) fn meeting(types: &[SqlType], construct: &str) -> Result<SqlType> {
+    let oids: Vec<u32> = types.iter().map(type_oid).collect();
+    let named = |oid: u32| types[oids.iter().position(|it| *it == oid).unwrap_or(0)].clone();
+    let target = common(&oids).map_err(|(a, b)| {
+        let (a, b) = (without_modifier(&named(a)), without_modifier(&named(b)));
+        Error::new(SqlState::DATATYPE_MISMATCH, format!("{construct} types {a} and {b} cannot be matched"))
+    })?;
+    for (ty, oid) in types.iter().zip(&oids) {
+        if !can_coerce(*oid, target, Reach::Implicit) {
+            let (from, to) = (without_modifier(ty), without_modifier(&named(target)));
+            return Err(Error::new(
+                SqlState::CANNOT_COERCE,
+                format!("{construct} could not convert type {from} to {to}"),
+            ));
+        }
+    }
+    Ok(match oids.iter().position(|oid| *oid == target) {
+        Some(at) => types[at].clone(),
+        None => type_of_oid(target).unwrap_or(SqlType::Text),
+    })
+}
 
 pub(in crate::bind) fn is_null(expr: &Expr) -> bool {
     matches!(expr, Expr::Literal(value, _) if value.is_null())
@@ -47,7 +115,7 @@ fn reachable(branches: Vec<Branch>) -> std::result::Result<Vec<Branch>, Box<Bran
 /// The arguments of COALESCE brought to one type, and what it always gives, if that is a constant.
 pub(in crate::bind) fn coalesced(args: Vec<Expr>, typing: &Typing<'_>) -> Result<(Vec<Expr>, Option<Expr>)> {
     let first = args.iter().position(|arg| !is_null(arg));
-    let own = first.map(|at| typing.settle(args[at].clone())).transpose()?;
+    let own = first.map(|at| typing.settle(args[at].clone()));
     let args = alike_arrays(typing.unify(args, "COALESCE")?, typing)?;
     let met = first.and_then(|at| args.get(at)).filter(|met| matches!(met, Expr::Literal(..))).cloned();
     let constant = own.zip(met).map(|(own, met)| chosen(own, met, typing)).transpose()?;
@@ -55,7 +123,16 @@ pub(in crate::bind) fn coalesced(args: Vec<Expr>, typing: &Typing<'_>) -> Result
 }
 
 pub(in crate::bind) fn case(case: Case, typing: &Typing<'_>) -> Result<Expr> {
-    let Case { mut expr, when_then_expr, else_expr } = case;
+    let Case { mut expr, mut when_then_expr, else_expr } = case;
+    // DataFusion looks constant branches up in a table, which has no keys of a fixed size.
+    if let Some(operand) = expr
+        .take_if(|operand| !operand.is_volatile() && typing.of(operand).is_ok_and(|ty| ty == SqlType::Uuid))
+    {
+        for (when, _) in &mut when_then_expr {
+            let (left, right, ..) = typing.pair(*operand.clone(), std::mem::take(when), "=")?;
+            **when = left.eq(right);
+        }
+    }
     let padded = match &expr {
         Some(operand) if is_padded(operand, typing)? => Some(operand.clone()),
         _ => None,
@@ -81,7 +158,7 @@ pub(in crate::bind) fn case(case: Case, typing: &Typing<'_>) -> Result<Expr> {
     // What stands last is the first to say the type.
     let has_else = else_expr.is_some();
     results.splice(..0, else_expr.map(|result| *result));
-    let mut own = results.iter().map(|it| typing.settle(it.clone())).collect::<Result<Vec<_>>>()?;
+    let mut own = results.iter().map(|it| typing.settle(it.clone())).collect::<Vec<_>>();
     let mut results = alike_arrays(typing.unify(results, "CASE")?, typing)?;
     let otherwise = if has_else { Some((own.remove(0), results.remove(0))) } else { None };
     let branches = whens.into_iter().zip(results).zip(own);
@@ -105,4 +182,39 @@ pub(in crate::bind) fn case(case: Case, typing: &Typing<'_>) -> Result<Expr> {
     let case = Expr::Case(Case { expr, when_then_expr, else_expr });
     let ty = typing.of(&case)?;
     Ok(if is_lost_in_choice(&ty) { labelled(case, &ty) } else { case })
+}
+
+/// Arrays whose items say what they are in some and not in others, all of one Arrow type.
+fn alike_arrays(exprs: Vec<Expr>, typing: &Typing<'_>) -> Result<Vec<Expr>> {
+    let types = exprs.iter().map(|expr| typing.of(expr)).collect::<Result<Vec<_>>>()?;
+    let Some(array) = types.iter().find(|ty| matches!(ty, SqlType::Array(_)) && needs_label(ty)) else {
+        return Ok(exprs);
+    };
+    let is_null = |expr: &Expr| matches!(expr, Expr::Literal(value, _) if value.is_null());
+    let arrow_type = |expr: &Expr| {
+        let field = expr.to_field(typing.schema).map(|(_, field)| field).map_err(from_datafusion)?;
+        Ok(field.data_type().clone())
+    };
+    let found = exprs.iter().filter(|expr| !is_null(expr)).map(arrow_type).collect::<Result<Vec<_>>>()?;
+    let one = found.first().filter(|first| found.iter().all(|ty| ty == *first));
+    let label = |(expr, ty): (Expr, &SqlType)| -> Result<Expr> {
+        match one {
+            Some(one) if is_null(&expr) => {
+                Ok(literal(ScalarValue::try_from(one).map_err(from_datafusion)?, array))
+            }
+            None if ty == array => Ok(relabelled(expr, array, typing.style)),
+            _ => Ok(expr),
+        }
+    };
+    exprs.into_iter().zip(&types).map(label).collect()
+}
+
+/// 0A000 for a set-returning function among the operands of a construct that evaluates only some of them.
+pub(in crate::bind) fn refuse_sets(operand: &Expr, construct: &str) -> Result<()> {
+    if !contains(operand, |part| matches!(part, Expr::Unnest(_))) {
+        return Ok(());
+    }
+    let message = format!("set-returning functions are not allowed in {construct}");
+    Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        .with_hint("You might be able to move the set-returning function into a LATERAL FROM item."))
 }

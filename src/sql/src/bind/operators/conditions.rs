@@ -1,8 +1,8 @@
 //! BETWEEN, IN, LIKE and SIMILAR TO, their operands brought to one type.
 
-use super::quantified;
-use crate::bind::coerce::{boxed, call};
+use crate::bind::build::{boxed, call};
 use crate::bind::functions::vectors;
+use crate::bind::types::casts::literal;
 use crate::bind::types::typing::{Typing, wider};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Between, InList, Like, ScalarFunction};
@@ -15,8 +15,8 @@ use quiver_types::{is_float, is_number, is_text, is_vector_like, without_modifie
 pub(in crate::bind) fn between(between: Between, typing: &Typing<'_>) -> Result<Expr> {
     let Between { expr, negated, low, high } = between;
     if is_vector_like(&typing.of(&expr)?) {
-        let low = vectors::comparison(Operator::GtEq, (*expr).clone(), typing.settle(*low)?, typing)?;
-        let high = vectors::comparison(Operator::LtEq, *expr, typing.settle(*high)?, typing)?;
+        let low = vectors::comparison(Operator::GtEq, (*expr).clone(), typing.settle(*low), typing)?;
+        let high = vectors::comparison(Operator::LtEq, *expr, typing.settle(*high), typing)?;
         let inside = Expr::BinaryExpr(BinaryExpr::new(boxed(low), Operator::And, boxed(high)));
         return Ok(if negated { Expr::Not(boxed(inside)) } else { inside });
     }
@@ -53,7 +53,7 @@ pub(in crate::bind) fn in_list(list: InList, typing: &Typing<'_>) -> Result<Expr
         return within(list, typing);
     }
     let InList { expr, list, negated } = list;
-    let list = list.into_iter().map(|item| typing.settle(item)).collect::<Result<Vec<_>>>()?;
+    let list = list.into_iter().map(|item| typing.settle(item)).collect::<Vec<_>>();
     let (columns, constants): (Vec<Expr>, Vec<Expr>) = list.into_iter().partition(Expr::any_column_refs);
     let mut tests = Vec::with_capacity(columns.len() + 1);
     if !constants.is_empty() {
@@ -66,12 +66,12 @@ pub(in crate::bind) fn in_list(list: InList, typing: &Typing<'_>) -> Result<Expr
         tests.push(Expr::BinaryExpr(BinaryExpr::new(boxed(left), op, boxed(right))));
     }
     let all = if negated { in_turns(tests, conjunction) } else { in_turns(tests, disjunction) };
-    Ok(all.unwrap_or_else(|| crate::bind::literal(ScalarValue::Boolean(Some(negated)), &SqlType::Bool)))
+    Ok(all.unwrap_or_else(|| literal(ScalarValue::Boolean(Some(negated)), &SqlType::Bool)))
 }
 
 /// Several constants beside a `char(n)` become `char` too, where one alone would be a text that it is compared with.
 fn padded_items(list: InList, typing: &Typing<'_>) -> Result<InList> {
-    let items = list.list.into_iter().map(|item| typing.settle(item)).collect::<Result<Vec<_>>>()?;
+    let items = list.list.into_iter().map(|item| typing.settle(item)).collect::<Vec<_>>();
     let several = items.iter().filter(|item| !item.any_column_refs()).count() > 1;
     let padded = |item: Expr| match is_text(&typing.of(&item)?) && several && !item.any_column_refs() {
         true => typing.cast(item, &SqlType::Bpchar(None)),
@@ -82,7 +82,7 @@ fn padded_items(list: InList, typing: &Typing<'_>) -> Result<InList> {
 
 /// Numbers as the widest type among them and `own`.
 fn alike(items: Vec<Expr>, own: SqlType, typing: &Typing<'_>) -> Result<Vec<Expr>> {
-    let types = items.iter().map(|item| typing.of(item)).collect::<Result<Vec<_>>>()?;
+    let types = typing.all_of(&items)?;
     let known = types.iter().filter(|ty| **ty != SqlType::Unknown);
     if !known.clone().all(is_number) {
         return Ok(items);
@@ -98,16 +98,14 @@ fn alike(items: Vec<Expr>, own: SqlType, typing: &Typing<'_>) -> Result<Vec<Expr
 
 pub(in crate::bind) fn within(list: InList, typing: &Typing<'_>) -> Result<Expr> {
     let InList { mut expr, list, negated } = list;
-    if let Some(list) = quantified::long_list(&expr, &list, negated, typing)? {
+    if let Some(list) = super::quantified::long_list(&expr, &list, negated, typing)? {
         return Ok(list);
     }
     if matches!(typing.of(&expr)?, SqlType::Vector(_) | SqlType::Halfvec(_)) {
         // Arrow's kernels look no lists up in lists.
-        let equal = |item| vectors::comparison(Operator::Eq, (*expr).clone(), typing.settle(item)?, typing);
+        let equal = |item| vectors::comparison(Operator::Eq, (*expr).clone(), typing.settle(item), typing);
         let tests = list.into_iter().map(equal).collect::<Result<Vec<_>>>()?;
-        let any = in_turns(tests, disjunction);
-        let any =
-            any.unwrap_or_else(|| crate::bind::literal(ScalarValue::Boolean(Some(false)), &SqlType::Bool));
+        let any = any_of(tests);
         return Ok(if negated { Expr::Not(boxed(any)) } else { any });
     }
     let padded = is_padded(&expr, typing)?.then(|| expr.clone());
@@ -154,7 +152,7 @@ fn like_of_bytes(like: Like, typing: &Typing<'_>) -> Result<Expr> {
     }
     if let Some(escape) = like.escape_char.filter(|escape| *escape != '\\') {
         let escape = ScalarValue::Binary(Some(escape.to_string().into_bytes()));
-        let escape = crate::bind::literal(escape, &SqlType::Bytea);
+        let escape = literal(escape, &SqlType::Bytea);
         pattern = named("bytea_like_escape", vec![pattern, escape])?;
     }
     let found = named("bytea_like", vec![*like.expr, pattern])?;
@@ -186,4 +184,9 @@ pub(in crate::bind) fn similar_to(like: Like, typing: &Typing<'_>) -> Result<Exp
     let escape = Expr::Literal(ScalarValue::Utf8(Some(escape.unwrap_or('\\').to_string())), None);
     let pattern = call(similar_to_escape(), vec![*like.pattern, escape]);
     Ok(call(regex_operator(if negated { "!~" } else { "~" }), vec![*like.expr, pattern]))
+}
+
+/// Whether any of some conditions holds.
+pub(in crate::bind) fn any_of(tests: Vec<Expr>) -> Expr {
+    in_turns(tests, disjunction).unwrap_or_else(|| literal(ScalarValue::Boolean(Some(false)), &SqlType::Bool))
 }

@@ -1,13 +1,11 @@
-//! `+ - * / %` of two numbers, by the types that they have in the end: what reads a column of a UNION or a CASE is planned before all
-//! of their branches are typed, and once more when they are.
+//! `+ - * / %` of two numbers.
 
-use crate::bind::operators::binary::{native, udf};
+use crate::bind::build::{call, native};
 use crate::bind::types::casts::cast_expr;
-use crate::bind::types::typing::{Typing, wider};
-use datafusion::logical_expr::expr::ScalarFunction;
+use crate::bind::types::typing::Typing;
 use datafusion::logical_expr::{Expr, Operator};
 use quiver_base::{Result, SqlType};
-use quiver_types::{CastContext, is_float, is_integer, is_number};
+use quiver_types::{CastContext, is_float, is_integer};
 
 /// The operands with their types.
 pub(in crate::bind) fn computed(
@@ -22,7 +20,7 @@ pub(in crate::bind) fn computed(
         (SqlType::Int4, _) | (_, SqlType::Int4) => SqlType::Int4,
         _ => SqlType::Int2,
     };
-    Ok(udf(quiver_functions::int_math(symbol, &ty), vec![left, right]))
+    Ok(call(quiver_functions::int_math(symbol, &ty), vec![left, right]))
 }
 
 fn inexact(
@@ -46,7 +44,7 @@ fn inexact(
         let (left, right) = (typing.cast(left, &ty)?, typing.cast(right, &ty)?);
         return Ok(match op {
             Operator::Divide | Operator::Multiply => {
-                udf(quiver_functions::int_math(symbol, &ty), vec![left, right])
+                call(quiver_functions::int_math(symbol, &ty), vec![left, right])
             }
             _ => native(left, op, right),
         });
@@ -63,24 +61,9 @@ fn inexact(
     let number = SqlType::Numeric(None);
     let (left, right) = (typing.cast(left, &number)?, typing.cast(right, &number)?);
     if op == Operator::Divide {
-        return Ok(udf(quiver_functions::numeric_division(), vec![left, right]));
+        return Ok(call(quiver_functions::numeric_division(), vec![left, right]));
     }
     let result = native(left, op, right);
     let ty = typing.of(&result)?;
     cast_expr(result, &ty, &number, CastContext::Explicit, typing.style)
-}
-
-/// A call of [`int_math`](quiver_functions::int_math) whose operands turned out to be other numbers, planned anew.
-pub(in crate::bind) fn replanned(call: &ScalarFunction, typing: &Typing<'_>) -> Result<Option<Expr>> {
-    let planned = quiver_functions::operator_of(&call.func).zip(quiver_functions::fixed_type(&call.func));
-    let (Some((symbol, ty)), [left, right]) = (planned.filter(|(_, ty)| is_number(ty)), call.args.as_slice())
-    else {
-        return Ok(None);
-    };
-    let (a, b) = (typing.of(left)?, typing.of(right)?);
-    let is_wider = |own: &SqlType| is_number(own) && wider(own.clone(), ty.clone()) != *ty;
-    match is_wider(&a) || is_wider(&b) {
-        true => computed(typing, (left.clone(), &a), symbol, (right.clone(), &b)).map(Some),
-        false => Ok(None),
-    }
 }

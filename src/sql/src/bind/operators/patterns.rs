@@ -1,6 +1,7 @@
 //! Operators that match texts with patterns: `~`, `~~` and their kin.
 
-use crate::bind::operators::binary::{PgOperators, native, udf};
+use crate::bind::build::{call, native};
+use crate::bind::types::casts;
 use crate::bind::types::typing::{Typing, no_operator};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Like;
@@ -8,66 +9,57 @@ use datafusion::logical_expr::{Expr, Operator};
 use quiver_base::{Result, SqlType};
 use quiver_types::is_text;
 
-impl PgOperators {
-    /// Both operands as texts; 42883 if one is none.
-    fn text_pair(&self, typing: &Typing<'_>, left: Expr, right: Expr, symbol: &str) -> Result<(Expr, Expr)> {
-        let left = typing.adapt(typing.settle(left)?, &SqlType::Text)?;
-        let right = typing.adapt(typing.settle(right)?, &SqlType::Text)?;
-        let (a, b) = (typing.of(&left)?, typing.of(&right)?);
-        if !is_text(&a) || !is_text(&b) {
-            return Err(no_operator(symbol, &a, &b));
-        }
-        Ok((left, right))
+/// Both operands as texts; 42883 if one is none.
+fn text_pair(typing: &Typing<'_>, left: Expr, right: Expr, symbol: &str) -> Result<(Expr, Expr)> {
+    let left = typing.adapt(typing.settle(left), &SqlType::Text)?;
+    let right = typing.adapt(typing.settle(right), &SqlType::Text)?;
+    let (a, b) = (typing.of(&left)?, typing.of(&right)?);
+    if !is_text(&a) || !is_text(&b) {
+        return Err(no_operator(symbol, &a, &b));
     }
+    Ok((left, right))
+}
 
-    /// `~` and its kin.
-    pub(in crate::bind) fn regex(
-        &self,
-        typing: &Typing<'_>,
-        left: Expr,
-        symbol: &'static str,
-        right: Expr,
-    ) -> Result<Expr> {
-        let (left, right) = self.text_pair(typing, left, right, symbol)?;
-        if let Expr::Literal(ScalarValue::Utf8(Some(pattern)), _) = &right {
-            quiver_functions::check_pattern(pattern)?;
-            // What begins with a text can be looked up, as what is equal to one.
-            let plain = quiver_functions::plain_pattern(pattern).filter(|_| !symbol.ends_with('*'));
-            if let (Some((text, is_whole)), SqlType::Text | SqlType::Varchar(_) | SqlType::Name) =
-                (plain, typing.of(&left)?)
-            {
-                let negated = symbol.starts_with('!');
-                let literal =
-                    |text: String| crate::bind::literal(ScalarValue::Utf8(Some(text)), &SqlType::Text);
-                if is_whole {
-                    return Ok(native(
-                        left,
-                        if negated { Operator::NotEq } else { Operator::Eq },
-                        literal(text),
-                    ));
-                }
-                let pattern = text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_") + "%";
-                let like = Like::new(negated, Box::new(left), Box::new(literal(pattern)), None, false);
-                return Ok(Expr::Like(like));
+/// `~` and its kin.
+pub(in crate::bind) fn regex(
+    typing: &Typing<'_>,
+    left: Expr,
+    symbol: &'static str,
+    right: Expr,
+) -> Result<Expr> {
+    let (left, right) = text_pair(typing, left, right, symbol)?;
+    if let Expr::Literal(ScalarValue::Utf8(Some(pattern)), _) = &right {
+        quiver_functions::check_pattern(pattern)?;
+        // What begins with a text can be looked up, as what is equal to one.
+        let plain = quiver_functions::plain_pattern(pattern).filter(|_| !symbol.ends_with('*'));
+        if let (Some((text, is_whole)), SqlType::Text | SqlType::Varchar(_) | SqlType::Name) =
+            (plain, typing.of(&left)?)
+        {
+            let negated = symbol.starts_with('!');
+            let literal = |text: String| casts::literal(ScalarValue::Utf8(Some(text)), &SqlType::Text);
+            if is_whole {
+                return Ok(native(left, if negated { Operator::NotEq } else { Operator::Eq }, literal(text)));
             }
+            let pattern = text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_") + "%";
+            let like = Like::new(negated, Box::new(left), Box::new(literal(pattern)), None, false);
+            return Ok(Expr::Like(like));
         }
-        Ok(udf(quiver_functions::regex_operator(symbol), vec![left, right]))
     }
+    Ok(call(quiver_functions::regex_operator(symbol), vec![left, right]))
+}
 
-    /// LIKE and its kin as operators.
-    pub(in crate::bind) fn like(
-        &self,
-        typing: &Typing<'_>,
-        left: Expr,
-        right: Expr,
-        negated: bool,
-        fold: bool,
-    ) -> Result<Expr> {
-        if !fold && typing.of(&left)? == SqlType::Bytea {
-            let found = self.call("bytea_like", vec![left, right])?;
-            return Ok(if negated { Expr::Not(Box::new(found)) } else { found });
-        }
-        let (left, right) = self.text_pair(typing, left, right, if fold { "~~*" } else { "~~" })?;
-        Ok(Expr::Like(Like::new(negated, Box::new(left), Box::new(right), None, fold)))
+/// LIKE and its kin as operators.
+pub(in crate::bind) fn like(
+    typing: &Typing<'_>,
+    left: Expr,
+    right: Expr,
+    negated: bool,
+    fold: bool,
+) -> Result<Expr> {
+    if !fold && typing.of(&left)? == SqlType::Bytea {
+        let found = typing.call("bytea_like", vec![left, right])?;
+        return Ok(if negated { Expr::Not(Box::new(found)) } else { found });
     }
+    let (left, right) = text_pair(typing, left, right, if fold { "~~*" } else { "~~" })?;
+    Ok(Expr::Like(Like::new(negated, Box::new(left), Box::new(right), None, fold)))
 }

@@ -1,7 +1,8 @@
 //! ANY and ALL of an array.
 
 use super::conditions;
-use crate::bind::coerce::{boxed, call};
+use crate::bind::build::{boxed, call};
+use crate::bind::types::casts::literal;
 use crate::bind::types::typing::{Typing, operand_type};
 use arrow::array::{Array, ArrayRef, ListArray};
 use arrow::buffer::OffsetBuffer;
@@ -22,17 +23,12 @@ const WRITTEN_MAX: usize = 20;
 /// `x = ANY (array)`: an array of constants is IN, which storage can look up; so is one that is the same for all rows, once it is known;
 /// anything else is computed.
 pub(in crate::bind) fn quantified(
-    args: Vec<Expr>,
-    typing: &Typing<'_>,
+    left: Expr,
+    operator: &str,
     quantifier: Quantifier,
+    right: Expr,
+    typing: &Typing<'_>,
 ) -> Result<Expr> {
-    let mut args = args.into_iter();
-    let (operator, left, right) = match (args.next(), args.next(), args.next()) {
-        (Some(Expr::Literal(ScalarValue::Utf8(Some(operator)), _)), Some(left), Some(right)) => {
-            (operator, left, right)
-        }
-        _ => return Err(Error::internal("a malformed ANY or ALL")),
-    };
     let left_type = typing.of(&left)?;
     let right = match &left_type {
         SqlType::Unknown => typing.adapt(right, &SqlType::Array(Box::new(SqlType::Text)))?,
@@ -58,7 +54,7 @@ pub(in crate::bind) fn quantified(
         false => comparable(left, right, &item, name, typing)?,
     };
     if matches!(typing.of(&left)?, SqlType::Array(_)) {
-        return Err(crate::bind::types::typing::no_operator(&operator, &typing.of(&left)?, &item));
+        return Err(crate::bind::types::typing::no_operator(operator, &typing.of(&left)?, &item));
     }
     Ok(match in_list {
         true => is_one_of(left, right, name == "<>"),
@@ -81,7 +77,7 @@ pub(crate) fn equals_one_of(column: Expr, values: &ArrayRef, ty: &SqlType) -> Re
     let field = Arc::new(ty.field("item", true));
     let array = ListArray::try_new(field, OffsetBuffer::from_lengths([values.len()]), values.clone(), None)?;
     let list = SqlType::Array(Box::new(ty));
-    let list = crate::bind::literal(ScalarValue::List(Arc::new(array)), &list);
+    let list = literal(ScalarValue::List(Arc::new(array)), &list);
     Ok(is_one_of(column, list, false))
 }
 
@@ -121,8 +117,7 @@ pub(in crate::bind) fn long_list(
     let field = Arc::new(item.field("item", true));
     let offsets = OffsetBuffer::from_lengths([values.len()]);
     let array = ListArray::try_new(field, offsets, values, None)?;
-    let array =
-        crate::bind::literal(ScalarValue::List(Arc::new(array)), &SqlType::Array(Box::new(item.clone())));
+    let array = literal(ScalarValue::List(Arc::new(array)), &SqlType::Array(Box::new(item.clone())));
     let (left, right) = comparable(expr.clone(), array, &item, "=", typing)?;
     Ok(Some(is_one_of(left, right, negated)))
 }

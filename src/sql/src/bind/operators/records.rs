@@ -1,59 +1,84 @@
-//! Rows as values in a plan: their types settled, compared field by field, and NULL where an outer join had no row for them.
+//! Rows as values: made, taken apart, tested for NULL, and compared field by field.
 
-use crate::bind::coerce::{boxed, call};
+use crate::bind::build::{boxed, call};
 use crate::bind::types::casts::literal;
 use crate::bind::types::typing::Typing;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, JoinType};
-use datafusion::error::Result as DfResult;
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Placeholder, ScalarFunction};
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{Expr, LogicalPlan, lit};
-use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::{RowForm, planned_row, row_form, row_is_null, row_values, settled_row};
-use std::collections::HashSet;
+use datafusion::logical_expr::{Expr, lit};
+use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
+use quiver_functions::{make_row, row_field, row_is_null, row_values};
+use quiver_types::from_datafusion;
 
-/// A call that makes a row or takes one apart, its arguments typed.
-pub(in crate::bind) fn settled(form: RowForm, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
-    let count = args.len();
-    let mut values = Vec::with_capacity(count);
-    for (at, arg) in args.into_iter().enumerate() {
-        let is_name = match form {
-            RowForm::Plain => false,
-            RowForm::Field => at == 1,
-            // Before the names there may be the type's oid.
-            RowForm::Named { .. } | RowForm::Lists => at == 0 || (at + count).is_multiple_of(2),
-        };
-        values.push(match arg {
-            arg if is_name => arg,
+/// A row of named values, with the oid of its type if that is a relation's. `may_be_absent`: it is NULL where all its values are,
+/// as for the side of an outer join that has no row.
+pub(in crate::bind) fn row(
+    columns: Vec<(String, Expr)>,
+    oid: Option<u32>,
+    may_be_absent: bool,
+    typing: &Typing<'_>,
+) -> Result<Expr> {
+    let (mut fields, mut values) = (Vec::with_capacity(columns.len()), Vec::with_capacity(columns.len()));
+    for (name, value) in columns {
+        let value = match typing.settle(value) {
             Expr::Placeholder(Placeholder { id, field: None }) => {
                 let message = format!("could not determine data type of parameter {id}");
                 return Err(Error::new(SqlState::INDETERMINATE_DATATYPE, message));
             }
             // An untyped literal stays one, as clients that read rows in their binary form see.
-            Expr::Literal(value, None)
-                if typing.of(&Expr::Literal(value.clone(), None))? == SqlType::Unknown =>
-            {
-                literal(
-                    value.cast_to(&SqlType::Unknown.arrow_type()).map_err(quiver_types::from_datafusion)?,
-                    &SqlType::Unknown,
-                )
-            }
-            arg => arg,
-        });
+            Expr::Literal(value @ (ScalarValue::Null | ScalarValue::Utf8(_)), None) => literal(
+                value.cast_to(&SqlType::Unknown.arrow_type()).map_err(from_datafusion)?,
+                &SqlType::Unknown,
+            ),
+            value => value,
+        };
+        fields.push((name, typing.of(&value)?));
+        values.push(value);
     }
-    let types = values.iter().map(|arg| typing.of(arg)).collect::<Result<Vec<_>>>()?;
-    if let (RowForm::Field, Some((record, columns))) = (form, values.first().and_then(row_values))
-        && let Some(Expr::Literal(name, _)) = values.get(1)
-    {
-        let name = name.to_string();
-        let at = record.fields.iter().position(|(field, _)| *field == name);
-        if let Some(column) = at.and_then(|at| columns.get(at)) {
-            return Ok(column.clone());
+    Ok(Expr::ScalarFunction(ScalarFunction::new_udf(
+        make_row(RecordType { oid, fields }, may_be_absent),
+        values,
+    )))
+}
+
+/// `ROW(…)`, whose fields are called f1, f2 and so on.
+pub(in crate::bind) fn anonymous_row(values: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    row((1..).map(|number| format!("f{number}")).zip(values).collect(), None, false, typing)
+}
+
+/// `(row).name`. Of a row that is written out it is the value itself.
+pub(in crate::bind) fn field(row: Expr, name: &str, typing: &Typing<'_>) -> Result<Expr> {
+    let ty = typing.of(&row)?;
+    if !matches!(ty, SqlType::Record(_)) {
+        let message = format!("column notation .{name} applied to type {ty}, which is not a composite type");
+        return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+    }
+    let found = fields(row, typing)?.into_iter().find(|(field, _)| field == name);
+    found.map(|(_, value)| value).ok_or_else(|| {
+        let message = format!("could not identify column \"{name}\" in record data type");
+        Error::new(SqlState::UNDEFINED_COLUMN, message)
+    })
+}
+
+/// `(row).*`: the names and values of all fields.
+pub(in crate::bind) fn fields(row: Expr, typing: &Typing<'_>) -> Result<Vec<(String, Expr)>> {
+    let record = match typing.of(&row)? {
+        SqlType::Record(record) => record,
+        other => {
+            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, format!("type {other} is not composite")));
         }
-    }
-    let (function, args) = settled_row(form, values, &types)?;
-    Ok(Expr::ScalarFunction(ScalarFunction::new_udf(function, args)))
+    };
+    let value = |at: usize, name: &str, ty: SqlType| match row_values(&row) {
+        Some((_, values)) => values[at].clone(),
+        None => call(row_field(at, name, ty), vec![row.clone()]),
+    };
+    Ok(record
+        .fields
+        .into_iter()
+        .enumerate()
+        .map(|(at, (name, ty))| (name.clone(), value(at, &name, ty)))
+        .collect())
 }
 
 /// `x IS NULL` and `x IS NOT NULL` of a row, which ask about its fields; `None` of other values.
@@ -88,74 +113,5 @@ pub(in crate::bind) fn check_alike(a: &SqlType, b: &SqlType) -> Result<()> {
     match a.fields.len() == b.fields.len() {
         true => Ok(()),
         false => differ("cannot compare record types with different numbers of columns".to_owned()),
-    }
-}
-
-/// The columns of rows under a node whose relation may have had no row: it is on the side of an outer join that is filled up.
-pub(in crate::bind) struct Absent(HashSet<Column>);
-
-impl Absent {
-    pub(in crate::bind) fn under(plan: &LogicalPlan) -> DfResult<Absent> {
-        let mut absent = HashSet::new();
-        plan.apply_expressions(|expr| {
-            expr.apply(|expr| {
-                if let Expr::ScalarFunction(call) = expr
-                    && matches!(row_form(&call.func), Some(RowForm::Named { .. }))
-                {
-                    let columns = call.args.iter().filter_map(Expr::try_as_col);
-                    let missing = |column: &&Column| {
-                        plan.inputs().into_iter().any(|input| may_be_absent(input, column))
-                    };
-                    absent.extend(columns.filter(missing).cloned());
-                }
-                Ok(TreeNodeRecursion::Continue)
-            })
-        })?;
-        Ok(Absent(absent))
-    }
-
-    /// A relation's row that is NULL if the relation had none; whatever else as it is.
-    pub(in crate::bind) fn marked(&self, expr: Expr) -> Expr {
-        match expr {
-            Expr::ScalarFunction(call)
-                if !self.0.is_empty()
-                    && matches!(row_form(&call.func), Some(RowForm::Named { .. }))
-                    && call
-                        .args
-                        .iter()
-                        .filter_map(Expr::try_as_col)
-                        .any(|column| self.0.contains(column)) =>
-            {
-                let function = planned_row(RowForm::Named { absent: true });
-                Expr::ScalarFunction(ScalarFunction::new_udf(function, call.args))
-            }
-            other => other,
-        }
-    }
-}
-
-fn may_be_absent(plan: &LogicalPlan, column: &Column) -> bool {
-    match plan {
-        LogicalPlan::Join(join) => {
-            let filled = |side: JoinType| join.join_type == side || join.join_type == JoinType::Full;
-            let sides = [(&join.left, filled(JoinType::Right)), (&join.right, filled(JoinType::Left))];
-            let own = sides.into_iter().find(|(side, _)| side.schema().index_of_column(column).is_ok());
-            own.is_some_and(|(side, is_filled)| is_filled || may_be_absent(side, column))
-        }
-        LogicalPlan::Projection(projection) => {
-            let Ok(at) = projection.schema.index_of_column(column) else { return false };
-            match projection.expr.get(at).map(|expr| expr.clone().unalias()) {
-                Some(Expr::Column(inner)) => may_be_absent(&projection.input, &inner),
-                _ => false,
-            }
-        }
-        LogicalPlan::Filter(_)
-        | LogicalPlan::Sort(_)
-        | LogicalPlan::Limit(_)
-        | LogicalPlan::Distinct(_)
-        | LogicalPlan::Window(_)
-        | LogicalPlan::Unnest(_)
-        | LogicalPlan::Aggregate(_) => plan.inputs().into_iter().any(|input| may_be_absent(input, column)),
-        _ => false,
     }
 }

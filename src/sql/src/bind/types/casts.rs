@@ -1,13 +1,10 @@
 //! Casts as expressions: folded for literals, DataFusion's own where it means the same, a function with PostgreSQL's rules
 //! otherwise.
 
-use crate::parser::needs_label;
-use arrow::datatypes::FieldRef;
+use datafusion::common::ScalarValue;
 use datafusion::common::metadata::FieldMetadata;
-use datafusion::common::{DFSchema, ScalarValue};
-use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::{Cast, ScalarFunction};
-use datafusion::logical_expr::{Expr, LogicalPlan};
 use quiver_base::{Error, Result, SqlState, SqlType, Subject};
 use quiver_functions::{PgCast, is_time, label};
 use quiver_types::catalog::{Reach, can_coerce};
@@ -104,24 +101,9 @@ pub(in crate::bind) fn labelled(expr: Expr, ty: &SqlType) -> Expr {
     Expr::ScalarFunction(ScalarFunction::new_udf(label(ty), vec![expr]))
 }
 
-/// Items of arrays say what they are, as the arrays do.
-pub(in crate::bind) fn label_unnested(plan: LogicalPlan) -> DfResult<LogicalPlan> {
-    let LogicalPlan::Unnest(mut unnest) = plan else { return Ok(plan) };
-    let input = unnest.input.schema().clone();
-    let label = |at: usize, field: &FieldRef| {
-        let from = unnest.dependency_indices.get(at).map(|from| input.field(*from));
-        match from.and_then(|from| SqlType::of_field(from)) {
-            Some(SqlType::Array(item)) if needs_label(&item) && item.arrow_type() == *field.data_type() => {
-                Arc::new(item.field(field.name(), true))
-            }
-            _ => field.clone(),
-        }
-    };
-    let fields = unnest.schema.iter().enumerate();
-    let fields = fields.map(|(at, (relation, field))| (relation.cloned(), label(at, field))).collect();
-    let schema = DFSchema::new_with_metadata(fields, unnest.schema.metadata().clone())?;
-    unnest.schema = Arc::new(schema);
-    Ok(LogicalPlan::Unnest(unnest))
+/// Whether Arrow's type alone does not tell this one, so that DataFusion's own nodes and functions lose it.
+pub(in crate::bind) fn is_untold(ty: &SqlType) -> bool {
+    SqlType::from_arrow(&ty.arrow_type()).as_ref() != Some(ty)
 }
 
 /// 42846.

@@ -1,8 +1,8 @@
 //! Domains: what a value has to fulfil to be of one. It is asked of the rows that are written, and of casts.
 
-use crate::bind::coerce::coerce_expr;
+use crate::bind::clause::Clause;
 use crate::bind::context::Binder;
-use crate::parser::{MARK, parse_expression};
+use crate::parser::parse_expression;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::DFSchema;
@@ -29,8 +29,7 @@ impl DomainChecks {
         let schema: SchemaRef = Arc::new(Schema::new(vec![domain.base.field("value", true)]));
         let named = DFSchema::try_from(schema.as_ref().clone()).map_err(from_datafusion)?;
         let compiled = |sql: &str| {
-            let expr = binder.expression(parse_expression(sql)?, &named)?;
-            let expr = coerce_expr(expr, &named, &binder.params, &binder.style)?;
+            let expr = binder.expression(&parse_expression(sql)?, &named, Clause::Check)?;
             binder.engine.bind_expr(&binder.state, binder.boolean(expr, &named, "CHECK")?, &named)
         };
         let checks = domain.checks.iter().map(|it| Ok((it.name.clone(), compiled(&it.sql)?)));
@@ -62,23 +61,12 @@ impl DomainChecks {
     }
 }
 
-/// What a rewritten query calls the function that checks a value cast to a domain.
-pub(in crate::bind) fn checking_function_name(domain: &Domain) -> String {
-    format!("{MARK}domain {}", domain.oid)
-}
-
-impl Binder {
-    /// The function by that name.
-    pub(in crate::bind) fn checking_function(&self, name: &str) -> Option<Function> {
-        let oid = name.strip_prefix(MARK)?.strip_prefix("domain ")?.parse().ok()?;
-        let domain = self.database.domains.get(&oid)?;
-        let checks = DomainChecks::new(self, domain);
-        Some(Function::new(name, Volatility::Immutable, domain.base.clone(), move |args| {
-            let values = args.array(0).clone();
-            match &checks {
-                Ok(checks) => checks.check(&values).map(|()| values),
-                Err(error) => Err(Error::new(error.state(), error.message())),
-            }
-        }))
-    }
+/// The function that checks the values of a cast to a domain, and passes them on.
+pub(in crate::bind) fn checking_function(binder: &Binder, domain: &Arc<Domain>) -> Result<Function> {
+    let checks = DomainChecks::new(binder, domain)?;
+    let name = format!("domain {} {}", domain.name, domain.oid);
+    Ok(Function::new(&name, Volatility::Immutable, domain.base.clone(), move |args| {
+        let values = args.array(0).clone();
+        checks.check(&values).map(|()| values)
+    }))
 }

@@ -1,8 +1,12 @@
 //! Interval literals and casts that name fields: `INTERVAL '1 2' DAY TO HOUR`, `x::interval year`. The last field says what a number without a
 //! unit counts, and whatever is finer is dropped.
 
-use crate::bind::prepare::{call, cast};
-use datafusion::sql::sqlparser::ast::{DataType, DateTimeField, Expr, Interval, IntervalFields, Value};
+use super::typing::Typing;
+use crate::bind::build::untyped;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast::{DateTimeField, Interval, IntervalFields};
+use quiver_base::{Result, SqlType};
 
 /// The fields that a type of intervals has, in lower case.
 #[derive(Clone, Debug)]
@@ -31,7 +35,7 @@ impl Fields {
     }
 
     /// Reads a text as an interval with these fields.
-    pub(in crate::bind) fn literal(&self, text: &str) -> Expr {
+    pub(in crate::bind) fn literal(&self, text: &str, typing: &Typing<'_>) -> Result<Expr> {
         let mut words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
         let is_number = |word: &String| word.parse::<f64>().is_ok();
         match words.as_mut_slice() {
@@ -47,29 +51,26 @@ impl Fields {
             }
             _ => words = vec![text.to_owned()],
         }
-        let literal = Expr::value(Value::SingleQuotedString(words.join(" ")));
-        // A whole number of the last field has nothing to drop.
-        match text.trim().parse::<i64>() {
-            Ok(_) => cast(literal, DataType::Interval { fields: None, precision: None }),
-            Err(_) => self.cut(literal),
-        }
+        self.cut(untyped(words.join(" ")), text.trim().parse::<i64>().is_ok(), typing)
     }
 
     /// Casts a value to an interval with these fields.
-    pub(in crate::bind) fn cast(&self, value: &Expr) -> Expr {
+    pub(in crate::bind) fn cast(&self, value: Expr, typing: &Typing<'_>) -> Result<Expr> {
         match value {
-            Expr::Value(text) if let Value::SingleQuotedString(text) = &text.value => self.literal(text),
-            value => self.cut(value.clone()),
+            Expr::Literal(ScalarValue::Utf8(Some(text)), None) => self.literal(&text, typing),
+            value => self.cut(value, false, typing),
         }
     }
 
-    fn cut(&self, value: Expr) -> Expr {
-        let interval = cast(value, DataType::Interval { fields: None, precision: self.precision });
+    /// `is_whole`: the value is a whole number of the last field, and has nothing to drop.
+    fn cut(&self, value: Expr, is_whole: bool, typing: &Typing<'_>) -> Result<Expr> {
+        let digits = self.precision.filter(|_| !is_whole).map(|digits| digits.min(6) as u8);
+        let interval = typing.cast(value, &SqlType::Interval(digits))?;
         match self.last.as_str() {
-            "year" | "month" | "day" | "hour" | "minute" => {
-                call(&format!("interval_to_{}", self.last), vec![interval])
+            "year" | "month" | "day" | "hour" | "minute" if !is_whole => {
+                typing.call(&format!("interval_to_{}", self.last), vec![interval])
             }
-            _ => interval,
+            _ => Ok(interval),
         }
     }
 }

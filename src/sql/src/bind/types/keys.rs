@@ -1,24 +1,19 @@
 //! Where values are compared, sorted or grouped whose stored form does not say which are equal (intervals, JSON): by their
 //! keys, or not at all.
 
-use super::casts::labelled;
 use super::typing::Typing;
-use crate::bind::functions::{nesting, vectors};
+use crate::bind::functions::vectors;
 use crate::parser::needs_label;
-use datafusion::common::ScalarValue;
-use datafusion::error::Result as DfResult;
 use datafusion::functions_aggregate::first_last::last_value_udaf;
 use datafusion::functions_aggregate::sum::sum_udaf;
-use datafusion::logical_expr::expr::{AggregateFunction, Case, NullTreatment, Sort, WindowFunction};
-use datafusion::logical_expr::{
-    AggregateUDF, BinaryExpr, Distinct, DistinctOn, Expr, LogicalPlan, Operator, WindowFunctionDefinition,
-};
+use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, Sort, WindowFunction};
+use datafusion::logical_expr::{AggregateUDF, Expr, WindowFunctionDefinition};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{
     called, frame_key, has_key, has_several_forms, interval_extreme_aggregate, is_collected, is_key, key,
     labelled_aggregate, one_zero, real_sum, windowed,
 };
-use quiver_types::{is_vector_like, to_datafusion, without_modifier};
+use quiver_types::{is_vector_like, without_modifier};
 use std::sync::Arc;
 
 /// The value under its key; whatever else as it is.
@@ -61,25 +56,6 @@ fn keyed(expr: Expr, typing: &Typing<'_>) -> Result<Expr> {
 /// What rows are sorted by.
 pub(in crate::bind) fn sorted(order_by: Vec<Sort>, typing: &Typing<'_>) -> Result<Vec<Sort>> {
     order_by.into_iter().map(|sort| Ok(Sort { expr: keyed(sort.expr, typing)?, ..sort })).collect()
-}
-
-/// Which row of its equals DISTINCT ON takes. What the rows are equal by stays as it is: the result is sorted by that.
-pub(in crate::bind) fn chosen(mut on: DistinctOn, typing: &Typing<'_>) -> Result<DistinctOn> {
-    // A key that is repeated decides nothing, and DataFusion's first_value panics on it.
-    keep_first(&mut on.on_expr, |expr| expr);
-    if let Some(mut order) = on.sort_expr.take() {
-        keep_first(&mut order, |sort| &sort.expr);
-        let chooses = order.split_off(on.on_expr.len().min(order.len()));
-        order.extend(sorted(chooses, typing)?);
-        on.sort_expr = Some(order);
-    }
-    Ok(on)
-}
-
-/// Drops the items whose expression an earlier one has.
-fn keep_first<T>(items: &mut Vec<T>, expr: impl Fn(&T) -> &Expr) {
-    let mut seen = std::collections::HashSet::new();
-    items.retain(|item| seen.insert(expr(item).clone().unalias()));
 }
 
 fn refused(what: &str) -> Error {
@@ -155,8 +131,11 @@ pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Ty
     Ok(Expr::AggregateFunction(function))
 }
 
-/// The same for what a window is made by.
-pub(in crate::bind) fn in_window(mut function: WindowFunction, typing: &Typing<'_>) -> Result<Expr> {
+/// A window function whose keys, and whose min and max of intervals, go by what is equal.
+pub(in crate::bind) fn in_window(
+    mut function: WindowFunction,
+    typing: &Typing<'_>,
+) -> Result<WindowFunction> {
     let of_interval = match function.params.args.first() {
         Some(argument) => is_interval(argument, typing)?,
         None => false,
@@ -183,7 +162,7 @@ pub(in crate::bind) fn in_window(mut function: WindowFunction, typing: &Typing<'
     let key = |expr| with_one_zero(keyed(expr, typing)?, typing);
     function.params.partition_by =
         function.params.partition_by.into_iter().map(key).collect::<Result<_>>()?;
-    Ok(Expr::WindowFunction(Box::new(function)))
+    Ok(function)
 }
 
 /// Windows take a float's two zeros for different ones.
@@ -194,60 +173,43 @@ fn with_one_zero(expr: Expr, typing: &Typing<'_>) -> Result<Expr> {
     })
 }
 
-/// NULL where the two are equal, else the first: DataFusion's own loses rows of outer joins.
-pub(in crate::bind) fn nullif(args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
-    let Ok([value, other]) = <[Expr; 2]>::try_from(args) else {
-        return Err(Error::new(SqlState::SYNTAX_ERROR, "NULLIF takes two arguments"));
-    };
-    nesting::check_nullif(&value)?;
-    let own = typing.of(&value)?;
-    let (left, right, ty, _) = typing.pair(value.clone(), other, "=")?;
-    // The value is the result as it is, whatever it was turned into to be compared.
-    let (value, ty) = if own == SqlType::Unknown { (bare(left.clone()), ty) } else { (value, own) };
-    let equal = Expr::BinaryExpr(BinaryExpr::new(Box::new(left), Operator::Eq, Box::new(right)));
-    let null = typing.adapt(Expr::Literal(ScalarValue::Null, None), &ty)?;
-    let case = Expr::Case(Case {
-        expr: None,
-        when_then_expr: vec![(Box::new(Expr::IsTrue(Box::new(equal))), Box::new(null))],
-        else_expr: Some(Box::new(value)),
-    });
-    // A varchar is compared as text and is text then.
-    Ok(if is_lost(&ty) { labelled(case, &ty) } else { case })
-}
-
 /// Whether the engine loses what a value's type is: blanks at the end and the like are none of its business.
-fn is_lost(ty: &SqlType) -> bool {
+pub(in crate::bind) fn is_lost(ty: &SqlType) -> bool {
     matches!(ty, SqlType::Bpchar(_)) || needs_label(ty)
 }
 
-/// 0A000 where DataFusion itself would compare intervals.
-pub(in crate::bind) fn check(plan: &LogicalPlan, typing: &Typing<'_>) -> DfResult<()> {
-    let any = |exprs: &[Expr]| -> DfResult<bool> {
-        for expr in exprs {
-            if is_interval(expr, typing).map_err(to_datafusion)? {
-                return Ok(true);
-            }
+/// 42883 in PostgreSQL's words, for json, which has no order and no equality.
+pub(in crate::bind) fn check_comparable(ty: &SqlType, operator: &str) -> Result<()> {
+    match ty {
+        SqlType::Json => {
+            let message = format!("could not identify {operator} for type json");
+            Err(Error::new(SqlState::UNDEFINED_FUNCTION, message))
         }
-        Ok(false)
-    };
-    let in_schema = |plan: &LogicalPlan| {
-        plan.schema()
-            .fields()
-            .iter()
-            .any(|field| matches!(SqlType::of_field(field), Some(SqlType::Interval(_))))
-    };
-    let what = match plan {
-        LogicalPlan::Aggregate(aggregate) if any(&aggregate.group_expr)? => "GROUP BY",
-        LogicalPlan::Distinct(Distinct::On(on)) if any(&on.on_expr)? => "DISTINCT ON",
-        LogicalPlan::Distinct(Distinct::All(_)) if in_schema(plan) => "DISTINCT or UNION",
-        LogicalPlan::Join(join) => {
-            let keys: Vec<Expr> = join.on.iter().map(|(left, _)| left.clone()).collect();
-            if !any(&keys)? {
-                return Ok(());
-            }
-            "a join by equal columns"
-        }
-        _ => return Ok(()),
-    };
-    Err(to_datafusion(refused(what)))
+        _ => Ok(()),
+    }
+}
+
+/// 42883 unless values of a type can be sorted.
+pub(in crate::bind) fn check_order(ty: &SqlType) -> Result<()> {
+    let hint = "Use an explicit ordering operator or modify the query.";
+    check_comparable(ty, "an ordering operator").map_err(|error| error.with_hint(hint))
+}
+
+/// 42883 unless values of a type can be equal.
+pub(in crate::bind) fn check_equality(ty: &SqlType) -> Result<()> {
+    check_comparable(ty, "an equality operator")
+}
+
+/// Refuses a `clause` that would have DataFusion find equal values of a type by their bytes.
+pub(in crate::bind) fn check_grouping(ty: &SqlType, clause: &str) -> Result<()> {
+    if matches!(ty, SqlType::Interval(_)) { Err(refused(clause)) } else { check_equality(ty) }
+}
+
+/// Whether the engine has groups by values of a type.
+pub(in crate::bind) fn can_group(ty: &SqlType) -> bool {
+    match ty {
+        SqlType::Json | SqlType::Interval(_) => false,
+        SqlType::Array(item) => can_group(item),
+        _ => true,
+    }
 }

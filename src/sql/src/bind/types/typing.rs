@@ -1,44 +1,27 @@
-//! What an expression's SQL type is, and how untyped literals and parameters get one: the rules of PostgreSQL's parser,
-//! applied to DataFusion's expressions.
+//! What an expression's SQL type is, and how untyped literals and parameters get one.
 
 use super::casts::{cast_expr, literal};
 use super::params::Params;
-use crate::bind::functions::vectors::alike;
-use crate::bind::operators::date_bounds;
+use crate::bind::context::Binder;
 use crate::parser::{is_lost_in_choice, needs_label};
-use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::{ExprSchema, ScalarValue};
 use datafusion::logical_expr::expr::{Alias, Cast, Placeholder, ScalarFunction};
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
-use quiver_base::{Error, Result, SQL_TYPE_KEY, SqlState, SqlType};
+use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::fixed_type;
-use quiver_types::catalog::{Choice, Reach, can_coerce, chosen_operator, common};
+use quiver_types::catalog::{Choice, chosen_operator};
 use quiver_types::decode::value_from_text;
-use quiver_types::oids::{shows_name, type_of_oid, type_oid};
-use quiver_types::{
-    CastContext, CastStyle, from_datafusion, is_float, is_number, is_oid, is_text, is_vector_like,
-    without_modifier,
-};
-use std::collections::BTreeMap;
+use quiver_types::oids::{shows_name, type_oid};
+use quiver_types::{CastContext, CastStyle, from_datafusion, is_number, is_oid, is_text, without_modifier};
 use std::sync::Arc;
 
-/// What a number of the engine's has at most.
-const NUMERIC_DIGITS_MAX: i32 = 76;
-
-/// Digits of a numeric that has all of two others'. Without a precision they are of one scale.
-fn digits_together(one: Option<(u8, i8)>, other: Option<(u8, i8)>) -> i32 {
-    const ANY: (u8, i8) = (76, 20);
-    let ((p, s), (q, t)) = (one.unwrap_or(ANY), other.unwrap_or(ANY));
-    let (p, s, q, t) = (i32::from(p), i32::from(s), i32::from(q), i32::from(t));
-    if s == t { 0 } else { (p - s).max(q - t) + s.max(t) }
-}
-
-/// Marks a literal of a select list that was untyped: text for the client, of any type where it meets others or is stored.
-const UNTYPED: &str = "quiver.untyped";
-
-/// Whether a literal with this metadata was untyped.
-pub(in crate::bind) fn is_untyped(metadata: Option<&FieldMetadata>) -> bool {
-    metadata.is_none_or(|metadata| metadata.inner().contains_key(UNTYPED))
+/// Whether an expression is a literal or a parameter that has no type yet.
+pub(in crate::bind) fn is_untyped(expr: &Expr) -> bool {
+    match expr {
+        Expr::Literal(ScalarValue::Null | ScalarValue::Utf8(_), None) => true,
+        Expr::Placeholder(placeholder) => placeholder.field.is_none(),
+        _ => false,
+    }
 }
 
 /// Types expressions over one schema.
@@ -49,6 +32,15 @@ pub(crate) struct Typing<'a> {
     pub params: &'a Params,
     /// Text forms.
     pub style: &'a Arc<CastStyle>,
+    /// Finds functions.
+    pub binder: &'a Binder,
+}
+
+impl Binder {
+    /// The rules of types over some columns.
+    pub(in crate::bind) fn typing<'a>(&'a self, schema: &'a dyn ExprSchema) -> Typing<'a> {
+        Typing { schema, params: &self.params, style: &self.style, binder: self }
+    }
 }
 
 impl Typing<'_> {
@@ -70,6 +62,14 @@ impl Typing<'_> {
             Expr::Placeholder(Placeholder { id, field: None }) => {
                 Ok(self.params.get(id).unwrap_or(SqlType::Unknown))
             }
+            Expr::Not(_)
+            | Expr::IsNull(_)
+            | Expr::IsNotNull(_)
+            | Expr::Like(_)
+            | Expr::InList(_)
+            | Expr::Between(_)
+            | Expr::Exists(_)
+            | Expr::InSubquery(_) => Ok(SqlType::Bool),
             Expr::Cast(Cast { field, .. }) => Ok(SqlType::of_field(field).unwrap_or(SqlType::Unknown)),
             // Short cuts: DataFusion's way goes down the whole tree and prints it at each level.
             Expr::ScalarFunction(call) => match fixed_type(&call.func) {
@@ -145,7 +145,7 @@ impl Typing<'_> {
 
     /// Of an array of these. The engine says only what carries them.
     fn of_items(&self, expr: &Expr, items: &[Expr]) -> Result<SqlType> {
-        let types = items.iter().map(|item| self.of(item)).collect::<Result<Vec<_>>>()?;
+        let types = self.all_of(&items)?;
         match types.into_iter().find(|ty| *ty != SqlType::Unknown) {
             Some(ty) if needs_label(&ty) => Ok(SqlType::Array(Box::new(without_modifier(&ty)))),
             _ => self.of_field(expr),
@@ -177,23 +177,6 @@ impl Typing<'_> {
                 Ok(Expr::Alias(Alias { expr: Box::new(inner), ..alias }))
             }
             other => Ok(other),
-        }
-    }
-
-    /// What a select list shows of an expression: an untyped one is text.
-    pub(crate) fn output(&self, expr: Expr) -> Result<Expr> {
-        match expr {
-            Expr::Alias(alias) => {
-                let inner = self.output(*alias.expr)?;
-                Ok(Expr::Alias(Alias { expr: Box::new(inner), ..alias }))
-            }
-            Expr::Literal(value @ (ScalarValue::Utf8(_) | ScalarValue::Null), None) => {
-                let value = if let ScalarValue::Utf8(text) = value { text } else { None };
-                let mark = |key: &str, value: &str| (key.to_owned(), value.to_owned());
-                let marks = [mark(SQL_TYPE_KEY, "text"), mark(UNTYPED, "")];
-                Ok(Expr::Literal(ScalarValue::Utf8(value), Some(FieldMetadata::from(BTreeMap::from(marks)))))
-            }
-            other => self.adapt(other, &SqlType::Text),
         }
     }
 
@@ -233,100 +216,32 @@ impl Typing<'_> {
         cast_expr(expr, &from, to, CastContext::Explicit, self.style)
     }
 
-    /// An explicit cast of the statement, its operand's casts first.
-    pub(crate) fn lower_cast(&self, cast: Cast) -> Result<Expr> {
-        let to = SqlType::of_field(&cast.field)
-            .ok_or_else(|| Error::unsupported(format!("a cast to {}", cast.field.data_type())))?;
-        let inner = match *cast.expr {
-            Expr::Cast(inner) => self.lower_cast(inner)?,
-            other => other,
-        };
-        self.cast(inner, &to)
-    }
-
-    /// Casts done, so that literals are literals.
-    pub(crate) fn settle(&self, expr: Expr) -> Result<Expr> {
+    /// A parameter with the type that another use has given it meanwhile; any other expression as it is.
+    pub(crate) fn settle(&self, expr: Expr) -> Expr {
         match expr {
-            Expr::Cast(cast) => self.lower_cast(cast),
-            // Also where the engine took it for what it stands beside: lists and bounds.
-            Expr::Placeholder(Placeholder { id, field }) => match self.params.get(&id) {
-                Some(ty) => {
-                    let field = Arc::new(ty.field(&id, true));
-                    Ok(Expr::Placeholder(Placeholder::new_with_field(id, Some(field))))
-                }
-                None => Ok(Expr::Placeholder(Placeholder { id, field })),
-            },
-            other => Ok(other),
+            Expr::Placeholder(Placeholder { id, field: None }) => {
+                let field = self.params.get(&id).map(|ty| Arc::new(ty.field(&id, true)));
+                Expr::Placeholder(Placeholder::new_with_field(id, field))
+            }
+            other => other,
         }
     }
 
-    /// Makes two operands of a comparison comparable: an untyped one takes the other's type.
-    pub(crate) fn pair(
-        &self,
-        left: Expr,
-        right: Expr,
-        operator: &str,
-    ) -> Result<(Expr, Expr, SqlType, SqlType)> {
-        let (left, right) = (super::keys::bare(self.settle(left)?), super::keys::bare(self.settle(right)?));
-        let (a, b) = (self.of(&left)?, self.of(&right)?);
-        let (left, right) = match (&a, &b) {
-            (SqlType::Unknown, SqlType::Unknown) => {
-                (self.adapt(left, &SqlType::Text)?, self.adapt(right, &SqlType::Text)?)
+    /// The types of several expressions.
+    pub(crate) fn all_of(&self, exprs: &[Expr]) -> Result<Vec<SqlType>> {
+        exprs.iter().map(|expr| self.of(expr)).collect()
+    }
+
+    /// An operand that `construct` wants to be a boolean; 42804.
+    pub(crate) fn boolean(&self, expr: Expr, construct: &str) -> Result<Expr> {
+        let expr = self.adapt(expr, &SqlType::Bool)?;
+        match without_modifier(&self.of(&expr)?) {
+            SqlType::Bool => Ok(expr),
+            ty => {
+                let message = format!("argument of {construct} must be type boolean, not type {ty}");
+                Err(Error::new(SqlState::DATATYPE_MISMATCH, message))
             }
-            (SqlType::Unknown, _) => (self.adapt(left, &operand_type(&b))?, right),
-            (_, SqlType::Unknown) => {
-                let right = self.adapt(right, &operand_type(&a))?;
-                (left, right)
-            }
-            _ => (left, right),
-        };
-        let (a, b) = (self.of(&left)?, self.of(&right)?);
-        if !comparable(operator, &a, &b) {
-            return Err(no_operator(operator, &a, &b));
         }
-        crate::bind::operators::records::check_alike(&a, &b)?;
-        if a != b && is_vector_like(&a) && is_vector_like(&b) {
-            let mut both = alike(vec![left, right], self)?.into_iter();
-            let (Some(left), Some(right)) = (both.next(), both.next()) else {
-                return Err(Error::internal("two operands are two"));
-            };
-            let (a, b) = (self.of(&left)?, self.of(&right)?);
-            return Ok((left, right, a, b));
-        }
-        if a != b && is_number(&a) && is_number(&b) && (is_float(&a) || is_float(&b)) {
-            // The engine compares a float with a numeric as numerics, and a real with an integer as reals.
-            let (left, right) = (self.cast(left, &SqlType::Float8)?, self.cast(right, &SqlType::Float8)?);
-            return Ok((left, right, SqlType::Float8, SqlType::Float8));
-        }
-        if let (SqlType::Numeric(one), SqlType::Numeric(other)) = (&a, &b)
-            && digits_together(*one, *other) > NUMERIC_DIGITS_MAX
-        {
-            let both = SqlType::Numeric(None);
-            return Ok((self.cast(left, &both)?, self.cast(right, &both)?, both.clone(), both));
-        }
-        if a != b && is_moment(&a) && is_moment(&b) {
-            // The engine's own way goes through nanoseconds, which end in 2262.
-            let both = wider(a, b);
-            let (left, right) =
-                (date_bounds::as_bound(left, &both, self)?, date_bounds::as_bound(right, &both, self)?);
-            return Ok((left, right, both.clone(), both));
-        }
-        if let Some((left, right)) = super::keys::both(&left, &right, operator, (&a, &b)) {
-            return Ok((left, right, a, b));
-        }
-        // Beside a `char(n)` a varchar is one, and a text is none.
-        let padded = |ty: &SqlType| matches!(ty, SqlType::Bpchar(_));
-        let like = |expr: Expr, ty: SqlType, other: bool| match ty {
-            SqlType::Varchar(_) if other => {
-                Ok((self.cast(expr, &SqlType::Bpchar(None))?, SqlType::Bpchar(None)))
-            }
-            ty => Ok::<_, Error>((expr, ty)),
-        };
-        let (a_padded, b_padded) = (padded(&a), padded(&b));
-        let ((left, a), (right, b)) = (like(left, a, b_padded)?, like(right, b, a_padded)?);
-        let (left, a) = self.without_padding(left, a)?;
-        let (right, b) = self.without_padding(right, b)?;
-        Ok((left, right, a, b))
     }
 
     /// Blanks at the end of a `char(n)` mean nothing to operators: it becomes text, which has none.
@@ -344,72 +259,6 @@ impl Typing<'_> {
             _ => Ok(expr),
         }
     }
-
-    /// Brings several expressions to one type, as CASE, COALESCE, VALUES and UNION do; 42804 in the name of `construct`.
-    pub(crate) fn unify(&self, exprs: Vec<Expr>, construct: &str) -> Result<Vec<Expr>> {
-        let exprs = exprs.into_iter().map(|expr| self.settle(expr)).collect::<Result<Vec<_>>>()?;
-        let types = exprs.iter().map(|expr| self.of(expr)).collect::<Result<Vec<_>>>()?;
-        let mut target = meeting(&types, construct)?;
-        // Strings of different lengths meet in one of any length.
-        let strings = |ty: &SqlType| matches!(ty, SqlType::Varchar(_) | SqlType::Bpchar(_));
-        let null = |expr: &Expr| matches!(expr, Expr::Literal(ScalarValue::Null, _));
-        let may_be_null = construct == "COALESCE";
-        let one_length =
-            exprs.iter().zip(&types).all(|(expr, ty)| *ty == target || (may_be_null && null(expr)));
-        if strings(&target) && !one_length {
-            target = without_modifier(&target);
-        }
-        // Numerics of different scales meet in the one that holds every scale.
-        let differs = |ty: &SqlType| *ty != target && *ty != SqlType::Unknown;
-        if matches!(target, SqlType::Numeric(Some(_))) && types.iter().any(differs) {
-            target = SqlType::Numeric(None);
-        }
-        let typed = exprs
-            .into_iter()
-            .map(|expr| {
-                let ty = self.of(&expr)?;
-                if ty == SqlType::Unknown {
-                    let as_it_is = matches!(target, SqlType::Numeric(_)) || (strings(&target) && null(&expr));
-                    let to = if as_it_is { target.clone() } else { without_modifier(&target) };
-                    return self.adapt(expr, &to);
-                }
-                let any_length = strings(&target) && without_modifier(&target) == target;
-                let open = (target == SqlType::Numeric(None) || any_length) && ty != target;
-                match open || without_modifier(&ty) != without_modifier(&target) {
-                    true => self.cast(expr, &without_modifier(&target)),
-                    false => Ok(expr),
-                }
-            })
-            .collect::<Result<Vec<_>>>()?;
-        if is_vector_like(&target) { alike(typed, self) } else { Ok(typed) }
-    }
-}
-
-fn is_moment(ty: &SqlType) -> bool {
-    matches!(ty, SqlType::Date | SqlType::Timestamp(_) | SqlType::Timestamptz(_))
-}
-
-/// The type in which values of these types meet, with the modifier of the first of it.
-pub(in crate::bind) fn meeting(types: &[SqlType], construct: &str) -> Result<SqlType> {
-    let oids: Vec<u32> = types.iter().map(type_oid).collect();
-    let named = |oid: u32| types[oids.iter().position(|it| *it == oid).unwrap_or(0)].clone();
-    let target = common(&oids).map_err(|(a, b)| {
-        let (a, b) = (without_modifier(&named(a)), without_modifier(&named(b)));
-        Error::new(SqlState::DATATYPE_MISMATCH, format!("{construct} types {a} and {b} cannot be matched"))
-    })?;
-    for (ty, oid) in types.iter().zip(&oids) {
-        if !can_coerce(*oid, target, Reach::Implicit) {
-            let (from, to) = (without_modifier(ty), without_modifier(&named(target)));
-            return Err(Error::new(
-                SqlState::CANNOT_COERCE,
-                format!("{construct} could not convert type {from} to {to}"),
-            ));
-        }
-    }
-    Ok(match oids.iter().position(|oid| *oid == target) {
-        Some(at) => types[at].clone(),
-        None => type_of_oid(target).unwrap_or(SqlType::Text),
-    })
 }
 
 /// What an untyped operand becomes beside an operand of type `ty`.

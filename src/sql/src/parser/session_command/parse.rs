@@ -7,6 +7,7 @@ use crate::parser::{Parsed, Statement};
 use crate::settings::SetScope;
 use quiver_base::{Error, Result};
 use quiver_cluster::Isolation;
+use quiver_types::calendar::posix_offset_s;
 
 /// Takes a statement if it is one of the session's, by its first word; `None`: it is somebody else's. `sql` is the text of one
 /// statement without its semicolon, `offset` its byte offset in the query string.
@@ -209,10 +210,9 @@ impl Reader<'_> {
             if self.words(&["hour", "to"]) {
                 self.expect_word("minute")?;
             }
-            // Only whole hours are zones here: any other offset is refused as it was written.
-            let (hours, rest) = text.split_once(':').unwrap_or((&text, ""));
-            let is_whole = rest.chars().all(|c| matches!(c, '0' | ':'));
-            return Ok(Some(if is_whole { hours } else { &text }.to_owned()));
+            // An interval counts to the east, as a number of hours does.
+            let hours = posix_offset_s(text.trim()).map(|seconds| (seconds as f64 / 3_600.0).to_string());
+            return Ok(Some(hours.unwrap_or(text)));
         }
         self.value()
     }

@@ -1,0 +1,205 @@
+//! Calls of aggregates. Those that the engine lacks are written in terms of others: the JSON aggregates collect values that are JSON
+//! already, and most ordered-set aggregates read a sorted array.
+
+use super::calls::Call;
+use crate::bind::analyzer::Analyzer;
+use crate::bind::build::{boxed, has_subquery, untyped};
+use crate::bind::clause::Clause;
+use crate::bind::functions::aggregates;
+use crate::bind::names::scope::{Reference, Source};
+use crate::bind::operators::binary::binary;
+use crate::bind::types::keys;
+use crate::parser::idents;
+use datafusion::logical_expr::expr::{AggregateFunctionParams, Sort};
+use datafusion::logical_expr::{AggregateUDF, Expr, lit};
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator, FunctionArg, FunctionArgExpr, OrderByExpr};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::array_agg;
+use std::sync::Arc;
+
+/// The name of the aggregate that collects JSON values for `json_agg` or one of its kin.
+fn json_collector(name: &str) -> Option<String> {
+    match name.split_once("_agg")? {
+        (kind @ ("json" | "jsonb"), rest @ ("" | "_strict"))
+        | (kind @ ("json_object" | "jsonb_object"), rest @ ("" | "_strict" | "_unique" | "_unique_strict")) => {
+            Some(format!("{kind}_collect{rest}"))
+        }
+        _ => None,
+    }
+}
+
+/// A sort key with PostgreSQL's defaults: ascending, and NULL larger than any value.
+pub(in crate::bind) fn sort(expr: Expr, options: &ast::OrderByOptions) -> Sort {
+    let asc = options.asc.unwrap_or(true);
+    Sort { expr, asc, nulls_first: options.nulls_first.unwrap_or(!asc) }
+}
+
+impl Analyzer<'_> {
+    pub(super) fn aggregate_named(&self, name: &str) -> Option<Arc<AggregateUDF>> {
+        quiver_functions::aggregate(json_collector(name).as_deref().unwrap_or(name), &self.binder.state)
+    }
+
+    pub(super) fn is_aggregate(&self, name: &str) -> bool {
+        matches!(name, "mode" | "percentile_disc") || self.aggregate_named(name).is_some()
+    }
+
+    pub(super) fn aggregate_call(&mut self, call: &Call<'_>) -> Result<Expr> {
+        let params = self.in_clause(Clause::AggregateArgument, |this| this.aggregate_params(call))?;
+        let read = || {
+            params
+                .args
+                .iter()
+                .chain(params.filter.as_deref())
+                .chain(params.order_by.iter().map(|key| &key.expr))
+        };
+        // PostgreSQL computes such an aggregate over the rows of the outer query.
+        if read().any(Expr::contains_outer)
+            && !read().any(|expr| expr.any_column_refs() || has_subquery(expr))
+        {
+            return Err(Error::unsupported("an aggregate of columns of an outer query"));
+        }
+        let aggregate = match (&call.node.within_group[..], self.aggregate_named(&call.name)) {
+            ([], Some(function)) if call.name != "percentile_cont" => {
+                aggregates::typed(function, params, &self.typing())?
+            }
+            (_, function) => self.ordered_set(call, function, params)?,
+        };
+        self.scope.clause.allow_aggregate()?;
+        self.scope.has.aggregates = true;
+        Ok(aggregate)
+    }
+
+    /// The arguments, the order and the filter of an aggregate or a window function.
+    pub(super) fn aggregate_params(&mut self, call: &Call<'_>) -> Result<AggregateFunctionParams> {
+        let mut args = match (call.name.as_str(), call.args) {
+            ("count", []) => {
+                let message = "count(*) must be used to call a parameterless aggregate function";
+                return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            ("count", _) if call.has_star() => vec![lit(1_i64)],
+            ("count", [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(relation))])
+                if !call.distinct =>
+            {
+                vec![self.counted_row(relation)?]
+            }
+            (name, args) => self.arguments(name, args)?,
+        };
+        let mut order_by = self.sort_keys(call.order_by.iter().chain(&call.node.within_group))?;
+        let filter =
+            |condition| self.in_clause(Clause::Filter, |this| this.boolean(condition, "FILTER")).map(boxed);
+        let filter = call.node.filter.as_deref().map(filter).transpose()?;
+        let typing = self.typing();
+        let collector = json_collector(&call.name);
+        if call.distinct {
+            args.iter().try_for_each(|arg| keys::check_equality(&typing.of(arg)?))?;
+            let is_argument = |key: &Sort| {
+                args.iter().any(|arg| {
+                    *arg == key.expr || matches!(arg, Expr::Literal(..)) && !key.expr.any_column_refs()
+                })
+            };
+            if !order_by.iter().all(is_argument) {
+                let message =
+                    "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
+                return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+            }
+            // PostgreSQL finds equal values by sorting, and so gives them in order.
+            if order_by.is_empty() && (collector.is_some() || call.name == "string_agg") {
+                let keys = args.iter().filter(|arg| !matches!(arg, Expr::Literal(..) | Expr::Placeholder(_)));
+                order_by = keys.map(|arg| arg.clone().sort(true, false)).collect();
+            }
+        }
+        if let Some(collector) = collector {
+            if let [key, _] = args.as_mut_slice() {
+                *key = self.json_key(std::mem::take(key))?;
+            }
+            let to_json = if collector.starts_with("jsonb") { "to_jsonb" } else { "to_json" };
+            if let Some(value) = args.pop() {
+                args.push(typing.call(to_json, vec![value])?);
+            }
+        }
+        let null_treatment = call.node.null_treatment.map(Into::into);
+        Ok(AggregateFunctionParams { args, distinct: call.distinct, filter, order_by, null_treatment })
+    }
+
+    pub(super) fn sort_keys<'k>(
+        &mut self,
+        keys: impl IntoIterator<Item = &'k OrderByExpr>,
+    ) -> Result<Vec<Sort>> {
+        let key = |key: &OrderByExpr| {
+            let value = self.expr(&key.expr)?;
+            let typing = self.typing();
+            keys::check_order(&typing.of(&value)?)?;
+            Ok(sort(typing.adapt(value, &SqlType::Text)?, &key.options))
+        };
+        keys.into_iter().map(key).collect()
+    }
+
+    /// What `count(t.*)` counts: a value that is NULL only where an outer join has no row of the relation.
+    fn counted_row(&self, name: &ast::ObjectName) -> Result<Expr> {
+        let (distance, at) = self.relation(&idents(name))?;
+        let relation = &self.level(distance).relations[at];
+        if !relation.is_nullable {
+            return Ok(lit(1_i64));
+        }
+        let is_table = matches!(relation.source, Source::Table(_));
+        match relation.fields.iter().position(|field| is_table && !field.is_nullable()) {
+            Some(never_null) => self.value_of(distance, &Reference::Column(at, never_null)),
+            None => self.whole_row(distance, at),
+        }
+    }
+
+    /// The key of a JSON object is a value as JSON has it, without the quotes of a string.
+    fn json_key(&self, key: Expr) -> Result<Expr> {
+        let typing = self.typing();
+        match key {
+            Expr::Literal(..) | Expr::Placeholder(_) => typing.cast(key, &SqlType::Text),
+            key => binary(
+                &BinaryOperator::HashLongArrow,
+                typing.call("to_json", vec![key])?,
+                untyped("{}"),
+                &typing,
+            ),
+        }
+    }
+
+    /// `f(…) WITHIN GROUP (ORDER BY x)`.
+    fn ordered_set(
+        &self,
+        call: &Call<'_>,
+        function: Option<Arc<AggregateUDF>>,
+        mut params: AggregateFunctionParams,
+    ) -> Result<Expr> {
+        let (name, typing) = (call.name.as_str(), self.typing());
+        if call.node.within_group.is_empty() {
+            let message = format!("WITHIN GROUP is required for ordered-set aggregate {name}");
+            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        let [key] = params.order_by.as_mut_slice() else {
+            return Err(Error::unsupported("WITHIN GROUP with several keys"));
+        };
+        let of_array = match (name, params.args.as_slice()) {
+            ("mode", []) => "mode_of",
+            ("percentile_disc", [_]) => "percentile_disc_of",
+            ("percentile_cont", [fraction]) => {
+                if quiver_types::is_number(&typing.of(&key.expr)?) {
+                    key.expr = typing.cast(std::mem::take(&mut key.expr), &SqlType::Float8)?;
+                }
+                if matches!(typing.of(fraction)?, SqlType::Array(_)) { "percentile_cont_of" } else { "" }
+            }
+            _ => "",
+        };
+        let direct = std::mem::replace(&mut params.args, vec![key.expr.clone()]);
+        if !of_array.is_empty() {
+            let values = aggregates::typed(array_agg(), params, &typing)?;
+            return typing.call(of_array, std::iter::once(values).chain(direct).collect());
+        }
+        let Some(function) = function.filter(|function| function.supports_within_group_clause()) else {
+            let message = format!("{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP");
+            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+        };
+        for arg in direct {
+            params.args.push(typing.adapt(arg, &SqlType::Float8)?);
+        }
+        aggregates::typed(function, params, &typing)
+    }
+}

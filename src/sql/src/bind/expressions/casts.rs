@@ -1,0 +1,72 @@
+//! Casts and array constructors. A cast of a constructor is a cast of its items, which gives those without a type theirs.
+
+use super::{bare, literals};
+use crate::bind::analyzer::Analyzer;
+use crate::bind::build::{call, untyped};
+use crate::bind::types::domains::checking_function;
+use crate::bind::types::intervals::Fields;
+use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast::{self, DataType};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_types::is_float;
+
+impl Analyzer<'_> {
+    pub(super) fn cast(&mut self, operand: &ast::Expr, written: &DataType) -> Result<Expr> {
+        if let DataType::Interval { fields: Some(fields), precision } = written {
+            let operand = self.expr(operand)?;
+            return Fields::of_type(fields, *precision).cast(operand, &self.typing());
+        }
+        let types = self.binder.type_names();
+        let value = self.cast_to(operand, &types.sql_type(written)?)?;
+        Ok(match types.domain(written) {
+            Some(domain) => call(checking_function(self.binder, &domain)?, vec![value]),
+            None => value,
+        })
+    }
+
+    pub(super) fn cast_to(&mut self, operand: &ast::Expr, to: &SqlType) -> Result<Expr> {
+        let value = match bare(operand) {
+            ast::Expr::Array(array) if matches!(to, SqlType::Array(_)) => {
+                return self.array(&array.elem, Some(to));
+            }
+            // Read as a numeric first, the number might have too many digits.
+            number
+                if is_float(to)
+                    && let Some(text) = literals::number_text(number) =>
+            {
+                untyped(text.strip_prefix('-').filter(|digits| digits.parse() == Ok(0.0)).unwrap_or(&text))
+            }
+            _ => self.expr(operand)?,
+        };
+        self.typing().cast(value, to)
+    }
+
+    /// `ARRAY[…]`, with the array type that it is cast to.
+    pub(super) fn array(&mut self, items: &[ast::Expr], to: Option<&SqlType>) -> Result<Expr> {
+        let Some(to) = to else {
+            if items.is_empty() {
+                let error =
+                    Error::new(SqlState::INDETERMINATE_DATATYPE, "cannot determine type of empty array");
+                return Err(
+                    error.with_hint("Explicitly cast to the desired type, for example ARRAY[]::integer[].")
+                );
+            }
+            let items = self.exprs(items)?;
+            return self.typing().call("make_array", items);
+        };
+        if items.is_empty() {
+            return self.typing().cast(untyped("{}"), to);
+        }
+        let mut item_type = to;
+        while let SqlType::Array(inner) = item_type {
+            item_type = inner;
+        }
+        let is_row = |item: &ast::Expr| matches!(item, ast::Expr::Array(_));
+        let cast = |item| self.cast_to(item, if is_row(item) { to } else { item_type });
+        let values = items.iter().map(cast).collect::<Result<_>>()?;
+        let typing = self.typing();
+        let array = typing.call("make_array", values)?;
+        // An array of arrays has the type of one, with one more level in Arrow.
+        if items.iter().all(is_row) { Ok(array) } else { typing.cast(array, to) }
+    }
+}

@@ -1,0 +1,192 @@
+//! Conditions: boolean operands, BETWEEN, IN, LIKE, ANY and ALL, CASE.
+
+use super::{bare, calls, literals, rows, subquery_forms};
+use crate::bind::analyzer::Analyzer;
+use crate::bind::build::{boxed, has_subquery, native, untyped};
+use crate::bind::clause::Clause;
+use crate::bind::operators::quantified::quantified;
+use crate::bind::operators::{choices, conditions};
+use datafusion::logical_expr::expr::{Between, Case, InList, Like};
+use datafusion::logical_expr::{Expr, Operator};
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
+use quiver_base::{Error, Result, SqlState};
+use quiver_functions::Quantifier;
+
+impl Analyzer<'_> {
+    /// The condition of a WHERE or a HAVING. Subqueries among its conjuncts come in the forms that become joins.
+    pub(in crate::bind) fn filter_condition(
+        &mut self,
+        condition: &ast::Expr,
+        clause: Clause,
+    ) -> Result<Expr> {
+        let condition = self.in_clause(clause, |this| this.conjuncts(condition, clause.name()))?;
+        match has_subquery(&condition) {
+            true => subquery_forms::in_condition(condition, &self.scope),
+            false => Ok(condition),
+        }
+    }
+
+    /// A condition of which it matters only whether it is true.
+    fn conjuncts(&mut self, condition: &ast::Expr, construct: &str) -> Result<Expr> {
+        match bare(condition) {
+            ast::Expr::BinaryOp { left, op: BinaryOperator::And, right } => {
+                Ok(self.conjuncts(left, "AND")?.and(self.conjuncts(right, "AND")?))
+            }
+            ast::Expr::InSubquery { expr, subquery, negated } if let Some(items) = rows::items(expr) => {
+                self.row_in_subquery_as_filter(&items, subquery, *negated)
+            }
+            other => self.boolean(other, construct),
+        }
+    }
+
+    /// An operand that `construct` wants to be a boolean; 42804.
+    pub(in crate::bind) fn boolean(&mut self, operand: &ast::Expr, construct: &str) -> Result<Expr> {
+        let value = self.expr(operand)?;
+        self.typing().boolean(value, construct).map_err(|error| literals::placed(error, operand))
+    }
+
+    /// NOT, IS TRUE and their kin.
+    pub(super) fn truth_test(
+        &mut self,
+        operand: &ast::Expr,
+        words: &str,
+        test: fn(Box<Expr>) -> Expr,
+    ) -> Result<Expr> {
+        Ok(test(boxed(self.boolean(operand, words)?)))
+    }
+
+    /// IS DISTINCT FROM. Two row constructors are compared item by item.
+    pub(super) fn distinct_test(
+        &mut self,
+        left: &ast::Expr,
+        op: Operator,
+        right: &ast::Expr,
+    ) -> Result<Expr> {
+        let pairs = match (rows::items(left), rows::items(right)) {
+            (Some(left), Some(right)) => rows::paired(self.row_items(left)?, self.row_items(right)?)?,
+            _ => vec![(self.expr(left)?, self.expr(right)?)],
+        };
+        let typing = self.typing();
+        let test =
+            |(left, right)| typing.pair(left, right, "=").map(|(left, right, ..)| native(left, op, right));
+        let tests = pairs.into_iter().map(test).collect::<Result<Vec<_>>>()?;
+        let is_distinct = op == Operator::IsDistinctFrom;
+        let all = tests.into_iter().reduce(if is_distinct { Expr::or } else { Expr::and });
+        Ok(all.unwrap_or_else(|| datafusion::logical_expr::lit(!is_distinct)))
+    }
+
+    pub(super) fn between(
+        &mut self,
+        operand: &ast::Expr,
+        negated: bool,
+        low: &ast::Expr,
+        high: &ast::Expr,
+    ) -> Result<Expr> {
+        if rows::items(operand).is_some() {
+            let low = self.row_operator(operand, &BinaryOperator::GtEq, low)?;
+            let inside = low.and(self.row_operator(operand, &BinaryOperator::LtEq, high)?);
+            return Ok(if negated { !inside } else { inside });
+        }
+        let (operand, low) = (self.expr(operand)?, self.expr(low)?);
+        // A parameter gets its type from the first comparison, before the upper bound uses it again.
+        if [&operand, &low].iter().any(|it| matches!(it, Expr::Placeholder(_))) {
+            self.typing().pair(operand.clone(), low.clone(), ">=")?;
+        }
+        let high = self.expr(high)?;
+        conditions::between(Between::new(boxed(operand), negated, boxed(low), boxed(high)), &self.typing())
+    }
+
+    pub(super) fn in_list(&mut self, operand: &ast::Expr, list: &[ast::Expr], negated: bool) -> Result<Expr> {
+        if rows::items(operand).is_some() {
+            let equal = |item| self.row_operator(operand, &BinaryOperator::Eq, item);
+            let any = conditions::any_of(list.iter().map(equal).collect::<Result<_>>()?);
+            return Ok(if negated { !any } else { any });
+        }
+        let (operand, list) = (self.expr(operand)?, self.exprs(list)?);
+        conditions::in_list(InList::new(boxed(operand), list, negated), &self.typing())
+    }
+
+    /// LIKE, ILIKE and SIMILAR TO.
+    pub(super) fn pattern_match(&mut self, node: &ast::Expr) -> Result<Expr> {
+        let (negated, operand, pattern, escape, any) = match node {
+            ast::Expr::Like { negated, expr, pattern, escape_char, any }
+            | ast::Expr::ILike { negated, expr, pattern, escape_char, any } => {
+                (*negated, expr, pattern, escape_char, *any)
+            }
+            ast::Expr::SimilarTo { negated, expr, pattern, escape_char } => {
+                (*negated, expr, pattern, escape_char, false)
+            }
+            _ => return Err(Error::internal("expected a pattern match")),
+        };
+        let folds = matches!(node, ast::Expr::ILike { .. });
+        // The parser takes `ALL (…)` for a call.
+        let all = calls::plain_call(pattern, "all").and_then(|args| args.first().copied());
+        if any || all.is_some() {
+            let symbol = format!("{}~~{}", if negated { "!" } else { "" }, if folds { "*" } else { "" });
+            return self.quantified(operand, &symbol, !any, all.unwrap_or(pattern));
+        }
+        let (operand, mut pattern) = (self.expr(operand)?, self.expr(pattern)?);
+        let escape = match escape.as_ref().map(|escape| literals::string(&escape.value)) {
+            None => None,
+            // No character escapes, so that a backslash means itself.
+            Some(Some("")) => {
+                pattern = self.typing().call("replace", vec![pattern, untyped("\\"), untyped("\\\\")])?;
+                None
+            }
+            Some(Some(text)) => Some(escape_character(text)?),
+            Some(None) => return Err(Error::unsupported("an ESCAPE that is no string literal")),
+        };
+        let like = Like::new(negated, boxed(operand), boxed(pattern), escape, folds);
+        match node {
+            ast::Expr::SimilarTo { .. } => conditions::similar_to(like, &self.typing()),
+            _ => conditions::like(like, &self.typing()),
+        }
+    }
+
+    /// `left symbol ANY (right)`, or ALL.
+    pub(super) fn quantified(
+        &mut self,
+        left: &ast::Expr,
+        symbol: &str,
+        all: bool,
+        right: &ast::Expr,
+    ) -> Result<Expr> {
+        let (left, array) = match (bare(right), symbol, all) {
+            (ast::Expr::Subquery(query), "=", false) | (ast::Expr::Subquery(query), "<>", true) => {
+                return self.in_subquery(left, query, all);
+            }
+            (ast::Expr::Subquery(query), ..) => (self.expr(left)?, self.array_subquery(query)?),
+            _ => (self.expr(left)?, self.expr(right)?),
+        };
+        quantified(left, symbol, if all { Quantifier::All } else { Quantifier::Any }, array, &self.typing())
+    }
+
+    pub(super) fn case(
+        &mut self,
+        operand: Option<&ast::Expr>,
+        branches: &[ast::CaseWhen],
+        otherwise: Option<&ast::Expr>,
+    ) -> Result<Expr> {
+        let operand = operand.map(|operand| self.expr(operand).map(boxed)).transpose()?;
+        let mut when_then = Vec::with_capacity(branches.len());
+        for ast::CaseWhen { condition, result } in branches {
+            let when =
+                if operand.is_some() { self.expr(condition)? } else { self.boolean(condition, "CASE/WHEN")? };
+            when_then.push((boxed(when), boxed(self.expr(result)?)));
+        }
+        let otherwise = otherwise.map(|result| self.expr(result).map(boxed)).transpose()?;
+        let case = choices::case(Case::new(operand, when_then, otherwise), &self.typing())?;
+        if self.scope.has.sets {
+            choices::refuse_sets(&case, "CASE")?;
+        }
+        Ok(case)
+    }
+}
+
+/// 22025 unless the ESCAPE of a pattern is one character.
+fn escape_character(text: &str) -> Result<char> {
+    text.parse().map_err(|_| {
+        Error::new(SqlState::INVALID_ESCAPE_SEQUENCE, "invalid escape string")
+            .with_hint("Escape string must be empty or one character.")
+    })
+}

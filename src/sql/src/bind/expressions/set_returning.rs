@@ -1,0 +1,92 @@
+//! Set-returning functions. Each has functions that give its rows as lists, one a column; a call is the unnesting of these lists.
+
+use crate::bind::build::{boxed, call};
+use crate::bind::functions::resolve::{ambiguous_function, no_function};
+use crate::bind::operators::records;
+use crate::bind::types::casts::is_untold;
+use crate::bind::types::typing::Typing;
+use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::expr::Unnest;
+use quiver_base::{Result, SqlType};
+use quiver_functions::typed_as;
+
+/// The functions that give a set-returning function's columns as lists, and the names of these columns. A single column without a
+/// name is called as the function, or as its alias.
+fn definition(function: &str) -> Option<(&'static [&'static str], &'static [&'static str])> {
+    Some(match function {
+        "generate_series" => (&["generate_series_list"], &[]),
+        "generate_subscripts" => (&["generate_subscripts_list"], &[]),
+        "regexp_split_to_table" => (&["regexp_split_to_array"], &[]),
+        "regexp_matches" => (&["regexp_matches_list"], &[]),
+        "string_to_table" => (&["string_to_array"], &[]),
+        "json_array_elements" => (&["json_array_elements_list"], &["value"]),
+        "jsonb_array_elements" => (&["jsonb_array_elements_list"], &["value"]),
+        "json_array_elements_text" => (&["json_array_elements_text_list"], &["value"]),
+        "jsonb_array_elements_text" => (&["jsonb_array_elements_text_list"], &["value"]),
+        "json_object_keys" => (&["json_object_keys_list"], &[]),
+        "jsonb_object_keys" => (&["jsonb_object_keys_list"], &[]),
+        "json_each" => (&["json_object_keys_list", "json_object_values_list"], &["key", "value"]),
+        "jsonb_each" => (&["jsonb_object_keys_list", "jsonb_object_values_list"], &["key", "value"]),
+        "json_each_text" => (&["json_object_keys_list", "json_object_texts_list"], &["key", "value"]),
+        "jsonb_each_text" => (&["jsonb_object_keys_list", "jsonb_object_texts_list"], &["key", "value"]),
+        "_pg_expandarray" => (&["items_list", "numbers_list"], &["x", "n"]),
+        "pg_partition_ancestors" => (&["pg_partition_ancestors_list"], &["relid"]),
+        "pg_options_to_table" => {
+            (&["option_names_list", "option_values_list"], &["option_name", "option_value"])
+        }
+        _ => return None,
+    })
+}
+
+pub(in crate::bind) fn returns_set(function: &str) -> bool {
+    function == "unnest" || definition(function).is_some()
+}
+
+/// The columns of a call as lists, each with its name if it has one.
+pub(in crate::bind) fn lists(
+    function: &str,
+    args: Vec<Expr>,
+    typing: &Typing<'_>,
+) -> Result<Vec<(Option<&'static str>, Expr)>> {
+    let Some((lists, names)) = definition(function) else {
+        return args.into_iter().map(|array| Ok((None, all_items(array, typing)?))).collect();
+    };
+    let column = |(at, list): (usize, &&str)| Ok((names.get(at).copied(), typing.call(list, args.clone())?));
+    lists.iter().enumerate().map(column).collect()
+}
+
+/// The items of an array of any dimensions as one list.
+fn all_items(mut array: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    while matches!(typing.of(&array)?, SqlType::Array(item) if matches!(*item, SqlType::Array(_))) {
+        array = typing.call("flatten", vec![array])?;
+    }
+    Ok(array)
+}
+
+/// A row for each item of a list.
+pub(in crate::bind) fn unnested(list: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    let item = match typing.of(&list)? {
+        SqlType::Array(item) => *item,
+        SqlType::Int2Vector => SqlType::Int2,
+        SqlType::OidVector => SqlType::Oid,
+        SqlType::Unknown => return Err(ambiguous_function("unnest", &[SqlType::Unknown])),
+        other => return Err(no_function("unnest", &[quiver_types::without_modifier(&other)])),
+    };
+    let items = Expr::Unnest(Unnest { expr: boxed(typing.settle(list)), outer: false });
+    Ok(if is_untold(&item) { call(typed_as(&item), vec![items]) } else { items })
+}
+
+/// A call in an expression. Its value is a row if the function has several columns.
+pub(super) fn value(function: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    if function == "unnest" && args.len() != 1 {
+        return Err(no_function(function, &typing.all_of(&args)?));
+    }
+    let column = |(name, list): (Option<&str>, Expr)| {
+        Ok((name.unwrap_or(function).to_owned(), unnested(list, typing)?))
+    };
+    let mut columns = lists(function, args, typing)?.into_iter().map(column).collect::<Result<Vec<_>>>()?;
+    match columns.len() {
+        1 => Ok(columns.swap_remove(0).1),
+        _ => records::row(columns, None, true, typing),
+    }
+}

@@ -1,0 +1,166 @@
+//! Subqueries in expressions: as a value, EXISTS, IN, ARRAY, and compared with a row.
+
+use super::{rows, subquery_forms};
+use crate::bind::analyzer::{Analyzer, Untyped};
+use crate::bind::build::{alias, call, column, columns, contains, filter, null, project, subquery};
+use crate::bind::clause::Clause;
+use crate::bind::functions::aggregates;
+use crate::bind::names::columns::seen_from_within;
+use crate::bind::queries::grouping::total;
+use datafusion::logical_expr::expr::{AggregateFunctionParams, Case, Exists};
+use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::{array_agg, array_of_nothing};
+use std::sync::Arc;
+
+impl Analyzer<'_> {
+    /// The plan of a subquery that has to have so many columns.
+    fn subplan(&mut self, query: &ast::Query, width: usize) -> Result<LogicalPlan> {
+        self.scope.clause.allow_subquery()?;
+        let plan = self.query(query, Untyped::AsText)?.plan;
+        let message = match plan.schema().fields().len().cmp(&width) {
+            std::cmp::Ordering::Equal => return Ok(plan),
+            std::cmp::Ordering::Greater => "subquery has too many columns",
+            std::cmp::Ordering::Less => "subquery has too few columns",
+        };
+        Err(Error::new(SqlState::SYNTAX_ERROR, message))
+    }
+
+    fn one_column(&mut self, query: &ast::Query) -> Result<LogicalPlan> {
+        self.scope.clause.allow_subquery()?;
+        let plan = self.query(query, Untyped::AsText)?.plan;
+        match plan.schema().fields().len() {
+            1 => Ok(plan),
+            _ => Err(Error::new(SqlState::SYNTAX_ERROR, "subquery must return only one column")),
+        }
+    }
+
+    pub(super) fn scalar_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
+        Ok(subquery_forms::value(self.one_column(query)?))
+    }
+
+    pub(super) fn exists(&mut self, query: &ast::Query, negated: bool) -> Result<Expr> {
+        self.scope.clause.allow_subquery()?;
+        let plan = self.query(query, Untyped::AsText)?.plan;
+        self.for_clause(subquery_forms::existence(plan, negated))
+    }
+
+    pub(super) fn in_subquery(
+        &mut self,
+        operand: &ast::Expr,
+        query: &ast::Query,
+        negated: bool,
+    ) -> Result<Expr> {
+        if let Some(items) = rows::items(operand) {
+            return self.row_in_subquery(&items, query, negated);
+        }
+        let plan = self.subplan(query, 1)?;
+        let operand = self.expr(operand)?;
+        self.for_clause(subquery_forms::within(operand, plan, negated, &self.typing())?)
+    }
+
+    /// IN or EXISTS as it is in a filter, and as a value in any other clause.
+    fn for_clause(&self, test: Expr) -> Result<Expr> {
+        match self.scope.clause {
+            Clause::Where | Clause::Having => Ok(test),
+            _ => subquery_forms::as_value(test),
+        }
+    }
+
+    /// `ARRAY(SELECT x … ORDER BY y)` is `(SELECT array_agg(x ORDER BY y) …)`, with an empty array for NULL.
+    pub(super) fn array_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
+        let plan = self.one_column(query)?;
+        let item = column(&plan, 0);
+        // With the order in the aggregate, a correlated subquery can become a join.
+        let sorted = match &plan {
+            LogicalPlan::Projection(list) if list.expr == std::slice::from_ref(&item) => list.input.as_ref(),
+            other => other,
+        };
+        let (plan, order_by) = match sorted {
+            LogicalPlan::Sort(sort) => (Arc::unwrap_or_clone(sort.input.clone()), sort.expr.clone()),
+            _ => (plan, Vec::new()),
+        };
+        let params = AggregateFunctionParams {
+            args: vec![item],
+            distinct: false,
+            filter: None,
+            order_by,
+            null_treatment: None,
+        };
+        let items = aggregates::typed(array_agg(), params, &self.binder.typing(plan.schema().as_ref()))?;
+        Ok(call(array_of_nothing(), vec![subquery_forms::value(total(plan, items)?)]))
+    }
+
+    /// A subquery's rows, and the comparison of a row of this level with each of them.
+    fn compared_with_rows(
+        &mut self,
+        own: Vec<Expr>,
+        op: &BinaryOperator,
+        plan: LogicalPlan,
+    ) -> Result<(LogicalPlan, Expr)> {
+        let is_lifted = |part: &Expr| {
+            matches!(part, Expr::AggregateFunction(_) | Expr::WindowFunction(_) | Expr::Unnest(_))
+        };
+        if own.iter().any(|item| contains(item, is_lifted)) {
+            return Err(Error::unsupported(
+                "comparing a row of aggregates, window functions or sets with a subquery",
+            ));
+        }
+        let plan = alias(plan, self.qualifier("subquery"))?;
+        let own = own.into_iter().map(|item| seen_from_within(item, &self.scope)).collect::<Result<_>>()?;
+        let test = rows::compared(
+            rows::paired(own, columns(&plan))?,
+            op,
+            &self.binder.typing(plan.schema().as_ref()),
+        )?;
+        Ok((plan, test))
+    }
+
+    /// `(a, b) < (SELECT c, d …)`: the comparison with the subquery's one row.
+    pub(super) fn row_against_subquery(
+        &mut self,
+        own: Vec<Expr>,
+        op: &BinaryOperator,
+        query: &ast::Query,
+    ) -> Result<Expr> {
+        let plan = self.subplan(query, own.len())?;
+        if quiver_exec::is_volatile(&plan) {
+            let (plan, test) = self.compared_with_rows(own, op, plan)?;
+            return Ok(subquery_forms::value(project(plan, vec![test.alias("compared")])?));
+        }
+        // Each column by itself: a subquery that reads no outer row runs once, and its value can bound an index scan.
+        let value = |column| project(plan.clone(), vec![column]).map(subquery_forms::value);
+        let other = columns(&plan).into_iter().map(value).collect::<Result<_>>()?;
+        rows::compared(rows::paired(own, other)?, op, &self.typing())
+    }
+
+    fn equal_rows(&mut self, items: &[&ast::Expr], query: &ast::Query) -> Result<(LogicalPlan, Expr)> {
+        let own = self.row_items(items.iter().copied())?;
+        let plan = self.subplan(query, own.len())?;
+        self.compared_with_rows(own, &BinaryOperator::Eq, plan)
+    }
+
+    /// `(a, b) IN (SELECT c, d …)` where NULL and false mean the same.
+    pub(super) fn row_in_subquery_as_filter(
+        &mut self,
+        items: &[&ast::Expr],
+        query: &ast::Query,
+        negated: bool,
+    ) -> Result<Expr> {
+        let (plan, equal) = self.equal_rows(items, query)?;
+        // A row that may be equal keeps NOT IN from being true.
+        let hit = if negated { equal.is_not_false() } else { equal };
+        Ok(Expr::Exists(Exists::new(subquery(filter(plan, hit)?), negated)))
+    }
+
+    /// `(a, b) IN (SELECT c, d …)` as a value: true if a row is equal, NULL if one may be, false otherwise.
+    fn row_in_subquery(&mut self, items: &[&ast::Expr], query: &ast::Query, negated: bool) -> Result<Expr> {
+        let (plan, equal) = self.equal_rows(items, query)?;
+        let some_row = |test| self.for_clause(subquery_forms::existence(filter(plan.clone(), test)?, false));
+        let unknown = self.typing().adapt(null(), &SqlType::Bool)?;
+        let branches = [(some_row(equal.clone())?, lit(!negated)), (some_row(equal.is_null())?, unknown)];
+        let branches = branches.map(|(when, then)| (Box::new(when), Box::new(then)));
+        Ok(Expr::Case(Case::new(None, branches.into(), Some(Box::new(lit(negated))))))
+    }
+}

@@ -1,0 +1,156 @@
+//! The forms in which the engine takes subqueries. It joins IN and EXISTS where they are conditions of a filter; anywhere else IN is
+//! a comparison with an array, and EXISTS a count.
+
+use crate::bind::build::{
+    UniqueNames, boxed, call, column, contains, filter, has_subquery, native, project, subquery,
+};
+use crate::bind::names::columns::seen_from_within;
+use crate::bind::types::casts::{cast_expr, is_untold, labelled};
+use crate::bind::types::typing::{Typing, comparable, no_operator, operand_type};
+use arrow::datatypes::DataType;
+use datafusion::common::ExprSchema;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::functions_aggregate::expr_fn::count;
+use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::utils::split_conjunction_owned;
+use datafusion::logical_expr::{Aggregate, Expr, Limit, LogicalPlan, Operator, lit};
+use quiver_base::{Error, Result, SqlType};
+use quiver_exec::is_correlated;
+use quiver_functions::{Quantifier, array_agg, array_of_nothing, compare_array, one_zero, typed_as};
+use quiver_types::{CastContext, from_datafusion, is_float, is_number, is_text, to_datafusion};
+use std::sync::Arc;
+
+/// The value of a subquery of one column. It is NULL without a row, whatever the column says.
+pub(super) fn value(plan: LogicalPlan) -> Expr {
+    let field = plan.schema().field(0).clone();
+    let may_lack = !field.is_nullable() && !is_one_row(&plan);
+    let value = Expr::ScalarSubquery(subquery(plan));
+    let Some(ty) = SqlType::of_field(&field).filter(|ty| *ty != SqlType::Unknown) else { return value };
+    let has_labelled_items = matches!(field.data_type(), DataType::List(item) if !item.metadata().is_empty());
+    let value = if may_lack { labelled(value, &ty) } else { value };
+    if has_labelled_items || is_untold(&ty) { call(typed_as(&ty), vec![value]) } else { value }
+}
+
+/// Whether a query gives one row whatever it reads: an aggregate without GROUP BY and without HAVING.
+fn is_one_row(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Projection(projection) => is_one_row(&projection.input),
+        LogicalPlan::SubqueryAlias(alias) => is_one_row(&alias.input),
+        LogicalPlan::Sort(sort) => sort.fetch.is_none() && is_one_row(&sort.input),
+        LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.is_empty(),
+        _ => false,
+    }
+}
+
+/// EXISTS. Over an aggregate that always has its row it is true.
+pub(super) fn existence(plan: LogicalPlan, negated: bool) -> Expr {
+    if is_one_row(&plan) { lit(!negated) } else { Expr::Exists(Exists::new(subquery(plan), negated)) }
+}
+
+/// `operand IN (plan)`, both sides in the form in which a join can compare them.
+pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &Typing<'_>) -> Result<Expr> {
+    if is_one_row(&plan) && is_correlated(&plan) {
+        // A join would have no row where the aggregate had none to read.
+        let (left, right, ..) = typing.pair(operand, value(plan), "=")?;
+        return Ok(native(left, if negated { Operator::NotEq } else { Operator::Eq }, right));
+    }
+    let ty = SqlType::of_field(plan.schema().field(0)).unwrap_or(SqlType::Text);
+    if matches!(ty, SqlType::Interval(_)) {
+        return Err(Error::unsupported("IN with a subquery of intervals"));
+    }
+    let operand = typing.adapt(operand, &operand_type(&ty))?;
+    let own = typing.of(&operand)?;
+    if !comparable("=", &own, &ty) {
+        return Err(no_operator("=", &own, &ty));
+    }
+    let cast =
+        |expr, from: &SqlType, to: &SqlType| cast_expr(expr, from, to, CastContext::Explicit, typing.style);
+    // Blanks at the end of a `char(n)` mean nothing, nor do those of a varchar beside one.
+    let unpadded = |expr, from: &SqlType| match from {
+        SqlType::Varchar(_) => {
+            cast(cast(expr, from, &SqlType::Bpchar(None))?, &SqlType::Bpchar(None), &SqlType::Text)
+        }
+        _ => cast(expr, from, &SqlType::Text),
+    };
+    // Joins take the two zeros of a float for different values.
+    let double =
+        |expr, from: &SqlType| Ok(Expr::ScalarFunction(one_zero(cast(expr, from, &SqlType::Float8)?)));
+    let both = [&own, &ty];
+    let form: &dyn Fn(Expr, &SqlType) -> Result<Expr> =
+        if both.into_iter().all(is_text) && both.iter().any(|ty| matches!(ty, SqlType::Bpchar(_))) {
+            &unpadded
+        } else if both.into_iter().all(is_number) && both.into_iter().any(is_float) {
+            &double
+        } else {
+            return Ok(Expr::InSubquery(InSubquery::new(boxed(operand), subquery(plan), negated)));
+        };
+    let item = form(column(&plan, 0), &ty)?.alias(UniqueNames::beside(&plan).claim("compared value"));
+    Ok(Expr::InSubquery(InSubquery::new(
+        boxed(form(operand, &own)?),
+        subquery(project(plan, vec![item])?),
+        negated,
+    )))
+}
+
+/// A filter's condition, such that joins keep the meaning of NULL. A conjunct that is IN stays one, or becomes EXISTS if it reads the
+/// outer row. IN inside anything else becomes a value.
+pub(super) fn in_condition(condition: Expr, schema: &dyn ExprSchema) -> Result<Expr> {
+    let conjunct = |part| match part {
+        Expr::InSubquery(within) => joined(within, schema),
+        Expr::Not(inner) => match *inner {
+            Expr::InSubquery(within) => joined(InSubquery { negated: !within.negated, ..within }, schema),
+            other => Ok(!values_within(other)?),
+        },
+        other => values_within(other),
+    };
+    let parts = split_conjunction_owned(condition).into_iter().map(conjunct).collect::<Result<Vec<_>>>()?;
+    Ok(parts.into_iter().reduce(Expr::and).unwrap_or_else(|| lit(true)))
+}
+
+fn values_within(expr: Expr) -> Result<Expr> {
+    let replaced = expr.transform_up(|expr| match expr {
+        Expr::InSubquery(_) => as_value(expr).map(Transformed::yes).map_err(to_datafusion),
+        other => Ok(Transformed::no(other)),
+    });
+    Ok(replaced.map_err(from_datafusion)?.data)
+}
+
+fn joined(within: InSubquery, schema: &dyn ExprSchema) -> Result<Expr> {
+    // The engine's join for NOT IN wants a column at its left.
+    let has_column = !within.negated || within.expr.any_column_refs();
+    if has_column && !is_correlated(&within.subquery.subquery) {
+        return Ok(Expr::InSubquery(within));
+    }
+    if has_subquery(&within.expr) || contains(&within.expr, |part| matches!(part, Expr::AggregateFunction(_)))
+    {
+        return values_within(Expr::InSubquery(within));
+    }
+    let plan = Arc::unwrap_or_clone(within.subquery.subquery);
+    let equal = seen_from_within(*within.expr, schema)?.eq(column(&plan, 0));
+    // A row that is equal or may be: either keeps NOT IN from being true.
+    let hit = if within.negated { equal.is_not_false() } else { equal };
+    Ok(Expr::Exists(Exists::new(subquery(filter(plan, hit)?), within.negated)))
+}
+
+/// IN as a comparison with an array of the subquery's rows, and EXISTS that reads no outer row as a count.
+pub(super) fn as_value(test: Expr) -> Result<Expr> {
+    let total = |input: Arc<LogicalPlan>, aggregate: Expr| {
+        let plan = Aggregate::try_new(input, Vec::new(), vec![aggregate]).map_err(from_datafusion)?;
+        Ok::<_, Error>(Expr::ScalarSubquery(subquery(LogicalPlan::Aggregate(plan))))
+    };
+    Ok(match test {
+        Expr::Exists(Exists { subquery, negated }) if !is_correlated(&subquery.subquery) => {
+            let first = Limit { skip: None, fetch: Some(boxed(lit(1_i64))), input: subquery.subquery };
+            let rows = total(Arc::new(LogicalPlan::Limit(first)), count(lit(1)))?;
+            if negated { rows.eq(lit(0_i64)) } else { rows.gt(lit(0_i64)) }
+        }
+        Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
+            let items = array_agg().call(vec![column(&subquery.subquery, 0)]);
+            let items = call(array_of_nothing(), vec![total(subquery.subquery, items)?]);
+            let (operator, quantifier) =
+                if negated { ("<>", Quantifier::All) } else { ("=", Quantifier::Any) };
+            call(compare_array(operator, quantifier), vec![*expr, items])
+        }
+        other => other,
+    })
+}

@@ -1,0 +1,169 @@
+//! Window functions whose arguments and keys are analysed, and the frames that a function of ours computes in place of the engine.
+
+use super::{aggregates, vectors};
+use crate::bind::types::keys;
+use crate::bind::types::typing::Typing;
+use arrow::datatypes::{DataType, FieldRef};
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::expr::{Cast, Sort, WindowFunction, WindowFunctionParams};
+use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
+use datafusion::logical_expr::{AggregateUDF, Expr, ExprSchemable, WindowFrame, WindowFunctionDefinition};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::{Edge, Frame, framed};
+use quiver_types::{from_datafusion, is_float, is_integer, is_number, without_modifier};
+
+/// The call of a window function over the engine's frame, or over one of ours.
+pub(in crate::bind) fn typed(
+    mut function: WindowFunction,
+    frame: Option<OwnFrame>,
+    typing: &Typing<'_>,
+) -> Result<Expr> {
+    let args = &mut function.params.args;
+    function.fun = match function.fun {
+        WindowFunctionDefinition::AggregateUDF(aggregate) => {
+            WindowFunctionDefinition::AggregateUDF(aggregates::overloaded(aggregate, args, typing)?)
+        }
+        own => {
+            vectors::check_signature(own.name(), args, typing)?;
+            typed_arguments(own.name(), args, typing)?;
+            own
+        }
+    };
+    // DataFusion counts in unsigned integers, which would be numerics.
+    let counts = match function.fun.name() {
+        "ntile" => Some(DataType::Int32),
+        "row_number" | "rank" | "dense_rank" => Some(DataType::Int64),
+        _ => None,
+    };
+    for key in &mut function.params.order_by {
+        key.expr = vectors::frame_key(std::mem::take(&mut key.expr), typing)?;
+    }
+    let mut function = keys::in_window(function, typing)?;
+    if let Some(frame) = frame {
+        function = frame.around(function, typing)?;
+    }
+    let value = Expr::WindowFunction(Box::new(function));
+    Ok(match counts {
+        Some(ty) => Expr::Cast(Cast::new(Box::new(value), ty)),
+        None => value,
+    })
+}
+
+/// Counts are integers. A default is of one type with the value that it stands for.
+fn typed_arguments(name: &str, args: &mut [Expr], typing: &Typing<'_>) -> Result<()> {
+    if let ("lag" | "lead", [value, _, default]) = (name, &mut *args) {
+        // A parameter has digits of its own, whatever the column's scale.
+        if matches!((typing.of(value)?, &*default), (SqlType::Numeric(_), Expr::Placeholder(_))) {
+            *default = typing.adapt(std::mem::take(default), &SqlType::Numeric(None))?;
+        }
+        let mut both = typing.unify(vec![std::mem::take(value), std::mem::take(default)], name)?.into_iter();
+        (*value, *default) = (both.next().unwrap_or_default(), both.next().unwrap_or_default());
+    }
+    if let Some(count) = args.get_mut(usize::from(name != "ntile")) {
+        *count = typing.adapt(std::mem::take(count), &SqlType::Int4)?;
+    }
+    Ok(())
+}
+
+/// A frame with the expressions that it is computed of.
+pub(in crate::bind) struct OwnFrame {
+    frame: Frame,
+    /// The sort key of a RANGE, and the offsets that there are.
+    args: Vec<Expr>,
+}
+
+impl OwnFrame {
+    /// A frame of RANGE over its one sort key, or of ROWS without one.
+    pub(in crate::bind) fn new(
+        start: Edge,
+        end: Edge,
+        key: Option<&Sort>,
+        offsets: Vec<Expr>,
+        typing: &Typing<'_>,
+    ) -> Result<OwnFrame> {
+        let units = if key.is_some() { "RANGE" } else { "ROWS" };
+        let key_type = key.map(|key| typing.of(&key.expr)).transpose()?.as_ref().map(without_modifier);
+        let ty = key_type.as_ref().map_or(Ok(SqlType::Int8), offset_type)?;
+        let mut args: Vec<Expr> = key.iter().map(|key| key.expr.clone()).collect();
+        for offset in offsets {
+            if offset.any_column_refs() {
+                let message = format!("argument of {units} must not contain variables");
+                return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+            }
+            let offset = typing.adapt(offset, &ty)?;
+            let own = without_modifier(&typing.of(&offset)?);
+            let fits = match &ty {
+                ty if is_integer(ty) => is_integer(&own),
+                SqlType::Numeric(_) => is_number(&own) && !is_float(&own),
+                SqlType::Float8 => is_number(&own),
+                ty => own == *ty,
+            };
+            if !fits {
+                let message = format!("argument of {units} must be type bigint, not type {own}");
+                let mismatch = Error::new(SqlState::DATATYPE_MISMATCH, message);
+                return Err(key_type.map_or(mismatch, |key| unsupported(&key, Some(&own))));
+            }
+            args.push(if own == ty { offset } else { typing.cast(offset, &ty)? });
+        }
+        let (descending, nulls_first) = key.map(|key| (!key.asc, key.nulls_first)).unwrap_or_default();
+        let frame =
+            Frame { start, end, key: key_type, descending, nulls_first, zone: typing.style.input.time_zone };
+        Ok(OwnFrame { frame, args })
+    }
+
+    /// The function over this frame. One that looks at no frame stays as it is.
+    fn around(self, function: WindowFunction, typing: &Typing<'_>) -> Result<WindowFunction> {
+        let WindowFunction { fun, params } = function;
+        let Some(own) = framed(&fun, self.frame, params.args.len(), params.filter.is_some()) else {
+            return Ok(WindowFunction { fun, params });
+        };
+        let own_args = match &fun {
+            WindowFunctionDefinition::AggregateUDF(aggregate) => accepted(aggregate, &params.args, typing)?,
+            WindowFunctionDefinition::WindowUDF(_) => params.args,
+        };
+        let args = own_args.into_iter().chain(params.filter.map(|filter| *filter)).chain(self.args).collect();
+        let window_frame = WindowFrame::new((!params.order_by.is_empty()).then_some(false));
+        Ok(WindowFunction {
+            fun: own,
+            params: WindowFunctionParams { args, filter: None, window_frame, ..params },
+        })
+    }
+}
+
+/// What is added to a sort key of a type.
+fn offset_type(key: &SqlType) -> Result<SqlType> {
+    Ok(match key {
+        key if is_integer(key) => SqlType::Int8,
+        SqlType::Numeric(_) => SqlType::Numeric(None),
+        SqlType::Float4 | SqlType::Float8 => SqlType::Float8,
+        SqlType::Date
+        | SqlType::Time(_)
+        | SqlType::Timestamp(_)
+        | SqlType::Timestamptz(_)
+        | SqlType::Interval(_) => SqlType::Interval(None),
+        other => return Err(unsupported(other, None)),
+    })
+}
+
+fn unsupported(key: &SqlType, offset: Option<&SqlType>) -> Error {
+    let message = format!("RANGE with offset PRECEDING/FOLLOWING is not supported for column type {key}");
+    match offset {
+        None => Error::new(SqlState::FEATURE_NOT_SUPPORTED, message),
+        Some(offset) => {
+            Error::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{message} and offset type {offset}"))
+                .with_hint("Cast the offset value to an appropriate type.")
+        }
+    }
+}
+
+/// Arguments as an aggregate takes them: the engine casts those of its own window functions only.
+fn accepted(aggregate: &AggregateUDF, args: &[Expr], typing: &Typing<'_>) -> Result<Vec<Expr>> {
+    let fields = args.iter().map(|arg| Ok(arg.to_field(typing.schema)?.1)).collect::<DfResult<Vec<_>>>();
+    let fields = fields.map_err(from_datafusion)?;
+    let wanted = fields_with_udf(&fields, aggregate).map_err(from_datafusion)?;
+    let cast = |((arg, own), wanted): ((&Expr, &FieldRef), &FieldRef)| match wanted.data_type() {
+        ty if ty == own.data_type() => arg.clone(),
+        ty => Expr::Cast(Cast::new(Box::new(arg.clone()), ty.clone())),
+    };
+    Ok(args.iter().zip(&fields).zip(&wanted).map(cast).collect())
+}

@@ -1,0 +1,95 @@
+//! Brings the two operands of a comparison to forms that the engine compares as PostgreSQL does.
+
+use super::{date_bounds, records};
+use crate::bind::functions::vectors::alike;
+use crate::bind::types::keys;
+use crate::bind::types::typing::{Typing, comparable, no_operator, operand_type, wider};
+use datafusion::logical_expr::Expr;
+use quiver_base::{Error, Result, SqlType};
+use quiver_types::{is_float, is_number, is_vector_like};
+
+impl Typing<'_> {
+    /// Makes two operands of a comparison comparable: an untyped one takes the other's type.
+    pub(crate) fn pair(
+        &self,
+        left: Expr,
+        right: Expr,
+        operator: &str,
+    ) -> Result<(Expr, Expr, SqlType, SqlType)> {
+        let (left, right) = (keys::bare(self.settle(left)), keys::bare(self.settle(right)));
+        let (a, b) = (self.of(&left)?, self.of(&right)?);
+        let (left, right) = match (&a, &b) {
+            (SqlType::Unknown, SqlType::Unknown) => {
+                (self.adapt(left, &SqlType::Text)?, self.adapt(right, &SqlType::Text)?)
+            }
+            (SqlType::Unknown, _) => (self.adapt(left, &operand_type(&b))?, right),
+            (_, SqlType::Unknown) => {
+                let right = self.adapt(right, &operand_type(&a))?;
+                (left, right)
+            }
+            _ => (left, right),
+        };
+        let (a, b) = (self.of(&left)?, self.of(&right)?);
+        if !comparable(operator, &a, &b) {
+            return Err(no_operator(operator, &a, &b));
+        }
+        records::check_alike(&a, &b)?;
+        if a != b && is_vector_like(&a) && is_vector_like(&b) {
+            let mut both = alike(vec![left, right], self)?.into_iter();
+            let (Some(left), Some(right)) = (both.next(), both.next()) else {
+                return Err(Error::internal("two operands are two"));
+            };
+            let (a, b) = (self.of(&left)?, self.of(&right)?);
+            return Ok((left, right, a, b));
+        }
+        if a != b && is_number(&a) && is_number(&b) && (is_float(&a) || is_float(&b)) {
+            // The engine compares a float with a numeric as numerics, and a real with an integer as reals.
+            let (left, right) = (self.cast(left, &SqlType::Float8)?, self.cast(right, &SqlType::Float8)?);
+            return Ok((left, right, SqlType::Float8, SqlType::Float8));
+        }
+        if let (SqlType::Numeric(one), SqlType::Numeric(other)) = (&a, &b)
+            && digits_together(*one, *other) > NUMERIC_DIGITS_MAX
+        {
+            let both = SqlType::Numeric(None);
+            return Ok((self.cast(left, &both)?, self.cast(right, &both)?, both.clone(), both));
+        }
+        if a != b && is_moment(&a) && is_moment(&b) {
+            // The engine's own way goes through nanoseconds, which end in 2262.
+            let both = wider(a, b);
+            let (left, right) =
+                (date_bounds::as_bound(left, &both, self)?, date_bounds::as_bound(right, &both, self)?);
+            return Ok((left, right, both.clone(), both));
+        }
+        if let Some((left, right)) = keys::both(&left, &right, operator, (&a, &b)) {
+            return Ok((left, right, a, b));
+        }
+        // Beside a `char(n)` a varchar is one, and a text is none.
+        let padded = |ty: &SqlType| matches!(ty, SqlType::Bpchar(_));
+        let like = |expr: Expr, ty: SqlType, other: bool| match ty {
+            SqlType::Varchar(_) if other => {
+                Ok((self.cast(expr, &SqlType::Bpchar(None))?, SqlType::Bpchar(None)))
+            }
+            ty => Ok::<_, Error>((expr, ty)),
+        };
+        let (a_padded, b_padded) = (padded(&a), padded(&b));
+        let ((left, a), (right, b)) = (like(left, a, b_padded)?, like(right, b, a_padded)?);
+        let (left, a) = self.without_padding(left, a)?;
+        let (right, b) = self.without_padding(right, b)?;
+        Ok((left, right, a, b))
+    }
+}
+
+/// What a number of the engine's has at most.
+const NUMERIC_DIGITS_MAX: i32 = 76;
+
+/// Digits of a numeric that has all of two others'. Without a precision they are of one scale.
+fn digits_together(one: Option<(u8, i8)>, other: Option<(u8, i8)>) -> i32 {
+    const ANY: (u8, i8) = (76, 20);
+    let ((p, s), (q, t)) = (one.unwrap_or(ANY), other.unwrap_or(ANY));
+    let (p, s, q, t) = (i32::from(p), i32::from(s), i32::from(q), i32::from(t));
+    if s == t { 0 } else { (p - s).max(q - t) + s.max(t) }
+}
+
+fn is_moment(ty: &SqlType) -> bool {
+    matches!(ty, SqlType::Date | SqlType::Timestamp(_) | SqlType::Timestamptz(_))
+}

@@ -1,0 +1,174 @@
+//! One SELECT. Its clauses are analysed in PostgreSQL's order. The plan is then built from the bottom up: FROM, WHERE, groups, HAVING,
+//! windows, set-returning functions, the output columns, DISTINCT, ORDER BY.
+
+use super::set_operations::distinct;
+use super::set_returning::lift_sets;
+use super::sorting::{SortKey, distinct_on, sorted};
+use super::targets::Targets;
+use super::windows::lift_windows;
+use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
+use crate::bind::build::{UniqueNames, columns, has_subquery, null, project};
+use crate::bind::clause::Clause;
+use crate::bind::names::scope::Source;
+use crate::bind::types::typing::is_untyped;
+use datafusion::logical_expr::expr::Sort;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::sql::sqlparser::ast::{Distinct, OrderByExpr, Select};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use std::collections::HashSet;
+
+/// Refuses what the parser reads and PostgreSQL does not have, or what is not there.
+fn check_clauses(select: &Select) -> Result<()> {
+    if select.into.is_some() {
+        return Err(Error::unsupported("SELECT INTO"));
+    }
+    let is_foreign = select.top.is_some()
+        || select.prewhere.is_some()
+        || select.qualify.is_some()
+        || !(select.lateral_views.is_empty() && select.connect_by.is_empty())
+        || !(select.cluster_by.is_empty() && select.distribute_by.is_empty() && select.sort_by.is_empty());
+    if is_foreign {
+        return Err(Error::unsupported("a clause of another SQL dialect"));
+    }
+    if select.projection.is_empty() && matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_))) {
+        return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"from\""));
+    }
+    Ok(())
+}
+
+impl Analyzer<'_> {
+    /// Analyses a SELECT, with the ORDER BY of its query, in a scope that is its own.
+    pub(super) fn select(
+        &mut self,
+        select: &Select,
+        order: &[OrderByExpr],
+        untyped: Untyped,
+    ) -> Result<AnalyzedQuery> {
+        check_clauses(select)?;
+        let plan = self.from_clause(&select.from)?;
+        self.define_windows(&select.named_window)?;
+        let (names, exprs) = self.select_list(&select.projection, Clause::Select)?.into_iter().unzip();
+        let mut targets = Targets { exprs, names };
+        let mut plan = self.filtered(plan, select.selection.as_ref())?;
+        let having =
+            select.having.as_ref().map(|having| self.filter_condition(having, Clause::Having)).transpose()?;
+        let mut order = self.order_by(order, &mut targets)?;
+        let groups = self.group_by(&select.group_by, &mut targets)?;
+        let is_distinct = select.distinct == Some(Distinct::Distinct);
+        let distinct_keys = match &select.distinct {
+            Some(Distinct::On(keys)) => self.distinct_on_keys(keys, &mut order, &mut targets)?,
+            _ if is_distinct && order.iter().any(|key| key.target >= targets.names.len()) => {
+                let message = "for SELECT DISTINCT, ORDER BY expressions must appear in select list";
+                return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+            }
+            _ => 0,
+        };
+        let untyped =
+            self.resolve_untyped(&mut targets, if is_distinct { Untyped::AsText } else { untyped })?;
+
+        if groups.is_some() || having.is_some() || self.scope.has.aggregates {
+            plan = self.grouped(plan, groups.unwrap_or_default(), having, &mut targets.exprs)?;
+        }
+        if self.scope.has.windows {
+            plan = lift_windows(plan, &mut targets.exprs)?;
+        }
+        if self.scope.has.sets {
+            plan = lift_sets(plan, &mut targets.exprs)?;
+        }
+        let plan = match distinct_keys {
+            0 => self.outputs_in_order(plan, &targets, is_distinct, &order)?,
+            count => {
+                let keys = order.iter().map(|key| key.sort(targets.exprs[key.target].clone())).collect();
+                let (outputs, _) = self.named_outputs(&plan, &targets);
+                distinct_on(plan, outputs, keys, count, self.binder)?
+            }
+        };
+        Ok(AnalyzedQuery { plan, names: targets.names, untyped })
+    }
+
+    /// Rows that are no SELECT, with an ORDER BY that may have any expressions over their columns.
+    pub(super) fn sorted_rows(
+        &mut self,
+        rows: AnalyzedQuery,
+        order: &[OrderByExpr],
+    ) -> Result<AnalyzedQuery> {
+        let names = rows.names.clone();
+        let item = self.derived(rows, None, None, Source::Query)?;
+        self.scope.visible = item.visible;
+        let mut targets = Targets { exprs: columns(&item.plan), names };
+        let order = self.order_by(order, &mut targets)?;
+        let plan = self.outputs_in_order(item.plan, &targets, false, &order)?;
+        Ok(AnalyzedQuery { plan, names: targets.names, untyped: Vec::new() })
+    }
+
+    /// Makes text of the output columns that have no type, or takes them out for the query's reader.
+    fn resolve_untyped(&self, targets: &mut Targets, untyped: Untyped) -> Result<Vec<(usize, Expr)>> {
+        let (typing, mut kept) = (self.typing(), Vec::new());
+        for (at, target) in targets.exprs.iter_mut().enumerate().filter(|(_, target)| is_untyped(target)) {
+            let mut value = typing.settle(std::mem::take(target));
+            if untyped == Untyped::Kept && is_untyped(&value) {
+                kept.push((at, std::mem::replace(&mut value, null())));
+            }
+            *target = typing.adapt(value, &SqlType::Text)?;
+        }
+        Ok(kept)
+    }
+
+    /// The output columns under names of their own, and these names. A computed column is not called as a column below it is:
+    /// DataFusion takes `a` and `t.a` for ambiguous where its rules put them side by side.
+    fn named_outputs(&self, input: &LogicalPlan, targets: &Targets) -> (Vec<Expr>, UniqueNames) {
+        let fields =
+            self.scope.relations.iter().flat_map(|relation| &relation.fields).chain(input.schema().fields());
+        let below: HashSet<&str> = fields.map(|field| field.name().as_str()).collect();
+        let mut taken = UniqueNames::default();
+        let output = |(expr, name): (&Expr, &String)| {
+            let is_itself = |name: &str| expr.try_as_col().is_some_and(|column| column.name == name);
+            let name = taken.claim_unless(name, |name| !is_itself(name) && below.contains(name));
+            if is_itself(&name) { expr.clone() } else { expr.clone().alias(name) }
+        };
+        (targets.exprs.iter().zip(&targets.names).map(output).collect(), taken)
+    }
+
+    /// The output columns, sorted. What a key reads beside them is carried up to the sort and dropped behind it.
+    fn outputs_in_order(
+        &self,
+        input: LogicalPlan,
+        targets: &Targets,
+        is_distinct: bool,
+        order: &[SortKey],
+    ) -> Result<LogicalPlan> {
+        let width = targets.names.len();
+        let (mut outputs, mut taken) = self.named_outputs(&input, targets);
+        let reference = |output: &Expr| match output {
+            Expr::Alias(alias) => Expr::Column(datafusion::common::Column::new_unqualified(&alias.name)),
+            column => column.clone(),
+        };
+        let mut keys: Vec<Sort> = Vec::with_capacity(order.len());
+        for key in order {
+            let expr = &targets.exprs[key.target];
+            keys.push(key.sort(if key.target < width {
+                reference(&outputs[key.target])
+            } else if has_subquery(expr) || expr.is_volatile() {
+                let is_below = |name: &str| input.schema().has_column_with_unqualified_name(name);
+                outputs.push(expr.clone().alias(taken.claim_unless("sort key", is_below)));
+                reference(&outputs[outputs.len() - 1])
+            } else {
+                let read = expr.column_refs();
+                let read = columns(&input)
+                    .into_iter()
+                    .filter(|column| column.try_as_col().is_some_and(|it| read.contains(it)));
+                let missing: Vec<Expr> = read.filter(|column| !outputs.contains(column)).collect();
+                outputs.extend(missing);
+                expr.clone()
+            }));
+        }
+        let has_more = outputs.len() > width;
+        let mut plan = project(input, outputs)?;
+        if is_distinct {
+            plan = distinct(plan, self.binder)?;
+        }
+        let plan = sorted(plan, keys, self.binder)?;
+        let own = columns(&plan).into_iter().take(width);
+        if has_more { project(plan, own.collect()) } else { Ok(plan) }
+    }
+}

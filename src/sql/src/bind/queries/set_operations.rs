@@ -1,0 +1,140 @@
+//! UNION, INTERSECT, EXCEPT and DISTINCT. Every column of a set operation has the type in which its two arms meet.
+
+use crate::bind::analyzer::{AnalyzedQuery, Analyzer};
+use crate::bind::build::{alias, column, columns, in_place_of, project, union};
+use crate::bind::context::Binder;
+use crate::bind::operators::choices::meeting;
+use crate::bind::types::casts::labelled;
+use crate::bind::types::keys;
+use datafusion::common::{JoinType, NullEquality, ScalarValue};
+use datafusion::logical_expr::{Distinct, Expr, Join, JoinConstraint, LogicalPlan};
+use datafusion::sql::sqlparser::ast::{SetOperator, SetQuantifier};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_types::{from_datafusion, is_vector_like, without_modifier};
+use std::sync::Arc;
+
+impl AnalyzedQuery {
+    fn untyped_at(&self, at: usize) -> Option<&Expr> {
+        self.untyped.iter().find(|(position, _)| *position == at).map(|(_, value)| value)
+    }
+
+    /// The type of a column; `Unknown` if it was left without one.
+    pub(super) fn type_at(&self, at: usize) -> SqlType {
+        let own = SqlType::of_field(self.plan.schema().field(at)).filter(|_| self.untyped_at(at).is_none());
+        own.unwrap_or(SqlType::Unknown)
+    }
+
+    /// The plan with its columns brought to types. `None` leaves a column as it is, or makes it text if it has no type.
+    pub(in crate::bind) fn typed_as(self, types: &[Option<SqlType>], binder: &Binder) -> Result<LogicalPlan> {
+        let typing = binder.typing(self.plan.schema().as_ref());
+        let (mut outputs, mut is_changed) = (columns(&self.plan), false);
+        for (at, output) in outputs.iter_mut().enumerate() {
+            let value = match (self.untyped_at(at), types.get(at).and_then(Option::as_ref)) {
+                (Some(value), None) => typing.adapt(value.clone(), &SqlType::Text)?,
+                (Some(value), Some(to)) => typing.cast(typing.adapt(value.clone(), to)?, to)?,
+                (None, Some(to)) if *to != self.type_at(at) => {
+                    match typing.cast(column(&self.plan, at), to)? {
+                        cast if is_vector_like(to) => labelled(cast, to),
+                        cast => cast,
+                    }
+                }
+                (None, _) => continue,
+            };
+            (*output, is_changed) = (in_place_of(value, &self.plan, at), true);
+        }
+        if is_changed { project(self.plan, outputs) } else { Ok(self.plan) }
+    }
+
+    /// Gives the columns that were left without a type those of the columns that they are stored in.
+    pub(in crate::bind) fn stored_in(self, columns: &[SqlType], binder: &Binder) -> Result<LogicalPlan> {
+        let wanted = |(at, ty): (usize, &SqlType)| self.untyped_at(at).map(|_| without_modifier(ty));
+        let types: Vec<_> = columns.iter().enumerate().map(wanted).collect();
+        self.typed_as(&types, binder)
+    }
+}
+
+/// The types in which the columns of two arms meet; 42601 if they are not as many.
+pub(super) fn common_types(
+    op: SetOperator,
+    left: &AnalyzedQuery,
+    right: &AnalyzedQuery,
+) -> Result<Vec<Option<SqlType>>> {
+    if left.names.len() != right.names.len() {
+        return Err(Error::new(
+            SqlState::SYNTAX_ERROR,
+            format!("each {op} query must have the same number of columns"),
+        ));
+    }
+    let construct = op.to_string();
+    let common = |at: usize| {
+        let types = [left.type_at(at), right.type_at(at)];
+        let target = meeting(&types, &construct)?;
+        // A NULL fits any length and any dimensions.
+        let is_null =
+            |arm: &AnalyzedQuery| matches!(arm.untyped_at(at), Some(Expr::Literal(ScalarValue::Null, _)));
+        let fits = [left, right].into_iter().zip(&types).all(|(arm, ty)| *ty == target || is_null(arm));
+        Ok(Some(if fits { target } else { without_modifier(&target) }))
+    };
+    (0..left.names.len()).map(common).collect()
+}
+
+/// Whether a set operation keeps equal rows.
+pub(super) fn keeps_duplicates(quantifier: SetQuantifier) -> Result<bool> {
+    match quantifier {
+        SetQuantifier::All => Ok(true),
+        SetQuantifier::None | SetQuantifier::Distinct => Ok(false),
+        other => Err(Error::unsupported(format!("a set operation {other}"))),
+    }
+}
+
+impl Analyzer<'_> {
+    pub(super) fn set_operation(
+        &mut self,
+        op: SetOperator,
+        quantifier: SetQuantifier,
+        left: AnalyzedQuery,
+        right: AnalyzedQuery,
+    ) -> Result<AnalyzedQuery> {
+        let (types, names) = (common_types(op, &left, &right)?, left.names.clone());
+        let (left, right) = (left.typed_as(&types, self.binder)?, right.typed_as(&types, self.binder)?);
+        let plan = match (op, keeps_duplicates(quantifier)?) {
+            (SetOperator::Union, true) => union(vec![left, right])?,
+            (SetOperator::Union, false) => distinct(union(vec![left, right])?, self.binder)?,
+            (_, true) => return Err(Error::unsupported(format!("{op} ALL"))),
+            (_, false) => {
+                let kind = if op == SetOperator::Intersect { JoinType::LeftSemi } else { JoinType::LeftAnti };
+                let left = alias(distinct(left, self.binder)?, self.qualifier("left"))?;
+                let right = alias(in_one_form(right, self.binder)?, self.qualifier("right"))?;
+                let on = columns(&left).into_iter().zip(columns(&right)).collect();
+                let (left, right, nulls) = (Arc::new(left), Arc::new(right), NullEquality::NullEqualsNull);
+                let join = Join::try_new(left, right, on, None, kind, JoinConstraint::On, nulls, false);
+                LogicalPlan::Join(join.map_err(from_datafusion)?)
+            }
+        };
+        Ok(AnalyzedQuery { plan, names, untyped: Vec::new() })
+    }
+}
+
+/// The different rows of a plan.
+pub(super) fn distinct(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
+    for ty in input.schema().fields().iter().filter_map(|field| SqlType::of_field(field)) {
+        keys::check_grouping(&ty, "DISTINCT or UNION")?;
+    }
+    Ok(LogicalPlan::Distinct(Distinct::All(Arc::new(in_one_form(input, binder)?))))
+}
+
+/// Rows in which equal values are stored alike.
+fn in_one_form(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
+    if !input.schema().fields().iter().any(|field| SqlType::of_field(field) == Some(SqlType::Bpchar(None))) {
+        return Ok(input);
+    }
+    let typing = binder.typing(input.schema().as_ref());
+    let output = |(at, column)| {
+        Ok(match typing.in_one_form(column)? {
+            column @ Expr::Column(_) => column,
+            other => in_place_of(other, &input, at),
+        })
+    };
+    let outputs = columns(&input).into_iter().enumerate().map(output).collect::<Result<_>>()?;
+    project(input, outputs)
+}

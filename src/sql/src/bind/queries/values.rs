@@ -1,0 +1,62 @@
+//! VALUES: every column has the type in which its rows meet.
+
+use crate::bind::analyzer::{AnalyzedQuery, Analyzer};
+use crate::bind::build::{has_subquery, one_row, project, union};
+use crate::bind::clause::Clause;
+use crate::bind::types::casts::{is_untold, labelled};
+use datafusion::common::DFSchema;
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Values};
+use datafusion::sql::sqlparser::ast;
+use quiver_base::{Error, Result, SqlState};
+use quiver_types::{from_datafusion, without_modifier};
+use std::sync::Arc;
+
+impl Analyzer<'_> {
+    pub(super) fn values(&mut self, values: &ast::Values) -> Result<AnalyzedQuery> {
+        let width = values.rows.first().map_or(0, |row| row.content.len());
+        let mut columns = vec![Vec::with_capacity(values.rows.len()); width];
+        for row in &values.rows {
+            if row.content.len() != width {
+                return Err(Error::new(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length"));
+            }
+            for (column, value) in columns.iter_mut().zip(&row.content) {
+                column.push(self.expression(value, Clause::Values)?);
+            }
+        }
+        // DataFusion evaluates its own node while it plans, before a subquery has run or an outer row is there.
+        let is_constant =
+            !columns.iter().flatten().any(|value| has_subquery(value) || value.contains_outer());
+        let names: Vec<String> = (1..=width).map(|number| format!("column{number}")).collect();
+        let typing = self.typing();
+        let (mut rows, mut fields) =
+            (vec![Vec::with_capacity(width); values.rows.len()], Vec::with_capacity(width));
+        for (column, name) in columns.into_iter().zip(&names) {
+            let column = typing.unify(column, "VALUES")?;
+            let types = typing.all_of(&column)?;
+            let ty = if types.iter().all(|ty| *ty == types[0]) {
+                types[0].clone()
+            } else {
+                without_modifier(&types[0])
+            };
+            let field = ty.field(name, true);
+            for (row, value) in rows.iter_mut().zip(column) {
+                row.push(match is_constant {
+                    true => value.cast_to(field.data_type(), &self.scope).map_err(from_datafusion)?,
+                    false if is_untold(&ty) => labelled(value, &ty).alias(name),
+                    false => value.alias(name),
+                });
+            }
+            fields.push(field);
+        }
+        let plan = if is_constant {
+            let schema = DFSchema::from_unqualified_fields(fields.into(), Default::default())
+                .map_err(from_datafusion)?;
+            LogicalPlan::Values(Values { schema: Arc::new(schema), values: rows })
+        } else {
+            let mut arms =
+                rows.into_iter().map(|row: Vec<Expr>| project(one_row(), row)).collect::<Result<Vec<_>>>()?;
+            if arms.len() == 1 { arms.swap_remove(0) } else { union(arms)? }
+        };
+        Ok(AnalyzedQuery { plan, names, untyped: Vec::new() })
+    }
+}

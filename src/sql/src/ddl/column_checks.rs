@@ -1,0 +1,32 @@
+//! Column definitions that contradict themselves.
+
+use datafusion::sql::sqlparser::ast::{ColumnDef, ColumnOption};
+use quiver_base::{Error, Result, SqlState, SqlType};
+
+/// 42P16 for a pseudo-type, 42601 for options that exclude each other.
+pub(super) fn check_column(name: &str, table: &str, ty: &SqlType, definition: &ColumnDef) -> Result<()> {
+    if *ty == SqlType::Unknown {
+        let message = format!("column \"{name}\" has pseudo-type unknown");
+        return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    let count =
+        |is_one: fn(&ColumnOption) -> bool| definition.options.iter().filter(|it| is_one(&it.option)).count();
+    let defaults = count(|option| matches!(option, ColumnOption::Default(_)));
+    let identities = count(|option| matches!(option, ColumnOption::Generated { generation_expr: None, .. }));
+    let generations =
+        count(|option| matches!(option, ColumnOption::Generated { generation_expr: Some(_), .. }));
+    let is_not_null = identities + count(|option| *option == ColumnOption::NotNull) > 0;
+    let problem = match (defaults, identities, generations) {
+        _ if is_not_null && count(|option| *option == ColumnOption::Null) > 0 => {
+            "conflicting NULL/NOT NULL declarations"
+        }
+        (2.., ..) => "multiple default values specified",
+        (_, 2.., _) => "multiple identity specifications",
+        (.., 2..) => "multiple generation clauses specified",
+        (1, 1, _) => "both default and identity specified",
+        (1, _, 1) => "both default and generation expression specified",
+        (_, 1, 1) => "both identity and generation expression specified",
+        _ => return Ok(()),
+    };
+    Err(Error::new(SqlState::SYNTAX_ERROR, format!("{problem} for column \"{name}\" of table \"{table}\"")))
+}
