@@ -34,8 +34,9 @@ mod statement;
 mod types;
 
 pub(crate) use analyzer::Analyzer;
-pub(crate) use build::has_subquery;
+pub(crate) use build::{has_subquery, with_unique_names};
 pub(crate) use clause::Clause;
+pub(crate) use context::INTERMEDIATE_SCHEMA;
 pub(crate) use context::{Binder, cast_style};
 pub(crate) use late::LateBinder;
 pub(crate) use names::relations::{RelationName, find_table, find_view, relation_name};

@@ -3,6 +3,7 @@
 use crate::backends::SessionInfo;
 use crate::constraints::PendingChecks;
 use crate::notice::Notice;
+use crate::parser::Extensions;
 use crate::settings::Settings;
 use arrow::array::RecordBatch;
 use datafusion::scalar::ScalarValue;
@@ -32,6 +33,8 @@ pub(crate) struct StatementContext<'a> {
     pub cancel: Arc<AtomicBool>,
     /// Inside BEGIN, or one of several statements of a string: CREATE DATABASE and its kin are refused then.
     pub in_block: bool,
+    /// The clauses of the statement at hand that its tree has no node for.
+    pub extensions: Arc<Extensions>,
     /// While several parts of one statement write: what they have in common.
     pub modifying_cte: Option<ModifyingCte>,
     /// The rows of each subquery and WITH query that locks them, while the statement around these runs.

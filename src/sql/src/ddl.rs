@@ -77,7 +77,7 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Statemen
             types::create_type(ctx, name, representation.as_ref()).await
         }
         Statement::AlterType(alter) => types::alter_type(ctx, alter).await,
-        Statement::Drop { purge: true, .. } if ctx.in_block => Err(Error::new(
+        Statement::Drop { .. } if ctx.extensions.drops_concurrently && ctx.in_block => Err(Error::new(
             SqlState::ACTIVE_SQL_TRANSACTION,
             "DROP INDEX CONCURRENTLY cannot run inside a transaction block",
         )),

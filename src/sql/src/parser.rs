@@ -5,12 +5,12 @@ pub(crate) mod admin;
 mod arrays;
 mod backup;
 pub(crate) mod block;
-pub(crate) mod conflict_target;
+mod conflict_target;
 mod depth;
 mod dialect;
 mod domain;
 mod errors;
-mod foreign_keys;
+mod extensions;
 mod identity;
 mod literals;
 mod locking;
@@ -33,8 +33,8 @@ mod tests;
 
 pub(crate) use backup::{BackupCommand, RestoreTable};
 pub(crate) use domain::{CreateDomain, DomainChange, DomainCommand};
-pub(crate) use foreign_keys::{NULLS_EQUAL, SET_SEPARATOR};
-pub(crate) use names::{NAME_BYTES_MAX, column_name, cut, folded, shown, without_marks};
+pub(crate) use extensions::{Extensions, IndexTarget, Overriding};
+pub(crate) use names::{NAME_BYTES_MAX, column_name, cut, folded};
 pub(crate) use place::{first_parameter, located, placed};
 pub(crate) use relation::{AlterRelation, AlterWord, RelationChange};
 pub(crate) use rows_from::ROWS_FROM;
@@ -52,6 +52,7 @@ use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer};
 use quiver_base::{Error, Result, SqlState};
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use text::Text;
 
 const DIALECT: PostgreSqlDialect = PostgreSqlDialect {};
@@ -106,12 +107,28 @@ pub(crate) fn parse_expression(sql: &str) -> Result<ast::Expr> {
         .tokenize_with_location()
         .map_err(|error| errors::from_tokenizer(&text, &error))?;
     let tokens = known_forms(cast_typed_literals(literals::read(&text, join_operators(tokens))?));
-    depth::check(&tokens)?;
+    expression_of(&text, &tokens, None)
+}
+
+/// Parses tokens that are one expression; `next` is the token that follows them in the text.
+fn expression_of(
+    text: &Text<'_>,
+    tokens: &[TokenWithSpan],
+    next: Option<&TokenWithSpan>,
+) -> Result<ast::Expr> {
+    depth::check(tokens)?;
+    let tokens: Vec<_> = tokens.iter().chain(next).cloned().collect();
     let dialect = dialect::Bounded::new(tokens.len());
     let mut parser = Parser::new(&dialect)
         .with_recursion_limit(RECURSION_LIMIT)
         .with_tokens_with_locations(tokens.clone());
-    parser.parse_expr().map_err(|error| errors::from_parser(&text, &tokens, &parser, &error))
+    let expr = parser.parse_expr().map_err(|error| errors::from_parser(text, &tokens, &parser, &error))?;
+    match next {
+        Some(next) if next.span != parser.peek_token_ref().span => {
+            Err(errors::near(text, parser.peek_token_ref()))
+        }
+        _ => Ok(expr),
+    }
 }
 
 /// What sqlparser does not know, in words that it does.
@@ -167,14 +184,10 @@ fn parse_one(text: &Text<'_>, tokens: &[TokenWithSpan]) -> Result<Parsed> {
     say_table_for_collection(&mut tokens);
     only::take_out(&mut tokens);
     identity::order_options(&mut tokens);
-    foreign_keys::move_set_columns(&mut tokens);
-    foreign_keys::mark_equal_nulls(&mut tokens);
     let sequences = identity::take_names(&mut tokens);
-    conflict_target::name_targets(&mut tokens);
     locking::say_plain_strengths(&mut tokens);
     locking::move_behind_limits(&mut tokens);
-    let overriding = take_overriding(&mut tokens);
-    let concurrently = take_drop_concurrently(&mut tokens);
+    let mut extensions = Extensions::take(text, &mut tokens)?;
     depth::check(&tokens)?;
     let dialect = dialect::Bounded::new(tokens.len());
     let mut parser = Parser::new(&dialect)
@@ -186,58 +199,18 @@ fn parse_one(text: &Text<'_>, tokens: &[TokenWithSpan]) -> Result<Parsed> {
         Err(error) => Err(error),
     };
     let parsed = parsed.map_err(|error| errors::from_parser(text, &tokens, &parser, &error))?;
-    if parser.peek_token_ref().token != Token::EOF {
-        return Err(errors::near(text, &parser.peek_token()));
-    }
     let statement = match parsed {
+        Sorted::Unsupported(what) => return Err(Error::unsupported(what)),
+        _ if parser.peek_token_ref().token != Token::EOF => {
+            return Err(errors::near(text, parser.peek_token_ref()));
+        }
         Sorted::Ready(statement) => statement,
         Sorted::Ast(statement) => {
-            let mut statement = *statement;
-            match &mut statement {
-                ast::Statement::Insert(insert) => {
-                    insert.overwrite = overriding == Some(Overriding::System);
-                    insert.ignore = overriding == Some(Overriding::User);
-                }
-                ast::Statement::Drop { purge, .. } => *purge = concurrently,
-                _ => {}
-            }
-            identity::give_names(&mut statement, sequences);
-            sort(statement)?
+            extensions.name_sequences(&statement, sequences);
+            sort(*statement)?
         }
     };
-    Ok(Parsed::new(statement, sql, start, place))
-}
-
-/// OVERRIDING … VALUE of an INSERT.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Overriding {
-    System,
-    User,
-}
-
-/// Takes OVERRIDING {SYSTEM | USER} VALUE, which sqlparser does not know, out of an INSERT. The tree says it in two flags that
-/// no INSERT of PostgreSQL has: `overwrite` and `ignore`.
-fn take_overriding(tokens: &mut Vec<TokenWithSpan>) -> Option<Overriding> {
-    if !at_word(tokens.first()?, "insert") {
-        return None;
-    }
-    let words: Vec<usize> = tokens
-        .iter()
-        .enumerate()
-        .filter(|(_, token)| !matches!(token.token, Token::Whitespace(_)))
-        .map(|(position, _)| position)
-        .take_while(|position| {
-            !at_word(&tokens[*position], "values") && !at_word(&tokens[*position], "select")
-        })
-        .collect();
-    let found = words.windows(3).find(|three| {
-        at_word(&tokens[three[0]], "overriding")
-            && (at_word(&tokens[three[1]], "system") || at_word(&tokens[three[1]], "user"))
-            && at_word(&tokens[three[2]], "value")
-    })?;
-    let kind = if at_word(&tokens[found[1]], "system") { Overriding::System } else { Overriding::User };
-    tokens.drain(found[0]..=found[2]);
-    Some(kind)
+    Ok(Parsed { extensions: Arc::new(extensions), ..Parsed::new(statement, sql, start, place) })
 }
 
 /// Whether a token is a word, not quoted.
@@ -246,30 +219,12 @@ fn at_word(token: &TokenWithSpan, expected: &str) -> bool {
         if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(expected))
 }
 
-/// Takes CONCURRENTLY, which sqlparser does not know there, out of a DROP INDEX. The tree says it in a flag that no DROP of
-/// PostgreSQL has: `purge`.
-fn take_drop_concurrently(tokens: &mut Vec<TokenWithSpan>) -> bool {
-    let words = tokens.iter().enumerate().filter(|(_, token)| !matches!(token.token, Token::Whitespace(_)));
-    let first: Vec<(usize, Keyword)> = words
-        .take(3)
-        .map_while(|(position, token)| match &token.token {
-            Token::Word(word) if word.quote_style.is_none() => Some((position, word.keyword)),
-            _ => None,
-        })
-        .collect();
-    match first.as_slice() {
-        [(_, Keyword::DROP), (_, Keyword::INDEX), (position, Keyword::CONCURRENTLY)] => {
-            tokens.remove(*position);
-            true
-        }
-        _ => false,
-    }
-}
-
 /// What the hand-written parsers give back.
 enum Sorted {
     Ready(Statement),
     Ast(Box<ast::Statement>),
+    /// A statement of PostgreSQL that Quiver does not have (0A000).
+    Unsupported(String),
 }
 
 /// pgvector's operators as single tokens that bind like other operators: sqlparser reads `<+>` as three, and gives `<=>` the

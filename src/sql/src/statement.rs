@@ -245,6 +245,7 @@ pub(crate) async fn analyze(
 ) -> Result<Analyzed> {
     match &parsed.statement {
         Statement::Plannable(statement) => {
+            ctx.extensions = parsed.extensions.clone();
             let (bound, params, reads) = bind(ctx, statement, declared)?;
             let columns = columns(&bound);
             let plan = Plan::new(ctx, statement, bound, reads);
@@ -337,6 +338,7 @@ pub(crate) async fn execute(
     }
     // What a statement that failed has left.
     ctx.pending.take_statement();
+    ctx.extensions = analyzed.parsed.extensions.clone();
     match &analyzed.parsed.statement {
         Statement::Plannable(statement) => {
             let types = &analyzed.params;

@@ -1,7 +1,6 @@
 //! DataFusion's errors as errors with a SQLSTATE, and ours as DataFusion's.
 
 use arrow::error::ArrowError;
-use datafusion::common::SchemaError;
 use datafusion::error::DataFusionError;
 use quiver_base::{Error, SqlState};
 use std::error::Error as StdError;
@@ -59,10 +58,10 @@ fn translate(error: &DataFusionError) -> Error {
             },
         },
         DataFusionError::ArrowError(inner, _) => arrow(inner),
-        DataFusionError::SchemaError(inner, _) => schema(inner),
-        DataFusionError::SQL(inner, _) => Error::new(SqlState::SYNTAX_ERROR, inner.to_string()),
-        DataFusionError::NotImplemented(text) => Error::new(SqlState::FEATURE_NOT_SUPPORTED, text_of(text)),
-        DataFusionError::Plan(text) => plan(&text_of(text)),
+        // The analyser has accepted the statement: what DataFusion cannot plan is a form that Quiver lacks.
+        DataFusionError::NotImplemented(text) | DataFusionError::Plan(text) => {
+            Error::new(SqlState::FEATURE_NOT_SUPPORTED, text_of(text))
+        }
         DataFusionError::Execution(text) => execution(&text_of(text)),
         DataFusionError::ResourcesExhausted(text) => {
             Error::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(text_of(text))
@@ -77,26 +76,6 @@ fn translate(error: &DataFusionError) -> Error {
 /// A message without the backtrace that a debug build appends.
 fn text_of(text: &str) -> String {
     text.split(DataFusionError::BACK_TRACE_SEP).next().unwrap_or(text).trim_end().to_owned()
-}
-
-fn schema(error: &SchemaError) -> Error {
-    match error {
-        SchemaError::FieldNotFound { field, .. } => {
-            let name = match &field.relation {
-                Some(relation) => format!("column {}.{} does not exist", relation.table(), field.name),
-                None => format!("column \"{}\" does not exist", field.name),
-            };
-            Error::new(SqlState::UNDEFINED_COLUMN, name)
-        }
-        SchemaError::AmbiguousReference { field } => Error::new(
-            SqlState::AMBIGUOUS_COLUMN,
-            format!("column reference \"{}\" is ambiguous", field.name),
-        ),
-        SchemaError::DuplicateQualifiedField { name, .. }
-        | SchemaError::DuplicateUnqualifiedField { name } => {
-            Error::new(SqlState::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once"))
-        }
-    }
 }
 
 fn arrow(error: &ArrowError) -> Error {
@@ -176,52 +155,6 @@ fn type_name(arrow: &str) -> &str {
     }
 }
 
-/// DataFusion's planner speaks plain text: what it says decides.
-fn plan(text: &str) -> Error {
-    let first_line = text.lines().next().unwrap_or(text);
-    let quoted = |prefix: &str| first_line.split_once(prefix).and_then(|(_, rest)| rest.split('\'').next());
-    if let Some(name) = quoted("Invalid function '") {
-        return Error::new(SqlState::UNDEFINED_FUNCTION, format!("function {name} does not exist"));
-    }
-    if let Some(call) = quoted("argument types '") {
-        return no_function(call);
-    }
-    if let Some(name) = quoted("table '").filter(|_| text.contains("not found")) {
-        let name = name.rsplit('.').next().unwrap_or(name);
-        return Error::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"));
-    }
-    let state = if text.contains("No function matches") || text.contains("Failed to coerce") {
-        SqlState::UNDEFINED_FUNCTION
-    } else if text.contains("GROUP BY") {
-        SqlState::GROUPING_ERROR
-    } else if text.contains("coerce") || text.contains("common argument type") || text.contains("Cannot cast")
-    {
-        SqlState::DATATYPE_MISMATCH
-    } else if text.contains("o field named") {
-        SqlState::UNDEFINED_COLUMN
-    } else if text.contains("unique expression names") {
-        SqlState::DUPLICATE_COLUMN
-    } else if text.contains("not implemented")
-        || text.contains("not supported")
-        || text.contains("unsupported")
-    {
-        SqlState::FEATURE_NOT_SUPPORTED
-    } else {
-        SqlState::SYNTAX_ERROR
-    };
-    Error::new(state, first_line)
-}
-
-/// `call` is `name(Int64, Utf8)`.
-fn no_function(call: &str) -> Error {
-    let (name, types) = call.split_once('(').unwrap_or((call, ")"));
-    let types = types.strip_suffix(')').unwrap_or(types);
-    // A comma inside a nested type's parentheses makes odd names, not wrong ones.
-    let types: Vec<&str> = types.split(", ").map(type_name).collect();
-    Error::new(SqlState::UNDEFINED_FUNCTION, format!("function {name}({}) does not exist", types.join(", ")))
-        .with_hint("No function matches the given name and argument types. You might need to add explicit type casts.")
-}
-
 fn execution(text: &str) -> Error {
     let state = if text.contains("more than one row") {
         return Error::new(
@@ -242,12 +175,6 @@ fn execution(text: &str) -> Error {
         SqlState::INTERNAL_ERROR
     };
     Error::new(state, text)
-}
-
-/// Where in the statement DataFusion's planner found fault: line and column, both from 1.
-pub fn location(error: &DataFusionError) -> Option<(u64, u64)> {
-    let span = error.diagnostic()?.span?;
-    Some((span.start.line, span.start.column))
 }
 
 #[cfg(test)]
@@ -275,15 +202,9 @@ mod tests {
         let context = SessionContext::new();
         context.sql("CREATE TABLE t AS VALUES (1, 'a'), (2, 'b')").await.unwrap().collect().await.unwrap();
         for (sql, state, message) in [
-            ("SELECT x FROM t", "42703", "column \"x\" does not exist"),
-            ("SELECT t.x FROM t", "42703", "column t.x does not exist"),
-            ("SELECT 1 FROM u", "42P01", "relation \"u\" does not exist"),
-            ("SELECT frobnicate(1)", "42883", "function frobnicate does not exist"),
-            ("SELECT column1 FROM t a, t b", "42702", "column reference \"column1\" is ambiguous"),
             ("SELECT 1 / 0", "22012", "division by zero"),
             ("SELECT CAST('x' AS int)", "22P02", "invalid input syntax for type integer: \"x\""),
             ("SELECT CAST(70000 AS smallint)", "22003", "smallint out of range"),
-            ("SELECT 1 +", "42601", ""),
             (
                 "SELECT (SELECT column1 FROM t)",
                 "21000",
@@ -299,14 +220,5 @@ mod tests {
             assert_eq!(error.state().code(), state, "{sql}: {text}");
             assert!(error.message().contains(message), "{sql}: {error}");
         }
-    }
-
-    #[tokio::test]
-    async fn the_planner_says_where() {
-        let mut config = datafusion::prelude::SessionConfig::new();
-        config.options_mut().sql_parser.collect_spans = true;
-        let context = SessionContext::new_with_config(config);
-        let error = context.sql("SELECT\n  x FROM (SELECT 1 AS y) t").await.unwrap_err();
-        assert_eq!(location(&error), Some((2, 3)));
     }
 }

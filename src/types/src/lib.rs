@@ -17,7 +17,7 @@ pub use casts::{
     CastContext, CastStyle, Clock, OidLookup, can_cast, cast_array, from_text, out_of_range,
     to_text as to_text_array,
 };
-pub use errors::{from_datafusion, location, to_datafusion};
+pub use errors::{from_datafusion, to_datafusion};
 pub use kinds::{
     is_float, is_integer, is_number, is_oid, is_text, is_unknown_field, is_vector_like, only_value,
     without_modifier,

@@ -5,7 +5,7 @@
 //! was applied u64 (microseconds since 1970; 0 if that is not known), its length u32 and the entry as Raft has it.
 
 use super::now_micros;
-use super::place::{LogPiece, Place, archived_until, complete, has_gap, url_of};
+use super::place::{BackupStore, LogPiece, archived_until, complete, has_gap, url_of};
 use super::take::{BackupProgress, copy_all, gently};
 use crate::Cluster;
 use crate::command::{Command, Kind};
@@ -38,7 +38,7 @@ pub(crate) struct Archiver {
 /// An archive without a gap, and where it ends.
 #[derive(Debug)]
 struct ArchivedLog {
-    place: Place,
+    place: BackupStore,
     /// The backup that it follows.
     backup: String,
     next: LogPiece,
@@ -119,7 +119,7 @@ impl ArchivedLog {
         let term = cluster.meta.leader_term()?.0;
         let raft = cluster.proposer.raft()?;
         let (opened, found) = gently(&progress, move |_| {
-            let place = Place::open(&url, id, &scratch, &disk)?;
+            let place = BackupStore::open(&url, id, &scratch, &disk)?;
             let end = find_end(&place)?;
             let reaches_back = |end: &ArchiveEnd| reaches(&raft, &end.ends);
             Ok((place, end.filter(reaches_back)))
@@ -199,7 +199,7 @@ fn gap(message: String) -> Error {
 }
 
 /// Where the archive ends: at its last piece, or at the newest backup. `None` if it has to begin anew.
-fn find_end(place: &Place) -> Result<Option<ArchiveEnd>> {
+fn find_end(place: &BackupStore) -> Result<Option<ArchiveEnd>> {
     let Some(newest) = place.ids()?.pop() else { return Ok(None) };
     let logs = place.logs()?;
     let found = match place.log_after(&newest, &logs) {
@@ -227,7 +227,7 @@ fn find_end(place: &Place) -> Result<Option<ArchiveEnd>> {
     }
 }
 
-fn end_of(place: &Place, backup: String, last: &LogPiece) -> Result<ArchiveEnd> {
+fn end_of(place: &BackupStore, backup: String, last: &LogPiece) -> Result<ArchiveEnd> {
     let parts = read_piece(&place.read_log(&backup, last)?)?;
     let end = |after: LogIndex, entries: usize| LogIndex(after.0 + entries as u64);
     let ends = parts.into_iter().map(|(group, after, entries)| (group, end(after, entries.len()))).collect();
@@ -267,7 +267,7 @@ fn read(
 /// Copies the objects that entries name, as far as they are still there: what another publish has replaced since is needed for no later moment.
 fn copy_published(
     objects: &Objects,
-    place: &Place,
+    place: &BackupStore,
     records: &Records,
     is_needed: &dyn Fn(&str) -> bool,
 ) -> Result<()> {

@@ -87,7 +87,7 @@ impl LogPiece {
 
 /// One cluster's part of a place.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct BackupStore {
     url: String,
     cluster: String,
     root: Arc<Objects>,
@@ -113,9 +113,14 @@ fn options(scratch: &Path) -> ObjectsOptions {
     ObjectsOptions { cache_bytes_max: 0, ..ObjectsOptions::new(scratch) }
 }
 
-impl Place {
+impl BackupStore {
     /// Opens a cluster's part of a place to write to it. `scratch` is a folder for what is on its way, on the `disk` of this node. Blocks.
-    pub(crate) fn open(place: &str, cluster: u64, scratch: &Path, disk: &Arc<DiskSpace>) -> Result<Place> {
+    pub(crate) fn open(
+        place: &str,
+        cluster: u64,
+        scratch: &Path,
+        disk: &Arc<DiskSpace>,
+    ) -> Result<BackupStore> {
         let (url, cluster) = (url_of(place)?, format!("{cluster:016x}"));
         let root = Objects::open_with(&url, options(&scratch.join("root")))?;
         let objects =
@@ -123,11 +128,11 @@ impl Place {
         if url.strip_prefix("file://").is_none_or(|folder| disk.has(Path::new(folder))) {
             [&root, &objects].into_iter().for_each(|store| store.set_disk(disk.clone()));
         }
-        Ok(Place { url, cluster, root, objects })
+        Ok(BackupStore { url, cluster, root, objects })
     }
 
     /// The parts of a place, to be read. `cache_bytes` are what may be kept of its objects on this machine. Blocks.
-    pub(crate) fn all(place: &str, scratch: &Path, cache_bytes: u64) -> Result<Vec<Place>> {
+    pub(crate) fn all(place: &str, scratch: &Path, cache_bytes: u64) -> Result<Vec<BackupStore>> {
         let url = url_of(place)?;
         let root = Objects::open_to_read(&url, options(&scratch.join("root")))?;
         let listed = root.list("")?;
@@ -144,7 +149,7 @@ impl Place {
                 ..ObjectsOptions::new(scratch.join("objects").join(cluster))
             };
             let objects = Objects::open_to_read(&format!("{url}/{cluster}/objects"), options)?;
-            Ok(Place { url: url.clone(), cluster: cluster.to_owned(), root: root.clone(), objects })
+            Ok(BackupStore { url: url.clone(), cluster: cluster.to_owned(), root: root.clone(), objects })
         };
         clusters.into_iter().map(open).collect()
     }
@@ -158,7 +163,7 @@ impl Place {
         self.root.put(&format!("{}/{path}", self.cluster), bytes)
     }
 
-    /// Reads what [`Place::put`] wrote, and checks it.
+    /// Reads what [`BackupStore::put`] wrote, and checks it.
     pub(crate) fn read(&self, object: &ObjectRef) -> Result<bytes::Bytes> {
         self.root.read(object)
     }
@@ -266,7 +271,7 @@ impl Place {
     }
 }
 
-impl Place {
+impl BackupStore {
     /// What is known of a backup whose list cannot be read.
     fn damaged(&self, id: String) -> BackupInfo {
         let at =
@@ -320,7 +325,7 @@ pub(crate) fn archived_until(pieces: &[LogPiece]) -> Option<u64> {
 /// All backups in a place, the oldest first. `scratch` is a folder for what is on its way. Blocks.
 pub fn list_backups(place: &str, scratch: &Path) -> Result<Vec<BackupInfo>> {
     let mut found = Vec::new();
-    for place in Place::all(place, scratch, 0)? {
+    for place in BackupStore::all(place, scratch, 0)? {
         found.extend(place.infos()?);
     }
     found.sort_by(|a, b| (a.at, &a.id).cmp(&(b.at, &b.id)));

@@ -2,7 +2,7 @@
 //! written. Objects stay in their place until something reads them.
 
 use super::archive::read_piece;
-use super::place::{Backup, LogPiece, Place, complete, show_moment};
+use super::place::{Backup, BackupStore, LogPiece, complete, show_moment};
 use crate::command::{Command, Kind};
 use crate::data::{DataGroup, DataMachine};
 use crate::layout::Layouts;
@@ -31,7 +31,7 @@ pub struct Wanted {
 
 /// A backup that can be read.
 pub struct OpenedBackup {
-    pub(crate) place: Place,
+    pub(crate) place: BackupStore,
     pub(crate) backup: Backup,
     pub(crate) groups: BTreeMap<GroupId, ReplayedGroup>,
     meta: Arc<MetaGroup>,
@@ -192,9 +192,9 @@ impl OpenedBackup {
 }
 
 /// The place's backup that is wanted.
-fn find(place: &str, wanted: &Wanted, scratch: &Path, cache_bytes: u64) -> Result<(Place, Backup)> {
+fn find(place: &str, wanted: &Wanted, scratch: &Path, cache_bytes: u64) -> Result<(BackupStore, Backup)> {
     let mut found = Vec::new();
-    for part in Place::all(place, scratch, cache_bytes)? {
+    for part in BackupStore::all(place, scratch, cache_bytes)? {
         for id in part.ids()? {
             if wanted.backup.as_ref().is_none_or(|wanted| *wanted == id) {
                 found.push((part.clone(), id));

@@ -1,6 +1,6 @@
 //! Makes a backup of the running cluster, on the node that leads it.
 
-use super::place::{Backup, Place, url_of};
+use super::place::{Backup, BackupStore, url_of};
 use crate::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
@@ -121,7 +121,8 @@ impl Cluster {
         };
         let (at_place, cluster, scratch, disk) =
             (url.clone(), self.id(), self.backup_scratch(), self.disk.clone());
-        let place = gently(&progress, move |_| Place::open(&at_place, cluster, &scratch, &disk)).await?;
+        let place =
+            gently(&progress, move |_| BackupStore::open(&at_place, cluster, &scratch, &disk)).await?;
         // What the groups name when they are frozen cannot have been deleted since.
         let hold = self.objects().hold();
         let (at, frozen) = self.proposer.raft()?.freeze().await?;
@@ -204,7 +205,7 @@ struct StoredGroup {
 }
 
 /// Encodes one group after the other: all of them may be much.
-fn put_groups(place: &Place, id: &str, frozen: Vec<FrozenGroup>) -> Result<Vec<StoredGroup>> {
+fn put_groups(place: &BackupStore, id: &str, frozen: Vec<FrozenGroup>) -> Result<Vec<StoredGroup>> {
     let put = |frozen: FrozenGroup| {
         let (group, index) = (frozen.group(), frozen.index());
         let encoded = frozen.encode();
@@ -221,7 +222,7 @@ fn put_groups(place: &Place, id: &str, frozen: Vec<FrozenGroup>) -> Result<Vec<S
 /// Copies objects that the place has not got. Returns how many there were, and their bytes.
 fn copy_new(
     objects: &Objects,
-    place: &Place,
+    place: &BackupStore,
     named: &[ObjectRef],
     progress: &BackupProgress,
     groups: &[Arc<DataGroup>],

@@ -156,7 +156,7 @@ impl Parser {
             let atom = self.atom(nodes.is_empty())?;
             self.skip();
             nodes.push(match &atom {
-                Node::Place(_) | Node::Look { .. } => atom,
+                Node::Anchor(_) | Node::Look { .. } => atom,
                 _ => self.quantified(atom)?,
             });
         }
@@ -187,17 +187,17 @@ impl Parser {
     /// What all forms have alike.
     fn common_atom(&mut self, c: char) -> Result<Node> {
         Ok(match c {
-            '^' if self.options.anchors_at_newline => Node::Place(Place::LineStart),
-            '^' => Node::Place(Place::Start),
-            '$' if self.options.anchors_at_newline => Node::Place(Place::LineEnd),
-            '$' => Node::Place(Place::End),
+            '^' if self.options.anchors_at_newline => Node::Anchor(Anchor::LineStart),
+            '^' => Node::Anchor(Anchor::Start),
+            '$' if self.options.anchors_at_newline => Node::Anchor(Anchor::LineEnd),
+            '$' => Node::Anchor(Anchor::End),
             '.' => {
                 let mut any = ClassUnicode::new([ClassUnicodeRange::new('\0', char::MAX)]);
                 self.without_newline(&mut any);
                 Node::Class(any)
             }
-            '[' if self.eat("[:<:]]") => Node::Place(Place::WordStart),
-            '[' if self.eat("[:>:]]") => Node::Place(Place::WordEnd),
+            '[' if self.eat("[:<:]]") => Node::Anchor(Anchor::WordStart),
+            '[' if self.eat("[:>:]]") => Node::Anchor(Anchor::WordEnd),
             '[' => {
                 let has_escapes = self.options.flavor == Flavor::Advanced;
                 let (mut class, negated, length) = bracket(self.rest(), has_escapes, escaped_item)?;
@@ -241,8 +241,8 @@ impl Parser {
                 match escaped {
                     '(' => self.parentheses(),
                     '{' => Err(invalid(QUANTIFIER)),
-                    '<' => Ok(Node::Place(Place::WordStart)),
-                    '>' => Ok(Node::Place(Place::WordEnd)),
+                    '<' => Ok(Node::Anchor(Anchor::WordStart)),
+                    '>' => Ok(Node::Anchor(Anchor::WordEnd)),
                     '1'..='9' => self.reference(escaped as usize - '0' as usize),
                     c => Ok(self.character(c)),
                 }
@@ -299,17 +299,17 @@ impl Parser {
     fn escape(&mut self) -> Result<Node> {
         let letter = self.peek().ok_or_else(|| invalid(ESCAPE))?;
         let place = match letter {
-            'A' => Some(Place::Start),
-            'Z' => Some(Place::End),
-            'm' => Some(Place::WordStart),
-            'M' => Some(Place::WordEnd),
-            'y' => Some(Place::WordEdge),
-            'Y' => Some(Place::NoWordEdge),
+            'A' => Some(Anchor::Start),
+            'Z' => Some(Anchor::End),
+            'm' => Some(Anchor::WordStart),
+            'M' => Some(Anchor::WordEnd),
+            'y' => Some(Anchor::WordEdge),
+            'Y' => Some(Anchor::NoWordEdge),
             _ => None,
         };
         if let Some(place) = place {
             self.at += 1;
-            return Ok(Node::Place(place));
+            return Ok(Node::Anchor(place));
         }
         if let '1'..='9' = letter {
             let digits = self.rest().iter().take_while(|c| c.is_ascii_digit()).take(255);

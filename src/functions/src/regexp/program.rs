@@ -2,7 +2,7 @@
 //! ends. References to groups are taken for whatever those groups match; who needs the text itself looks afterwards.
 
 use super::classes::{contains, is_word};
-use super::syntax::{Node, Place, TOO_BIG, invalid};
+use super::syntax::{Anchor, Node, TOO_BIG, invalid};
 use quiver_base::{Error, Result, SqlState, check_interrupts};
 use regex_syntax::hir::ClassUnicode;
 use std::cell::{Cell, RefCell};
@@ -17,7 +17,7 @@ const STEPS_AT_ONCE: u64 = 1 << 16;
 #[derive(Clone, Debug)]
 enum Step {
     Class(usize),
-    Place(Place),
+    Anchor(Anchor),
     /// Whether the constraint of that number holds.
     Look(usize),
     /// On at both.
@@ -123,8 +123,8 @@ impl<'a> Compiler<'a> {
                 });
                 self.push(program, Step::Class(at))?;
             }
-            Node::Place(place) => {
-                self.push(program, Step::Place(*place))?;
+            Node::Anchor(place) => {
+                self.push(program, Step::Anchor(*place))?;
             }
             Node::Look { ahead, negated, inner } => {
                 let look = LookProgram { ahead: *ahead, negated: *negated, program: self.program(&[inner])? };
@@ -214,18 +214,18 @@ impl<'a> Subject<'a> {
             .with_hint("Use fewer quantifiers within each other, or references back to shorter texts."))
     }
 
-    fn holds(&self, place: Place, at: usize) -> bool {
+    fn holds(&self, place: Anchor, at: usize) -> bool {
         let (before, after) = (at.checked_sub(1).map(|at| self.text[at]), self.text.get(at).copied());
         let (left, right) = (before.is_some_and(is_word), after.is_some_and(is_word));
         match place {
-            Place::Start => before.is_none(),
-            Place::End => after.is_none(),
-            Place::LineStart => before.is_none_or(|c| c == '\n'),
-            Place::LineEnd => after.is_none_or(|c| c == '\n'),
-            Place::WordStart => !left && right,
-            Place::WordEnd => left && !right,
-            Place::WordEdge => left != right,
-            Place::NoWordEdge => left == right,
+            Anchor::Start => before.is_none(),
+            Anchor::End => after.is_none(),
+            Anchor::LineStart => before.is_none_or(|c| c == '\n'),
+            Anchor::LineEnd => after.is_none_or(|c| c == '\n'),
+            Anchor::WordStart => !left && right,
+            Anchor::WordEnd => left && !right,
+            Anchor::WordEdge => left != right,
+            Anchor::NoWordEdge => left == right,
         }
     }
 
@@ -306,9 +306,9 @@ impl<'p> Walk<'p> {
             self.ways.seen[step] = self.ways.round;
             match &self.program.steps[step] {
                 Step::Class(_) => self.ways.next.push(step),
-                Step::Place(place) if subject.holds(*place, at) => self.ways.stack.push(step + 1),
+                Step::Anchor(place) if subject.holds(*place, at) => self.ways.stack.push(step + 1),
                 Step::Look(number) if subject.looks_right(*number, at)? => self.ways.stack.push(step + 1),
-                Step::Place(_) | Step::Look(_) => {}
+                Step::Anchor(_) | Step::Look(_) => {}
                 Step::Split(one, other) => self.ways.stack.extend([*other, *one]),
                 Step::Jump(to) => self.ways.stack.push(*to),
                 Step::End => self.ways.ended = true,

@@ -70,7 +70,7 @@ impl Options {
 
 /// A condition on a place between characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Place {
+pub(super) enum Anchor {
     Start,
     End,
     LineStart,
@@ -95,7 +95,7 @@ pub(super) enum Greed {
 pub(super) enum Node {
     /// One character of these.
     Class(ClassUnicode),
-    Place(Place),
+    Anchor(Anchor),
     /// What follows, or what comes before, matches or does not.
     Look {
         ahead: bool,

@@ -1,7 +1,7 @@
 //! An expression for the linear engine, and whether that engine divides a text as PostgreSQL does: it takes the first way that matches
 //! where PostgreSQL takes the longest. The two agree where there is one way only.
 
-use super::syntax::{Greed, Node, Place};
+use super::syntax::{Anchor, Greed, Node};
 use regex_syntax::hir::{Class, ClassUnicode, Hir, Look, Repetition};
 
 /// Where an engine's answer whether there is a match is right.
@@ -19,8 +19,8 @@ pub(super) enum Scope {
 pub(super) fn scope(node: &Node) -> Scope {
     match node {
         Node::Class(_) => Scope::All,
-        Node::Place(Place::Start | Place::End | Place::LineStart | Place::LineEnd) => Scope::All,
-        Node::Place(_) => Scope::Ascii,
+        Node::Anchor(Anchor::Start | Anchor::End | Anchor::LineStart | Anchor::LineEnd) => Scope::All,
+        Node::Anchor(_) => Scope::Ascii,
         Node::Look { .. } | Node::Reference(_) => Scope::None,
         Node::Group { inner, .. } | Node::Repeat { inner, .. } => scope(inner),
         Node::Sequence(nodes) | Node::Choice(nodes) => nodes.iter().map(scope).max().unwrap_or(Scope::All),
@@ -32,16 +32,16 @@ pub(super) fn engine_form(node: &Node, has_words: bool, groups: &[Option<&Node>]
     let inside = |node: &Node| engine_form(node, has_words, groups);
     match node {
         Node::Class(class) => Hir::class(Class::Unicode(class.clone())),
-        Node::Place(place) => match place {
-            Place::Start => Hir::look(Look::Start),
-            Place::End => Hir::look(Look::End),
-            Place::LineStart => Hir::look(Look::StartLF),
-            Place::LineEnd => Hir::look(Look::EndLF),
+        Node::Anchor(place) => match place {
+            Anchor::Start => Hir::look(Look::Start),
+            Anchor::End => Hir::look(Look::End),
+            Anchor::LineStart => Hir::look(Look::StartLF),
+            Anchor::LineEnd => Hir::look(Look::EndLF),
             _ if !has_words => Hir::empty(),
-            Place::WordStart => Hir::look(Look::WordStartAscii),
-            Place::WordEnd => Hir::look(Look::WordEndAscii),
-            Place::WordEdge => Hir::look(Look::WordAscii),
-            Place::NoWordEdge => Hir::look(Look::WordAsciiNegate),
+            Anchor::WordStart => Hir::look(Look::WordStartAscii),
+            Anchor::WordEnd => Hir::look(Look::WordEndAscii),
+            Anchor::WordEdge => Hir::look(Look::WordAscii),
+            Anchor::NoWordEdge => Hir::look(Look::WordAsciiNegate),
         },
         Node::Look { .. } => Hir::empty(),
         Node::Reference(group) => groups.get(*group).copied().flatten().map_or_else(Hir::empty, inside),
@@ -70,7 +70,7 @@ pub(super) fn agrees(tree: &Node) -> bool {
 /// How many quantifiers may take more or less; `None` if there are other choices too.
 fn choices(node: &Node) -> Option<usize> {
     match node {
-        Node::Class(_) | Node::Place(_) => Some(0),
+        Node::Class(_) | Node::Anchor(_) => Some(0),
         Node::Look { .. } | Node::Reference(_) | Node::Choice(_) => None,
         Node::Group { inner, .. } => choices(inner),
         Node::Sequence(nodes) => nodes.iter().map(choices).sum(),
@@ -105,7 +105,7 @@ fn has_optional_groups(node: &Node) -> bool {
 fn first(node: &Node) -> (ClassUnicode, bool) {
     match node {
         Node::Class(class) => (class.clone(), false),
-        Node::Place(_) | Node::Look { .. } | Node::Reference(_) => (ClassUnicode::empty(), true),
+        Node::Anchor(_) | Node::Look { .. } | Node::Reference(_) => (ClassUnicode::empty(), true),
         Node::Group { inner, .. } => first(inner),
         Node::Repeat { inner, min, .. } => {
             let (class, may_be_empty) = first(inner);
@@ -145,7 +145,7 @@ fn are_apart(a: &ClassUnicode, b: &ClassUnicode) -> bool {
 /// Whether the next character always says how to go on, where `after` may follow, and all that may go on does.
 fn is_decided(node: &Node, after: &ClassUnicode) -> bool {
     match node {
-        Node::Class(_) | Node::Place(_) => true,
+        Node::Class(_) | Node::Anchor(_) => true,
         Node::Look { .. } | Node::Reference(_) => false,
         Node::Group { inner, .. } => is_decided(inner, after),
         Node::Choice(nodes) => {
@@ -189,7 +189,7 @@ pub(super) fn plain_text(tree: &Node) -> Option<(String, bool)> {
     flat(tree, &mut nodes);
     let (first, rest) = nodes.split_first()?;
     let (characters, is_whole) = match rest.split_last() {
-        Some((Node::Place(Place::End), before)) => (before, true),
+        Some((Node::Anchor(Anchor::End), before)) => (before, true),
         _ => (rest, false),
     };
     let character = |node: &&Node| match node {
@@ -200,5 +200,5 @@ pub(super) fn plain_text(tree: &Node) -> Option<(String, bool)> {
         _ => None,
     };
     let text: Option<String> = characters.iter().map(character).collect();
-    text.filter(|_| **first == Node::Place(Place::Start)).map(|text| (text, is_whole))
+    text.filter(|_| **first == Node::Anchor(Anchor::Start)).map(|text| (text, is_whole))
 }

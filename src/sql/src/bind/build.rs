@@ -1,6 +1,7 @@
 //! Constructors and searches for DataFusion's expressions and plan nodes. Columns are resolved already, so nothing here
 //! normalises names as DataFusion's plan builder does.
 
+use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, JoinType, NullEquality, ScalarValue, TableReference};
 use datafusion::logical_expr::expr::ScalarFunction;
@@ -182,4 +183,12 @@ impl UniqueNames {
         let name = self.claim(&own);
         if name == own { expr } else { expr.alias(name) }
     }
+}
+
+/// The columns of a schema under names that differ, as DataFusion wants them.
+pub(crate) fn with_unique_names(schema: &Schema) -> SchemaRef {
+    let mut names = UniqueNames::default();
+    let fields =
+        schema.fields().iter().map(|field| field.as_ref().clone().with_name(names.claim(field.name())));
+    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }

@@ -1,15 +1,16 @@
 //! What one statement is analysed against: the catalog, the session's names and functions, and the types of its parameters.
 
 use crate::backends::SessionInfo;
-use crate::bind::names::oids::CatalogNames;
 use crate::bind::names::relations::{RelationName, no_relation};
 use crate::bind::names::types::TypeNames;
 use crate::bind::reads::{Reads, Relation};
 use crate::bind::types::params::Params;
-use crate::catalog::{self, CatalogContext};
+use crate::catalog::{self, CatalogContext, CatalogNames};
 use crate::context::StatementContext;
 use crate::functions::{FunctionContext, FunctionSet};
+use crate::parser::Extensions;
 use crate::settings::Settings;
+use arrow::datatypes::Schema;
 use datafusion::catalog::TableProvider;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::ScalarUDF;
@@ -24,8 +25,20 @@ use std::sync::Arc;
 pub(super) enum Stored {
     Table(Arc<Table>, Arc<dyn TableProvider>),
     View(Arc<View>),
-    /// A system relation, or rows that another part of the statement has made.
     System(Arc<dyn TableProvider>),
+    Intermediate(Intermediate),
+}
+
+/// The schema of the names that stand for [`Intermediate`] rows. No schema that begins with `pg_` can be created.
+pub(crate) const INTERMEDIATE_SCHEMA: &str = "pg_intermediate";
+
+/// Rows that one part of a statement makes for the rest: those that a WITH query returns, or that a subquery has locked.
+#[derive(Clone)]
+pub(super) struct Intermediate {
+    name: String,
+    pub rows: Arc<dyn TableProvider>,
+    /// The names of the columns, which need not differ.
+    pub columns: Vec<String>,
 }
 
 /// Plans one statement. Cheap to clone; clones share the types of parameters.
@@ -48,8 +61,9 @@ pub(crate) struct Binder {
     system: Arc<CatalogContext>,
     /// The tables whose scans also give row references: the target of UPDATE and DELETE, those of FOR UPDATE.
     targets: Vec<TableId>,
-    /// Rows that statements in the WITH return or that subqueries have locked, by the names that stand for them.
-    made: Vec<(String, Arc<dyn TableProvider>)>,
+    intermediates: Vec<Intermediate>,
+    /// The clauses of the statement that its tree has no node for.
+    pub extensions: Arc<Extensions>,
     /// What was looked up.
     pub reads: Arc<Reads>,
 }
@@ -77,7 +91,7 @@ impl Binder {
         let (system, reads) = (catalog_context(ctx), Arc::new(Reads::default()));
         let style = Arc::new(style_over(ctx, &system, &reads));
         let binder = Binder::over(system, ctx.engine, state, style, declared);
-        Binder { reads, ..binder }
+        Binder { reads, extensions: ctx.extensions.clone(), ..binder }
     }
 
     /// What running plans ask of the statement.
@@ -112,7 +126,7 @@ impl Binder {
         let style = Arc::new(CastStyle {
             input: settings.input_style(0),
             output: settings.output_style(),
-            oids: Some(Arc::new(CatalogNames { system: system.clone(), reads: Arc::default() })),
+            oids: Some(Arc::new(CatalogNames { system: system.clone(), is_used: Arc::default() })),
             session: None,
         });
         Ok(Binder::over(system, engine, engine.bare_state(), style, &[]))
@@ -147,7 +161,8 @@ impl Binder {
             functions,
             system,
             targets: Vec::new(),
-            made: Vec::new(),
+            intermediates: Vec::new(),
+            extensions: Arc::default(),
             reads: Arc::default(),
         }
     }
@@ -158,7 +173,7 @@ impl Binder {
             search_path,
             params: Arc::new(params),
             targets: Vec::new(),
-            made: Vec::new(),
+            intermediates: Vec::new(),
             ..self.clone()
         }
     }
@@ -174,9 +189,10 @@ impl Binder {
         self
     }
 
-    /// A name that no statement can say stands for these rows.
-    pub(crate) fn add_made(&mut self, name: String, rows: Arc<dyn TableProvider>) {
-        self.made.push((name, rows));
+    /// Lets a name in [`INTERMEDIATE_SCHEMA`] stand for rows, whose columns the statement knows by the names of `columns`.
+    pub(crate) fn add_intermediate(&mut self, name: String, rows: Arc<dyn TableProvider>, columns: &Schema) {
+        let columns = columns.fields().iter().map(|field| field.name().clone()).collect();
+        self.intermediates.push(Intermediate { name, rows, columns });
     }
 
     /// A table or a view by its name in a statement; 42P01.
@@ -208,10 +224,10 @@ impl Binder {
 
     /// What a name in FROM stands for; 42P01.
     pub(super) fn stored(&self, name: &RelationName) -> Result<Stored> {
-        if let Some((_, rows)) =
-            self.made.iter().find(|(made, _)| name.schema.is_none() && *made == name.name)
+        if name.schema.as_deref() == Some(INTERMEDIATE_SCHEMA)
+            && let Some(found) = self.intermediates.iter().find(|rows| rows.name == name.name)
         {
-            return Ok(Stored::System(rows.clone()));
+            return Ok(Stored::Intermediate(found.clone()));
         }
         if let Some(system) = catalog::table(name.schema.as_deref(), &name.name, &self.system)? {
             self.reads.note_all();
@@ -256,7 +272,7 @@ pub(crate) fn cast_style(ctx: &StatementContext<'_>) -> CastStyle {
 }
 
 fn style_over(ctx: &StatementContext<'_>, system: &Arc<CatalogContext>, reads: &Arc<Reads>) -> CastStyle {
-    let names = Arc::new(CatalogNames { system: system.clone(), reads: reads.clone() });
+    let names = Arc::new(CatalogNames { system: system.clone(), is_used: reads.is_all.clone() });
     CastStyle {
         input: ctx.settings.input_style(ctx.session.transaction_start_us()),
         output: OutputStyle { names: Some(names.clone()), ..ctx.settings.output_style() },

@@ -2,7 +2,6 @@
 
 pub(super) mod columns;
 pub(super) mod errors;
-pub(super) mod oids;
 pub(super) mod relations;
 pub(super) mod scope;
 pub(super) mod types;

@@ -14,7 +14,7 @@ pub(crate) struct Reads {
     /// Tables that foreign keys lead to.
     linked: Mutex<Vec<(TableId, Option<Arc<Table>>)>>,
     /// A system relation was read, or something that may look for whatever it likes.
-    is_all: AtomicBool,
+    pub(super) is_all: Arc<AtomicBool>,
 }
 
 /// What a name stands for.

@@ -13,7 +13,7 @@ use crate::context::StatementContext;
 use crate::ddl::names::own_text;
 use crate::ddl::names::type_names;
 use crate::notice::Notice;
-use crate::parser::{NULLS_EQUAL, folded, serial};
+use crate::parser::{folded, serial};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr::Expr;
@@ -154,14 +154,8 @@ impl TableMaker {
             self.column_mut(id).default = Some(ColumnDefault { sql, sequence: Some(sequence) });
         }
         for option in &definition.options {
-            let mut named = option.name.as_ref().map(|name| cut(&folded(name)));
-            let equal =
-                named.as_mut().is_some_and(|name| name.ends_with(NULLS_EQUAL) && name.pop().is_some());
-            let named = named.filter(|name| !name.is_empty());
+            let named = option.name.as_ref().map(|name| cut(&folded(name)));
             self.column_option(ctx, id, named, &option.option)?;
-            if let Some(index) = self.table.indexes.last_mut().filter(|_| equal) {
-                index.nulls_equal = true;
-            }
         }
         Ok(())
     }
@@ -213,7 +207,12 @@ impl TableMaker {
             }
             ColumnOption::Default(expr) => self.set_default(ctx, id, expr)?,
             ColumnOption::PrimaryKey(_) => self.add_key(ctx, name, &[ident], true)?,
-            ColumnOption::Unique(_) => self.add_key(ctx, name, &[ident], false)?,
+            ColumnOption::Unique(unique) => {
+                self.add_key(ctx, name, &[ident], false)?;
+                if let Some(index) = self.table.indexes.last_mut() {
+                    index.nulls_equal = unique.nulls_distinct == NullsDistinctOption::NotDistinct;
+                }
+            }
             ColumnOption::Check(check) => {
                 let name = check.name.as_ref().map(|name| cut(&folded(name))).or(name);
                 self.add_check(ctx, name, &check.expr)?;
@@ -257,7 +256,8 @@ impl TableMaker {
                 ),
             ));
         }
-        let spec = SequenceSpec::from_options(options)?;
+        let mut spec = SequenceSpec::from_options(options)?;
+        spec.name = ctx.extensions.sequence_name(&column.name).map(str::to_owned);
         let (sequence, _) = self.own_sequence(ctx, id, &column.name, &column.ty, &spec)?;
         let column = self.column_mut(id);
         column.identity = Some(Identity { always, sequence });

@@ -64,7 +64,7 @@ impl TableMaker {
             return Err(Error::new(SqlState::SYNTAX_ERROR, message));
         }
         let key = ForeignKey {
-            set_columns: self.set_columns(definition, &columns)?,
+            set_columns: self.set_columns(ctx.extensions.set_columns(definition), &columns)?,
             columns,
             table: parent.id,
             index,
@@ -105,12 +105,12 @@ impl TableMaker {
         Ok(if found.id == self.table.id { Arc::new(self.table.clone()) } else { found })
     }
 
-    /// The columns of `SET NULL (…)`. The parser leaves them where MySQL names an index.
-    fn set_columns(&self, definition: &ForeignKeyConstraint, columns: &[ColumnId]) -> Result<Vec<ColumnId>> {
-        let Some(names) = &definition.index_name else { return Ok(Vec::new()) };
-        let named = names.value.split(crate::parser::SET_SEPARATOR).map(|name| {
-            let id = column_named(&self.table, &Ident::with_quote('"', name))?;
+    /// The columns of `SET NULL (…)`.
+    fn set_columns(&self, names: &[Ident], columns: &[ColumnId]) -> Result<Vec<ColumnId>> {
+        let named = names.iter().map(|name| {
+            let id = column_named(&self.table, name)?;
             if !columns.contains(&id) {
+                let name = folded(name);
                 let message = format!(
                     "column \"{name}\" referenced in ON DELETE SET action must be part of foreign key"
                 );

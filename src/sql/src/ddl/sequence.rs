@@ -69,8 +69,6 @@ impl SequenceSpec {
                 SequenceOptions::MinValue(value) => spec.min = value.as_ref().map(integer).transpose()?,
                 SequenceOptions::MaxValue(value) => spec.max = value.as_ref().map(integer).transpose()?,
                 SequenceOptions::StartWith(value, _) => spec.start = Some(integer(value)?),
-                // The parser leaves the name of an identity column's sequence here.
-                SequenceOptions::Cache(Expr::Identifier(name)) => spec.name = Some(name.value.clone()),
                 SequenceOptions::Cache(value) => {
                     if integer(value)? < 1 {
                         return Err(invalid(format!("CACHE ({value}) must be greater than zero")));

@@ -4,11 +4,10 @@
 use super::target::{column_position, last_ident, qualified};
 use crate::bind::{Binder, Clause};
 use crate::catalog::live_columns;
-use crate::parser::conflict_target::{CONDITION, EXPRESSION};
-use crate::parser::{folded, parse_expression};
+use crate::parser::{IndexTarget, folded, parse_expression};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::sql::sqlparser::ast::{ConflictTarget, Ident};
+use datafusion::sql::sqlparser::ast::{self, ConflictTarget};
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
 use quiver_cluster::{ConstraintKind, Index, Table};
 
@@ -20,13 +19,24 @@ struct Wanted {
     condition: Option<Expr>,
 }
 
-/// The key indexes that a conflict target means.
-pub(super) fn arbiters(binder: &Binder, table: &Table, target: &ConflictTarget) -> Result<Vec<IndexId>> {
-    let columns = match target {
-        ConflictTarget::OnConstraint(name) => return of_constraint(table, &folded(&last_ident(name)?)),
-        ConflictTarget::Columns(columns) => columns,
+/// The key indexes that a conflict target means; none without a target.
+pub(super) fn arbiters(
+    binder: &Binder,
+    table: &Table,
+    plain: Option<&ConflictTarget>,
+    index: Option<&IndexTarget>,
+) -> Result<Vec<IndexId>> {
+    let wanted = match (plain, index) {
+        (Some(ConflictTarget::OnConstraint(name)), _) => {
+            return of_constraint(table, &folded(&last_ident(name)?));
+        }
+        (Some(ConflictTarget::Columns(names)), _) => {
+            let keys: Vec<_> = names.iter().cloned().map(ast::Expr::Identifier).collect();
+            Wanted::of(binder, table, &keys, None)?
+        }
+        (None, Some(target)) => Wanted::of(binder, table, &target.keys, target.condition.as_ref())?,
+        (None, None) => return Ok(Vec::new()),
     };
-    let wanted = Wanted::of(binder, table, columns)?;
     let mut found = Vec::new();
     for index in table.indexes.iter().filter(|index| index.unique) {
         if wanted.fits(binder, table, index)? {
@@ -58,26 +68,32 @@ fn of_constraint(table: &Table, name: &str) -> Result<Vec<IndexId>> {
 }
 
 /// An expression over a row of the table.
-fn over_row(binder: &Binder, table: &Table, sql: &str) -> Result<Expr> {
+fn over_row(binder: &Binder, table: &Table, expr: &ast::Expr) -> Result<Expr> {
     let schema = qualified(table, &table.name)?;
-    binder.expression(&parse_expression(sql)?, &schema, Clause::IndexExpression)
+    binder.expression(expr, &schema, Clause::IndexExpression)
 }
 
 impl Wanted {
-    fn of(binder: &Binder, table: &Table, names: &[Ident]) -> Result<Wanted> {
+    fn of(
+        binder: &Binder,
+        table: &Table,
+        keys: &[ast::Expr],
+        condition: Option<&ast::Expr>,
+    ) -> Result<Wanted> {
         let mut wanted = Wanted::default();
-        for name in names {
-            if let Some(sql) = name.value.strip_prefix(EXPRESSION) {
-                wanted.expressions.push(over_row(binder, table, sql)?);
-            } else if let Some(sql) = name.value.strip_prefix(CONDITION) {
-                wanted.condition = Some(over_row(binder, table, sql)?);
-            } else {
+        for mut key in keys {
+            while let ast::Expr::Nested(inner) = key {
+                key = inner;
+            }
+            if let ast::Expr::Identifier(name) = key {
                 let name = folded(name);
                 let position = column_position(table, &name).map_err(|_| undefined(&name))?;
                 wanted.columns.push(live_columns(table)[position].id);
+            } else {
+                wanted.expressions.push(over_row(binder, table, key)?);
             }
         }
-        // A column in parentheses is one, too.
+        wanted.condition = condition.map(|condition| over_row(binder, table, condition)).transpose()?;
         wanted.columns.sort();
         wanted.columns.dedup();
         Ok(wanted)
@@ -94,13 +110,14 @@ impl Wanted {
             return Ok(false);
         }
         for text in texts {
-            if !self.expressions.contains(&over_row(binder, table, text)?) {
+            if !self.expressions.contains(&over_row(binder, table, &parse_expression(text)?)?) {
                 return Ok(false);
             }
         }
         let Some(predicate) = &index.predicate else { return Ok(true) };
         let Some(condition) = &self.condition else { return Ok(false) };
-        let (needed, given) = (over_row(binder, table, &predicate.sql)?, split_conjunction(condition));
+        let (needed, given) =
+            (over_row(binder, table, &parse_expression(&predicate.sql)?)?, split_conjunction(condition));
         Ok(split_conjunction(&needed).into_iter().all(|needed| given.contains(&needed)))
     }
 }

@@ -10,6 +10,7 @@ use super::target::{column_position, last_ident, row_schema};
 use crate::bind::{Analyzer, Binder, Clause};
 use crate::catalog::live_columns;
 use crate::context::StatementContext;
+use crate::parser::IndexTarget;
 use crate::parser::folded;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{Field, Schema};
@@ -44,19 +45,17 @@ pub(super) struct Written(HashSet<RowRef>);
 pub(super) fn bind_conflict(
     binder: &Binder,
     on: &OnInsert,
+    index_target: Option<&IndexTarget>,
     table: &Arc<Table>,
     alias: &str,
 ) -> Result<BoundConflict> {
     let OnInsert::OnConflict(OnConflict { conflict_target, action }) = on else {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"DUPLICATE\""));
     };
-    let keys = match conflict_target {
-        Some(target) => arbiters(binder, table, target)?,
-        None => Vec::new(),
-    };
+    let keys = arbiters(binder, table, conflict_target.as_ref(), index_target)?;
     let update = match action {
         OnConflictAction::DoNothing => None,
-        OnConflictAction::DoUpdate(_) if conflict_target.is_none() => {
+        OnConflictAction::DoUpdate(_) if keys.is_empty() => {
             return Err(Error::new(
                 SqlState::SYNTAX_ERROR,
                 "ON CONFLICT DO UPDATE requires inference specification or constraint name",

@@ -14,6 +14,7 @@ use crate::context::StatementContext;
 use crate::dml::Held;
 use crate::dml::target::target;
 use crate::outcome::{Outcome, Tag};
+use crate::parser::Overriding;
 use crate::parser::folded;
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
 use datafusion::physical_plan::PhysicalExpr;
@@ -86,7 +87,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         Some(query) => bind_source(binder, query, &table, &mut positions, !names.is_empty())?,
     };
     let bound_positions = positions;
-    check_identity(&table, &bound_positions, &mut source, insert)?;
+    check_identity(&table, &bound_positions, &mut source, binder.extensions.overriding(insert))?;
     let alias = match &insert.table_alias {
         Some(alias) => folded(&alias.alias),
         None => table.name.clone(),
@@ -99,7 +100,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         None => None,
     };
     let conflict = match &insert.on {
-        Some(on) => Some(bind_conflict(binder, on, &table, &alias)?),
+        Some(on) => Some(bind_conflict(binder, on, binder.extensions.index_target(insert), &table, &alias)?),
         None => None,
     };
     Ok(BoundInsert {
@@ -184,13 +185,12 @@ fn limit_width(positions: &mut Vec<usize>, width: usize, named: bool) -> Result<
     Ok(())
 }
 
-/// GENERATED ALWAYS refuses values, unless OVERRIDING says what to do with them. The parser leaves OVERRIDING SYSTEM VALUE in
-/// `overwrite` and OVERRIDING USER VALUE in `ignore`, which PostgreSQL's INSERT has no use for.
+/// GENERATED ALWAYS refuses values, unless OVERRIDING says what to do with them.
 fn check_identity(
     table: &Table,
     positions: &[usize],
     source: &mut Source,
-    insert: &ast::Insert,
+    overriding: Option<Overriding>,
 ) -> Result<()> {
     let live = live_columns(table);
     for (index, position) in positions.iter().enumerate() {
@@ -210,7 +210,7 @@ fn check_identity(
             continue;
         }
         let Some(identity) = column.identity else { continue };
-        if insert.ignore {
+        if overriding == Some(Overriding::User) {
             match source {
                 Source::Values(rows) => rows.iter_mut().for_each(|row| row[index] = Cell::Default),
                 Source::Query(_) => {
@@ -219,7 +219,7 @@ fn check_identity(
             }
             continue;
         }
-        if !identity.always || insert.overwrite {
+        if !identity.always || overriding == Some(Overriding::System) {
             continue;
         }
         let all_default = match source {

@@ -1,95 +1,45 @@
-//! `ON CONFLICT (lower(a)) WHERE b`: sqlparser knows names of columns only. What else there is becomes such a name, as text behind a mark.
+//! Finds the parts of `ON CONFLICT (lower(a)) WHERE b` among tokens: sqlparser reads names of columns only.
 
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Word};
+use super::at_word;
+use super::extensions::solid;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use std::ops::Range;
 
-/// Before an expression.
-pub(crate) const EXPRESSION: char = '\u{1}';
-/// Before the condition of an index.
-pub(crate) const CONDITION: char = '\u{2}';
-
-/// Writes the targets of a statement so.
-pub(super) fn name_targets(tokens: &mut Vec<TokenWithSpan>) {
-    let is = |token: &TokenWithSpan, word: Keyword| matches!(&token.token, Token::Word(found) if found.quote_style.is_none() && found.keyword == word);
-    let solid = |tokens: &[TokenWithSpan], from: usize| {
-        (from..tokens.len()).find(|at| !matches!(tokens[*at].token, Token::Whitespace(_)))
-    };
-    let mut from = 0;
-    while let Some(on) = (from..tokens.len()).find(|at| is(&tokens[*at], Keyword::ON)) {
-        from = on + 1;
-        let Some(conflict) = solid(tokens, from).filter(|at| is(&tokens[*at], Keyword::CONFLICT)) else {
-            continue;
-        };
-        from = conflict + 1;
-        let Some(open) = solid(tokens, from).filter(|at| tokens[*at].token == Token::LParen) else {
-            continue;
-        };
-        let Some(close) = closing(tokens, open) else { return };
-        let mut names = Vec::new();
-        for item in items(&tokens[open + 1..close]) {
-            match item {
-                [only] if matches!(only.token, Token::Word(_)) => names.push(only.clone()),
-                [first, ..] => names.push(marked(EXPRESSION, item, first)),
-                [] => return,
-            }
-        }
-        let mut end = close + 1;
-        if let Some(filter) = solid(tokens, end).filter(|at| is(&tokens[*at], Keyword::WHERE)) {
-            let Some(stop) = (filter..tokens.len()).find(|at| is(&tokens[*at], Keyword::DO)) else { return };
-            names.push(marked(CONDITION, &tokens[filter + 1..stop], &tokens[filter]));
-            end = stop;
-        }
-        let comma = TokenWithSpan { token: Token::Comma, span: tokens[open].span };
-        let mut list = vec![tokens[open].clone()];
-        for (at, name) in names.into_iter().enumerate() {
-            list.extend((at > 0).then(|| comma.clone()));
-            list.push(name);
-        }
-        list.push(tokens[close].clone());
-        from = open + list.len();
-        tokens.splice(open..end, list);
-    }
+/// The tokens of a target and of its parts.
+pub(super) struct TargetTokens {
+    pub whole: Range<usize>,
+    pub keys: Vec<Range<usize>>,
+    pub condition: Option<Range<usize>>,
 }
 
-fn closing(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
-    let mut depth = 0;
-    (open..tokens.len()).find(|at| {
-        match tokens[*at].token {
-            Token::LParen => depth += 1,
-            Token::RParen => depth -= 1,
-            _ => {}
-        }
-        depth == 0
-    })
-}
-
-/// Between the commas that are in no parentheses, blanks around them left out.
-fn items(tokens: &[TokenWithSpan]) -> Vec<&[TokenWithSpan]> {
-    let mut depth = 0;
-    let is_comma = |token: &TokenWithSpan| {
+/// The target that begins at a position, if it has more than names of columns.
+pub(super) fn find(tokens: &[TokenWithSpan], from: usize) -> Option<TargetTokens> {
+    let open = solid(tokens, from).next().filter(|at| tokens[*at].token == Token::LParen)?;
+    let (mut keys, mut start, mut depth) = (Vec::new(), open + 1, 0);
+    for (at, token) in tokens.iter().enumerate().skip(open) {
         match token.token {
-            Token::LParen => depth += 1,
-            Token::RParen => depth -= 1,
+            Token::LParen | Token::LBracket => depth += 1,
+            Token::RParen | Token::RBracket => depth -= 1,
             _ => {}
         }
-        depth == 0 && token.token == Token::Comma
-    };
-    let blank = |token: &&TokenWithSpan| matches!(token.token, Token::Whitespace(_));
-    tokens
-        .split(is_comma)
-        .map(|item| {
-            let first = item.iter().take_while(blank).count();
-            let last = item.len() - item.iter().rev().take_while(blank).count();
-            item.get(first..last).unwrap_or_default()
-        })
-        .collect()
-}
-
-fn marked(mark: char, tokens: &[TokenWithSpan], at: &TokenWithSpan) -> TokenWithSpan {
-    let text: String = tokens.iter().map(|token| token.token.to_string()).collect();
-    let value = format!("{mark}{}", text.trim());
-    TokenWithSpan {
-        token: Token::Word(Word { value, quote_style: Some('"'), keyword: Keyword::NoKeyword }),
-        span: at.span,
+        if depth == 0 || (depth == 1 && token.token == Token::Comma) {
+            keys.push(start..at);
+            start = at + 1;
+        }
+        if depth == 0 {
+            break;
+        }
     }
+    let condition = match solid(tokens, start).next().filter(|_| depth == 0)? {
+        filter if at_word(&tokens[filter], "where") => {
+            Some(filter + 1..(filter..tokens.len()).find(|at| at_word(&tokens[*at], "do"))?)
+        }
+        _ => None,
+    };
+    let is_name = |key: &Range<usize>| {
+        let mut parts = solid(&tokens[..key.end], key.start).map(|at| &tokens[at].token);
+        matches!((parts.next(), parts.next()), (Some(Token::Word(_)), None))
+    };
+    let whole = open..condition.as_ref().map_or(start, |condition| condition.end);
+    (condition.is_some() || !keys.iter().all(is_name)).then_some(TargetTokens { whole, keys, condition })
 }

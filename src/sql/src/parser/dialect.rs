@@ -1,7 +1,9 @@
 //! sqlparser's PostgreSQL, except that parsing takes a time in proportion to the text: an argument of a call is read once, and
 //! what sqlparser tries in several ways is given up when it has tried too long.
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr};
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, ColumnOption, Expr, KeyOrIndexDisplay, NullsDistinctOption, UniqueConstraint,
+};
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -58,6 +60,32 @@ impl Dialect for Bounded {
             return Some(Err(ParserError::RecursionLimitExceeded));
         }
         super::operators::prefix(parser, self)
+    }
+
+    /// `UNIQUE NULLS [NOT] DISTINCT`, which sqlparser knows of table constraints only.
+    fn parse_column_option(
+        &self,
+        parser: &mut Parser<'_>,
+    ) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
+        if !parser.parse_keywords(&[Keyword::UNIQUE, Keyword::NULLS]) {
+            return Ok(None);
+        }
+        let nulls_distinct = match parser.parse_keyword(Keyword::NOT) {
+            true => NullsDistinctOption::NotDistinct,
+            false => NullsDistinctOption::Distinct,
+        };
+        parser.expect_keyword_is(Keyword::DISTINCT)?;
+        let unique = UniqueConstraint {
+            name: None,
+            index_name: None,
+            index_type_display: KeyOrIndexDisplay::None,
+            index_type: None,
+            columns: Vec::new(),
+            index_options: Vec::new(),
+            characteristics: parser.parse_constraint_characteristics()?,
+            nulls_distinct,
+        };
+        Ok(Some(Ok(Some(unique.into()))))
     }
 
     fn parse_infix(

@@ -54,9 +54,6 @@ pub(super) fn from_parser(
         }
         ParserError::TokenizerError(message) | ParserError::ParserError(message) => message,
     };
-    if let Some(message) = message.strip_prefix(super::utility::REFUSED) {
-        return Error::new(SqlState::FEATURE_NOT_SUPPORTED, message);
-    }
     if let Some(location) = location_of(message) {
         return match tokens.iter().find(|token| token.span.start == location) {
             Some(token) => near(text, token),

@@ -1,9 +1,8 @@
 //! The options of an identity column: sqlparser reads them in one order only, PostgreSQL in any.
 
-use super::at_word;
+use super::{at_word, folded};
 use datafusion::sql::sqlparser::ast::{
-    AlterColumnOperation, AlterTableOperation, ColumnDef, ColumnOption, Expr, Ident, SequenceOptions,
-    Statement,
+    AlterColumnOperation, AlterTableOperation, ColumnDef, ColumnOption, Statement,
 };
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -31,7 +30,7 @@ pub(super) fn order_options(tokens: &mut [TokenWithSpan]) {
     }
 }
 
-/// The same tokens, option by option. What begins no option goes with the option before it.
+/// Sorts the tokens option by option. What begins no option goes with the option before it.
 fn in_order(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
     let mut options: Vec<(usize, Vec<TokenWithSpan>)> = Vec::new();
     let mut before: Vec<TokenWithSpan> = Vec::new();
@@ -52,22 +51,22 @@ fn in_order(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
     before.into_iter().chain(options.into_iter().flat_map(|(_, tokens)| tokens)).collect()
 }
 
-/// Takes `SEQUENCE NAME s` out of the options of identity columns: sqlparser does not know it. One for each that has options.
-pub(super) fn take_names(tokens: &mut Vec<TokenWithSpan>) -> Vec<Option<Ident>> {
+/// Takes `SEQUENCE NAME s` out of the options of identity columns: sqlparser does not know it. One for each identity column.
+pub(super) fn take_names(tokens: &mut Vec<TokenWithSpan>) -> Vec<Option<String>> {
     let mut names = Vec::new();
     let mut at = 0;
-    while at < tokens.len() {
+    while let Some(word) = (at..tokens.len()).find(|at| at_word(&tokens[*at], "as")) {
         let solid = |from: usize, count: usize, tokens: &[TokenWithSpan]| -> Vec<usize> {
             let solid = (from..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_)));
             solid.take(count).collect()
         };
-        let next = solid(at, 3, tokens);
-        let is_identity = next.len() == 3
-            && at_word(&tokens[next[0]], "as")
-            && at_word(&tokens[next[1]], "identity")
-            && tokens[next[2]].token == Token::LParen;
-        at += 1;
-        if !is_identity {
+        let next = solid(word, 3, tokens);
+        at = next[0] + 1;
+        if !next.get(1).is_some_and(|at| at_word(&tokens[*at], "identity")) {
+            continue;
+        }
+        if next.get(2).is_none_or(|at| tokens[*at].token != Token::LParen) {
+            names.push(None);
             continue;
         }
         let end = (next[2]..tokens.len()).find(|at| tokens[*at].token == Token::RParen);
@@ -85,10 +84,10 @@ pub(super) fn take_names(tokens: &mut Vec<TokenWithSpan>) -> Vec<Option<Ident>> 
         let last = if is_qualified { words.get(4) } else { words.get(2) };
         let Some(last) = last.copied() else { return names };
         names.push(match &tokens[last].token {
-            Token::Word(word) => Some(Ident::new(match word.quote_style {
+            Token::Word(word) => Some(match word.quote_style {
                 Some(_) => word.value.clone(),
                 None => word.value.to_lowercase(),
-            })),
+            }),
             _ => None,
         });
         tokens.drain(found..=last);
@@ -96,35 +95,25 @@ pub(super) fn take_names(tokens: &mut Vec<TokenWithSpan>) -> Vec<Option<Ident>> 
     names
 }
 
-/// The options of a column's sequence.
-fn of_column(column: &mut ColumnDef) -> Vec<&mut Vec<SequenceOptions>> {
-    let options = column.options.iter_mut().filter_map(|option| match &mut option.option {
-        ColumnOption::Generated { sequence_options, generation_expr: None, .. } => sequence_options.as_mut(),
-        _ => None,
-    });
-    options.collect()
-}
-
-/// Puts the names among the options of the tree, as a CACHE that is a name.
-pub(super) fn give_names(statement: &mut Statement, names: Vec<Option<Ident>>) {
-    let mut places: Vec<&mut Vec<SequenceOptions>> = Vec::new();
-    match statement {
-        Statement::CreateTable(create) => places.extend(create.columns.iter_mut().flat_map(of_column)),
-        Statement::AlterTable(alter) => {
-            for operation in &mut alter.operations {
-                match operation {
-                    AlterTableOperation::AddColumn { column_def, .. } => places.extend(of_column(column_def)),
-                    AlterTableOperation::AlterColumn {
-                        op: AlterColumnOperation::AddGenerated { sequence_options, .. },
-                        ..
-                    } => places.extend(sequence_options.as_mut()),
-                    _ => {}
-                }
-            }
+/// The names of a statement's identity columns, in the order of the text.
+pub(super) fn columns(statement: &Statement) -> Vec<String> {
+    let of_column = |column: &ColumnDef| {
+        let is_identity = column
+            .options
+            .iter()
+            .any(|option| matches!(&option.option, ColumnOption::Generated { generation_expr: None, .. }));
+        is_identity.then(|| folded(&column.name))
+    };
+    let of_operation = |operation: &AlterTableOperation| match operation {
+        AlterTableOperation::AddColumn { column_def, .. } => of_column(column_def),
+        AlterTableOperation::AlterColumn { column_name, op: AlterColumnOperation::AddGenerated { .. } } => {
+            Some(folded(column_name))
         }
-        _ => {}
-    }
-    for (options, name) in places.into_iter().zip(names) {
-        options.extend(name.map(|name| SequenceOptions::Cache(Expr::Identifier(name))));
+        _ => None,
+    };
+    match statement {
+        Statement::CreateTable(create) => create.columns.iter().filter_map(of_column).collect(),
+        Statement::AlterTable(alter) => alter.operations.iter().filter_map(of_operation).collect(),
+        _ => Vec::new(),
     }
 }

@@ -1,33 +1,9 @@
-//! Names of output columns, as PostgreSQL's FigureColname gives them, and the mark that tells names apart where DataFusion
-//! wants them unique.
+//! Names of output columns, as PostgreSQL's FigureColname gives them.
 
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, ArrayElemTypeDef, BinaryOperator, DataType, Expr, Function, Ident, Query, SelectItem,
     SetExpr, TrimWhereField,
 };
-
-/// Separates a column's name from a number that makes it unique among its neighbours.
-pub(crate) const MARK: char = '\u{1}';
-
-/// A name as a client sees it.
-pub(crate) fn shown(name: &str) -> &str {
-    name.split(MARK).next().unwrap_or(name)
-}
-
-/// A text that has such names in it, as a client sees it.
-pub(crate) fn without_marks(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once(MARK) {
-        shown.push_str(before);
-        // A name of the planner's own has nothing before its mark.
-        let is_within = before.ends_with(|last: char| last.is_alphanumeric() || "_?".contains(last));
-        let marked = |c: char| c.is_ascii_alphanumeric();
-        rest = if is_within { after.trim_start_matches(marked) } else { after };
-    }
-    shown.push_str(rest);
-    shown
-}
 
 /// The most bytes of a name.
 pub(crate) const NAME_BYTES_MAX: usize = 63;

@@ -41,7 +41,7 @@ pub(crate) fn placed(error: Error, sql: &str) -> Error {
     if error.position().is_some() {
         return error;
     }
-    let Some(place) = Place::of(&error) else { return error };
+    let Some(place) = Culprit::of(&error) else { return error };
     let Some(tokens) = tokens(sql) else { return error };
     match find::find(&place, &tokens).filter(|_| is_placed(&tokens, &place)) {
         Some(at) => error.with_position(Text::new(sql).character(tokens[at].span.start)),
@@ -74,18 +74,18 @@ const QUERIES: [&str; 11] = [
 ];
 
 /// Whether PostgreSQL says where such a thing is in such a statement.
-fn is_placed(tokens: &[TokenWithSpan], place: &Place<'_>) -> bool {
+fn is_placed(tokens: &[TokenWithSpan], place: &Culprit<'_>) -> bool {
     let word = |at: usize, expected: &str| tokens.get(at).is_some_and(|token| at_word(token, expected));
     let has = |expected: &str| tokens.iter().any(|token| at_word(token, expected));
-    let is_type = matches!(place, Place::Type(_) | Place::Modifier(_));
-    let is_column = matches!(place, Place::Column(_) | Place::Target(_));
+    let is_type = matches!(place, Culprit::Type(_) | Culprit::Modifier(_));
+    let is_column = matches!(place, Culprit::Column(_) | Culprit::Target(_));
     if QUERIES.iter().any(|query| word(0, query)) {
         return true;
     }
     match place {
         _ if word(0, "copy") => tokens.get(1).is_some_and(|token| token.token == Token::LParen),
         _ if word(0, "create") && has("view") => true,
-        Place::Relation(_) | Place::Qualifier(_) => false,
+        Culprit::Relation(_) | Culprit::Qualifier(_) => false,
         _ if word(0, "create") && has("index") => !is_column,
         _ if word(0, "create") => true,
         _ if word(0, "alter") && is_type => has("add"),
@@ -96,7 +96,7 @@ fn is_placed(tokens: &[TokenWithSpan], place: &Place<'_>) -> bool {
 
 /// What an error is about.
 #[derive(Debug, PartialEq)]
-enum Place<'a> {
+enum Culprit<'a> {
     /// A column, with or without its table, as a path that may be written shorter.
     Column(&'a str),
     /// A column that is written to.
@@ -139,11 +139,11 @@ enum Place<'a> {
     Parameter(&'a str),
 }
 
-impl Place<'_> {
-    fn of(error: &Error) -> Option<Place<'_>> {
+impl Culprit<'_> {
+    fn of(error: &Error) -> Option<Culprit<'_>> {
         match error.subject() {
-            Some(Subject::Literal(text)) => return Some(Place::Literal(text)),
-            Some(Subject::Modifier(name)) => return Some(Place::Modifier(name)),
+            Some(Subject::Literal(text)) => return Some(Culprit::Literal(text)),
+            Some(Subject::Modifier(name)) => return Some(Culprit::Modifier(name)),
             None => {}
         }
         let message = error.message();
@@ -151,28 +151,28 @@ impl Place<'_> {
         match error.state() {
             SqlState::UNDEFINED_COLUMN => match quoted("column ") {
                 Some((_, rest)) if rest.starts_with(" specified in USING") => None,
-                Some((_, rest)) if rest.starts_with(" named in key") => Some(Place::Last("key")),
-                Some((name, rest)) if rest.starts_with(" of relation") => Some(Place::Target(name)),
-                Some((name, _)) => Some(Place::Column(name)),
-                None => message.strip_prefix("column ")?.strip_suffix(" does not exist").map(Place::Column),
+                Some((_, rest)) if rest.starts_with(" named in key") => Some(Culprit::Last("key")),
+                Some((name, rest)) if rest.starts_with(" of relation") => Some(Culprit::Target(name)),
+                Some((name, _)) => Some(Culprit::Column(name)),
+                None => message.strip_prefix("column ")?.strip_suffix(" does not exist").map(Culprit::Column),
             },
-            SqlState::DUPLICATE_COLUMN => quoted("column ").map(|(name, _)| Place::TargetAgain(name)),
-            SqlState::AMBIGUOUS_COLUMN => quoted("column reference ").map(|(name, _)| Place::Column(name)),
+            SqlState::DUPLICATE_COLUMN => quoted("column ").map(|(name, _)| Culprit::TargetAgain(name)),
+            SqlState::AMBIGUOUS_COLUMN => quoted("column reference ").map(|(name, _)| Culprit::Column(name)),
             SqlState::GROUPING_ERROR => match quoted("column ") {
-                Some((name, _)) => Some(Place::Column(name)),
+                Some((name, _)) => Some(Culprit::Column(name)),
                 None if message == "aggregate function calls cannot be nested" => {
-                    Some(Place::AggregateInside)
+                    Some(Culprit::AggregateInside)
                 }
                 None => {
                     let clause = message.strip_prefix("aggregate functions are not allowed in ")?;
-                    Some(Place::AggregateAfter(clause))
+                    Some(Culprit::AggregateAfter(clause))
                 }
             },
             SqlState::UNDEFINED_TABLE => match quoted("relation ") {
-                Some((name, _)) => Some(Place::Relation(name)),
+                Some((name, _)) => Some(Culprit::Relation(name)),
                 None => quoted("missing FROM-clause entry for table ")
                     .or_else(|| quoted("invalid reference to FROM-clause entry for table "))
-                    .map(|(name, _)| Place::Qualifier(name)),
+                    .map(|(name, _)| Culprit::Qualifier(name)),
             },
             SqlState::UNDEFINED_FUNCTION | SqlState::AMBIGUOUS_FUNCTION => {
                 let operator = message
@@ -180,39 +180,39 @@ impl Place<'_> {
                     .or_else(|| message.strip_prefix("operator is not unique: "));
                 if let Some(operator) = operator {
                     let is_symbol = |word: &&str| word.chars().all(|c| "+-*/<>=~!@#%^&|`?".contains(c));
-                    return operator.split(' ').find(is_symbol).map(Place::Operator);
+                    return operator.split(' ').find(is_symbol).map(Culprit::Operator);
                 }
-                Some(Place::Function(message.strip_prefix("function ")?.split('(').next()?))
+                Some(Culprit::Function(message.strip_prefix("function ")?.split('(').next()?))
             }
             SqlState::UNDEFINED_PARAMETER => {
-                message.strip_prefix("there is no parameter ").map(Place::Parameter)
+                message.strip_prefix("there is no parameter ").map(Culprit::Parameter)
             }
             SqlState::UNDEFINED_OBJECT => match quoted("type ") {
-                Some((name, _)) => Some(Place::Type(name)),
-                None => quoted("window ").map(|_| Place::After("over")),
+                Some((name, _)) => Some(Culprit::Type(name)),
+                None => quoted("window ").map(|_| Culprit::After("over")),
             },
             SqlState::CANNOT_COERCE => {
                 let (_, to) = message.strip_prefix("cannot cast type ")?.split_once(" to ")?;
-                Some(Place::Cast(to))
+                Some(Culprit::Cast(to))
             }
             SqlState::DATATYPE_MISMATCH => mismatch(message),
             SqlState::INVALID_COLUMN_REFERENCE => {
                 if message.starts_with("for SELECT DISTINCT, ORDER BY expressions") {
-                    return Some(Place::AfterLast("by"));
+                    return Some(Culprit::AfterLast("by"));
                 }
                 if message.starts_with("SELECT DISTINCT ON expressions") {
-                    return Some(Place::Second("on"));
+                    return Some(Culprit::Second("on"));
                 }
                 let (keyword, rest) = message.split_once(" BY position ")?;
-                Some(Place::Number(rest.split(' ').next()?, keyword))
+                Some(Culprit::Number(rest.split(' ').next()?, keyword))
             }
-            SqlState::WRONG_OBJECT_TYPE if message.starts_with("op ANY/ALL") => Some(Place::Quantified),
+            SqlState::WRONG_OBJECT_TYPE if message.starts_with("op ANY/ALL") => Some(Culprit::Quantified),
             SqlState::WINDOWING_ERROR | SqlState::WRONG_OBJECT_TYPE => {
                 let name = message.strip_prefix("window function ")?.strip_suffix(" requires an OVER clause");
-                name.map(Place::Function)
+                name.map(Culprit::Function)
             }
             SqlState::INVALID_TABLE_DEFINITION => {
-                message.starts_with("multiple primary keys").then_some(Place::Last("primary"))
+                message.starts_with("multiple primary keys").then_some(Culprit::Last("primary"))
             }
             SqlState::SYNTAX_ERROR => syntax(message),
             _ => None,
@@ -221,33 +221,33 @@ impl Place<'_> {
 }
 
 /// Values of types that do not go together.
-fn mismatch(message: &str) -> Option<Place<'_>> {
+fn mismatch(message: &str) -> Option<Culprit<'_>> {
     if let Some(rest) = message.strip_prefix("argument of ") {
         return match rest.split(' ').next()? {
-            "CASE/WHEN" => Some(Place::After("WHEN")),
-            "JOIN/ON" => Some(Place::After("ON")),
-            clause @ ("WHERE" | "HAVING" | "NOT" | "CHECK") => Some(Place::After(clause)),
+            "CASE/WHEN" => Some(Culprit::After("WHEN")),
+            "JOIN/ON" => Some(Culprit::After("ON")),
+            clause @ ("WHERE" | "HAVING" | "NOT" | "CHECK") => Some(Culprit::After(clause)),
             _ => None,
         };
     }
     if let Some((column, _)) = message.strip_prefix("column \"").and_then(|rest| rest.split_once('"')) {
-        return message.contains(" but expression is of type ").then_some(Place::Stored(column));
+        return message.contains(" but expression is of type ").then_some(Culprit::Stored(column));
     }
     message.ends_with(" cannot be matched").then_some(())?;
     match message.split(' ').next()? {
-        "UNION" | "INTERSECT" | "EXCEPT" => Some(Place::AfterLast("SELECT")),
-        "CASE" => Some(Place::After("THEN")),
-        word @ ("COALESCE" | "GREATEST" | "LEAST" | "ARRAY") => Some(Place::Second(word)),
+        "UNION" | "INTERSECT" | "EXCEPT" => Some(Culprit::AfterLast("SELECT")),
+        "CASE" => Some(Culprit::After("THEN")),
+        word @ ("COALESCE" | "GREATEST" | "LEAST" | "ARRAY") => Some(Culprit::Second(word)),
         _ => None,
     }
 }
 
 /// What the grammar lets pass and the analysis does not.
-fn syntax(message: &str) -> Option<Place<'_>> {
+fn syntax(message: &str) -> Option<Culprit<'_>> {
     if message.starts_with("each ") && message.ends_with(" query must have the same number of columns") {
-        return Some(Place::AfterLast("SELECT"));
+        return Some(Culprit::AfterLast("SELECT"));
     }
-    message.starts_with("INSERT has more ").then_some(Place::Unmatched)
+    message.starts_with("INSERT has more ").then_some(Culprit::Unmatched)
 }
 
 #[cfg(test)]

@@ -3,17 +3,22 @@
 use super::admin::AdminCommand;
 use super::block::Block;
 use super::session_command::SessionCommand;
-use super::{AlterRelation, AlterSequence, BackupCommand, CopyStatement, DomainCommand, MaintenanceCommand};
+use super::{
+    AlterRelation, AlterSequence, BackupCommand, CopyStatement, DomainCommand, Extensions, MaintenanceCommand,
+};
 use crate::stat_statements::Mark;
 use datafusion::sql::sqlparser::ast::{self, Query, SetExpr};
 use quiver_base::{Error, Result, SqlState};
+use std::sync::Arc;
 
 /// One statement of a query string.
 #[derive(Clone, Debug)]
 pub(crate) struct Parsed {
     /// What it is.
     pub statement: Statement,
-    /// Its own text, for pg_prepared_statements, logs and error positions.
+    /// The clauses that the tree has no node for.
+    pub extensions: Arc<Extensions>,
+    /// The statement's own text, for pg_prepared_statements, logs and error positions.
     pub sql: String,
     /// The byte offset of `sql` in the query string it came from.
     pub offset: usize,
@@ -26,7 +31,14 @@ pub(crate) struct Parsed {
 impl Parsed {
     /// A statement that has not run yet.
     pub(crate) fn new(statement: Statement, sql: &str, offset: usize, start: (u64, u64)) -> Parsed {
-        Parsed { statement, sql: sql.to_owned(), offset, start, mark: Mark::default() }
+        Parsed {
+            statement,
+            extensions: Arc::default(),
+            sql: sql.to_owned(),
+            offset,
+            start,
+            mark: Mark::default(),
+        }
     }
 
     /// Whether it is a query whose WITH writes.

@@ -10,9 +10,6 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 
 type Parse<T> = Result<T, ParserError>;
 
-/// Marks an error message that is no syntax error: something PostgreSQL has and Quiver does not (0A000).
-pub(super) const REFUSED: &str = "\u{1}refused: ";
-
 /// COPY.
 #[derive(Clone, Debug)]
 pub(crate) struct CopyStatement {
@@ -146,7 +143,7 @@ pub(super) fn parse(parser: &mut Parser<'_>) -> Parse<Option<Sorted>> {
         "table" => return Ok(Some(Sorted::Ast(Box::new(parser.parse_query()?.into())))),
         "create" if is_create_sequence(parser) => return create_sequence(parser).map(Some),
         "create" | "drop" | "grant" | "revoke" | "lock" | "cluster" | "security" | "refresh" => {
-            return refuse(parser);
+            return Ok(refuse(parser));
         }
         _ => return Ok(None),
     };
@@ -154,7 +151,7 @@ pub(super) fn parse(parser: &mut Parser<'_>) -> Parse<Option<Sorted>> {
 }
 
 /// Kinds of objects that Quiver does not have: said so, not called a syntax error.
-fn refuse(parser: &Parser<'_>) -> Parse<Option<Sorted>> {
+fn refuse(parser: &Parser<'_>) -> Option<Sorted> {
     let words: Vec<String> = (0..4)
         .map_while(|n| match parser.peek_nth_token(n).token {
             Token::Word(word) if word.quote_style.is_none() => Some(word.value.to_ascii_uppercase()),
@@ -175,11 +172,7 @@ fn refuse(parser: &Parser<'_>) -> Parse<Option<Sorted>> {
         ["SECURITY", "LABEL", ..] => Some("LABEL"),
         _ => None,
     };
-    match refused {
-        Some("") => Err(ParserError::ParserError(format!("{REFUSED}{} is not supported", words[0]))),
-        Some(kind) => Err(ParserError::ParserError(format!("{REFUSED}{} {kind} is not supported", words[0]))),
-        None => Ok(None),
-    }
+    refused.map(|kind| Sorted::Unsupported(format!("{} {kind}", words[0]).trim_end().to_owned()))
 }
 
 /// Consumes a word, whatever sqlparser thinks of it as a keyword.

@@ -43,7 +43,7 @@ struct ThreadState {
 
 /// A place on a thread, given back when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct ThreadSlot {
     /// Where to start a connection's task.
     pub(crate) thread: Handle,
     server: Handle,
@@ -59,7 +59,7 @@ impl ConnectionThreads {
     }
 
     /// A place on the thread that has the fewest connections, of those where nobody computes now.
-    pub(crate) fn place(&self) -> Result<Place> {
+    pub(crate) fn place(&self) -> Result<ThreadSlot> {
         let mut threads = self.threads.lock();
         let is_room = match threads.iter().all(|thread| thread.is_busy()) {
             true => threads.len() < self.threads_max * SPARE_THREADS,
@@ -71,7 +71,7 @@ impl ConnectionThreads {
         let least = threads.iter().min_by_key(|thread| (thread.is_busy(), thread.connections()));
         let place = least.and_then(|thread| {
             thread.state.connections.fetch_add(1, Ordering::Relaxed);
-            Some(Place {
+            Some(ThreadSlot {
                 thread: thread.runtime.as_ref()?.handle().clone(),
                 server: self.server.clone(),
                 state: thread.state.clone(),
@@ -112,14 +112,14 @@ impl Drop for ConnectionThread {
     }
 }
 
-impl Place {
+impl ThreadSlot {
     /// A future that runs on the thread and starts tasks and timers on the server's runtime.
     pub(crate) fn within<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         Within { server: self.server.clone(), state: self.state.clone(), future: Box::pin(future) }
     }
 }
 
-impl Drop for Place {
+impl Drop for ThreadSlot {
     fn drop(&mut self) {
         self.state.connections.fetch_sub(1, Ordering::Relaxed);
     }
@@ -168,7 +168,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn connections_spread_and_their_tasks_go_to_the_server() {
         let threads = ConnectionThreads { threads_max: 2, ..ConnectionThreads::new() };
-        let places: Vec<Place> = (0..4).map(|_| threads.place().unwrap()).collect();
+        let places: Vec<ThreadSlot> = (0..4).map(|_| threads.place().unwrap()).collect();
         assert_eq!(
             threads.threads.lock().iter().map(ConnectionThread::connections).collect::<Vec<_>>(),
             [2, 2]

@@ -4,7 +4,7 @@ use super::guard::{Watch, guarded};
 use super::rows::{RowFormat, RowSource};
 use super::transaction::{Block, aborted};
 use super::{Session, in_query};
-use crate::catalog::SessionNames;
+use crate::catalog::{CatalogContext, CatalogNames};
 use crate::context::{ParamValue, StatementContext};
 use crate::outcome::{CopyChunk, Outcome, Tag};
 use crate::parser::session_command::SessionCommand;
@@ -144,6 +144,7 @@ impl Session {
             session: info,
             cancel: watch.flag.clone(),
             in_block,
+            extensions: Arc::default(),
             modifying_cte: None,
             locked_rows: Vec::new(),
             pending: &mut transaction.pending,
@@ -278,10 +279,16 @@ impl Session {
         Ok(RowFormat::new(shape, style))
     }
 
-    /// What the reg types look up, as the session's transaction sees the catalog.
-    pub(super) fn names(&self) -> Result<Arc<SessionNames>> {
-        let txn = self.transaction.txn.as_deref();
-        Ok(Arc::new(SessionNames::new(&self.shared.cluster, &self.info, &self.settings, txn)?))
+    /// What the reg types look up, as the session's transaction sees the catalog. Outside of one (a held cursor) that is the newest.
+    pub(super) fn names(&self) -> Result<Arc<CatalogNames>> {
+        let cluster = self.shared.cluster.clone();
+        let (catalog, database) = match self.transaction.txn.as_deref() {
+            Some(txn) => (txn.catalog(), txn.database()),
+            None => (cluster.catalog(), cluster.database(&self.info.database)?),
+        };
+        let (settings, session) = (self.settings.clone(), self.info.clone());
+        let system = Arc::new(CatalogContext { cluster, catalog, database, settings, session });
+        Ok(Arc::new(CatalogNames { system, is_used: Arc::default() }))
     }
 
     /// Sends rows up to a limit; how many, and whether the limit ended it.

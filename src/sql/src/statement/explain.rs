@@ -3,7 +3,6 @@
 use crate::bind::Binder;
 use crate::context::{ParamValue, StatementContext};
 use crate::outcome::{Outcome, Tag};
-use crate::parser::without_marks;
 use crate::statement::Bound;
 use crate::statement::long_lists::without_long_lists;
 use crate::statement::plan_line::{WIDTH, brief, wrapped};
@@ -209,7 +208,7 @@ fn describe(node: &Arc<dyn ExecutionPlan>, analyzed: bool, verbose: bool) -> Str
             self.0.fmt_as(DisplayFormatType::Default, f)
         }
     }
-    let mut text = without_marks(&One(node.as_ref()).to_string());
+    let mut text = One(node.as_ref()).to_string();
     if !verbose {
         text = without_long_lists(&text);
     }

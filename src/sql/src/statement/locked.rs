@@ -1,9 +1,9 @@
 //! Statements with FOR UPDATE or FOR SHARE. The rows of such a subquery or WITH query are found and locked before the statement around it runs, which
 //! then reads them from memory. So workers take jobs from a table that is a queue without waiting for each other.
 
-use super::with::{select_all_of, told_apart};
+use super::with::select_all_of;
 use super::{Bound, bind_by, rows_of, run_bound};
-use crate::bind::{Binder, conform};
+use crate::bind::{Binder, conform, with_unique_names};
 use crate::context::StatementContext;
 use crate::dml::{BoundLocking, bind_locking};
 use crate::outcome::{Outcome, Tag};
@@ -19,9 +19,6 @@ use quiver_cluster::Table;
 use quiver_exec::WorkTable;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-
-/// Begins the names that stand for locked rows in a statement.
-const LOCKED: &str = "\u{1}locked";
 
 /// Whether a statement, or a query within it, locks rows.
 pub(super) fn locks_rows(statement: &Statement) -> bool {
@@ -81,8 +78,9 @@ impl BoundLocks {
         let (mut binder, mut within) = (taken.binder, Vec::new());
         for (number, query) in taken.queries.iter().enumerate() {
             let locking = bind_locking(&binder, query, types.len())?;
-            let schema = told_apart(&locking.schema);
-            binder.add_made(format!("{LOCKED}{number}"), Arc::new(WorkTable::given(number, schema.clone())));
+            let schema = with_unique_names(&locking.schema);
+            let rows = Arc::new(WorkTable::given(number, schema.clone()));
+            binder.add_intermediate(format!("locked_{number}"), rows, &locking.schema);
             within.push((locking, schema));
         }
         let rest = match &statement {
@@ -169,7 +167,7 @@ impl VisitorMut for Taken {
         }
         let locks = std::mem::take(&mut query.locks);
         if !self.reads_with(query) && self.binder.bind(query).is_ok() {
-            let name = format!("{LOCKED}{}", self.queries.len());
+            let name = format!("locked_{}", self.queries.len());
             let mut locking = std::mem::replace(query, select_all_of(&name));
             locking.locks = locks;
             self.queries.push(locking);

@@ -1,7 +1,6 @@
 //! One node of a plan as a line that fits a terminal. `EXPLAIN VERBOSE` and the JSON format have all that is left out here.
 
 use super::long_lists::without_long_lists;
-use crate::parser::without_marks;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::collect_columns;
@@ -60,12 +59,12 @@ fn without_positions(node: &dyn ExecutionPlan, text: &str) -> String {
     columns.sort_by_key(|column| std::cmp::Reverse(column.index()));
     let mut text = text.to_owned();
     for column in columns {
-        let name = without_marks(column.name());
+        let name = column.name();
         let placed = format!("{name}@{}", column.index());
         for end in [',', ']'] {
             text = text.replace(&format!("{placed} as {name}{end}"), &format!("{name}{end}"));
         }
-        text = text.replace(&placed, &name);
+        text = text.replace(&placed, name);
     }
     text
 }

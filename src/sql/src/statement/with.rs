@@ -2,7 +2,7 @@
 //! expressions; where one of them writes, a query takes its place that reads the rows it returned.
 
 use super::modifying_cte::{BoundWith, Part};
-use crate::bind::{Binder, check_volatile_ctes};
+use crate::bind::{Binder, INTERMEDIATE_SCHEMA, check_volatile_ctes, with_unique_names};
 use crate::dml::target_factor;
 use crate::dml::target_of;
 use crate::dml::{bind_delete, bind_insert, bind_update};
@@ -11,7 +11,7 @@ use crate::parser::is_write;
 use crate::parser::refuse_writes;
 use crate::parser::{query_of, select_all, table_factor};
 use crate::statement::Bound;
-use arrow::datatypes::{Field, Schema, SchemaRef};
+use arrow::datatypes::SchemaRef;
 use datafusion::catalog::MemTable;
 use datafusion::sql::sqlparser::ast::{
     Cte, FromTable, Ident, ObjectName, Query, SetExpr, Statement, TableAlias, TableFactor, TableWithJoins,
@@ -23,9 +23,6 @@ use quiver_types::from_datafusion;
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-
-/// Stands before the number of a WITH query that writes, in the name of the rows that it returns. No statement can say it.
-const MADE: &str = "\u{1}made";
 
 /// Binds one that [`writes`](crate::parser::writes).
 pub(crate) fn bind_with(binder: &Binder, query: &Query) -> Result<Bound> {
@@ -65,10 +62,10 @@ pub(crate) fn bind_with(binder: &Binder, query: &Query) -> Result<Bound> {
             }
             Some(schema) => {
                 check_aliases(&cte.alias, &name, schema.fields().len())?;
-                let rows = MemTable::try_new(told_apart(&schema), vec![Vec::new()]);
+                let rows = MemTable::try_new(with_unique_names(&schema), vec![Vec::new()]);
                 let rows = Arc::new(rows.map_err(from_datafusion)?);
-                let made = format!("{MADE}{number}");
-                binder.add_made(made.clone(), rows.clone());
+                let made = format!("returned_{number}");
+                binder.add_intermediate(made.clone(), rows.clone(), &schema);
                 visible.cte_tables.push(Cte { query: Box::new(select_all_of(&made)), ..cte });
                 Some(rows)
             }
@@ -216,9 +213,9 @@ fn give_with(tree: &mut impl VisitMut, with: &With) {
     let _ = tree.visit(&mut Giver { with, depth: 0 });
 }
 
-/// `SELECT * FROM name`.
+/// The query that reads the intermediate rows of this name.
 pub(crate) fn select_all_of(name: &str) -> Query {
-    let relation = table_factor(vec![Ident::with_quote('"', name)].into());
+    let relation = table_factor(vec![Ident::new(INTERMEDIATE_SCHEMA), Ident::new(name)].into());
     query_of(select_all(vec![TableWithJoins { relation, joins: Vec::new() }]))
 }
 
@@ -230,20 +227,6 @@ fn returned(bound: &Bound) -> Option<SchemaRef> {
         _ => return None,
     };
     returning.as_ref().map(|returning| returning.schema.clone())
-}
-
-/// The same columns, those of one name with marks that clients do not see.
-pub(crate) fn told_apart(schema: &Schema) -> SchemaRef {
-    let mut seen = HashSet::new();
-    let apart = |(position, field): (usize, &Arc<Field>)| match seen.insert(field.name().clone()) {
-        true => field.clone(),
-        false => {
-            let name = format!("{}\u{1}{position}", field.name());
-            Arc::new(field.as_ref().clone().with_name(name))
-        }
-    };
-    let fields: Vec<_> = schema.fields().iter().enumerate().map(apart).collect();
-    Arc::new(Schema::new(fields))
 }
 
 fn check_names(with: &With) -> Result<()> {

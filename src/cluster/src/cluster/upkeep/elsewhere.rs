@@ -1,7 +1,7 @@
 //! Has a data node or a follower do a merge or an index build. If none can, or they fail, the leader does it itself.
 
 use super::RunningJob;
-use super::jobs::Place;
+use super::jobs::TableShard;
 use crate::cluster::Cluster;
 use crate::threads::on_own_thread;
 use crate::workers::{JobOrder, Vacancy, needs_compiler};
@@ -24,7 +24,7 @@ const WAIT_POLL: Duration = Duration::from_millis(50);
 /// node works.
 pub(super) async fn run_elsewhere(
     cluster: &Arc<Cluster>,
-    place: &Place,
+    place: &TableShard,
     running: &RunningJob,
     oldest_read_ts: Timestamp,
     permit: &mut Option<OwnedSemaphorePermit>,

@@ -25,7 +25,7 @@ const FULL_BACK_OFF: Duration = Duration::from_secs(30);
 
 /// A shard and whose it is.
 #[derive(Clone, Debug)]
-pub(super) struct Place {
+pub(super) struct TableShard {
     pub(super) database: DatabaseId,
     pub(super) table: TableId,
     pub(super) shard: Arc<Shard>,
@@ -72,7 +72,7 @@ impl Upkeep {
     /// Takes the job that `pick` finds, given those that run on the shard already and whether a statement waits for its work.
     pub(super) fn claim(
         &self,
-        place: &Place,
+        place: &TableShard,
         pick: impl FnOnce(&[Job], bool) -> Option<Job>,
     ) -> Option<RunningJob> {
         let mut state = self.state.lock();
@@ -140,7 +140,7 @@ impl Upkeep {
         self: &Arc<Self>,
         cluster: &Arc<Cluster>,
         group: &Arc<DataGroup>,
-        place: Place,
+        place: TableShard,
     ) -> bool {
         let until = self.state.lock().backing_off.get(&place.shard.id()).copied();
         if until.is_some_and(|until| until > Instant::now()) {
@@ -183,7 +183,7 @@ impl Upkeep {
         self: &Arc<Self>,
         cluster: &Arc<Cluster>,
         group: &Arc<DataGroup>,
-        place: Place,
+        place: TableShard,
         running: RunningJob,
         mut permit: Option<OwnedSemaphorePermit>,
     ) -> JoinHandle<Result<()>> {
@@ -223,7 +223,7 @@ impl Upkeep {
         self: &Arc<Self>,
         cluster: &Arc<Cluster>,
         group: &Arc<DataGroup>,
-        place: &Place,
+        place: &TableShard,
         pick: impl Fn(&[Job]) -> Option<Job>,
     ) -> Result<bool> {
         let mut ended = self.ended.subscribe();
@@ -253,7 +253,7 @@ impl Upkeep {
 async fn run(
     cluster: &Arc<Cluster>,
     group: &Arc<DataGroup>,
-    place: &Place,
+    place: &TableShard,
     running: &RunningJob,
     permit: &mut Option<OwnedSemaphorePermit>,
 ) -> Result<()> {
@@ -307,7 +307,7 @@ async fn run(
     }
 }
 
-async fn discard(place: &Place, publish: Publish) -> Result<()> {
+async fn discard(place: &TableShard, publish: Publish) -> Result<()> {
     let shard = place.shard.clone();
     blocking(move || {
         shard.discard(&publish);
@@ -367,7 +367,7 @@ impl Cluster {
     }
 
     /// Does what a shard needs until it needs nothing.
-    async fn settle(self: &Arc<Self>, group: &Arc<DataGroup>, place: &Place) -> Result<()> {
+    async fn settle(self: &Arc<Self>, group: &Arc<DataGroup>, place: &TableShard) -> Result<()> {
         let pending = |running: &[Job]| {
             let oldest = group.leases.oldest(|| group.last_commit());
             place.shard.pending_work_now(&place.layout, running, oldest)
@@ -377,7 +377,7 @@ impl Cluster {
     }
 
     /// The table's shards that somebody has written to.
-    fn places(&self, database: DatabaseId, table: TableId) -> Result<Vec<(Arc<DataGroup>, Place)>> {
+    fn places(&self, database: DatabaseId, table: TableId) -> Result<Vec<(Arc<DataGroup>, TableShard)>> {
         let catalog = self.catalog();
         let found = catalog.databases.get(&database).and_then(|d| Some((d, d.tables.get(&table)?)));
         let Some((owner, table)) = found else {
@@ -397,13 +397,13 @@ impl Cluster {
         database: DatabaseId,
         group: &DataGroup,
         table: &Arc<Table>,
-    ) -> Vec<Place> {
+    ) -> Vec<TableShard> {
         let shards: Vec<Arc<Shard>> = table.shards.iter().filter_map(|shard| group.shard(*shard)).collect();
         if shards.is_empty() {
             return Vec::new();
         }
         let layout = self.layouts.of(table);
-        let place = |shard| Place { database, table: table.id, shard, layout: layout.clone() };
+        let place = |shard| TableShard { database, table: table.id, shard, layout: layout.clone() };
         shards.into_iter().map(place).collect()
     }
 }
@@ -429,16 +429,16 @@ mod tests {
             let batch = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &one).unwrap();
             let row = Arc::new(RowBatch { batch, row_ids: vec![RowId(1)] });
             shard.commit(Timestamp(1), ShardWrite { inserts: vec![row], deletes: vec![] }, None);
-            Place { database: DatabaseId(1), table: TableId(2), shard, layout: Arc::default() }
+            TableShard { database: DatabaseId(1), table: TableId(2), shard, layout: Arc::default() }
         };
         let (own, other) = (place(1), place(2));
         let upkeep = Upkeep::new(4);
-        let job = |place: &Place, kind| {
+        let job = |place: &TableShard, kind| {
             let mut job = place.shard.flush_job().unwrap();
             job.kind = kind;
             job
         };
-        let claim = |place: &Place, kind| upkeep.claim(place, |_, _| Some(job(place, kind))).unwrap();
+        let claim = |place: &TableShard, kind| upkeep.claim(place, |_, _| Some(job(place, kind))).unwrap();
         let stopped = |job: &RunningJob| job.control.cancel.load(Ordering::Acquire);
         let (merge, flush, elsewhere) =
             (claim(&own, JobKind::Compact), claim(&own, JobKind::Flush), claim(&other, JobKind::Compact));

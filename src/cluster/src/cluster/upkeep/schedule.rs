@@ -2,7 +2,7 @@
 
 use super::Upkeep;
 use super::agenda::Again;
-use super::jobs::Place;
+use super::jobs::TableShard;
 use crate::Catalog;
 use crate::cluster::Cluster;
 use crate::data::DataGroup;
@@ -136,9 +136,9 @@ impl Cluster {
         self.data.values().find_map(|group| group.shard(id).map(|shard| (group.clone(), shard)))
     }
 
-    fn place_of(&self, catalog: &Catalog, shard: Arc<Shard>) -> Option<Place> {
+    fn place_of(&self, catalog: &Catalog, shard: Arc<Shard>) -> Option<TableShard> {
         let (database, table) = catalog.owner_of(shard.id())?;
-        Some(Place { database, table: table.id, shard, layout: self.layouts.of(table) })
+        Some(TableShard { database, table: table.id, shard, layout: self.layouts.of(table) })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::relations::RelationName;
 use crate::bind::clause::Clause;
-use crate::parser::{cut, shown};
+use crate::parser::cut;
 use arrow::datatypes::{FieldRef, Fields};
 use datafusion::common::{Column, ExprSchema, TableReference, internal_datafusion_err};
 use datafusion::error::Result as DfResult;
@@ -89,7 +89,7 @@ impl Relation {
     }
 
     pub(in crate::bind) fn column_name(&self, at: usize) -> &str {
-        self.names.get(at).map_or_else(|| shown(self.fields[at].name()), String::as_str)
+        self.names.get(at).map_or_else(|| self.fields[at].name().as_str(), String::as_str)
     }
 
     /// A column as the plan has it.

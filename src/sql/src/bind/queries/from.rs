@@ -165,17 +165,19 @@ impl Analyzer<'_> {
             return self.derived(rows, Some(called), given, Source::Query);
         }
         let qualifier = self.qualifier(&called);
-        let (plan, source, names) =
-            match self.binder.stored(&written).map_err(|error| at_name(error, name))? {
-                Stored::Table(table, rows) => {
-                    (scan(qualifier.clone(), rows)?, Source::Table(table), Vec::new())
-                }
-                Stored::System(rows) => (scan(qualifier.clone(), rows)?, Source::System, Vec::new()),
-                Stored::View(view) => {
-                    let names = view.columns.iter().map(|(name, _)| name.clone()).collect();
-                    (alias(self.view(&view)?, qualifier.clone())?, Source::View(view), names)
-                }
-            };
+        let (plan, source, names) = match self
+            .binder
+            .stored(&written)
+            .map_err(|error| at_name(error, name))?
+        {
+            Stored::Table(table, rows) => (scan(qualifier.clone(), rows)?, Source::Table(table), Vec::new()),
+            Stored::System(rows) => (scan(qualifier.clone(), rows)?, Source::System, Vec::new()),
+            Stored::Intermediate(made) => (scan(qualifier.clone(), made.rows)?, Source::System, made.columns),
+            Stored::View(view) => {
+                let names = view.columns.iter().map(|(name, _)| name.clone()).collect();
+                (alias(self.view(&view)?, qualifier.clone())?, Source::View(view), names)
+            }
+        };
         let relation = Relation::new(Some(called), Some(qualifier), plan.schema().fields().clone(), source);
         self.add_relation(
             plan,

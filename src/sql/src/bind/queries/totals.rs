@@ -1,6 +1,7 @@
 //! Grand totals. ROLLUP, CUBE and GROUPING SETS with the empty set have a row for it even where nothing is read, which the engine leaves
 //! out: one row, joined to the groups, stands for it then.
 
+use crate::bind::build::UniqueNames;
 use datafusion::common::{JoinType, NullEquality, ScalarValue};
 use datafusion::error::Result as DfResult;
 use datafusion::functions_aggregate::expr_fn::count;
@@ -17,7 +18,8 @@ pub(in crate::bind) fn with_grand_total(aggregate: Aggregate) -> DfResult<Logica
     }
     // Between the keys and the aggregates is a column of the engine's own, which is gone once it has resolved `grouping`.
     let keys = aggregate.schema.fields().len() - aggregate.aggr_expr.len() - 1;
-    let rows = count(lit(1)).alias("\u{1}rows");
+    let mut names = UniqueNames::beside(&LogicalPlan::Aggregate(aggregate.clone()));
+    let rows = count(lit(1)).alias(names.claim("rows"));
     let with_rows = aggregate.aggr_expr.iter().cloned().chain([rows]).collect();
     let groups = Aggregate::try_new(aggregate.input, aggregate.group_expr, with_rows)?;
     let schema = groups.schema.clone();
@@ -37,7 +39,8 @@ pub(in crate::bind) fn with_grand_total(aggregate: Aggregate) -> DfResult<Logica
             None => column(at),
         });
     }
-    let one = LogicalPlanBuilder::empty(true).project(vec![lit(true).alias("\u{1}total")])?.build()?;
+    let one =
+        LogicalPlanBuilder::empty(true).project(vec![lit(true).alias(names.claim("total"))])?.build()?;
     let joined = Join::try_new(
         Arc::new(one),
         Arc::new(LogicalPlan::Aggregate(groups)),

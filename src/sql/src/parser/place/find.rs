@@ -1,7 +1,7 @@
 //! Finds among a statement's tokens what an error is about.
 
 use super::super::{DIALECT, at_word};
-use super::Place;
+use super::Culprit;
 use crate::parser::sql_type;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -11,14 +11,14 @@ const AGGREGATES: [&str; 10] =
     ["count", "sum", "avg", "min", "max", "array_agg", "string_agg", "bool_and", "bool_or", "every"];
 
 /// The token it is first named by.
-pub(super) fn find(place: &Place<'_>, tokens: &[TokenWithSpan]) -> Option<usize> {
+pub(super) fn find(place: &Culprit<'_>, tokens: &[TokenWithSpan]) -> Option<usize> {
     let first = |found: &dyn Fn(usize) -> bool| (0..tokens.len()).find(|at| found(*at));
     let is = |at: usize, token: &Token| tokens.get(at).is_some_and(|other| other.token == *token);
     let is_word = |at: usize, name: &str| named(tokens.get(at), name);
     let keyword = |at: usize, word: &str| tokens.get(at).is_some_and(|token| at_word(token, word));
     let there = |at: usize| (at < tokens.len()).then_some(at);
     match place {
-        Place::Column(path) => {
+        Culprit::Column(path) => {
             let free = |at: usize| at == 0 || !is(at - 1, &Token::Period);
             let bare = |name: &str| {
                 let ends = |at: usize| !is(at + 1, &Token::Period) && !is(at + 1, &Token::LParen);
@@ -28,15 +28,15 @@ pub(super) fn find(place: &Place<'_>, tokens: &[TokenWithSpan]) -> Option<usize>
             let whole = |at| is_word(at, table) && is(at + 1, &Token::Period) && is_word(at + 2, name);
             first(&whole).or_else(|| bare(name))
         }
-        Place::Target(name) => first(&|at| is_word(at, name) && !is(at + 1, &Token::Period)),
-        Place::TargetAgain(name) => {
+        Culprit::Target(name) => first(&|at| is_word(at, name) && !is(at + 1, &Token::Period)),
+        Culprit::TargetAgain(name) => {
             let columns = first(&|at| keyword(at, "into") && is(at + 2, &Token::LParen))? + 3;
             (columns..tokens.len())
                 .take_while(|at| !is(*at, &Token::RParen))
                 .filter(|at| is_word(*at, name))
                 .nth(1)
         }
-        Place::Relation(path) => {
+        Culprit::Relation(path) => {
             let (schema, name) = path.rsplit_once('.').unwrap_or(("", path));
             let name_at = |at: usize| is_word(at, name) && !is(at + 1, &Token::Period);
             match first(&name_at) {
@@ -45,14 +45,14 @@ pub(super) fn find(place: &Place<'_>, tokens: &[TokenWithSpan]) -> Option<usize>
                 None => first(&|at| is_literal(&tokens[at].token, path)),
             }
         }
-        Place::Qualifier(name) => first(&|at| is_word(at, name) && is(at + 1, &Token::Period)),
-        Place::Function(path) => {
+        Culprit::Qualifier(name) => first(&|at| is_word(at, name) && is(at + 1, &Token::Period)),
+        Culprit::Function(path) => {
             let (schema, name) = path.rsplit_once('.').unwrap_or(("", path));
             let at = first(&|at| is_word(at, name) && is(at + 1, &Token::LParen))?;
             let qualified = at >= 2 && is(at - 1, &Token::Period) && is_word(at - 2, schema);
             Some(if qualified { at - 2 } else { at })
         }
-        Place::Operator(symbol) => {
+        Culprit::Operator(symbol) => {
             let words: &[&str] = match *symbol {
                 "~~" => &["like"],
                 "~~*" => &["ilike"],
@@ -62,38 +62,38 @@ pub(super) fn find(place: &Place<'_>, tokens: &[TokenWithSpan]) -> Option<usize>
             first(&|at| tokens[at].token.to_string() == *symbol)
                 .or_else(|| first(&|at| words.iter().any(|word| keyword(at, word))))
         }
-        Place::Quantified => {
+        Culprit::Quantified => {
             first(&|at| keyword(at, "any") || keyword(at, "some") || keyword(at, "all"))?.checked_sub(1)
         }
-        Place::Type(name) => first(&|at| is_word(at, name)),
-        Place::Modifier(name) => first(&|at| is_word(at, name) && is(at + 1, &Token::LParen)),
-        Place::Cast(to) => first(&|at| casts_to(tokens, at, to)),
-        Place::Literal(text) => first(&|at| is_literal(&tokens[at].token, text)),
-        Place::Parameter(id) => first(&|at| is(at, &Token::Placeholder((*id).to_owned()))),
-        Place::Number(number, after) => {
+        Culprit::Type(name) => first(&|at| is_word(at, name)),
+        Culprit::Modifier(name) => first(&|at| is_word(at, name) && is(at + 1, &Token::LParen)),
+        Culprit::Cast(to) => first(&|at| casts_to(tokens, at, to)),
+        Culprit::Literal(text) => first(&|at| is_literal(&tokens[at].token, text)),
+        Culprit::Parameter(id) => first(&|at| is(at, &Token::Placeholder((*id).to_owned()))),
+        Culprit::Number(number, after) => {
             let start = first(&|at| keyword(at, after) && keyword(at + 1, "by"))?;
             (start..tokens.len()).find(|at| is(*at, &Token::Number((*number).to_owned(), false)))
         }
-        Place::After(word) => there(first(&|at| keyword(at, word))? + 1).map(|at| inside(tokens, at)),
-        Place::AfterLast(word) => there((0..tokens.len()).rfind(|at| keyword(*at, word))? + 1),
-        Place::Last("key") => {
+        Culprit::After(word) => there(first(&|at| keyword(at, word))? + 1).map(|at| inside(tokens, at)),
+        Culprit::AfterLast(word) => there((0..tokens.len()).rfind(|at| keyword(*at, word))? + 1),
+        Culprit::Last("key") => {
             let is_key = |at: &usize| ["primary", "unique", "foreign"].iter().any(|word| keyword(*at, word));
             (0..tokens.len()).rfind(is_key)
         }
-        Place::Last(word) => (0..tokens.len()).rfind(|at| keyword(*at, word)),
-        Place::Second("on") => there(first(&|at| keyword(at, "on"))? + 2),
-        Place::Second(word) => items(tokens, first(&|at| keyword(at, word))? + 1).nth(1),
-        Place::Stored(column) => stored(tokens, column),
-        Place::Unmatched => {
+        Culprit::Last(word) => (0..tokens.len()).rfind(|at| keyword(*at, word)),
+        Culprit::Second("on") => there(first(&|at| keyword(at, "on"))? + 2),
+        Culprit::Second(word) => items(tokens, first(&|at| keyword(at, word))? + 1).nth(1),
+        Culprit::Stored(column) => stored(tokens, column),
+        Culprit::Unmatched => {
             let (columns, values) = inserted(tokens)?;
             let (named, given) = (items(tokens, columns).count(), items(tokens, values).count());
             if given > named { items(tokens, values).nth(named) } else { items(tokens, columns).nth(given) }
         }
-        Place::AggregateAfter(word) => {
+        Culprit::AggregateAfter(word) => {
             let start = first(&|at| keyword(at, word))?;
             first(&|at| at > start && is_aggregate(tokens, at))
         }
-        Place::AggregateInside => {
+        Culprit::AggregateInside => {
             let outer = first(&|at| is_aggregate(tokens, at))?;
             first(&|at| at > outer && is_aggregate(tokens, at))
         }
