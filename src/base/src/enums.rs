@@ -15,9 +15,9 @@ const WORD: &str = "enum\0";
 /// An enum type, as columns and expressions have it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct EnumType {
-    /// Its oid in pg_type.
+    /// The type's oid in pg_type.
     pub oid: u32,
-    /// Its name as statements spell it: quoted and qualified where it has to be.
+    /// The type's name as statements spell it: quoted and qualified where necessary.
     pub name: String,
     /// In order.
     pub labels: Vec<EnumLabel>,

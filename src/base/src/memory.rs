@@ -65,7 +65,7 @@ impl MemoryBudget {
         Arc::new(MemoryBudget { limit_bytes, used_bytes: Arc::default(), quotas: Vec::new() })
     }
 
-    /// The same memory, for reservations that also count against `quotas`.
+    /// A budget that shares this one's memory, for reservations that also count against `quotas`.
     pub fn with_quotas(&self, quotas: Vec<MemoryQuota>) -> Arc<Self> {
         Arc::new(MemoryBudget { limit_bytes: self.limit_bytes, used_bytes: self.used_bytes.clone(), quotas })
     }

@@ -67,7 +67,7 @@ mod system {
         }
     }
 
-    /// Those of this thread, if it is one among others: not one of real time.
+    /// This thread's scheduling attributes, if it has a time-sharing policy and not a real-time one.
     pub(super) fn attributes() -> Option<libc::sched_attr> {
         let size = size_of::<libc::sched_attr>() as u32;
         // SAFETY: numbers only, for which zero is a value.

@@ -60,9 +60,9 @@ pub struct Catalog {
 /// A database.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Database {
-    /// Its oid.
+    /// The database's oid.
     pub id: DatabaseId,
-    /// Its name.
+    /// The database's name.
     pub name: String,
     /// The owning role's oid.
     pub owner: u32,
@@ -105,9 +105,9 @@ pub struct Database {
 /// A schema.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schema {
-    /// Its oid.
+    /// The schema's oid.
     pub id: u32,
-    /// Its name.
+    /// The schema's name.
     pub name: String,
     /// The owning role's oid.
     pub owner: u32,
@@ -116,11 +116,11 @@ pub struct Schema {
 /// A table (a collection is the same thing).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Table {
-    /// Its oid.
+    /// The table's oid.
     pub id: TableId,
     /// The schema's oid.
     pub schema: u32,
-    /// Its name.
+    /// The table's name.
     pub name: String,
     /// The owning role's oid.
     pub owner: u32,
@@ -146,11 +146,11 @@ pub struct Table {
 /// A column.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Column {
-    /// Its attnum.
+    /// The column's attnum.
     pub id: ColumnId,
-    /// Its name.
+    /// The column's name.
     pub name: String,
-    /// Its type.
+    /// The column's type.
     #[serde(with = "quiver_base::stored_type")]
     pub ty: SqlType,
     /// NOT NULL.
@@ -185,16 +185,16 @@ pub struct ColumnDefault {
 pub struct Identity {
     /// ALWAYS (an explicit value is refused) or BY DEFAULT.
     pub always: bool,
-    /// Its sequence.
+    /// The sequence that generates the column's values.
     pub sequence: TableId,
 }
 
 /// A table constraint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Constraint {
-    /// Its oid in pg_constraint.
+    /// The constraint's oid in pg_constraint.
     pub id: u32,
-    /// Its name, unique in the table.
+    /// The constraint's name, unique in the table.
     pub name: String,
     /// What it demands.
     pub kind: ConstraintKind,
@@ -230,9 +230,9 @@ pub enum ConstraintKind {
 /// An index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Index {
-    /// Its oid.
+    /// The index's oid.
     pub id: IndexId,
-    /// Its name, unique in the schema.
+    /// The index's name, unique in the schema.
     pub name: String,
     /// How it works.
     pub method: IndexMethod,
@@ -272,7 +272,7 @@ pub struct KeyColumn {
 pub struct IndexText {
     /// SQL text, in the form pg_get_expr shows, that the binder parses again.
     pub sql: String,
-    /// Its type.
+    /// The expression's type.
     pub ty: SqlType,
     /// Columns it reads.
     pub columns: Vec<ColumnId>,
@@ -340,11 +340,11 @@ pub enum IndexMethod {
 /// A sequence. Its position advances through the log in steps of a cached range.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sequence {
-    /// Its oid.
+    /// The sequence's oid.
     pub id: TableId,
     /// The schema's oid.
     pub schema: u32,
-    /// Its name.
+    /// The sequence's name.
     pub name: String,
     /// The owning role's oid.
     pub owner: u32,
@@ -371,11 +371,11 @@ pub struct Sequence {
 /// A view: a query under a name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View {
-    /// Its oid.
+    /// The view's oid.
     pub id: TableId,
     /// The schema's oid.
     pub schema: u32,
-    /// Its name.
+    /// The view's name.
     pub name: String,
     /// The owning role's oid.
     pub owner: u32,

@@ -366,7 +366,7 @@ impl Cluster {
         self.propose_last(group, command, stamp, None).await
     }
 
-    /// The same for what ends a transaction, with locks that are needed no longer than until it is applied.
+    /// Appends a command that ends a transaction to a data group's log and waits for the outcome. `locks` are needed only until it is applied.
     pub(crate) async fn propose_last(
         &self,
         group: &DataGroup,

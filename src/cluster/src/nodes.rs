@@ -220,7 +220,7 @@ impl Nodes {
         self.endpoint.call(&address, purpose as u8, head).await
     }
 
-    /// The same for connections that sessions share: the threads for other nodes look after it, whichever session goes away.
+    /// Opens a connection to a node for sessions to share. The threads for other nodes drive it, so it outlives any one session.
     pub(crate) async fn call_on_threads(self: &Arc<Self>, node: NodeId, purpose: Purpose) -> Result<Stream> {
         let nodes = self.clone();
         let called = self.threads().spawn(async move { nodes.call(node, purpose, Vec::new()).await });

@@ -81,8 +81,8 @@ impl Requests {
     }
 }
 
-/// Those in this process who wait for the outcome of an entry, by its place in the log. The term belongs to it: a leader that was deposed and
-/// leads again may have entries of its own at one index twice, of which the first was never committed.
+/// The waiters in this process for the outcomes of entries, by log position. The position includes the term: a leader that was
+/// deposed and leads again may have two entries of its own at one index, of which the first was never committed.
 #[derive(Debug, Default)]
 pub(crate) struct Outcomes(Mutex<HashMap<Slot, Expected>>);
 

@@ -24,7 +24,7 @@ pub(crate) fn decode<'a>(magic: &[u8; 4], bytes: &'a [u8]) -> Result<Vec<&'a [u8
         .ok_or_else(|| Error::corrupt(format!("a checkpoint of kind {}", String::from_utf8_lossy(magic))))
 }
 
-/// The same of one of several versions.
+/// The parts of a frame of any of the versions in `magics`; XX001 if it is damaged or of another version.
 pub(crate) fn decode_any<'a>(magics: &[&[u8; 4]], bytes: &'a [u8]) -> Result<Vec<&'a [u8]>> {
     let known = magics.iter().find(|magic| bytes.starts_with(magic.as_slice()));
     decode(known.or(magics.last()).unwrap_or(&b"????"), bytes)

@@ -87,9 +87,9 @@ pub enum TableLock {
 /// A row version somewhere in a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RowRef {
-    /// Its shard.
+    /// The shard that holds the row.
     pub shard: ShardId,
-    /// Its id there.
+    /// The row's id in its shard.
     pub row: RowId,
 }
 
@@ -100,7 +100,7 @@ pub enum ConflictMode {
     Error,
     /// Report it and insert the others: of the named keys (all keys if empty); other keys still raise 23505.
     Report(Vec<IndexId>),
-    /// The same, but nothing is done with the rows that are there: they do not stay locked.
+    /// Report conflicts on the named keys and insert the other rows, as `Report` does, but leave the existing rows alone: they do not stay locked.
     Skip(Vec<IndexId>),
 }
 
@@ -160,7 +160,7 @@ pub struct Txn {
     meta_term: Option<Term>,
     buffer: Buffer,
     own_keys: OwnKeys,
-    /// Its name in the log, once it has staged rows there.
+    /// The transaction's id in the log, once it has staged rows there.
     staged: Option<TxnId>,
     edits: Vec<CatalogEdit>,
     /// How many of them are of statements before this one.
@@ -275,7 +275,7 @@ impl Txn {
         self.cluster.has_other_nodes() && self.group.term.borrow().0 == 0
     }
 
-    /// The same on a node that follows.
+    /// Takes the snapshot that the next statement reads, on a follower node.
     async fn begin_statement_here(&mut self) -> Result<()> {
         if self.has_snapshot && self.options.isolation == Isolation::RepeatableRead {
             return Ok(());

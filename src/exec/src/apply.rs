@@ -36,7 +36,7 @@ const ROWS_AT_ONCE: usize = 512;
 pub(crate) trait InnerQuery: fmt::Debug + Send + Sync {
     /// The query for one outer row.
     fn for_one(&self) -> &LogicalPlan;
-    /// The same for many outer rows, if it is of that kind.
+    /// The query for many outer rows at once, if it has such a form.
     fn for_many(&self) -> Option<&LogicalPlan>;
     /// The plan that a statement with this state would run for an outer row; `None` if it runs for many at once, or needs their values.
     async fn plan_for_row(&self, state: &SessionState) -> Result<Option<Arc<dyn ExecutionPlan>>>;

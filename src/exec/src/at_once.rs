@@ -288,7 +288,7 @@ fn polled(plan: &dyn ExecutionPlan, run: &Run<'_>) -> Result<Option<Vec<RecordBa
     Ok(None)
 }
 
-/// The same columns under the names that an operator gives them.
+/// A batch with the columns of `rows` under the names that an operator gives them.
 fn named(rows: RecordBatch, schema: SchemaRef) -> Result<RecordBatch> {
     let (_, columns, count) = rows.into_parts();
     Ok(RecordBatch::try_new_with_options(

@@ -272,7 +272,7 @@ fn items(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Allowed)> {
     Some((column, allowed))
 }
 
-/// Those of a list that are not NULL.
+/// The non-NULL strings of a list.
 fn texts(list: &ArrayRef) -> Option<Vec<String>> {
     Some(list.as_string_opt::<i32>()?.iter().flatten().map(str::to_owned).collect())
 }
@@ -307,9 +307,9 @@ fn near(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Allowed)> {
 
 /// A column in a comparison.
 enum Operand {
-    /// Its value, whose order the comparison is in.
+    /// The column's value, compared in its own sort order.
     Plain(usize),
-    /// Its text without blanks at the end.
+    /// The column's text without trailing blanks.
     Padded(usize),
 }
 

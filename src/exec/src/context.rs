@@ -53,7 +53,7 @@ pub trait SessionInputs: Send + Sync + fmt::Debug {
     }
 }
 
-/// Those of a statement without a session.
+/// The inputs of a statement without a session.
 impl SessionInputs for () {
     fn text(&self) -> String {
         String::new()

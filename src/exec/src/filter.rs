@@ -341,7 +341,7 @@ pub(crate) fn passes(predicate: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) -> 
     }
 }
 
-/// The same, each condition evaluated for the rows that those before it let through.
+/// Which rows of a batch satisfy a predicate, evaluating each conjunct only for the rows that passed the preceding ones.
 fn passes_in_turn(predicate: &Arc<dyn PhysicalExpr>, mut batch: RecordBatch) -> DfResult<BooleanArray> {
     let rows = batch.num_rows();
     let mut left: Vec<usize> = (0..rows).collect();

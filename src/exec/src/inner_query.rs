@@ -41,16 +41,16 @@ const KEPT_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct Template {
     inner: Arc<LogicalPlan>,
-    /// The same for many outer rows, if it is of that kind.
+    /// The query for many outer rows at once, if it has such a form.
     at_once: Option<RowsAtOnce>,
     /// Names of the placeholders.
     names: Vec<String>,
     state: SessionState,
-    /// The same values may give other rows.
+    /// Whether runs with equal placeholder values may return different rows.
     is_volatile: bool,
     /// Plans that no run has at the moment; `None` if each run needs its own.
     plans: Mutex<Option<Vec<RunsAgain>>>,
-    /// Those for many outer rows, and where each reads them.
+    /// Idle plans for many outer rows at once, and where each plan reads those rows.
     plans_at_once: Mutex<Vec<PlanAtOnce>>,
 }
 

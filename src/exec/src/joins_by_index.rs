@@ -44,7 +44,8 @@ impl PhysicalOptimizerRule for JoinsByIndex {
     }
 }
 
-/// The same for a plan that is to run again: its joins have forgotten whom they told.
+/// Lets a plan's hash joins pass their keys to scans with an index for them. A plan that runs again needs this anew: its joins
+/// have lost their links to the scans.
 pub(crate) fn with_join_keys(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let changed = plan.transform_up(|node| {
         let Some(join) = node.downcast_ref::<HashJoinExec>() else { return Ok(Transformed::no(node)) };

@@ -140,7 +140,7 @@ impl KeyLookup {
         self.is_all
     }
 
-    /// The same, under a predicate that may say more.
+    /// A copy of the lookup for a predicate that may have more conditions than the keys.
     pub(crate) fn among_others(&self) -> KeyLookup {
         KeyLookup { is_all: false, ..self.clone() }
     }

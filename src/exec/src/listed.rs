@@ -90,7 +90,7 @@ fn uncast(expr: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn PhysicalExpr>> {
     call.args().first().filter(|_| is_decimal(call.return_type()))
 }
 
-/// The same in a logical plan.
+/// The operand of a lossless cast in a logical plan.
 fn uncast_logical(expr: &Expr, ty: &DataType) -> Option<Expr> {
     match expr {
         Expr::Cast(cast) => Some((*cast.expr).clone()),
@@ -192,7 +192,7 @@ impl Listed {
         Listed { members, negated, name, signature: Signature::any(1, Volatility::Immutable) }
     }
 
-    /// Its items, whether its list was empty before values that no row can have were left out, and whether it is negated.
+    /// The list's items, whether it was empty before values that no row can have were left out, and whether the test is negated.
     pub(crate) fn to_parts(&self) -> Result<(ArrayRef, bool, bool)> {
         Ok((self.members.items()?, self.members.is_empty(), self.negated))
     }
@@ -202,7 +202,7 @@ impl Listed {
         Ok(Listed::new(Members::of_items(items.clone(), is_empty)?, negated))
     }
 
-    /// Its call in a physical plan.
+    /// A physical expression that calls this membership test on `value`.
     pub(crate) fn over(self, value: Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
         // Nothing of it is looked at, and making one for each run takes long.
         static CONFIG: LazyLock<Arc<ConfigOptions>> = LazyLock::new(Arc::default);
@@ -234,7 +234,7 @@ impl Listed {
         Some((call.args.first()?, &own.members))
     }
 
-    /// The same of one in a physical plan.
+    /// The tested value and the members of a membership test in a physical plan, unless the test is negated.
     pub(crate) fn of(expr: &Arc<dyn PhysicalExpr>) -> Option<(&Arc<dyn PhysicalExpr>, &Members)> {
         let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
         let own = call.fun().inner().downcast_ref::<Listed>().filter(|own| !own.negated)?;

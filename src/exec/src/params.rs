@@ -67,7 +67,7 @@ impl Param {
         &self.id
     }
 
-    /// Its value in this run.
+    /// The parameter's value in this run.
     pub(crate) fn value(&self) -> DfResult<ScalarValue> {
         let value = self.slots.0.read().get(self.place).cloned();
         value.ok_or_else(|| {

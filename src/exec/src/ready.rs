@@ -258,7 +258,7 @@ struct Projected {
 #[derive(Debug)]
 struct Output {
     expr: Arc<dyn PhysicalExpr>,
-    /// The same for a single row.
+    /// The expression in a form for a single row, if it is a sum or difference of integers.
     sum: Option<Sum>,
 }
 

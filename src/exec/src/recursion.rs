@@ -128,7 +128,7 @@ struct Steps {
     task: Arc<TaskContext>,
     /// What the step that is on makes.
     made: SendableRecordBatchStream,
-    /// Its rows so far, which the next one reads.
+    /// The current step's rows so far, which the next step reads.
     kept: Vec<RecordBatch>,
     memory: MemoryReservation,
     seen: Option<Seen>,

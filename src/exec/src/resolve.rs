@@ -216,7 +216,7 @@ pub(crate) fn narrowed(value: &ScalarValue, ty: &DataType) -> Result<ScalarValue
     value.cast_to(ty)
 }
 
-/// The same for all values of an array; those that the type has not are left out.
+/// An array's values cast to `ty`, without NULLs and without the values that a narrower integer type cannot hold.
 pub(crate) fn narrowed_all(values: &ArrayRef, ty: &DataType) -> Result<ArrayRef> {
     if values.data_type() == ty {
         return Ok(values.clone());

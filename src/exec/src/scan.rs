@@ -70,7 +70,7 @@ pub(crate) struct CollectionScanExec {
     pub(crate) sort_bound: Option<SortBound>,
     /// The rows that the operators above need, if not all.
     pub(crate) wanted: Option<Arc<FirstRows>>,
-    /// The same among the rows with a partner, for a run in which the join has told its keys.
+    /// The rows that the operators above need among those with a join partner, for a run in which the join has passed down its keys.
     wanted_partners: Option<Arc<FirstRows>>,
     /// The rows that come first, by an index, once a partition has looked.
     first: FirstFound,

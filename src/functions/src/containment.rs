@@ -29,7 +29,7 @@ impl Items<'_> {
         offsets[row] as usize..offsets[row + 1] as usize
     }
 
-    /// Those of a row that are not NULL.
+    /// The non-NULL items of a row.
     fn of(&self, row: usize) -> impl Iterator<Item = &[u8]> {
         self.places(row).filter(|at| self.lists.values().is_valid(*at)).map(|at| self.rows.row(at).data())
     }

@@ -104,7 +104,7 @@ impl Decimals {
         Decimals { digits: BigInt::from(self.digits.magnitude().clone()), scale: self.scale }
     }
 
-    /// Its value if it is whole and small.
+    /// The number as an `i32`, if it is an integer that fits.
     pub(super) fn to_integer(&self) -> Option<i32> {
         let whole = self.clone().shortened();
         if whole.scale > 0 { None } else { i32::try_from(&whole.digits).ok() }

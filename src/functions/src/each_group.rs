@@ -17,7 +17,7 @@ use quiver_types::to_datafusion;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// The same aggregate of a plan that is about to run, so that it may have many groups or collect much.
+/// Wraps an aggregate of a plan that is about to run, so that it may have many groups or collect much data.
 pub fn for_each_group(
     call: &Arc<AggregateFunctionExpr>,
     schema: &arrow::datatypes::SchemaRef,

@@ -42,9 +42,9 @@ pub enum Edge {
 /// Which rows a function sees from a row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Frame {
-    /// Its first row.
+    /// The frame's first row.
     pub start: Edge,
-    /// Its last row.
+    /// The frame's last row.
     pub end: Edge,
     /// The type of the sort key, of RANGE; `None` of ROWS.
     pub key: Option<SqlType>,

@@ -15,7 +15,7 @@ fn json_texts(array: &ArrayRef, ty: &SqlType, style: &CastStyle) -> Result<Vec<O
     separated(array, ty, ",", style)
 }
 
-/// The same with something else between the items of arrays, but not of arrays in them.
+/// A column's values as JSON texts, with `separator` between the items of arrays but not of nested arrays; NULL stays NULL.
 fn separated(
     array: &ArrayRef,
     ty: &SqlType,

@@ -328,7 +328,7 @@ fn relabelled(array: ArrayRef, promised: &DataType) -> DfResult<ArrayRef> {
     Ok(arrow::compute::cast(&array, promised)?)
 }
 
-/// The same values with a type that Arrow's does not say.
+/// A function that returns its argument unchanged, with a SQL type that the Arrow type does not express.
 pub fn typed_as(ty: &SqlType) -> Function {
     Function::new(&format!("as {ty}"), Volatility::Immutable, ty.clone(), |args| Ok(args.array(0).clone()))
         .made_by(Recipe::TypedAs(Type::of(ty)))

@@ -52,7 +52,7 @@ fn upper(text: &str) -> String {
     text.chars().map(one).collect()
 }
 
-/// The same downwards; the capital dotted I loses its dot to the small one.
+/// Lower case, one character for each character, as the C library maps them; the capital dotted I becomes a plain `i`.
 fn lower(text: &str) -> String {
     text.chars().map(|c| c.to_lowercase().next().unwrap_or(c)).collect()
 }

@@ -348,7 +348,7 @@ impl AskedCodes {
         (2 * (16 * product - UPPER_MIDDLE / 2 * self.sum) - self.sum) as f32
     }
 
-    /// The same from what both halves have.
+    /// The product of a code and the rounded query, in steps of both, from the products of the high and the low nibbles.
     fn by_whole(&self, upper: i32, lower: i32) -> f32 {
         (16 * upper + lower - i32::from(MIDDLE) * self.sum) as f32
     }

@@ -89,14 +89,14 @@ impl<I: Ord + Copy> TopK<I> {
         self.worst_first.is_empty()
     }
 
-    /// Those kept, the best first.
+    /// The kept entries, best first.
     pub fn into_sorted(self) -> Vec<(f32, I)> {
         self.worst_first.into_sorted_vec().into_iter().map(|entry| (entry.score, entry.id)).collect()
     }
 }
 
 impl TopK<u32> {
-    /// Those kept, as rows, the nearest first.
+    /// The kept entries as rows, nearest first.
     pub fn into_neighbors(self) -> Vec<Neighbor> {
         self.into_sorted().into_iter().map(|(score, row)| Neighbor { row, score }).collect()
     }

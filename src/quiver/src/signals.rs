@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 /// How long an orderly end may take: another node takes the lead, statements have 30 seconds, a checkpoint is written.
 const END_MAX: Duration = Duration::from_secs(90);
-/// The same once statements are not waited for.
+/// How long an orderly shutdown may take once it does not wait for statements.
 const HURRIED_END_MAX: Duration = Duration::from_secs(30);
 
 /// What the process was asked for.

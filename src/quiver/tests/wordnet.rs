@@ -43,7 +43,7 @@ impl Query {
 }
 
 impl Embeddings {
-    /// Those of the demo. Every twentieth is not loaded, but searched for.
+    /// The demo's embeddings. Every twentieth is not loaded, but searched for.
     fn sample() -> Embeddings {
         let all = read(&Path::new(CHECKOUT).join("demo/wordnet-sample.parquet"));
         let step = all.num_rows() / QUERIES;

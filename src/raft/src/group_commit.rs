@@ -55,7 +55,7 @@ struct Proposer {
 const SLEEP: u8 = 0;
 /// To carry out what waits, its own proposal among it.
 const LEAD: u8 = 1;
-/// Its proposal has been taken care of.
+/// Tells a proposer that its proposal has been handled.
 const GO_ON: u8 = 2;
 
 impl Proposer {

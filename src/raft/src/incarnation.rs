@@ -34,7 +34,7 @@ const VERSION: u32 = 1;
 pub struct Incarnation {
     /// Above that of every earlier start.
     pub number: u64,
-    /// The same as long as the node runs.
+    /// A value that stays constant as long as the node runs.
     pub token: u64,
 }
 

@@ -14,7 +14,7 @@ pub struct Entry<'a> {
     pub group: GroupId,
     /// The term in which a leader appended it.
     pub term: Term,
-    /// Its position.
+    /// The entry's position in the log.
     pub index: LogIndex,
     /// What was proposed; never empty. Slices of it share its memory.
     pub data: &'a Bytes,

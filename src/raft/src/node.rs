@@ -80,7 +80,7 @@ impl RaftNode {
         Self::open_driven(config, fs, checkpoints, wire, Threads::start)
     }
 
-    /// The same with somebody else to run the event loop.
+    /// Opens the node like `open`, but the driver that `drive` makes runs the event loop.
     pub(crate) fn open_driven(
         config: RaftConfig,
         fs: Arc<dyn RaftFs>,

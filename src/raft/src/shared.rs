@@ -23,9 +23,9 @@ pub struct Slot {
 /// Where an entry was committed and applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// Its position in the log.
+    /// The entry's position in the log.
     pub index: LogIndex,
-    /// Its term.
+    /// The entry's term.
     pub term: Term,
 }
 

@@ -52,9 +52,9 @@ pub struct Status {
 pub struct Follower {
     /// The replica.
     pub replica: ReplicaId,
-    /// Its node.
+    /// The replica's node.
     pub node: NodeId,
-    /// Its log is known to agree with the leader's up to here.
+    /// The index up to which the replica's log is known to match the leader's.
     pub matched: LogIndex,
     /// It has answered within the last election timeout.
     pub is_active: bool,

@@ -16,7 +16,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 pub struct TlsConfig {
     /// The node's certificate, as PEM: good for servers and for clients.
     pub cert: PathBuf,
-    /// Its private key, as PEM.
+    /// The certificate's private key, as PEM.
     pub key: PathBuf,
     /// The authority that signs the nodes' certificates, as PEM.
     pub ca: PathBuf,

@@ -200,7 +200,7 @@ async fn copy_rows(
     Ok(rows)
 }
 
-/// The same values with what is said of their type today: labels of an enum within an array may have changed.
+/// `values` with the field's current type metadata: the labels of an enum within an array may have changed.
 fn retyped(values: &ArrayRef, field: &FieldRef) -> Result<ArrayRef> {
     if values.data_type() == field.data_type() {
         return Ok(values.clone());

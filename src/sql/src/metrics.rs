@@ -92,7 +92,7 @@ impl SqlMetrics {
         self.busy_polls_total.load(Ordering::Relaxed)
     }
 
-    /// Those of them in which something arrived.
+    /// Polls of a session's socket since the start in which something arrived.
     pub fn busy_polls_found_total(&self) -> u64 {
         self.busy_polls_found_total.load(Ordering::Relaxed)
     }

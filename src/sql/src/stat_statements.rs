@@ -235,7 +235,7 @@ impl Run {
         Run { entry, began: Instant::now(), before: Duration::ZERO, rows: 0 }
     }
 
-    /// Its client has enough rows for the time being.
+    /// Pauses the run while the client has enough rows.
     pub(crate) fn pause(&mut self, rows: u64) {
         self.before += self.began.elapsed();
         self.rows += rows;

@@ -52,7 +52,8 @@ impl Analyzed {
         Analyzed { parsed, params: Vec::new(), columns, is_told: true, plan: Arc::default() }
     }
 
-    /// The same for a client that will hear of the columns once there are rows. A plan with others is not shared with those who were told.
+    /// The statement for a client that learns the columns only once there are rows. A plan with other columns is not shared with
+    /// clients that were told the columns.
     pub(crate) fn not_yet_described(self) -> Analyzed {
         let plan = Arc::new(Mutex::new(self.plan.lock().clone()));
         Analyzed { is_told: false, plan, ..self }
@@ -69,7 +70,7 @@ impl Analyzed {
         self.plan.lock().as_ref().is_some_and(|plan| plan.is_current(ctx))
     }
 
-    /// The same with the labels that enum types have by now; `None` if nothing has changed.
+    /// A copy of the statement with the current labels of its enum types; `None` if nothing has changed.
     pub(crate) fn renewed(&self, database: &Database) -> Option<Analyzed> {
         let is_old = |ty: &SqlType| database.renewed_type(ty).is_some();
         let fields = self.columns.iter().flat_map(|columns| columns.fields());

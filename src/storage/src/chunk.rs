@@ -138,7 +138,7 @@ impl Chunk {
         Some(self.rows.batch.column(*at))
     }
 
-    /// Its columns.
+    /// The chunk's columns.
     pub(crate) fn fields(&self) -> impl Iterator<Item = (ColumnId, &FieldRef)> + '_ {
         let fields = self.rows.batch.schema_ref().fields();
         self.columns.iter().map(|(id, at)| (*id, &fields[*at]))
@@ -190,7 +190,7 @@ impl Chunk {
         self.codes.get(column, || ColumnCodes::of_column(self.stored(column)?, memory))
     }
 
-    /// Those that have been made.
+    /// The codes of a column's vectors, if they have already been made.
     pub(crate) fn made_codes(&self, column: ColumnId) -> Option<Arc<ColumnCodes>> {
         self.codes.made(column)
     }

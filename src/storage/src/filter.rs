@@ -21,7 +21,7 @@ pub trait RowFilter: Any + Send + Sync + Debug {
     fn constraints(&self) -> &[Constraint] {
         &[]
     }
-    /// The same of a value that an index has computed, as if it was a column.
+    /// What the predicate confines a value computed by an index to, as if that value were a column.
     fn constraints_on(&self, _value: &dyn ComputedValues, _column: ColumnId) -> Vec<Constraint> {
         Vec::new()
     }

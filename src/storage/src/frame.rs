@@ -120,7 +120,7 @@ pub(crate) fn put_block(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// The same of bytes that are written where they are to be.
+/// Appends a u64 length and the bytes that `write` appends in place.
 pub(crate) fn put_block_of(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result<()>) -> Result<()> {
     let start = out.len() + size_of::<u64>();
     out.extend_from_slice(&0u64.to_le_bytes());

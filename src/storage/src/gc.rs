@@ -32,7 +32,7 @@ impl Retired {
         }
     }
 
-    /// Its objects.
+    /// The paths of the retired objects.
     pub(crate) fn paths(&self) -> impl Iterator<Item = String> + '_ {
         self.paths.iter().cloned()
     }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 pub enum JobKind {
     /// Memtable rows become a segment.
     Flush,
-    /// The same of rows that have a graph: they stay in memory until the segment has one, too.
+    /// Memtable rows that have a graph become a segment; they stay in memory until the segment has a graph, too.
     FlushIndexed,
     /// Memtable rows get a graph. Nothing is published: see [`crate::Shard::link`].
     Link,
@@ -20,7 +20,7 @@ pub enum JobKind {
     Spill,
     /// Segments become one, dead rows are dropped.
     Compact,
-    /// The same, with indexes that take nothing over from earlier ones.
+    /// A compaction whose indexes reuse nothing from earlier ones.
     Rewrite,
     /// A segment gets indexes it lacks.
     BuildIndex,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// A live column.
 #[derive(Clone, Debug)]
 pub struct ColumnDef {
-    /// Its attnum; what stored data is found by.
+    /// The column's attnum, by which stored data is found.
     pub id: ColumnId,
     /// Today's name, Arrow type and metadata (with [`quiver_base::FIELD_ID_KEY`] set to the id).
     pub field: FieldRef,
@@ -30,7 +30,7 @@ pub struct ComputedColumn {
 }
 
 impl ComputedColumn {
-    /// Its values, from those of the columns that it is computed from.
+    /// The column's values, computed from the values of its input columns.
     pub fn evaluate(&self, layout: &TableLayout, inputs: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef> {
         self.of.evaluate(&batch_of(schema_of(layout, self.of.columns())?, inputs, rows)?)
     }
@@ -81,7 +81,7 @@ impl VectorIndexDef {
 pub struct KeyDef {
     /// The constraint's index oid.
     pub id: IndexId,
-    /// Its columns in key order.
+    /// The key's columns, in key order.
     pub columns: Vec<ColumnId>,
 }
 

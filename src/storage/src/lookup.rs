@@ -27,7 +27,7 @@ pub(crate) use items::ItemCoder;
 pub struct LookupDef {
     /// The index's oid.
     pub id: IndexId,
-    /// Its first column.
+    /// The index's first column.
     pub column: ColumnId,
     /// What it has an entry for.
     pub kind: LookupKind,
@@ -106,7 +106,7 @@ pub struct Constraint {
 pub enum Allowed {
     /// These; NULLs among them mean nothing.
     Values(ArrayRef),
-    /// Those between two bounds, each one row long; never NULL.
+    /// Values between two bounds, each one row long; never NULL.
     Between(Bound<ArrayRef>, Bound<ArrayRef>),
     /// Lists that have these items: all of them, or one. NULLs are among no list's items.
     Items(ArrayRef, Share),
@@ -330,7 +330,7 @@ pub(crate) fn candidates(
     index.intact().map(|()| Some(Candidates { rows, index: Some(id) }))
 }
 
-/// The same for a segment's rows and constraints on vectors.
+/// The rows of a segment that can pass a filter with these constraints on vectors; `None` if no index narrows them down enough.
 pub(crate) fn near_candidates(
     segment: &Segment,
     layout: &TableLayout,

@@ -49,9 +49,9 @@ use tempfile::NamedTempFile;
 /// An object as a manifest names it. What is read under this name is checked against it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ObjectRef {
-    /// Its path under the store's prefix.
+    /// The object's path under the store's prefix.
     pub path: String,
-    /// Its length.
+    /// The object's length in bytes.
     pub bytes: u64,
     /// Checksum of all of it.
     pub crc32c: u32,
@@ -60,9 +60,9 @@ pub struct ObjectRef {
 /// An object that a listing found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectInfo {
-    /// Its path under the store's prefix.
+    /// The object's path under the store's prefix.
     pub path: String,
-    /// Its length.
+    /// The object's length in bytes.
     pub bytes: u64,
 }
 

@@ -26,7 +26,7 @@ use quiver_base::{ColumnId, IndexId};
 pub struct OrderDef {
     /// The index's oid.
     pub id: IndexId,
-    /// Its keys, up to the first one of a type that it does not [take](Self::takes).
+    /// The index's keys, up to the first one of a type that it does not [take](Self::takes).
     pub keys: Vec<OrderKey>,
     /// Of a partial index, a computed column that is NULL for the rows that it leaves out.
     pub condition: Option<ColumnId>,

@@ -12,9 +12,11 @@ use std::collections::BTreeMap;
 
 /// Segments are of similar size if none is larger than this many times all smaller ones together.
 const SIZE_RATIO: f64 = 4.0;
-/// The same while rows trickle in: a segment is not written anew again and again for the sake of few rows, beside searches.
+/// The ratio up to which segments are of similar size while rows trickle in: a segment is not rewritten again and again for a few
+/// rows, in competition with searches.
 const TRICKLE_SIZE_RATIO: f64 = 2.5;
-/// The same for one of more than `LARGE_ROWS`, which takes many seconds (of 384 dimensions, as in the other figures here).
+/// The ratio of similar size, while rows trickle in, for a segment of more than `LARGE_ROWS`, which takes many seconds to rewrite
+/// (at 384 dimensions, as in the other figures here).
 const LARGE_SIZE_RATIO: f64 = 1.0;
 const LARGE_ROWS: u64 = 65_536;
 /// So many of similar size become one as soon as they are there, unless rows are loaded.

@@ -101,7 +101,7 @@ impl Publish {
         self.shard
     }
 
-    /// Those among its objects that any search reads.
+    /// The published objects that any search reads.
     pub(crate) fn searched_objects(&self) -> Vec<&ObjectRef> {
         match &self.change {
             Change::Flush { add, .. } | Change::Spill { add, .. } | Change::Merge { add, .. } => {

@@ -155,7 +155,7 @@ impl Run<'_> {
         Ok(Change::Graphs { segment, add, vectors, remove, lookups })
     }
 
-    /// Those of `earlier` have graphs for the index, over rows some of which are the segment's; the largest comes first.
+    /// Builds a segment's vector index. The segments in `earlier`, largest first, have graphs for the index over some of this segment's rows.
     fn build_index(
         &self,
         sealed: &Sealed,

@@ -32,7 +32,7 @@ impl CopyOnWrite<SealedRows> {
         CopyOnWrite::from(SealedRows { segment, deletes, filters, known_since: Instant::now() })
     }
 
-    /// The same rows under a new manifest entry.
+    /// These sealed rows under a new manifest entry.
     pub(crate) fn with_meta(&self, meta: SegmentMeta) -> Sealed {
         CopyOnWrite::from(SealedRows {
             segment: Arc::new(self.segment.with_meta(Arc::new(meta))),

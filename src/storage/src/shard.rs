@@ -101,7 +101,7 @@ impl Shard {
         Box::new(move || manifest::encode(id, &version).expect("these rows came as Arrow IPC"))
     }
 
-    /// Its id.
+    /// The shard's id.
     pub fn id(&self) -> ShardId {
         self.id
     }
@@ -269,7 +269,7 @@ impl Shard {
         some.then_some(Job { kind: JobKind::Flush, shard: self.id, input: JobInput::Memtable })
     }
 
-    /// The same if there are so many rows that a search over them should walk a graph (for CREATE INDEX).
+    /// A flush of everything in memory, if there are so many rows that a search over them should walk a graph (for CREATE INDEX).
     pub fn index_flush_job(&self) -> Option<Job> {
         let many = self.version().memtable.rows() >= self.env.options.index_rows_min;
         if many { self.flush_job() } else { None }
@@ -428,7 +428,7 @@ impl Shard {
         self.env.objects.drop_cached(&gone);
     }
 
-    /// The same for all objects of a shard that was dropped.
+    /// Evicts all objects of a dropped shard from the cache, and leaves their deletion from the shared store to the node that leads.
     pub fn leave(&self) {
         self.env.objects.drop_cached(&gc::named(&self.version()).into_iter().collect::<Vec<_>>());
         self.leave_garbage();
@@ -554,7 +554,7 @@ impl Shard {
         result
     }
 
-    /// The same with readers waiting meanwhile: what takes no long time, or would take memory twice.
+    /// Changes the version in place while readers wait: for changes that are quick, or whose copy would take twice the memory.
     fn change_in_place<T>(&self, change: impl FnOnce(&mut Version) -> T) -> T {
         let _alone = self.changing.lock();
         change(Arc::make_mut(&mut *self.version.write()))

@@ -49,7 +49,7 @@ pub struct ScanRequest {
 pub struct ScanPart {
     /// Which part of the snapshot.
     pub part: u32,
-    /// Its place among the pieces of that part, those that a filter rules out included.
+    /// The piece's position among the pieces of its part, including those that a filter rules out.
     pub piece: u32,
     /// First row.
     pub start: u32,
@@ -156,8 +156,8 @@ impl Snapshot {
         self.is_outdated
     }
 
-    /// The same view with a transaction's own uncommitted rows added and its own deletes hidden. Laid over a view
-    /// that has been laid over before, it replaces what was hidden then.
+    /// This snapshot with a transaction's own uncommitted rows added and its own deletes hidden. On a snapshot that already has
+    /// an overlay, `deletes` replaces the deletes of that overlay.
     pub fn with_overlay(
         &self,
         inserts: &[Arc<OwnRows>],

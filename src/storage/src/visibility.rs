@@ -64,7 +64,7 @@ impl Alive {
         }
     }
 
-    /// Those seen, for a search; `None` is all.
+    /// The visible rows as a filter for a search; `None` means all.
     pub(crate) fn as_filter(&self) -> Option<&RowSet> {
         match self {
             Alive::All(_) => None,
@@ -72,7 +72,7 @@ impl Alive {
         }
     }
 
-    /// Those seen, to be changed.
+    /// The visible rows as an owned set, to be changed.
     pub(crate) fn to_set(&self) -> RowSet {
         match self {
             Alive::All(rows) => RowSet::full(*rows),
@@ -108,7 +108,7 @@ impl Deletes {
         Deletes { recent: list.into(), cache: Arc::default() }
     }
 
-    /// Those seen at `read_ts`. `published` is read only if the cached set does not do.
+    /// The rows visible at `read_ts`. `published` is read only if the cached set does not suffice.
     pub(crate) fn alive(
         &self,
         rows: u32,

@@ -19,7 +19,7 @@ pub fn is_day(day: i32) -> bool {
     day != i32::MAX && day != i32::MIN
 }
 
-/// The same of an instant in microseconds.
+/// Whether an instant in microseconds is finite: `infinity` and `-infinity` are the ends of the range of integers.
 pub fn is_instant(us: i64) -> bool {
     us != i64::MAX && us != i64::MIN
 }

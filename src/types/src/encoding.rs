@@ -147,7 +147,7 @@ impl Encoding {
         })
     }
 
-    /// The same with question marks for characters that it lacks: for messages that must be told anyway.
+    /// Encodes text with question marks for characters that the encoding lacks: for messages that must be sent anyway.
     pub fn encode_lossy<'a>(&self, text: &'a str) -> Cow<'a, [u8]> {
         self.encode_or(text, |_| Ok(b'?')).unwrap_or_default()
     }

@@ -26,7 +26,7 @@ const HEAD: &str = "backup";
 /// What is in a backup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Backup {
-    /// Its name.
+    /// The backup's name.
     pub(crate) id: String,
     /// The release that made it.
     pub(crate) release: String,
@@ -48,9 +48,9 @@ pub(crate) struct Backup {
 pub struct BackupInfo {
     /// Where it lies.
     pub place: String,
-    /// Its name, unique in its place.
+    /// The backup's name, unique in its place.
     pub id: String,
-    /// Its cluster.
+    /// The cluster that was backed up.
     pub cluster: String,
     /// The moment that it is of, in microseconds since 1970.
     pub at: u64,
@@ -91,7 +91,7 @@ pub(crate) struct BackupStore {
     url: String,
     cluster: String,
     root: Arc<Objects>,
-    /// Its objects, under the paths that manifests give them.
+    /// The cluster's backed-up objects, under the paths that manifests give them.
     pub(crate) objects: Arc<Objects>,
 }
 

@@ -36,7 +36,7 @@ pub struct BackupProgress {
 /// What a backup has become.
 #[derive(Clone, Debug)]
 pub struct TakenBackup {
-    /// Its name.
+    /// The backup's name.
     pub id: String,
     /// The moment that it is of, in microseconds since 1970.
     pub at: u64,

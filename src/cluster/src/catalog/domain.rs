@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 /// A domain in a schema.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Domain {
-    /// Its oid in pg_type.
+    /// The domain's oid in pg_type.
     pub oid: u32,
     /// The schema's oid.
     pub schema: u32,
-    /// Its name.
+    /// The domain's name.
     pub name: String,
     /// The owning role's oid.
     pub owner: u32,
@@ -28,9 +28,9 @@ pub struct Domain {
 /// A condition of a domain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DomainCheck {
-    /// Its oid.
+    /// The check constraint's oid.
     pub id: u32,
-    /// Its name.
+    /// The check constraint's name.
     pub name: String,
     /// SQL text over VALUE.
     pub sql: String,

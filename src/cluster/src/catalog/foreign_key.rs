@@ -11,7 +11,7 @@ pub struct ForeignKey {
     pub columns: Vec<ColumnId>,
     /// The table that they refer to.
     pub table: TableId,
-    /// Its unique index that has the key.
+    /// The referenced table's unique index on the key.
     pub index: IndexId,
     /// The columns referred to, one for each of `columns`.
     pub referenced: Vec<ColumnId>,
@@ -71,7 +71,7 @@ impl Table {
             || self.indexes.iter().any(is_new)
     }
 
-    /// Its foreign keys.
+    /// The table's foreign keys, each with its constraint.
     pub fn foreign_keys(&self) -> impl Iterator<Item = (&Constraint, &ForeignKey)> {
         self.constraints.iter().filter_map(|constraint| match &constraint.kind {
             ConstraintKind::ForeignKey(key) => Some((constraint, key)),

@@ -7,9 +7,9 @@ use std::collections::HashSet;
 /// A role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
-    /// Its oid; 10 is the bootstrap superuser.
+    /// The role's oid; 10 is the bootstrap superuser.
     pub id: u32,
-    /// Its name.
+    /// The role's name.
     pub name: String,
     /// May do everything.
     pub superuser: bool,
@@ -40,7 +40,7 @@ pub struct Role {
 /// A role's membership in another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
-    /// Its oid in pg_auth_members.
+    /// The membership's oid in pg_auth_members.
     pub id: u32,
     /// The role that has members.
     pub role: u32,
@@ -59,9 +59,9 @@ pub struct Membership {
 pub struct DefaultSetting {
     /// In this database only; 0: in all.
     pub database: u32,
-    /// Its name, in lower case where the setting is a known one.
+    /// The setting's name, in lower case if it is a known setting.
     pub name: String,
-    /// Its value.
+    /// The setting's value.
     pub value: String,
 }
 

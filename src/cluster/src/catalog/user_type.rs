@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct UserType {
     /// The schema's oid.
     pub schema: u32,
-    /// Its name.
+    /// The type's name.
     pub name: String,
     /// The owning role's oid.
     pub owner: u32,

@@ -238,7 +238,7 @@ pub(crate) async fn receive(objects: Arc<Objects>, head: &[u8], stream: Stream) 
 }
 
 impl Nodes {
-    /// Those of some objects that the leader does not need; an error if nobody can say that now.
+    /// The objects among `paths` that the leader does not need; an error if no leader can answer.
     pub(crate) async fn unneeded(&self, paths: Vec<String>) -> Result<Vec<String>> {
         let unknown = |why: &str| Error::new(SqlState::CANNOT_CONNECT_NOW, why.to_owned());
         let leader = self.leader.borrow().filter(|leader| *leader != self.node);

@@ -53,7 +53,7 @@ impl Cluster {
         }
     }
 
-    /// The same on the leader, for any node.
+    /// Why `node` may not be restarted at the moment; `None` if it may. Runs on the leader.
     pub(super) fn why_needed(&self, node: NodeId) -> Option<String> {
         let member = self.meta.view().members.get(node).map(|member| member.replica.0);
         let known =

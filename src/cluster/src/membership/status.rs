@@ -22,7 +22,7 @@ const TRANSFER_WAIT: Duration = Duration::from_millis(100);
 /// A node as the leader sees it.
 #[derive(Clone, Debug)]
 pub struct NodeStatus {
-    /// Its number, which no other node ever has; `None` for a node without state.
+    /// The node's number, which no other node ever has; `None` for a node without state.
     pub number: Option<u64>,
     /// Where other nodes call it.
     pub address: String,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// A node of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Member {
-    /// Its replica's id in every group, and its number for people. 0 until the log has given it one.
+    /// The node's replica id in every group, and the node number shown to users. 0 until the log has assigned one.
     pub(crate) replica: ReplicaId,
     /// `host:port` for other nodes.
     pub(crate) address: String,
@@ -39,7 +39,7 @@ impl Members {
         self.0.iter().map(|(node, member)| (*node, member))
     }
 
-    /// Those that belong to the cluster.
+    /// The members that have not been removed from the cluster.
     pub(crate) fn present(&self) -> impl Iterator<Item = (NodeId, &Member)> {
         self.all().filter(|(_, member)| !member.removed)
     }

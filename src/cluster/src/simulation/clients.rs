@@ -40,7 +40,7 @@ pub(super) enum Deed {
     Move(i64),
     /// A change of an account with one of the catalog.
     Comment,
-    /// The same, and all accounts move to new shards.
+    /// A change of an account and of the catalog that moves all accounts to new shards.
     Rewrite,
 }
 

@@ -103,7 +103,7 @@ impl std::fmt::Debug for Machine {
     }
 }
 
-/// Those that serve clients, as they believe.
+/// The nodes that believe they are serving clients.
 pub(super) fn ready(directory: &Directory) -> Vec<Arc<Cluster>> {
     let nodes = directory.lock().values().map(|machine| machine.cluster.clone()).collect::<Vec<_>>();
     nodes.into_iter().filter(|cluster| cluster.is_serving()).collect()

@@ -152,7 +152,7 @@ impl Txn {
         self.try_seen(table).unwrap()
     }
 
-    /// The same for a statement that merges may have overtaken.
+    /// The rows of a table that the current statement sees, with references; an error if merges have overtaken the statement.
     pub(crate) fn try_seen(&self, table: &Arc<Table>) -> Result<Vec<(i64, String, RowRef)>> {
         let view = self.read_view();
         let layout = view.layout(table);

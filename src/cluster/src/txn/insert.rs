@@ -157,8 +157,8 @@ impl Txn {
         self.update_in_part(table, rows, new_rows, &[]).await
     }
 
-    /// The same for rows that keep their values in some columns. If all unique keys are over those, nobody else can have one: whoever
-    /// wants it waits for the old row.
+    /// Updates rows like `update`, where the columns `kept` keep their values. If all unique keys are over those columns, no
+    /// other transaction can take such a key: one that wants it waits for the old row.
     pub async fn update_in_part(
         &mut self,
         table: &Arc<Table>,

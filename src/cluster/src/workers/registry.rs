@@ -51,7 +51,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// Its latest heartbeat.
+    /// The worker's latest heartbeat.
     pub(crate) fn heartbeat(&self) -> Heartbeat {
         *self.heartbeat.lock()
     }

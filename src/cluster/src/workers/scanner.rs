@@ -30,7 +30,7 @@ const NEWS_EVERY: Duration = Duration::from_millis(100);
 pub struct FragmentInput {
     /// The table.
     pub table: Arc<Table>,
-    /// Its layout.
+    /// The table's layout.
     pub layout: Arc<TableLayout>,
     /// Some of its rows; at most one snapshot for each shard.
     pub snapshots: Vec<Arc<Snapshot>>,

@@ -34,7 +34,7 @@ const PRELOAD_POLL: Duration = Duration::from_millis(100);
 pub enum SpreadMode {
     /// None.
     Off,
-    /// Those of large tables.
+    /// Searches or scans of large tables.
     #[default]
     Auto,
     /// All, with segments of any size.
@@ -56,7 +56,7 @@ pub struct QueryNodes {
 pub struct SpreadSearch<'a> {
     /// The table.
     pub table: &'a Table,
-    /// Its layout.
+    /// The table's layout.
     pub layout: &'a TableLayout,
     /// A snapshot of each of its shards.
     pub snapshots: &'a [&'a Arc<Snapshot>],

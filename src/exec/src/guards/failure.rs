@@ -30,7 +30,8 @@ pub(crate) fn failure(expr: &Expr, columns: &dyn ExprSchema) -> Failure {
     if visited.is_ok() { worst } else { Failure::Common }
 }
 
-/// The same without what is worked out once for all rows, such as `$1 * 2`: PostgreSQL does so before it looks at any.
+/// The worst failure among an expression's per-row parts. Parts computed once for all rows, such as `$1 * 2`, do not count:
+/// PostgreSQL evaluates them before it reads any row.
 pub(super) fn failure_on_row(expr: &Expr, columns: &dyn ExprSchema) -> Failure {
     let mut worst = Failure::Never;
     let visited = expr.apply(|part| {

@@ -29,7 +29,7 @@ pub(crate) fn lowered(plan: &LogicalPlan, props: &ExecutionProps) -> Result<Opti
     Ok(Some(plan.data))
 }
 
-/// The same for an expression that stands alone.
+/// Lowers a standalone expression to the form from which a physical expression is made.
 pub(crate) fn lowered_expr(expr: Expr, columns: &dyn ExprSchema, props: &ExecutionProps) -> Result<Expr> {
     if is_to_do(&expr, columns)? { of_value(expr, columns, props) } else { Ok(expr) }
 }
@@ -112,7 +112,8 @@ fn apart(conditions: Vec<Expr>, columns: &dyn ExprSchema) -> Result<(Vec<Expr>, 
     Ok(conditions.into_iter().partition(|condition| failure(condition, columns) == Failure::Never))
 }
 
-/// Those that cannot fail stay in sight, as they may be pushed further down or tell an index what to look for.
+/// Lowers a filter's conditions to one predicate. Conditions that cannot fail remain visible conjuncts, as they may be pushed
+/// further down or tell an index what to look for.
 fn in_filter(conditions: Vec<Expr>, columns: &dyn ExprSchema, props: &ExecutionProps) -> Result<Expr> {
     let (mut all, then) = apart(conditions, columns)?;
     let alone = all.is_empty() && then.len() == 1;

@@ -160,7 +160,7 @@ fn joined(plan: &LogicalPlan) -> Option<&Join> {
     }
 }
 
-/// Those at and below a join that can fail.
+/// The conditions at and below a join that can fail.
 fn conditions_that_fail(plan: &LogicalPlan) -> Vec<Expr> {
     let Some(join) = joined(plan) else { return Vec::new() };
     let above = match plan {

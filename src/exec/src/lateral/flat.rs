@@ -28,7 +28,7 @@ pub(super) struct Flat {
 /// What is asked of a subquery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Asked {
-    /// Its rows, in whatever order.
+    /// The subquery's rows, in any order.
     Rows,
     /// Whether it has any.
     Existence,

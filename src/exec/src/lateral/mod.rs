@@ -126,7 +126,7 @@ impl LateralApply {
         Ok(LogicalPlan::Extension(Extension { node: Arc::new(node) }))
     }
 
-    /// The same over the first `k` outer rows in an order, if the order is theirs.
+    /// This lateral join over only the first `k` outer rows in `order`, if the order is by outer columns alone.
     pub(crate) fn over_first(&self, order: Vec<SortExpr>, k: usize) -> Option<LogicalPlan> {
         let is_theirs = |key: &SortExpr| {
             !key.expr.is_volatile()

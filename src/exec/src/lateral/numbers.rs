@@ -23,7 +23,7 @@ pub(super) fn row_number_within(outer_row: Expr, order: Vec<SortExpr>) -> Expr {
     WindowFunction::new(Arc::new(WindowUDF::from(function)), args).into()
 }
 
-/// Its arguments are the number of the outer row, then the sort keys.
+/// The window function that numbers rows within each outer row. The arguments are the outer row's number, then the sort keys.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct RowNumberWithin {
     order: Vec<SortOptions>,

@@ -33,7 +33,7 @@ fn collect(plan: &LogicalPlan, found: &mut Vec<Column>) {
     plan.inputs().into_iter().for_each(|input| collect(input, found));
 }
 
-/// The same for an expression of a plan.
+/// The outer columns that an expression of the plan `of` refers to.
 pub(super) fn free_in(expr: &Expr, of: &LogicalPlan) -> Vec<Column> {
     let mut found = Vec::new();
     // The closure never fails.

@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 /// The values of a list.
 #[derive(Debug)]
 pub(crate) struct Members {
-    /// Those that are not NULL.
+    /// The non-NULL values.
     values: ArrayRef,
     has_null: bool,
     /// Not even a value that no row can have.
@@ -48,7 +48,7 @@ impl Members {
         Self::of_array(&list.value(0), ty)
     }
 
-    /// The same of an array's values.
+    /// The members of an array, to be compared with values of type `ty`. `None` if they are of another type or cannot form a set.
     pub(super) fn of_array(values: &ArrayRef, ty: &DataType) -> Result<Option<Members>> {
         let mut values = values.clone();
         // An array of arrays has the items of these.

@@ -103,8 +103,8 @@ fn attempt(limited: &LogicalPlan) -> Result<Option<LogicalPlan>> {
 #[derive(Clone, Copy)]
 struct First {
     rows: usize,
-    /// Those of the other table, where the order is by a key of the join: both have it, and the one with fewer values has the fewer rows without
-    /// a partner. Together the two attempts do what a merge join does for a page.
+    /// Whether to take the other table's first rows, where the order is by a join key: both tables have the key, and the one with
+    /// fewer values has fewer rows without a partner. Together the two attempts do what a merge join does for a page.
     by_partner: bool,
 }
 
@@ -151,7 +151,7 @@ fn is_unique(plan: &LogicalPlan, key: &SortExpr) -> bool {
     plan.schema().has_column(column) && unique_column(scan, &column.name) == Some(true)
 }
 
-/// The same order with its first key replaced by the column that an inner join has found equal to it.
+/// `order` with its first key replaced by the column that an inner join equates with it.
 fn by_partner(join: &Join, mut order: Vec<SortExpr>) -> Option<Vec<SortExpr>> {
     let first = order.first_mut().filter(|_| join.join_type == JoinType::Inner)?;
     // A cast between integers keeps their order.

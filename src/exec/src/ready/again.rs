@@ -25,7 +25,7 @@ pub(crate) struct RunsAgain {
     slots: Arc<Slots>,
     wanted: Vec<Slot>,
     joins: bool,
-    /// The same query for many values in one run, if it is of that kind.
+    /// The query in a form that handles many values in one run, if it has one.
     pub(crate) index_loop: Option<IndexLoop>,
 }
 

@@ -20,7 +20,7 @@ pub(super) fn with_slots(
     with_slots_beside(plan, &[], slots, wanted)
 }
 
-/// The same, but for placeholders of `rows`: these have the values of rows for which a part of the plan runs.
+/// The plan with a slot for each placeholder except those in `rows`, which take the values of the rows for which a part of the plan runs.
 fn with_slots_beside(
     plan: LogicalPlan,
     rows: &[String],

@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) index: IndexId,
-    /// Those of each shard, in the table's order of shards.
+    /// The rows of each shard, in the table's order of shards.
     pub(super) rows: Vec<Vec<(RowId, Locator)>>,
 }
 

@@ -133,7 +133,7 @@ impl Encoder<'_> {
         self.below(expr, schema, 0)
     }
 
-    /// The same for a condition, which is simplified with the parameters so that statistics and indexes can serve it.
+    /// Describes a condition over `schema`, simplified with this run's parameters so that statistics and indexes can serve it.
     pub(super) fn condition(&mut self, expr: &Physical, schema: &Schema) -> Result<Expr> {
         match Unknowns::of(expr)? {
             unknowns if unknowns.any() && self.is_running => {

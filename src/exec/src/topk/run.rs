@@ -45,7 +45,7 @@ impl Search {
         Ok(!is_spread && snapshots.iter().all(|snapshot| snapshot.is_local()))
     }
 
-    /// The same among rows that pass one more filter, over the table's columns.
+    /// This search restricted to rows that pass one more filter over the table's columns.
     pub(super) fn among(self, filter: Arc<dyn PhysicalExpr>) -> Result<Search> {
         let own = self.predicate.iter().map(|predicate| predicate.expr().clone());
         let all = conjunction(own.chain([filter]));

@@ -20,7 +20,7 @@ pub(super) enum Shape {
     Object { jsonb: bool, strict: bool, unique: bool },
     /// Texts that are not NULL, each but the first after its delimiter.
     Text,
-    /// The same of bytes.
+    /// Byte strings that are not NULL, each but the first after its delimiter.
     Bytes,
 }
 

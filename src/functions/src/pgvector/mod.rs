@@ -67,7 +67,7 @@ fn vector_of_any_dim() -> DataType {
     DataType::List(Arc::new(Field::new("item", DataType::Float32, true)))
 }
 
-/// The same, or `halfvec`'s type if an argument has that.
+/// The Arrow type of a `vector` of any dimension, or of a `halfvec` if an argument is one.
 fn list_of_any_dim(arg_types: &[DataType]) -> DataType {
     match arg_types.iter().any(operand::is_half) {
         true => SqlType::Halfvec(None).arrow_type(),

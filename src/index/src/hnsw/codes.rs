@@ -265,7 +265,7 @@ pub(super) enum Layout {
     Bytes,
     /// High nibbles first: see [`high_nibbles`](super::high_nibbles).
     NibblesApart,
-    /// The same, of which only the high nibbles count.
+    /// High nibbles first, and only the high nibbles count.
     UpperHalves,
 }
 
@@ -312,7 +312,7 @@ impl Codes<'_> {
         }
     }
 
-    /// The same of one.
+    /// The inner product of one code and a rounded query.
     #[inline(always)]
     pub(super) fn product(&self, node: u32, query: &[i8]) -> i32 {
         match self.layout {

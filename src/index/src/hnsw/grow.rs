@@ -23,7 +23,7 @@ const AROUND: usize = 2;
 pub(super) trait Distances: Sync {
     /// The score of `node` seen from `from`. Less is nearer.
     fn between(&self, node: u32, from: u32) -> f32;
-    /// The same of four nodes at once, which may cost less.
+    /// The scores of four nodes seen from `from`, which may cost less than one at a time.
     fn four(&self, nodes: [u32; 4], from: u32) -> [f32; 4] {
         nodes.map(|node| self.between(node, from))
     }
@@ -240,7 +240,7 @@ pub(super) struct Grower<'a, D> {
     levels: &'a [Level],
     ef: usize,
     distances: &'a D,
-    /// Its links are in the lowest level.
+    /// What is kept of earlier graphs; the kept links are in the lowest level.
     kept: Option<Kept<'a>>,
     control: &'a BuildControl,
 }

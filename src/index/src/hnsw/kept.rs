@@ -171,7 +171,7 @@ impl<'a> Kept<'a> {
         self.linked[node as usize].store(true, Ordering::Relaxed);
     }
 
-    /// Those that a node was linked to in its earlier graph, if they have their links by now.
+    /// A node's neighbours in its earlier graph that already have their links.
     pub(super) fn neighbours(&self, node: u32) -> impl Iterator<Item = u32> {
         let place = self.places.get(node as usize);
         let found = place.and_then(|(other, old)| Some((self.others.get(*other as usize)?, *old as usize)));

@@ -26,7 +26,7 @@ pub(super) struct Scratch {
     nearer: usize,
     /// Candidates of a walk, the nearest first.
     pub(super) beam: Vec<Candidate>,
-    /// The same of a walk that keeps others than it looks from.
+    /// Candidates to expand, for a walk whose results are not the candidates that it expands.
     pub(super) frontier: BinaryHeap<Reverse<Candidate>>,
     pub(super) nearest: BinaryHeap<Candidate>,
     /// Room for a rounded query.
@@ -118,7 +118,7 @@ impl Scratch {
         self.compared
     }
 
-    /// The same of a whole search.
+    /// Points that were to be compared in the whole search.
     pub(super) fn compared_in_all(&self) -> u64 {
         self.compared_before + self.compared as u64
     }

@@ -149,7 +149,7 @@ impl StoppingRule {
         }
     }
 
-    /// The same among all nodes, of which this share counts: they stand between those that do.
+    /// This rule widened for a walk over all nodes, of which only `share` count: the others stand between those that do.
     pub(super) fn among(self, share: f64) -> StoppingRule {
         let wider = |candidates: usize| (candidates as f64 / share.min(1.0)) as usize;
         let ef = wider(self.ef);

@@ -168,8 +168,8 @@ pub(super) fn beam<'s>(
     sorted_walk(links, scorer, ef, ending, scratch, gather, nth)
 }
 
-/// The same of those that `keep` lets through, by a walk through all points: the k-th that it does says how far to look. Soon ends without any where
-/// hardly anything near the query is let through.
+/// Finds about the `ef` nearest points that pass `keep`, nearest first, by a walk through all points: the k-th point that passes
+/// sets how far to look. Ends early with no result where hardly any point near the query passes.
 pub(super) fn beam_of_some<'s>(
     links: &impl Links,
     scorer: &impl Scorer,

@@ -9,7 +9,7 @@ use std::ops::Range;
 /// A list that a search wants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WantedList {
-    /// Its number, for [`ListHead::check_list`](super::ListHead::check_list).
+    /// The list's number, for [`ListHead::check_list`](super::ListHead::check_list).
     pub list: u32,
     /// Where it lies in the file, in bytes; never empty.
     pub place: Range<u64>,

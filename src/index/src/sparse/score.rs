@@ -31,7 +31,7 @@ impl Scorer {
         self.met += self.common(a, b);
     }
 
-    /// The same with what was met so far.
+    /// A copy of the scorer with `met` as the sum so far over the dimensions that both vectors have.
     pub(super) fn after(&self, met: f64) -> Scorer {
         Scorer { met, ..*self }
     }

@@ -29,7 +29,7 @@ impl TestServer {
         TestServer::start_with(&[])
     }
 
-    /// The same with more options.
+    /// A server on an empty folder, with more options.
     pub(crate) fn start_with(options: &[(&str, &str)]) -> TestServer {
         let temp = tempfile::tempdir().expect("temp dir");
         let mut server = TestServer::start_on(temp.path(), options);
@@ -43,7 +43,7 @@ impl TestServer {
             .unwrap_or_else(|error| panic!("the server did not start: {error}"))
     }
 
-    /// The same; what it printed to standard error if it did not get ready.
+    /// A server on a given folder, with more options; the error is what it printed to standard error if it did not get ready.
     pub(crate) fn try_start(dir: &Path, options: &[(&str, &str)]) -> Result<TestServer, String> {
         let mut command = Command::new(env!("CARGO_BIN_EXE_quiver"));
         command.arg("start").arg("--data-dir").arg(dir.join("data"));

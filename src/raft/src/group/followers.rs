@@ -110,7 +110,7 @@ impl Group {
         index.min(needed.unwrap_or(index).max(log.last_with(self.config.keep_bytes)))
     }
 
-    /// The same for entries that are to be archived first.
+    /// The entry up to which the log may be truncated behind a checkpoint at `index`. Entries that wait to be archived stay, up to a bound.
     pub(super) fn cut_behind_archive(&self, index: u64) -> u64 {
         index.min(self.status.held_after().max(self.raw.store().last_with(ARCHIVE_BYTES_MAX)))
     }

@@ -23,7 +23,7 @@ pub(crate) type Build = Box<dyn FnOnce(Slot) -> Option<Bytes> + Send>;
 pub(crate) struct Proposal {
     pub(crate) build: Build,
     pub(crate) done: oneshot::Sender<Result<Option<Applied>>>,
-    /// Its place among the node's proposals, held until it is settled.
+    /// The proposal's place among the node's proposals, held until it is settled.
     pub(crate) place: OwnedSemaphorePermit,
 }
 

@@ -48,7 +48,7 @@ impl EncodedGroup {
 /// A committed entry as the log has it.
 #[derive(Clone, Debug)]
 pub struct LogRecord {
-    /// Its position.
+    /// The entry's position in the log.
     pub index: LogIndex,
     /// The term in which it was appended.
     pub term: Term,

@@ -16,7 +16,7 @@ pub use stepped::Stepped;
 pub struct Dice(u64);
 
 impl Dice {
-    /// The same seed throws the same dice.
+    /// A generator whose throws are determined by `seed`.
     pub fn new(seed: u64) -> Self {
         Dice(seed)
     }

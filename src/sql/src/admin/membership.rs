@@ -65,7 +65,7 @@ pub(super) async fn add(
     add_granted_by(ctx, id, member, options, grantor).await
 }
 
-/// The same, by the role's oid and in somebody's name.
+/// Makes `member` a member of the role with the oid `role`, as granted by `grantor`.
 pub(super) async fn add_granted_by(
     ctx: &mut StatementContext<'_>,
     role: u32,

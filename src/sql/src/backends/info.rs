@@ -28,7 +28,7 @@ pub(crate) struct SessionInfo {
     pub role: u32,
     /// current_database().
     pub database: String,
-    /// Its oid.
+    /// The current database's oid.
     pub database_id: DatabaseId,
     /// pg_backend_pid().
     pub pid: i32,
@@ -99,7 +99,7 @@ pub(crate) struct PlanCounts {
 pub(crate) trait ListsStatements: Send + Sync + std::fmt::Debug {
     /// Prepared ones, the unnamed one left out, by name.
     fn prepared(&self) -> Vec<ListedStatement>;
-    /// Those that may keep a plan: prepared ones by name, then the others by text.
+    /// Statements that may keep a plan: prepared ones by name, then the others by text.
     fn plans(&self) -> Vec<ListedPlan>;
 }
 
@@ -118,7 +118,7 @@ impl SessionInfo {
         self.pid.unsigned_abs().into()
     }
 
-    /// Its prepared statements, the unnamed one left out, by name.
+    /// The session's prepared statements by name, without the unnamed one.
     pub(crate) fn listed_statements(&self) -> Vec<ListedStatement> {
         self.statements.get().map(|statements| statements.prepared()).unwrap_or_default()
     }
@@ -128,7 +128,7 @@ impl SessionInfo {
         self.statements.get().map(|statements| statements.plans()).unwrap_or_default()
     }
 
-    /// Its cursors.
+    /// The session's cursors.
     pub(crate) fn listed_cursors(&self) -> Vec<ListedCursor> {
         self.cursors.lock().clone()
     }
@@ -171,7 +171,7 @@ pub(crate) struct Identity {
     pub role: u32,
     /// The database's name.
     pub database: String,
-    /// Its oid.
+    /// The database's oid.
     pub database_id: DatabaseId,
     /// The client's address.
     pub client: Option<SocketAddr>,

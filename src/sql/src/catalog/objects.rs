@@ -27,9 +27,9 @@ fn public_owner(owner: u32, name: &str) -> u32 {
 
 /// The oid of the extension pg_stat_statements, below those of what is in the packed catalog.
 const STAT_STATEMENTS: i64 = 14_999;
-/// Its views, over functions of the same names.
+/// The views of pg_stat_statements, over functions of the same names.
 const STAT_STATEMENTS_VIEWS: [&str; 2] = ["pg_stat_statements", "pg_stat_statements_info"];
-/// Its name, version and comment in PostgreSQL 16.
+/// The name, version and comment of pg_stat_statements in PostgreSQL 16.
 pub(super) const STAT_STATEMENTS_TEXTS: [&str; 3] =
     ["pg_stat_statements", "1.10", "track planning and execution statistics of all SQL statements executed"];
 

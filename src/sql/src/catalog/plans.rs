@@ -7,7 +7,7 @@ use quiver_base::SqlType;
 use quiver_types::catalog::FixedColumn;
 use std::sync::LazyLock;
 
-/// Its columns.
+/// The columns of quiver.plan_cache.
 pub(super) static PLAN_CACHE: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
     let column = |(name, ty): (&str, SqlType)| FixedColumn { name: name.to_owned(), ty };
     [
@@ -24,7 +24,7 @@ pub(super) static PLAN_CACHE: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
     .into()
 });
 
-/// Its rows: statements of all sessions; their texts for those who may see them.
+/// The rows of quiver.plan_cache: statements of all sessions, with their texts for users who may see them.
 pub(super) fn plan_cache(context: &CatalogContext, rows: &mut Rows<'_>) {
     let Some(backends) = context.session.backends.upgrade() else { return };
     let is_superuser = acts_as_superuser(context);

@@ -109,7 +109,7 @@ impl<'a> Rows<'a> {
         self.push_all(values);
     }
 
-    /// The same, of as many values as there are.
+    /// Adds a row like `push`, from any number of values.
     pub(super) fn push_all<'v>(&mut self, values: impl IntoIterator<Item = (&'v str, Cell)>) {
         let mut values: Vec<Option<(&str, Cell)>> = values.into_iter().map(Some).collect();
         for (column, cells) in self.columns.iter().zip(&mut self.cells) {

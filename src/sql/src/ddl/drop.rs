@@ -471,7 +471,7 @@ fn drop_own_referrers(
     Ok(())
 }
 
-/// The same for its own foreign keys that refer to itself.
+/// Drops the self-referencing foreign keys of a table that is being altered, if they need the part that is dropped.
 fn drop_references_to_itself(
     ctx: &mut StatementContext<'_>,
     maker: &mut TableMaker,
@@ -494,7 +494,7 @@ fn drop_references_to_itself(
     Ok(())
 }
 
-/// The same for an index that a constraint had.
+/// Drops the foreign keys that depend on a constraint's index in a table that is being altered.
 pub(super) fn drop_referrers_of_index(
     ctx: &mut StatementContext<'_>,
     maker: &mut TableMaker,

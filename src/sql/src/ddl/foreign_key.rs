@@ -144,7 +144,7 @@ fn check_types(constraint: &str, own: &quiver_cluster::Column, other: &quiver_cl
     Err(Error::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail))
 }
 
-/// The same for every foreign key from or to a table, one of whose columns has another type from now on.
+/// Checks the column types of every foreign key from or to a table in which a column changes its type; 42804 on a mismatch.
 pub(super) fn check_all_types(ctx: &StatementContext<'_>, table: &Table) -> Result<()> {
     let database = ctx.txn.database();
     let as_it_will_be = |id| match id == table.id {

@@ -47,7 +47,7 @@ impl Method {
         }
     }
 
-    /// Its name.
+    /// The access method's name.
     pub(super) fn name(self) -> &'static str {
         match self {
             Method::BTree => "btree",

@@ -21,7 +21,7 @@ pub(super) struct Key {
     pub(super) column: KeyColumn,
     /// What it adds to the index's name.
     pub(super) name: String,
-    /// Its type.
+    /// The key's type.
     pub(super) ty: SqlType,
 }
 

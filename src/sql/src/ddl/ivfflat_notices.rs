@@ -19,7 +19,7 @@ pub(super) fn notice(ctx: &mut StatementContext<'_>, table: &Table, index: &Inde
     Ok(())
 }
 
-/// The same for all indexes of a table that has no rows left.
+/// A notice of little data for each IVFFlat index of a table that has no rows left.
 pub(super) fn notice_of_empty(ctx: &mut StatementContext<'_>, table: &Table) {
     let is_lists = |index: &&Index| {
         matches!(&index.method, IndexMethod::Vector { kind: VectorIndexKind::IvfFlat(_), .. })

@@ -28,9 +28,9 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub(super) struct Conversion {
     column: ColumnId,
-    /// Its type so far.
+    /// The column's type before the conversion.
     old: SqlType,
-    /// Its value from now on, over a row as it was.
+    /// The column's new value, as an expression over the old row.
     value: Expr,
 }
 

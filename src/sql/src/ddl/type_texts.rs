@@ -24,7 +24,7 @@ const NO_LABEL: &str = "a string that stands where a label was, to see whether i
 /// What a change of a type changes in texts.
 pub(super) struct TypeTexts {
     binder: Binder,
-    /// Its name.
+    /// The change of the type's name, if any.
     name: Option<TypeName>,
     label: Option<Renamed>,
 }
@@ -84,7 +84,7 @@ impl TypeTexts {
         Ok(found)
     }
 
-    /// The same for a view's query.
+    /// Rewrites a view's query for the change of the type.
     pub(super) fn rewrite_view(&self, view: &mut View) -> Result<()> {
         let mut query = query_of(view)?;
         let found =

@@ -96,7 +96,7 @@ impl RowChecks {
         self.completed_in_part(batch, |_| true)
     }
 
-    /// The same for rows that keep their values in some columns: a domain says nothing of what is there.
+    /// The rows with their generated columns, checked, where some columns keep their values: domains are not checked for kept values.
     pub(crate) fn completed_in_part(
         &self,
         mut batch: RecordBatch,
@@ -129,7 +129,7 @@ impl RowChecks {
         self.check_rows(batch)
     }
 
-    /// The same without domains.
+    /// Checks rows except for domains: 23502, 23514, and errors of indexed expressions.
     fn check_rows(&self, batch: &RecordBatch) -> Result<()> {
         for (column, array) in live_columns(&self.table).into_iter().zip(batch.columns()) {
             if !column.not_null || array.null_count() == 0 {

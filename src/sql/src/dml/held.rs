@@ -41,7 +41,7 @@ impl Held {
         }
     }
 
-    /// The same of a plan that runs.
+    /// Keeps all rows of a running plan.
     pub(crate) async fn read(&mut self, mut rows: SendableRecordBatchStream) -> Result<()> {
         while let Some(batch) = rows.try_next().await.map_err(from_datafusion)? {
             self.push(batch)?;

@@ -32,7 +32,7 @@ struct OwnKey {
     key: ForeignKey,
     /// What it refers to.
     parent: Arc<Table>,
-    /// Its columns among the live ones.
+    /// The positions of the key's columns among the table's live columns.
     places: Vec<usize>,
 }
 
@@ -89,7 +89,7 @@ impl References {
         Ok(found)
     }
 
-    /// Those that an UPDATE may break which changes some of the columns: live ones, by their place.
+    /// The references that an UPDATE may break. `is_changed` says which live columns it changes, by position.
     pub(super) fn touched_by(mut self, is_changed: impl Fn(usize) -> bool) -> References {
         let is_touched = |places: &[usize]| places.iter().any(|place| is_changed(*place));
         self.own.retain(|key| is_touched(&key.places));
@@ -250,7 +250,7 @@ impl OwnKey {
         Ok(whole)
     }
 
-    /// Those of the keys that no row of the parent has. The others stay until the transaction has ended.
+    /// The keys among `keys` that no row of the parent has. The others stay locked until the transaction ends.
     async fn missing(&self, ctx: &mut StatementContext<'_>, keys: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
         let style = crate::bind::cast_style(ctx);
         let wanted =

@@ -18,7 +18,7 @@ pub(crate) fn row_schema(table: &Table) -> SchemaRef {
     Arc::new(Schema::new(fields))
 }
 
-/// The same with a qualifier, for expressions over a row.
+/// The schema of the table's rows with a qualifier, for expressions over a row.
 pub(crate) fn qualified(table: &Table, qualifier: &str) -> Result<DFSchemaRef> {
     let schema =
         DFSchema::try_from_qualified_schema(TableReference::bare(qualifier), row_schema(table).as_ref())

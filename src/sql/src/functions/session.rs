@@ -70,7 +70,7 @@ impl FunctionContext {
     }
 }
 
-/// The same text in every row.
+/// An array with `text` in every row.
 pub(super) fn constant(args: &Args<'_>, text: &str) -> ArrayRef {
     Arc::new(StringArray::from(vec![text; args.rows()]))
 }

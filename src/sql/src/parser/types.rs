@@ -25,7 +25,7 @@ pub(crate) fn sql_type(ty: &DataType) -> Result<SqlType> {
     sql_type_or(ty, &|_| None)
 }
 
-/// The same, or one that a statement made.
+/// The type that a name stands for: a built-in one, or a user-defined one that `made` finds; 42704 if there is none.
 pub(crate) fn sql_type_or(ty: &DataType, made: Made<'_>) -> Result<SqlType> {
     named_type(ty, made).map_err(|error| match error.state() {
         SqlState::UNDEFINED_OBJECT => error,

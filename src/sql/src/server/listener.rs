@@ -137,7 +137,7 @@ impl SqlServer {
         Reload(self.server.clone())
     }
 
-    /// Its counters.
+    /// The server's counters.
     pub fn metrics(&self) -> Arc<SqlMetrics> {
         self.server.shared.metrics.clone()
     }

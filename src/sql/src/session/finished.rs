@@ -113,7 +113,7 @@ fn past_comments(mut text: &str) -> &str {
     }
 }
 
-/// The same for one statement; what WITH begins may change rows.
+/// The least that `log_statement` must be for one statement to be logged; a statement that begins with WITH may change rows.
 fn kind_of(text: &str) -> Kinds {
     let word = text.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
     match word.to_ascii_lowercase().as_str() {

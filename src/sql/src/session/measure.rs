@@ -35,7 +35,7 @@ impl Session {
         self.measure_text(parsed, &parsed.sql);
     }
 
-    /// The same for a statement whose constants were taken out of `sql`.
+    /// Begins measuring a statement whose constants were taken out of `sql`, unless it runs within one that is being measured.
     pub(super) fn measure_text(&mut self, parsed: &Parsed, sql: &str) {
         if self.running.is_none() {
             self.running = self.entry_of(parsed, sql).map(Run::begin);

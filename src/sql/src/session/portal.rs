@@ -23,7 +23,7 @@ use std::sync::Arc;
 pub(crate) struct Portal {
     /// How far it is.
     pub state: PortalState,
-    /// Its columns; `None` if it has no rows.
+    /// The result's columns; `None` if the statement returns no rows.
     pub columns: Option<SchemaRef>,
     /// Result formats as Bind gave them.
     pub formats: Vec<i16>,
@@ -37,7 +37,7 @@ pub(crate) struct Portal {
     pub query: Arc<str>,
     /// The name of the prepared statement.
     pub statement: String,
-    /// Its measured run, while its client has enough rows for the time being.
+    /// The statement's measured run, while the portal is suspended because its client has enough rows.
     pub run: Option<Run>,
     /// For long parameters, until it is done.
     pub memory: Option<Reservation>,

@@ -47,13 +47,13 @@ impl Announced {
 pub(crate) struct Statements {
     /// Prepared ones by name.
     pub(super) prepared: Mutex<HashMap<String, Arc<Prepared>>>,
-    /// Those that were prepared on another node, and are prepared here when they are first asked for.
+    /// Statements that were prepared on another node, and are prepared here when they are first asked for.
     announced: Mutex<HashMap<String, Announced>>,
     /// What the other node knows.
     told: Mutex<HashMap<String, Arc<str>>>,
     /// Something was prepared or forgotten since it was told.
     has_changed: AtomicBool,
-    /// Those that came without being prepared, and what they were found to be.
+    /// Statements that came without being prepared, and their analyses.
     pub(super) known: Mutex<KnownStatements<Analyzed>>,
 }
 

@@ -72,7 +72,7 @@ impl Session {
         }
     }
 
-    /// The same once it is analysed.
+    /// Runs one analysed statement of a query string and sends its result.
     pub(super) async fn run_analyzed(
         &mut self,
         conn: &mut Connection,
@@ -105,7 +105,7 @@ impl Session {
         guarded(&mut conn.input, &info, &watch, Box::pin(analyze)).await
     }
 
-    /// The same for a statement that is given parameters of these types and no others: 42P02 for one that is not given.
+    /// Resolves a statement that is given parameters of these types and no others: 42P02 for a parameter that is not given.
     pub(super) async fn analyze_given(
         &mut self,
         conn: &mut Connection,
@@ -356,7 +356,7 @@ fn not_given(analyzed: &Analyzed, given: usize) -> Option<Error> {
     if analyzed.params.len() > given { no_parameter(&analyzed.parsed.sql, given) } else { None }
 }
 
-/// The same for a statement whose parameters have no types, perhaps.
+/// 42P02 if a statement's text has more parameters than it is given; the parameters need not have types.
 fn no_parameter(sql: &str, given: usize) -> Option<Error> {
     let message = format!("there is no parameter {}", first_parameter(sql, given)?);
     Some(placed(Error::new(SqlState::UNDEFINED_PARAMETER, message), sql))

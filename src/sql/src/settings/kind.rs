@@ -70,7 +70,7 @@ pub(crate) struct Definition {
     pub name: &'static str,
     /// What values it takes.
     pub kind: Kind,
-    /// Its value unless somebody says otherwise, as text.
+    /// The setting's default value, as text.
     pub default: &'static str,
     /// What it does here.
     pub effect: Effect,

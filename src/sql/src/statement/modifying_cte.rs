@@ -25,7 +25,7 @@ pub(crate) struct BoundWith {
 /// One statement that writes in a WITH.
 #[derive(Debug)]
 pub(crate) struct Part {
-    /// Its name in the WITH.
+    /// The statement's name in the WITH clause.
     pub name: String,
     /// The statement.
     pub bound: Bound,

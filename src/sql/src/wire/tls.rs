@@ -13,7 +13,7 @@ use tokio_rustls::TlsAcceptor;
 pub struct TlsFiles {
     /// The certificate and those that lead to its authority, as PEM.
     pub cert: PathBuf,
-    /// Its private key, as PEM.
+    /// The certificate's private key, as PEM.
     pub key: PathBuf,
 }
 

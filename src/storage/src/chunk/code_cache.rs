@@ -83,7 +83,7 @@ impl Made {
 }
 
 impl CodeCache {
-    /// Those of a column, which are made if there are none yet; `None` if none can be made now, or another makes them.
+    /// A column's codes, which are made if there are none yet; `None` if none can be made at the moment, or another caller is making them.
     pub(crate) fn get(
         &self,
         column: ColumnId,
@@ -103,7 +103,7 @@ impl CodeCache {
         made
     }
 
-    /// Those that rows of several chunks have together, one after the other, for each column of which one of them has some.
+    /// The concatenated codes of rows of several chunks, for each column that has codes in at least one of the chunks.
     pub(crate) fn of_parts(parts: &[(&Chunk, Range<usize>)], memory: &Arc<MemoryBudget>) -> CodeCache {
         let had = |(chunk, _): &(&Chunk, Range<usize>)| chunk.coded_columns();
         let mut wanted: Vec<ColumnId> = parts.iter().flat_map(had).collect();

@@ -63,7 +63,7 @@ pub(crate) struct MemtableIndexes {
 }
 
 impl MemtableIndexes {
-    /// Those that there are now.
+    /// The memtable's current indexes.
     pub(crate) fn now(&self) -> Arc<Vec<Arc<MemtableIndex>>> {
         self.graphs.lock().clone()
     }

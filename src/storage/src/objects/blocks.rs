@@ -40,7 +40,7 @@ impl BlockMap {
         BlockMap { object: object.clone(), bytes: map.bytes(), map, blocks, damage: OnceLock::new() }
     }
 
-    /// Its length.
+    /// The mapped object's length in bytes.
     pub fn len(&self) -> usize {
         self.bytes.len()
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub trait Copies: Send + Sync + fmt::Debug {
     /// Hands an object to the others that is durable here; returns once a majority has it durable.
     fn spread(&self, object: &ObjectRef, file: &Path) -> Result<()>;
-    /// Those of some objects, all of which are here, that no majority has at this moment.
+    /// The objects among `objects`, all of which are on this node, that no majority has at the moment.
     fn lacking(&self, objects: &[ObjectRef]) -> Vec<ObjectRef>;
     /// Writes an object's bytes, from whoever has it.
     fn fetch(&self, object: &ObjectRef, into: &mut (dyn Write + Send)) -> Result<()>;

@@ -28,7 +28,7 @@ const JOIN_TIMEOUTS: u32 = 10;
 #[derive(Debug)]
 pub(super) struct Notes {
     dir: PathBuf,
-    /// Those of uploads that are under way.
+    /// The notes of uploads that are under way.
     active: Mutex<HashSet<PathBuf>>,
 }
 

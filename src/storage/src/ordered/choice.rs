@@ -28,7 +28,7 @@ impl<Key> FirstRows<Key> {
         FirstRows { group_by: Vec::new(), groups: 1, order_by, has_more_keys: false, rows }
     }
 
-    /// The same rows by other keys, or more rows if only the first keys of the sort have a counterpart. `None` if one of the groups' has none.
+    /// These first rows by the counterparts of their keys, or more rows if only the leading sort keys have one. `None` if a group key has none.
     pub fn map<Other>(self, counterpart: impl Fn(&Key) -> Option<Other>) -> Option<FirstRows<Other>> {
         let group_by = self.group_by.iter().map(&counterpart).collect::<Option<_>>()?;
         let order_by: Vec<Other> = self.order_by.iter().map_while(&counterpart).collect();
@@ -135,7 +135,7 @@ pub struct IndexScan<'a> {
     /// Of the index's keys.
     pub(super) widths: Vec<Width>,
     filter: Option<&'a dyn RowFilter>,
-    /// Those of an outer row, then those of the filter.
+    /// The constraints of an outer row, then those of the filter.
     constraints: Vec<Constraint>,
     /// How many are of the outer row.
     outer: usize,

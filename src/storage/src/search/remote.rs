@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::Xxh3;
 pub struct SegmentSize {
     /// The segment.
     pub id: SegmentId,
-    /// Its rows, dead ones included.
+    /// The segment's row count, dead rows included.
     pub rows: u32,
     /// Bytes of its vectors and vector indexes.
     pub vector_bytes: u64,
@@ -86,9 +86,9 @@ impl RemoteQuery {
 /// A segment of a snapshot that a query node can search.
 #[derive(Debug)]
 pub struct RemoteSegment {
-    /// Its shard's position in the table.
+    /// The position of the segment's shard in the table.
     pub shard: usize,
-    /// Its place in that shard's snapshot.
+    /// The segment's position in its shard's snapshot.
     pub part: u32,
     meta: Arc<SegmentMeta>,
     meta_digest: u128,
@@ -159,7 +159,7 @@ fn compressed(rows: &RowSet) -> Result<Blob> {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ScanSegment {
     pub(super) meta: SegmentMeta,
-    /// Its visible rows, as in [`SegmentRequest`]; `None` if all are.
+    /// The segment's visible rows, as in [`SegmentRequest`]; `None` if all are visible.
     pub(super) visible: Option<Blob>,
 }
 
@@ -171,7 +171,7 @@ impl Shard {
 }
 
 impl Snapshot {
-    /// Its segments: the part that each one is, its size, and the bytes of its file of rows.
+    /// The snapshot's segments: for each its part number, its size, and the bytes of its file of rows.
     pub fn segments(&self) -> impl Iterator<Item = (u32, SegmentSize, u64)> {
         (0..).zip(self.parts()).filter_map(|(at, part)| match part {
             Part::Segment(sealed) => Some((at, SegmentSize::of(sealed.meta()), sealed.meta().data.bytes)),

@@ -100,7 +100,8 @@ impl Search<'_> {
         self.in_pieces(numbers / THREAD_WORTH, self.query.effort, vectors, None, allowed)
     }
 
-    /// The same of the rows that a filter leaves, if that is what the index is going to do; else its walk, which is one piece.
+    /// Searches through an index. If the index would compare all rows that a filter leaves, that runs in parallel pieces;
+    /// otherwise the index's walk runs as one piece.
     fn through_index(
         &self,
         vectors: &VectorColumn,

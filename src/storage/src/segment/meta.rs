@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 /// A sealed segment: immutable rows in ascending order of row id, so that a row's position is the rank of its id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SegmentMeta {
-    /// Its id in its shard.
+    /// The segment's id in its shard.
     pub id: SegmentId,
-    /// Its rows, dead ones included.
+    /// The segment's row count, dead rows included.
     pub rows: u32,
     /// The columns it has. Others were added later or are gone.
     pub columns: Vec<ColumnId>,
@@ -85,7 +85,7 @@ impl SegmentMeta {
         self.objects().map(|object| object.bytes).sum()
     }
 
-    /// Its objects that belong to an index, with that.
+    /// The segment's objects that belong to an index, each with the index's id.
     pub fn index_objects(&self) -> impl Iterator<Item = (IndexId, &ObjectRef)> {
         let graphs = self.graphs.iter().chain(&self.index_vectors).map(|(id, object)| (*id, object));
         let keys = self.keys.iter().map(|(id, _, object)| (*id, object));

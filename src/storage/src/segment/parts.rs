@@ -32,7 +32,7 @@ const KEY_BATCH_ROWS: u32 = 16 * 1024;
 pub struct BuiltIndex {
     /// The graph or the lists.
     pub graph: ObjectRef,
-    /// Its own vectors, if they are computed.
+    /// The index's own vectors, if they are computed.
     pub vectors: Option<ObjectRef>,
 }
 

@@ -33,7 +33,7 @@ struct Waiting {
 /// A column that is to be decoded.
 struct Ahead {
     segment: Segment,
-    /// Its place in the file.
+    /// The column's position in the file.
     column: usize,
     /// Nobody has read it yet: it leaves half of the cache to others.
     is_unread: bool,

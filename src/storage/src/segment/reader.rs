@@ -135,7 +135,7 @@ impl Segment {
         Segment { meta, parts, deletes: Arc::default(), codes: Arc::default() }
     }
 
-    /// The same segment as another version of the manifest has it; what is open is shared.
+    /// This segment as another version of the manifest describes it; what is open is shared.
     pub fn with_meta(&self, meta: Arc<SegmentMeta>) -> Segment {
         if meta.data != self.meta.data {
             return Segment::new(&self.parts.env, meta);
@@ -193,7 +193,7 @@ impl Segment {
         batch_of(schema_of(layout, columns)?, arrays, count)
     }
 
-    /// The same without the columns' names.
+    /// The column arrays, without names, of the rows at a range of positions.
     pub(super) fn read_arrays(
         &self,
         layout: &TableLayout,
@@ -212,7 +212,7 @@ impl Segment {
         batch_of(schema_of(layout, columns)?, arrays, positions.len())
     }
 
-    /// The same without the columns' names.
+    /// The column arrays, without names, of the rows at any positions, in their order.
     pub(super) fn take_arrays(
         &self,
         layout: &TableLayout,

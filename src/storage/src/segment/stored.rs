@@ -53,8 +53,8 @@ fn original_type(stored: &DataType) -> DataType {
     }
 }
 
-/// The same values under another type: between an interval and its stored form, between types that differ only in the
-/// names and metadata of what is nested, and to a wider type of a column that was altered without a rewrite.
+/// Converts an array to another type: between an interval and its stored form, between types that differ only in the names and
+/// metadata of what is nested, and to the wider type of a column that was altered without a rewrite.
 pub(super) fn convert(array: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
     if array.data_type() == to {
         return Ok(array.clone());

@@ -17,7 +17,7 @@ impl Snapshot {
         Ok(self.scan_parts_by(layout, request)?.0)
     }
 
-    /// The same, and an index that named rows for the filter, if one did.
+    /// The independently scannable pieces that the filter's statistics do not rule out, and an index that named rows for the filter, if one did.
     pub fn scan_parts_by(
         &self,
         layout: &TableLayout,
@@ -69,7 +69,7 @@ impl Snapshot {
         self.read_part(layout, request, part)?.collect()
     }
 
-    /// The same, read as it is asked for: one batch is in memory at a time.
+    /// Scans one piece lazily, so that one batch is in memory at a time. Blocking.
     pub fn read_part<'a>(
         &'a self,
         layout: &'a TableLayout,
@@ -161,10 +161,10 @@ impl PartRows<'_> {
 
 /// Rows of a container that are looked at together.
 struct Piece {
-    /// Its place among all of the container.
+    /// The piece's position among all pieces of the container.
     at: u32,
     rows: Range<u32>,
-    /// Those of them that can pass; any can if it is not known.
+    /// The piece's rows that can pass the filter; `None` if that is unknown, and any row can.
     candidates: Option<Arc<[u32]>>,
 }
 

@@ -13,7 +13,7 @@ const PACKED: &[u8] = include_bytes!("../../data/catalog.tsv.zst");
 pub struct FixedColumn {
     /// attname.
     pub name: String,
-    /// Its type here.
+    /// The column's type in Quiver.
     pub ty: SqlType,
 }
 

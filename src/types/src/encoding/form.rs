@@ -46,7 +46,7 @@ impl Form {
         }
     }
 
-    /// The same if the bytes are a character.
+    /// The length in bytes of the character that `bytes` begins with, if it is a valid character.
     pub(super) fn check(self, bytes: &[u8]) -> Option<usize> {
         let length = self.length(bytes);
         let character = bytes.get(..length)?;

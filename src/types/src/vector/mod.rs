@@ -99,7 +99,7 @@ impl Dense {
         check_element(self.name(), value)
     }
 
-    /// The same of all elements at once, since one after the other they take longer to look at than to read.
+    /// Checks that all elements are valid numbers, in one pass: checking them one by one takes longer than reading them.
     pub fn check_elements(self, values: &[f32]) -> Result<()> {
         if values.iter().fold(true, |all, value| all & value.is_finite()) {
             return Ok(());

@@ -4,7 +4,7 @@
 pub(super) struct Number {
     /// Where the text goes on.
     pub end: usize,
-    /// Its value: infinite or zero if it does not fit.
+    /// The number's value: infinite or zero if it does not fit.
     pub value: f32,
     /// Too large to be finite.
     pub overflow: bool,

@@ -45,7 +45,7 @@ impl Vectors {
         Self::reading(array, Dense::Vector)
     }
 
-    /// The same with the words of one type in errors.
+    /// Reads a column like `from_array`, with errors worded for the type `kind`.
     pub fn reading(array: &ArrayRef, kind: Dense) -> Result<Vectors> {
         let vectors = Self::of_any_length(array)?;
         if let Kind::List(list, values) = &vectors.kind {
@@ -58,7 +58,7 @@ impl Vectors {
         Ok(vectors)
     }
 
-    /// The same without checks of dimensions and elements; NULLs among them are 22004 all the same.
+    /// Reads a column without checking dimensions and elements; NULL elements still raise 22004.
     pub(super) fn of_any_length(array: &ArrayRef) -> Result<Vectors> {
         let kind = match array.data_type() {
             DataType::Null => Kind::Null,

@@ -15,7 +15,7 @@ struct OtherDisks {
     short: usize,
     /// Nodes that take rows and answer.
     roomy: usize,
-    /// Those among them that will do so for longer than this one.
+    /// Nodes that answer and will take rows for longer than this node.
     ample: usize,
 }
 

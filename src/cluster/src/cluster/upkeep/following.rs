@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 const MIRROR_ROUND: Duration = Duration::from_secs(1);
 /// Between looks at all objects on this node's disk.
 const DISK_ROUND: Duration = Duration::from_secs(600);
-/// The same after one that has failed: the leader may not have been there to say what it needs.
+/// Delay after a failed check of the objects on this node's disk: the leader may have been unavailable to say what it needs.
 const DISK_AGAIN: Duration = Duration::from_secs(10);
 /// Objects named in one question.
 const NAMES_MAX: usize = 1_000;

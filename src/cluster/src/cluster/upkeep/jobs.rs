@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 
 /// How long a shard rests after a job failed.
 const BACK_OFF: Duration = Duration::from_secs(5);
-/// The same after one that found the disk full: an index may have been built for minutes before that.
+/// How long a shard rests after a job found the disk full: the job may have spent minutes building an index first.
 const FULL_BACK_OFF: Duration = Duration::from_secs(30);
 
 /// A shard and whose it is.

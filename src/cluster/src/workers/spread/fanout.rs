@@ -135,7 +135,7 @@ impl<'a> Fanout<'a> {
         (segment.shard, segment.part)
     }
 
-    /// Those of some segments that no answer covers yet.
+    /// The segments among `segments` that no answer covers yet.
     fn open(&self, segments: impl IntoIterator<Item = usize>) -> Vec<usize> {
         segments.into_iter().filter(|at| !self.segments[*at].is_done).collect()
     }

@@ -60,7 +60,7 @@ macro_rules! kernel {
     };
 }
 
-/// The same for rows of f32 and of f16.
+/// Defines a kernel twice: for rows of f32 and for rows of f16.
 macro_rules! kernels {
     ($name:ident, $f16:ident, |$acc:ident, $x:ident, $y:ident| $step:expr, |$p:ident, $q:ident| $rest:expr) => {
         kernel!($name, f32, load, f32::from, |$acc, $x, $y| $step, |$p, $q| $rest);

@@ -50,7 +50,7 @@ struct Measures {
     square: f32,
     /// How long what rounding lost of it is.
     lost: f32,
-    /// Its code's steps added up.
+    /// The sum of the steps of the row's code.
     sum: i32,
 }
 

@@ -31,7 +31,7 @@ pub struct Nemesis {
 }
 
 impl Nemesis {
-    /// The same seed brings the same faults.
+    /// A nemesis whose faults are determined by `seed`.
     pub fn new(seed: u64) -> Nemesis {
         let mut dice = Dice::new(seed);
         let mut first = |within| Duration::from_millis(dice.below(within));

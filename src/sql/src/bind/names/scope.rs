@@ -51,7 +51,7 @@ pub(in crate::bind) struct Relation {
     pub name: Option<String>,
     /// What the plan calls it.
     pub qualifier: Option<TableReference>,
-    /// Its columns as the plan has them.
+    /// The relation's columns as the plan has them.
     pub fields: Fields,
     /// What the statement calls the first columns. The others are called as their fields.
     pub names: Vec<String>,

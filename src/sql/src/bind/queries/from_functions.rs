@@ -32,7 +32,7 @@ pub(super) struct Functions<'t> {
 struct Call<'t> {
     /// The name by which it is looked up.
     name: String,
-    /// Its name without a schema.
+    /// The function's name without a schema.
     label: String,
     args: Cow<'t, [FunctionArg]>,
     /// The columns of the records that it returns, if the query defines them.

@@ -35,7 +35,7 @@ pub(crate) async fn settle(ctx: &mut StatementContext<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The same for all that waits for the end of the transaction.
+/// Does all that is deferred to the end of the transaction, and what follows from it.
 pub(crate) async fn settle_transaction(ctx: &mut StatementContext<'_>) -> Result<()> {
     ctx.pending.modes().set_all(false);
     ctx.pending.call_in(|_| true);
@@ -135,7 +135,7 @@ impl Subject {
         }
     }
 
-    /// The same for keys that no other row has by now.
+    /// 23503 if any row refers to one of the parent's `keys` that no other row of the parent has.
     async fn refuse_dangling(&self, ctx: &mut StatementContext<'_>, keys: &[ArrayRef]) -> Result<()> {
         let ordered = in_order(&self.parent, &self.key, keys)?;
         let found = ctx.txn.has_keys(&self.parent, self.key.index, &ordered).await?;
