@@ -11,19 +11,14 @@ import pathlib
 import shutil
 import statistics
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 from collections.abc import Callable
 
 import numpy as np
-
-HERE = pathlib.Path(__file__).parent
-sys.path.insert(0, str(HERE.parent / "tests"))
-
-import servers
 import wire
+from harness import servers
 
 ROWS, DIMENSIONS, PIECE = 1_000_000, 256, 50_000
 SEARCHED = 20_000

@@ -9,20 +9,16 @@ import argparse
 import contextlib
 import pathlib
 import statistics
-import sys
 import tempfile
 import threading
 from collections.abc import Callable
 
-HERE = pathlib.Path(__file__).parent
-sys.path[:0] = [str(HERE.parent / "tests"), str(HERE.parent / "tests" / "cluster")]
-
-import nodes
 import pgbench
-import servers
 import wire
 from datasets import WordNet
+from harness import nodes, servers
 
+HERE = pathlib.Path(__file__).parent
 SECONDS, TURNS = 1.0, 5
 # Pieces of 500 rows.
 PIECES = 40

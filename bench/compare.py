@@ -11,19 +11,16 @@ import functools
 import operator
 import pathlib
 import statistics
-import sys
 import tempfile
 from collections.abc import Callable
 
-HERE = pathlib.Path(__file__).parent
-sys.path.insert(0, str(HERE.parent / "tests"))
-
 import pgbench
-import servers
 import tpch
 import wire
 from datasets import WordNet
+from harness import servers
 
+HERE = pathlib.Path(__file__).parent
 SECONDS = 1
 TPC_B_SCALE = 10
 

@@ -8,7 +8,6 @@ Both servers are asked in turn. Prints medians; fails if a statement takes more 
 
 import argparse
 import contextlib
-import pathlib
 import statistics
 import sys
 import threading
@@ -16,11 +15,7 @@ import time
 from collections.abc import Callable, Iterator
 
 import psycopg
-
-HERE = pathlib.Path(__file__).parent
-sys.path.insert(0, str(HERE.parent / "tests"))
-
-import servers
+from harness import servers
 
 RATIO, EQUAL_MS = 2.0, 0.5
 RUNS = 16

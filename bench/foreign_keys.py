@@ -7,17 +7,12 @@ The servers take turns. Prints the median of each figure, and what Quiver's is t
 
 import argparse
 import contextlib
-import pathlib
 import statistics
-import sys
 import time
 
-HERE = pathlib.Path(__file__).parent
-sys.path.insert(0, str(HERE.parent / "tests"))
-
 import pgbench
-import servers
 import wire
+from harness import servers
 
 PARENTS, CHILDREN, DELETED = 100_000, 1_000_000, 10_000
 TURNS, SECONDS, CLIENTS, SCALE = 3, 5, 4, 10

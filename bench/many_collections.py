@@ -12,18 +12,13 @@ import os
 import pathlib
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 
-HERE = pathlib.Path(__file__).parent
-sys.path[:0] = [str(HERE.parent / "tests"), str(HERE.parent / "tests" / "cluster")]
-
-import nodes
 import pgbench
 import psycopg
-import servers
+from harness import nodes, servers
 
 FEW = 10
 TABLES_PER_TRANSACTION = 50

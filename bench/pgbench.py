@@ -6,8 +6,8 @@ import re
 import subprocess
 import tempfile
 
-import servers
 import wire
+from harness import servers
 
 TPS = re.compile(r"^tps = ([0-9.]+)", re.MULTILINE)
 FAILED = re.compile(r"number of failed transactions: ([1-9][0-9]*)")

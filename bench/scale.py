@@ -20,24 +20,20 @@ import re
 import signal
 import statistics
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
-HERE = pathlib.Path(__file__).parent
-sys.path[:0] = [str(HERE.parent / "tests"), str(HERE.parent / "tests" / "cluster")]
-
-import nodes
 import pgbench
 import psycopg
-import servers
 import tpch
 import wire
 from datasets import WordNet
+from harness import nodes, servers
 
+HERE = pathlib.Path(__file__).parent
 COUNTS = [1, 2, 4, 8]
 SESSIONS, STATEMENTS = 16, 1_000
 SHARDS, TURNS = 32, 5

@@ -18,7 +18,7 @@ import tempfile
 import everyday
 import psycopg
 import pyseccomp
-from everyday import servers
+from harness import servers
 
 KEPT = pathlib.Path(__file__).with_suffix(".json")
 NAMES = ["a row by its key", "the newest 20 of a tenant", "the next page by key"]

@@ -6,22 +6,19 @@ Figures are kept in bench/out/results.json as they come, with --dist in results-
 import argparse
 import contextlib
 import pathlib
-import sys
 import tempfile
 import time
-
-HERE = pathlib.Path(__file__).parent
-sys.path.insert(0, str(HERE.parent / "tests"))
 
 import index_only
 import pgbench
 import report
-import servers
 import streaming
 import wire
 from datasets import Clustered, WordNet
+from harness import servers
 from results import Results
 
+HERE = pathlib.Path(__file__).parent
 STRICT = ["SET hnsw.iterative_scan = strict_order"]
 SHARES = 100
 # How long rows arrive while others are searched: several rounds of flushes, builds and merges, whatever the other speeds take.

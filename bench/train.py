@@ -5,17 +5,12 @@ It is what `bench/run` measures, shorter, over vectors that are made here: it ha
 
 import argparse
 import contextlib
-import pathlib
-import sys
-
-HERE = pathlib.Path(__file__).parent
-sys.path.insert(0, str(HERE.parent / "tests"))
 
 import pgbench
-import servers
 import streaming
 import wire
 from datasets import Embedded
+from harness import servers
 
 ROWS = 30_000
 # How long each kind of statement is sent.

@@ -3,7 +3,7 @@
 import os
 
 import pytest
-import servers
+from harness import servers
 
 
 @pytest.fixture(scope="session")

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-import servers
+from harness import servers
 
 BINARY = os.environ.get("QUIVER_BIN", "")
 pytestmark = pytest.mark.skipif(not BINARY, reason="QUIVER_BIN names no binary")

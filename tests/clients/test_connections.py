@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 
 import psycopg
 import pytest
-import servers
+from harness import servers
 
 PATIENCE = 30
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 import psycopg
 import pytest
-import servers
+from harness import servers
 
 ROUNDS = 3
 WRITERS = 4

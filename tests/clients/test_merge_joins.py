@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-import servers
+from harness import servers
 
 JOINS = [
     "SELECT l.id, r.id FROM l JOIN r ON {on}",

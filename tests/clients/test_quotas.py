@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 import asyncpg
 import psycopg
 import pytest
-import servers
+from harness import servers
 from psycopg import errors
 
 NUMBERS = itertools.count()

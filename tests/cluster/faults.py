@@ -16,18 +16,14 @@ import random
 import signal
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 
-sys.path.insert(0, str(pathlib.Path(__file__).parent.parent))
-
-import network
-import nodes
 import psycopg
-from backups import Backups
-from workload import Workload, read_after_seldom_writes
+from harness import network, nodes
+from harness.backups import Backups
+from harness.workload import Workload, read_after_seldom_writes
 
 DISK_BYTES = 400 << 20
 # Log files go when there are 64 MiB of them.

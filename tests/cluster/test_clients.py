@@ -2,9 +2,8 @@
 
 import time
 
-import network
-import nodes
 import pytest
+from harness import network, nodes
 
 pytestmark = pytest.mark.skipif(not network.is_possible(), reason="needs root and TUN devices")
 

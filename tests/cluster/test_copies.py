@@ -1,8 +1,8 @@
 """Copies of nodes' data folders that are started: what the nodes had promised since must not be lost, and no two may be one node."""
 
-import nodes
 import psycopg
 import pytest
+from harness import nodes
 
 
 @pytest.fixture

@@ -3,9 +3,8 @@
 import datetime
 
 import faults
-import network
-import nodes
 import pytest
+from harness import network, nodes
 
 
 @pytest.mark.skipif(not network.is_possible(), reason="needs root and TUN devices")

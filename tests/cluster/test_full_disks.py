@@ -10,9 +10,9 @@ import time
 import urllib.request
 from collections.abc import Iterator
 
-import nodes
 import psycopg
 import pytest
+from harness import nodes
 
 DISK_BYTES = 400 << 20
 # A checkpoint has the rows in memory: they have to fit what a disk of this size keeps back.

@@ -5,7 +5,7 @@ import math
 from typing import Any
 
 import pytest
-from history import LEVELS, Commit, Event, Read, is_linearizable, ledger_violations, pages_at, stale_reads
+from harness.history import LEVELS, Commit, Event, Read, is_linearizable, ledger_violations, pages_at, stale_reads
 
 
 def write(value, begin, end=math.inf):

@@ -5,8 +5,8 @@ import re
 import subprocess
 
 import kubernetes_validate
-import nodes
 import yaml
+from harness import nodes
 
 MANIFEST = pathlib.Path(__file__).parent.parent.parent / "packaging" / "kubernetes" / "quiver.yaml"
 

@@ -5,11 +5,11 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
-import nodes
 import numpy as np
 import pgvector.psycopg
 import psycopg
 import pytest
+from harness import nodes
 
 DIMENSIONS = 256
 # A rewrite has to last while two nodes start again.

@@ -4,9 +4,9 @@ import contextlib
 import time
 from collections.abc import Iterator
 
-import nodes
 import psycopg
 import pytest
+from harness import nodes
 from psycopg import errors
 
 RATE = 3

@@ -5,12 +5,9 @@ import subprocess
 import threading
 import time
 
-import network
-import nodes
 import psycopg
 import pytest
-import servers
-import workload
+from harness import network, nodes, servers, workload
 
 
 @pytest.fixture

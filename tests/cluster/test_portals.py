@@ -5,9 +5,9 @@ import socket
 import struct
 from collections.abc import Iterator
 
-import nodes
 import psycopg
 import pytest
+from harness import nodes
 from test_tokens import on_follower
 
 

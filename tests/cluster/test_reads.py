@@ -4,10 +4,10 @@ import threading
 import time
 from collections.abc import Iterator
 
-import nodes
 import psycopg
 import pytest
-from workload import read_after_seldom_writes
+from harness import nodes
+from harness.workload import read_after_seldom_writes
 
 
 @pytest.fixture(scope="module")

@@ -2,16 +2,14 @@
 
 import json
 
-import contents
-import fixture
-import nodes
-import workload
+from harness import contents, nodes, workload
+from harness.released import ARCHIVES, unpack
 
 
 def test_released_data_grows_into_a_cluster_and_outlives_every_node(tmp_path):
-    released = fixture.HERE / "cbaf92c"
+    released = ARCHIVES / "cbaf92c"
     cluster = nodes.Cluster(nodes.binary(), str(tmp_path))
-    fixture.unpack(released / "killed.tar.xz", cluster.node(1).folder)
+    unpack(released / "killed.tar.xz", cluster.node(1).folder)
     try:
         cluster.start(1)
         cluster.wait_for("the released data", lambda: cluster.connect(1))

@@ -5,8 +5,7 @@ import time
 import urllib.error
 import urllib.request
 
-import nodes
-import workload
+from harness import nodes, workload
 
 
 def ask(node: nodes.Node, path: str) -> str:

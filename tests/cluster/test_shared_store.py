@@ -5,10 +5,9 @@ import signal
 import subprocess
 import time
 
-import nodes
 import psycopg
 import pytest
-import servers
+from harness import nodes, servers
 
 
 @pytest.fixture(autouse=True)

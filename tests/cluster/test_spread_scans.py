@@ -1,22 +1,17 @@
 """Joins, aggregates and sorts on query nodes give what they give on one node."""
 
 import collections
-import pathlib
 import re
 import signal
-import sys
 import threading
 import time
 from collections.abc import Iterator
 
-import nodes
 import psycopg
 import pytest
+from harness import nodes
+from harness.queries import SETUP, queries
 from test_stateless import asked, plan, shared
-
-sys.path.append(str(pathlib.Path(__file__).parent.parent / "differential"))
-
-from queries import SETUP, queries
 
 TABLES = """
 CREATE TYPE mood AS ENUM ('sad', 'glad');

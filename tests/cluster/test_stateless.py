@@ -11,11 +11,10 @@ import threading
 import time
 from collections.abc import Iterator
 
-import nodes
 import numpy as np
 import psycopg
 import pytest
-import servers
+from harness import nodes, servers
 
 DIM, ROWS = 16, 6_000
 VECTORS = np.random.default_rng(1).normal(size=(ROWS, DIM)).round(3)

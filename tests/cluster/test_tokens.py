@@ -3,9 +3,9 @@
 import time
 from collections.abc import Iterator
 
-import nodes
 import psycopg
 import pytest
+from harness import nodes
 from test_reads import followers, value
 
 

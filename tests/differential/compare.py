@@ -1,6 +1,6 @@
 """Says in which way two answers to one statement differ, if they do."""
 
-from answers import Answer, Statement
+from harness.answers import Answer, Statement
 
 # The words of these errors are compared too: applications show them, or look into them.
 MESSAGES = {"22P02", "22003", "22012", "22007", "22008", "22001", "23502", "23505", "42703", "42P01", "22000"}

@@ -3,8 +3,8 @@
 import os
 
 import pytest
-import servers
-from answers import Session
+from harness import servers
+from harness.answers import Session
 
 SEED = 1
 

@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from answers import Statement
 from edges import BY_CATALOG_NAME, EDGES, INPUTS, MILD, UNSTORED, constant, quoted
+from harness.answers import Statement
 
 OPERATORS = """
 SELECT o.oprname, l.typname, r.typname

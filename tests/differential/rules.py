@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from decimal import Decimal, InvalidOperation
 
-from answers import Answer, Statement
+from harness.answers import Answer, Statement
 
 
 @dataclass(frozen=True)

@@ -3,9 +3,9 @@
     pytest tests/differential/test_queries.py --queries=20000 --seed=7
 """
 
-from answers import Session, both
 from compare import difference
-from queries import CLEAN, SETUP, queries
+from harness.answers import Session, both
+from harness.queries import CLEAN, SETUP, queries
 from test_statements import execute
 
 SHOWN = 20

@@ -9,9 +9,9 @@ import pathlib
 import random
 
 import pytest
-from answers import Answer, Session, Statement, both
 from compare import KINDS, difference
 from generate import corpus, tables
+from harness.answers import Answer, Session, Statement, both
 from rules import RULES
 
 HERE = pathlib.Path(__file__).parent

@@ -18,12 +18,8 @@ import tempfile
 import time
 from collections.abc import Iterator
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE.parent), str(HERE.parent / "cluster")]
-
-import contents
-import nodes
-import servers
+from harness import contents, nodes, servers
+from harness.released import ARCHIVES, unpack, versions, with_cluster
 
 FOLDERS = ["stopped", "killed"]
 CLUSTER = [
@@ -38,27 +34,12 @@ CLUSTER = [
 CLUSTER_ANSWER = (4100, 10_605_050, 6001)
 
 
-def versions() -> list[str]:
-    """Those that there are folders of."""
-    return sorted(path.parent.name for path in HERE.glob("*/expected.json"))
-
-
-def with_cluster() -> list[str]:
-    """Those that there are folders of a cluster of."""
-    return sorted(path.parent.name for path in HERE.glob("*/cluster.tar.xz"))
-
-
-def unpack(archive: pathlib.Path, folder: pathlib.Path) -> None:
-    with tarfile.open(archive) as tar:
-        tar.extractall(folder, filter="data")
-
-
 def differences(program: str, version: str, name: str) -> list[str]:
     """What is not in a folder as the version that wrote it had it."""
-    expected = json.loads((HERE / version / "expected.json").read_text())
+    expected = json.loads((ARCHIVES / version / "expected.json").read_text())
     wrong = []
     with tempfile.TemporaryDirectory(prefix="released-") as scratch, started(program, scratch) as cluster:
-        unpack(HERE / version / f"{name}.tar.xz", cluster.node(1).folder)
+        unpack(ARCHIVES / version / f"{name}.tar.xz", cluster.node(1).folder)
         for turn in ["opened", "written to and opened again"]:
             cluster.start(1)
             cluster.wait_for("a server", lambda: cluster.connect(1))
@@ -84,7 +65,7 @@ def differences_of_cluster(program: str, version: str) -> list[str]:
         tempfile.TemporaryDirectory(prefix="released-") as scratch,
         started(program, scratch) as cluster,
     ):
-        unpack(HERE / version / "cluster.tar.xz", cluster.folder)
+        unpack(ARCHIVES / version / "cluster.tar.xz", cluster.folder)
         place_members(cluster)
         for number, node in cluster.nodes.items():
             (cluster.folder / f"n{number}").rename(node.folder / "data")
@@ -136,7 +117,7 @@ def start_members(cluster: nodes.Cluster) -> None:
 
 
 def make(program: str, version: str) -> None:
-    target = HERE / version
+    target = ARCHIVES / version
     target.mkdir(exist_ok=True)
     for name in FOLDERS:
         with tempfile.TemporaryDirectory(prefix="released-") as scratch, started(program, scratch) as cluster:

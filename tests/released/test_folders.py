@@ -4,6 +4,7 @@ import os
 
 import fixture
 import pytest
+from harness import released
 
 
 @pytest.fixture
@@ -15,11 +16,11 @@ def program() -> str:
 
 
 @pytest.mark.parametrize("name", fixture.FOLDERS)
-@pytest.mark.parametrize("version", fixture.versions())
+@pytest.mark.parametrize("version", released.versions())
 def test_a_folder_opens_whole(program: str, version: str, name: str) -> None:
     assert fixture.differences(program, version, name) == []
 
 
-@pytest.mark.parametrize("version", fixture.with_cluster())
+@pytest.mark.parametrize("version", released.with_cluster())
 def test_the_folders_of_a_cluster_open_whole(program: str, version: str) -> None:
     assert fixture.differences_of_cluster(program, version) == []

@@ -4,19 +4,19 @@ import json
 import os
 import subprocess
 
-import contents
 import fixture
 import pytest
+from harness import contents, released
 
 
-@pytest.mark.parametrize("version", fixture.versions())
+@pytest.mark.parametrize("version", released.versions())
 def test_a_backup_of_a_released_folder_is_whole(tmp_path, version: str) -> None:
     program = os.environ.get("QUIVER_BIN")
     if not program:
         pytest.skip("QUIVER_BIN names no program")
-    expected = json.loads((fixture.HERE / version / "expected.json").read_text())
+    expected = json.loads((released.ARCHIVES / version / "expected.json").read_text())
     with fixture.started(program, str(tmp_path / "nodes")) as cluster:
-        fixture.unpack(fixture.HERE / version / "killed.tar.xz", cluster.node(1).folder)
+        released.unpack(released.ARCHIVES / version / "killed.tar.xz", cluster.node(1).folder)
         cluster.start(1)
         cluster.wait_for("a server", lambda: cluster.connect(1))
         with cluster.connect() as connection:

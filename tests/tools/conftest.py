@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-import servers
+from harness import servers
 
 # Runs beside each other on one server do not share it.
 DATABASE = f"tool_{os.getpid()}"

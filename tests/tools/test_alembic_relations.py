@@ -8,11 +8,11 @@ from pathlib import Path
 
 import alembic.command
 import pytest
-import servers
 import sqlalchemy as sa
 from alembic.autogenerate import compare_metadata
 from alembic.config import Config
 from alembic.migration import MigrationContext
+from harness import servers
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, relationship
 
 ENVIRONMENT = """

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import django
 import pytest
-import servers
 from django.apps import apps
 from django.conf import settings
 from django.core.management import call_command
 from django.db import connection, models
 from django.test import Client, override_settings
 from django.urls import path
+from harness import servers
 
 APPS = ["admin", "auth", "contenttypes", "flatpages", "messages", "redirects", "sessions", "sites"]
 TABLES = [

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-import servers
+from harness import servers
 
 try:
     from langchain_core.documents import Document

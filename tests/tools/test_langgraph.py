@@ -6,7 +6,7 @@ from typing import Annotated, TypedDict
 
 import psycopg
 import pytest
-import servers
+from harness import servers
 
 try:
     from langgraph.checkpoint.postgres import PostgresSaver

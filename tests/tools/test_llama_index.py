@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import psycopg
 import pytest
-import servers
+from harness import servers
 from sqlalchemy.pool import NullPool
 
 try:

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-import servers
+from harness import servers
 
 FOLDER = Path(__file__).parent / "node"
 SELDOM = [pytest.param(tool, marks=pytest.mark.seldom) for tool in ["sequelize", "knex", "prisma"]]

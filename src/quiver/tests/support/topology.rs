@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 /// How long a node may take to join its cluster.
 const JOIN_MAX: Duration = Duration::from_secs(60);
 
-/// Which processes run, and which of them clients connect to. `tests/servers.py` has the same for the suites in Python.
+/// Which processes run, and which of them clients connect to. `tests/harness/servers.py` has the same for the suites in Python.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Topology {
     /// One server.

@@ -6,11 +6,11 @@ import subprocess
 import threading
 import time
 
-import nodes
 import psycopg
-import servers
-from history import Event
-from workload import ACCOUNTS, BALANCE, Workload
+
+from harness import nodes, servers
+from harness.history import Event
+from harness.workload import ACCOUNTS, BALANCE, Workload
 
 # Registers that a restored backup is asked for: the newest, and as many older ones.
 REGISTERS = 20

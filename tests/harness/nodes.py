@@ -11,9 +11,9 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-import network
 import psycopg
-import servers
+
+from harness import network, servers
 
 PASSWORD = "cluster"
 PATIENCE = 60

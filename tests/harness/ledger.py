@@ -14,7 +14,8 @@ import time
 from collections.abc import Callable
 
 import psycopg
-from history import LEVELS, PAGES, Commit, Read, ledger_violations, pages_at, stale_reads
+
+from harness.history import LEVELS, PAGES, Commit, Read, ledger_violations, pages_at, stale_reads
 
 # The first is shorter than the interval at which a node renews its cut unasked.
 BOUNDS_MS = [100, 700, 3_000]

@@ -8,7 +8,7 @@ import random
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from answers import Statement
+from harness.answers import Statement
 
 TABLES = {
     "r": ("a", "b", "c"),

@@ -13,10 +13,11 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
-import nodes
 import psycopg
-from history import Event, violations
-from ledger import Ledger
+
+from harness import nodes
+from harness.history import Event, violations
+from harness.ledger import Ledger
 
 ACCOUNTS, BALANCE = 8, 1_000
 # A register is left alone after so many requests: a long history takes long to check.
