@@ -91,7 +91,7 @@ impl Txn {
         self.propose_edits(TxnId(0), request, false).await?.into_result()
     }
 
-    /// Rows are prepared, the catalog's entry decides, then the rows are committed. See docs/transactions.md.
+    /// Rows are prepared, the catalog's entry decides, then the rows are committed. See docs/internals/transactions.md.
     async fn commit_both(&mut self) -> Result<()> {
         let txn = self.name_in_log().await?;
         let term = self.pin_term()?;
