@@ -1,6 +1,6 @@
 """Measures two or more builds of the server, all running, in turn: what a machine does meanwhile meets them alike.
 
-    target/bench/bin/python bench/compare.py PROGRAM PROGRAM … [--only searches|transactions|reports] [--turns N]
+    target/bench/bin/python bench/compare.py PROGRAM PROGRAM … [--only searches|planning|transactions|reports] [--turns N]
 
 Prints the median of each speed (statements, transactions or rows a second), and the median of its ratios to the first one's in the same turn.
 """
@@ -15,6 +15,7 @@ import tempfile
 from collections.abc import Callable
 
 import pgbench
+import planning
 import tpch
 import wire
 from datasets import WordNet
@@ -93,13 +94,15 @@ def compare(programs: list[str], prepare: Callable[[servers.Server], Speeds], tu
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("programs", nargs="+", help="quiver binaries")
-    parser.add_argument("--only", choices=["searches", "transactions", "reports"])
+    parser.add_argument("--only", choices=["searches", "planning", "transactions", "reports"])
     parser.add_argument("--turns", type=int, default=5, help="how often each speed is measured")
     wordnet = HERE.parent.parent / "shared/data/wordnet"
     parser.add_argument("--data", type=pathlib.Path, default=wordnet, help="the folder of the WordNet set")
     options = parser.parse_args()
     if options.only in (None, "searches"):
         compare(options.programs, functools.partial(searches, data=WordNet(options.data)), options.turns)
+    if options.only in (None, "planning"):
+        compare(options.programs, planning.speeds, options.turns)
     if options.only in (None, "transactions"):
         compare(options.programs, transactions, options.turns)
     if options.only in (None, "reports"):

@@ -104,6 +104,14 @@ fn statements(c: &mut Criterion) {
             runtime.block_on(client.simple_query(&search)).expect("an answer")
         });
     });
+    // An alias makes the statement a new one, whereas a constant would be taken out of it.
+    group.bench_function("search, seen for the first time", |it| {
+        it.iter(|| {
+            turn += 1;
+            let search = search.replacen("id", &format!("id AS a{turn}"), 1);
+            runtime.block_on(client.simple_query(&search)).expect("an answer")
+        });
+    });
     group.finish();
 }
 

@@ -252,6 +252,8 @@ def test_error_fields(connection):
         ("SELECT id\nFROM nosuch", 16),
         ("SELECT id FROM t WHERE body <-> id", 29),
         ("SELECT nosuch(id) FROM t", 8),
+        ("SELECT lower(body), lower(id) FROM t", 21),
+        ("SELECT 1 + 1, body + 1 FROM t", 20),
         ("SELECT id FROM t WHERE id = 'a'", 29),
         ("SELECT id, count(*) FROM t", 8),
         ("INSERT INTO t (nosuch) VALUES (1)", 16),

@@ -28,6 +28,7 @@ use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::execution::{FunctionRegistry, SendableRecordBatchStream, TaskContext};
+use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::optimizer::Optimizer;
@@ -45,8 +46,10 @@ use std::sync::Arc;
 /// DataFusion with our rules, operators, functions and memory limit.
 #[derive(Clone, Debug)]
 pub struct Engine {
-    /// Everything a statement's state has but its context. Cloning it shares rules and functions.
+    /// What a statement's state has but for its context. It has no functions by name, as every statement would copy their maps.
     template: Arc<SessionState>,
+    /// The same rules and options, with all functions.
+    functions: Arc<SessionState>,
     pool: Arc<BudgetPool>,
 }
 
@@ -72,23 +75,26 @@ impl Engine {
         rules.push(Arc::new(AggregatesForEachGroup));
         rules.push(Arc::new(EffectsRowByRow));
         rules.push(Arc::new(cancel::Stops));
-        let mut template = SessionStateBuilder::new()
+        let template = SessionStateBuilder::new()
             .with_config(config())
             .with_runtime_env(runtime)
-            .with_default_features()
+            // The rule for DISTINCT ON looks this one up.
+            .with_aggregate_functions(vec![first_value_udaf()])
             .with_optimizer_rules(logical_rules().into_iter().map(|rule| Arc::new(Asks(rule)) as _).collect())
             .with_analyzer_rules(analyzer_rules().into_iter().map(|rule| Arc::new(Asks(rule)) as _).collect())
             .with_physical_optimizer_rules(rules.into_iter().map(|rule| Arc::new(Asks(rule)) as _).collect())
             .with_query_planner(Arc::new(EngineQueryPlanner))
             .build();
+        let mut functions =
+            SessionStateBuilder::new_from_existing(template.clone()).with_default_features().build();
         for function in pgvector::extension_functions().into_iter().chain(steady) {
-            template.register_udf(function).map_err(from_datafusion)?;
+            functions.register_udf(function).map_err(from_datafusion)?;
         }
-        let builtin: Vec<_> = template.aggregate_functions().values().cloned().collect();
+        let builtin: Vec<_> = functions.aggregate_functions().values().cloned().collect();
         for function in pgvector::aggregate_functions(&builtin) {
-            template.register_udaf(function).map_err(from_datafusion)?;
+            functions.register_udaf(function).map_err(from_datafusion)?;
         }
-        Ok(Arc::new(Engine { template: Arc::new(template), pool }))
+        Ok(Arc::new(Engine { template: Arc::new(template), functions: Arc::new(functions), pool }))
     }
 
     /// The refusal of memory that has led to an error, if the error itself does not name the limit.
@@ -96,7 +102,7 @@ impl Engine {
         self.pool.refusal_behind(error)
     }
 
-    /// A session state for one statement: functions registered, rules installed, `context` attached.
+    /// A session state for one statement: rules installed, `context` attached.
     pub fn state(&self, context: Arc<QueryContext>) -> SessionState {
         let mut state = SessionState::clone(&self.template);
         state.config_mut().set_extension(context);
@@ -113,7 +119,8 @@ impl Engine {
 
     /// Optimises and plans.
     pub async fn plan(&self, state: &SessionState, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        state.create_physical_plan(plan).await.map_err(from_datafusion)
+        let optimized = crate::optimizer::optimize(state, plan).map_err(from_datafusion)?;
+        state.query_planner().create_physical_plan(&optimized, state).await.map_err(from_datafusion)
     }
 
     /// Moves the joins, aggregates and sorts over a plan's large scans to the statement's query nodes. The result runs once.
@@ -135,9 +142,9 @@ impl Engine {
         execute_stream(plan, state.task_ctx()).map_err(from_datafusion)
     }
 
-    /// The functions and options that all statements share.
-    pub(crate) fn functions(&self) -> &SessionState {
-        &self.template
+    /// A state that knows all functions by name.
+    pub fn functions(&self) -> &Arc<SessionState> {
+        &self.functions
     }
 
     /// The budget behind the memory pool.
@@ -202,6 +209,8 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         match rule.name() {
             // Nothing is left for these two: see `lateral`.
             "scalar_subquery_to_join" | "decorrelate_lateral_join" => {}
+            // These bring fields of structs to a scan that can read them alone; ours reads whole columns.
+            "extract_leaf_expressions" | "push_down_leaf_projections" => {}
             "common_sub_expression_eliminate" => {
                 rules.push(Arc::new(FiltersBeforeArguments));
                 rules.push(rule);
@@ -250,7 +259,6 @@ fn config() -> SessionConfig {
     options.sql_parser.enable_ident_normalization = true;
     // PostgreSQL: NULLs are larger than everything else.
     options.sql_parser.default_null_ordering = "nulls_max".to_owned();
-    options.sql_parser.collect_spans = true;
     // What reads a subquery, a view or a WITH query takes its rows in the order that it has.
     options.sql_parser.enable_subquery_sort_elimination = false;
     options.execution.collect_statistics = false;

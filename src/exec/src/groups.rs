@@ -26,6 +26,9 @@ impl PhysicalOptimizerRule for LimitsAboveGroups {
         plan: Arc<dyn ExecutionPlan>,
         config: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        if !plan.exists(|node| Ok(node.is::<AggregateExec>()))? {
+            return self.0.optimize(plan, config);
+        }
         let plan = self.0.optimize(unordered(plan, false)?, config)?;
         let bare = plan.transform_up(|node| {
             Ok(match node.downcast_ref::<GroupsExec>() {

@@ -31,6 +31,7 @@ mod memory;
 mod merge_join;
 mod one_row;
 mod optimistic;
+mod optimizer;
 mod params;
 mod planning;
 mod pushdown;

@@ -83,7 +83,8 @@ impl Fixture {
         let objects = objects.join().unwrap().unwrap();
         let env = StorageEnv::new(objects, MemoryBudget::unlimited(), small_segments());
         let statement = Arc::new(TestStatement::default());
-        let mut state = Engine::new(memory).unwrap().bare_state();
+        let mut state = Engine::new(memory).unwrap().functions().as_ref().clone();
+        state.mark_start_execution();
         state.config_mut().set_extension(statement.clone());
         let (catalogs, catalog) = (MemoryCatalogProviderList::new(), MemoryCatalogProvider::new());
         catalog.register_schema("public", Arc::new(MemorySchemaProvider::new())).unwrap();

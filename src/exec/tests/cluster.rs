@@ -73,7 +73,8 @@ impl Node {
             session_inputs: Arc::new(()),
             cancel: Arc::default(),
         };
-        let mut state = self.engine.state(Arc::new(context));
+        let mut state = self.engine.functions().as_ref().clone();
+        state.config_mut().set_extension(Arc::new(context));
         let (catalogs, catalog) = (MemoryCatalogProviderList::new(), MemoryCatalogProvider::new());
         catalog.register_schema("public", Arc::new(MemorySchemaProvider::new())).unwrap();
         catalogs.register_catalog("datafusion".to_owned(), Arc::new(catalog));

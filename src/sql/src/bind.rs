@@ -38,6 +38,7 @@ pub(crate) use build::{has_subquery, with_unique_names};
 pub(crate) use clause::Clause;
 pub(crate) use context::INTERMEDIATE_SCHEMA;
 pub(crate) use context::{Binder, cast_style};
+pub(crate) use expressions::rows::row_values;
 pub(crate) use late::LateBinder;
 pub(crate) use names::relations::{RelationName, find_table, find_view, relation_name};
 pub(crate) use names::types::{TypeNames, find_domain, find_type};

@@ -71,6 +71,7 @@ fn session_functions(context: &Arc<FunctionContext>) -> HashMap<String, Arc<Scal
 pub(crate) fn postgresql_name(planned: &str) -> &str {
     match planned {
         "array_replace_all" => "array_replace",
+        "array_concat" => "array_cat",
         planned => planned.strip_suffix("_list").unwrap_or(planned),
     }
 }

@@ -11,6 +11,7 @@ mod dialect;
 mod domain;
 mod errors;
 mod extensions;
+mod foreign;
 mod identity;
 mod literals;
 mod locking;
@@ -39,7 +40,7 @@ pub(crate) use place::{first_parameter, located, placed};
 pub(crate) use relation::{AlterRelation, AlterWord, RelationChange};
 pub(crate) use rows_from::ROWS_FROM;
 pub(crate) use statement::{Parsed, Statement, is_write, refuse_writes, writes};
-pub(crate) use tree::{at_name, at_span, bare_select, idents, query_of, select_all, table_factor};
+pub(crate) use tree::{at_end_of, at_name, at_span, bare_select, idents, query_of, select_all, table_factor};
 pub(crate) use types::{is_lost_in_choice, needs_label, serial, sql_type, sql_type_or};
 pub(crate) use utility::{
     AlterSequence, CopyOption, CopySource, CopyStatement, CopyTarget, MaintenanceCommand, SequenceOption,
@@ -206,6 +207,7 @@ fn parse_one(text: &Text<'_>, tokens: &[TokenWithSpan]) -> Result<Parsed> {
         }
         Sorted::Ready(statement) => statement,
         Sorted::Ast(statement) => {
+            foreign::refuse_in_writes(&statement)?;
             extensions.name_sequences(&statement, sequences);
             sort(*statement)?
         }

@@ -277,6 +277,9 @@ pub(crate) fn bind(
     }
     let binder = Binder::new(ctx, declared);
     let bound = bind_by(&binder, statement)?;
+    if binder.params.settle_deferred() {
+        return bind(ctx, statement, &binder.params.finish()?.into_iter().map(Some).collect::<Vec<_>>());
+    }
     Ok((bound, binder.param_types()?, binder.reads))
 }
 

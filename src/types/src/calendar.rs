@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn skipped_and_doubled_times_are_read_as_postgresql_reads_them() {
-        let berlin: Tz = "Europe/Berlin".parse().expect("a zone");
+        let berlin = Zone::named("Europe/Berlin").expect("a zone");
         let at = |text: &str| {
             NaiveDateTime::parse_from_str(text, "%Y-%m-%d %H:%M")
                 .expect("a time")

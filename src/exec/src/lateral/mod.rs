@@ -163,13 +163,16 @@ impl LateralApply {
 
 /// Optimises a query, and those that run for its rows.
 pub(crate) fn optimized(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
-    let changed = state.optimize(plan)?.transform_up_with_subqueries(|node| match applied(&node) {
-        Some(apply) => {
-            let node = Arc::new(apply.optimized(state)?);
-            Ok(Transformed::yes(LogicalPlan::Extension(Extension { node })))
-        }
-        None => Ok(Transformed::no(node)),
-    })?;
+    let changed =
+        crate::optimizer::optimize(state, plan)?.transform_up_with_subqueries(|node| {
+            match applied(&node) {
+                Some(apply) => {
+                    let node = Arc::new(apply.optimized(state)?);
+                    Ok(Transformed::yes(LogicalPlan::Extension(Extension { node })))
+                }
+                None => Ok(Transformed::no(node)),
+            }
+        })?;
     Ok(changed.data)
 }
 

@@ -59,22 +59,34 @@ pub(crate) fn has_subquery(expr: &Expr) -> bool {
     contains(expr, |part| subquery_of(part).is_some())
 }
 
-/// Adds to `found` the outermost parts of an expression that pass a test, each once.
+/// Adds to `found` the outermost parts of an expression that pass a test: each once, unless it is volatile.
 pub(super) fn collect(expr: &Expr, test: impl Fn(&Expr) -> bool, found: &mut Vec<Expr>) {
     // The closure never fails.
     let _ = expr.apply(|part| {
         if !test(part) {
             return Ok(TreeNodeRecursion::Continue);
         }
-        if !found.contains(part) {
+        if !found.contains(part) || part.is_volatile() {
             found.push(part.clone());
         }
         Ok(TreeNodeRecursion::Jump)
     });
 }
 
+/// Finds the position of a part among those that [`collect`] has found. Volatile calls that look alike get one each, in order.
+pub(super) fn position_among(found: &[Expr]) -> impl FnMut(&Expr) -> Option<usize> + '_ {
+    let mut is_used = vec![false; found.len()];
+    move |part| {
+        let mut equal = (0..found.len()).filter(|at| found[*at] == *part).peekable();
+        let first = *equal.peek()?;
+        let at = equal.find(|at| !is_used[*at]).unwrap_or(first);
+        is_used[at] = true;
+        Some(at)
+    }
+}
+
 /// Replaces the outermost parts of an expression for which `replacement` has one.
-pub(super) fn replace(expr: &mut Expr, replacement: impl Fn(&Expr) -> Option<Expr>) -> Result<()> {
+pub(super) fn replace(expr: &mut Expr, mut replacement: impl FnMut(&Expr) -> Option<Expr>) -> Result<()> {
     let replaced = std::mem::take(expr).transform_down(|part| {
         Ok(match replacement(&part) {
             Some(other) => Transformed::new(other, true, TreeNodeRecursion::Jump),

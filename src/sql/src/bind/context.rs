@@ -149,7 +149,7 @@ impl Binder {
             style: style.clone(),
         });
         let state = Arc::new(state);
-        let functions = Arc::new(FunctionSet::new(context, state.clone()));
+        let functions = Arc::new(FunctionSet::new(context, engine.functions().clone()));
         let params = Arc::new(Params::new(declared));
         Binder {
             engine: engine.clone(),

@@ -5,7 +5,7 @@ pub(super) mod calls;
 mod casts;
 mod conditions;
 pub(super) mod literals;
-mod rows;
+pub(super) mod rows;
 pub(super) mod set_returning;
 mod subqueries;
 mod subquery_forms;
@@ -16,9 +16,11 @@ use super::build::{boxed, call};
 use super::clause::Clause;
 use super::operators::binary::binary;
 use super::operators::{records, unary};
-use datafusion::logical_expr::{Expr, Operator};
+use crate::parser::at_end_of;
+use datafusion::logical_expr::expr::Placeholder;
+use datafusion::logical_expr::{Expr, Operator, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, CastKind, UnaryOperator};
-use quiver_base::{Error, Result, SqlType, check_interrupts};
+use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
 
 impl Analyzer<'_> {
     /// Analyses an expression that stands in a clause.
@@ -56,6 +58,7 @@ impl Analyzer<'_> {
                 array: false,
                 format: None,
             } => self.cast(expr, data_type),
+            Ast::Cast { kind: CastKind::TryCast, expr, data_type, .. } => self.try_cast(expr, data_type),
             // There is one collation.
             Ast::Nested(inner) | Ast::Collate { expr: inner, .. } => self.expr(inner),
             Ast::Array(array) => self.array(&array.elem, None),
@@ -123,8 +126,12 @@ impl Analyzer<'_> {
             BinaryOperator::Or => Ok(self.boolean(left, "OR")?.or(self.boolean(right, "OR")?)),
             _ if rows::items(left).is_some() => self.row_operator(left, op, right),
             _ => {
-                let (left, right) = (self.expr(left)?, self.expr(right)?);
-                binary(op, left, right, &self.typing())
+                let operands = (self.expr(left)?, self.expr(right)?);
+                // The tree has no place for an operator: it is the next one behind its left operand.
+                binary(op, operands.0, operands.1, &self.typing()).map_err(|error| match error.state() {
+                    SqlState::UNDEFINED_FUNCTION | SqlState::AMBIGUOUS_FUNCTION => at_end_of(error, left),
+                    _ => error,
+                })
             }
         }
     }
@@ -134,6 +141,11 @@ impl Analyzer<'_> {
         let typing = self.typing();
         if let Some(test) = records::null_test(&operand, negated, &typing)? {
             return Ok(test);
+        }
+        if let Expr::Placeholder(Placeholder { id, field: None }) = &typing.settle(operand.clone()) {
+            // In `$1 IS NULL OR a = $1` a later use gives the type; the statement is analysed again with it.
+            self.binder.params.defer(id);
+            return Ok(lit(negated));
         }
         let operand = boxed(typing.adapt(operand, &SqlType::Text)?);
         Ok(if negated { Expr::IsNotNull(operand) } else { Expr::IsNull(operand) })

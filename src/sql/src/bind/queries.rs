@@ -61,11 +61,9 @@ impl Analyzer<'_> {
     }
 
     fn body(&mut self, body: &SetExpr, order: &[OrderByExpr], untyped: Untyped) -> Result<AnalyzedQuery> {
-        let is_open =
-            |query: &Query| query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none();
         match body {
             SetExpr::Select(select) => self.in_new_scope(|this| this.select(select, order, untyped)),
-            SetExpr::Query(query) if order.is_empty() || is_open(query) => {
+            SetExpr::Query(query) if order.is_empty() || query.order_by.is_none() => {
                 self.query_with_order(query, order, untyped)
             }
             SetExpr::Query(query) => {
@@ -75,7 +73,7 @@ impl Analyzer<'_> {
             SetExpr::SetOperation { op, set_quantifier, left, right } => {
                 let left = self.body(left, &[], Untyped::Kept)?;
                 let right = self.body(right, &[], Untyped::Kept)?;
-                let rows = self.set_operation(*op, *set_quantifier, left, right)?;
+                let rows = self.set_operation(*op, *set_quantifier, left, right, untyped)?;
                 self.ordered_by_columns(rows, order)
             }
             SetExpr::Values(values) => {
@@ -111,7 +109,7 @@ impl Analyzer<'_> {
         if let Some(with) = with {
             self.with(with)?;
         }
-        let rows = self.from_clause(from)?;
+        let rows = self.relations_of(from)?;
         self.filtered(rows, condition)
     }
 

@@ -9,7 +9,7 @@ use super::references::References;
 use super::returning::Returning;
 use super::target::{column_position, last_ident};
 use super::values::is_default;
-use crate::bind::{Analyzer, Binder, Clause, LateBinder};
+use crate::bind::{Analyzer, Binder, Clause, LateBinder, row_values};
 use crate::catalog::live_columns;
 use crate::context::StatementContext;
 use crate::dml::Held;
@@ -243,7 +243,7 @@ fn pairs(assignment: &ast::Assignment) -> Result<Vec<(ast::Ident, ast::Expr)>> {
     };
     let mismatch = || Error::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values");
     let values: Vec<ast::Expr> = match &assignment.value {
-        ast::Expr::Tuple(values) => values.clone(),
+        row if let Some(values) = row_values(row) => values.into_iter().cloned().collect(),
         ast::Expr::Nested(value) => vec![(**value).clone()],
         ast::Expr::Subquery(query) => {
             let width = width(&query.body).ok_or_else(|| Error::unsupported("a row assignment from *"))?;

@@ -7,7 +7,7 @@ use super::evaluate::{RowExpr, Run, evaluate_over};
 use super::insert::take_rows;
 use super::references::References;
 use super::target::{column_position, last_ident, row_schema};
-use crate::bind::{Analyzer, Binder, Clause};
+use crate::bind::{Analyzer, Binder, Clause, row_values};
 use crate::catalog::live_columns;
 use crate::context::StatementContext;
 use crate::parser::IndexTarget;
@@ -68,12 +68,8 @@ pub(super) fn bind_conflict(
             for assignment in &update.assignments {
                 let (names, values) = match &assignment.target {
                     AssignmentTarget::ColumnName(name) => (vec![name], vec![&assignment.value]),
-                    AssignmentTarget::Tuple(names) => match &assignment.value {
-                        datafusion::sql::sqlparser::ast::Expr::Tuple(values)
-                            if values.len() == names.len() =>
-                        {
-                            (names.iter().collect(), values.iter().collect())
-                        }
+                    AssignmentTarget::Tuple(names) => match row_values(&assignment.value) {
+                        Some(values) if values.len() == names.len() => (names.iter().collect(), values),
                         _ => return Err(Error::unsupported("a row assignment from a query in ON CONFLICT")),
                     },
                 };
@@ -83,7 +79,7 @@ pub(super) fn bind_conflict(
                         &mut Analyzer::over_table(binder, table, &schema),
                         table,
                         position,
-                        &value,
+                        value,
                         &schema,
                     )?;
                     assignments.push((position, RowExpr::new(value)));

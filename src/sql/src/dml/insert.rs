@@ -147,7 +147,11 @@ fn bind_source(
     }
     let live = live_columns(table);
     // As PostgreSQL has it, not through DISTINCT and UNION.
-    let bound = match query.body.as_ref() {
+    let mut body = query.body.as_ref();
+    while let SetExpr::Query(inner) = body {
+        body = &inner.body;
+    }
+    let bound = match body {
         SetExpr::Select(select) if select.distinct.is_none() => {
             let types: Vec<_> = positions.iter().map(|position| live[*position].ty.clone()).collect();
             binder.bind_as(query, &types)?

@@ -63,7 +63,7 @@ pub(crate) fn target_columns(table: &Table, names: &[Ident]) -> Result<Vec<usize
 
 /// The position of a live column; 42703.
 pub(crate) fn column_position(table: &Table, name: &str) -> Result<usize> {
-    live_columns(table).iter().position(|column| column.name == name).ok_or_else(|| {
+    live_columns(table).iter().position(|column| crate::parser::cut(&column.name) == name).ok_or_else(|| {
         Error::new(
             SqlState::UNDEFINED_COLUMN,
             format!("column \"{name}\" of relation \"{}\" does not exist", table.name),

@@ -148,6 +148,9 @@ impl Dialect for Bounded {
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
         match super::operators::is_named(parser) {
             true => Some(Ok(self.prec_value(Precedence::PgOther))),
+            false if super::at_word(parser.peek_token_ref(), "isnull") => {
+                Some(Ok(self.prec_value(Precedence::Is)))
+            }
             false => POSTGRESQL.get_next_precedence(parser),
         }
     }

@@ -43,9 +43,11 @@ pub(super) fn say_plain_strengths(tokens: &mut Vec<TokenWithSpan>) {
 /// FOR UPDATE and FOR SHARE may stand before LIMIT, OFFSET and FETCH, where sqlparser does not read them. Moves them behind these.
 pub(super) fn move_behind_limits(tokens: &mut [TokenWithSpan]) {
     let is_any = |token: &TokenWithSpan, words: &[&str]| words.iter().any(|word| at_word(token, word));
+    let mut moved = 0;
     for start in 0..tokens.len() {
         let mut rest = tokens[start..].iter().filter(|token| !matches!(token.token, Token::Whitespace(_)));
-        if !at_word(&tokens[start], "for")
+        if start < moved
+            || !at_word(&tokens[start], "for")
             || !rest.nth(1).is_some_and(|token| is_any(token, &["update", "share"]))
         {
             continue;
@@ -60,6 +62,7 @@ pub(super) fn move_behind_limits(tokens: &mut [TokenWithSpan]) {
             }
             limit = limit.or((depth == 0 && is_any(token, &["limit", "offset", "fetch"])).then_some(at));
         }
+        moved = end;
         if let Some(limit) = limit {
             tokens[start..end].rotate_left(limit - start);
         }

@@ -74,6 +74,10 @@ pub(super) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Opt
             return Some(right.map(|right| test(Box::new(left.clone()), Box::new(right))));
         }
     }
+    if super::at_word(parser.peek_token_ref(), "isnull") {
+        parser.advance_token();
+        return Some(Ok(Expr::IsNull(Box::new(left.clone()))));
+    }
     // sqlparser reads COLLATE behind an operand, but not behind its cast.
     if parser.parse_keyword(Keyword::COLLATE) {
         let collation = parser.parse_object_name(false);

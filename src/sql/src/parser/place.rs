@@ -16,10 +16,20 @@ pub(crate) fn located(error: Error, parsed: &Parsed) -> Error {
         Some((line, column)) if line >= first => {
             let column = if line == first { column.saturating_sub(indent) + 1 } else { column };
             let location = Location { line: line - first + 1, column };
+            let location = operator_from(&error, &parsed.sql, location).unwrap_or(location);
             error.with_position(Text::new(&parsed.sql).character(location))
         }
         _ => error,
     }
+}
+
+/// Where the operator stands that an error is about: it is the first of its kind from a place on.
+fn operator_from(error: &Error, sql: &str, from: Location) -> Option<Location> {
+    let operator = Culprit::of(error).filter(|culprit| matches!(culprit, Culprit::Operator(_)))?;
+    let mut tokens = tokens(sql)?;
+    // With the end of the left operand before it.
+    tokens.drain(..tokens.partition_point(|token| token.span.start < from).saturating_sub(1));
+    find::find(&operator, &tokens).map(|at| tokens[at].span.start)
 }
 
 /// Whether the names of a statement are looked up while it is analysed: a query, or what is made from one.

@@ -1,8 +1,8 @@
 //! Small parts of sqlparser's tree: those that statements build for themselves, and the places of names in the text.
 
 use datafusion::sql::sqlparser::ast::{
-    GroupByExpr, Ident, ObjectName, Query, Select, SelectFlavor, SelectItem, SetExpr, TableFactor,
-    TableWithJoins, WildcardAdditionalOptions, helpers,
+    Expr, GroupByExpr, Ident, ObjectName, Query, Select, SelectFlavor, SelectItem, SetExpr, Spanned,
+    TableFactor, TableWithJoins, WildcardAdditionalOptions, helpers,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::Error;
@@ -15,6 +15,12 @@ pub(crate) fn idents(name: &ObjectName) -> Vec<Ident> {
 /// The error at a place of the text. What a statement has built for itself has none.
 pub(crate) fn at_span(error: Error, span: Span) -> Error {
     if span.start.line == 0 { error } else { error.with_place(span.start.line, span.start.column) }
+}
+
+/// The error at the place where an expression ends.
+pub(crate) fn at_end_of(error: Error, expr: &Expr) -> Error {
+    let end = expr.span().end;
+    at_span(error, Span::new(end, end))
 }
 
 /// The error at the place of a name.

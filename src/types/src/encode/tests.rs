@@ -5,7 +5,7 @@
 mod vectors;
 
 use super::{ColumnEncoder, OutputStyle};
-use crate::calendar::iana_zone;
+use crate::calendar::Zone;
 use crate::decode::{ColumnBuilder, DateOrder, InputStyle};
 use quiver_base::SqlType;
 
@@ -156,7 +156,7 @@ fn hex(bytes: &[u8]) -> String {
 
 #[test]
 fn values_print_as_postgresql_prints_them() {
-    let zone = iana_zone("Europe/Berlin").unwrap();
+    let zone = Zone::named("Europe/Berlin").unwrap();
     let input = InputStyle { time_zone: zone, now_us: 0, date_order: DateOrder::Mdy };
     let output = OutputStyle { time_zone: zone, ..OutputStyle::default() };
     let mut wrong = Vec::new();

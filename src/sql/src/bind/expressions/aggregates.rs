@@ -3,7 +3,7 @@
 
 use super::calls::Call;
 use crate::bind::analyzer::Analyzer;
-use crate::bind::build::{boxed, has_subquery, untyped};
+use crate::bind::build::{boxed, collect, subquery_of, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::functions::aggregates;
 use crate::bind::names::scope::{Reference, Source};
@@ -36,7 +36,10 @@ pub(in crate::bind) fn sort(expr: Expr, options: &ast::OrderByOptions) -> Sort {
 
 impl Analyzer<'_> {
     pub(super) fn aggregate_named(&self, name: &str) -> Option<Arc<AggregateUDF>> {
-        quiver_functions::aggregate(json_collector(name).as_deref().unwrap_or(name), &self.binder.state)
+        quiver_functions::aggregate(
+            json_collector(name).as_deref().unwrap_or(name),
+            self.binder.engine.functions(),
+        )
     }
 
     pub(super) fn is_aggregate(&self, name: &str) -> bool {
@@ -53,9 +56,14 @@ impl Analyzer<'_> {
                 .chain(params.order_by.iter().map(|key| &key.expr))
         };
         // PostgreSQL computes such an aggregate over the rows of the outer query.
-        if read().any(Expr::contains_outer)
-            && !read().any(|expr| expr.any_column_refs() || has_subquery(expr))
-        {
+        let mut subqueries = Vec::new();
+        read().for_each(|expr| collect(expr, |part| subquery_of(part).is_some(), &mut subqueries));
+        let plans = subqueries.iter().filter_map(subquery_of);
+        let (own, outer): (Vec<_>, Vec<_>) = plans
+            .flat_map(|it| quiver_exec::outer_columns(&it.subquery))
+            .partition(|column| self.scope.owner(column).is_some());
+        let reads_own = !own.is_empty() || read().any(Expr::any_column_refs);
+        if !reads_own && (!outer.is_empty() || read().any(Expr::contains_outer)) {
             return Err(Error::unsupported("an aggregate of columns of an outer query"));
         }
         let aggregate = match (&call.node.within_group[..], self.aggregate_named(&call.name)) {

@@ -118,13 +118,12 @@ pub(super) fn is_function_word(ident: &Ident) -> bool {
 }
 
 /// The arguments of what the parser takes for a call of `word`, such as `ROW(a, b)`.
-pub(super) fn plain_call<'e>(expr: &'e ast::Expr, word: &str) -> Option<Vec<&'e ast::Expr>> {
+pub(super) fn arguments_of<'e>(expr: &'e ast::Expr, word: &str) -> Option<&'e [FunctionArg]> {
     let ast::Expr::Function(ast::Function { name, args: FunctionArguments::List(list), .. }) = expr else {
         return None;
     };
     let [only] = name.0.as_slice() else { return None };
-    only.as_ident().filter(|ident| ident.value.eq_ignore_ascii_case(word))?;
-    list.args.iter().map(plain_argument).collect()
+    only.as_ident().filter(|ident| ident.value.eq_ignore_ascii_case(word)).map(|_| list.args.as_slice())
 }
 
 pub(in crate::bind) fn plain_argument(arg: &FunctionArg) -> Option<&ast::Expr> {
@@ -160,7 +159,12 @@ impl Analyzer<'_> {
         };
         // Errors about operators, literals and clauses in the arguments have places of their own.
         analyzed.map_err(|error| match error.state() {
-            SqlState::GROUPING_ERROR | SqlState::WINDOWING_ERROR if error.place().is_none() => {
+            SqlState::GROUPING_ERROR
+            | SqlState::WINDOWING_ERROR
+            | SqlState::UNDEFINED_FUNCTION
+            | SqlState::AMBIGUOUS_FUNCTION
+                if error.place().is_none() =>
+            {
                 at_name(error, &node.name)
             }
             _ => error,
@@ -169,7 +173,7 @@ impl Analyzer<'_> {
 
     fn scalar_call(&mut self, call: &Call<'_>) -> Result<Expr> {
         let name = call.name.as_str();
-        if self.binder.state.window_functions().contains_key(name) {
+        if self.binder.engine.functions().window_functions().contains_key(name) {
             let message = format!("window function {name} requires an OVER clause");
             return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
         }

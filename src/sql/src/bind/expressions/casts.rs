@@ -2,12 +2,13 @@
 
 use super::{bare, literals};
 use crate::bind::analyzer::Analyzer;
-use crate::bind::build::{call, untyped};
+use crate::bind::build::{boxed, call, untyped};
+use crate::bind::types::casts::labelled;
 use crate::bind::types::domains::checking_function;
 use crate::bind::types::intervals::Fields;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, TryCast};
 use datafusion::sql::sqlparser::ast::{self, DataType};
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{Result, SqlType};
 use quiver_types::is_float;
 
 impl Analyzer<'_> {
@@ -22,6 +23,15 @@ impl Analyzer<'_> {
             Some(domain) => call(checking_function(self.binder, &domain)?, vec![value]),
             None => value,
         })
+    }
+
+    /// TRY_CAST, which gives NULL for what Arrow cannot convert. PostgreSQL has none; released versions had it.
+    pub(super) fn try_cast(&mut self, operand: &ast::Expr, written: &DataType) -> Result<Expr> {
+        let (value, to) = (self.expr(operand)?, self.binder.type_names().sql_type(written)?);
+        Ok(labelled(
+            Expr::TryCast(TryCast::new(boxed(self.typing().adapt(value, &SqlType::Text)?), to.arrow_type())),
+            &to,
+        ))
     }
 
     pub(super) fn cast_to(&mut self, operand: &ast::Expr, to: &SqlType) -> Result<Expr> {
@@ -45,11 +55,8 @@ impl Analyzer<'_> {
     pub(super) fn array(&mut self, items: &[ast::Expr], to: Option<&SqlType>) -> Result<Expr> {
         let Some(to) = to else {
             if items.is_empty() {
-                let error =
-                    Error::new(SqlState::INDETERMINATE_DATATYPE, "cannot determine type of empty array");
-                return Err(
-                    error.with_hint("Explicitly cast to the desired type, for example ARRAY[]::integer[].")
-                );
+                // PostgreSQL refuses it. Released versions did not, and defaults that they stored have it.
+                return Ok(untyped("{}"));
             }
             let items = self.exprs(items)?;
             return self.typing().call("make_array", items);

@@ -4,13 +4,16 @@ use super::{bare, calls, literals, rows, subquery_forms};
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{boxed, has_subquery, native, untyped};
 use crate::bind::clause::Clause;
+use crate::bind::operators::binary::binary;
 use crate::bind::operators::quantified::quantified;
 use crate::bind::operators::{choices, conditions};
 use datafusion::logical_expr::expr::{Between, Case, InList, Like};
-use datafusion::logical_expr::{Expr, Operator};
+use datafusion::logical_expr::utils::{conjunction, disjunction};
+use datafusion::logical_expr::{Expr, Operator, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
 use quiver_base::{Error, Result, SqlState};
 use quiver_functions::Quantifier;
+use quiver_types::is_integer;
 
 impl Analyzer<'_> {
     /// The condition of a WHERE or a HAVING. Subqueries among its conjuncts come in the forms that become joins.
@@ -71,8 +74,8 @@ impl Analyzer<'_> {
             |(left, right)| typing.pair(left, right, "=").map(|(left, right, ..)| native(left, op, right));
         let tests = pairs.into_iter().map(test).collect::<Result<Vec<_>>>()?;
         let is_distinct = op == Operator::IsDistinctFrom;
-        let all = tests.into_iter().reduce(if is_distinct { Expr::or } else { Expr::and });
-        Ok(all.unwrap_or_else(|| datafusion::logical_expr::lit(!is_distinct)))
+        let all = conditions::in_turns(tests, if is_distinct { disjunction } else { conjunction });
+        Ok(all.unwrap_or_else(|| lit(!is_distinct)))
     }
 
     pub(super) fn between(
@@ -120,7 +123,7 @@ impl Analyzer<'_> {
         };
         let folds = matches!(node, ast::Expr::ILike { .. });
         // The parser takes `ALL (…)` for a call.
-        let all = calls::plain_call(pattern, "all").and_then(|args| args.first().copied());
+        let all = calls::arguments_of(pattern, "all").and_then(|args| calls::plain_argument(args.first()?));
         if any || all.is_some() {
             let symbol = format!("{}~~{}", if negated { "!" } else { "" }, if folds { "*" } else { "" });
             return self.quantified(operand, &symbol, !any, all.unwrap_or(pattern));
@@ -161,6 +164,15 @@ impl Analyzer<'_> {
         quantified(left, symbol, if all { Quantifier::All } else { Quantifier::Any }, array, &self.typing())
     }
 
+    /// The condition of a branch. Released versions took an integer column for one, and definitions that they stored may have it.
+    fn when(&mut self, condition: &ast::Expr) -> Result<Expr> {
+        let (value, typing) = (self.expr(condition)?, self.typing());
+        match value.any_column_refs() && is_integer(&typing.of(&value)?) {
+            true => binary(&BinaryOperator::NotEq, value, lit(0), &typing),
+            false => typing.boolean(value, "CASE/WHEN").map_err(|error| literals::placed(error, condition)),
+        }
+    }
+
     pub(super) fn case(
         &mut self,
         operand: Option<&ast::Expr>,
@@ -170,16 +182,15 @@ impl Analyzer<'_> {
         let operand = operand.map(|operand| self.expr(operand).map(boxed)).transpose()?;
         let mut when_then = Vec::with_capacity(branches.len());
         for ast::CaseWhen { condition, result } in branches {
-            let when =
-                if operand.is_some() { self.expr(condition)? } else { self.boolean(condition, "CASE/WHEN")? };
+            let when = if operand.is_some() { self.expr(condition)? } else { self.when(condition)? };
             when_then.push((boxed(when), boxed(self.expr(result)?)));
         }
         let otherwise = otherwise.map(|result| self.expr(result).map(boxed)).transpose()?;
-        let case = choices::case(Case::new(operand, when_then, otherwise), &self.typing())?;
+        let case = Case::new(operand, when_then, otherwise);
         if self.scope.has.sets {
-            choices::refuse_sets(&case, "CASE")?;
+            choices::refuse_sets(&Expr::Case(case.clone()), "CASE")?;
         }
-        Ok(case)
+        choices::case(case, &self.typing())
     }
 }
 

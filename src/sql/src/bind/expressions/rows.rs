@@ -4,19 +4,59 @@
 use super::{bare, calls};
 use crate::bind::analyzer::Analyzer;
 use crate::bind::operators::binary::binary;
+use crate::bind::operators::conditions::in_turns;
 use crate::bind::operators::{records, subscripts};
 use crate::bind::types::typing::Typing;
 use crate::parser::{folded, idents};
+use datafusion::logical_expr::utils::{conjunction, disjunction};
 use datafusion::logical_expr::{Expr, lit};
-use datafusion::sql::sqlparser::ast::{self, AccessExpr, BinaryOperator, Ident, Subscript};
+use datafusion::sql::sqlparser::ast::{
+    self, AccessExpr, BinaryOperator, FunctionArg, FunctionArgExpr, Ident, Subscript,
+};
 use quiver_base::{Error, Result, SqlState};
 
-/// The items of `(a, b)` or `ROW(a, b)`; `None` of other expressions.
-pub(super) fn items(expr: &ast::Expr) -> Option<Vec<&ast::Expr>> {
-    match bare(expr) {
-        ast::Expr::Tuple(items) => Some(items.iter().collect()),
-        other => calls::plain_call(other, "row"),
+/// The most items of a row, as in PostgreSQL.
+const ITEMS_MAX: usize = 1_664;
+
+/// The most items of rows that are compared by order: each adds a level to the expression.
+const ORDERED_ITEMS_MAX: usize = 100;
+
+/// An item of a row constructor.
+#[derive(Clone, Copy)]
+pub(super) enum Item<'e> {
+    Value(&'e ast::Expr),
+    /// `relation.*`.
+    Columns(&'e ast::ObjectName),
+}
+
+impl<'e> From<&'e ast::Expr> for Item<'e> {
+    fn from(expr: &'e ast::Expr) -> Item<'e> {
+        match expr {
+            ast::Expr::QualifiedWildcard(name, _) => Item::Columns(name),
+            value => Item::Value(value),
+        }
     }
+}
+
+/// The items of `(a, b)` or `ROW(a, b)`; `None` of other expressions.
+pub(super) fn items<'e>(expr: &'e ast::Expr) -> Option<Vec<Item<'e>>> {
+    let item = |arg: &'e FunctionArg| match arg {
+        FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => Some(Item::Columns(name)),
+        arg => calls::plain_argument(arg).map(Item::from),
+    };
+    match bare(expr) {
+        ast::Expr::Tuple(items) => Some(items.iter().map(Item::from).collect()),
+        other => calls::arguments_of(other, "row")?.iter().map(item).collect(),
+    }
+}
+
+/// The values of a row constructor that has no `relation.*`.
+pub(crate) fn row_values(expr: &ast::Expr) -> Option<Vec<&ast::Expr>> {
+    let value = |item| match item {
+        Item::Value(value) => Some(value),
+        Item::Columns(_) => None,
+    };
+    items(expr)?.into_iter().map(value).collect()
 }
 
 /// The items of two rows side by side; 42601 if they are not as many.
@@ -42,10 +82,14 @@ pub(super) fn compared(pairs: Vec<(Expr, Expr)>, op: &BinaryOperator, typing: &T
         BinaryOperator::Gt | BinaryOperator::GtEq => BinaryOperator::Gt,
         _ => {
             let tests = pairs.iter().map(|pair| test(op, pair)).collect::<Result<Vec<_>>>()?;
-            let join = if *op == BinaryOperator::Eq { Expr::and } else { Expr::or };
-            return tests.into_iter().reduce(join).ok_or_else(none);
+            return in_turns(tests, if *op == BinaryOperator::Eq { conjunction } else { disjunction })
+                .ok_or_else(none);
         }
     };
+    if pairs.len() > ORDERED_ITEMS_MAX {
+        let message = format!("rows of more than {ORDERED_ITEMS_MAX} entries cannot be compared with {op}");
+        return Err(Error::new(SqlState::STATEMENT_TOO_COMPLEX, message));
+    }
     let (last, others) = pairs.split_last().ok_or_else(none)?;
     let decisions = others.iter().map(|pair| Ok((test(&strict, pair)?, test(&BinaryOperator::Eq, pair)?)));
     let decisions = decisions.collect::<Result<Vec<_>>>()?;
@@ -56,13 +100,17 @@ impl Analyzer<'_> {
     /// The values of a row constructor, with `t.*` spelled out.
     pub(super) fn row_items<'e>(
         &mut self,
-        items: impl IntoIterator<Item = &'e ast::Expr>,
+        items: impl IntoIterator<Item = impl Into<Item<'e>>>,
     ) -> Result<Vec<Expr>> {
         let mut values = Vec::new();
         for item in items {
-            match item {
-                ast::Expr::QualifiedWildcard(name, _) => values.extend(self.values_named(name)?),
-                item => values.push(self.expr(item)?),
+            match item.into() {
+                Item::Columns(name) => values.extend(self.values_named(name)?),
+                Item::Value(item) => values.push(self.expr(item)?),
+            }
+            if values.len() > ITEMS_MAX {
+                let message = format!("ROW expressions can have at most {ITEMS_MAX} entries");
+                return Err(Error::new(SqlState::TOO_MANY_COLUMNS, message));
             }
         }
         Ok(values)
@@ -80,7 +128,7 @@ impl Analyzer<'_> {
         self.whole_row(distance, relation)
     }
 
-    pub(super) fn row<'e>(&mut self, items: impl IntoIterator<Item = &'e ast::Expr>) -> Result<Expr> {
+    pub(super) fn row<'e>(&mut self, items: impl IntoIterator<Item = impl Into<Item<'e>>>) -> Result<Expr> {
         let values = self.row_items(items)?;
         records::anonymous_row(values, &self.typing())
     }

@@ -2,23 +2,51 @@
 
 use super::{rows, subquery_forms};
 use crate::bind::analyzer::{Analyzer, Untyped};
-use crate::bind::build::{alias, call, column, columns, contains, filter, null, project, subquery};
+use crate::bind::build::{
+    UniqueNames, alias, call, column, columns, contains, filter, null, project, subquery,
+};
 use crate::bind::clause::Clause;
 use crate::bind::functions::aggregates;
 use crate::bind::names::columns::seen_from_within;
 use crate::bind::queries::grouping::total;
+use datafusion::common::Column;
 use datafusion::logical_expr::expr::{AggregateFunctionParams, Case, Exists};
-use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use datafusion::logical_expr::{Distinct, DistinctOn, Expr, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{array_agg, array_of_nothing};
+use quiver_types::from_datafusion;
 use std::sync::Arc;
 
 impl Analyzer<'_> {
+    /// The plan of a subquery. One that is written twice among the targets of a level has the same plan twice, so that GROUP BY, ORDER BY
+    /// and DISTINCT find it equal to itself.
+    fn subquery_plan(&mut self, query: &ast::Query) -> Result<LogicalPlan> {
+        self.scope.clause.allow_subquery()?;
+        if !matches!(
+            self.scope.clause,
+            Clause::Select
+                | Clause::GroupBy
+                | Clause::Having
+                | Clause::OrderBy
+                | Clause::DistinctOn
+                | Clause::AggregateArgument
+        ) {
+            return Ok(self.query(query, Untyped::AsText)?.plan);
+        }
+        if let Some((_, plan)) = self.scope.subqueries.iter().find(|(known, _)| known == query) {
+            return Ok(plan.clone());
+        }
+        let plan = self.query(query, Untyped::AsText)?.plan;
+        if !quiver_exec::is_volatile(&plan) {
+            self.scope.subqueries.push((query.clone(), plan.clone()));
+        }
+        Ok(plan)
+    }
+
     /// The plan of a subquery that has to have so many columns.
     fn subplan(&mut self, query: &ast::Query, width: usize) -> Result<LogicalPlan> {
-        self.scope.clause.allow_subquery()?;
-        let plan = self.query(query, Untyped::AsText)?.plan;
+        let plan = self.subquery_plan(query)?;
         let message = match plan.schema().fields().len().cmp(&width) {
             std::cmp::Ordering::Equal => return Ok(plan),
             std::cmp::Ordering::Greater => "subquery has too many columns",
@@ -28,8 +56,7 @@ impl Analyzer<'_> {
     }
 
     fn one_column(&mut self, query: &ast::Query) -> Result<LogicalPlan> {
-        self.scope.clause.allow_subquery()?;
-        let plan = self.query(query, Untyped::AsText)?.plan;
+        let plan = self.subquery_plan(query)?;
         match plan.schema().fields().len() {
             1 => Ok(plan),
             _ => Err(Error::new(SqlState::SYNTAX_ERROR, "subquery must return only one column")),
@@ -41,8 +68,7 @@ impl Analyzer<'_> {
     }
 
     pub(super) fn exists(&mut self, query: &ast::Query, negated: bool) -> Result<Expr> {
-        self.scope.clause.allow_subquery()?;
-        let plan = self.query(query, Untyped::AsText)?.plan;
+        let plan = self.subquery_plan(query)?;
         self.for_clause(subquery_forms::existence(plan, negated))
     }
 
@@ -78,6 +104,19 @@ impl Analyzer<'_> {
             other => other,
         };
         let (plan, order_by) = match sorted {
+            LogicalPlan::Distinct(Distinct::On(on)) => {
+                // The engine drops this order unless it is asked for: the keys become columns.
+                let mut names = UniqueNames::beside(&plan);
+                let (mut outputs, mut order) = (on.select_expr.clone(), Vec::new());
+                for key in on.sort_expr.iter().flatten().take(on.on_expr.len()) {
+                    let name = names.claim("sort key");
+                    outputs.push(key.expr.clone().alias(&name));
+                    order.push(key.with_expr(Expr::Column(Column::new_unqualified(name))));
+                }
+                let on =
+                    DistinctOn::try_new(on.on_expr.clone(), outputs, on.sort_expr.clone(), on.input.clone());
+                (LogicalPlan::Distinct(Distinct::On(on.map_err(from_datafusion)?)), order)
+            }
             LogicalPlan::Sort(sort) => (Arc::unwrap_or_clone(sort.input.clone()), sort.expr.clone()),
             _ => (plan, Vec::new()),
         };
@@ -135,7 +174,7 @@ impl Analyzer<'_> {
         rows::compared(rows::paired(own, other)?, op, &self.typing())
     }
 
-    fn equal_rows(&mut self, items: &[&ast::Expr], query: &ast::Query) -> Result<(LogicalPlan, Expr)> {
+    fn equal_rows(&mut self, items: &[rows::Item<'_>], query: &ast::Query) -> Result<(LogicalPlan, Expr)> {
         let own = self.row_items(items.iter().copied())?;
         let plan = self.subplan(query, own.len())?;
         self.compared_with_rows(own, &BinaryOperator::Eq, plan)
@@ -144,7 +183,7 @@ impl Analyzer<'_> {
     /// `(a, b) IN (SELECT c, d …)` where NULL and false mean the same.
     pub(super) fn row_in_subquery_as_filter(
         &mut self,
-        items: &[&ast::Expr],
+        items: &[rows::Item<'_>],
         query: &ast::Query,
         negated: bool,
     ) -> Result<Expr> {
@@ -155,7 +194,12 @@ impl Analyzer<'_> {
     }
 
     /// `(a, b) IN (SELECT c, d …)` as a value: true if a row is equal, NULL if one may be, false otherwise.
-    fn row_in_subquery(&mut self, items: &[&ast::Expr], query: &ast::Query, negated: bool) -> Result<Expr> {
+    fn row_in_subquery(
+        &mut self,
+        items: &[rows::Item<'_>],
+        query: &ast::Query,
+        negated: bool,
+    ) -> Result<Expr> {
         let (plan, equal) = self.equal_rows(items, query)?;
         let some_row = |test| self.for_clause(subquery_forms::existence(filter(plan.clone(), test)?, false));
         let unknown = self.typing().adapt(null(), &SqlType::Bool)?;

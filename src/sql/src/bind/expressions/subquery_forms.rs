@@ -121,7 +121,10 @@ fn joined(within: InSubquery, schema: &dyn ExprSchema) -> Result<Expr> {
     if has_column && !is_correlated(&within.subquery.subquery) {
         return Ok(Expr::InSubquery(within));
     }
-    if has_subquery(&within.expr) || contains(&within.expr, |part| matches!(part, Expr::AggregateFunction(_)))
+    // Within EXISTS a volatile operand would be computed for each row of the subquery.
+    if within.expr.is_volatile()
+        || has_subquery(&within.expr)
+        || contains(&within.expr, |part| matches!(part, Expr::AggregateFunction(_)))
     {
         return values_within(Expr::InSubquery(within));
     }

@@ -74,7 +74,7 @@ impl Analyzer<'_> {
     }
 
     pub(super) fn window_function(&self, name: &str) -> Option<WindowFunctionDefinition> {
-        match self.binder.state.window_functions().get(name) {
+        match self.binder.engine.functions().window_functions().get(name) {
             Some(function) => Some(WindowFunctionDefinition::WindowUDF(function.clone())),
             None => self.aggregate_named(name).map(WindowFunctionDefinition::AggregateUDF),
         }

@@ -23,6 +23,10 @@ pub(in crate::bind) fn typed(
     mut params: AggregateFunctionParams,
     typing: &Typing<'_>,
 ) -> Result<Expr> {
+    if matches!(func.name(), "bool_and" | "bool_or") {
+        params.args =
+            params.args.into_iter().map(|arg| typing.adapt(arg, &SqlType::Bool)).collect::<Result<_>>()?;
+    }
     let mut func = overloaded(func, &mut params.args, typing)?;
     let first = params.args.first().map(|arg| typing.of(arg)).transpose()?;
     let is_array_agg = func.name() == "array_agg";

@@ -3,11 +3,13 @@
 use super::{nesting, resolve, vectors};
 use crate::bind::build::{boxed, call, null};
 use crate::bind::operators::choices;
-use crate::bind::types::casts::labelled;
+use crate::bind::types::casts::{labelled, relabelled};
 use crate::bind::types::keys;
 use crate::bind::types::typing::{Typing, is_untyped};
 use crate::parser::{is_lost_in_choice, needs_label};
+use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Cast;
 use datafusion::logical_expr::expr::{Case, ScalarFunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ScalarUDF};
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -43,7 +45,7 @@ fn extreme_of_vectors(name: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Resul
 
 /// The type of the value that is chosen among some, where the engine's own choice does not say it.
 fn chosen_type(args: &[Expr], typing: &Typing<'_>) -> Result<Option<SqlType>> {
-    let types = typing.all_of(&args)?;
+    let types = typing.all_of(args)?;
     let Some(first) = types.first().filter(|ty| is_lost_in_choice(ty)) else { return Ok(None) };
     Ok(Some(if types.iter().all(|ty| ty == first) { first.clone() } else { without_modifier(first) }))
 }
@@ -102,8 +104,31 @@ fn resolved(name: &str, func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'
     let result = resolved.result.filter(|_| !name.ends_with("_list"));
     let args = placeholders_as(resolved.args, typing, &SqlType::Text)?;
     let func = resolve::of_bytes_or_pattern(name, &args, typing)?.unwrap_or(func);
-    let call = declared(called(func, args), result.clone(), typing)?;
+    let call = declared(over_plain_arrays(func, args, typing)?, result.clone(), typing)?;
     if resolved.strict { resolve::strict(call, result, typing) } else { Ok(call) }
+}
+
+/// A call of one of the engine's array functions. These know Arrow's types only: they fail where the items of two arrays have other
+/// labels, and lose the label of the result.
+fn over_plain_arrays(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    let gives_array = match func.name() {
+        "array_append" | "array_prepend" | "array_concat" | "array_replace_all" | "array_remove" => true,
+        "array_position" | "array_positions" | "array_has_all" | "array_has_any" => false,
+        _ => return Ok(called(func, args)),
+    };
+    let types: Vec<SqlType> = typing.all_of(&args)?.iter().map(without_modifier).collect();
+    let Some(array) = types.iter().find(|ty| matches!(ty, SqlType::Array(_)) && needs_label(ty)) else {
+        return Ok(called(func, args));
+    };
+    let plain = |(arg, ty): (Expr, &SqlType)| match ty.arrow_type() {
+        DataType::List(item) => {
+            let list = DataType::new_list(item.data_type().clone(), true);
+            Expr::Cast(Cast::new(boxed(arg), list))
+        }
+        _ => arg,
+    };
+    let call = called(func, args.into_iter().zip(&types).map(plain).collect());
+    Ok(if gives_array { relabelled(call, array, typing.style) } else { call })
 }
 
 /// A call that gives one of its arguments, with the type of these.

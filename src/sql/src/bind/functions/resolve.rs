@@ -1,7 +1,7 @@
 //! Brings the arguments of a call and the operands of an operator to the types of the function or operator that PostgreSQL
 //! would choose, and refuses what PostgreSQL has none for. What computes the result is for others to know.
 
-use crate::bind::types::casts::{cast_expr, literal};
+use crate::bind::types::casts::{cast_expr, literal, without_text_label};
 use crate::bind::types::typing::{Typing, is_untyped, no_operator};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Placeholder;
@@ -53,7 +53,7 @@ pub(in crate::bind) fn of_bytes_or_pattern(
     args: &[Expr],
     typing: &Typing<'_>,
 ) -> Result<Option<Arc<ScalarUDF>>> {
-    let types = typing.all_of(&args)?;
+    let types = typing.all_of(args)?;
     Ok(match (name, types.as_slice()) {
         ("substring", [SqlType::Bytea, ..]) => exact("bytea_substr"),
         ("width_bucket", [_, SqlType::Array(item)]) if is_text(item) => exact("width_bucket_text"),
@@ -146,6 +146,7 @@ pub(in crate::bind) fn argument(
 ) -> Result<Expr> {
     match from {
         SqlType::Unknown => typing.adapt(arg, to),
+        SqlType::Text if *to == SqlType::Text => Ok(without_text_label(arg)),
         // An array of arrays is of the type of one.
         from if from == to || type_oid(from) == type_oid(to) => Ok(arg),
         // The same strings.

@@ -7,7 +7,7 @@ use arrow::datatypes::{FieldRef, Fields};
 use datafusion::common::{Column, ExprSchema, TableReference, internal_datafusion_err};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::sql::sqlparser::ast::WindowSpec;
+use datafusion::sql::sqlparser::ast::{Query, WindowSpec};
 use quiver_cluster::{Table, View};
 use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
 use std::sync::Arc;
@@ -164,6 +164,8 @@ pub(in crate::bind) struct Scope {
     pub windows: Vec<(String, WindowSpec)>,
     /// Which kinds of calls its expressions have.
     pub has: Calls,
+    /// The subqueries of its targets, as they are written and as they are planned.
+    pub subqueries: Vec<(Query, LogicalPlan)>,
 }
 
 /// Kinds of calls that need a plan node of their own.
@@ -183,6 +185,7 @@ impl Default for Scope {
             clause: Clause::Select,
             windows: Vec::new(),
             has: Calls::default(),
+            subqueries: Vec::new(),
         }
     }
 }

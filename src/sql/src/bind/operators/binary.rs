@@ -237,7 +237,7 @@ fn concat(typing: &Typing<'_>, left: Expr, right: Expr) -> Result<Expr> {
             };
             typing.call(name, vec![adapt(left, &a)?, adapt(right, &b)?])
         }
-        (SqlType::Jsonb, _) | (_, SqlType::Jsonb) => {
+        (SqlType::Jsonb, SqlType::Jsonb | SqlType::Unknown) | (SqlType::Unknown, SqlType::Jsonb) => {
             let left = typing.adapt(left, &SqlType::Jsonb)?;
             let right = typing.adapt(right, &SqlType::Jsonb)?;
             Ok(call(quiver_functions::json_operator("||")?, vec![left, right]))

@@ -2,6 +2,7 @@
 
 use super::{date_bounds, records};
 use crate::bind::functions::vectors::alike;
+use crate::bind::types::casts::without_text_label;
 use crate::bind::types::keys;
 use crate::bind::types::typing::{Typing, comparable, no_operator, operand_type, wider};
 use datafusion::logical_expr::Expr;
@@ -34,6 +35,11 @@ impl Typing<'_> {
             return Err(no_operator(operator, &a, &b));
         }
         records::check_alike(&a, &b)?;
+        // Beside a `char(n)`, the blanks at the end of a text count and those of a varchar do not.
+        let (left, right) = match [&a, &b].iter().any(|ty| matches!(ty, SqlType::Bpchar(_))) {
+            true => (left, right),
+            false => (without_text_label(left), without_text_label(right)),
+        };
         if a != b && is_vector_like(&a) && is_vector_like(&b) {
             let mut both = alike(vec![left, right], self)?.into_iter();
             let (Some(left), Some(right)) = (both.next(), both.next()) else {

@@ -2,7 +2,7 @@
 
 use crate::bind::build::{boxed, call};
 use crate::bind::functions::vectors;
-use crate::bind::types::casts::literal;
+use crate::bind::types::casts::{literal, without_text_label};
 use crate::bind::types::typing::{Typing, wider};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Between, InList, Like, ScalarFunction};
@@ -35,7 +35,7 @@ pub(in crate::bind) fn is_padded(expr: &Expr, typing: &Typing<'_>) -> Result<boo
 const CHAIN_MAX: usize = 256;
 
 /// All conditions as one, in their order.
-fn in_turns(mut tests: Vec<Expr>, join: fn(Vec<Expr>) -> Option<Expr>) -> Option<Expr> {
+pub(in crate::bind) fn in_turns(mut tests: Vec<Expr>, join: fn(Vec<Expr>) -> Option<Expr>) -> Option<Expr> {
     while tests.len() > CHAIN_MAX {
         tests = tests.chunks(CHAIN_MAX).filter_map(|some| join(some.to_vec())).collect();
     }
@@ -164,7 +164,7 @@ fn like_pattern(like: Like, typing: &Typing<'_>) -> Result<Like> {
         let expr = typing.adapt(expr, &SqlType::Text)?;
         let ty = typing.of(&expr)?;
         match is_text(&ty) {
-            true => Ok(expr),
+            true => Ok(without_text_label(expr)),
             false => Err(crate::bind::types::typing::no_operator("~~", &ty, &SqlType::Text)),
         }
     };

@@ -84,7 +84,8 @@ impl Analyzer<'_> {
         let next = self.body(right, &[], Untyped::Kept)?;
         if !check_term(&next.plan, &own, name).map_err(from_datafusion)? {
             // The name meant a WITH query further in.
-            let mut rows = self.set_operation(SetOperator::Union, quantifier, first, next)?;
+            let mut rows =
+                self.set_operation(SetOperator::Union, quantifier, first, next, Untyped::AsText)?;
             let order = match &query.order_by {
                 Some(ast::OrderBy { kind: ast::OrderByKind::Expressions(keys), .. }) => keys.as_slice(),
                 _ => &[],

@@ -62,7 +62,7 @@ pub(super) fn renamed(
 
 impl Analyzer<'_> {
     /// Reads a FROM clause, and makes its relations visible.
-    pub(super) fn from_clause(&mut self, from: &[TableWithJoins]) -> Result<LogicalPlan> {
+    pub(super) fn relations_of(&mut self, from: &[TableWithJoins]) -> Result<LogicalPlan> {
         let (mut plan, mut visible) = (None, Visible::default());
         for item in from {
             let next = self.joined(item, &Before { visible: &visible, is_barred: false, rest: None })?;
@@ -125,7 +125,11 @@ impl Analyzer<'_> {
                 let functions = super::from_functions::Functions::of(functions)?;
                 let rows =
                     self.lateral(before, |this| this.in_new_scope(|this| this.function_rows(&functions)))?;
-                let source = if rows.names.len() == 1 { Source::Value } else { Source::Query };
+                let source = if rows.names.len() == 1 && !functions.give_records() {
+                    Source::Value
+                } else {
+                    Source::Query
+                };
                 self.derived(rows, Some(functions.relation_name()), functions.alias, source)
             }
         }
@@ -218,8 +222,12 @@ impl Analyzer<'_> {
     fn check_names(&self, left: &Visible, right: &Visible) -> Result<()> {
         for relation in right.relations.iter().map(|at| &self.scope.relations[*at]) {
             let clashes = |other: &Relation| {
-                let are_two_tables =
-                    !other.has_alias && !relation.has_alias && other.stored != relation.stored;
+                let differ = match (&other.source, &relation.source) {
+                    (Source::Table(one), Source::Table(other)) => one.id != other.id,
+                    (Source::View(one), Source::View(other)) => one.id != other.id,
+                    _ => other.stored != relation.stored,
+                };
+                let are_two_tables = !other.has_alias && !relation.has_alias && differ;
                 other.name.is_some() && other.name == relation.name && !are_two_tables
             };
             if left.relations.iter().any(|at| clashes(&self.scope.relations[*at])) {

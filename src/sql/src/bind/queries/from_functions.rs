@@ -91,6 +91,11 @@ impl<'t> Call<'t> {
 }
 
 impl<'t> Functions<'t> {
+    /// Whether a single column is a field of a record, and not the function's value.
+    pub(super) fn give_records(&self) -> bool {
+        self.calls.iter().any(|call| returns_records(&call.name))
+    }
+
     pub(super) fn of(factor: &'t TableFactor) -> Result<Functions<'t>> {
         let (mut calls, alias, ordinality) = match factor {
             TableFactor::Table {
@@ -210,7 +215,7 @@ impl Analyzer<'_> {
             Expr::Literal(ScalarValue::Int64(Some(_)), None) => Some(arg.clone()),
             _ => None,
         };
-        let state = self.binder.state.as_ref();
+        let state = self.binder.engine.functions().as_ref();
         let series = state
             .table_functions()
             .get("generate_series")

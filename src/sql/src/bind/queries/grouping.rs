@@ -7,10 +7,12 @@ use super::targets::Targets;
 use super::totals::with_grand_total;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{
-    UniqueNames, call, collect, column, columns, contains, filter, project, replace, subquery_of,
+    UniqueNames, call, collect, column, columns, contains, filter, position_among, project, replace,
+    subquery_of,
 };
 use crate::bind::clause::Clause;
 use crate::bind::names::scope::{Relation, Source};
+use crate::bind::types::casts::without_text_label;
 use crate::bind::types::keys;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -30,6 +32,13 @@ const CUBE_MAX: usize = 12;
 /// The grouping sets of a GROUP BY, each a list of targets. A plain GROUP BY has one set.
 type Sets = Vec<Vec<usize>>;
 
+fn too_many_sets() -> Error {
+    Error::new(
+        SqlState::STATEMENT_TOO_COMPLEX,
+        format!("too many grouping sets present (maximum {SETS_MAX})"),
+    )
+}
+
 fn is_aggregate(expr: &Expr) -> bool {
     matches!(expr, Expr::AggregateFunction(_))
 }
@@ -45,8 +54,7 @@ impl Analyzer<'_> {
         for item in items {
             let sets = self.sets_of(item, targets)?;
             if all.len() * sets.len() > SETS_MAX {
-                let message = format!("too many grouping sets present (maximum {SETS_MAX})");
-                return Err(Error::new(SqlState::STATEMENT_TOO_COMPLEX, message));
+                return Err(too_many_sets());
             }
             all = all.iter().flat_map(|one| sets.iter().map(|set| [one.as_slice(), set].concat())).collect();
         }
@@ -59,6 +67,7 @@ impl Analyzer<'_> {
         };
         Ok(match item {
             ast::Expr::GroupingSets(sets) => parts(sets)?,
+            ast::Expr::Rollup(lists) if lists.len() >= SETS_MAX => return Err(too_many_sets()),
             ast::Expr::Rollup(lists) => {
                 let parts = parts(lists)?;
                 (0..=parts.len()).rev().map(|end| parts[..end].concat()).collect()
@@ -113,9 +122,10 @@ impl Analyzer<'_> {
         // Two output columns of one expression are two keys where a grouping set may lack one of them.
         let (has_sets, mut key_targets) = (sets.len() > 1, Vec::new());
         let mut key_of = |target: usize| {
-            let is_same = |known: &usize| *known == target || !has_sets && targets[*known] == targets[target];
-            key_targets.iter().position(is_same).unwrap_or_else(|| {
-                keys.push(targets[target].clone());
+            let key = without_text_label(targets[target].clone());
+            let is_same = |(known, other): (&usize, &Expr)| *known == target || !has_sets && *other == key;
+            key_targets.iter().zip(&keys).position(is_same).unwrap_or_else(|| {
+                keys.push(key);
                 key_targets.push(target);
                 keys.len() - 1
             })
@@ -151,16 +161,18 @@ impl Analyzer<'_> {
         let is_constant = |expr: &Expr| matches!(expr, Expr::Literal(..) | Expr::Placeholder(_));
         let key_value =
             |part: &Expr| keys.iter().position(|key| key == part).map(|at| key_values[at].clone());
-        let value = |part: &Expr| match calls.iter().position(|call| call == part) {
+        let mut position = position_among(&calls);
+        let mut value = |part: &Expr| match position(part) {
             Some(at) => Some(call_values[at].clone()),
             None if is_constant(part) => None,
             None => key_value(part),
         };
         for (at, expr) in targets.iter_mut().chain(&mut having).enumerate() {
-            let own = key_targets.iter().position(|target| *target == at).map(|key| key_values[key].clone());
-            match own.or_else(|| key_value(expr)) {
+            let own = key_targets.iter().position(|target| *target == at).filter(|key| keys[*key] == *expr);
+            let own = own.map(|key| key_values[key].clone());
+            match own.or_else(|| key_value(expr).filter(|_| !is_constant(expr))) {
                 Some(key) => *expr = key,
-                None => replace(expr, value)?,
+                None => replace(expr, &mut value)?,
             }
         }
         match having {
@@ -255,7 +267,7 @@ impl Analyzer<'_> {
                 continue;
             }
             for arg in &mut function.params.args {
-                let at = keys.iter().position(|key| key == arg).ok_or_else(|| {
+                let at = keys.iter().position(|key| *key == without_text_label(arg.clone())).ok_or_else(|| {
                     let message =
                         "arguments to GROUPING must be grouping expressions of the associated query level";
                     Error::new(SqlState::GROUPING_ERROR, message)

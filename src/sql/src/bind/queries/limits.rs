@@ -4,6 +4,7 @@ use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{boxed, has_subquery};
 use crate::bind::clause::Clause;
 use crate::bind::types::casts::can_assign;
+use crate::parser::{at_span, folded};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Limit, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{self, LimitClause};
@@ -24,6 +25,14 @@ impl Analyzer<'_> {
                 return Err(error.with_hint("Use separate LIMIT and OFFSET clauses."));
             }
         };
+        for (count, clause) in [(offset, Clause::Offset), (limit, Clause::Limit)] {
+            if let Some(ast::Expr::Identifier(name)) = count
+                && input.schema().has_column_with_unqualified_name(&folded(name))
+            {
+                let message = format!("argument of {} must not contain variables", clause.name());
+                return Err(at_span(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message), name.span));
+            }
+        }
         let skip = offset.map(|offset| self.row_count(offset, Clause::Offset)).transpose()?;
         let fetch = match &query.fetch {
             None => limit.map(|limit| self.row_count(limit, Clause::Limit)).transpose()?,

@@ -2,17 +2,18 @@
 //! windows, set-returning functions, the output columns, DISTINCT, ORDER BY.
 
 use super::set_operations::distinct;
-use super::set_returning::lift_sets;
+use super::set_returning::{has_set, lift_sets};
 use super::sorting::{SortKey, distinct_on, sorted};
 use super::targets::Targets;
 use super::windows::lift_windows;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
-use crate::bind::build::{UniqueNames, columns, has_subquery, null, project};
+use crate::bind::build::{UniqueNames, boxed, column, columns, contains, has_subquery, null, project};
 use crate::bind::clause::Clause;
 use crate::bind::names::scope::Source;
+use crate::bind::operators::choices;
 use crate::bind::types::typing::is_untyped;
-use datafusion::logical_expr::expr::Sort;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::expr::{Case, Sort};
+use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{Distinct, OrderByExpr, Select};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::collections::HashSet;
@@ -45,7 +46,7 @@ impl Analyzer<'_> {
         untyped: Untyped,
     ) -> Result<AnalyzedQuery> {
         check_clauses(select)?;
-        let plan = self.from_clause(&select.from)?;
+        let plan = self.relations_of(&select.from)?;
         self.define_windows(&select.named_window)?;
         let (names, exprs) = self.select_list(&select.projection, Clause::Select)?.into_iter().unzip();
         let mut targets = Targets { exprs, names };
@@ -72,18 +73,62 @@ impl Analyzer<'_> {
         if self.scope.has.windows {
             plan = lift_windows(plan, &mut targets.exprs)?;
         }
-        if self.scope.has.sets {
-            plan = lift_sets(plan, &mut targets.exprs)?;
-        }
+        self.keep_volatile_keys(&order, &mut targets)?;
         let plan = match distinct_keys {
-            0 => self.outputs_in_order(plan, &targets, is_distinct, &order)?,
-            count => {
-                let keys = order.iter().map(|key| key.sort(targets.exprs[key.target].clone())).collect();
-                let (outputs, _) = self.named_outputs(&plan, &targets);
-                distinct_on(plan, outputs, keys, count, self.binder)?
-            }
+            0 => self.outputs_in_order(plan, &mut targets, is_distinct, &order)?,
+            count => self.distinct_outputs(plan, &mut targets, &order, count)?,
         };
         Ok(AnalyzedQuery { plan, names: targets.names, untyped })
+    }
+
+    /// DataFusion takes a call with constant arguments for a constant, and drops a sort by `nextval('s')`. It keeps one by an
+    /// expression that also calls `random()`.
+    fn keep_volatile_keys(&self, order: &[SortKey], targets: &mut Targets) -> Result<()> {
+        for key in order {
+            let expr = &mut targets.exprs[key.target];
+            let has_arguments =
+                contains(expr, |part| matches!(part, Expr::Literal(..) | Expr::Placeholder(_)));
+            if has_arguments && expr.is_volatile() && !has_set(expr) {
+                let always = self.typing().call("random", Vec::new())?.lt(lit(1.0));
+                let branch = (boxed(always), boxed(std::mem::take(expr)));
+                *expr = choices::case(Case::new(None, vec![branch], None), &self.typing())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The output columns of the rows that DISTINCT ON keeps, which has the first `count` keys of the order.
+    fn distinct_outputs(
+        &self,
+        mut plan: LogicalPlan,
+        targets: &mut Targets,
+        order: &[SortKey],
+        count: usize,
+    ) -> Result<LogicalPlan> {
+        // Sets that are no keys are made of the rows that are kept.
+        let has_late_sets =
+            self.scope.has.sets && !order.iter().any(|key| has_set(&targets.exprs[key.target]));
+        if self.scope.has.sets && !has_late_sets {
+            plan = lift_sets(plan, &mut targets.exprs)?;
+        }
+        // DataFusion computes a key once for the group and again for the output.
+        for key in order {
+            let expr = &mut targets.exprs[key.target];
+            if expr.is_volatile() {
+                let computed = std::mem::take(expr).alias(UniqueNames::beside(&plan).claim("sort key"));
+                let all = [columns(&plan), vec![computed]].concat();
+                plan = project(plan, all)?;
+                *expr = column(&plan, plan.schema().fields().len() - 1);
+            }
+        }
+        let keys: Vec<Sort> = order.iter().map(|key| key.sort(targets.exprs[key.target].clone())).collect();
+        if !has_late_sets {
+            let (outputs, _) = self.named_outputs(&plan, targets);
+            return distinct_on(plan, outputs, keys, count, self.binder);
+        }
+        let all = columns(&plan);
+        let kept = distinct_on(plan, all, keys, count, self.binder)?;
+        self.outputs_in_order(kept, targets, false, &order[..count])
     }
 
     /// Rows that are no SELECT, with an ORDER BY that may have any expressions over their columns.
@@ -97,7 +142,12 @@ impl Analyzer<'_> {
         self.scope.visible = item.visible;
         let mut targets = Targets { exprs: columns(&item.plan), names };
         let order = self.order_by(order, &mut targets)?;
-        let plan = self.outputs_in_order(item.plan, &targets, false, &order)?;
+        let mut plan = item.plan;
+        if self.scope.has.aggregates {
+            plan = self.grouped(plan, Vec::new(), None, &mut targets.exprs)?;
+        }
+        let plan =
+            self.outputs_in_order(lift_windows(plan, &mut targets.exprs)?, &mut targets, false, &order)?;
         Ok(AnalyzedQuery { plan, names: targets.names, untyped: Vec::new() })
     }
 
@@ -132,11 +182,14 @@ impl Analyzer<'_> {
     /// The output columns, sorted. What a key reads beside them is carried up to the sort and dropped behind it.
     fn outputs_in_order(
         &self,
-        input: LogicalPlan,
-        targets: &Targets,
+        mut input: LogicalPlan,
+        targets: &mut Targets,
         is_distinct: bool,
         order: &[SortKey],
     ) -> Result<LogicalPlan> {
+        if self.scope.has.sets {
+            input = lift_sets(input, &mut targets.exprs)?;
+        }
         let width = targets.names.len();
         let (mut outputs, mut taken) = self.named_outputs(&input, targets);
         let reference = |output: &Expr| match output {

@@ -1,7 +1,7 @@
 //! UNION, INTERSECT, EXCEPT and DISTINCT. Every column of a set operation has the type in which its two arms meet.
 
-use crate::bind::analyzer::{AnalyzedQuery, Analyzer};
-use crate::bind::build::{alias, column, columns, in_place_of, project, union};
+use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
+use crate::bind::build::{alias, column, columns, in_place_of, null, project, union};
 use crate::bind::context::Binder;
 use crate::bind::operators::choices::meeting;
 use crate::bind::types::casts::labelled;
@@ -16,6 +16,10 @@ use std::sync::Arc;
 impl AnalyzedQuery {
     fn untyped_at(&self, at: usize) -> Option<&Expr> {
         self.untyped.iter().find(|(position, _)| *position == at).map(|(_, value)| value)
+    }
+
+    fn is_null_at(&self, at: usize) -> bool {
+        matches!(self.untyped_at(at), Some(Expr::Literal(ScalarValue::Null, _)))
     }
 
     /// The type of a column; `Unknown` if it was left without one.
@@ -70,9 +74,7 @@ pub(super) fn common_types(
         let types = [left.type_at(at), right.type_at(at)];
         let target = meeting(&types, &construct)?;
         // A NULL fits any length and any dimensions.
-        let is_null =
-            |arm: &AnalyzedQuery| matches!(arm.untyped_at(at), Some(Expr::Literal(ScalarValue::Null, _)));
-        let fits = [left, right].into_iter().zip(&types).all(|(arm, ty)| *ty == target || is_null(arm));
+        let fits = [left, right].into_iter().zip(&types).all(|(arm, ty)| *ty == target || arm.is_null_at(at));
         Ok(Some(if fits { target } else { without_modifier(&target) }))
     };
     (0..left.names.len()).map(common).collect()
@@ -94,7 +96,15 @@ impl Analyzer<'_> {
         quantifier: SetQuantifier,
         left: AnalyzedQuery,
         right: AnalyzedQuery,
+        untyped: Untyped,
     ) -> Result<AnalyzedQuery> {
+        if op == SetOperator::Minus {
+            return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"MINUS\""));
+        }
+        // A column of NULLs only fits the type of any later arm. PostgreSQL makes it text; released versions did not.
+        let nulls = (0..left.names.len())
+            .filter(|at| untyped == Untyped::Kept && left.is_null_at(*at) && right.is_null_at(*at));
+        let untyped = nulls.map(|at| (at, null())).collect();
         let (types, names) = (common_types(op, &left, &right)?, left.names.clone());
         let (left, right) = (left.typed_as(&types, self.binder)?, right.typed_as(&types, self.binder)?);
         let plan = match (op, keeps_duplicates(quantifier)?) {
@@ -111,7 +121,7 @@ impl Analyzer<'_> {
                 LogicalPlan::Join(join.map_err(from_datafusion)?)
             }
         };
-        Ok(AnalyzedQuery { plan, names, untyped: Vec::new() })
+        Ok(AnalyzedQuery { plan, names, untyped })
     }
 }
 

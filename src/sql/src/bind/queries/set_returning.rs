@@ -1,7 +1,7 @@
 //! Moves the calls of set-returning functions out of expressions into plan nodes. Calls side by side give their rows in step, and the
 //! shorter sets are filled up with NULL. A call within another is evaluated first.
 
-use crate::bind::build::{UniqueNames, collect, columns, contains, project, replace};
+use crate::bind::build::{UniqueNames, collect, columns, contains, position_among, project, replace};
 use datafusion::common::{Column, UnnestOptions};
 use datafusion::logical_expr::builder::unnest_with_options;
 use datafusion::logical_expr::{Expr, LogicalPlan};
@@ -33,10 +33,9 @@ pub(super) fn lift_sets(mut plan: LogicalPlan, exprs: &mut [Expr]) -> Result<Log
         let options = UnnestOptions::new().with_preserve_nulls(false);
         plan =
             unnest_with_options(project(plan, outputs)?, lists.clone(), options).map_err(from_datafusion)?;
+        let mut position = position_among(&calls);
         for expr in exprs.iter_mut() {
-            replace(expr, |part| {
-                calls.iter().position(|call| call == part).map(|at| Expr::Column(lists[at].clone()))
-            })?;
+            replace(expr, |part| position(part).map(|at| Expr::Column(lists[at].clone())))?;
         }
     }
 }

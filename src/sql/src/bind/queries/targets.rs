@@ -31,6 +31,13 @@ impl Analyzer<'_> {
         let mut outputs = Vec::with_capacity(items.len());
         for item in items {
             match item {
+                SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } if matches!(bare(expr), ast::Expr::Array(array) if array.elem.is_empty()) =>
+                {
+                    let error =
+                        Error::new(SqlState::INDETERMINATE_DATATYPE, "cannot determine type of empty array");
+                    return Err(error
+                        .with_hint("Explicitly cast to the desired type, for example ARRAY[]::integer[]."));
+                }
                 SelectItem::UnnamedExpr(expr) => {
                     outputs.push((column_name(expr), self.expression(expr, clause)?))
                 }

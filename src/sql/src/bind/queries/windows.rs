@@ -1,7 +1,7 @@
 //! Moves the calls of window functions out of expressions into plan nodes, one for each way in which the rows are partitioned and sorted.
 
 use super::input_order::{numbered_for, without_numbers};
-use crate::bind::build::{UniqueNames, collect, column, replace};
+use crate::bind::build::{UniqueNames, collect, column, position_among, replace};
 use datafusion::logical_expr::{Expr, LogicalPlan, Window};
 use quiver_base::Result;
 use quiver_types::from_datafusion;
@@ -38,10 +38,9 @@ pub(super) fn lift_windows(mut plan: LogicalPlan, exprs: &mut [Expr]) -> Result<
         if is_numbered {
             plan = without_numbers(plan)?;
         }
+        let mut position = position_among(&calls);
         for expr in exprs.iter_mut() {
-            replace(expr, |part| {
-                calls.iter().position(|call| call == part).map(|at| column(&plan, width + at))
-            })?;
+            replace(expr, |part| position(part).map(|at| column(&plan, width + at)))?;
         }
     }
     Ok(plan)

@@ -72,6 +72,10 @@ pub(crate) fn cast_expr(
         })?;
         return Ok(literal(cast, to));
     }
+    // The same strings. Comparisons and calls look through a label, so that an index of the column serves `name::text = 'a'`.
+    if matches!((&expr, from, to), (Expr::Column(_), SqlType::Varchar(_), SqlType::Text)) {
+        return Ok(labelled(expr, to));
+    }
     if is_lossless(from, to) {
         return Ok(Expr::Cast(Cast::new(Box::new(expr), to.arrow_type())));
     }
@@ -99,6 +103,18 @@ pub(in crate::bind) fn relabelled(expr: Expr, ty: &SqlType, style: &Arc<CastStyl
 /// An expression of the engine's own, with the SQL type that its field does not say.
 pub(in crate::bind) fn labelled(expr: Expr, ty: &SqlType) -> Expr {
     Expr::ScalarFunction(ScalarFunction::new_udf(label(ty), vec![expr]))
+}
+
+/// A varchar column without its cast to text, where it is used as text anyway; anything else as it is.
+pub(in crate::bind) fn without_text_label(expr: Expr) -> Expr {
+    match expr {
+        Expr::ScalarFunction(mut call)
+            if matches!(call.args[..], [Expr::Column(_)]) && call.func == label(&SqlType::Text) =>
+        {
+            call.args.swap_remove(0)
+        }
+        other => other,
+    }
 }
 
 /// Whether Arrow's type alone does not tell this one, so that DataFusion's own nodes and functions lose it.

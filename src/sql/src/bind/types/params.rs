@@ -5,24 +5,28 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 
 /// The parameters of one statement while it is analysed.
 #[derive(Debug, Default)]
-pub(crate) struct Params(Mutex<Vec<Option<SqlType>>>);
+pub(crate) struct Params {
+    types: Mutex<Vec<Option<SqlType>>>,
+    /// Those that were used without a type where any type would do.
+    deferred: Mutex<Vec<String>>,
+}
 
 impl Params {
     /// With the types that a client gave.
     pub(crate) fn new(declared: &[Option<SqlType>]) -> Params {
-        Params(Mutex::new(declared.to_vec()))
+        Params { types: Mutex::new(declared.to_vec()), deferred: Mutex::default() }
     }
 
     /// The type of `$n` (`id` with its dollar), if it is known.
     pub(crate) fn get(&self, id: &str) -> Option<SqlType> {
         let index = index(id)?;
-        self.0.lock().get(index).cloned().flatten()
+        self.types.lock().get(index).cloned().flatten()
     }
 
     /// Types `$n` unless it has a type; returns what it has.
     pub(crate) fn infer(&self, id: &str, ty: &SqlType) -> SqlType {
         let Some(index) = index(id) else { return ty.clone() };
-        let mut types = self.0.lock();
+        let mut types = self.types.lock();
         if types.len() <= index {
             types.resize(index + 1, None);
         }
@@ -32,15 +36,29 @@ impl Params {
     /// Notes that `$n` is used.
     pub(crate) fn seen(&self, id: &str) {
         let Some(index) = index(id) else { return };
-        let mut types = self.0.lock();
+        let mut types = self.types.lock();
         if types.len() <= index {
             types.resize(index + 1, None);
         }
     }
 
+    /// Notes a use of `$n` that needs a type and does not give one.
+    pub(crate) fn defer(&self, id: &str) {
+        self.deferred.lock().push(id.to_owned());
+    }
+
+    /// Makes text of the deferred parameters that no later use has typed. True if there were any: the plan lacks their uses then.
+    pub(crate) fn settle_deferred(&self) -> bool {
+        let deferred = std::mem::take(&mut *self.deferred.lock());
+        for id in &deferred {
+            self.infer(id, &SqlType::Text);
+        }
+        !deferred.is_empty()
+    }
+
     /// All types; 42P18 if one is unknown.
     pub(crate) fn finish(&self) -> Result<Vec<SqlType>> {
-        let types = self.0.lock();
+        let types = self.types.lock();
         types
             .iter()
             .enumerate()

@@ -145,7 +145,7 @@ impl Typing<'_> {
 
     /// Of an array of these. The engine says only what carries them.
     fn of_items(&self, expr: &Expr, items: &[Expr]) -> Result<SqlType> {
-        let types = self.all_of(&items)?;
+        let types = self.all_of(items)?;
         match types.into_iter().find(|ty| *ty != SqlType::Unknown) {
             Some(ty) if needs_label(&ty) => Ok(SqlType::Array(Box::new(without_modifier(&ty)))),
             _ => self.of_field(expr),

@@ -1,0 +1,50 @@
+//! Clauses of other databases that sqlparser reads into a statement that writes. To ignore one would change other rows than were meant.
+
+use datafusion::sql::sqlparser::ast::{Statement, visit_statements};
+use quiver_base::{Error, Result, SqlState};
+use std::ops::ControlFlow;
+
+/// 42601, as in PostgreSQL, for `DELETE … LIMIT 1`, `INSERT OR REPLACE` and the like, also within WITH and EXPLAIN.
+pub(super) fn refuse_in_writes(statement: &Statement) -> Result<()> {
+    if matches!(statement, Statement::Query(query) if query.with.is_none()) {
+        return Ok(());
+    }
+    match visit_statements(statement, |part| {
+        foreign_word(part).map_or(ControlFlow::Continue(()), ControlFlow::Break)
+    }) {
+        ControlFlow::Break(word) => {
+            Err(Error::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{word}\"")))
+        }
+        ControlFlow::Continue(()) => Ok(()),
+    }
+}
+
+/// The first word of a clause that PostgreSQL does not have.
+fn foreign_word(statement: &Statement) -> Option<&'static str> {
+    let first =
+        |clauses: &[(bool, &'static str)]| clauses.iter().find(|(has, _)| *has).map(|(_, word)| *word);
+    match statement {
+        Statement::Update(update) => first(&[
+            (update.or.is_some(), "OR"),
+            (update.output.is_some(), "OUTPUT"),
+            (!update.order_by.is_empty(), "ORDER"),
+            (update.limit.is_some(), "LIMIT"),
+        ]),
+        Statement::Delete(delete) => first(&[
+            (!delete.tables.is_empty(), "FROM"),
+            (delete.output.is_some(), "OUTPUT"),
+            (!delete.order_by.is_empty(), "ORDER"),
+            (delete.limit.is_some(), "LIMIT"),
+        ]),
+        Statement::Insert(insert) => first(&[
+            (insert.replace_into, "REPLACE"),
+            (insert.or.is_some(), "OR"),
+            (insert.ignore, "IGNORE"),
+            (insert.overwrite, "OVERWRITE"),
+            (insert.partitioned.is_some(), "PARTITION"),
+            (insert.output.is_some(), "OUTPUT"),
+            (!insert.assignments.is_empty(), "SET"),
+        ]),
+        _ => None,
+    }
+}
