@@ -61,13 +61,16 @@ const DIALECT: PostgreSqlDialect = PostgreSqlDialect {};
 /// How deep expressions and queries may nest before 54001.
 const RECURSION_LIMIT: usize = 200;
 
+/// The lexer: sqlparser's, with operators and literals as PostgreSQL reads them.
+fn tokenize(text: &Text<'_>) -> Result<Vec<TokenWithSpan>> {
+    let tokens = Tokenizer::new(&DIALECT, text.sql).tokenize_with_location();
+    literals::read(text, join_operators(tokens.map_err(|error| errors::from_tokenizer(text, &error))?))
+}
+
 /// Splits a query string into statements and parses each. Positions in errors count characters of the whole string.
 pub(crate) fn parse(sql: &str) -> Result<Vec<Parsed>> {
     let text = Text::new(sql);
-    let tokens = Tokenizer::new(&DIALECT, sql)
-        .tokenize_with_location()
-        .map_err(|error| errors::from_tokenizer(&text, &error))?;
-    let tokens = known_forms(cast_typed_literals(literals::read(&text, join_operators(tokens))?));
+    let tokens = known_forms(cast_typed_literals(tokenize(&text)?));
     let mut statements = Vec::new();
     for tokens in tokens.split(|token| token.token == Token::SemiColon) {
         let first = tokens.iter().position(|token| !matches!(token.token, Token::Whitespace(_)));
@@ -104,10 +107,7 @@ pub(crate) fn text_of<T: Clone + ast::VisitMut + std::fmt::Display>(tree: &T) ->
 /// Parses an expression that the catalog keeps as text: a default or a check.
 pub(crate) fn parse_expression(sql: &str) -> Result<ast::Expr> {
     let text = Text::new(sql);
-    let tokens = Tokenizer::new(&DIALECT, sql)
-        .tokenize_with_location()
-        .map_err(|error| errors::from_tokenizer(&text, &error))?;
-    let tokens = known_forms(cast_typed_literals(literals::read(&text, join_operators(tokens))?));
+    let tokens = known_forms(cast_typed_literals(tokenize(&text)?));
     expression_of(&text, &tokens, None)
 }
 

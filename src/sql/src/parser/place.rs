@@ -4,9 +4,9 @@
 mod find;
 
 use super::text::Text;
-use super::{DIALECT, at_word, join_operators, literals};
+use super::{at_word, tokenize};
 use crate::parser::Parsed;
-use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
+use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use quiver_base::{Error, SqlState, Subject};
 
 /// The error of a name that says where it stands, with that position if PostgreSQL gives it one.
@@ -61,8 +61,7 @@ pub(crate) fn placed(error: Error, sql: &str) -> Error {
 
 /// A statement's tokens without white space, strings of any form as plain ones.
 fn tokens(sql: &str) -> Option<Vec<TokenWithSpan>> {
-    let tokens = Tokenizer::new(&DIALECT, sql).tokenize_with_location().ok()?;
-    let mut tokens = literals::read(&Text::new(sql), join_operators(tokens)).ok()?;
+    let mut tokens = tokenize(&Text::new(sql)).ok()?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
     Some(tokens)
 }
@@ -70,8 +69,7 @@ fn tokens(sql: &str) -> Option<Vec<TokenWithSpan>> {
 /// The first of a statement's parameters that is not among so many given ones, with its dollar.
 pub(crate) fn first_parameter(sql: &str, given: usize) -> Option<String> {
     let is_given = |id: &str| id.parse().is_ok_and(|number: usize| number <= given);
-    let tokens = Tokenizer::new(&DIALECT, sql).tokenize().ok()?;
-    tokens.into_iter().find_map(|token| match token {
+    tokens(sql)?.into_iter().find_map(|token| match token.token {
         Token::Placeholder(id) if id.strip_prefix('$').is_some_and(|id| !is_given(id)) => Some(id),
         _ => None,
     })

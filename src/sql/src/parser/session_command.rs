@@ -1,15 +1,15 @@
 //! Statements about the session itself, told apart by their first words and parsed by hand: sqlparser knows only some of their
 //! forms.
 
-mod lexer;
 mod parse;
 mod reader;
 #[cfg(test)]
 mod tests;
+mod words;
 
-pub(crate) use lexer::Token;
 pub(crate) use parse::{isolation_named, parse_command};
 pub(crate) use reader::Reader;
+pub(crate) use words::Token;
 
 use crate::context::ParamValue;
 use crate::parser::Parsed;

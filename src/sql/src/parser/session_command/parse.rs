@@ -1,7 +1,7 @@
 //! From a statement's text to a command of the session.
 
-use super::lexer::{Token, first_word};
 use super::reader::Reader;
+use super::words::{Token, first_word};
 use super::{Direction, Discard, SessionCommand, TransactionModes};
 use crate::parser::{Parsed, Statement};
 use crate::settings::SetScope;

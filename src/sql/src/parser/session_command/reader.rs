@@ -1,6 +1,6 @@
 //! Reads a statement's tokens one after the other: what the parsers written by hand share.
 
-use super::lexer::{Token, tokens};
+use super::words::{Token, tokens};
 use quiver_base::{Error, Result, SqlState};
 use quiver_functions::quote_ident;
 

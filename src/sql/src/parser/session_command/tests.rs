@@ -93,7 +93,7 @@ fn the_rest() {
     };
     assert_eq!(arguments, ["1", "f('a,b', 2)", "'{1,2}'::int[]"]);
     assert!(matches!(read("DEALLOCATE PREPARE ALL"), SessionCommand::Deallocate(None)));
-    assert!(matches!(read("/* x */ DISCARD ALL -- y"), SessionCommand::Discard(Discard::All)));
+    assert!(matches!(read("DISCARD /* x */ ALL -- y"), SessionCommand::Discard(Discard::All)));
     assert!(matches!(read("UNLISTEN *"), SessionCommand::Unlisten));
     assert!(parse_command("SELECT 1", 0).unwrap().is_none());
     assert!(parse_command("settle", 0).unwrap().is_none());
