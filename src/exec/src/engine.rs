@@ -13,6 +13,7 @@ use crate::memory::BudgetPool;
 use crate::merge_join::ChooseMergeJoins;
 use crate::one_row::ConstantsBesideRows;
 use crate::optimistic::{NoSlowAttempts, SearchesNeedNoAttempt};
+use crate::padded::HidePaddedConstants;
 use crate::planning::Asks;
 use crate::query_planner::EngineQueryPlanner;
 use crate::recursion::Recursions;
@@ -69,6 +70,7 @@ impl Engine {
             2..2,
             [Arc::new(VectorTopK) as _, Arc::new(SearchesNeedNoAttempt) as _, merge_joins as _],
         );
+        rules.insert(0, Arc::new(HidePaddedConstants));
         rules.push(Arc::new(UnionsInOrder));
         rules.push(Arc::new(JoinsByIndex));
         rules.push(Arc::new(NoSlowAttempts));

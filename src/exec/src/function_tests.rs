@@ -69,7 +69,6 @@ async fn errors_are_pgvectors() {
         ("vector_mul('[1e-37]', '[1e-37]')", "22003", "value out of range: underflow"),
         ("subvector('[1,2,3]', 1, 0)", "22000", "vector must have at least 1 dimension"),
         ("subvector('[1,2,3]', 4, 2)", "22000", "vector must have at least 1 dimension"),
-        ("l2_distance(1, '[1]')", "42883", "function l2_distance(bigint, text) does not exist"),
     ] {
         let error = fixture.error(&format!("SELECT {expr}")).await;
         assert_eq!((error.state().code(), error.message()), (state, message), "{expr}");

@@ -32,6 +32,7 @@ mod merge_join;
 mod one_row;
 mod optimistic;
 mod optimizer;
+mod padded;
 mod params;
 mod planning;
 mod pushdown;

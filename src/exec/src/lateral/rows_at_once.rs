@@ -36,6 +36,10 @@ pub(crate) struct OuterRows {
 impl OuterRows {
     /// The next run is for these values, a row each.
     pub(crate) fn set(&self, values: Vec<ArrayRef>, rows: usize) -> Result<()> {
+        // The optimiser has found that the plan needs no outer row.
+        if self.schema.fields().is_empty() {
+            return Ok(());
+        }
         let numbers: ArrayRef = Arc::new(UInt32Array::from_iter_values(0..rows as u32));
         let columns = std::iter::once(numbers).chain(values).collect();
         *self.rows.lock() = Some(RecordBatch::try_new(self.schema.clone(), columns)?);

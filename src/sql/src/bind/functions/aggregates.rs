@@ -63,7 +63,9 @@ pub(in crate::bind) fn typed(
         }
         _ => {}
     }
+    let (name, types) = (called(func.name()).to_owned(), typing.all_of(&params.args)?);
     let aggregate = keys::in_aggregate(AggregateFunction { func, params }, typing)?;
+    super::resolve::check_taken(&name, &aggregate, &types, typing)?;
     Ok(match untold {
         Some(ty) if typing.of(&aggregate)? != ty => call(typed_as(&ty), vec![aggregate]),
         _ => aggregate,

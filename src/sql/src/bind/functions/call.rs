@@ -104,7 +104,10 @@ fn resolved(name: &str, func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'
     let result = resolved.result.filter(|_| !name.ends_with("_list"));
     let args = placeholders_as(resolved.args, typing, &SqlType::Text)?;
     let func = resolve::of_bytes_or_pattern(name, &args, typing)?.unwrap_or(func);
-    let call = declared(over_plain_arrays(func, args, typing)?, result.clone(), typing)?;
+    let unchecked = result.is_none().then(|| typing.all_of(&args)).transpose()?;
+    let call = over_plain_arrays(func, args, typing)?;
+    unchecked.map_or(Ok(()), |types| resolve::check_taken(name, &call, &types, typing))?;
+    let call = declared(call, result.clone(), typing)?;
     if resolved.strict { resolve::strict(call, result, typing) } else { Ok(call) }
 }
 

@@ -159,6 +159,19 @@ fn listed(types: &[SqlType]) -> String {
     types.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
+/// 42883 unless the engine's function takes the arguments of a call. PostgreSQL's catalog does not have all of these functions.
+pub(in crate::bind) fn check_taken(
+    name: &str,
+    call: &Expr,
+    args: &[SqlType],
+    typing: &Typing<'_>,
+) -> Result<()> {
+    match typing.of(call) {
+        Err(error) if error.state() == SqlState::FEATURE_NOT_SUPPORTED => Err(no_function(name, args)),
+        _ => Ok(()),
+    }
+}
+
 /// 42883.
 pub(in crate::bind) fn no_function(name: &str, args: &[SqlType]) -> Error {
     Error::new(SqlState::UNDEFINED_FUNCTION, format!("function {name}({}) does not exist", listed(args))).with_hint(
