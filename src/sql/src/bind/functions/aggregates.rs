@@ -6,9 +6,10 @@ use crate::bind::types::casts::is_untold;
 use crate::bind::types::keys;
 use crate::bind::types::typing::Typing;
 use crate::parser::needs_label;
+use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams, Sort};
-use datafusion::logical_expr::{AggregateUDF, Expr};
+use datafusion::logical_expr::{AggregateUDF, Cast, Expr};
 use quiver_base::{Error, Result, SqlType};
 use quiver_functions::{
     array_of_arrays, bit_aggregate, bytes_collected, called, finite, is_collected, labelled_aggregate,
@@ -67,6 +68,10 @@ pub(in crate::bind) fn typed(
     let aggregate = keys::in_aggregate(AggregateFunction { func, params }, typing)?;
     super::resolve::check_taken(&name, &aggregate, &types, typing)?;
     Ok(match untold {
+        // DataFusion counts in unsigned integers, which would be numerics.
+        _ if matches!(name.as_str(), "regr_count" | "approx_distinct") => {
+            Expr::Cast(Cast::new(Box::new(aggregate), DataType::Int64))
+        }
         Some(ty) if typing.of(&aggregate)? != ty => call(typed_as(&ty), vec![aggregate]),
         _ => aggregate,
     })

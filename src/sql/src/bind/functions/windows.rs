@@ -32,7 +32,7 @@ pub(in crate::bind) fn typed(
     // DataFusion counts in unsigned integers, which would be numerics.
     let counts = match function.fun.name() {
         "ntile" => Some(DataType::Int32),
-        "row_number" | "rank" | "dense_rank" => Some(DataType::Int64),
+        "row_number" | "rank" | "dense_rank" | "regr_count" | "approx_distinct" => Some(DataType::Int64),
         _ => None,
     };
     for key in &mut function.params.order_by {
