@@ -83,6 +83,9 @@ impl Typing<'_> {
             "coalesce" => coalesce(func, args, self),
             "make_array" => make_array(func, args, self),
             "pg_typeof" if args.first().is_some_and(is_untyped) => Ok(called(func, vec![null()])),
+            "timezone" if matches!(self.all_of(&args)?[..], [_, SqlType::Time(_)]) => {
+                Err(Error::unsupported("the type time with time zone"))
+            }
             // The engine has one function for both, PostgreSQL has patterns for this name only.
             _ if name == "substring" => resolved(name, func, args, self),
             own => resolved(own, func.clone(), args, self),
