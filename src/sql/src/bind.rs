@@ -11,6 +11,7 @@
 //! - `queries`: the walk over queries: FROM, select lists, grouping, windows, ordering, set operations, WITH.
 //! - `types`, `operators`, `functions`: PostgreSQL's rules over operands that are analysed already. They know no syntax.
 //! - `context`, `statement`: what a statement is analysed against, and what becomes of its plan.
+//! - `legacy`: forms that only released versions accept, not PostgreSQL.
 //!
 //! Two facts about DataFusion shape the plans. It finds columns by name, so every relation of a statement and every column of
 //! a plan node gets a name of its own (`t`, `t_1`), and the names that clients see are kept beside the plan. And it knows
@@ -26,6 +27,7 @@ mod context;
 mod expressions;
 mod functions;
 mod late;
+mod legacy;
 mod names;
 mod operators;
 mod queries;
@@ -45,7 +47,7 @@ pub(crate) use names::types::{TypeNames, find_domain, find_type};
 pub(crate) use operators::quantified::equals_one_of;
 pub(crate) use queries::ctes::check_volatile_ctes;
 pub(crate) use reads::Reads;
-pub(crate) use statement::{BoundQuery, conform, conform_stream};
+pub(crate) use statement::BoundQuery;
 pub(crate) use types::casts::{about_literal, can_assign, cast_scalar, names_time};
 pub(crate) use types::domains::DomainChecks;
 pub(crate) use types::modifiers::of_expression;

@@ -119,7 +119,7 @@ async fn copy_out(
     let binder = Binder::new(ctx, &[]);
     let bound = binder.bind_alone(query)?;
     let stream = binder.start(&bound.plan).await?;
-    let stream = crate::bind::conform_stream(stream, &bound.schema);
+    let stream = crate::conform::conform_stream(stream, &bound.schema);
     let format =
         CopyFormat { binary: options.format == Format::Binary, columns: bound.schema.fields().len() };
     let style = binder.style.output.clone();

@@ -6,6 +6,7 @@ mod backends;
 mod backup;
 mod bind;
 mod catalog;
+mod conform;
 mod constraints;
 mod context;
 mod copy;

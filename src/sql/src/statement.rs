@@ -10,7 +10,8 @@ mod plan_line;
 mod with;
 
 use crate::backends::PlanCounts;
-use crate::bind::{Binder, BoundQuery, Reads, conform, conform_stream, names_time};
+use crate::bind::{Binder, BoundQuery, Reads, names_time};
+use crate::conform::{conform, conform_stream};
 use crate::context::{ParamValue, StatementContext};
 use crate::dml::{BoundChange, BoundInsert};
 use crate::outcome::{Outcome, Tag};
@@ -276,7 +277,7 @@ pub(crate) fn bind(
         return Ok((Bound::Explain(options, Box::new(bound)), params, reads));
     }
     let binder = Binder::new(ctx, declared);
-    let bound = bind_by(&binder, statement)?;
+    let bound = binder.or_with_untyped_columns(|binder| bind_by(binder, statement))?;
     if binder.params.settle_deferred() {
         return bind(ctx, statement, &binder.params.finish()?.into_iter().map(Some).collect::<Vec<_>>());
     }

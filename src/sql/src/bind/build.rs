@@ -158,7 +158,7 @@ pub(super) fn subquery(plan: LogicalPlan) -> Subquery {
 }
 
 /// Gives out each name once: `t`, then `t_1`, `t_2`.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct UniqueNames {
     /// The names that are taken, each with the last number that was tried behind it.
     taken: HashMap<String, usize>,

@@ -66,6 +66,8 @@ pub(crate) struct Binder {
     pub extensions: Arc<Extensions>,
     /// What was looked up.
     pub reads: Arc<Reads>,
+    /// Whether a subquery's column of bare NULLs or parameters takes its type from its use.
+    pub(super) keeps_untyped_columns: bool,
 }
 
 impl Binder {
@@ -164,6 +166,7 @@ impl Binder {
             intermediates: Vec::new(),
             extensions: Arc::default(),
             reads: Arc::default(),
+            keeps_untyped_columns: false,
         }
     }
 
@@ -174,6 +177,7 @@ impl Binder {
             params: Arc::new(params),
             targets: Vec::new(),
             intermediates: Vec::new(),
+            keeps_untyped_columns: false,
             ..self.clone()
         }
     }

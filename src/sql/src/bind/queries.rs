@@ -77,7 +77,9 @@ impl Analyzer<'_> {
                 self.ordered_by_columns(rows, order)
             }
             SetExpr::Values(values) => {
-                let rows = self.in_new_scope(|this| this.values(values))?;
+                let rows = self.in_new_scope(|this| {
+                    this.values(values, if order.is_empty() { untyped } else { Untyped::AsText })
+                })?;
                 if order.is_empty() {
                     Ok(rows)
                 } else {

@@ -9,7 +9,6 @@ use super::types::typing::fixed_size;
 use super::types::{modifiers, params};
 use crate::functions::WAITING;
 use crate::parser::first_parameter;
-use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -17,12 +16,12 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
-use datafusion::physical_plan::stream::{RecordBatchReceiverStreamBuilder, RecordBatchStreamAdapter};
+use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_types::{CastContext, cast_array, from_datafusion, to_datafusion, without_modifier};
+use quiver_types::{CastContext, from_datafusion, to_datafusion, without_modifier};
 use std::sync::Arc;
 
 /// A query whose names and types are known.
@@ -42,7 +41,7 @@ impl Binder {
 
     /// Plans a query that is given no parameters: 42P02 if it has one.
     pub(crate) fn bind_alone(&self, query: &ast::Query) -> Result<BoundQuery> {
-        let bound = self.bind(query);
+        let bound = self.or_with_untyped_columns(|binder| binder.bind(query));
         let may_have_one = match &bound {
             Ok(_) => true,
             Err(error) => error.state() == SqlState::INDETERMINATE_DATATYPE,
@@ -256,44 +255,6 @@ fn in_task_of_its_own(mut stream: SendableRecordBatchStream) -> SendableRecordBa
 /// The type that a client is told for a column of a plan.
 pub(super) fn shown_type(field: &Field) -> SqlType {
     SqlType::of_field(field).filter(|ty| *ty != SqlType::Unknown).unwrap_or(SqlType::Text)
-}
-
-/// A batch with the columns' types brought to what the schema says.
-pub(crate) fn conform(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
-    let style = quiver_types::CastStyle::utc();
-    let columns = batch
-        .columns()
-        .iter()
-        .zip(schema.fields())
-        .map(|(column, field)| -> Result<ArrayRef> {
-            if column.data_type() == field.data_type() {
-                return Ok(column.clone());
-            }
-            match arrow::compute::cast(column, field.data_type()) {
-                Ok(column) => Ok(column),
-                Err(_) => {
-                    let from = SqlType::from_arrow(column.data_type()).unwrap_or(SqlType::Text);
-                    let to = SqlType::of_field(field).unwrap_or(SqlType::Text);
-                    cast_array(column, &from, &to, CastContext::Explicit, &style)
-                }
-            }
-        })
-        .collect::<Result<Vec<_>>>()?;
-    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-    Ok(RecordBatch::try_new_with_options(schema.clone(), columns, &options)?)
-}
-
-/// A stream whose batches are brought to the types that the schema says.
-pub(crate) fn conform_stream(
-    stream: SendableRecordBatchStream,
-    schema: &SchemaRef,
-) -> SendableRecordBatchStream {
-    let target = schema.clone();
-    let batches = stream.map(move |batch| {
-        let batch = batch?;
-        conform(&batch, &target).map_err(to_datafusion)
-    });
-    Box::pin(RecordBatchStreamAdapter::new(schema.clone(), batches))
 }
 
 fn no_parameter(id: &str) -> Error {

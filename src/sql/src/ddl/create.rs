@@ -216,7 +216,7 @@ async fn fill(
     let mut stream = binder.start(&bound.plan).await?;
     let mut rows = 0;
     while let Some(batch) = stream.next().await {
-        let batch = crate::bind::conform(&batch.map_err(from_datafusion)?, &bound.schema)?;
+        let batch = crate::conform::conform(&batch.map_err(from_datafusion)?, &bound.schema)?;
         let columns = batch.columns().iter().zip(bound.schema.fields()).zip(&table.columns);
         let columns = columns.map(|((values, field), column)| {
             let from = SqlType::of_field(field).unwrap_or(SqlType::Text);

@@ -266,7 +266,7 @@ pub(crate) async fn run_insert(
             let mut stream = binder.get().start(&plan).await?;
             while let Some(batch) = stream.next().await {
                 let batch = batch.map_err(from_datafusion)?;
-                let batch = crate::bind::conform(&batch, &query.schema)?;
+                let batch = crate::conform::conform(&batch, &query.schema)?;
                 let batch = writer.rows_of_query(ctx, &batch).await?;
                 writer.write(ctx, batch).await?;
             }

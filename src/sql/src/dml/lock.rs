@@ -123,7 +123,7 @@ impl BoundLocking {
             }
             match attempt {
                 Attempt::Locked => {
-                    let own = |batch: &RecordBatch| crate::bind::conform(batch, &self.schema);
+                    let own = |batch: &RecordBatch| crate::conform::conform(batch, &self.schema);
                     rows.batches = rows.batches.iter().map(own).collect::<Result<_>>()?;
                     return Ok(rows);
                 }

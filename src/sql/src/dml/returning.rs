@@ -67,6 +67,6 @@ impl Returning {
             .collect();
         let options = arrow::array::RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
         let batch = RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)?;
-        crate::bind::conform(&batch, &self.schema)
+        crate::conform::conform(&batch, &self.schema)
     }
 }

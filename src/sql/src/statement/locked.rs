@@ -3,7 +3,8 @@
 
 use super::with::select_all_of;
 use super::{Bound, bind_by, rows_of, run_bound};
-use crate::bind::{Binder, conform, with_unique_names};
+use crate::bind::{Binder, with_unique_names};
+use crate::conform::conform;
 use crate::context::StatementContext;
 use crate::dml::{BoundLocking, bind_locking};
 use crate::outcome::{Outcome, Tag};

@@ -67,7 +67,7 @@ impl Analyzer<'_> {
             return Err(Error::unsupported("an aggregate of columns of an outer query"));
         }
         let aggregate = match (&call.node.within_group[..], self.aggregate_named(&call.name)) {
-            ([], Some(function)) if call.name != "percentile_cont" => {
+            ([], Some(function)) if call.name != "percentile_cont" || params.args.len() == 2 => {
                 aggregates::typed(function, params, &self.typing())?
             }
             (_, function) => self.ordered_set(call, function, params)?,

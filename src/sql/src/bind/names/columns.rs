@@ -132,7 +132,11 @@ impl Analyzer<'_> {
     pub(in crate::bind) fn value_of(&self, distance: usize, reference: &Reference) -> Result<Expr> {
         let scope = self.level(distance);
         let value = match reference {
-            Reference::Column(relation, at) => Expr::Column(scope.relations[*relation].column(*at)),
+            Reference::Column(relation, at) => {
+                let relation = &scope.relations[*relation];
+                let untyped = relation.untyped.iter().find(|(position, _)| position == at);
+                untyped.map_or_else(|| Expr::Column(relation.column(*at)), |(_, value)| value.clone())
+            }
             Reference::Merged(merged) => merged.1.clone(),
         };
         if distance == 0 { Ok(value) } else { seen_from_within(value, scope) }

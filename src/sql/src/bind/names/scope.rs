@@ -1,6 +1,7 @@
 //! What names can mean at one query level: its relations with their columns, in the order of `*`.
 
 use super::relations::RelationName;
+use crate::bind::analyzer::AnalyzedQuery;
 use crate::bind::clause::Clause;
 use crate::parser::cut;
 use arrow::datatypes::{FieldRef, Fields};
@@ -62,6 +63,8 @@ pub(in crate::bind) struct Relation {
     pub has_alias: bool,
     /// Whether an outer join may have no row of it.
     pub is_nullable: bool,
+    /// By position, the NULLs and parameters that stand for columns without a type.
+    pub untyped: Vec<(usize, Expr)>,
 }
 
 impl Relation {
@@ -80,6 +83,7 @@ impl Relation {
             stored: None,
             has_alias: true,
             is_nullable: false,
+            untyped: Vec::new(),
         }
     }
 
@@ -254,7 +258,5 @@ impl ExprSchema for Scope {
 #[derive(Debug)]
 pub(in crate::bind) struct Cte {
     pub name: String,
-    pub plan: LogicalPlan,
-    /// What the statement calls its columns.
-    pub columns: Vec<String>,
+    pub rows: AnalyzedQuery,
 }

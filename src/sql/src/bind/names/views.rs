@@ -25,10 +25,11 @@ impl Analyzer<'_> {
             _ => return Err(Error::internal("a view is no query")),
         };
         let binder = self.binder.inside(Params::default(), view.search_path.clone());
-        let mut inside =
-            Analyzer { qualifiers: std::mem::take(&mut self.qualifiers), ..Analyzer::new(&binder) };
-        let plan = inside.query(query, Untyped::AsText)?.plan;
-        self.qualifiers = inside.qualifiers;
+        let plan;
+        (plan, self.qualifiers) = binder.or_with_untyped_columns(|binder| {
+            let mut inside = Analyzer { qualifiers: self.qualifiers.clone(), ..Analyzer::new(binder) };
+            Ok((inside.query(query, Untyped::AsText)?.plan, inside.qualifiers))
+        })?;
         match plan.schema().fields().len().cmp(&view.columns.len()) {
             std::cmp::Ordering::Less => {
                 Err(Error::internal(format!("view \"{}\" has lost columns", view.name)))

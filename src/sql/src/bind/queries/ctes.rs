@@ -37,17 +37,14 @@ impl Analyzer<'_> {
                 return Err(at_span(Error::new(SqlState::DUPLICATE_ALIAS, message), cte.alias.name.span));
             }
             let known = self.ctes.len();
-            let rows = match with.recursive {
+            let mut rows = match with.recursive {
                 true => self.recursive(cte, &name)?,
-                false => self.query(&cte.query, Untyped::AsText)?,
+                false => self.relation_query(&cte.query)?,
             };
             self.ctes.truncate(known);
             let width = rows.names.len();
-            self.ctes.push(Cte {
-                name,
-                plan: rows.plan,
-                columns: renamed(rows.names, width, &cte.alias, "WITH query")?,
-            });
+            rows.names = renamed(rows.names, width, &cte.alias, "WITH query")?;
+            self.ctes.push(Cte { name, rows });
         }
         Ok(())
     }
@@ -79,8 +76,9 @@ impl Analyzer<'_> {
         let own = table.table().to_owned();
         let plan =
             scan(table, Arc::new(WorkTable::new(&own, Arc::new(Schema::new(fields.collect::<Vec<_>>())))))?;
-        let columns = renamed(first.names.clone(), first.names.len(), &cte.alias, "WITH query")?;
-        self.ctes.push(Cte { name: name.to_owned(), plan, columns });
+        let names = renamed(first.names.clone(), first.names.len(), &cte.alias, "WITH query")?;
+        self.ctes
+            .push(Cte { name: name.to_owned(), rows: AnalyzedQuery { plan, names, untyped: Vec::new() } });
         let next = self.body(right, &[], Untyped::Kept)?;
         if !check_term(&next.plan, &own, name).map_err(from_datafusion)? {
             // The name meant a WITH query further in.

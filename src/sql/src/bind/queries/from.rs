@@ -111,8 +111,8 @@ impl Analyzer<'_> {
             }
             TableFactor::Derived { lateral, subquery, alias, .. } => {
                 let rows = match lateral {
-                    true => self.lateral(before, |this| this.query(subquery, Untyped::AsText))?,
-                    false => self.query(subquery, Untyped::AsText)?,
+                    true => self.lateral(before, |this| this.relation_query(subquery))?,
+                    false => self.relation_query(subquery)?,
                 };
                 self.derived(
                     rows,
@@ -164,9 +164,7 @@ impl Analyzer<'_> {
         if let Some(cte) =
             self.ctes.iter().rev().find(|cte| written.schema.is_none() && cte.name == written.name)
         {
-            let rows =
-                AnalyzedQuery { plan: cte.plan.clone(), names: cte.columns.clone(), untyped: Vec::new() };
-            return self.derived(rows, Some(called), given, Source::Query);
+            return self.derived(cte.rows.clone(), Some(called), given, Source::Query);
         }
         let qualifier = self.qualifier(&called);
         let (plan, source, names) = match self
@@ -201,7 +199,7 @@ impl Analyzer<'_> {
         let qualifier = self.qualifier(name.as_deref().unwrap_or("unnamed_subquery"));
         let plan = alias(rows.plan, qualifier.clone())?;
         let relation = Relation::new(name, Some(qualifier), plan.schema().fields().clone(), source);
-        self.add_relation(plan, Relation { names: rows.names, ..relation }, given)
+        self.add_relation(plan, Relation { names: rows.names, untyped: rows.untyped, ..relation }, given)
     }
 
     fn add_relation(

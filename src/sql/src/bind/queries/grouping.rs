@@ -48,6 +48,14 @@ impl Analyzer<'_> {
     pub(super) fn group_by(&mut self, clause: &GroupByExpr, targets: &mut Targets) -> Result<Option<Sets>> {
         let items = match clause {
             GroupByExpr::Expressions(items, modifiers) if modifiers.is_empty() => items,
+            GroupByExpr::All(modifiers) if modifiers.is_empty() => {
+                let is_computed = |part: &Expr| is_aggregate(part) || matches!(part, Expr::WindowFunction(_));
+                let keys =
+                    (1..=targets.names.len()).filter(|at| !contains(&targets.exprs[at - 1], is_computed));
+                let keys: Vec<_> =
+                    keys.map(|at| ast::Expr::value(ast::Value::Number(at.to_string(), false))).collect();
+                return Ok(Some(vec![self.group_keys(&keys, targets)?]));
+            }
             other => return Err(Error::unsupported(other.to_string())),
         };
         let mut all: Sets = vec![Vec::new()];

@@ -7,7 +7,9 @@ use super::sorting::{SortKey, distinct_on, sorted};
 use super::targets::Targets;
 use super::windows::lift_windows;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
-use crate::bind::build::{UniqueNames, boxed, column, columns, contains, has_subquery, null, project};
+use crate::bind::build::{
+    UniqueNames, boxed, column, columns, contains, filter, has_subquery, null, project,
+};
 use crate::bind::clause::Clause;
 use crate::bind::names::scope::Source;
 use crate::bind::operators::choices;
@@ -25,7 +27,6 @@ fn check_clauses(select: &Select) -> Result<()> {
     }
     let is_foreign = select.top.is_some()
         || select.prewhere.is_some()
-        || select.qualify.is_some()
         || !(select.lateral_views.is_empty() && select.connect_by.is_empty())
         || !(select.cluster_by.is_empty() && select.distribute_by.is_empty() && select.sort_by.is_empty());
     if is_foreign {
@@ -67,11 +68,17 @@ impl Analyzer<'_> {
         let untyped =
             self.resolve_untyped(&mut targets, if is_distinct { Untyped::AsText } else { untyped })?;
 
+        if let Some(condition) = &select.qualify {
+            targets.exprs.push(self.qualify(condition, &targets.names, &targets.exprs)?);
+        }
         if groups.is_some() || having.is_some() || self.scope.has.aggregates {
             plan = self.grouped(plan, groups.unwrap_or_default(), having, &mut targets.exprs)?;
         }
         if self.scope.has.windows {
             plan = lift_windows(plan, &mut targets.exprs)?;
+        }
+        if let Some(condition) = targets.exprs.pop_if(|_| select.qualify.is_some()) {
+            plan = filter(plan, condition)?;
         }
         self.keep_volatile_keys(&order, &mut targets)?;
         let plan = match distinct_keys {

@@ -3,6 +3,7 @@
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{alias, column, columns, in_place_of, null, project, union};
 use crate::bind::context::Binder;
+use crate::bind::legacy::aligned_by_name;
 use crate::bind::operators::choices::meeting;
 use crate::bind::types::casts::labelled;
 use crate::bind::types::keys;
@@ -14,7 +15,7 @@ use quiver_types::{from_datafusion, is_vector_like, without_modifier};
 use std::sync::Arc;
 
 impl AnalyzedQuery {
-    fn untyped_at(&self, at: usize) -> Option<&Expr> {
+    pub(in crate::bind) fn untyped_at(&self, at: usize) -> Option<&Expr> {
         self.untyped.iter().find(|(position, _)| *position == at).map(|(_, value)| value)
     }
 
@@ -101,10 +102,24 @@ impl Analyzer<'_> {
         if op == SetOperator::Minus {
             return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"MINUS\""));
         }
+        let (quantifier, [mut left, mut right]) = match (op, quantifier) {
+            (SetOperator::Union, SetQuantifier::AllByName) => {
+                (SetQuantifier::All, aligned_by_name([left, right])?)
+            }
+            (SetOperator::Union, SetQuantifier::ByName | SetQuantifier::DistinctByName) => {
+                (SetQuantifier::None, aligned_by_name([left, right])?)
+            }
+            _ => (quantifier, [left, right]),
+        };
         // A column of NULLs only fits the type of any later arm. PostgreSQL makes it text; released versions did not.
-        let nulls = (0..left.names.len())
-            .filter(|at| untyped == Untyped::Kept && left.is_null_at(*at) && right.is_null_at(*at));
-        let untyped = nulls.map(|at| (at, null())).collect();
+        let kept = |at: usize| {
+            let stand_in = self.binder.stand_in([left.untyped_at(at)?, right.untyped_at(at)?].into_iter());
+            Some((at, stand_in.or_else(|| (left.is_null_at(at) && right.is_null_at(at)).then(null))?))
+        };
+        let untyped: Vec<_> =
+            (0..left.names.len()).filter(|_| untyped == Untyped::Kept).filter_map(kept).collect();
+        let values = left.untyped.iter_mut().chain(&mut right.untyped);
+        values.filter(|(at, _)| untyped.iter().any(|it| it.0 == *at)).for_each(|(_, value)| *value = null());
         let (types, names) = (common_types(op, &left, &right)?, left.names.clone());
         let (left, right) = (left.typed_as(&types, self.binder)?, right.typed_as(&types, self.binder)?);
         let plan = match (op, keeps_duplicates(quantifier)?) {

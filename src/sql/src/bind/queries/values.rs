@@ -1,7 +1,7 @@
 //! VALUES: every column has the type in which its rows meet.
 
-use crate::bind::analyzer::{AnalyzedQuery, Analyzer};
-use crate::bind::build::{has_subquery, one_row, project, union};
+use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
+use crate::bind::build::{has_subquery, null, one_row, project, union};
 use crate::bind::clause::Clause;
 use crate::bind::types::casts::{is_untold, labelled};
 use datafusion::common::DFSchema;
@@ -12,7 +12,7 @@ use quiver_types::{from_datafusion, without_modifier};
 use std::sync::Arc;
 
 impl Analyzer<'_> {
-    pub(super) fn values(&mut self, values: &ast::Values) -> Result<AnalyzedQuery> {
+    pub(super) fn values(&mut self, values: &ast::Values, wanted: Untyped) -> Result<AnalyzedQuery> {
         let width = values.rows.first().map_or(0, |row| row.content.len());
         let mut columns = vec![Vec::with_capacity(values.rows.len()); width];
         for row in &values.rows {
@@ -27,10 +27,14 @@ impl Analyzer<'_> {
         let is_constant =
             !columns.iter().flatten().any(|value| has_subquery(value) || value.contains_outer());
         let names: Vec<String> = (1..=width).map(|number| format!("column{number}")).collect();
-        let typing = self.typing();
+        let (typing, mut untyped) = (self.typing(), Vec::new());
         let (mut rows, mut fields) =
             (vec![Vec::with_capacity(width); values.rows.len()], Vec::with_capacity(width));
-        for (column, name) in columns.into_iter().zip(&names) {
+        for (mut column, name) in columns.into_iter().zip(&names) {
+            if let Some(value) = self.binder.stand_in(column.iter()).filter(|_| wanted == Untyped::Kept) {
+                untyped.push((fields.len(), value));
+                column.fill(null());
+            }
             let column = typing.unify(column, "VALUES")?;
             let types = typing.all_of(&column)?;
             let ty = if types.iter().all(|ty| *ty == types[0]) {
@@ -57,6 +61,6 @@ impl Analyzer<'_> {
                 rows.into_iter().map(|row: Vec<Expr>| project(one_row(), row)).collect::<Result<Vec<_>>>()?;
             if arms.len() == 1 { arms.swap_remove(0) } else { union(arms)? }
         };
-        Ok(AnalyzedQuery { plan, names, untyped: Vec::new() })
+        Ok(AnalyzedQuery { plan, names, untyped })
     }
 }

@@ -17,6 +17,17 @@ impl Params {
         Params { types: Mutex::new(declared.to_vec()), deferred: Mutex::default() }
     }
 
+    /// The types that are known so far.
+    pub(crate) fn known(&self) -> Vec<Option<SqlType>> {
+        self.types.lock().clone()
+    }
+
+    /// Forgets all types but these.
+    pub(crate) fn reset(&self, known: Vec<Option<SqlType>>) {
+        *self.types.lock() = known;
+        self.deferred.lock().clear();
+    }
+
     /// The type of `$n` (`id` with its dollar), if it is known.
     pub(crate) fn get(&self, id: &str) -> Option<SqlType> {
         let index = index(id)?;

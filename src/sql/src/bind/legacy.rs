@@ -1,0 +1,105 @@
+//! Forms of queries that PostgreSQL refuses and released versions accept. Programs and stored views may have them.
+
+use super::analyzer::{AnalyzedQuery, Analyzer, Untyped};
+use super::build::{UniqueNames, column, null, project};
+use super::clause::Clause;
+use super::context::Binder;
+use super::names::scope::{Item, Match, Reference};
+use super::types::typing::is_untyped;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast;
+use quiver_base::{Result, SqlState};
+
+impl Binder {
+    /// Runs `bind`. A subquery's column of bare NULLs or parameters is text; if that fails, its use gives it a type.
+    pub(crate) fn or_with_untyped_columns<T>(&self, bind: impl Fn(&Binder) -> Result<T>) -> Result<T> {
+        let declared = self.params.known();
+        let error = match bind(self) {
+            Err(error)
+                if [SqlState::UNDEFINED_FUNCTION, SqlState::DATATYPE_MISMATCH].contains(&error.state()) =>
+            {
+                error
+            }
+            other => return other,
+        };
+        self.params.reset(declared);
+        let mut binder = self.clone();
+        binder.keeps_untyped_columns = true;
+        // A plan in which a parameter stands for a column serves only to find the parameter's type.
+        let bound = bind(&binder)
+            .and_then(|bound| if self.params.settle_deferred() { bind(&binder) } else { Ok(bound) });
+        bound.map_err(|_| error)
+    }
+
+    /// The NULL or parameter that stands for a column, if all its values are such and it is to stay without a type.
+    pub(super) fn stand_in<'e>(&self, mut values: impl Iterator<Item = &'e Expr> + Clone) -> Option<Expr> {
+        let is_open =
+            |value: &Expr| is_untyped(value) && !matches!(value, Expr::Literal(ScalarValue::Utf8(_), _));
+        let is_kept = self.keeps_untyped_columns && values.clone().all(is_open);
+        is_kept
+            .then(|| values.find(|value| matches!(value, Expr::Placeholder(_))).cloned().unwrap_or_else(null))
+    }
+}
+
+impl Analyzer<'_> {
+    /// Analyses a query of FROM or WITH.
+    pub(super) fn relation_query(&mut self, query: &ast::Query) -> Result<AnalyzedQuery> {
+        if !self.binder.keeps_untyped_columns {
+            return self.query(query, Untyped::AsText);
+        }
+        let mut rows = self.query(query, Untyped::Kept)?;
+        let is_kept = |(_, value): &mut (usize, Expr)| self.binder.stand_in([&*value].into_iter()).is_some();
+        let (untyped, names): (Vec<_>, _) =
+            (rows.untyped.extract_if(.., is_kept).collect(), rows.names.clone());
+        for (_, value) in &untyped {
+            if let Expr::Placeholder(parameter) = value {
+                self.binder.params.defer(&parameter.id);
+            }
+        }
+        Ok(AnalyzedQuery { plan: rows.typed_as(&[], self.binder)?, names, untyped })
+    }
+
+    /// The condition of QUALIFY, which may call window functions and name output columns.
+    pub(super) fn qualify(
+        &mut self,
+        condition: &ast::Expr,
+        names: &[String],
+        outputs: &[Expr],
+    ) -> Result<Expr> {
+        let known = self.scope.visible.columns.len();
+        for (name, output) in names.iter().zip(outputs) {
+            if matches!(self.scope.column(name), Match::None) {
+                let output = Reference::Merged(Box::new((name.clone(), output.clone())));
+                self.scope.visible.columns.push(Item::One(output));
+            }
+        }
+        let condition = self.expression(condition, Clause::Select)?;
+        self.scope.visible.columns.truncate(known);
+        self.typing().boolean(condition, "QUALIFY")
+    }
+}
+
+/// The arms of `UNION BY NAME`, each with the columns of both in one order. A column that an arm lacks is NULL.
+pub(super) fn aligned_by_name(arms: [AnalyzedQuery; 2]) -> Result<[AnalyzedQuery; 2]> {
+    let mut names = arms[0].names.clone();
+    names.extend(arms[1].names.iter().filter(|name| !arms[0].names.contains(name)).cloned());
+    let [left, right] = arms.map(|arm| -> Result<AnalyzedQuery> {
+        if let Some((_, name)) =
+            arm.names.iter().enumerate().find(|(at, name)| arm.names[..*at].contains(name))
+        {
+            let message = format!("column \"{name}\" specified more than once");
+            return Err(quiver_base::Error::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+        let (mut outputs, mut untyped, mut taken) = (Vec::new(), Vec::new(), UniqueNames::beside(&arm.plan));
+        for (at, name) in names.iter().enumerate() {
+            let own = arm.names.iter().position(|own| own == name);
+            untyped.extend(
+                own.map_or(Some(null()), |own| arm.untyped_at(own).cloned()).map(|value| (at, value)),
+            );
+            outputs.push(own.map_or_else(|| null().alias(taken.claim(name)), |own| column(&arm.plan, own)));
+        }
+        Ok(AnalyzedQuery { plan: project(arm.plan, outputs)?, names: names.clone(), untyped })
+    });
+    Ok([left?, right?])
+}

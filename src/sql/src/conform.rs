@@ -1,0 +1,47 @@
+//! Brings the batches that a plan gives to the names and types that its statement was analysed to have.
+
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
+use arrow::datatypes::SchemaRef;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::StreamExt;
+use quiver_base::{Result, SqlType};
+use quiver_types::{CastContext, cast_array, to_datafusion};
+
+/// A batch with the columns' types brought to what the schema says.
+pub(crate) fn conform(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
+    let style = quiver_types::CastStyle::utc();
+    let columns = batch
+        .columns()
+        .iter()
+        .zip(schema.fields())
+        .map(|(column, field)| -> Result<ArrayRef> {
+            if column.data_type() == field.data_type() {
+                return Ok(column.clone());
+            }
+            match arrow::compute::cast(column, field.data_type()) {
+                Ok(column) => Ok(column),
+                Err(_) => {
+                    let from = SqlType::from_arrow(column.data_type()).unwrap_or(SqlType::Text);
+                    let to = SqlType::of_field(field).unwrap_or(SqlType::Text);
+                    cast_array(column, &from, &to, CastContext::Explicit, &style)
+                }
+            }
+        })
+        .collect::<Result<Vec<_>>>()?;
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    Ok(RecordBatch::try_new_with_options(schema.clone(), columns, &options)?)
+}
+
+/// A stream whose batches are brought to the types that the schema says.
+pub(crate) fn conform_stream(
+    stream: SendableRecordBatchStream,
+    schema: &SchemaRef,
+) -> SendableRecordBatchStream {
+    let target = schema.clone();
+    let batches = stream.map(move |batch| {
+        let batch = batch?;
+        conform(&batch, &target).map_err(to_datafusion)
+    });
+    Box::pin(RecordBatchStreamAdapter::new(schema.clone(), batches))
+}
