@@ -1,25 +1,19 @@
 //! Plans and runs: one per process.
 
-use crate::aggregates::AggregatesForEachGroup;
-use crate::append::UnionsInOrder;
 use crate::context::{BATCH_ROWS, Statement};
 use crate::empties::PruneEmptyUnionInputs;
 use crate::extremes::ExtremesByOrder;
 use crate::guards::{FiltersBeforeArguments, PushDownInTurn, lowered_expr};
 use crate::join_keys::JOIN_KEYS_MAX;
-use crate::joins_by_index::JoinsByIndex;
 use crate::lateral::{CorrelatedToJoins, FiltersBeforeSubqueries};
 use crate::memory::BudgetPool;
-use crate::merge_join::ChooseMergeJoins;
 use crate::one_row::ConstantsBesideRows;
-use crate::optimistic::{NoSlowAttempts, SearchesNeedNoAttempt};
-use crate::padded::HidePaddedConstants;
+use crate::physical_optimizer::PhysicalRules;
 use crate::planning::Asks;
 use crate::query_planner::EngineQueryPlanner;
-use crate::recursion::Recursions;
-use crate::row_by_row::EffectsRowByRow;
 use crate::stable::without_stable_calls;
-use crate::topk::{FirstBeforeRanks, SearchBeforeJoin, VectorTopK};
+use crate::topk::{FirstBeforeRanks, SearchBeforeJoin};
+use crate::unlabelled::UnlabelledJoinKeys;
 use crate::volatile::SortsBeforeVolatile;
 use crate::{QueryContext, cancel};
 use arrow::array::ArrayRef;
@@ -36,7 +30,6 @@ use datafusion::optimizer::optimizer::Optimizer;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::optimizer::{Analyzer, AnalyzerRule, OptimizerRule};
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::SessionConfig;
 use quiver_base::{Error, MemoryBudget, Result};
@@ -59,24 +52,9 @@ impl Engine {
     pub fn new(memory: Arc<MemoryBudget>) -> Result<Arc<Engine>> {
         cancel::hand_on_interrupts();
         let steady = steady(&memory, pgvector::sized::all(&memory));
-        let merge_joins = Arc::new(ChooseMergeJoins { memory_limit_bytes: memory.limit_bytes() });
+        let physical = Arc::new(PhysicalRules::new(memory.limit_bytes()));
         let pool = Arc::new(BudgetPool::new(memory));
         let runtime = runtime(pool.clone())?;
-        // First the query's own order is written down as a requirement; then sorts may go.
-        let mut rules: Vec<_> =
-            PhysicalOptimizer::new().rules.into_iter().map(crate::pushdown::careful).collect();
-        rules.insert(0, Arc::new(Recursions));
-        rules.splice(
-            2..2,
-            [Arc::new(VectorTopK) as _, Arc::new(SearchesNeedNoAttempt) as _, merge_joins as _],
-        );
-        rules.insert(0, Arc::new(HidePaddedConstants));
-        rules.push(Arc::new(UnionsInOrder));
-        rules.push(Arc::new(JoinsByIndex));
-        rules.push(Arc::new(NoSlowAttempts));
-        rules.push(Arc::new(AggregatesForEachGroup));
-        rules.push(Arc::new(EffectsRowByRow));
-        rules.push(Arc::new(cancel::Stops));
         let template = SessionStateBuilder::new()
             .with_config(config())
             .with_runtime_env(runtime)
@@ -84,7 +62,7 @@ impl Engine {
             .with_aggregate_functions(vec![first_value_udaf()])
             .with_optimizer_rules(logical_rules().into_iter().map(|rule| Arc::new(Asks(rule)) as _).collect())
             .with_analyzer_rules(analyzer_rules().into_iter().map(|rule| Arc::new(Asks(rule)) as _).collect())
-            .with_physical_optimizer_rules(rules.into_iter().map(|rule| Arc::new(Asks(rule)) as _).collect())
+            .with_physical_optimizer_rules(vec![physical])
             .with_query_planner(Arc::new(EngineQueryPlanner))
             .build();
         let mut functions =
@@ -211,6 +189,8 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         match rule.name() {
             // Nothing is left for these two: see `lateral`.
             "scalar_subquery_to_join" | "decorrelate_lateral_join" => {}
+            // The analyser writes ANY and ALL in other terms.
+            "rewrite_set_comparison" => {}
             // These bring fields of structs to a scan that can read them alone; ours reads whole columns.
             "extract_leaf_expressions" | "push_down_leaf_projections" => {}
             "common_sub_expression_eliminate" => {
@@ -231,6 +211,7 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     rules.push(Arc::new(SearchBeforeJoin));
     rules.push(Arc::new(FirstBeforeRanks));
     rules.push(Arc::new(ExtremesByOrder));
+    rules.push(Arc::new(UnlabelledJoinKeys));
     rules
 }
 

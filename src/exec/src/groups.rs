@@ -29,7 +29,7 @@ impl PhysicalOptimizerRule for LimitsAboveGroups {
         if !plan.exists(|node| Ok(node.is::<AggregateExec>()))? {
             return self.0.optimize(plan, config);
         }
-        let plan = self.0.optimize(unordered(plan, false)?, config)?;
+        let plan = self.0.optimize(unordered(plan, false)?.data, config)?;
         let bare = plan.transform_up(|node| {
             Ok(match node.downcast_ref::<GroupsExec>() {
                 Some(groups) => Transformed::yes(groups.input.clone()),
@@ -49,17 +49,11 @@ impl PhysicalOptimizerRule for LimitsAboveGroups {
 }
 
 /// The plan with [`GroupsExec`] above the first aggregates under each limit.
-fn unordered(plan: Arc<dyn ExecutionPlan>, is_limited: bool) -> Result<Arc<dyn ExecutionPlan>> {
+fn unordered(plan: Arc<dyn ExecutionPlan>, is_limited: bool) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     let groups = plan.downcast_ref::<AggregateExec>().is_some_and(|it| !it.group_expr().is_empty());
     let is_below = !groups && (is_limited || plan.fetch().is_some());
-    let children = plan.children().into_iter().map(|child| unordered(child.clone(), is_below));
-    let children = children.collect::<Result<Vec<_>>>()?;
-    let plan = if children.is_empty() {
-        plan
-    } else {
-        plan.replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))?
-    };
-    Ok(if groups && is_limited { Arc::new(GroupsExec::new(plan)) } else { plan })
+    let plan = plan.map_children(|child| unordered(child, is_below))?;
+    Ok(if groups && is_limited { Transformed::yes(Arc::new(GroupsExec::new(plan.data))) } else { plan })
 }
 
 /// An aggregate's rows while the rule runs. Never executed.

@@ -34,6 +34,7 @@ mod optimistic;
 mod optimizer;
 mod padded;
 mod params;
+mod physical_optimizer;
 mod planning;
 mod pushdown;
 mod query_planner;
@@ -53,6 +54,7 @@ mod table;
 #[cfg(test)]
 mod testing;
 mod topk;
+mod unlabelled;
 mod volatile;
 mod work_table;
 

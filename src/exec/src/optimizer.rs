@@ -1,12 +1,12 @@
 //! Runs the logical optimiser. DataFusion applies all its rules again and again until a pass changes nothing. Most statements read one
 //! table, and for them one pass over a few rules, in the right order, gives the same plan.
 
+use datafusion::common::internal_datafusion_err;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::optimizer::{Optimizer, OptimizerContext};
-use std::sync::Arc;
+use datafusion::optimizer::ApplyOrder;
 
 /// The rules for a query of one table. A limit reaches the scan only after the filter has; the second time it merges with a sort.
 const ONE_TABLE_RULES: [&str; 11] = [
@@ -28,17 +28,19 @@ pub(crate) fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<Logic
     if !reads_one_table(plan) {
         return state.optimize(plan);
     }
-    let analyzed = state.analyzer().execute_and_check(plan.clone(), state.config_options(), |_, _| {})?;
-    let named = |name: &&str| state.optimizers().iter().find(|rule| rule.name() == *name).cloned();
-    let rules: Vec<_> = ONE_TABLE_RULES.iter().filter_map(named).collect();
-    debug_assert_eq!(rules.len(), ONE_TABLE_RULES.len(), "a rule has another name");
-    let mut options = state.config_options().as_ref().clone();
-    options.optimizer.max_passes = 1;
-    let mut context = OptimizerContext::new_with_config_options(Arc::new(options));
-    if let Some(start) = state.execution_props().query_execution_start_time {
-        context = context.with_query_execution_start_time(start);
+    let mut plan = state.analyzer().execute_and_check(plan.clone(), state.config_options(), |_, _| {})?;
+    for name in ONE_TABLE_RULES {
+        let rule = state.optimizers().iter().find(|rule| rule.name() == name);
+        let rule = rule.ok_or_else(|| internal_datafusion_err!("there is no rule {name}"))?;
+        let rewrite = |node| rule.rewrite(node, state);
+        let rewritten = match rule.apply_order() {
+            Some(ApplyOrder::TopDown) => plan.transform_down(rewrite),
+            Some(ApplyOrder::BottomUp) => plan.transform_up(rewrite),
+            None => rewrite(plan),
+        };
+        plan = rewritten?.data;
     }
-    Optimizer::with_rules(rules).optimize(analyzed, &context, |_, _| {})
+    Ok(plan)
 }
 
 /// Whether a plan is a select list, with perhaps WHERE, ORDER BY and LIMIT, over one table or none, and has no subquery.

@@ -6,8 +6,6 @@ use datafusion::error::Result;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{AnalyzerRule, OptimizerConfig, OptimizerRule};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_plan::ExecutionPlan;
 use quiver_base::check_interrupts;
 use quiver_types::to_datafusion;
 use std::sync::Arc;
@@ -39,24 +37,5 @@ impl OptimizerRule for Asks<dyn OptimizerRule + Send + Sync> {
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         check_interrupts().map_err(to_datafusion)?;
         self.0.rewrite(plan, config)
-    }
-}
-
-impl PhysicalOptimizerRule for Asks<dyn PhysicalOptimizerRule + Send + Sync> {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        config: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        check_interrupts().map_err(to_datafusion)?;
-        self.0.optimize(plan, config)
-    }
-
-    fn name(&self) -> &str {
-        self.0.name()
-    }
-
-    fn schema_check(&self) -> bool {
-        self.0.schema_check()
     }
 }

@@ -1,11 +1,48 @@
 //! The allocator of the process, and giving back to the system what is no longer used. Knows nothing of who allocates.
 
+use mimalloc::MiMalloc;
 use quiver_base::{Error, Result};
+use std::alloc::{GlobalAlloc, Layout};
 use std::thread;
 use std::time::Duration;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
+
+/// mimalloc, entered by its shortest path where the alignment is that of a word. Its crate always asks for an alignment.
+struct Allocator;
+
+// SAFETY: every block of mimalloc is aligned to a word, and any of its functions takes a block that another has given out.
+unsafe impl GlobalAlloc for Allocator {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the caller's promises are passed on, here and below.
+        unsafe {
+            match layout.align() <= size_of::<usize>() {
+                true => libmimalloc_sys::mi_malloc(layout.size()).cast(),
+                false => MiMalloc.alloc(layout),
+            }
+        }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: see `alloc`.
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        // SAFETY: see `alloc`.
+        unsafe { MiMalloc.dealloc(block, layout) }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        // SAFETY: see `alloc`.
+        unsafe { MiMalloc.realloc(block, layout, size) }
+    }
+}
 
 const TRIM_EVERY: Duration = Duration::from_secs(10);
 
@@ -13,8 +50,8 @@ const TRIM_EVERY: Duration = Duration::from_secs(10);
 const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
 
 /// Gives freed memory back every few seconds, for as long as the process lives. The allocator does so only where memory is asked for
-/// again: an idle server would keep what its start, a load or an index build had used. While rows arrive it did so a second later, and what was asked
-/// for next had to be cleared by the system anew; now it leaves that to this thread.
+/// again: an idle server would keep what its start, a load or an index build had used. The allocator's own purge is put off:
+/// while rows arrive, it would give back memory that the system then has to clear anew.
 pub(crate) fn trim_in_background() -> Result<()> {
     // SAFETY: sets a number, unless the environment has.
     unsafe {
@@ -34,6 +71,19 @@ pub(crate) fn trim_in_background() -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn blocks_of_any_size_have_the_alignment_that_is_asked_for() {
+        for (size, align) in (1..200).flat_map(|size| [1, 8, 16, 64].map(|align| (size, align))) {
+            let layout = Layout::from_size_align(size, align).unwrap();
+            // SAFETY: the size is not zero, and each block is freed with its layout.
+            unsafe {
+                let blocks = [(); 3].map(|()| Allocator.alloc(layout));
+                assert!(blocks.iter().all(|block| block.addr() % align == 0), "{layout:?}");
+                blocks.into_iter().for_each(|block| Allocator.dealloc(block, layout));
+            }
+        }
+    }
 
     #[test]
     fn the_number_of_the_option_is_that_of_the_purge_delay() {

@@ -1,12 +1,10 @@
 //! EXISTS over a correlated subquery as a join: a semi-join where rows are chosen by it, a column that says it elsewhere.
 
-use super::flat::{Asked, column, flat, joined, renamed};
-use datafusion::common::{Column, DFSchema, JoinType, NullEquality};
+use super::flat::{Asked, flat, joined, renamed};
+use datafusion::common::{Column, JoinType, NullEquality};
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{
-    BinaryExpr, Expr, Join, JoinConstraint, LogicalPlan, Operator, Projection, SubqueryAlias,
-};
+use datafusion::logical_expr::{Expr, Join, JoinConstraint, LogicalPlan, Projection, SubqueryAlias};
 use std::sync::Arc;
 
 /// The rows of `outer` for which the subquery has rows, or has none. `None` if it cannot be joined.
@@ -35,15 +33,16 @@ fn join(outer: &LogicalPlan, subquery: &LogicalPlan, join_type: JoinType) -> Res
     };
     let prefix = format!("__row{}", outer.schema().fields().len());
     let source = rows.source.schema().clone();
-    let over_both = |condition| joined(condition, &source, &|at| column(&prefix, at));
-    let mut on = rows.conditions.into_iter().map(over_both).collect::<Result<Vec<_>>>()?;
-    let (mut outer, mut inner) = (outer.clone(), renamed(rows.source, &prefix)?);
+    let mut inner = renamed(rows.source, &prefix)?;
     if join_type == JoinType::LeftMark {
-        (outer, inner, on) = with_keys(outer, inner, on, &prefix)?;
         inner = LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(Arc::new(inner), MARKS)?);
     }
+    // DataFusion finds a computed key by its text, in which the columns have their qualifiers.
+    let column = |at| Expr::from(inner.schema().qualified_field(at));
+    let on = rows.conditions.into_iter().map(|condition| joined(condition, &source, &column));
+    let on = on.collect::<Result<Vec<_>>>()?;
     let join = Join::try_new(
-        Arc::new(outer),
+        Arc::new(outer.clone()),
         Arc::new(inner),
         Vec::new(),
         conjunction(on),
@@ -53,44 +52,4 @@ fn join(outer: &LogicalPlan, subquery: &LogicalPlan, join_type: JoinType) -> Res
         false,
     )?;
     Ok(Some(LogicalPlan::Join(join)))
-}
-
-/// Both sides with columns of what they are compared by: DataFusion finds no others in a join that marks rows.
-fn with_keys(
-    outer: LogicalPlan,
-    inner: LogicalPlan,
-    on: Vec<Expr>,
-    prefix: &str,
-) -> Result<(LogicalPlan, LogicalPlan, Vec<Expr>)> {
-    let (of_outer, of_inner) = (outer.schema().clone(), inner.schema().clone());
-    let mut added = [Vec::new(), Vec::new()];
-    let mut key = |side: Expr| {
-        let reads = |schema: &DFSchema| side.column_refs().iter().all(|column| schema.has_column(column));
-        let at = match (reads(&of_outer), reads(&of_inner)) {
-            (true, false) => 0,
-            (false, true) => 1,
-            _ => return side,
-        };
-        if matches!(side, Expr::Column(_)) {
-            return side;
-        }
-        let name = format!("{prefix}_{}_{}", ["outer", "inner"][at], added[at].len());
-        added[at].push(side.alias(&name));
-        Expr::Column(Column::new_unqualified(name))
-    };
-    let on = on.into_iter().map(|condition| match condition {
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => key(*left).eq(key(*right)),
-        other => other,
-    });
-    let on = on.collect();
-    let [to_outer, to_inner] = added;
-    Ok((wider(outer, to_outer)?, wider(inner, to_inner)?, on))
-}
-
-fn wider(plan: LogicalPlan, more: Vec<Expr>) -> Result<LogicalPlan> {
-    if more.is_empty() {
-        return Ok(plan);
-    }
-    let columns = plan.schema().columns().into_iter().map(Expr::Column).chain(more).collect();
-    Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(plan))?))
 }

@@ -1,0 +1,130 @@
+//! Runs the physical optimiser: DataFusion's rules and ours, in one order. The costly ones are left out where a plan has nothing
+//! that they could change.
+
+use crate::aggregates::AggregatesForEachGroup;
+use crate::append::UnionsInOrder;
+use crate::cancel::Stops;
+use crate::joins_by_index::JoinsByIndex;
+use crate::merge_join::ChooseMergeJoins;
+use crate::optimistic::{NoSlowAttempts, SearchesNeedNoAttempt};
+use crate::padded::HidePaddedConstants;
+use crate::pushdown::careful;
+use crate::recursion::Recursions;
+use crate::row_by_row::EffectsRowByRow;
+use crate::topk::VectorTopK;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::internal_err;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::error::Result;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
+use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
+use datafusion::physical_optimizer::output_requirements::{OutputRequirementExec, OutputRequirements};
+use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
+use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
+use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
+use quiver_base::check_interrupts;
+use quiver_types::to_datafusion;
+use std::sync::Arc;
+
+type Plan = Arc<dyn ExecutionPlan>;
+type Rule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
+
+/// All rules as one. DataFusion would walk the plan once more after each.
+#[derive(Debug)]
+pub(crate) struct PhysicalRules(Vec<Rule>);
+
+impl PhysicalRules {
+    pub(crate) fn new(memory_limit_bytes: usize) -> PhysicalRules {
+        let mut theirs = PhysicalOptimizer::new().rules.into_iter().map(careful);
+        let mut rules: Vec<Rule> = vec![Arc::new(HidePaddedConstants), Arc::new(Recursions)];
+        // First the query's own order is written down as a requirement; then sorts may go.
+        rules.extend(theirs.next());
+        rules.push(Arc::new(VectorTopK));
+        rules.push(Arc::new(SearchesNeedNoAttempt));
+        rules.push(Arc::new(ChooseMergeJoins { memory_limit_bytes }));
+        rules.extend(theirs);
+        rules.push(Arc::new(UnionsInOrder));
+        rules.push(Arc::new(JoinsByIndex));
+        rules.push(Arc::new(NoSlowAttempts));
+        rules.push(Arc::new(AggregatesForEachGroup));
+        rules.push(Arc::new(EffectsRowByRow));
+        rules.push(Arc::new(Stops));
+        PhysicalRules(rules)
+    }
+}
+
+impl PhysicalOptimizerRule for PhysicalRules {
+    fn optimize(&self, mut plan: Plan, config: &ConfigOptions) -> Result<Plan> {
+        for rule in &self.0 {
+            check_interrupts().map_err(to_datafusion)?;
+            let before = plan.schema();
+            let optimized = match rule.name() {
+                "FilterPushdown" if is_pipeline(&plan, true)? => continue,
+                "FilterPushdown(Post)" if is_pipeline(&plan, false)? => continue,
+                "EnsureRequirements" if is_pipeline(&plan, false)? && is_sane(&plan, config) => continue,
+                "SanityCheckPlan" if is_sane(&plan, config) => continue,
+                "SanityCheckPlan" => ensured_again(plan, config),
+                _ => rule.optimize(plan, config),
+            };
+            plan = optimized.map_err(|error| error.context(rule.name()))?;
+            let after = plan.schema();
+            let types = [&before, &after].map(|schema| schema.fields().iter().map(|field| field.data_type()));
+            let [before, after] = types;
+            if rule.schema_check() && !before.eq(after) {
+                return internal_err!("{} has changed the columns of a plan", rule.name());
+            }
+        }
+        Ok(plan)
+    }
+
+    fn name(&self) -> &str {
+        "physical optimiser"
+    }
+
+    fn schema_check(&self) -> bool {
+        false
+    }
+}
+
+/// Whether a plan is one partition of a leaf under projections and limits only, and perhaps sorts.
+fn is_pipeline(plan: &Plan, with_sorts: bool) -> Result<bool> {
+    let is_step = |node: &Plan| {
+        node.is::<ProjectionExec>()
+            || node.is::<OutputRequirementExec>()
+            || node.is::<GlobalLimitExec>()
+            || node.is::<LocalLimitExec>()
+            || with_sorts && node.is::<SortExec>()
+            || node.children().is_empty()
+    };
+    Ok(!plan.exists(|node| Ok(node.output_partitioning().partition_count() != 1 || !is_step(node)))?)
+}
+
+/// Whether each operator is known to get its rows in the order and the partitions that it needs.
+fn is_sane(plan: &Plan, config: &ConfigOptions) -> bool {
+    SanityCheckPlan::new().optimize(plan.clone(), config).is_ok()
+}
+
+/// A requirement may have been met because two columns are equal, which the plan forgets above a union or when a projection is moved.
+/// This sorts or repartitions the rows there after all.
+fn ensured_again(plan: Plan, config: &ConfigOptions) -> Result<Plan> {
+    let rules: [Rule; 3] = [
+        Arc::new(OutputRequirements::new_add_mode()),
+        careful(Arc::new(EnsureRequirements::new())),
+        Arc::new(OutputRequirements::new_remove_mode()),
+    ];
+    let plan = rules.iter().try_fold(plan, |plan, rule| rule.optimize(plan, config))?;
+    let sorted_again = |node: Plan| match node.downcast_ref::<SortPreservingMergeExec>() {
+        Some(merge) if !merge.input().equivalence_properties().ordering_satisfy(merge.expr().clone())? => {
+            let sort = SortExec::new(merge.expr().clone(), merge.input().clone());
+            let sort: Plan = Arc::new(sort.with_preserve_partitioning(true));
+            replace_children_if_necessary(node, vec![sort]).map(Transformed::yes)
+        }
+        _ => Ok(Transformed::no(node)),
+    };
+    SanityCheckPlan::new().optimize(plan.transform_up(sorted_again)?.data, config)
+}
