@@ -259,6 +259,8 @@ def grammar() -> Iterator[Statement]:
     for one, other in itertools.product(EDGES["timestamp"][:4], repeat=2):
         a, b = constant("timestamp", one), constant("timestamp", other)
         yield Statement(f"SELECT ({a}, {b}) OVERLAPS ({b}, interval '1 day'), age({a}, {b}), {a} - {b}", "overlaps")
+    frame = "ORDER BY id ROWS 1 PRECEDING EXCLUDE CURRENT ROW"
+    yield Statement(f"SELECT count(*) OVER ({frame}) FROM edge_0 ORDER BY id", "frame with exclusion")
 
 
 def clauses(seed: int) -> Iterator[Statement]:

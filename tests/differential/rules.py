@@ -8,9 +8,10 @@ import math
 import re
 import struct
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from decimal import Decimal, InvalidOperation
 
+from edges import EDGES
 from harness.answers import Answer, Statement
 
 
@@ -146,24 +147,109 @@ def blanks_at_end(a: bytes | None, b: bytes | None, ty: str) -> bool:
 
 but_for_blanks = same_but_for(blanks_at_end)
 
+
+def too_many_digits(_: Statement, reference: Answer, quiver: Answer) -> bool:
+    """PostgreSQL's one numeric has more than 56 digits before the point."""
+    if quiver.sqlstate != "22003" or reference.types != ("numeric",) or len(reference.rows) != 1:
+        return False
+    value = reference.rows[0][0] and number(reference.rows[0][0])
+    return value is not None and abs(value) >= Decimal("1e56")
+
+
+def scale_without_zeros(statement: Statement, reference: Answer, quiver: Answer) -> bool:
+    """The digits after the point of a numeric without precision, up to the last that is no zero."""
+    found = re.fullmatch(r"SELECT scale\('-?\d+\.(\d*?)0+'::numeric\)", statement.text)
+    return found is not None and replace(reference, rows=((b"%d" % len(found[1]),),)) == quiver
+
+
+def negative_zero_first(statement: Statement, reference: Answer, quiver: Answer) -> bool:
+    """The rows of 0 and -0, whose ids are 2 and 3, have changed places."""
+    if statement.topic not in ("clauses over float4", "clauses over float8") or not statement.text.endswith("ORDER BY v, id"):
+        return False
+    other = {(b"2",): (b"3",), (b"3",): (b"2",)}
+    return replace(reference, rows=tuple(other.get(it, it) for it in reference.rows)) == quiver
+
+
+def sign_of_nan(a: bytes | None, b: bytes | None, ty: str) -> bool:
+    """Only the binary form has one."""
+    return ty == "double precision" and {a, b} == {bytes.fromhex("7ff8000000000000"), bytes.fromhex("fff8000000000000")}
+
+
+def any_of_different(statement: Statement, reference: Answer, quiver: Answer) -> bool:
+    """Either of the two values that the statement reads, which are the first edges of their type."""
+    found = re.fullmatch(r"aggregate any_value\((\w+)\) distinct", statement.topic)
+    if not found or replace(reference, rows=quiver.rows) != quiver:
+        return False
+    return quiver.rows in [((it.encode(),),) for it in EDGES[found[1]][:2]]
+
+
+# Years or weeks at the ends of integer, as constants or as rows of its table, and seconds that no interval holds.
+OVERFLOWING_INTERVAL = r"^SELECT make_interval\(('-?214748364[78]'|t0\.v.* t0\.id = [56]\b|.*'(1e15|1\.7976931348623157e308)'::float8\))"
+
+
+def far_interval_as_date(statement: Statement, reference: Answer, quiver: Answer) -> bool:
+    """PostgreSQL counts its days in 32 bits, which wrap around."""
+    is_far = statement.text == "SELECT to_char('178000000 years'::interval, 'Q WW IW J'::text)"
+    return is_far and replace(reference, rows=quiver.rows) == quiver
+
+
+def part_of_far_date(statement: Statement, reference: Answer, quiver: Answer) -> bool:
+    """PostgreSQL makes a timestamp of the date first."""
+    is_far = statement.topic == "function date_part(text, date)" and reference.message == "date out of range for timestamp"
+    return is_far and quiver.types == ("double precision",)
+
+
+def escape_of_no_text(statement: Statement, reference: Answer, quiver: Answer) -> bool:
+    """PostgreSQL makes a text of a pattern with an ESCAPE, and finds no operator then."""
+    if not re.match(r"operator does not exist: (bytea|bit) ~~ text", reference.message or ""):
+        return False
+    if statement.text.endswith("ESCAPE 'xx'"):
+        return quiver.sqlstate == "22025"
+    return statement.text.endswith("::bytea LIKE 'a!%' ESCAPE '!'") and quiver.rows == ((b"f",),)
+
+
+def array_of_plain_items(statement: Statement, reference: Answer, quiver: Answer) -> bool:
+    """The same answer, but that arrays of strings are `text[]`, and those of bits have no length."""
+    plain = {"character varying[]": "text[]", "character[]": "text[]"}
+    types = [re.sub(r"\[\]\(\d+\)$", "[]", it) for it in reference.types]
+    is_written = re.match(r"SELECT ARRAY\['[^']*'::(varchar|bpchar|char|bit)(\(\d+\))?, ", statement.text) is not None
+    return is_written and replace(reference, types=tuple(plain.get(it, it) for it in types)) == quiver
+
+
+def json_compared_when_prepared(statement: Statement, reference: Answer, quiver: Answer) -> bool:
+    """PostgreSQL has the same error when the statement runs."""
+    return statement.describe and quiver.message == "could not identify a comparison function for type json"
+
+
 RULES: list[Rule] = [
     Rule("numeric without precision: no trailing zeros, 20 digits after the point", same_but_for(same_number)),
     Rule("stddev, variance and their kin of integers and numeric: double precision", statistics),
     Rule("cbrt: the nearest double", cube_root),
     Rule("numeric: no NaN, no infinity", refused("", "0A000", "the numeric value ")),
     Rule("timestamps end before the year 294247", refused("294276-12-31", "22008")),
-    Rule("VARIADIC", refused(r"VARIADIC", "42601")),
     Rule("numeric as text: trailing zeros are not shown", shown_scale),
     Rule("numeric: 76 digits", refused("factorial", "22003", "value overflows numeric format")),
+    Rule("numeric: 56 digits before the point", too_many_digits),
+    Rule("scale of numeric without precision: no trailing zeros", scale_without_zeros),
     Rule("the sign of a zero", same_but_for(sign_of_zero)),
+    Rule("ORDER BY: -0 comes first", negative_zero_first),
+    Rule("the sign of NaN", same_but_for(sign_of_nan)),
+    Rule("any_value of different values: any of them", any_of_different),
+    Rule("make_interval does not wrap around", refused(OVERFLOWING_INTERVAL, "22008", "interval out of range")),
+    Rule("to_char of an interval does not wrap around", far_interval_as_date),
+    Rule("date_part of a date after the last timestamp", part_of_far_date),
+    Rule("LIKE with ESCAPE over bytea and bit strings", escape_of_no_text),
+    Rule("ARRAY[…] of strings is text[], of bits without their length", array_of_plain_items),
+    Rule("greatest of json is refused when it is prepared", json_compared_when_prepared),
     Rule("different values of char without a length: no blanks at the end", blanks_of_different),
     Rule("arrays of more than one dimension", refused("", "0A000", "an array of more than one dimension")),
-    Rule("DISTINCT, UNION and GROUP BY over intervals", refused("", "0A000", "DISTINCT or UNION of intervals")),
+    Rule("DISTINCT and UNION over intervals", refused("", "0A000", "DISTINCT or UNION of intervals")),
+    Rule("GROUP BY over intervals", refused("GROUP BY v", "0A000", "GROUP BY of intervals")),
+    Rule("IN (subquery) over intervals", refused(r"IN \(SELECT", "0A000", "IN with a subquery of intervals")),
     Rule("DISTINCT in sums of intervals", refused("DISTINCT", "0A000", "an aggregate of different values of intervals")),
     Rule("generate_series: 50,000,000 items in a select list", refused("generate_series", "54000")),
     Rule("to_char of infinity", refused("to_char", "0A000", "to_char of ")),
     Rule("templates of to_date with words that are no fields", refused("to_date|to_timestamp", "0A000", "the template ")),
-    Rule("texts that are no dates", refused("'1_000'", "22007", "invalid input syntax for type timestamp")),
     Rule("full text search", refused("@@", "42883", "operator does not exist: ")),
     Rule("normalize, to_ascii", refused(r"\b(is_normalized|to_ascii)\(", "42883")),
     Rule("functions for PostgreSQL's own use", refused(r"\binterval_avg\(", "42883")),

@@ -41,6 +41,7 @@ pub fn aggregate(name: &str, engine: &SessionState) -> Option<Arc<AggregateUDF>>
     Some(match name {
         "sum" => super::sums::exact(found, false),
         "avg" => super::sums::exact(found, true),
+        "min" | "max" => super::float_extreme::ordering_floats(found),
         _ => found,
     })
 }

@@ -1,10 +1,11 @@
 //! Which arrays have items of others: `@>`, `<@` and `&&`. NULL is no item that another one has.
 
+use super::ordering::{comparable, unsigned_zeros};
 use super::{Args, Function};
-use arrow::array::{Array, ArrayRef, AsArray, BooleanBuilder, Float32Array, Float64Array, ListArray};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanBuilder, ListArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::cast;
-use arrow::datatypes::{DataType, Float32Type, Float64Type};
+use arrow::datatypes::{DataType, Field};
 use arrow::row::{RowConverter, Rows, SortField};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlType};
@@ -48,12 +49,43 @@ impl Items<'_> {
     }
 }
 
-/// An array of arrays as that of its innermost items: dimensions do not count.
-fn flat(lists: &ListArray) -> Result<ListArray> {
-    let Some(inner) = lists.values().as_list_opt::<i32>() else { return Ok(lists.clone()) };
+/// What an array holds in its last dimension.
+fn innermost(ty: &SqlType) -> &SqlType {
+    match ty {
+        SqlType::Array(item) => innermost(item),
+        ty => ty,
+    }
+}
+
+/// An array of arrays as that of its innermost items: dimensions do not count. A vector is one item, though a list carries it.
+fn flat(lists: &ListArray, of_vectors: bool) -> Result<ListArray> {
+    let inner = lists.values().as_list_opt::<i32>();
+    let Some(inner) = inner.filter(|inner| !of_vectors || inner.value_type().is_nested()) else {
+        return Ok(lists.clone());
+    };
     let (field, offsets, items, _) = inner.clone().into_parts();
     let ends = lists.value_offsets().iter().map(|end| offsets[*end as usize]).collect::<Vec<_>>();
-    flat(&ListArray::try_new(field, OffsetBuffer::new(ends.into()), items, lists.nulls().cloned())?)
+    flat(
+        &ListArray::try_new(field, OffsetBuffer::new(ends.into()), items, lists.nulls().cloned())?,
+        of_vectors,
+    )
+}
+
+/// The innermost items of arrays, in a form in which equal ones are alike.
+fn in_one_form(lists: &ListArray, item: &SqlType) -> Result<ListArray> {
+    let of_vectors = matches!(item, SqlType::Vector(_) | SqlType::Halfvec(_));
+    let (_, offsets, items, nulls) = of_one_precision(flat(lists, of_vectors)?)?.into_parts();
+    let items = match item {
+        _ if of_vectors => {
+            let vectors = cast(&items, &DataType::new_list(DataType::Float32, true))?;
+            let (field, offsets, elements, nulls) = vectors.as_list::<i32>().clone().into_parts();
+            Arc::new(ListArray::try_new(field, offsets, unsigned_zeros(&elements), nulls)?)
+        }
+        SqlType::Jsonb | SqlType::Interval(_) | SqlType::Bpchar(_) => comparable(items, item)?,
+        _ => unsigned_zeros(&items),
+    };
+    let field = Arc::new(Field::new_list_field(items.data_type().clone(), true));
+    Ok(ListArray::try_new(field, offsets, items, nulls)?)
 }
 
 /// Numerics of any precision compare.
@@ -67,21 +99,6 @@ fn of_one_precision(lists: ListArray) -> Result<ListArray> {
     Ok(ListArray::try_new(field, offsets, cast(&items, &ty)?, nulls)?)
 }
 
-/// -0 as 0.
-fn zeros_alike(values: &ArrayRef) -> ArrayRef {
-    match values.data_type() {
-        DataType::Float32 => {
-            let sum: Float32Array = values.as_primitive::<Float32Type>().unary(|value| value + 0.0);
-            Arc::new(sum)
-        }
-        DataType::Float64 => {
-            let sum: Float64Array = values.as_primitive::<Float64Type>().unary(|value| value + 0.0);
-            Arc::new(sum)
-        }
-        _ => values.clone(),
-    }
-}
-
 /// Whether a row's items, and the set of them if it is one for all rows, have what the other row has.
 type Check = fn(Side<'_>, Side<'_>, usize) -> bool;
 type Side<'a> = (&'a Items<'a>, Option<&'a HashSet<&'a [u8]>>);
@@ -92,13 +109,16 @@ fn pairs(args: &Args<'_>, check: Check) -> Result<ArrayRef> {
     let (Some(left), Some(right)) = (left.as_list_opt::<i32>(), right.as_list_opt::<i32>()) else {
         return Err(Error::internal("operands of @> or && are not arrays"));
     };
-    let (left, right) = (&of_one_precision(flat(left)?)?, &of_one_precision(flat(right)?)?);
+    // A constant may have lost the label of its items.
+    let (one, other) = (innermost(args.ty(0)), innermost(args.ty(1)));
+    let item = if matches!(one, SqlType::Text | SqlType::Float4) { other } else { one };
+    let (left, right) = (&in_one_form(left, item)?, &in_one_form(right, item)?);
     let converter = RowConverter::new(vec![SortField::new(left.value_type())]);
     let converter =
         converter.map_err(|error| Error::unsupported(format!("comparing array items: {error}")))?;
     let items = |lists: &ListArray| {
         converter
-            .convert_columns(&[zeros_alike(lists.values())])
+            .convert_columns(std::slice::from_ref(lists.values()))
             .map_err(|error| Error::internal(format!("array items do not compare: {error}")))
     };
     let left = Items { lists: left, rows: items(left)?, is_constant: args.is_constant(0) };

@@ -70,6 +70,9 @@ pub(super) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
     ]
 }
 
+/// From the first timestamp, in 4714 BC, to the last.
+const EPOCH_SECONDS: std::ops::RangeInclusive<f64> = -210_866_803_200.0..=9_223_371_331_200.0;
+
 /// Seconds since 1970.
 fn of_epoch(args: &Args<'_>) -> Result<arrow::array::ArrayRef> {
     let seconds = args.float8(0)?;
@@ -78,8 +81,11 @@ fn of_epoch(args: &Args<'_>) -> Result<arrow::array::ArrayRef> {
         if seconds.is_infinite() {
             return Ok(Some(if seconds > 0.0 { i64::MAX } else { i64::MIN }));
         }
-        if seconds.is_nan() || seconds.abs() > 9_223_371_331_200.0 {
-            let message = format!("timestamp out of range: \"{seconds}\"");
+        if seconds.is_nan() {
+            return Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp cannot be NaN"));
+        }
+        if !EPOCH_SECONDS.contains(&seconds) {
+            let message = format!("timestamp out of range: \"{}\"", super::make_dates::general(seconds));
             return Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, message));
         }
         #[allow(clippy::cast_possible_truncation)] // checked

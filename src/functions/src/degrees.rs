@@ -20,6 +20,10 @@ pub(super) fn functions() -> Vec<Function> {
             x if x > 1e9 => Ok(x.ln() + std::f64::consts::LN_2),
             x => Ok(x.acosh()),
         }),
+        // Twice its magnitude has no place in a double.
+        one("asinh", |x| {
+            Ok(if x.abs() > 1e9 { (x.abs().ln() + std::f64::consts::LN_2).copysign(x) } else { x.asinh() })
+        }),
         one("atanh", |x| match x {
             // What the limit is, without what the C library may report of it.
             1.0 => Ok(f64::INFINITY),

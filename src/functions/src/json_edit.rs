@@ -1,6 +1,6 @@
 //! Changed documents: jsonb_set, jsonb_insert, jsonb_strip_nulls, `#-`, jsonb_pretty, and values at a path.
 
-use super::{Args, Function};
+use super::{Args, Function, json_text};
 use arrow::array::{Array, ArrayRef, AsArray, StringArray, StringBuilder};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -22,10 +22,14 @@ pub(super) fn functions() -> Vec<Function> {
             })
         }),
         function("json_strip_nulls", SqlType::Json, |args| {
-            documents(args, |mut document| {
-                strip_nulls(&mut document);
-                document.compact()
-            })
+            let stripped = |text: &str| {
+                let mut out = String::with_capacity(text.len());
+                put_without_nulls(text.trim_ascii(), &mut out).map(|()| out)
+            };
+            let texts = args.text(0)?;
+            Ok(Arc::new(
+                texts.iter().map(|text| text.map(stripped).transpose()).collect::<Result<StringArray>>()?,
+            ))
         }),
         function("jsonb_pretty", SqlType::Text, |args| {
             documents(args, |document| {
@@ -173,7 +177,19 @@ fn position(step: &str, length: usize, at: usize) -> Result<i64> {
     Ok(if index < 0 { index + length } else { index })
 }
 
+/// An empty document has nothing to replace or delete, and PostgreSQL does not look at the path then.
+fn is_empty(document: &Json) -> bool {
+    match document {
+        Json::Array(items) => items.is_empty(),
+        Json::Object(members) => members.is_empty(),
+        _ => false,
+    }
+}
+
 fn set(document: &mut Json, path: &[Option<String>], value: Json, create: bool) -> Result<()> {
+    if !create && is_empty(document) {
+        return Ok(());
+    }
     descend(document, path, 1, &mut |container, step, at| match container {
         Json::Object(map) => {
             if create || map.contains_key(step) {
@@ -244,6 +260,9 @@ fn descend(
 }
 
 fn delete(document: &mut Json, path: &[Option<String>]) -> Result<()> {
+    if is_empty(document) {
+        return Ok(());
+    }
     descend(document, path, 1, &mut |container, step, at| {
         match container {
             Json::Object(map) => {
@@ -270,6 +289,32 @@ fn strip_nulls(value: &mut Json) {
         Json::Array(items) => items.iter_mut().for_each(strip_nulls),
         _ => {}
     }
+}
+
+/// Of json, which may have a key twice, and so has no tree.
+fn put_without_nulls(text: &str, out: &mut String) -> Result<()> {
+    if text.starts_with('[') {
+        out.push('[');
+        for (index, item) in json_text::elements(text)?.enumerate() {
+            out.push_str(if index > 0 { "," } else { "" });
+            put_without_nulls(item, out)?;
+        }
+        out.push(']');
+    } else if text.starts_with('{') {
+        out.push('{');
+        for (index, (key, value)) in
+            json_text::members(text)?.filter(|(_, value)| *value != "null").enumerate()
+        {
+            out.push_str(if index > 0 { "," } else { "" });
+            put_without_nulls(key, out)?;
+            out.push(':');
+            put_without_nulls(value, out)?;
+        }
+        out.push('}');
+    } else {
+        Json::parse(text)?.write_scalar(out);
+    }
+    Ok(())
 }
 
 fn pretty(value: &Json, depth: usize, out: &mut String) {

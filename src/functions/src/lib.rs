@@ -21,11 +21,13 @@ mod encodings;
 mod enums;
 mod erf;
 mod exact;
+mod float_extreme;
 mod framed;
 mod identifiers;
 mod interval_extreme;
 mod interval_mean;
 mod intervals;
+mod item_labels;
 mod json;
 mod json_build;
 mod json_contains;
@@ -76,11 +78,12 @@ pub use empty_array::array_of_nothing;
 pub use framed::{Edge, Frame, framed};
 pub use identifiers::quote_ident;
 pub use interval_extreme::interval_extreme_aggregate;
+pub use item_labels::keeping_item_labels;
 pub use json::json_operator;
 pub use labelled::labelled_aggregate;
 pub use math::{date_math, int_math};
 pub use nested_arrays::{array_of_arrays, matching_arrays};
-pub use numeric_math::numeric_division;
+pub use numeric_math::{numeric_division, numeric_operator};
 pub use ordering::{extreme, frame_key, has_key, has_several_forms, is_key, key, one_zero};
 pub use pattern::{like_escape, similar_to_escape};
 pub use portable::{PortableAggregate, PortableFunction};
@@ -419,7 +422,13 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             json_edit::functions(),
             misc::functions(),
             ordered_sets::functions(),
-            vec![like_escape(), similar_to_escape(), number_parse::to_number(), identifiers::parse_ident()],
+            vec![
+                numeric_math::product(),
+                pattern::unchecked_like_escape(),
+                similar_to_escape(),
+                number_parse::to_number(),
+                identifiers::parse_ident(),
+            ],
         ];
         let own_name = |function: &Function| {
             let shared = ["length", "bit_length", "octet_length", "substring", "overlay", "position"];

@@ -119,7 +119,7 @@ fn clock(args: &Args<'_>, from: usize, row: usize) -> Result<Option<i64>> {
 }
 
 /// As C's `%g` prints a number.
-fn general(value: f64) -> String {
+pub(super) fn general(value: f64) -> String {
     if !value.is_finite() {
         return if value.is_nan() { "NaN".to_owned() } else { format!("{value}").replace("inf", "Infinity") };
     }

@@ -86,8 +86,9 @@ fn without_items(lists: &ListArray, lengths: Vec<usize>) -> Result<ArrayRef> {
     Ok(Arc::new(ListArray::try_new(field, offsets, items, lists.nulls().cloned())?))
 }
 
-/// `array_agg` of arrays, with the SQL type of its result.
-pub fn array_of_arrays(other: Arc<AggregateUDF>, ty: SqlType) -> Arc<AggregateUDF> {
+/// `array_agg` of arrays of a type.
+pub fn array_of_arrays(other: Arc<AggregateUDF>, array: &SqlType) -> Arc<AggregateUDF> {
+    let ty = SqlType::Array(Box::new(quiver_types::without_modifier(array)));
     Arc::new(AggregateUDF::new_from_impl(OfArrays { other, ty }))
 }
 
@@ -138,7 +139,9 @@ impl AggregateUDFImpl for OfArrays {
     }
 
     fn reverse_expr(&self) -> ReversedUDAF {
-        reversed(&self.other, |other| array_of_arrays(other, self.ty.clone()))
+        reversed(&self.other, |other| {
+            Arc::new(AggregateUDF::new_from_impl(OfArrays { other, ty: self.ty.clone() }))
+        })
     }
 
     fn supports_null_handling_clause(&self) -> bool {

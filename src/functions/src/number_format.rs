@@ -109,7 +109,9 @@ pub(super) fn template(text: &str) -> Result<Template> {
                 shifting = true;
                 (1, None)
             }
-            ('L' | 'l' | 'B' | 'b', _) => {
+            // PostgreSQL accepts it, and prints the same without it.
+            ('B' | 'b', _) => (1, None),
+            ('L' | 'l', _) => {
                 return Err(Error::unsupported(format!("\"{first}\" in a template of to_char for numbers")));
             }
             ('"', _) => {

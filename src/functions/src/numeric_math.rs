@@ -1,11 +1,12 @@
 //! Functions of numeric whose results are rounded: division, roots, logarithms and powers, each to as many digits as
 //! PostgreSQL gives (numeric.c: 16 that count at least), as far as a numeric has room for them here.
 
-use super::decimals::{Decimals, decimals};
+use super::decimals::{Decimals, decimals, of_stored};
 use super::{Args, Function};
 use crate::recipe::Recipe;
-use arrow::array::{ArrayRef, Decimal256Builder};
-use datafusion::logical_expr::Volatility;
+use arrow::array::{ArrayRef, AsArray, Decimal256Builder};
+use arrow::datatypes::{Decimal256Type, i256};
+use datafusion::logical_expr::{ScalarUDF, Volatility};
 use num_bigint::BigInt;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
@@ -28,6 +29,40 @@ const LOG10_E: f64 = std::f64::consts::LOG10_E;
 /// `numeric / numeric`.
 pub fn numeric_division() -> Function {
     two("numeric_div", quotient).operator("/").made_by(Recipe::NumericDivision)
+}
+
+/// The function for an operator of numerics without precision; `None` where the engine's own gives the same.
+pub fn numeric_operator(symbol: &str) -> Option<Arc<ScalarUDF>> {
+    match symbol {
+        "/" => Some(numeric_division().udf()),
+        "*" => super::exact("numeric_mul"),
+        _ => None,
+    }
+}
+
+/// `numeric * numeric`. The engine's keeps 40 digits after the point, and so has room for 36 before it only.
+pub(super) fn product() -> Function {
+    let function = Function::new("numeric_mul", Volatility::Immutable, SqlType::Numeric(None), |args| {
+        let (left, right) = (args.cast(0, &SqlType::Numeric(None))?, args.cast(1, &SqlType::Numeric(None))?);
+        let mut out = builder(args.rows())?;
+        for (a, b) in left.as_primitive::<Decimal256Type>().iter().zip(right.as_primitive::<Decimal256Type>())
+        {
+            out.append_option(a.zip(b).map(|(a, b)| stored_product(a, b)).transpose()?);
+        }
+        Ok(Arc::new(out.finish()))
+    });
+    function.operator("*")
+}
+
+/// Of two stored numerics, rounded half away from zero.
+fn stored_product(a: i256, b: i256) -> Result<i256> {
+    const SCALE: i8 = SqlType::NUMERIC_SCALE_DEFAULT;
+    const ONE: i128 = 10_i128.pow(SCALE.unsigned_abs() as u32);
+    let half = i256::from_i128(if a.is_negative() == b.is_negative() { ONE / 2 } else { -ONE / 2 });
+    match a.checked_mul(b).and_then(|product| product.checked_add(half)) {
+        Some(product) => Ok(product.wrapping_div(i256::from_i128(ONE))),
+        None => of_stored(a, SCALE).times(&of_stored(b, SCALE)).stored().map_err(|_| overflow()),
+    }
 }
 
 /// A function of one numeric; `None` if there is none of that name.

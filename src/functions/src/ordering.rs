@@ -47,7 +47,8 @@ pub fn has_key(ty: &SqlType) -> bool {
 pub fn has_several_forms(ty: &SqlType) -> bool {
     match ty {
         SqlType::Array(item) => {
-            matches!(**item, SqlType::Float4 | SqlType::Float8) || has_several_forms(item)
+            matches!(**item, SqlType::Float4 | SqlType::Float8 | SqlType::Bpchar(_))
+                || has_several_forms(item)
         }
         ty => has_key(ty),
     }
@@ -215,7 +216,7 @@ fn items(lists: &ListArray, range: std::ops::Range<usize>) -> std::ops::Range<us
 }
 
 /// Values whose stored forms compare as they do.
-fn comparable(values: ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
+pub(super) fn comparable(values: ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     let wider = |to: SqlType| cast_array(&values, ty, &to, CastContext::Explicit, &CastStyle::utc());
     Ok(match ty {
         SqlType::Interval(_) => lengths(&values)?,

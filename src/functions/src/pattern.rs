@@ -7,10 +7,15 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
 
 /// `like_escape(pattern, escape)`: the pattern with the backslash as its escape character.
-pub fn like_escape() -> Function {
+pub(super) fn unchecked_like_escape() -> Function {
     Function::new("like_escape", Volatility::Immutable, SqlType::Text, |args| {
-        patterns(args, with_backslashes)
+        patterns(args, |pattern, escape| Ok(with_backslashes(pattern, escape)))
     })
+}
+
+/// The same for a pattern that is matched: 22025 if it ends with its escape character, which the engine would take for itself.
+pub fn like_escape() -> Function {
+    Function::new("like_pattern", Volatility::Immutable, SqlType::Text, |args| patterns(args, whole_pattern))
 }
 
 /// `similar_to_escape(pattern, escape)`: the regular expression that matches what SIMILAR TO would.
@@ -50,26 +55,28 @@ fn one_character(escape: &str) -> Result<Option<char>> {
     }
 }
 
-fn with_backslashes(pattern: &str, escape: Option<char>) -> Result<String> {
+fn whole_pattern(pattern: &str, escape: Option<char>) -> Result<String> {
+    if pattern.chars().rev().take_while(|it| Some(*it) == escape).count() % 2 == 1 {
+        let message = "LIKE pattern must not end with escape character";
+        return Err(Error::new(SqlState::INVALID_ESCAPE_SEQUENCE, message));
+    }
+    Ok(with_backslashes(pattern, escape))
+}
+
+fn with_backslashes(pattern: &str, escape: Option<char>) -> String {
     let mut out = String::with_capacity(pattern.len() + 2);
     let mut characters = pattern.chars();
     while let Some(character) = characters.next() {
         match character {
             it if Some(it) == escape => {
-                let next = characters.next().ok_or_else(|| {
-                    Error::new(
-                        SqlState::INVALID_ESCAPE_SEQUENCE,
-                        "LIKE pattern must not end with escape character",
-                    )
-                })?;
                 out.push('\\');
-                out.push(next);
+                out.extend(characters.next());
             }
             '\\' => out.push_str("\\\\"),
             other => out.push(other),
         }
     }
-    Ok(out)
+    out
 }
 
 /// The regular expression of a pattern that may mark a part of itself between two `escape"`.
@@ -129,8 +136,8 @@ mod tests {
 
     #[test]
     fn patterns_become_what_the_engine_knows() {
-        assert_eq!(with_backslashes("a/_\\b/%", Some('/')).expect("valid"), "a\\_\\\\b\\%");
-        assert!(with_backslashes("a/", Some('/')).is_err());
+        assert_eq!(whole_pattern("a/_\\b/%", Some('/')).expect("valid"), "a\\_\\\\b\\%");
+        assert!(whole_pattern("a/", Some('/')).is_err());
         let matches = |text: &str, pattern: &str| {
             let pattern = regular_expression(pattern, Some('\\')).expect("a pattern");
             crate::regexp::compiled(&pattern, "")

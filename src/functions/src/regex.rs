@@ -105,6 +105,8 @@ struct Row<'a> {
     text: &'a str,
     regex: Arc<Regex>,
     flags: &'a str,
+    /// The values of the function's [`Number`]s, in their order.
+    numbers: [usize; 4],
 }
 
 impl<'a> Row<'a> {
@@ -144,8 +146,21 @@ fn each_row(
     args: &Args<'_>,
     flags_at: usize,
     of_one: Option<&str>,
+    value: impl FnMut(Option<Row<'_>>) -> Result<()>,
+) -> Result<()> {
+    each_numbered_row(args, flags_at, of_one, &[], value)
+}
+
+/// The same for a function with numbers among its arguments. They are checked before the flags and the expression are.
+fn each_numbered_row(
+    args: &Args<'_>,
+    flags_at: usize,
+    of_one: Option<&str>,
+    wanted: &[Number],
     mut value: impl FnMut(Option<Row<'_>>) -> Result<()>,
 ) -> Result<()> {
+    let column = |number: &Number| (number.at < args.count()).then(|| args.int8(number.at)).transpose();
+    let columns = wanted.iter().map(column).collect::<Result<Vec<_>>>()?;
     let (texts, patterns) = (args.text(0)?, args.text(1)?);
     let flags = if args.count() > flags_at { Some(args.text(flags_at)?) } else { None };
     let mut last = Last::default();
@@ -157,12 +172,16 @@ fn each_row(
             value(None)?;
             continue;
         }
+        let mut numbers = [0; 4];
+        for ((number, wanted), column) in numbers.iter_mut().zip(wanted).zip(&columns) {
+            *number = wanted.checked(column.as_ref().map(|column| column.value(at)))?;
+        }
         let flags = flags.as_ref().map_or("", |flags| flags.value(at));
         if let Some(name) = of_one.filter(|_| flags.contains('g')) {
             return Err(not_global(name));
         }
         let regex = last.of(patterns.value(at), flags)?;
-        value(Some(Row { at, text: texts.value(at), regex, flags }))?;
+        value(Some(Row { at, text: texts.value(at), regex, flags, numbers }))?;
     }
     Ok(())
 }
@@ -177,12 +196,31 @@ fn not_global(name: &str) -> Error {
     }
 }
 
-fn number(args: &Args<'_>, index: usize, row: usize, default: i64, name: &str) -> Result<usize> {
-    let value = if args.count() > index { args.int8(index)?.value(row) } else { default };
-    usize::try_from(value).ok().filter(|value| *value > 0 || default == 0).ok_or_else(|| {
-        let message = format!("invalid value for parameter \"{name}\": {value}");
-        Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
-    })
+/// A parameter that is a number. Where it is left out it has its least value.
+struct Number {
+    name: &'static str,
+    at: usize,
+    least: usize,
+    most: usize,
+}
+
+impl Number {
+    const START: Number = Number::new("start", 2, 1);
+    const NTH: Number = Number::new("n", 3, 1);
+
+    const fn new(name: &'static str, at: usize, least: usize) -> Number {
+        Number { name, at, least, most: usize::MAX }
+    }
+
+    fn checked(&self, value: Option<i64>) -> Result<usize> {
+        let Some(value) = value else { return Ok(self.least) };
+        usize::try_from(value).ok().filter(|value| (self.least..=self.most).contains(value)).ok_or_else(
+            || {
+                let message = format!("invalid value for parameter \"{}\": {value}", self.name);
+                Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
+            },
+        )
+    }
 }
 
 /// Where the `start`-th character is; `None` past the end of the text.
@@ -195,15 +233,17 @@ fn replace(args: &Args<'_>) -> Result<ArrayRef> {
     let news = args.text(2)?;
     let by_number = args.count() > 3 && quiver_types::is_integer(args.ty(3));
     let mut out = StringBuilder::new();
-    each_row(args, if by_number { 5 } else { 3 }, None, |row| {
+    let numbers = [Number::new("start", 3, 1), Number::new("n", 4, 0)];
+    let (flags_at, numbers) = if by_number { (5, &numbers[..]) } else { (3, &[][..]) };
+    each_numbered_row(args, flags_at, None, numbers, |row| {
         let Some(row) = row else {
             out.append_null();
             return Ok(());
         };
-        let start = if by_number { number(args, 3, row.at, 1, "start")? } else { 1 };
+        let start = if by_number { row.numbers[0] } else { 1 };
         // Which match is replaced; 0: every one.
         let nth = match by_number && args.count() > 4 {
-            true => number(args, 4, row.at, 0, "n")?,
+            true => row.numbers[1],
             false => usize::from(!row.is_global()),
         };
         out.append_value(replaced(&row, news.value(row.at), start, nth)?);
@@ -330,13 +370,13 @@ fn like(args: &Args<'_>) -> Result<ArrayRef> {
 
 fn count(args: &Args<'_>) -> Result<ArrayRef> {
     let mut out = Int32Builder::with_capacity(args.rows());
-    each_row(args, 3, Some("regexp_count"), |row| {
+    each_numbered_row(args, 3, Some("regexp_count"), &[Number::START], |row| {
         let Some(row) = row else {
             out.append_null();
             return Ok(());
         };
         let mut count = 0;
-        if let Some(from) = place_of(row.text, number(args, 2, row.at, 1, "start")?) {
+        if let Some(from) = place_of(row.text, row.numbers[0]) {
             row.regex.matches(row.text, from, |_| {
                 count += 1;
                 Ok(true)
@@ -351,18 +391,14 @@ fn count(args: &Args<'_>) -> Result<ArrayRef> {
 /// `regexp_instr(string, pattern, start, N, endoption, flags, subexpr)`.
 fn position(args: &Args<'_>) -> Result<ArrayRef> {
     let mut out = Int32Builder::with_capacity(args.rows());
-    each_row(args, 5, Some("regexp_instr"), |row| {
+    let end_option = Number { most: 1, ..Number::new("endoption", 4, 0) };
+    let numbers = [Number::START, Number::NTH, end_option, Number::new("subexpr", 6, 0)];
+    each_numbered_row(args, 5, Some("regexp_instr"), &numbers, |row| {
         let Some(row) = row else {
             out.append_null();
             return Ok(());
         };
-        let (start, nth) = (number(args, 2, row.at, 1, "start")?, number(args, 3, row.at, 1, "n")?);
-        let end_option = number(args, 4, row.at, 0, "endoption")?;
-        if end_option > 1 {
-            let message = format!("invalid value for parameter \"endoption\": {end_option}");
-            return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
-        }
-        let group = number(args, 6, row.at, 0, "subexpr")?;
+        let [start, nth, end_option, group] = row.numbers;
         let found = row.nth(start, nth)?.and_then(|spans| spans.get(group).copied().flatten());
         let place = found.map_or(0, |(start, end)| {
             let at = if end_option == 1 { end } else { start };
@@ -377,13 +413,13 @@ fn position(args: &Args<'_>) -> Result<ArrayRef> {
 /// `regexp_substr(string, pattern, start, N, flags, subexpr)`.
 fn substring(args: &Args<'_>) -> Result<ArrayRef> {
     let mut out = StringBuilder::new();
-    each_row(args, 4, Some("regexp_substr"), |row| {
+    let numbers = [Number::START, Number::NTH, Number::new("subexpr", 5, 0)];
+    each_numbered_row(args, 4, Some("regexp_substr"), &numbers, |row| {
         let Some(row) = row else {
             out.append_null();
             return Ok(());
         };
-        let (start, nth) = (number(args, 2, row.at, 1, "start")?, number(args, 3, row.at, 1, "n")?);
-        let group = number(args, 5, row.at, 0, "subexpr")?;
+        let [start, nth, group, _] = row.numbers;
         let found = row.nth(start, nth)?;
         out.append_option(found.and_then(|spans| row.part(&spans, group)));
         Ok(())

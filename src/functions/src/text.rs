@@ -116,9 +116,10 @@ pub(super) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
 }
 
 fn length(name: &str, count: fn(&str) -> usize) -> Function {
-    let in_bits = name == "bit_length";
+    let (in_bits, in_bytes) = (name == "bit_length", name == "octet_length");
     Function::new(name, Volatility::Immutable, SqlType::Int4, move |args| {
-        if *args.ty(0) == SqlType::Bytea {
+        // Only octet_length counts the blanks at the end of a `char(n)`.
+        if *args.ty(0) == SqlType::Bytea || in_bytes && matches!(args.ty(0), SqlType::Bpchar(_)) {
             let bytes = match in_bits {
                 true => arrow::compute::kernels::length::bit_length(args.array(0))?,
                 false => arrow::compute::kernels::length::length(args.array(0))?,

@@ -119,7 +119,10 @@ impl Moment {
     fn span(span: IntervalMonthDayNano) -> Moment {
         let (year, month) = (i64::from(span.months / 12), i64::from(span.months % 12));
         let day = i64::from(span.days);
-        let of_calendar = days_from_civil(year, u32::try_from(month).unwrap_or(0).max(1), 1) + day - 1;
+        // Month 0 is the December before.
+        let since_january = i64::from(span.months) - 1;
+        let in_year = u32::try_from(since_january.rem_euclid(12)).unwrap_or(0) + 1;
+        let of_calendar = days_from_civil(since_january.div_euclid(12), in_year, 1) + day - 1;
         let moment = Moment { year, month, day, is_span: true, ..Moment::default() };
         let day_of_year = (year * 12 + month) * 30 + day;
         Moment { days: of_calendar, day_of_year, ..moment }.at(span.nanoseconds / 1000)

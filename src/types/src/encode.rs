@@ -5,6 +5,7 @@ mod column;
 mod list;
 mod record;
 pub mod scalar;
+mod shortest;
 #[cfg(test)]
 mod tests;
 mod vector;

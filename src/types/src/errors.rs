@@ -103,6 +103,11 @@ fn division_by_zero() -> Error {
 
 /// Arrow says `Overflow happened on: 1 + 2`, and does not say of which type.
 fn overflow(text: &str) -> Error {
+    // gcd and lcm name their operands, and compute with bigints or with numerics of many more digits.
+    let operands = ["in GCD(", "in LCM("].into_iter().find_map(|start| between(text, start, ", ", ")"));
+    if operands.is_some_and(|(a, b)| a.parse::<i64>().is_ok() && b.parse::<i64>().is_ok()) {
+        return Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "bigint out of range");
+    }
     Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range").with_detail(text)
 }
 

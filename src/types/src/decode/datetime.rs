@@ -31,6 +31,12 @@ pub(super) fn parse_date(text: &str, style: &InputStyle) -> Result<i32> {
 /// time, as microseconds since midnight.
 pub(super) fn parse_time(text: &str, style: &InputStyle) -> Result<i64> {
     let fields = Fields::read(text, TIME, style)?;
+    // A date beside the time is dropped, but has to be one.
+    if fields.has_date() && fields.time_us.is_some() {
+        fields.day(text, TIME)?;
+    } else if fields.month.is_some() || !fields.numbers.is_empty() {
+        return Err(invalid(TIME, text));
+    }
     match (fields.special, fields.time_us) {
         (Some(special), _) => Ok(special.local_us(style).rem_euclid(DAY_US)),
         (None, Some(time_us)) => Ok(time_us),
@@ -145,7 +151,19 @@ impl Fields {
             rest = match first {
                 c if c.is_ascii_whitespace() || c == ',' || c == '_' => &rest[1..],
                 c if c.is_ascii_alphabetic() => {
-                    fields.word(rest, style).ok_or_else(|| invalid(type_name, text))?
+                    // Before the date is whole, such a word is taken for the date: `Feb-29-2024`.
+                    let zone = zone_like(rest)
+                        .filter(|_| fields.has_date() || type_name == TIME && fields.numbers.is_empty());
+                    let error = || zone.map_or_else(|| invalid(type_name, text), unknown_zone);
+                    let after = fields.word(rest, style).ok_or_else(error)?;
+                    // A known word is only the beginning of it: `now-ish`.
+                    let unread = zone.and_then(|zone| zone.get(rest.len() - after.len()..));
+                    if unread.is_some_and(|it| it.bytes().any(|byte| byte.is_ascii_alphabetic()))
+                        && !fields.has_date()
+                    {
+                        return Err(error());
+                    }
+                    after
                 }
                 c if c.is_ascii_digit() => fields.digits(rest, text, type_name)?,
                 '+' | '-' if fields.time_us.is_some() || fields.has_date() => {
@@ -386,12 +404,9 @@ impl Fields {
         if let Some(day) = self.named_day {
             return Ok(day);
         }
-        let (year, month, day) = self.parts().ok_or_else(|| match self.numbers[..] {
-            // A number alone is a month, or a day where days come first.
-            [(number, ..=2)] if self.month.is_none() && !self.may_be_first(number) => {
-                out_of_range(text).with_hint("Perhaps you need a different \"datestyle\" setting.")
-            }
-            _ => invalid(type_name, text),
+        let (year, month, day) = self.parts().ok_or_else(|| match self.begins_out_of_range() {
+            true => out_of_range(text).with_hint("Perhaps you need a different \"datestyle\" setting."),
+            false => invalid(type_name, text),
         })?;
         let (year, digits) = year;
         let year = match (digits, self.before_christ) {
@@ -411,12 +426,19 @@ impl Fields {
         Ok(days_from_civil(year, month, day as u32))
     }
 
-    fn may_be_first(&self, number: i64) -> bool {
-        match self.order {
-            DateOrder::Mdy => (1..=12).contains(&number),
-            DateOrder::Dmy => (1..=31).contains(&number),
-            DateOrder::Ymd => true,
-        }
+    /// Whether a date that lacks a part has a month or a day that there is not, which is reported first.
+    fn begins_out_of_range(&self) -> bool {
+        const MONTH: i64 = 12;
+        const DAY: i64 = 31;
+        let (numbers, limits) = match (&self.numbers[..], self.order) {
+            _ if self.month.is_some() => return false,
+            // Three digits after a year are a day of that year.
+            ([(_, 3..), (_, 3)], _) => return false,
+            ([(_, 3..), rest @ ..], _) | ([_, rest @ ..], DateOrder::Ymd) => (rest, [MONTH, DAY]),
+            (all, DateOrder::Dmy) => (all, [DAY, MONTH]),
+            (all, _) => (all, [MONTH, DAY]),
+        };
+        numbers.iter().zip(limits).any(|((number, _), limit)| !(1..=limit).contains(number))
     }
 
     /// ((year, its digits), month, day).
@@ -446,6 +468,24 @@ impl Fields {
             .and_then(|us| us.checked_add(self.time_us.unwrap_or(0)))
             .ok_or_else(|| overflow(text))
     }
+}
+
+/// The word at the front, if it has the form of a zone's full name or of a POSIX rule: letters that punctuation or digits follow.
+fn zone_like(rest: &str) -> Option<&str> {
+    let letters = rest.find(|c: char| !c.is_ascii_alphabetic())?;
+    let goes_on = match rest.as_bytes()[letters] {
+        b'-' | b'/' | b'.' => true,
+        // The T of ISO 8601 stands before a time.
+        b'+' | b'0'..=b'9' => !rest[..letters].eq_ignore_ascii_case("t"),
+        _ => false,
+    };
+    let inside = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '/' | '_' | '.' | ':');
+    goes_on.then(|| &rest[..rest.find(|c| !inside(c)).unwrap_or(rest.len())])
+}
+
+fn unknown_zone(name: &str) -> Error {
+    let message = format!("time zone \"{}\" not recognized", name.to_ascii_lowercase());
+    Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
 fn zone_out_of_range(text: &str) -> Error {

@@ -15,8 +15,13 @@ pub(super) fn parse_interval(text: &str) -> Result<IntervalMonthDayNano> {
     };
     match understood {
         Some(()) => sum.finish(text),
+        None if sum.is_clock_out_of_range => Err(out_of_range(text)),
         None => Err(invalid("interval", text)),
     }
+}
+
+fn out_of_range(text: &str) -> Error {
+    Error::new(SqlState::INTERVAL_FIELD_OVERFLOW, format!("interval field value out of range: \"{text}\""))
 }
 
 /// An interval of months, days and microseconds as Arrow carries it.
@@ -37,6 +42,8 @@ struct Sum {
     any: bool,
     /// Units that have been given, of which each may be once.
     seen: u16,
+    /// Why reading has stopped, if not for the text's form.
+    is_clock_out_of_range: bool,
 }
 
 impl Sum {
@@ -65,12 +72,7 @@ impl Sum {
     }
 
     fn finish(self, text: &str) -> Result<IntervalMonthDayNano> {
-        let error = || {
-            Error::new(
-                SqlState::INTERVAL_FIELD_OVERFLOW,
-                format!("interval field value out of range: \"{text}\""),
-            )
-        };
+        let error = || out_of_range(text);
         let limited = |value: f64| (value.abs() < 9.2e18).then_some(value as i64);
         let parts = limited(self.months).zip(limited(self.days)).zip(limited(self.micros));
         let ((months, days), micros) = parts.ok_or_else(error)?;
@@ -131,7 +133,8 @@ impl Sum {
 
     /// `[+-]HH:MM[:SS[.f]]`.
     fn clock<'a>(&mut self, text: &'a str, negative: bool) -> Option<&'a str> {
-        let text = text.strip_prefix(['+', '-']).unwrap_or(text);
+        let is_signed = text.starts_with(['+', '-']);
+        let text = &text[usize::from(is_signed)..];
         let end = text.find(|c: char| !c.is_ascii_digit() && !matches!(c, ':' | '.')).unwrap_or(text.len());
         let parts: Vec<&str> = text[..end].split(':').collect();
         let (hours, minutes, seconds) = match parts[..] {
@@ -142,11 +145,16 @@ impl Sum {
             _ => return None,
         };
         let (seconds, fraction) = seconds.split_once('.').unwrap_or((seconds, ""));
-        let [hours, minutes, seconds] = [hours, minutes, seconds].map(|part| part.parse::<i64>().ok());
-        let (hours, minutes, seconds) = (hours?, minutes?, seconds?);
-        if minutes >= 60 || seconds > 60 {
+        let parts = [hours, minutes, seconds];
+        if parts.iter().any(|part| part.is_empty() || part.contains('.')) {
             return None;
         }
+        let numbers = parts.map(|part| part.parse::<i64>().ok());
+        let [Some(hours), Some(minutes @ ..60), Some(seconds @ ..=60)] = numbers else {
+            // What has a sign, PostgreSQL tries to read as a number next, and reports that failure.
+            self.is_clock_out_of_range = !is_signed;
+            return None;
+        };
         let whole = hours as f64 * 3.6e9 + (minutes * 60_000_000 + seconds * 1_000_000) as f64;
         let micros = whole + fraction_us(fraction)? as f64;
         self.add(if negative { -micros } else { micros }, Unit::Micros(1.0));

@@ -44,14 +44,7 @@ impl Json {
     /// As jsonb is printed: a space after colons and commas, keys in jsonb's order.
     pub fn written(&self) -> String {
         let mut out = String::new();
-        self.write(&mut out, &Layout::Jsonb);
-        out
-    }
-
-    /// Without any space, keys as they came.
-    pub fn compact(&self) -> String {
-        let mut out = String::new();
-        self.write(&mut out, &Layout::Compact);
+        self.write(&mut out);
         out
     }
 
@@ -72,42 +65,29 @@ impl Json {
         }
     }
 
-    fn write(&self, out: &mut String, layout: &Layout) {
-        let (comma, colon) = match layout {
-            Layout::Jsonb => (", ", ": "),
-            Layout::Compact => (",", ":"),
-        };
+    fn write(&self, out: &mut String) {
         match self {
             Json::Array(items) => {
                 out.push('[');
                 for (index, item) in items.iter().enumerate() {
-                    out.push_str(if index > 0 { comma } else { "" });
-                    item.write(out, layout);
+                    out.push_str(if index > 0 { ", " } else { "" });
+                    item.write(out);
                 }
                 out.push(']');
             }
             Json::Object(members) => {
-                let members = match layout {
-                    Layout::Jsonb => Json::sorted(members),
-                    Layout::Compact => members.iter().collect(),
-                };
                 out.push('{');
-                for (index, (key, value)) in members.into_iter().enumerate() {
-                    out.push_str(if index > 0 { comma } else { "" });
+                for (index, (key, value)) in Json::sorted(members).into_iter().enumerate() {
+                    out.push_str(if index > 0 { ", " } else { "" });
                     put_string(key, out);
-                    out.push_str(colon);
-                    value.write(out, layout);
+                    out.push_str(": ");
+                    value.write(out);
                 }
                 out.push('}');
             }
             scalar => scalar.write_scalar(out),
         }
     }
-}
-
-enum Layout {
-    Jsonb,
-    Compact,
 }
 
 /// Reads what has been checked already.
@@ -210,10 +190,6 @@ mod tests {
         {
             assert_eq!(Json::parse(text).expect("JSON").written(), text);
         }
-        assert_eq!(
-            Json::parse(r#" { "b" : 1 , "a" : [ 2 ] } "#).expect("JSON").compact(),
-            r#"{"b":1,"a":[2]}"#
-        );
         assert_eq!(Json::parse(r#"{"a":1,"a":2}"#).expect("JSON").written(), r#"{"a": 2}"#);
         assert!(Json::parse("{").is_err());
     }

@@ -1,5 +1,6 @@
 //! The text forms of single values, digit for digit as PostgreSQL prints them.
 
+use super::shortest::{Shortest, parse_exponent};
 use crate::calendar::Zone;
 use crate::calendar::{DAY_US, civil_from_days, is_day, is_instant, offset_at_s};
 use std::io::Write;
@@ -15,14 +16,14 @@ pub fn put_int(value: i64, out: &mut Vec<u8>) {
 /// float4: the fewest digits that read back as the same value.
 pub fn put_float4(value: f32, out: &mut Vec<u8>) {
     if !put_special(f64::from(value), out) {
-        put_shortest(format_args!("{value:e}"), 6, out);
+        put_scientific(Shortest::of(value).text(), 6, out);
     }
 }
 
 /// float8: the fewest digits that read back as the same value.
 pub fn put_float8(value: f64, out: &mut Vec<u8>) {
     if !put_special(value, out) {
-        put_shortest(format_args!("{value:e}"), 15, out);
+        put_scientific(Shortest::of(value).text(), 15, out);
     }
 }
 
@@ -39,13 +40,9 @@ fn put_special(value: f64, out: &mut Vec<u8>) -> bool {
     true
 }
 
-/// `scientific` is Rust's `-1.25e-7`; PostgreSQL writes exponents below -4 and from `limit` on as `e-07`, others plainly.
-fn put_shortest(scientific: std::fmt::Arguments<'_>, limit: i32, out: &mut Vec<u8>) {
-    let mut buffer = [0_u8; 40];
-    let mut rest = &mut buffer[..];
-    rest.write_fmt(scientific).expect("a float has at most 25 characters");
-    let length = 40 - rest.len();
-    let text = &buffer[..length];
+/// `text` is Rust's `-1.25e-7`; PostgreSQL writes exponents below -4 and from `limit` on as `e-07`, others plainly.
+fn put_scientific(text: &[u8], limit: i32, out: &mut Vec<u8>) {
+    let length = text.len();
     let split = text.iter().position(|byte| *byte == b'e').unwrap_or(length);
     let exponent = parse_exponent(&text[(split + 1).min(length)..]);
     let (negative, mantissa) = match text[..split].split_first() {
@@ -64,14 +61,6 @@ fn put_shortest(scientific: std::fmt::Arguments<'_>, limit: i32, out: &mut Vec<u
     let digits = mantissa.iter().copied().filter(|byte| *byte != b'.');
     let count = mantissa.len() as i32 - i32::from(mantissa.len() > 1);
     put_plain(digits, count, exponent, out);
-}
-
-fn parse_exponent(text: &[u8]) -> i32 {
-    let (sign, digits) = match text.split_first() {
-        Some((b'-', digits)) => (-1, digits),
-        _ => (1, text),
-    };
-    sign * digits.iter().fold(0, |value, digit| value * 10 + i32::from(digit - b'0'))
 }
 
 fn put_plain(digits: impl Iterator<Item = u8>, count: i32, exponent: i32, out: &mut Vec<u8>) {

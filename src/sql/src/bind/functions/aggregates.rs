@@ -12,8 +12,8 @@ use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams,
 use datafusion::logical_expr::{AggregateUDF, Cast, Expr};
 use quiver_base::{Error, Result, SqlType};
 use quiver_functions::{
-    array_of_arrays, bit_aggregate, bytes_collected, called, finite, is_collected, labelled_aggregate,
-    on_lines, typed_as,
+    array_of_arrays, bit_aggregate, bytes_collected, called, finite, is_collected, keeping_item_labels,
+    labelled_aggregate, on_lines, typed_as,
 };
 use quiver_types::{is_vector_like, without_modifier};
 use std::sync::Arc;
@@ -55,17 +55,13 @@ pub(in crate::bind) fn typed(
         ("min" | "max" | "any_value" | "first_value" | "last_value", ty) => ty,
         _ => None,
     };
-    match first.filter(|_| is_array_agg) {
-        Some(ty @ SqlType::Array(_)) => {
-            func = array_of_arrays(func, SqlType::Array(Box::new(without_modifier(&ty))))
-        }
-        Some(ty) if needs_label(&ty) || params.distinct => {
-            func = labelled_aggregate(func, SqlType::Array(Box::new(without_modifier(&ty))), params.distinct);
-        }
-        _ => {}
+    let item = first.as_ref().filter(|ty| is_array_agg && !matches!(ty, SqlType::Array(_)));
+    if let Some(ty) = item.filter(|ty| needs_label(ty) || params.distinct) {
+        func = labelled_aggregate(func, SqlType::Array(Box::new(without_modifier(ty))), params.distinct);
     }
     let (name, types) = (called(func.name()).to_owned(), typing.all_of(&params.args)?);
     let aggregate = keys::in_aggregate(AggregateFunction { func, params }, typing)?;
+    let aggregate = keeping_item_labels(aggregate, first.as_ref());
     super::resolve::check_taken(&name, &aggregate, &types, typing)?;
     Ok(match untold {
         // DataFusion counts in unsigned integers, which would be numerics.
@@ -95,6 +91,7 @@ pub(super) fn overloaded(
     }
     let special = match (func.name(), args.first().map(|arg| typing.of(arg)).transpose()?) {
         (name, Some(ty)) if is_vector_like(&ty) => bit_aggregate(name),
+        ("array_agg", Some(ty @ SqlType::Array(_))) => Some(array_of_arrays(func.clone(), &ty)),
         ("string_agg", Some(SqlType::Bytea)) => Some(bytes_collected()),
         _ => None,
     };

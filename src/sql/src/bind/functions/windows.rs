@@ -9,7 +9,7 @@ use datafusion::logical_expr::expr::{Cast, Sort, WindowFunction, WindowFunctionP
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{AggregateUDF, Expr, ExprSchemable, WindowFrame, WindowFunctionDefinition};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::{Edge, Frame, framed};
+use quiver_functions::{Edge, Frame, framed, keeping_item_labels};
 use quiver_types::{from_datafusion, is_float, is_integer, is_number, without_modifier};
 
 /// The call of a window function over the engine's frame, or over one of ours.
@@ -38,11 +38,12 @@ pub(in crate::bind) fn typed(
     for key in &mut function.params.order_by {
         key.expr = vectors::frame_key(std::mem::take(&mut key.expr), typing)?;
     }
+    let first = function.params.args.first().map(|arg| typing.of(arg)).transpose()?;
     let mut function = keys::in_window(function, typing)?;
     if let Some(frame) = frame {
         function = frame.around(function, typing)?;
     }
-    let value = Expr::WindowFunction(Box::new(function));
+    let value = keeping_item_labels(Expr::WindowFunction(Box::new(function)), first.as_ref());
     Ok(match counts {
         Some(ty) => Expr::Cast(Cast::new(Box::new(value), ty)),
         None => value,

@@ -59,6 +59,11 @@ impl Typing<'_> {
             let both = SqlType::Numeric(None);
             return Ok((self.cast(left, &both)?, self.cast(right, &both)?, both.clone(), both));
         }
+        if let (SqlType::Time(_), SqlType::Interval(_)) | (SqlType::Interval(_), SqlType::Time(_)) = (&a, &b)
+        {
+            let both = SqlType::Interval(None);
+            return self.pair(self.cast(left, &both)?, self.cast(right, &both)?, operator);
+        }
         if a != b && is_moment(&a) && is_moment(&b) {
             // The engine's own way goes through nanoseconds, which end in 2262.
             let both = wider(a, b);

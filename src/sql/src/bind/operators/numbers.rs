@@ -60,8 +60,8 @@ fn inexact(
     }
     let number = SqlType::Numeric(None);
     let (left, right) = (typing.cast(left, &number)?, typing.cast(right, &number)?);
-    if op == Operator::Divide {
-        return Ok(call(quiver_functions::numeric_division(), vec![left, right]));
+    if let Some(function) = quiver_functions::numeric_operator(symbol) {
+        return Ok(function.call(vec![left, right]));
     }
     let result = native(left, op, right);
     let ty = typing.of(&result)?;
