@@ -1,9 +1,11 @@
 //! Plans and runs: one per process.
 
 use crate::context::{BATCH_ROWS, Statement};
+use crate::dependencies::WithoutDependencies;
 use crate::empties::PruneEmptyUnionInputs;
 use crate::extremes::ExtremesByOrder;
 use crate::guards::{FiltersBeforeArguments, PushDownInTurn, lowered_expr};
+use crate::item_labels::KeepItemLabels;
 use crate::join_keys::JOIN_KEYS_MAX;
 use crate::lateral::{CorrelatedToJoins, FiltersBeforeSubqueries};
 use crate::memory::BudgetPool;
@@ -197,6 +199,12 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
                 rules.push(Arc::new(FiltersBeforeArguments));
                 rules.push(rule);
             }
+            "replace_distinct_aggregate"
+            | "eliminate_join"
+            | "eliminate_duplicated_expr"
+            | "optimize_projections" => {
+                rules.push(Arc::new(WithoutDependencies(rule)));
+            }
             "propagate_empty_relation" => rules.push(Arc::new(PruneEmptyUnionInputs::default())),
             "push_down_filter" => {
                 let ours: [Arc<dyn OptimizerRule + Send + Sync>; 2] =
@@ -212,6 +220,7 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     rules.push(Arc::new(FirstBeforeRanks));
     rules.push(Arc::new(ExtremesByOrder));
     rules.push(Arc::new(UnlabelledJoinKeys));
+    rules.push(Arc::new(KeepItemLabels));
     rules
 }
 

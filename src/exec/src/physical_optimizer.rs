@@ -4,6 +4,7 @@
 use crate::aggregates::AggregatesForEachGroup;
 use crate::append::UnionsInOrder;
 use crate::cancel::Stops;
+use crate::item_labels::KeepItemLabels;
 use crate::joins_by_index::JoinsByIndex;
 use crate::merge_join::ChooseMergeJoins;
 use crate::optimistic::{NoSlowAttempts, SearchesNeedNoAttempt};
@@ -21,7 +22,7 @@ use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_optimizer::output_requirements::{OutputRequirementExec, OutputRequirements};
 use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
-use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -53,6 +54,7 @@ impl PhysicalRules {
         rules.push(Arc::new(NoSlowAttempts));
         rules.push(Arc::new(AggregatesForEachGroup));
         rules.push(Arc::new(EffectsRowByRow));
+        rules.push(Arc::new(KeepItemLabels));
         rules.push(Arc::new(Stops));
         PhysicalRules(rules)
     }
@@ -120,9 +122,10 @@ fn ensured_again(plan: Plan, config: &ConfigOptions) -> Result<Plan> {
     let plan = rules.iter().try_fold(plan, |plan, rule| rule.optimize(plan, config))?;
     let sorted_again = |node: Plan| match node.downcast_ref::<SortPreservingMergeExec>() {
         Some(merge) if !merge.input().equivalence_properties().ordering_satisfy(merge.expr().clone())? => {
-            let sort = SortExec::new(merge.expr().clone(), merge.input().clone());
-            let sort: Plan = Arc::new(sort.with_preserve_partitioning(true));
-            replace_children_if_necessary(node, vec![sort]).map(Transformed::yes)
+            let rows = Arc::new(CoalescePartitionsExec::new(merge.input().clone()));
+            Ok(Transformed::yes(
+                Arc::new(SortExec::new(merge.expr().clone(), rows).with_fetch(merge.fetch())) as Plan,
+            ))
         }
         _ => Ok(Transformed::no(node)),
     };

@@ -476,18 +476,27 @@ pub struct SessionContext {
     pub started_us: i64,
 }
 
-/// The functions whose results depend on the session's settings or on the time.
-pub fn session_functions(context: &Arc<SessionContext>) -> impl Iterator<Item = Function> + use<> {
-    let lists = [
-        date_parse::functions(context),
-        dates::functions(context),
-        make_dates::functions(context),
-        overlaps::functions(context),
-        series::functions(context),
-        time::functions(context),
-        text::functions(context),
-        json_build::functions(context),
-    ];
-    let recipe = Recipe::Session(Style(context.style.clone()), context.started_us);
-    lists.into_iter().flatten().map(move |function| function.made_by(recipe.clone()))
+/// The lists of the functions whose results depend on the session's settings or on the time.
+const SESSION_LISTS: [fn(&Arc<SessionContext>) -> Vec<Function>; 8] = [
+    date_parse::functions,
+    dates::functions,
+    make_dates::functions,
+    overlaps::functions,
+    series::functions,
+    time::functions,
+    text::functions,
+    |context| json_build::functions(context),
+];
+
+/// The function of this name, if its results depend on the session's settings or on the time.
+pub fn session_function(context: &Arc<SessionContext>, name: &str) -> Option<Function> {
+    // The names are the same in every session, and making all lists takes longer than analysing a statement.
+    static PLACES: OnceLock<HashMap<String, (usize, usize)>> = OnceLock::new();
+    let places = PLACES.get_or_init(|| {
+        let lists = SESSION_LISTS.iter().map(|list| list(context).into_iter().enumerate()).enumerate();
+        lists.flat_map(|(list, all)| all.map(move |(at, function)| (function.name, (list, at)))).collect()
+    });
+    let (list, at) = places.get(name)?;
+    let function = SESSION_LISTS[*list](context).swap_remove(*at);
+    Some(function.made_by(Recipe::Session(Style(context.style.clone()), context.started_us)))
 }

@@ -66,7 +66,7 @@ impl PortableFunction {
             Recipe::Session(Style(style), started_us) => {
                 let (style, session) = (style.clone(), style.session.clone()?);
                 let context = Arc::new(SessionContext { style, session, started_us: *started_us });
-                crate::session_functions(&context).filter(|function| function.name == name).last()?
+                crate::session_function(&context, name)?
             }
             Recipe::FirstInstant(ty, style) => crate::first_instant(&ty.get(), &style.0),
             Recipe::TypedAs(ty) => crate::typed_as(&ty.get()),

@@ -14,7 +14,7 @@ pub(crate) use session::FunctionContext;
 
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::ScalarUDF;
-use quiver_functions::{SessionContext, by_name, fixed};
+use quiver_functions::{SessionContext, by_name, fixed, session_function};
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
@@ -39,6 +39,14 @@ impl FunctionSet {
         if let Some(function) = fixed().get(name) {
             return Some(function.clone());
         }
+        let context = &self.context;
+        let (style, session, started_us) =
+            (context.style.clone(), context.session.clone(), context.session.started_us);
+        if let Some(function) =
+            session_function(&Arc::new(SessionContext { style, session, started_us }), name)
+        {
+            return Some(function.udf());
+        }
         // The names are the same in every session, and making the functions takes longer than analysing a statement.
         static NAMES: OnceLock<HashSet<String>> = OnceLock::new();
         let session = || self.session.get_or_init(|| session_functions(&self.context));
@@ -50,11 +58,6 @@ impl FunctionSet {
 }
 
 fn session_functions(context: &Arc<FunctionContext>) -> HashMap<String, Arc<ScalarUDF>> {
-    let of_times = Arc::new(SessionContext {
-        style: context.style.clone(),
-        session: context.session.clone(),
-        started_us: context.session.started_us,
-    });
     let lists = [
         session::functions(context),
         signal::functions(context),
@@ -63,7 +66,7 @@ fn session_functions(context: &Arc<FunctionContext>) -> HashMap<String, Arc<Scal
         nodes::functions(context),
         stat_statements::functions(context),
     ];
-    by_name(lists.into_iter().flatten().chain(quiver_functions::session_functions(&of_times)))
+    by_name(lists.into_iter().flatten())
 }
 
 /// The name that PostgreSQL has for what the engine calls otherwise. A function that returns rows is planned as one that returns

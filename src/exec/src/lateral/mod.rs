@@ -89,7 +89,7 @@ impl LateralApply {
         schema: DFSchemaRef,
     ) -> Result<LogicalPlan> {
         let gives = if or_nulls { Gives::RowsOrNulls } else { Gives::Rows };
-        Self::node(outer, inner, gives, None, schema)
+        Self::node(outer, inner, gives, None, crate::dependencies::without_dependencies(&schema)?)
     }
 
     /// Adds a column to `outer`: the value of a subquery, or whether it has rows.

@@ -23,12 +23,17 @@ use std::sync::Arc;
 /// The value of a subquery of one column. It is NULL without a row, whatever the column says.
 pub(super) fn value(plan: LogicalPlan) -> Expr {
     let field = plan.schema().field(0).clone();
-    let may_lack = !field.is_nullable() && !is_one_row(&plan);
+    // The optimiser may find that a computed or joined column is never NULL.
+    let computes = |node: &LogicalPlan| match node {
+        LogicalPlan::Projection(list) => Ok(list.expr.iter().any(|it| it.try_as_col().is_none())),
+        other => Ok(other.inputs().len() > 1 || matches!(other, LogicalPlan::Values(_))),
+    };
+    let may_lack = !is_one_row(&plan) && (!field.is_nullable() || plan.exists(computes).unwrap_or(true));
     let value = Expr::ScalarSubquery(subquery(plan));
     let Some(ty) = SqlType::of_field(&field).filter(|ty| *ty != SqlType::Unknown) else { return value };
     let has_labelled_items = matches!(field.data_type(), DataType::List(item) if !item.metadata().is_empty());
-    let value = if may_lack { labelled(value, &ty) } else { value };
-    if has_labelled_items || is_untold(&ty) { call(typed_as(&ty), vec![value]) } else { value }
+    let value = if has_labelled_items || is_untold(&ty) { call(typed_as(&ty), vec![value]) } else { value };
+    if may_lack { labelled(value, &ty) } else { value }
 }
 
 /// Whether a query gives one row whatever it reads: an aggregate without GROUP BY and without HAVING.
@@ -93,14 +98,16 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
 }
 
 /// A filter's condition, such that joins keep the meaning of NULL. A conjunct that is IN stays one, or becomes EXISTS if it reads the
-/// outer row. IN inside anything else becomes a value.
+/// outer row. IN and EXISTS inside anything else become values.
 pub(super) fn in_condition(condition: Expr, schema: &dyn ExprSchema) -> Result<Expr> {
     let conjunct = |part| match part {
         Expr::InSubquery(within) => joined(within, schema),
         Expr::Not(inner) => match *inner {
             Expr::InSubquery(within) => joined(InSubquery { negated: !within.negated, ..within }, schema),
+            exists @ Expr::Exists(_) => Ok(!exists),
             other => Ok(!values_within(other)?),
         },
+        exists @ Expr::Exists(_) => Ok(exists),
         other => values_within(other),
     };
     let parts = split_conjunction_owned(condition).into_iter().map(conjunct).collect::<Result<Vec<_>>>()?;
@@ -109,7 +116,7 @@ pub(super) fn in_condition(condition: Expr, schema: &dyn ExprSchema) -> Result<E
 
 fn values_within(expr: Expr) -> Result<Expr> {
     let replaced = expr.transform_up(|expr| match expr {
-        Expr::InSubquery(_) => as_value(expr).map(Transformed::yes).map_err(to_datafusion),
+        Expr::InSubquery(_) | Expr::Exists(_) => as_value(expr).map(Transformed::yes).map_err(to_datafusion),
         other => Ok(Transformed::no(other)),
     });
     Ok(replaced.map_err(from_datafusion)?.data)

@@ -6,7 +6,7 @@ use quiver_base::{Error, Result, SqlState};
 use quiver_types::{from_datafusion, to_datafusion};
 
 /// How many calls that planning doubles may stand around an argument: all but the last argument of a coalesce that is not
-/// itself an argument of one, the first of a nullif.
+/// itself an argument of one, the first of a nullif, the operand of a BETWEEN.
 const MAX_DOUBLED: usize = 10;
 
 /// The arguments of a coalesce with those of a coalesce among them in its place, which means the same. Two levels stay as they are
@@ -39,6 +39,11 @@ pub(in crate::bind) fn flat_coalesce(args: Vec<Expr>) -> Result<Vec<Expr>> {
 /// Refuses a nullif of too many choices within each other: it stands for a choice that has its first argument twice.
 pub(in crate::bind) fn check_nullif(value: &Expr) -> Result<()> {
     check(value, "nullif", |expr| matches!(expr, Expr::Case(_)))
+}
+
+/// Refuses a BETWEEN of too many others within each other: it stands for two comparisons of its operand.
+pub(in crate::bind) fn check_between(operand: &Expr) -> Result<()> {
+    check(operand, "BETWEEN", |expr| matches!(expr, Expr::Between(_)))
 }
 
 fn is_coalesce(expr: &Expr) -> bool {

@@ -14,6 +14,7 @@ use quiver_types::{is_float, is_number, is_text, is_vector_like, without_modifie
 
 pub(in crate::bind) fn between(between: Between, typing: &Typing<'_>) -> Result<Expr> {
     let Between { expr, negated, low, high } = between;
+    crate::bind::functions::nesting::check_between(&expr)?;
     if is_vector_like(&typing.of(&expr)?) {
         let low = vectors::comparison(Operator::GtEq, (*expr).clone(), typing.settle(*low), typing)?;
         let high = vectors::comparison(Operator::LtEq, *expr, typing.settle(*high), typing)?;

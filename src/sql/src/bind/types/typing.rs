@@ -74,7 +74,7 @@ impl Typing<'_> {
             // Short cuts: DataFusion's way goes down the whole tree and prints it at each level.
             Expr::ScalarFunction(call) => match fixed_type(&call.func) {
                 Some(ty) => Ok(ty.clone()),
-                None if call.func.name() == "coalesce" => self.of_choice(expr, call.args.iter()),
+                None if call.func.name() == "coalesce" => self.of_choice(expr, self.all_of(&call.args)?),
                 None if call.func.name() == "make_array" => self.of_items(expr, &call.args),
                 None if matches!(call.func.name(), "nullif" | "array_element") => {
                     match self.of_first(call)? {
@@ -100,12 +100,9 @@ impl Typing<'_> {
             Expr::Case(case) => {
                 let results = case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr);
                 let types = results.map(|result| self.of(result)).collect::<Result<Vec<_>>>()?;
-                match types.into_iter().find(|ty| *ty != SqlType::Unknown) {
-                    Some(ty) if is_lost_in_choice(&ty) => Ok(ty),
-                    _ => {
-                        let results = case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr);
-                        self.of_choice(expr, results.map(|result| &**result))
-                    }
+                match types.iter().find(|ty| **ty != SqlType::Unknown) {
+                    Some(ty) if is_lost_in_choice(ty) => Ok(ty.clone()),
+                    _ => self.of_choice(expr, types),
                 }
             }
             _ => self.of_field(expr),
@@ -113,8 +110,7 @@ impl Typing<'_> {
     }
 
     /// Of one of several values. Before they are brought to one type the engine says that of the first.
-    fn of_choice<'e>(&self, expr: &Expr, values: impl Iterator<Item = &'e Expr>) -> Result<SqlType> {
-        let types = values.map(|value| self.of(value)).collect::<Result<Vec<_>>>()?;
+    fn of_choice(&self, expr: &Expr, types: Vec<SqlType>) -> Result<SqlType> {
         let is_untyped = |ty: &SqlType| *ty == SqlType::Unknown;
         let numbers = types.iter().all(|ty| is_number(ty) || is_untyped(ty));
         let differ = types.iter().any(|ty| *ty != types[0]);
