@@ -31,6 +31,7 @@ mod lateral;
 mod listed;
 mod memory;
 mod merge_join;
+mod offsets;
 mod one_row;
 mod optimistic;
 mod optimizer;

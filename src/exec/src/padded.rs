@@ -1,5 +1,6 @@
-//! Columns that a select list or a filter makes constant below an outer join or a union. DataFusion takes them for constant above, too, and
-//! drops them from sorts, although the join pads them with NULL and another branch has other values. The rule hides the literals from it.
+//! Columns that a select list or a filter makes constant below an outer join, grouping sets or a union. DataFusion takes them for
+//! constant above, too, and drops them from sorts, although the rows are padded with NULL or another branch has other values. The rule
+//! hides the literals from it.
 
 use arrow::datatypes::{FieldRef, Schema};
 use arrow::record_batch::RecordBatch;
@@ -13,10 +14,12 @@ use datafusion::physical_expr::expressions::{BinaryExpr, Literal};
 use datafusion::physical_expr::utils::{collect_columns, conjunction, split_conjunction};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use std::fmt;
 use std::sync::Arc;
 
@@ -43,14 +46,17 @@ impl PhysicalOptimizerRule for HidePaddedConstants {
 fn hidden(plan: Plan, is_padded: bool) -> Result<Transformed<Plan>> {
     let kind = plan.downcast_ref::<HashJoinExec>().map(|join| *join.join_type());
     let kind = kind.or_else(|| plan.downcast_ref::<NestedLoopJoinExec>().map(|join| *join.join_type()));
-    let (is_union, mut side) = (plan.is::<UnionExec>(), 0);
+    let has_sets = plan.downcast_ref::<AggregateExec>().is_some_and(|it| !it.group_expr().is_single());
+    // A window fails if the sort by its constant partition key has been dropped.
+    let is_window = plan.is::<WindowAggExec>() || plan.is::<BoundedWindowAggExec>();
+    let (hides_all, mut side) = (plan.is::<UnionExec>() || has_sets || is_window, 0);
     let plan = plan.map_children(|child| {
         let pads = matches!(
             (kind, side),
             (Some(JoinType::Full), _) | (Some(JoinType::Right), 0) | (Some(JoinType::Left), 1)
         );
         side += 1;
-        hidden(child, is_padded || is_union || pads)
+        hidden(child, is_padded || hides_all || pads)
     })?;
     if is_padded { plan.transform_data(with_hidden_literals) } else { Ok(plan) }
 }

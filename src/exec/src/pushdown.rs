@@ -3,6 +3,7 @@
 
 use crate::groups::LimitsAboveGroups;
 use crate::guards::ProjectionsAboveFilters;
+use crate::offsets::SortsStopAtOffsets;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
@@ -18,7 +19,7 @@ pub(crate) fn careful(
     match rule.name() {
         name if name.starts_with("FilterPushdown") => Arc::new(CarefulPushdown { rule }),
         "ProjectionPushdown" => Arc::new(ProjectionsAboveFilters(rule)),
-        "EnsureRequirements" => Arc::new(LimitsAboveGroups(rule)),
+        "EnsureRequirements" => Arc::new(SortsStopAtOffsets(Arc::new(LimitsAboveGroups(rule)))),
         _ => rule,
     }
 }

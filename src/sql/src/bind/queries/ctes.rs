@@ -68,7 +68,8 @@ impl Analyzer<'_> {
             self.with(with)?;
         }
         let mut first = self.body(left, &[], Untyped::AsText)?;
-        first.plan = with_plain_fields(first.plan, false)?;
+        let has_union = first.plan.exists(|node| Ok(matches!(node, LogicalPlan::Union(_)))).unwrap_or(true);
+        first.plan = with_plain_fields(first.plan, has_union)?;
         // Later rounds may have NULL where the first has none.
         let fields =
             first.plan.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
@@ -122,14 +123,14 @@ impl Analyzer<'_> {
     }
 }
 
-/// The fields of both terms must be alike in all that they say: each says its SQL type and nothing more. The second term is always made
-/// to, as the operator of a union below it keeps what its logical fields have dropped.
-fn with_plain_fields(term: LogicalPlan, is_second: bool) -> Result<LogicalPlan> {
+/// The fields of both terms must be alike in all that they say: each says its SQL type and nothing more. A term that may have a
+/// union is forced to, as the union's operator keeps what its logical fields have dropped.
+fn with_plain_fields(term: LogicalPlan, is_forced: bool) -> Result<LogicalPlan> {
     let (mut outputs, mut is_changed) = (columns(&term), false);
     for (at, field) in term.schema().fields().iter().enumerate() {
         let Some(ty) = SqlType::of_field(field) else { continue };
         let plain = ty.field(field.name(), true);
-        if is_second || plain.data_type() != field.data_type() || plain.metadata() != field.metadata() {
+        if is_forced || plain.data_type() != field.data_type() || plain.metadata() != field.metadata() {
             outputs[at] = in_place_of(call(typed_as(&ty), vec![outputs[at].clone()]), &term, at);
             is_changed = true;
         }
