@@ -1,8 +1,9 @@
 """What a cluster costs: one server alone, a cluster of one, and three nodes on this machine, asked through the leader and a follower.
 
-    target/bench/bin/python bench/cluster.py PROGRAM [--writes N]
+    target/bench/bin/python bench/cluster.py PROGRAM [--writes N] [--beside EARLIER]
 
-With `--writes` another client inserts N rows a second meanwhile, so that followers get no read leases. The servers take turns. Prints the median of each speed (statements a second) and what it is to the first one's.
+With `--writes` another client inserts N rows a second meanwhile, so that followers get no read leases. `--beside` adds a cluster of three of
+another program. The servers take turns. Prints the median of each speed (statements a second) and what it is to the first one's.
 """
 
 import argparse
@@ -56,33 +57,46 @@ def write(server: servers.Server, rate: float, is_over: threading.Event) -> None
             connection.execute(INSERT)
 
 
+def three_nodes(
+    running: contextlib.ExitStack, program: str, data: WordNet, writes: float | None
+) -> list[servers.Server]:
+    """The leader and a follower of a new cluster."""
+    folder = running.enter_context(tempfile.TemporaryDirectory())
+    three = running.enter_context(nodes.cluster(program, folder))
+    leader = three.leader()
+    follower = next(number for number in three.nodes if number != leader)
+    through = [servers.Server("127.0.0.1", three.nodes[number].sql) for number in [leader, follower]]
+    prepare(through[0], data)
+    three.wait_whole(3)
+    if writes:
+        is_over = threading.Event()
+        writer = threading.Thread(target=write, args=(through[0], writes, is_over))
+        writer.start()
+        running.callback(writer.join)
+        running.callback(is_over.set)
+    return through
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", help="a quiver binary")
     parser.add_argument("--data", type=pathlib.Path, default=HERE.parent.parent / "shared/data/wordnet")
     parser.add_argument("--writes", type=float, help="rows a second that are inserted into the cluster of three")
+    parser.add_argument("--beside", help="another quiver binary, whose cluster of three is measured, too")
     arguments = parser.parse_args()
     data = WordNet(arguments.data)
     with contextlib.ExitStack() as running:
         alone = running.enter_context(servers.quiver(arguments.program, has_nodes=False))
         one = running.enter_context(servers.quiver(arguments.program))
-        folder = running.enter_context(tempfile.TemporaryDirectory())
-        three = running.enter_context(nodes.cluster(arguments.program, folder))
         for server in [alone, one]:
             prepare(server, data)
-        leader = three.leader()
-        follower = next(number for number in three.nodes if number != leader)
-        through = {number: servers.Server("127.0.0.1", three.nodes[number].sql) for number in [leader, follower]}
-        prepare(through[leader], data)
-        three.wait_whole(3)
-        if arguments.writes:
-            is_over = threading.Event()
-            writer = threading.Thread(target=write, args=(through[leader], arguments.writes, is_over))
-            writer.start()
-            running.callback(writer.join)
-            running.callback(is_over.set)
-        places = [speeds(server, data) for server in [alone, one, through[leader], through[follower]]]
-        print(f"{'':28}{'alone':>10}{'of one':>17}{'leader of three':>17}{'follower':>17}")
+        measured, titles = [alone, one], ["of one", "leader of three", "follower"]
+        measured += three_nodes(running, arguments.program, data, arguments.writes)
+        if arguments.beside:
+            measured += three_nodes(running, arguments.beside, data, arguments.writes)
+            titles += ["other leader", "other follower"]
+        places = [speeds(server, data) for server in measured]
+        print(f"{'':28}{'alone':>10}", *(f"{title:>16}" for title in titles))
         for name in places[0]:
             turns = [[place[name]() for place in places] for _ in range(TURNS)]
             middles = [statistics.median(speed) for speed in zip(*turns, strict=True)]

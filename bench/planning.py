@@ -2,13 +2,14 @@
 
 import functools
 import itertools
+import statistics
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 import psycopg
 from harness import servers
 
-SECONDS = 0.5
+SECONDS = 0.3
 
 TABLES = """
 CREATE EXTENSION IF NOT EXISTS vector;
@@ -35,23 +36,22 @@ STATEMENTS = {
 
 
 def speeds(server: servers.Server) -> dict[str, Callable[[], float]]:
-    """For each statement how many a second are analysed (the protocol's Parse), and how many are planned and run."""
+    """For each statement how many a second are planned: what a new text takes longer than one whose plan is kept."""
     connection = psycopg.connect(server.url(), autocommit=True)
     connection.execute(TABLES)
     numbers = itertools.count()
 
-    def speed(text: str, runs: bool) -> float:
-        start, count = time.perf_counter(), 0
-        while (taken := time.perf_counter() - start) < SECONDS:
-            new = text.format(alias=f"a{next(numbers)}").encode()
-            result = connection.pgconn.exec_(new) if runs else connection.pgconn.prepare(b"", new)
+    def seconds(text: str, aliases: Iterator[int]) -> float:
+        times: list[float] = []
+        end = time.perf_counter() + SECONDS
+        while (start := time.perf_counter()) < end:
+            result = connection.pgconn.exec_(text.format(alias=f"a{next(aliases)}").encode())
             if result.error_message:
                 raise RuntimeError(result.error_message.decode())
-            count += 1
-        return count / taken
+            times.append(time.perf_counter() - start)
+        return statistics.median(times)
 
-    return {
-        f"{name}, {step}": functools.partial(speed, text, runs)
-        for name, text in STATEMENTS.items()
-        for step, runs in [("analysed", False), ("run", True)]
-    }
+    def speed(text: str) -> float:
+        return 1 / (seconds(text, numbers) - seconds(text, itertools.repeat(0)))
+
+    return {f"{name}, planned": functools.partial(speed, text) for name, text in STATEMENTS.items()}

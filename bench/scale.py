@@ -2,7 +2,7 @@
 
     target/bench/bin/python bench/scale.py PROGRAM [--only replicas|segments|reports|faults]
 
-replicas  sessions spread evenly over 1, 2, 4 and 8 replicas
+replicas  sessions spread evenly over 1, 2, 4 and 8 replicas, which work at once or in turn
 segments  one search spread over 1, 2, 4 and 8 query nodes
 reports   TPC-H on one server, through a follower, and over 2, 4 and 8 query nodes; fails if an answer differs
 faults    the spread search while query nodes are killed, frozen and added; with QUIVER_S3_SERVER set, over a bucket that hangs at times, too
@@ -13,6 +13,7 @@ Needs `ss` (Debian: iproute2). Prints Markdown tables. "Of 1/n" is 1.0 if the bu
 import argparse
 import concurrent.futures
 import contextlib
+import itertools
 import os
 import pathlib
 import random
@@ -79,21 +80,23 @@ def head(*cells: str) -> None:
     print("|---" * len(cells) + "|")
 
 
-def run_sessions(cluster: nodes.Cluster, script: pathlib.Path, level: str) -> None:
+def run_sessions(cluster: nodes.Cluster, script: pathlib.Path, level: str, at_once: int) -> None:
+    """Runs the sessions on each replica, `at_once` replicas at a time. One at a time has the processors that a single server has."""
+
     def on(node: nodes.Node) -> None:
-        options = ["-n", "-M", "prepared", "-c", str(SESSIONS // len(cluster.nodes)), "-t", str(STATEMENTS)]
+        options = ["-n", "-M", "prepared", "-c", str(SESSIONS // at_once), "-t", str(STATEMENTS)]
         settings = f"-c quiver.consistency={level} -c quiver.busy_poll_us=0"
         pgbench.call(servers.Server(node.host, node.sql), *options, "-f", str(script), settings=settings)
 
-    with concurrent.futures.ThreadPoolExecutor(len(cluster.nodes)) as pool:
+    with concurrent.futures.ThreadPoolExecutor(at_once) as pool:
         list(pool.map(on, cluster.running()))
 
 
 def replicas(program: str, data: WordNet, folder: pathlib.Path) -> None:
     by_key = "\\set id random(0, 19999)\nSELECT gloss FROM words WHERE id = :id;\n"
     scripts = {"look-up by key": by_key, "search": pgbench.from_table(data)[0]}
-    head("statement", "level", "replicas", "busiest node, µs", "of 1/n", "all nodes, µs")
-    found: dict[tuple[str, str], list[list[float]]] = {}
+    head("statement", "level", "load", "replicas", "busiest node, µs", "of 1/n", "all nodes, µs")
+    found: dict[tuple[str, str, str], list[list[float]]] = {}
     with nodes.cluster(program, str(folder), 1) as cluster:
         first = servers.Server("127.0.0.1", cluster.nodes[1].sql)
         with contextlib.closing(wire.connect(first.url())) as connection:
@@ -105,16 +108,18 @@ def replicas(program: str, data: WordNet, folder: pathlib.Path) -> None:
             cluster.wait_for("all have caught up", partial(is_whole, cluster, count))
             for name, script in scripts.items():
                 (folder / "script").write_text(script)
-                run_sessions(cluster, folder / "script", "bounded")
-                for level in ["strong", "bounded"]:
-                    work = partial(run_sessions, cluster, folder / "script", level)
-                    turns = [costs(cluster.running(), SESSIONS * STATEMENTS, work) for _ in range(3)]
+                run_sessions(cluster, folder / "script", "bounded", count)
+                loads = {"at once": count, "in turn": 1}
+                for level, (load, at_once) in itertools.product(["strong", "bounded"], loads.items()):
+                    work = partial(run_sessions, cluster, folder / "script", level, at_once)
+                    statements = SESSIONS * STATEMENTS * count // at_once
+                    turns = [costs(cluster.running(), statements, work) for _ in range(3)]
                     times = [statistics.median_low(own)[0] for own in zip(*turns, strict=True)]
-                    found.setdefault((name, level), []).append(times)
-    for (name, level), runs in found.items():
+                    found.setdefault((name, level, load), []).append(times)
+    for case, runs in found.items():
         for times in runs:
             share = runs[0][0] / len(times) / max(times)
-            row(name, level, len(times), f"{max(times):.1f}", f"{share:.2f}", f"{sum(times):.0f}")
+            row(*case, len(times), f"{max(times):.1f}", f"{share:.2f}", f"{sum(times):.0f}")
 
 
 def is_whole(cluster: nodes.Cluster, count: int) -> bool:
