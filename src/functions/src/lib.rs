@@ -476,8 +476,10 @@ pub struct SessionContext {
     pub started_us: i64,
 }
 
+type SessionList = fn(&Arc<SessionContext>) -> Vec<Function>;
+
 /// The lists of the functions whose results depend on the session's settings or on the time.
-const SESSION_LISTS: [fn(&Arc<SessionContext>) -> Vec<Function>; 8] = [
+const SESSION_LISTS: [SessionList; 8] = [
     date_parse::functions,
     dates::functions,
     make_dates::functions,

@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn blocks_of_any_size_have_the_alignment_that_is_asked_for() {
         for (size, align) in (1..200).flat_map(|size| [1, 8, 16, 64].map(|align| (size, align))) {
-            let layout = Layout::from_size_align(size, align).unwrap();
+            let layout = Layout::from_size_align(size, align).expect("a power of two");
             // SAFETY: the size is not zero, and each block is freed with its layout.
             unsafe {
                 let blocks = [(); 3].map(|()| Allocator.alloc(layout));
