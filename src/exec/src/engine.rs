@@ -6,6 +6,7 @@ use crate::empties::PruneEmptyUnionInputs;
 use crate::extremes::ExtremesByOrder;
 use crate::guards::{FiltersBeforeArguments, PushDownInTurn, lowered_expr};
 use crate::item_labels::KeepItemLabels;
+use crate::join_conditions::{CarefulJoinKeys, CarefulJoinOrder};
 use crate::join_keys::JOIN_KEYS_MAX;
 use crate::lateral::{CorrelatedToJoins, FiltersBeforeSubqueries};
 use crate::memory::BudgetPool;
@@ -205,6 +206,8 @@ fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
             | "optimize_projections" => {
                 rules.push(Arc::new(WithoutDependencies(rule)));
             }
+            "eliminate_cross_join" => rules.push(Arc::new(CarefulJoinOrder(rule))),
+            "extract_equijoin_predicate" => rules.push(Arc::new(CarefulJoinKeys(rule))),
             "propagate_empty_relation" => rules.push(Arc::new(PruneEmptyUnionInputs::default())),
             "push_down_filter" => {
                 let ours: [Arc<dyn OptimizerRule + Send + Sync>; 2] =

@@ -24,6 +24,7 @@ mod implication;
 mod indexed;
 mod inner_query;
 mod item_labels;
+mod join_conditions;
 mod join_keys;
 mod joins_by_index;
 mod keys;

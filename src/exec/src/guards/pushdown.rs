@@ -8,7 +8,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{BinaryExpr, Expr, Filter, Join, JoinType, LogicalPlan, Operator};
+use datafusion::logical_expr::{BinaryExpr, Expr, Filter, Join, JoinType, LogicalPlan, Operator, lit};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
@@ -66,12 +66,25 @@ fn in_filter(mut filter: Filter) -> Result<LogicalPlan> {
         let predicate = all.unwrap_or_else(|| filter.predicate.clone());
         filter = Filter::try_new(predicate, below.input.clone())?;
     }
+    // Of several bounds of a column the rule keeps the tightest, and takes NULL for the least value.
+    if split_conjunction(&filter.predicate).into_iter().any(is_bound_by_null) {
+        filter.predicate = lit(false);
+    }
     let plan = LogicalPlan::Filter(filter);
     let LogicalPlan::Filter(filter) = &plan else { return Ok(plan) };
     Ok(match in_turn(&filter.predicate, &Columns::of(&plan)) {
         Some(predicate) => LogicalPlan::Filter(Filter::try_new(predicate, filter.input.clone())?),
         None => plan,
     })
+}
+
+/// Whether a condition compares something with NULL, as it does when a subquery's constant has just taken the place of a column.
+fn is_bound_by_null(condition: &Expr) -> bool {
+    use Operator::{Eq, Gt, GtEq, Lt, LtEq};
+    let Expr::BinaryExpr(BinaryExpr { left, op: Eq | Gt | GtEq | Lt | LtEq, right }) = condition else {
+        return false;
+    };
+    [left, right].iter().any(|side| side.as_literal().is_some_and(|value| value.is_null()))
 }
 
 fn in_join(join: Join) -> LogicalPlan {
