@@ -1,8 +1,8 @@
 //! The digits that PostgreSQL prints of a float.
 //!
-//! Rust also prints the fewest that read back as the same value, but differs in two cases. Of two decimals that are equally near
-//! it takes the greater, where PostgreSQL takes the even one. And it takes a decimal that lies exactly half way to the next float
-//! (`1e23`), which PostgreSQL never does.
+//! Rust also prints the fewest that read back as the same value, but of two decimals that are equally near it takes the greater,
+//! where PostgreSQL takes the even one. A decimal that lies exactly half way to the next float (`3e10` as a float4) is printed as
+//! released versions print it, although PostgreSQL takes a longer one.
 
 use std::fmt::{Arguments, LowerExp};
 use std::io::Write;
@@ -10,16 +10,11 @@ use std::str::FromStr;
 
 /// A float of either size.
 pub(super) trait Float: Copy + PartialEq + LowerExp + FromStr {
-    /// So many digits tell any two values apart.
-    const DIGITS_MAX: usize;
-
     /// The magnitude as a whole number of units in the last place, and that unit as a power of two.
     fn units(self) -> (u64, i32);
 }
 
 impl Float for f32 {
-    const DIGITS_MAX: usize = 9;
-
     fn units(self) -> (u64, i32) {
         let (fraction, exponent) = (self.to_bits() & 0x7f_ffff, (self.to_bits() >> 23) & 0xff);
         (u64::from(fraction | (u32::from(exponent > 0) << 23)), exponent.max(1) as i32 - 150)
@@ -27,8 +22,6 @@ impl Float for f32 {
 }
 
 impl Float for f64 {
-    const DIGITS_MAX: usize = 17;
-
     fn units(self) -> (u64, i32) {
         let (fraction, exponent) = (self.to_bits() & ((1 << 52) - 1), (self.to_bits() >> 52) & 0x7ff);
         (fraction | (u64::from(exponent > 0) << 52), exponent.max(1) as i32 - 1075)
@@ -49,15 +42,13 @@ impl Shortest {
         let (mantissa, last_place) = own.parts();
         // The exact value has just one digit more, which is a 5.
         let may_tie = unit + units.trailing_zeros() as i32 + 1 == last_place;
-        if !may_tie && !own.is_half_way(value) {
+        if !may_tie {
             return own;
         }
         // With a precision, Rust rounds to even.
-        (mantissa.len().saturating_sub(2)..F::DIGITS_MAX)
-            .map(|places| Shortest::written(format_args!("{value:.places$e}")))
-            .take(if may_tie { 1 } else { F::DIGITS_MAX })
-            .find(|it| !it.is_half_way(value) && it.reads_as(value))
-            .unwrap_or(own)
+        let places = mantissa.len().saturating_sub(2);
+        let even = Shortest::written(format_args!("{value:.places$e}"));
+        if even.reads_as(value) { even } else { own }
     }
 
     pub(super) fn text(&self) -> &[u8] {
@@ -81,24 +72,6 @@ impl Shortest {
 
     fn reads_as<F: Float>(&self, value: F) -> bool {
         str::from_utf8(self.text()).is_ok_and(|text| text.parse().ok() == Some(value))
-    }
-
-    /// Whether it is as near to a neighbour of the value as to the value.
-    fn is_half_way<F: Float>(&self, value: F) -> bool {
-        let (units, unit) = value.units();
-        // Between floats that are less than 2 apart, such a number has more digits than they have.
-        if unit < 1 {
-            return false;
-        }
-        let (mantissa, last_place) = self.parts();
-        let digits = mantissa.iter().filter(|byte| byte.is_ascii_digit());
-        let digits = digits.fold(0_u128, |sum, digit| sum * 10 + u128::from(digit - b'0'));
-        // Both sides as an odd number times a power of two.
-        let twos = digits.trailing_zeros();
-        let fives = u32::try_from(last_place).ok().and_then(|power| 5_u128.checked_pow(power));
-        let odd = fives.and_then(|fives| fives.checked_mul(digits >> twos));
-        twos as i32 + last_place == unit - 1
-            && odd.is_some_and(|odd| odd.abs_diff(u128::from(units) * 2) == 1)
     }
 }
 
