@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use quiver_base::NodeId;
+use raft::prelude::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus, StateRole};
 
 use super::{Group, MESSAGE_BYTES_MAX};
@@ -20,17 +21,31 @@ const ARCHIVE_BYTES_MAX: u64 = 1 << 30;
 pub(super) struct Followers {
     /// Where replicas were heard from, and how many ticks ago. A new replica does not know the members yet.
     heard: BTreeMap<u64, (NodeId, usize)>,
+    /// How many ticks ago replicas answered a heartbeat or entries. Raft's own flag is cleared at each check of the quorum.
+    answered: BTreeMap<u64, usize>,
     /// Ticks until a snapshot that was sent counts as lost.
     snapshots: BTreeMap<u64, usize>,
 }
 
 impl Followers {
-    pub(super) fn hear(&mut self, replica: u64, from: NodeId) {
-        self.heard.insert(replica, (from, 0));
+    pub(super) fn hear(&mut self, message: &Message, from: NodeId) {
+        self.heard.insert(message.from, (from, 0));
+        if matches!(
+            message.get_msg_type(),
+            MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse
+        ) {
+            self.answered.insert(message.from, 0);
+        }
+    }
+
+    /// Whether a replica has answered this one within so many ticks.
+    pub(super) fn has_answered(&self, replica: u64, ticks_max: usize) -> bool {
+        self.answered.get(&replica).is_some_and(|ticks| *ticks <= ticks_max)
     }
 
     fn tick(&mut self) {
         self.heard.values_mut().for_each(|(_, ticks)| *ticks += 1);
+        self.answered.values_mut().for_each(|ticks| *ticks += 1);
     }
 
     pub(super) fn note_snapshot(&mut self, to: u64, ticks: usize) {

@@ -159,7 +159,7 @@ impl Group {
         if message.to != self.raw.raft.id || is_forwarded || !self.keeps_promise(&message) {
             return None;
         }
-        self.followers.hear(message.from, from);
+        self.followers.hear(&message, from);
         #[cfg(any(test, feature = "testing"))]
         let message = self.count_learner(message);
         if message.get_msg_type() == MessageType::MsgSnapshot {
@@ -355,7 +355,8 @@ impl Group {
                     replica: ReplicaId(*replica),
                     node: NodeId(self.peers.nodes.get(replica).copied().unwrap_or_default()),
                     matched: LogIndex(progress.matched),
-                    is_active: progress.recent_active,
+                    is_active: progress.recent_active
+                        || self.followers.has_answered(*replica, self.config.election_ticks),
                 }));
             }
         });

@@ -163,3 +163,20 @@ async fn a_follower_goes_on_while_its_snapshot_is_decoded() {
     assert_eq!(leader.leader_term(GROUP), term);
     trio.until(|it| it.journal(3).texts().len() == 60).await;
 }
+
+#[tokio::test]
+async fn a_follower_is_active_as_long_as_it_answers() {
+    let mut trio = Trio::new(|_| {}).await;
+    trio.write(1).await;
+    trio.pass(500).await;
+    let active =
+        |trio: &Trio| trio.node(1).status(GROUP).unwrap().followers.iter().filter(|it| it.is_active).count();
+    // This spans several checks of the quorum.
+    for _ in 0..3000 {
+        trio.pass(1).await;
+        assert_eq!(active(&trio), 2);
+    }
+    trio.simulation.links.cut(NodeId(1), NodeId(3));
+    trio.pass(3000).await;
+    assert_eq!(active(&trio), 1);
+}
