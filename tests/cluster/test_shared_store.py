@@ -1,5 +1,6 @@
 """Three nodes over one bucket, whose server refuses, loses answers and hangs: what is acknowledged stays whole."""
 
+import base64
 import os
 import signal
 import subprocess
@@ -110,3 +111,32 @@ def test_backups_in_a_bucket(store, tmp_path):
             psycopg.connect(host=restored.host, port=restored.port, user="quiver", dbname="quiver") as connection,
         ):
             assert connection.execute("SELECT count(*) FROM t").fetchone() == (rows,)
+
+
+def test_the_cache_of_a_replica_returns_to_its_bound(tmp_path):
+    bound = 2 << 20
+    options = ["--object-store", "s3://bucket/cached", "--cache-size", "2MB"]
+    with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), count=1, options=options) as cluster:
+        connection = cluster.connect()
+        tables = [f"t{number}" for number in range(6)]
+
+        def cached() -> int:
+            return sum(nodes.file_sizes(cluster.nodes[1].folder / "data" / "cache").values())
+
+        def read(table: str) -> None:
+            assert connection.execute(f"SELECT sum(length(note)) FROM {table}").fetchone() == (500 * 1600,)
+            assert connection.execute(f"SELECT length(note) FROM {table} WHERE id = 7").fetchone() == (1600,)
+            assert connection.execute(f"SELECT id FROM {table} ORDER BY v <-> '[9,0]' LIMIT 1").fetchone() == (9,)
+
+        for table in tables:
+            connection.execute(f"CREATE TABLE {table} (id int PRIMARY KEY, note text, v vector(2))")
+            with connection.cursor().copy(f"COPY {table} FROM STDIN") as copy:
+                for id in range(500):
+                    copy.write_row((id, base64.b64encode(os.urandom(1200)).decode(), f"[{id},0]"))
+            connection.execute(f"VACUUM {table}")
+        for table in tables:
+            read(table)
+        assert cached() > bound
+        cluster.wait_for("idle files have left", lambda: read(tables[0]) or cached() <= bound)
+        for table in tables:
+            read(table)

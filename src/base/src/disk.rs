@@ -27,6 +27,8 @@ const SMALL_BYTES: u64 = 64 << 10;
 /// How long the log waits for room that others have to make, and between tries.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 const WAIT: Duration = Duration::from_millis(50);
+/// How long a small object waits for room that a merge, a flush and a checkpoint hold together for a moment.
+const SMALL_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Room where a node keeps its data.
 #[derive(Debug)]
@@ -171,16 +173,27 @@ impl DiskSpace {
     }
 
     /// Whether an object that has so many bytes may get some more. Merges and copies for other nodes leave a part of the reserve to the log and to small
-    /// objects, so that a VACUUM of few rows works beside them.
+    /// objects, so that a VACUUM of few rows works beside them. A small object may block for a few seconds.
     pub fn takes_object_bytes(&self, written: u64, more: u64) -> bool {
         let has_room = match written.saturating_add(more) <= SMALL_BYTES {
-            true => self.reserve == 0 || !self.is_full_after(more),
+            true => self.reserve == 0 || self.wait_until_not_full(more),
             false => self.has_room_for(more),
         };
         if has_room {
             self.count(more);
         }
         has_room
+    }
+
+    fn wait_until_not_full(&self, bytes: u64) -> bool {
+        let began = Instant::now();
+        while self.is_full_after(bytes) {
+            if began.elapsed() >= SMALL_WAIT_MAX || self.closing.load(Ordering::Acquire) {
+                return false;
+            }
+            std::thread::sleep(WAIT);
+        }
+        true
     }
 
     /// Whether work that writes so many bytes may go on.
@@ -307,6 +320,24 @@ mod tests {
         assert_eq!((written, disk.free()), (2, 4 << 20));
         assert!(disk.takes_object_bytes(0, 1000) && !disk.takes_object_bytes(SMALL_BYTES, 1000));
         assert_eq!(disk.free(), (4 << 20) - 1000);
+    }
+
+    #[test]
+    fn a_small_object_waits_for_room_that_comes_back() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = DiskSpace::open(dir.path(), None, Some(16 << 20)).unwrap();
+        *disk.looked_at.lock() = Some(Instant::now() + Duration::from_secs(600));
+        disk.free.store(1 << 20, Ordering::Relaxed);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                std::thread::sleep(WAIT);
+                disk.free.store(3 << 20, Ordering::Relaxed);
+            });
+            assert!(disk.takes_object_bytes(0, 1000));
+        });
+        disk.free.store(1 << 20, Ordering::Relaxed);
+        disk.close();
+        assert!(!disk.takes_object_bytes(0, 1000));
     }
 
     #[test]

@@ -40,6 +40,7 @@ impl StorageEnv {
         let columns = ColumnCache::new(options.column_cache_bytes, memory.clone());
         let ranges = RangeCache::new(options.range_cache_bytes, memory.clone());
         let open_files = OpenFiles::new(options.open_files_max);
+        objects.set_open_files(&open_files);
         Arc::new(StorageEnv {
             objects,
             memory,

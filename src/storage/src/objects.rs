@@ -5,6 +5,7 @@
 
 mod answers;
 mod blocks;
+mod cache;
 mod copies;
 mod holds;
 mod local;
@@ -114,6 +115,7 @@ pub struct Objects {
     /// Paths of objects that this node has on a disk of its own, as far as it has looked. Empty without other nodes that have the same objects.
     here: Mutex<HashSet<String>>,
     disk: OnceLock<Arc<DiskSpace>>,
+    trim: cache::Trim,
 }
 
 #[derive(Debug)]
@@ -171,6 +173,7 @@ impl Objects {
             holds: Holds::default(),
             here: Mutex::default(),
             disk: OnceLock::new(),
+            trim: cache::Trim::default(),
         }))
     }
 
@@ -189,6 +192,11 @@ impl Objects {
     /// Whether segments of so many bytes may be written anew before the old ones go.
     pub(crate) fn has_room_for_merge(&self, bytes: u64) -> bool {
         self.disk.get().is_none_or(|disk| disk.has_room_for_merge(bytes))
+    }
+
+    /// Whether so many bytes may be written without touching the disk's reserve.
+    pub(crate) fn has_room_beside_reserve(&self, bytes: u64) -> bool {
+        self.disk.get().is_none_or(|disk| disk.shortage(bytes) == 0)
     }
 
     /// A full disk, before it is, for an object that has so many bytes and is to get some more.
@@ -218,8 +226,9 @@ impl Objects {
             holds: Holds::default(),
             here: Mutex::default(),
             disk: OnceLock::new(),
+            trim: cache::Trim::default(),
         };
-        objects.drop_cached(&objects.maps.make_room(0, 0));
+        objects.make_room(0);
         Ok(Arc::new(objects))
     }
 
@@ -354,36 +363,6 @@ impl Objects {
         Ok(self.maps.add_live(&object.path, mapped))
     }
 
-    fn map_cached(&self, object: &ObjectRef, store: &RemoteStore) -> Result<Mapped> {
-        let file = store.cache_path(&object.path);
-        if self.maps.is_cached(&object.path) {
-            match self.map_checked(object, &file) {
-                Ok(mapped) => return Ok(mapped),
-                // Of an earlier life of this process, or harmed since: the store has the good one.
-                Err(error) => tracing::warn!(object = %object.path, %error, "fetching a cached object again"),
-            }
-            self.drop_cached(std::slice::from_ref(&object.path));
-        }
-        let shortage = self.disk.get().map_or(0, |disk| disk.shortage(object.bytes));
-        self.drop_cached(&self.maps.make_room(object.bytes, shortage));
-        store.download(object)?;
-        self.maps.add_cached(&object.path, object.bytes);
-        self.map_checked(object, &file)
-    }
-
-    /// Fetches an object of a remote store into the cache, if there is room without dropping another one.
-    pub(crate) fn prefetch(&self, object: &ObjectRef) -> Result<()> {
-        let Store::Remote(store) = &self.store else { return Ok(()) };
-        let _flight = self.maps.enter(&object.path);
-        let is_short = self.disk.get().is_some_and(|disk| disk.shortage(object.bytes) > 0);
-        if is_short || self.maps.is_cached(&object.path) || !self.maps.has_room(object.bytes) {
-            return Ok(());
-        }
-        store.download(object)?;
-        self.maps.add_cached(&object.path, object.bytes);
-        Ok(())
-    }
-
     fn map_checked(&self, object: &ObjectRef, file: &Path) -> Result<Mapped> {
         let mapped = map_file(object, file)?;
         if !self.maps.is_verified(&object.path) {
@@ -391,16 +370,6 @@ impl Objects {
             self.maps.set_verified(&object.path);
         }
         Ok(mapped)
-    }
-
-    /// Removes objects from the cache, not from the store.
-    pub(crate) fn drop_cached(&self, paths: &[String]) {
-        for path in paths {
-            self.maps.forget(path);
-            if let Store::Remote(store) = &self.store {
-                store.remove_cached(path);
-            }
-        }
     }
 
     /// Deletes an object, or sees to it that it goes once nobody [holds](Objects::hold) it. One that is not there is no error. What is mapped stays
@@ -461,9 +430,7 @@ impl Objects {
                 store.upload(&written.path, file, written.bytes)?;
                 if store.adopt(&written.path, temp) {
                     self.maps.add_cached(&written.path, written.bytes);
-                    self.drop_cached(
-                        &self.maps.make_room(0, self.disk.get().map_or(0, |disk| disk.shortage(0))),
-                    );
+                    self.make_room(0);
                 }
                 Ok(())
             }

@@ -1,5 +1,6 @@
 //! The bound on open files of segments. Each open file is a memory mapping, and Linux allows a process 65,530 of these by default. Past the bound, the
-//! clock algorithm closes files that were not used lately; they are opened again when they are next wanted.
+//! clock algorithm closes files that were not used lately; they are opened again when they are next wanted. The cache of a remote store turns the same
+//! clock to get back within its bound.
 
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -8,6 +9,7 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
 /// One opening examines at most so many files, so that it takes a bounded time even if all are in use.
 const EXAMINED_MAX: usize = 64;
@@ -33,16 +35,38 @@ impl OpenFiles {
                 if clock.len() > self.files_max { clock.pop_front() } else { None }
             };
             let Some(oldest) = oldest else { return };
-            if oldest.upgrade().is_some_and(|file| !file.close_if_unused()) {
-                self.clock.lock().push_back(oldest);
-            }
+            self.examine(oldest, Duration::ZERO);
         }
+    }
+
+    /// How many files are on the clock.
+    pub(crate) fn count(&self) -> usize {
+        self.clock.lock().len()
+    }
+
+    /// Examines the next `count` files, and closes those that have not been used for `idle_min`. Returns whether it has closed any.
+    pub(crate) fn close_idle(&self, count: usize, idle_min: Duration) -> bool {
+        let mut has_closed = false;
+        for _ in 0..count {
+            let Some(oldest) = self.clock.lock().pop_front() else { break };
+            has_closed |= self.examine(oldest, idle_min);
+        }
+        has_closed
+    }
+
+    /// Closes a file that was taken off the clock, or puts it back. Returns whether it is closed.
+    fn examine(&self, file: Weak<dyn Close>, idle_min: Duration) -> bool {
+        let is_closed = file.upgrade().is_none_or(|file| file.close_if_unused(idle_min));
+        if !is_closed {
+            self.clock.lock().push_back(file);
+        }
+        is_closed
     }
 }
 
 trait Close: Debug + Send + Sync {
-    /// Closes the file unless it was used since the last call. Returns whether it is closed.
-    fn close_if_unused(&self) -> bool;
+    /// Closes the file unless it was used since the last call, or within `idle_min`. Returns whether it is closed.
+    fn close_if_unused(&self, idle_min: Duration) -> bool;
 }
 
 #[derive(Debug)]
@@ -50,16 +74,21 @@ struct Slot<T> {
     file: Option<Arc<T>>,
     is_whole: fn(&T) -> bool,
     was_used: bool,
+    /// When it was opened, or the clock last found it used. Readers only set the flag, which is cheaper.
+    used_at: Instant,
     is_on_clock: bool,
 }
 
 impl<T: Debug + Send + Sync> Close for Mutex<Slot<T>> {
-    fn close_if_unused(&self) -> bool {
+    fn close_if_unused(&self, idle_min: Duration) -> bool {
         let Some(mut slot) = self.try_lock() else { return false };
         // A file stays while a reader holds it, and a damaged one until it is wanted again: readers find damage by asking the open files.
         let stays = |file: &Arc<T>| Arc::strong_count(file) > 1 || !(slot.is_whole)(file);
-        let stays = slot.was_used || slot.file.as_ref().is_some_and(stays);
-        slot.was_used = false;
+        let is_in_use = slot.was_used || slot.file.as_ref().is_some_and(stays);
+        if is_in_use {
+            (slot.was_used, slot.used_at) = (false, Instant::now());
+        }
+        let stays = is_in_use || slot.used_at.elapsed() < idle_min;
         if !stays {
             (slot.file, slot.is_on_clock) = (None, false);
         }
@@ -86,8 +115,15 @@ impl<K: Eq + Hash, T: Debug + Send + Sync + 'static> Files<K, T> {
         is_whole: fn(&T) -> bool,
         open: impl FnOnce() -> Result<Arc<T>>,
     ) -> Result<Arc<T>> {
-        let closed =
-            || Arc::new(Mutex::new(Slot { file: None, is_whole, was_used: false, is_on_clock: false }));
+        let closed = || {
+            Arc::new(Mutex::new(Slot {
+                file: None,
+                is_whole,
+                was_used: false,
+                used_at: Instant::now(),
+                is_on_clock: false,
+            }))
+        };
         let shared = self.slots.lock().entry(key).or_insert_with(closed).clone();
         let mut slot = shared.lock();
         drop(slot.file.take_if(|file| !is_whole(file)));
@@ -96,6 +132,7 @@ impl<K: Eq + Hash, T: Debug + Send + Sync + 'static> Files<K, T> {
             return Ok(file);
         }
         let file = slot.file.insert(open()?).clone();
+        slot.used_at = Instant::now();
         if !std::mem::replace(&mut slot.is_on_clock, true) {
             drop(slot);
             self.all.add(Arc::<Mutex<Slot<T>>>::downgrade(&shared));

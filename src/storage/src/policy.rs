@@ -180,9 +180,12 @@ impl Policy<'_> {
             let is_tiny = self.pace == Pace::Trickle
                 && rows <= TINY_ROWS
                 && bytes <= self.env.options.memtable_bytes_max as u64;
-            (similar || is_tiny)
-                && rows <= wanted.rows_max
-                && self.env.objects.has_room_for_merge(written_bytes)
+            // A merge by size frees nothing, so it leaves the reserve to what does, unless a statement waits for it.
+            let has_room = match self.pace {
+                Pace::Awaited => self.env.objects.has_room_for_merge(written_bytes),
+                _ => self.env.objects.has_room_beside_reserve(written_bytes),
+            };
+            (similar || is_tiny) && rows <= wanted.rows_max && has_room
         });
         fits.map(|(_, sealed)| sealed.meta().id).collect()
     }

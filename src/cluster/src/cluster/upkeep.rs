@@ -163,6 +163,10 @@ impl Upkeep {
 
     async fn round(self: &Arc<Self>, cluster: &Arc<Cluster>) {
         self.look_at_disks(cluster);
+        if cluster.objects().is_trim_due() {
+            let objects = cluster.objects();
+            drop(tokio::task::spawn_blocking(move || objects.trim_cache()));
+        }
         let leads = cluster.is_serving();
         self.mirror(cluster, leads);
         if !leads {

@@ -164,13 +164,13 @@ impl MapTable {
     }
 
     /// Chooses what must leave the cache so that `bytes` more fit and the disk has as much room again as it is `short` of: what was used longest ago and
-    /// is not mapped. The cache passes its bound when all of it is in use.
-    pub(super) fn make_room(&self, bytes: u64, short: u64) -> Vec<String> {
+    /// is not mapped. Also returns whether that is enough.
+    pub(super) fn make_room(&self, bytes: u64, short: u64) -> (Vec<String>, bool) {
         let state = self.state.lock();
         let over = (state.cached_bytes.saturating_add(bytes)).saturating_sub(self.cached_bytes_max);
         let mut over = over.max(short);
         if over == 0 {
-            return Vec::new();
+            return (Vec::new(), true);
         }
         let mut idle: Vec<_> = state
             .entries
@@ -186,7 +186,7 @@ impl MapTable {
             over = over.saturating_sub(entry.cached_bytes.unwrap_or(0));
             chosen.push(path.clone());
         }
-        chosen
+        (chosen, over == 0)
     }
 
     #[cfg(test)]

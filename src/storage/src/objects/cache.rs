@@ -1,0 +1,109 @@
+//! Copies of a remote store's objects in the cache folder: fetches them, and keeps them within the cache's bound and the disk's reserve.
+//!
+//! A mapped copy cannot leave. Segments keep their files mapped between statements, so idle files are closed when the others do not make room.
+
+use super::remote::RemoteStore;
+use super::{ObjectRef, Objects, Store};
+use crate::open_files::OpenFiles;
+use parking_lot::Mutex;
+use quiver_base::Result;
+use quiver_index::Mapped;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+/// A file that was read within this time stays, unless the disk is short. Statements over more than the cache holds would otherwise fetch all
+/// of it again after each flush.
+const HOT: Duration = Duration::from_secs(10);
+/// Between attempts to bring a cache back within its bound.
+const TRIM_EVERY: Duration = Duration::from_secs(1);
+
+/// What bringing the cache back within its bound needs.
+#[derive(Debug, Default)]
+pub(super) struct Trim {
+    open_files: OnceLock<Arc<OpenFiles>>,
+    begun_at: Mutex<Option<Instant>>,
+}
+
+impl Objects {
+    /// Lets the cache close these files to make room.
+    pub(crate) fn set_open_files(&self, files: &Arc<OpenFiles>) {
+        self.trim.open_files.get_or_init(|| files.clone());
+    }
+
+    /// Whether [`Self::trim_cache`] is due: files that were in use have left the cache beyond its bound. Does not block.
+    pub fn is_trim_due(&self) -> bool {
+        let mut begun_at = self.trim.begun_at.lock();
+        let is_due = !self.maps.has_room(0) && begun_at.is_none_or(|at| at.elapsed() >= TRIM_EVERY);
+        if is_due {
+            *begun_at = Some(Instant::now());
+        }
+        is_due
+    }
+
+    /// Removes copies until the cache is within its bound, or all that are left are in use.
+    pub fn trim_cache(&self) {
+        self.make_room(0);
+    }
+
+    /// Removes copies so that `bytes` more fit.
+    pub(super) fn make_room(&self, bytes: u64) {
+        let shortage = self.disk.get().map_or(0, |disk| disk.shortage(bytes));
+        self.make_room_closing(bytes, shortage, if shortage > 0 { Duration::ZERO } else { HOT });
+    }
+
+    pub(super) fn make_room_closing(&self, bytes: u64, shortage: u64, idle_min: Duration) {
+        let (mut chosen, mut is_enough) = self.maps.make_room(bytes, shortage);
+        if let Some(files) = self.trim.open_files.get() {
+            // The clock's first round may only clear the marks of use. Its steps double, as each choice sorts all copies.
+            let (mut left, mut step) = (2 * files.count(), 1);
+            while !is_enough && left > 0 {
+                step = step.min(left);
+                if files.close_idle(step, idle_min) {
+                    (chosen, is_enough) = self.maps.make_room(bytes, shortage);
+                }
+                (left, step) = (left - step, step * 2);
+            }
+        }
+        self.drop_cached(&chosen);
+    }
+
+    /// Maps the copy of an object in the cache folder, which is fetched if it is not there.
+    pub(super) fn map_cached(&self, object: &ObjectRef, store: &RemoteStore) -> Result<Mapped> {
+        let file = store.cache_path(&object.path);
+        if self.maps.is_cached(&object.path) {
+            match self.map_checked(object, &file) {
+                Ok(mapped) => return Ok(mapped),
+                // Of an earlier life of this process, or harmed since: the store has the good one.
+                Err(error) => tracing::warn!(object = %object.path, %error, "fetching a cached object again"),
+            }
+            self.drop_cached(std::slice::from_ref(&object.path));
+        }
+        self.make_room(object.bytes);
+        store.download(object)?;
+        self.maps.add_cached(&object.path, object.bytes);
+        self.map_checked(object, &file)
+    }
+
+    /// Fetches an object of a remote store into the cache, if there is room without dropping another one.
+    pub(crate) fn prefetch(&self, object: &ObjectRef) -> Result<()> {
+        let Store::Remote(store) = &self.store else { return Ok(()) };
+        let _flight = self.maps.enter(&object.path);
+        let is_short = self.disk.get().is_some_and(|disk| disk.shortage(object.bytes) > 0);
+        if is_short || self.maps.is_cached(&object.path) || !self.maps.has_room(object.bytes) {
+            return Ok(());
+        }
+        store.download(object)?;
+        self.maps.add_cached(&object.path, object.bytes);
+        Ok(())
+    }
+
+    /// Removes objects from the cache, not from the store.
+    pub(crate) fn drop_cached(&self, paths: &[String]) {
+        for path in paths {
+            self.maps.forget(path);
+            if let Store::Remote(store) = &self.store {
+                store.remove_cached(path);
+            }
+        }
+    }
+}
