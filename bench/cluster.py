@@ -2,7 +2,7 @@
 
     target/bench/bin/python bench/cluster.py PROGRAM [--writes N] [--beside EARLIER]
 
-With `--writes` another client inserts N rows a second meanwhile, so that followers get no read leases. `--beside` adds a cluster of three of
+With `--writes` another client inserts N rows a second meanwhile: each revokes the read leases of followers. `--beside` adds a cluster of three of
 another program. The servers take turns. Prints the median of each speed (statements a second) and what it is to the first one's.
 """
 

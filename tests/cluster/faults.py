@@ -214,7 +214,7 @@ class Faults:
             with contextlib.suppress(psycopg.OperationalError), contextlib.ExitStack() as stack:
                 leader = self.leader()
                 places = {number: stack.enter_context(self.load.connect(number)) for number in [1, 2, 3]}
-                read_after_seldom_writes(places.pop(leader), list(places.values()), 8)
+                read_after_seldom_writes(places.pop(leader), list(places.values()), 60)
         finally:
             self.load.ledger.is_awake.set()
 

@@ -64,7 +64,7 @@ def read_after_seldom_writes(writer: psycopg.Connection, readers: list[psycopg.C
     """Writes seldom enough for followers to get read leases, and checks that each write is read at once."""
     writer.execute("CREATE TABLE IF NOT EXISTS seldom AS SELECT 0::bigint AS n")
     for _ in range(rounds):
-        time.sleep(0.45)
+        time.sleep(0.05)
         for reader in readers * 3:
             reader.execute("SELECT n FROM seldom", prepare=True)
         written = writer.execute("UPDATE seldom SET n = n + 1 RETURNING n", prepare=True).fetchall()

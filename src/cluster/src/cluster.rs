@@ -382,7 +382,7 @@ impl Cluster {
             return proposal.await;
         }
         let term = *group.term.borrow();
-        self.cuts.read_leases.suspend(group.id, term).await.during(proposal).await
+        self.suspend_read_leases_of(group.id, term).await.during(proposal).await
     }
 
     /// Appends to the meta group's log and waits for the outcome.
@@ -393,7 +393,7 @@ impl Cluster {
             return proposal.await;
         }
         let term = *self.meta.term.borrow();
-        self.cuts.read_leases.suspend(GroupId::META, term).await.during(proposal).await
+        self.suspend_read_leases_of(GroupId::META, term).await.during(proposal).await
     }
 
     /// A timestamp that nothing else has or will have.

@@ -6,6 +6,7 @@
 mod known;
 mod questions;
 mod read_leases;
+mod revocations;
 
 use crate::data::DataGroup;
 use crate::nodes::Nodes;
@@ -16,7 +17,8 @@ use known::{Known, KnownCut};
 use parking_lot::Mutex;
 use questions::Questions;
 use quiver_base::{DatabaseId, Error, GroupId, NodeId, Result, SqlState, Timestamp};
-use read_leases::{ReadLeases, Suspended};
+use read_leases::ReadLeases;
+use revocations::Revocations;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -77,9 +79,11 @@ impl Reads {
         since: None,
     };
 
-    fn allow(&self, known: &KnownCut) -> bool {
+    /// Whether a cut will do, on a node that has received so many revocations by now.
+    fn allow(&self, known: &KnownCut, revocations: u64) -> bool {
+        let lease = if known.revocations == revocations { known.lease } else { Duration::ZERO };
         let is_new = match self.consistency {
-            Consistency::Strong => self.since.is_some_and(|since| known.asked_at + known.lease >= since),
+            Consistency::Strong => self.since.is_some_and(|since| known.asked_at + lease >= since),
             Consistency::Session | Consistency::Eventual => true,
             Consistency::Bounded(bound) => now() - known.asked_at <= bound,
         };
@@ -106,6 +110,7 @@ pub(crate) struct Cuts {
     questions: Questions,
     /// What this node has promised followers while it leads.
     pub(crate) read_leases: ReadLeases,
+    revocations: Revocations,
     /// Statements that have read here.
     pub(crate) reads: AtomicU64,
 }
@@ -140,13 +145,13 @@ impl Cluster {
     }
 
     /// Answers another node.
-    pub(crate) async fn cut_for_others(&self, group: GroupId, wants_lease: bool) -> Answer {
+    pub(crate) async fn cut_for_others(&self, asker: NodeId, group: GroupId, wants_lease: bool) -> Answer {
         match self.data.get(&group) {
             Some(group) if self.is_serving() => {
                 // The lease comes first, so that nothing commits between the cut and its promise.
                 let lease = match (self.meta.leader_term(), group.leader_term()) {
                     (Ok(meta), Ok(data)) if wants_lease => {
-                        self.cuts.read_leases.grant([(GroupId::META, meta), (group.id, data)])
+                        self.cuts.read_leases.grant(asker, [(GroupId::META, meta), (group.id, data)])
                     }
                     _ => Duration::ZERO,
                 };
@@ -155,12 +160,6 @@ impl Cluster {
             }
             _ => Answer::AskLeader(None),
         }
-    }
-
-    /// Waits for the end of all read leases, before the lead is handed over: an heir of an earlier release does not wait for them.
-    pub(crate) async fn suspend_read_leases(&self) -> Suspended<'_> {
-        let term = *self.meta.term.borrow();
-        self.cuts.read_leases.suspend(GroupId::META, term).await
     }
 
     /// What a session of a database has seen at the least once it has been answered on the node that leads.
@@ -205,9 +204,17 @@ impl Cluster {
     ) -> Result<(KnownCut, Arc<Catalog>)> {
         self.meta.check()?;
         group.check()?;
-        let known =
-            self.known_cut(group).filter(|known| reads.allow(known) && known.installs == group.installs());
-        let known = match known {
+        let known = {
+            let mut known = self.cuts.known.lock();
+            let known = known.entry(group.id).or_default();
+            let is_strong = reads.consistency == Consistency::Strong;
+            known.strong_reads = known.strong_reads.saturating_add(is_strong.into());
+            known.newest(|cut| self.is_applied(group, cut))
+        };
+        let revocations = self.cuts.revocations.received();
+        let known = match known
+            .filter(|known| reads.allow(known, revocations) && known.installs == group.installs())
+        {
             Some(known) => known,
             None => self.fresh_cut(group).await?,
         };

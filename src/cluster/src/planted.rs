@@ -23,6 +23,8 @@ pub(crate) enum Bug {
     DropIgnored,
     /// A commit does not wait for the end of read leases.
     CommitIgnoresLease,
+    /// A lease counts although its revocation has overtaken the answer that grants it.
+    RevokedLeaseArrives,
 }
 
 thread_local! {

@@ -93,6 +93,7 @@ impl Cluster {
     async fn start_serving(self: &Arc<Self>) -> Result<()> {
         let not_leading = || Error::new(SqlState::CANNOT_CONNECT_NOW, "this node does not lead every group");
         let terms = self.terms().ok_or_else(not_leading)?;
+        self.groups().zip(&terms).for_each(|(group, term)| self.cuts.read_leases.begin_term(group, *term));
         self.raise_bound().await?;
         if self.catalog().version == 0 {
             let edits = first_edits(self.data_groups());

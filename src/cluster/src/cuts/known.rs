@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 pub(crate) struct KnownCut {
     pub(crate) cut: Cut,
     pub(crate) asked_at: Instant,
-    /// The cut stays the newest one for so long after `asked_at`.
+    /// The cut stays the newest one for so long after `asked_at`, unless a revocation comes.
     pub(crate) lease: Duration,
+    /// How many revocations had come before `asked_at`.
+    pub(crate) revocations: u64,
     /// See [`crate::data::DataGroup::installs`].
     pub(crate) installs: u64,
 }
@@ -21,6 +23,8 @@ pub(super) struct Known {
     applied: Option<KnownCut>,
     /// The oldest cut that is not applied. A node that always lags would never reach the newest one.
     pending: Option<KnownCut>,
+    /// Strong reads since the last question.
+    pub(super) strong_reads: u32,
 }
 
 impl Known {
@@ -61,6 +65,7 @@ mod tests {
             cut: Cut { catalog: 1, ts: Timestamp(ts) },
             asked_at: Instant::now(),
             lease: Duration::ZERO,
+            revocations: 0,
             installs: 0,
         };
         let up_to = |ts| move |cut: Cut| cut.ts.0 <= ts;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::BufReader;
 
-/// A follower whose last answer came no longer ago than this asks for a read lease. An idle one would only hold commits up.
+/// A follower whose strong reads come no further apart than this asks for a read lease. An idle one would only hold commits up.
 const BUSY_WITHIN: Duration = Duration::from_millis(10);
 
 /// The questions of this node.
@@ -78,17 +78,24 @@ impl Cluster {
         }
         // This future must not hold a handle to itself, or it would keep the line after its last waiter has gone.
         drop(sent);
-        let (asked_at, installs) = (now(), group.installs());
-        let wants_lease = desk.answered_at.lock().is_some_and(|last| asked_at - last <= BUSY_WITHIN);
+        let (asked_at, installs, revocations) =
+            (now(), group.installs(), cluster.cuts.revocations.received());
+        let reads = std::mem::take(&mut cluster.cuts.known.lock().entry(group.id).or_default().strong_reads);
+        let wants_lease = desk.answered_at.lock().is_some_and(|last| asked_at - last < BUSY_WITHIN * reads);
         let answer = cluster.send_question(&mut line, group.id, wants_lease).await;
         *desk.answered_at.lock() = Some(now());
         #[cfg(test)]
         if crate::planted::has(crate::planted::Bug::JoinsSentQuestion) {
             desk.waiting.lock().take();
         }
+        #[cfg(test)]
+        let revocations = match crate::planted::has(crate::planted::Bug::RevokedLeaseArrives) {
+            true => cluster.cuts.revocations.received(),
+            false => revocations,
+        };
         match answer? {
             Answer::Cut(catalog, ts, lease) => {
-                Ok(KnownCut { cut: Cut { catalog, ts }, asked_at, lease, installs })
+                Ok(KnownCut { cut: Cut { catalog, ts }, asked_at, lease, revocations, installs })
             }
             _ => Err(no_leader()),
         }

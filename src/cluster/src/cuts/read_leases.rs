@@ -1,32 +1,57 @@
-//! Read leases: the leader's promise to a busy follower that a group commits nothing for a few milliseconds, during which strong reads there ask
-//! no further question.
+//! Read leases: the leader's promise to a busy follower that a group commits nothing without telling it first. Under a lease, strong reads there
+//! ask no question.
 //!
-//! A lease is never revoked: a commit waits for its end. Only a group that has been quiet gets one, for a hundredth of the time since its last
-//! commit, so a steady stream of writes never waits.
+//! A commit revokes the leases of its group, and waits until each holder has confirmed that or its lease has run out. Only a group whose commits
+//! leave pauses grants any, so a steady stream of writes never waits.
 
 use crate::pause::{now, pause};
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared, join_all, select};
 use parking_lot::Mutex;
-use quiver_base::{GroupId, Result, SqlState, Term};
+use quiver_base::{GroupId, NodeId, Result, SqlState, Term};
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
-/// The longest lease, and so the longest wait of a commit.
-const LEASE_MAX: Duration = Duration::from_millis(4);
-/// Timers are no finer than this.
-const LEASE_MIN: Duration = Duration::from_millis(1);
-/// A group has been quiet for at least this many times the length of a lease.
-const QUIET_FACTOR: u32 = 100;
+/// How long a lease lasts, and so the longest wait of a commit for a holder that has died.
+pub(super) const LEASE: Duration = Duration::from_millis(32);
+/// A shorter pause between commits saves fewer questions than a revocation costs.
+const QUIET_MIN: Duration = Duration::from_millis(2);
+/// A longer pause counts as this long, so that a burst of commits ends the leases within three of them.
+const QUIET_MAX: Duration = Duration::from_millis(16);
+/// A holder that keeps a commit waiting for longer gets no lease for [`BAR_FACTOR`] times that wait.
+const SLOW: Duration = Duration::from_millis(10);
+const BAR_FACTOR: u32 = 100;
 
-/// The leases that this node has granted, by group.
+/// Ends when a holder has confirmed that its leases are void, and never if it does not.
+pub(super) type Revocation = BoxFuture<'static, ()>;
+
+/// The leases that this node has granted.
 #[derive(Debug, Default)]
-pub(crate) struct ReadLeases(Mutex<BTreeMap<GroupId, Group>>);
+pub(crate) struct ReadLeases {
+    groups: Mutex<BTreeMap<GroupId, Group>>,
+    /// Until when slow nodes get none.
+    barred: Mutex<BTreeMap<NodeId, Instant>>,
+}
+
+/// A node's lease on one group.
+#[derive(Clone, Debug)]
+struct Lease {
+    until: Instant,
+    /// All commits that wait for the holder share one.
+    revocation: Option<Shared<Revocation>>,
+}
 
 /// One group in one term.
 #[derive(Debug)]
 struct Group {
     term: Term,
-    leased_until: Instant,
+    /// When leases of earlier terms have run out. Nobody knows their holders.
+    inherited_until: Instant,
+    leases: BTreeMap<NodeId, Lease>,
     quiet_since: Instant,
+    /// A moving average of the pauses between commits.
+    usual_quiet: Duration,
     /// Commits that have begun and not ended.
     committing: usize,
     /// Commits that ended with an unknown outcome, and may still take effect.
@@ -36,10 +61,23 @@ struct Group {
 }
 
 impl Group {
-    /// A leader of an earlier term may have granted a lease a moment ago.
     fn new(term: Term) -> Group {
         let now = now();
-        Group { term, leased_until: now + LEASE_MAX, quiet_since: now, committing: 0, unknown: 0, settled: 0 }
+        Group {
+            term,
+            inherited_until: now + LEASE,
+            leases: BTreeMap::new(),
+            quiet_since: now,
+            usual_quiet: Duration::ZERO,
+            committing: 0,
+            unknown: 0,
+            settled: 0,
+        }
+    }
+
+    fn may_grant(&self, now: Instant) -> bool {
+        let quiet = self.usual_quiet.max(now.saturating_duration_since(self.quiet_since));
+        self.committing == 0 && self.settled >= self.unknown && quiet >= QUIET_MIN
     }
 }
 
@@ -52,46 +90,90 @@ fn in_term(groups: &mut BTreeMap<GroupId, Group>, id: GroupId, term: Term) -> &m
 }
 
 impl ReadLeases {
-    /// Promises that none of the groups commits anything for the time returned, which may be zero.
-    pub(crate) fn grant(&self, led: [(GroupId, Term); 2]) -> Duration {
-        let (mut groups, now) = (self.0.lock(), now());
-        let mut length = LEASE_MAX;
-        for (id, term) in led {
-            let group = in_term(&mut groups, id, term);
-            if group.committing > 0 || group.settled < group.unknown {
-                return Duration::ZERO;
-            }
-            length = length.min(now.saturating_duration_since(group.quiet_since) / QUIET_FACTOR);
-        }
-        if length < LEASE_MIN {
+    /// Notes that this node leads a group, so that inherited leases run out before its first commit comes.
+    pub(crate) fn begin_term(&self, id: GroupId, term: Term) {
+        in_term(&mut self.groups.lock(), id, term);
+    }
+
+    /// Promises a node that none of the groups commits anything for the time returned, which may be zero, unless it has confirmed a revocation.
+    pub(super) fn grant(&self, holder: NodeId, led: [(GroupId, Term); 2]) -> Duration {
+        let is_barred = self.barred.lock().get(&holder).is_some_and(|until| now() < *until);
+        let (mut groups, now) = (self.groups.lock(), now());
+        if is_barred || !led.iter().all(|(id, term)| in_term(&mut groups, *id, *term).may_grant(now)) {
             return Duration::ZERO;
         }
         for (id, term) in led {
-            let group = in_term(&mut groups, id, term);
-            group.leased_until = group.leased_until.max(now + length);
+            in_term(&mut groups, id, term)
+                .leases
+                .insert(holder, Lease { until: now + LEASE, revocation: None });
         }
         // The follower's clock may run slower.
-        length - length / 16
+        LEASE - LEASE / 16
     }
 
-    /// Waits until the group's leases have ended. It grants no other while the guard lives.
-    pub(crate) async fn suspend(&self, id: GroupId, term: Term) -> Suspended<'_> {
-        let (leased_until, unknown) = {
-            let mut groups = self.0.lock();
+    /// Ends the group's leases. It grants no other while the guard lives.
+    pub(super) async fn suspend(
+        &self,
+        id: GroupId,
+        term: Term,
+        revoke: impl Fn(NodeId) -> Revocation,
+    ) -> Suspended<'_> {
+        let (guard, inherited_until, leases) = {
+            let (mut groups, now) = (self.groups.lock(), now());
             let group = in_term(&mut groups, id, term);
+            if group.committing == 0 {
+                let quiet = now.saturating_duration_since(group.quiet_since).min(QUIET_MAX);
+                group.usual_quiet = (group.usual_quiet + quiet) / 2;
+            }
             group.committing += 1;
-            (group.leased_until, group.unknown)
+            group.leases.retain(|_, lease| lease.until > now);
+            let leases: Vec<_> = (group.leases.iter_mut())
+                .map(|(holder, lease)| {
+                    let revocation = lease.revocation.get_or_insert_with(|| revoke(*holder).shared());
+                    (*holder, lease.until, revocation.clone())
+                })
+                .collect();
+            let guard = Suspended {
+                leases: self,
+                id,
+                term,
+                unknown: group.unknown,
+                outcome: CommitOutcome::NoEffect,
+            };
+            (guard, group.inherited_until, leases)
         };
-        let guard = Suspended { leases: self, id, term, unknown, outcome: CommitOutcome::NoEffect };
         #[cfg(test)]
-        let leased_until = match crate::planted::has(crate::planted::Bug::CommitIgnoresLease) {
-            true => now(),
-            false => leased_until,
-        };
-        if let Some(left) = leased_until.checked_duration_since(now()).filter(|left| !left.is_zero()) {
-            pause(left).await;
+        if crate::planted::has(crate::planted::Bug::CommitIgnoresLease) {
+            return guard;
         }
+        if !leases.is_empty() {
+            join_all(
+                leases.into_iter().map(|(holder, until, revoked)| self.wait_for(holder, until, revoked)),
+            )
+            .await;
+            // The guard has kept new ones from being granted meanwhile.
+            in_term(&mut self.groups.lock(), id, term).leases.clear();
+        }
+        pause_until(inherited_until).await;
         guard
+    }
+
+    /// Waits until a lease is revoked or has run out.
+    async fn wait_for(&self, holder: NodeId, until: Instant, revoked: Shared<Revocation>) {
+        let began = now();
+        select(revoked, pin!(pause_until(until))).await;
+        let (now, waited) = (now(), (now() - began).min(LEASE));
+        if waited > SLOW {
+            let mut barred = self.barred.lock();
+            barred.retain(|_, until| now < *until);
+            barred.insert(holder, now + waited * BAR_FACTOR);
+        }
+    }
+}
+
+async fn pause_until(end: Instant) {
+    if let Some(left) = end.checked_duration_since(now()).filter(|left| !left.is_zero()) {
+        pause(left).await;
     }
 }
 
@@ -129,7 +211,7 @@ impl Suspended<'_> {
 
 impl Drop for Suspended<'_> {
     fn drop(&mut self) {
-        let mut groups = self.leases.0.lock();
+        let mut groups = self.leases.groups.lock();
         let Some(group) = groups.get_mut(&self.id) else { return };
         group.committing -= 1;
         group.quiet_since = now();
@@ -151,37 +233,84 @@ mod tests {
 
     const DATA: GroupId = GroupId(1);
     const LED: [(GroupId, Term); 2] = [(GroupId::META, Term(1)), (DATA, Term(1))];
+    const NODE: NodeId = NodeId(2);
 
-    fn grant_after_a_quiet_second(leases: &ReadLeases) -> Duration {
-        leases.0.lock().values_mut().for_each(|group| group.quiet_since -= Duration::from_secs(1));
-        leases.grant(LED)
+    fn confirms(_: NodeId) -> Revocation {
+        std::future::ready(()).boxed()
+    }
+
+    fn is_dead(_: NodeId) -> Revocation {
+        std::future::pending().boxed()
+    }
+
+    fn holds_none(node: NodeId) -> Revocation {
+        panic!("node {node} has no lease to revoke")
+    }
+
+    /// As if the term had begun, and the last commit had ended, a second earlier.
+    fn grant_after_a_quiet_second(leases: &ReadLeases, holder: NodeId) -> Duration {
+        LED.iter().for_each(|(id, term)| leases.begin_term(*id, *term));
+        for group in leases.groups.lock().values_mut() {
+            group.quiet_since -= Duration::from_secs(1);
+            group.inherited_until -= Duration::from_secs(1);
+        }
+        leases.grant(holder, LED)
     }
 
     #[tokio::test]
-    async fn only_a_quiet_group_grants_leases_and_a_commit_waits_for_them() {
+    async fn the_first_commit_of_a_term_waits_for_inherited_leases() {
+        let began = Instant::now();
+        ReadLeases::default().suspend(DATA, Term(1), holds_none).await;
+        assert!(began.elapsed() >= LEASE);
+    }
+
+    #[tokio::test]
+    async fn a_commit_goes_on_once_the_holder_has_confirmed() {
         let leases = ReadLeases::default();
-        assert!(leases.grant(LED).is_zero(), "the term has just begun");
-        let granted_at = Instant::now();
-        let length = grant_after_a_quiet_second(&leases);
-        assert!(length > LEASE_MIN && length < LEASE_MAX);
-        let commit = leases.suspend(DATA, Term(1)).await;
-        assert!(granted_at.elapsed() >= LEASE_MAX);
-        assert!(grant_after_a_quiet_second(&leases).is_zero(), "a commit is under way");
+        assert!(!grant_after_a_quiet_second(&leases, NODE).is_zero());
+        let commit = leases.suspend(DATA, Term(1), confirms).now_or_never().unwrap();
+        assert!(grant_after_a_quiet_second(&leases, NODE).is_zero(), "a commit is under way");
         commit.during(async { Ok(()) }).await.unwrap();
-        assert_eq!(grant_after_a_quiet_second(&leases), length);
+        leases.suspend(DATA, Term(1), holds_none).now_or_never().unwrap();
+        assert!(!grant_after_a_quiet_second(&leases, NODE).is_zero());
+    }
+
+    #[tokio::test]
+    async fn a_commit_waits_out_the_lease_of_a_dead_holder_once() {
+        let leases = ReadLeases::default();
+        let began = Instant::now();
+        grant_after_a_quiet_second(&leases, NODE);
+        // As if this thread had not been held up since.
+        let until = Instant::now() + LEASE * 8;
+        leases.groups.lock().get_mut(&DATA).unwrap().leases.get_mut(&NODE).unwrap().until = until;
+        let abandoned = leases.suspend(DATA, Term(1), is_dead).now_or_never();
+        assert!(abandoned.is_none());
+        leases.suspend(DATA, Term(1), holds_none).await;
+        assert!(began.elapsed() >= LEASE * 8);
+        assert!(grant_after_a_quiet_second(&leases, NODE).is_zero());
+        assert!(!grant_after_a_quiet_second(&leases, NodeId(3)).is_zero());
+    }
+
+    #[test]
+    fn a_group_grants_leases_if_its_commits_leave_pauses() {
+        let mut group = Group::new(Term(1));
+        let ended = group.quiet_since;
+        assert!(!group.may_grant(ended) && group.may_grant(ended + QUIET_MIN));
+        group.usual_quiet = QUIET_MIN;
+        assert!(group.may_grant(ended));
     }
 
     #[tokio::test]
     async fn a_commit_of_unknown_outcome_ends_leases_until_a_later_one_is_applied() {
         let leases = ReadLeases::default();
-        leases.grant(LED);
-        let earlier = leases.suspend(DATA, Term(1)).await;
+        let begin = || leases.suspend(DATA, Term(1), holds_none);
+        let earlier = begin().await;
         let unknown =
             quiver_base::Error::new(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, "the leader has changed");
-        leases.suspend(DATA, Term(1)).await.during(async { Err::<(), _>(unknown) }).await.unwrap_err();
+        begin().await.during(async { Err::<(), _>(unknown) }).await.unwrap_err();
         earlier.during(async { Ok(()) }).await.unwrap();
-        assert!(grant_after_a_quiet_second(&leases).is_zero());
-        leases.suspend(DATA, Term(1)).await.during(async { Ok(()) }).await.unwrap();
-        assert!(!grant_after_a_quiet_second(&leases).is_zero());
+        assert!(grant_after_a_quiet_second(&leases, NODE).is_zero());
+        begin().await.during(async { Ok(()) }).await.unwrap();
+        assert!(!grant_after_a_quiet_second(&leases, NODE).is_zero());
     }
 }

@@ -90,7 +90,11 @@ impl NodeHost {
                 .session_service
                 .get()
                 .map_or(Answer::Done, |service| Answer::Sessions(service.answer(&request))),
-            Question::Cut(group, wants_lease) => cluster.cut_for_others(group, wants_lease).await,
+            Question::Cut(group, wants_lease) => cluster.cut_for_others(hello.node, group, wants_lease).await,
+            Question::GiveUpReadLeases => {
+                cluster.give_up_read_leases();
+                Answer::I(self.nodes.node)
+            }
             Question::Drain(is_on) => {
                 self.nodes.is_draining.store(is_on, Ordering::Release);
                 if is_on {

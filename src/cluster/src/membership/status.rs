@@ -71,7 +71,7 @@ impl Nodes {
     }
 
     /// Whether a node has been heard of lately.
-    pub(super) fn has_reported(&self, node: NodeId) -> bool {
+    pub(crate) fn has_reported(&self, node: NodeId) -> bool {
         self.reports.lock().get(&node).is_some_and(|(at, _)| at.elapsed() < SILENCE_MAX)
     }
 

@@ -42,6 +42,8 @@ pub(crate) enum Question {
     AmINeeded,
     /// What a statement on the asker that begins now has to see of a group, and whether the asker wants a read lease.
     Cut(GroupId, bool),
+    /// To void all read leases that the node has or has asked for. It confirms by saying who it is.
+    GiveUpReadLeases,
     /// A request for the node's [`crate::SessionService`].
     Sessions(String),
 }

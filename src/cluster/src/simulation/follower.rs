@@ -1,4 +1,4 @@
-//! What a simulated node does because it follows: it asks the leader for cuts.
+//! What a simulated node does because it follows: it asks the leader for cuts, and gives up read leases.
 //!
 //! The question takes a path of its own, which partitions do not cut, to any node that believes that it leads. That is harder than a real network:
 //! a follower learns of cuts that it cannot apply, and a deposed leader keeps being asked.
@@ -7,7 +7,7 @@ use super::Directory;
 use super::node::{Machine, ready};
 use crate::nodes::ask::Answer;
 use parking_lot::Mutex;
-use quiver_base::GroupId;
+use quiver_base::{GroupId, NodeId};
 use quiver_raft::testing::{Dice, SimulatedClock};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +18,19 @@ const ROUND: Duration = Duration::from_millis(500);
 const PATIENCE: Duration = Duration::from_millis(300);
 
 /// Connects a node to the others, and renews its cuts until it ends.
-pub(super) fn start(machine: &Machine, directory: &Directory, clock: SimulatedClock, dice: Dice) {
-    let (directory, dice, line_clock) = (Arc::downgrade(directory), Mutex::new(dice), clock.clone());
+pub(super) fn start(id: NodeId, machine: &Machine, directory: &Directory, clock: SimulatedClock, dice: Dice) {
+    let (directory, dice, line_clock) =
+        (Arc::downgrade(directory), Arc::new(Mutex::new(dice)), clock.clone());
+    let line =
+        move || (directory.upgrade().unwrap(), line_clock.clone(), Dice::new(dice.lock().below(u64::MAX)));
+    let other_line = line.clone();
     machine.cluster.simulate_questions(Box::new(move |group, wants_lease| {
-        let dice = Dice::new(dice.lock().below(u64::MAX));
-        Box::pin(ask(directory.upgrade().unwrap(), line_clock.clone(), dice, group, wants_lease))
+        let (directory, clock, dice) = line();
+        Box::pin(ask(id, directory, clock, dice, group, wants_lease))
+    }));
+    machine.cluster.simulate_revocations(Box::new(move |holder| {
+        let (directory, clock, dice) = other_line();
+        Box::pin(revoke(holder, directory, clock, dice))
     }));
     let cluster = machine.cluster.clone();
     tokio::spawn(async move {
@@ -34,6 +42,7 @@ pub(super) fn start(machine: &Machine, directory: &Directory, clock: SimulatedCl
 }
 
 async fn ask(
+    asker: NodeId,
     directory: Directory,
     clock: SimulatedClock,
     mut dice: Dice,
@@ -46,9 +55,17 @@ async fn ask(
         return Answer::AskLeader(None);
     }
     let leader = &leaders[dice.below(leaders.len() as u64) as usize];
-    let answer = clock.timeout(PATIENCE, Box::pin(leader.cut_for_others(group, wants_lease))).await;
+    let answer = clock.timeout(PATIENCE, Box::pin(leader.cut_for_others(asker, group, wants_lease))).await;
     clock.sleep(delay(&mut dice)).await;
     answer.unwrap_or(Answer::AskLeader(None))
+}
+
+async fn revoke(holder: NodeId, directory: Directory, clock: SimulatedClock, mut dice: Dice) {
+    clock.sleep(delay(&mut dice)).await;
+    let holder = directory.lock().get(&holder).map(|machine| machine.cluster.clone());
+    let Some(holder) = holder else { return std::future::pending().await };
+    holder.give_up_read_leases();
+    clock.sleep(delay(&mut dice)).await;
 }
 
 /// Most messages are faster than replication, and some are slower than several commits.

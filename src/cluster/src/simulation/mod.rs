@@ -106,7 +106,7 @@ impl Simulated {
         tokio::spawn(leader::follow(machine.clone(), self.simulation.clock()));
         tokio::spawn(upkeep::keep(machine.clone(), self.simulation.clock()));
         let dice = Dice::new(self.dice.below(u64::MAX));
-        follower::start(&machine, &self.directory, self.simulation.clock(), dice);
+        follower::start(id, &machine, &self.directory, self.simulation.clock(), dice);
         self.directory.lock().insert(id, machine);
     }
 

@@ -3,6 +3,7 @@
 use super::clients::{self, ACCOUNTS, Deed};
 use super::node::{Machine, ready};
 use super::{Simulated, block_on, run};
+use crate::pause::{now, pause};
 use crate::planted::Bug;
 use crate::{Consistency, Reads, TxnOptions};
 use quiver_base::{NodeId, Result, SqlState};
@@ -89,25 +90,34 @@ fn a_commit_within_a_read_lease_is_found() {
     assert!(are_new(Some(Bug::CommitIgnoresLease)).contains(&false));
 }
 
-/// Whether strong reads on a follower see a commit that began just after the follower got a lease.
+#[test]
+fn a_lease_that_arrives_after_its_revocation_is_found() {
+    assert!(block_on(read_after_commits_under_leases(Some(Bug::RevokedLeaseArrives))).contains(&false));
+}
+
+/// Whether strong reads on a follower see a commit that began just after the follower asked for a lease.
 async fn read_after_commits_under_leases(bug: Option<Bug>) -> BTreeSet<bool> {
     let mut simulated = Simulated::new(0, bug);
     let (_, follower) = simulated.follower_with_table().await;
     let mut are_new = BTreeSet::new();
-    for number in 0..40 {
-        let quiet = simulated.simulation.now() + Duration::from_millis(600);
-        simulated.until("a quiet while", |it| it.simulation.now() > quiet).await;
+    for number in 0..300 {
+        let quiet = simulated.simulation.now() + Duration::from_millis(40);
+        simulated.until("the end of all leases", |it| it.simulation.now() > quiet).await;
         let (leader, follower) = (ready(&simulated.directory).remove(0), follower.cluster.clone());
         let read = simulated.finish("a commit and a read", async move {
+            let read = || {
+                let reads = Reads { since: Some(now()), ..Reads::STRONG };
+                clients::begin(&follower, TxnOptions { reads, ..TxnOptions::default() })
+            };
             // The second question asks for a lease.
-            for _ in 0..2 {
-                follower.catch_up().await?;
-            }
+            read().await?;
             let mark = format!("n{number}");
-            clients::change(leader, TxnOptions::default(), Deed::Transfer(1), [0, 0], mark.clone()).await?;
-            let reads = Reads { since: Some(crate::pause::now()), ..Reads::STRONG };
-            let (txn, table) =
-                clients::begin(&follower, TxnOptions { reads, ..TxnOptions::default() }).await?;
+            let commit = async {
+                pause(Duration::from_micros(400)).await;
+                clients::change(leader, TxnOptions::default(), Deed::Transfer(1), [0, 0], mark.clone()).await
+            };
+            futures::try_join!(read(), commit)?;
+            let (txn, table) = read().await?;
             txn.try_seen(&table).map(|rows| rows[0].1.ends_with(&mark))
         });
         are_new.extend(read.await);

@@ -1,0 +1,114 @@
+//! How the leader takes a read lease back, and what its holder does about it.
+//!
+//! The holder counts revocations, and a lease counts only if none came since it was asked for. That also voids a lease whose answer is still on
+//! its way, on another connection.
+
+use super::read_leases::{LEASE, Revocation, Suspended};
+use crate::Cluster;
+use crate::nodes::ask::{Answer, Question, ask_on};
+use crate::nodes::{Nodes, Purpose};
+use futures::FutureExt;
+use parking_lot::Mutex;
+use quiver_base::{GroupId, NodeId, Term};
+use quiver_rpc::Stream;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::io::BufReader;
+
+/// An idle connection to each node whose lease was revoked.
+type Lines = Mutex<BTreeMap<NodeId, BufReader<Stream>>>;
+
+/// The revocations that this node sends and receives.
+#[derive(Default)]
+pub(super) struct Revocations {
+    received: AtomicU64,
+    lines: Arc<Lines>,
+    #[cfg(test)]
+    simulated: std::sync::OnceLock<SimulatedLine>,
+}
+
+impl std::fmt::Debug for Revocations {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Revocations").field("received", &self.received).finish_non_exhaustive()
+    }
+}
+
+impl Revocations {
+    /// How many this node has received since it started.
+    pub(super) fn received(&self) -> u64 {
+        self.received.load(Ordering::SeqCst)
+    }
+}
+
+impl Cluster {
+    /// Ends the read leases on a group, which grants no other while the guard lives.
+    pub(crate) async fn suspend_read_leases_of(&self, group: GroupId, term: Term) -> Suspended<'_> {
+        self.cuts.read_leases.suspend(group, term, |holder| self.revoke(holder)).await
+    }
+
+    /// Ends all read leases, before the lead is handed over: an heir of an earlier release does not wait for them.
+    pub(crate) async fn suspend_read_leases(&self) -> Suspended<'_> {
+        let term = *self.meta.term.borrow();
+        self.suspend_read_leases_of(GroupId::META, term).await
+    }
+
+    /// Voids all read leases that this node has, or has asked for.
+    pub(crate) fn give_up_read_leases(&self) {
+        self.cuts.revocations.received.fetch_add(1, Ordering::SeqCst);
+    }
+
+    fn revoke(&self, holder: NodeId) -> Revocation {
+        #[cfg(test)]
+        if let Some(revoke) = self.cuts.revocations.simulated.get() {
+            return revoke(holder);
+        }
+        let Some(nodes) = self.nodes.clone() else { return std::future::pending().boxed() };
+        let (threads, lines) = (nodes.threads().clone(), self.cuts.revocations.lines.clone());
+        // These threads outlive the session whose commit asks first.
+        let told =
+            threads.spawn(async move { tokio::time::timeout(LEASE, tell(&nodes, &lines, holder)).await });
+        let confirmed = async move {
+            if !matches!(told.await, Ok(Ok(true))) {
+                std::future::pending().await
+            }
+        };
+        confirmed.boxed()
+    }
+}
+
+/// Whether the holder itself has confirmed.
+async fn tell(nodes: &Nodes, lines: &Lines, holder: NodeId) -> bool {
+    let confirm = async |mut line: BufReader<Stream>| {
+        let answer = ask_on(&mut line, &Question::GiveUpReadLeases).await;
+        let is_confirmed = matches!(answer, Ok(Answer::I(node)) if node == holder);
+        if is_confirmed {
+            lines.lock().insert(holder, line);
+        }
+        is_confirmed
+    };
+    // A connection that was kept may be one to an earlier process.
+    let kept = lines.lock().remove(&holder);
+    if let Some(line) = kept
+        && confirm(line).await
+    {
+        return true;
+    }
+    lines.lock().retain(|node, _| nodes.has_reported(*node));
+    match nodes.call(holder, Purpose::Ask, Vec::new()).await {
+        Ok(stream) => confirm(BufReader::new(stream)).await,
+        Err(_) => false,
+    }
+}
+
+/// Carries a revocation to a node in a simulation.
+#[cfg(test)]
+type SimulatedLine = Box<dyn Fn(NodeId) -> Revocation + Send + Sync>;
+
+#[cfg(test)]
+impl Cluster {
+    /// Makes this node send its revocations over that line.
+    pub(crate) fn simulate_revocations(&self, line: SimulatedLine) {
+        assert!(self.cuts.revocations.simulated.set(line).is_ok(), "a node has one line");
+    }
+}
