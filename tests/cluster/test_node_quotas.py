@@ -75,3 +75,15 @@ def test_memory_is_limited_on_the_follower_and_on_the_leader(cluster: nodes.Clus
         ]:
             with pytest.raises(errors.OutOfMemory, match='out of memory for role "small"'):
                 connection.execute(statement)
+
+
+def test_a_follower_applies_a_quota_to_the_next_statement(cluster: nodes.Cluster) -> None:
+    cluster.execute("CREATE ROLE prompt LOGIN")
+    sort = "SELECT count(DISTINCT md5(g::text)) FROM generate_series(1, 40000) g"
+    with cluster.connect(cluster.leader()) as admin, connect(cluster, a_follower(cluster), "prompt") as connection:
+        for _ in range(10):
+            admin.execute("ALTER ROLE prompt SET quiver.role_memory_limit = '1GB'")
+            assert connection.execute(sort, prepare=True).fetchone() == (40000,)
+            admin.execute("ALTER ROLE prompt SET quiver.role_memory_limit = '256kB'")
+            with pytest.raises(errors.OutOfMemory):
+                connection.execute(sort, prepare=True)

@@ -1,5 +1,6 @@
 """Every node reads: what sessions on nodes that follow see, and what they do at the leader without their clients' notice."""
 
+import signal
 import threading
 import time
 from collections.abc import Iterator
@@ -46,7 +47,22 @@ def test_what_was_acknowledged_is_read_on_every_node_at_once(cluster):
 
 
 def test_a_write_after_a_quiet_while_is_read_at_once(cluster):
-    read_after_seldom_writes(cluster.connect(cluster.leader()), [cluster.connect(it) for it in followers(cluster)], 6)
+    read_after_seldom_writes(cluster.connect(cluster.leader()), [cluster.connect(it) for it in followers(cluster)], 40)
+
+
+def test_a_frozen_holder_of_a_read_lease_stops_no_write_and_reads_nothing_old(cluster):
+    frozen = followers(cluster)[0]
+    with cluster.connect(cluster.leader()) as writer, cluster.connect(frozen) as reader:
+        writer.execute("CREATE TABLE leased AS SELECT 0 AS n")
+        for n in range(1, 4):
+            for _ in range(50):
+                assert value(reader, "SELECT n FROM leased") == n - 1
+            cluster.signal(frozen, signal.SIGSTOP)
+            try:
+                writer.execute("UPDATE leased SET n = %s", (n,))
+            finally:
+                cluster.signal(frozen, signal.SIGCONT)
+            assert value(reader, "SELECT n FROM leased") == n
 
 
 def test_the_statistics_of_a_table_count_scans_on_followers(cluster):
@@ -56,6 +72,20 @@ def test_the_statistics_of_a_table_count_scans_on_followers(cluster):
         for _ in range(3):
             connection.execute("SELECT n FROM scanned")
         cluster.wait_for("the follower has reported", lambda: value(connection, scans) == 3)
+
+
+def test_pg_stat_statements_adds_up_all_nodes(cluster):
+    places = [cluster.connect(number) for number in cluster.nodes]
+    places[0].execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
+    places[1].execute("SELECT pg_stat_statements_reset()")
+    # The texts of one node take several answers, and the nodes' pages end at different keys.
+    for times, place in enumerate(places, 1):
+        for n in range(30 * times):
+            place.execute(f"SELECT 1 AS shape_{n}" + "".join(f", 1 AS {'x' * 55}{at}" for at in range(260)))
+    counted = "SELECT calls, count(*) FROM pg_stat_statements WHERE query ~ '^SELECT .. AS shape' GROUP BY 1 ORDER BY 1"
+    assert places[2].execute(counted).fetchall() == [(1, 30), (2, 30), (3, 30)]
+    places[2].execute("SELECT pg_stat_statements_reset()")
+    assert places[0].execute(counted).fetchall() == []
 
 
 def test_a_transaction_begins_here_and_writes_there(cluster):
@@ -129,6 +159,47 @@ def test_prepared_statements_copies_and_cursors_are_where_they_are_asked_for(clu
         assert value(connection, "SELECT length(note) FROM items WHERE id = 1000") == 1
 
 
+def test_statements_that_a_pipeline_prepares_and_closes_are_known_on_both_nodes(cluster):
+    with cluster.connect(followers(cluster)[0]) as connection:
+        connection.execute("CREATE TABLE piped (id int PRIMARY KEY)")
+        for turn in range(10):
+            # The pipeline has two Syncs, and the session comes back after the second.
+            connection.cursor().executemany("INSERT INTO piped VALUES (%s)", [(turn * 10 + n,) for n in range(10)])
+            with connection.pipeline() as pipeline:
+                connection.execute("DELETE FROM piped WHERE id < 0")
+                connection.execute(f"SELECT count(*) + {turn} FROM piped", prepare=True)
+                pipeline.sync()
+                connection.execute("DELETE FROM piped WHERE id < 0")
+            counted = connection.execute(f"SELECT count(*) + {turn} FROM piped", prepare=True).fetchone()
+            assert counted == (turn * 11 + 10,)
+
+
+def test_settings_are_the_same_on_both_nodes_whichever_has_changed_them(cluster):
+    with cluster.connect(followers(cluster)[0]) as connection:
+
+        def check(wanted: str) -> None:
+            shown = "SELECT current_setting('app.mark', true)"
+            for _ in range(2):
+                assert (value(connection, shown), value(connection, f"{shown} FROM pg_advisory_unlock_all()")) == (
+                    wanted,
+                ) * 2
+
+        connection.execute("SET app.mark = 'here'")
+        check("here")
+        connection.execute("SELECT set_config('app.mark', 'there', false), pg_advisory_unlock_all()")
+        check("there")
+        with connection.pipeline():
+            connection.execute("SELECT set_config('app.mark', 'piped', false), pg_advisory_unlock_all()")
+        check("piped")
+        for end, wanted in [("ROLLBACK", "piped"), ("COMMIT", "block")]:
+            connection.execute("BEGIN; SET app.mark = 'block'; SET LOCAL app.mark = 'local'")
+            check("local")
+            connection.execute(end)
+            check(wanted)
+        connection.execute("SET app.mark = 'here'")
+        check("here")
+
+
 def test_locks_and_cancels_reach_the_leader(cluster):
     one, other = followers(cluster)
     with cluster.connect(one) as holder, cluster.connect(other) as waiter:
@@ -180,6 +251,20 @@ def test_set_role_finds_a_role_that_was_just_created(cluster):
             connection.execute(f"{form} fresh_{n}")
             assert value(connection, "SELECT current_user") == f"fresh_{n}"
             connection.execute("RESET SESSION AUTHORIZATION; RESET ROLE")
+
+
+def test_parameters_find_a_table_and_a_type_that_were_just_created(cluster):
+    with cluster.connect(followers(cluster)[0]) as connection, cluster.connect(cluster.leader()) as other:
+        wire = connection.pgconn
+        wire.prepare(b"named", b"SELECT $1::regclass")
+        for n in range(30):
+            other.execute(f"CREATE TABLE named_{n} (id int)")
+            answer = wire.exec_prepared(b"named", [f"named_{n}".encode()])
+            assert (answer.error_message, answer.ntuples) == (b"", 1)
+            made = other.execute(f"CREATE TYPE mood_{n} AS ENUM ('ok'); SELECT 'mood_{n}'::regtype::oid")
+            made.nextset()
+            answer = wire.exec_params(b"SELECT $1", [b"ok"], list(made.fetchall()[0]))
+            assert (answer.error_message, answer.ntuples) == (b"", 1)
 
 
 def test_an_idle_session_of_a_follower_can_be_terminated(cluster):

@@ -11,7 +11,10 @@ pub(crate) use info::{
     Identity, ListedCursor, ListedPlan, ListedStatement, ListsStatements, PlanCounts, Running, SessionInfo,
     Stop, now_us,
 };
-pub(crate) use remote::{LocalSessions, Status, is_remote, remote_statuses, stop_anywhere};
+pub(crate) use remote::{
+    LocalSessions, Status, is_remote, remote_statuses, reset_statements_everywhere, statements_of_all_nodes,
+    stop_anywhere,
+};
 pub(crate) use roles::{current_role, is_superuser, set_authorization, set_role};
 
 use crate::stat_statements::StatStatements;

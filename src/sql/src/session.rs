@@ -23,6 +23,7 @@ mod serve;
 mod simple;
 mod statement_memory;
 mod transaction;
+mod upstream;
 
 pub(crate) use busy_poll::Talker;
 pub(crate) use forward::Follower;

@@ -58,6 +58,8 @@ struct State {
     lasting: Values,
     /// Both as they were when the transaction and its savepoints began, outermost first.
     levels: Vec<(Values, Values)>,
+    /// `initial`, `current` and `lasting` as the session's other node has them, if it has no levels.
+    exchanged: Option<[Values; 3]>,
     /// Rises with every change.
     version: u64,
     /// What every statement asks for, read once for each version.

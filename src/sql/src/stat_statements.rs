@@ -6,6 +6,7 @@ mod shape;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, Reservation};
+use serde::{Deserialize, Serialize};
 use shape::Shape;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,13 +22,30 @@ const USAGE_DECAY: f64 = 0.99;
 const ENTRY_BYTES: usize = 320;
 
 /// Whose statement it is, and of what shape.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Key {
     /// The role that ran it.
     pub(crate) role: u32,
     pub(crate) database: DatabaseId,
     /// queryid.
     pub(crate) shape: i64,
+}
+
+/// The entries that a reset means: `None` stands for any.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeyPattern {
+    pub(crate) role: Option<i64>,
+    pub(crate) database: Option<i64>,
+    pub(crate) shape: Option<i64>,
+}
+
+impl KeyPattern {
+    fn matches(&self, key: &Key) -> bool {
+        let is = |wanted: Option<i64>, found: i64| wanted.is_none_or(|wanted| wanted == found);
+        is(self.role, key.role.into())
+            && is(self.database, key.database.0.into())
+            && is(self.shape, key.shape)
+    }
 }
 
 /// Statements of one shape.
@@ -42,7 +60,7 @@ pub(crate) struct Entry {
 }
 
 /// Milliseconds but for the first and the last two.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Counts {
     pub(crate) calls: u64,
     pub(crate) total: f64,
@@ -68,6 +86,17 @@ impl Counts {
         self.squares += before * (elapsed - self.mean);
         self.rows += rows;
         self.usage += 1.0;
+    }
+
+    /// Adds the runs of another node. Both have counted some.
+    pub(crate) fn merge(&mut self, other: Counts) {
+        let (own, others, apart) = (self.calls as f64, other.calls as f64, other.mean - self.mean);
+        self.squares += other.squares + apart * apart * own * others / (own + others);
+        self.mean += apart * others / (own + others);
+        (self.min, self.max) = (self.min.min(other.min), self.max.max(other.max));
+        self.calls += other.calls;
+        self.total += other.total;
+        self.rows += other.rows;
     }
 
     /// Of the population, as PostgreSQL has it.
@@ -140,11 +169,11 @@ impl StatStatements {
         self.0.lock().info
     }
 
-    /// Takes away the entries that `is_meant` says; `is_all` if it says so of any.
-    pub(crate) fn reset(&self, is_all: bool, is_meant: impl Fn(&Key) -> bool) {
+    /// Removes the entries that match.
+    pub(crate) fn reset(&self, pattern: KeyPattern) {
         let mut table = self.0.lock();
-        table.keep(|entry| !is_meant(&entry.key));
-        if is_all {
+        table.keep(|entry| !pattern.matches(&entry.key));
+        if pattern == KeyPattern::default() {
             table.info = Info { evictions: 0, reset_us: now_us() };
         }
     }
@@ -280,6 +309,22 @@ mod tests {
     }
 
     #[test]
+    fn counts_of_two_nodes_merge_to_those_of_all_runs() {
+        let counted = |times: &[u64]| {
+            let mut counts = Counts::default();
+            times.iter().for_each(|ms| counts.add(Duration::from_millis(*ms), 1));
+            counts
+        };
+        let (mut merged, all) = (counted(&[2, 4, 9]), counted(&[2, 4, 9, 1, 30]));
+        merged.merge(counted(&[1, 30]));
+        assert_eq!(
+            (merged.calls, merged.rows, merged.min, merged.max, merged.total),
+            (5, 5, 1.0, 30.0, 46.0)
+        );
+        assert!((merged.mean - all.mean).abs() + (merged.deviation() - all.deviation()).abs() < 1e-9);
+    }
+
+    #[test]
     fn what_ran_least_goes_when_there_are_too_many() {
         let budget = MemoryBudget::new(64 << 20);
         let all = StatStatements::new(budget.empty());
@@ -291,7 +336,7 @@ mod tests {
         }
         assert!(all.list().len() <= ENTRIES_MAX && all.info().evictions > 0);
         assert!(all.list().iter().any(|entry| &*entry.text == "SELECT often"));
-        all.reset(true, |_| true);
+        all.reset(KeyPattern::default());
         assert_eq!((all.list().len(), budget.used_bytes(), all.info().evictions), (0, 0, 0));
     }
 
@@ -301,7 +346,7 @@ mod tests {
         let mark = Mark::default();
         let first = mark.entry(&all, 10, DatabaseId(1), "SELECT 1").unwrap();
         assert!(Arc::ptr_eq(&first, &mark.entry(&all, 10, DatabaseId(1), "SELECT 1").unwrap()));
-        all.reset(false, |key| key.role == 10);
+        all.reset(KeyPattern { role: Some(10), ..KeyPattern::default() });
         assert!(!Arc::ptr_eq(&first, &mark.entry(&all, 10, DatabaseId(1), "SELECT 1").unwrap()));
         assert_eq!(mark.entry(&all, 11, DatabaseId(1), "SELECT 1").unwrap().key.role, 11);
     }

@@ -1,11 +1,14 @@
 //! Sessions of other nodes. The leader lists a follower's session, but only the follower knows what it reads there, and can stop it.
+//! Each node also counts its own statements for pg_stat_statements, which the leader adds up when the view is read.
 
 use super::info::Activity;
 use super::{Backends, PIDS, SessionInfo, Stop};
+use crate::stat_statements::{Counts, Key, KeyPattern, StatStatements};
 use quiver_cluster::{Cluster, SessionService};
 use quiver_types::Clock;
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Weak;
 
 /// The longest answer of a node. A session's query has up to a kilobyte, and more once it is escaped.
@@ -17,7 +20,42 @@ enum Request {
     /// Answered with a line for each session: a pid and its [`Status`].
     List,
     /// Answered with whether there is such a session.
-    Stop { pid: i32, terminates: bool },
+    Stop {
+        pid: i32,
+        terminates: bool,
+    },
+    /// Answered with the [`Page`] of counted statements that begins at this key.
+    Statements {
+        from: Option<Key>,
+    },
+    ResetStatements(KeyPattern),
+}
+
+/// As many of a node's counted statements as fit an answer, in the order of their keys.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Page {
+    entries: Vec<(Key, String, Counts)>,
+    /// The first key that did not fit.
+    next: Option<Key>,
+}
+
+impl Page {
+    fn of(statements: &StatStatements, from: Option<Key>) -> Page {
+        let mut listed = statements.list();
+        listed.retain(|entry| Some(entry.key) >= from);
+        listed.sort_unstable_by_key(|entry| entry.key);
+        let (mut page, mut bytes) = (Page::default(), 0);
+        for entry in listed {
+            let entry = (entry.key, entry.text.to_string(), entry.counts());
+            bytes += serde_json::to_vec(&entry).map_or(0, |json| json.len() + 1);
+            if bytes > ANSWER_BYTES_MAX {
+                page.next = Some(entry.0);
+                break;
+            }
+            page.entries.push(entry);
+        }
+        page
+    }
 }
 
 /// What pg_stat_activity shows of a session's work.
@@ -69,6 +107,13 @@ impl SessionService for LocalSessions {
                 let stop = if terminates { Stop::Terminate } else { Stop::Cancel };
                 backends.find(pid).map(|session| session.interrupt.request(stop)).is_some().to_string()
             }
+            Request::Statements { from } => {
+                serde_json::to_string(&Page::of(&backends.statements, from)).unwrap_or_default()
+            }
+            Request::ResetStatements(pattern) => {
+                backends.statements.reset(pattern);
+                String::new()
+            }
             Request::List => {
                 let mut listed: Vec<_> = backends.list().iter().map(|it| (it.pid, Status::of(it))).collect();
                 // Idle sessions are the first to be left out.
@@ -109,6 +154,45 @@ pub(crate) async fn stop_anywhere(cluster: &Cluster, session: &SessionInfo, stop
     if !has_heard || stop != Stop::Cancel {
         session.interrupt.request(stop);
     }
+}
+
+/// The texts and counts of pg_stat_statements, of this node and of the others that answer. Blocks.
+pub(crate) fn statements_of_all_nodes(
+    cluster: &Cluster,
+    backends: &Backends,
+) -> BTreeMap<Key, (String, Counts)> {
+    let own = backends.statements.list().into_iter();
+    let mut all: BTreeMap<_, _> =
+        own.map(|entry| (entry.key, (entry.text.to_string(), entry.counts()))).collect();
+    let mut from = None;
+    loop {
+        let answers = ask_blocking(cluster, &Request::Statements { from });
+        let pages: Vec<Page> =
+            answers.iter().filter_map(|answer| serde_json::from_str(answer).ok()).collect();
+        // All nodes go on from where the shortest page ends.
+        let next = pages.iter().filter_map(|page| page.next).min();
+        let entries = pages.into_iter().flat_map(|page| page.entries);
+        for (key, text, counts) in entries.filter(|(key, ..)| next.is_none_or(|next| *key < next)) {
+            match all.entry(key) {
+                Entry::Occupied(mut known) => known.get_mut().1.merge(counts),
+                Entry::Vacant(place) => drop(place.insert((text, counts))),
+            }
+        }
+        if next <= from {
+            return all;
+        }
+        from = next;
+    }
+}
+
+/// Resets entries of pg_stat_statements on this node and on the others that answer. Blocks.
+pub(crate) fn reset_statements_everywhere(cluster: &Cluster, backends: &Backends, pattern: KeyPattern) {
+    backends.statements.reset(pattern);
+    ask_blocking(cluster, &Request::ResetStatements(pattern));
+}
+
+fn ask_blocking(cluster: &Cluster, request: &Request) -> Vec<String> {
+    crate::functions::wait(async { Ok(ask(cluster, request).await) }).unwrap_or_default()
 }
 
 async fn ask(cluster: &Cluster, request: &Request) -> Vec<String> {

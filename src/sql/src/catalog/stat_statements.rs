@@ -3,6 +3,7 @@
 use super::context::CatalogContext;
 use super::rows::{Cell, Rows};
 use super::shared::acts_as_superuser;
+use crate::backends::statements_of_all_nodes;
 use quiver_base::SqlType;
 use quiver_types::catalog::FixedColumn;
 use std::sync::LazyLock;
@@ -59,10 +60,9 @@ pub(super) fn statements(context: &CatalogContext, rows: &mut Rows<'_>) {
         .filter(|name| name.starts_with("jit_") || name.ends_with("_plan_time") || *name == "plans");
     let never: Vec<(&str, Cell)> =
         never.map(|name| (name, if name.ends_with("_time") { Cell::Float(0.0) } else { 0.into() })).collect();
-    for entry in backends.statements.list() {
-        let (key, counts) = (entry.key, entry.counts());
+    for (key, (text, counts)) in statements_of_all_nodes(&context.cluster, &backends) {
         let sees = is_superuser || key.role == role;
-        let text = if sees { &*entry.text } else { "<insufficient privilege>" };
+        let text = if sees { text.as_str() } else { "<insufficient privilege>" };
         let counted = [
             ("userid", key.role.into()),
             ("dbid", key.database.0.into()),

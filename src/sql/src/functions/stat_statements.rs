@@ -1,6 +1,8 @@
 //! pg_stat_statements_reset.
 
 use super::FunctionContext;
+use crate::backends::reset_statements_everywhere;
+use crate::stat_statements::KeyPattern;
 use arrow::array::{Array, StringArray};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -43,11 +45,7 @@ fn reset(context: &FunctionContext, args: &Args<'_>) -> Result<arrow::array::Arr
         let wanted = |place: usize| given.get(place).map(|values| values.value(row)).filter(|id| *id != 0);
         let [role, database, shape] = [0, 1, 2].map(wanted);
         if let Some(backends) = context.session.backends.upgrade() {
-            let is = |wanted: Option<i64>, found: i64| wanted.is_none_or(|wanted| wanted == found);
-            let is_all = role.or(database).or(shape).is_none();
-            backends.statements.reset(is_all, |key| {
-                is(role, key.role.into()) && is(database, key.database.0.into()) && is(shape, key.shape)
-            });
+            reset_statements_everywhere(&context.cluster, &backends, KeyPattern { role, database, shape });
         }
         done.push(Some(""));
     }

@@ -45,7 +45,7 @@ impl Session {
     }
 
     #[cold]
-    fn read_quotas(&mut self) -> Result<()> {
+    pub(super) fn read_quotas(&mut self) -> Result<()> {
         let catalog = self.shared.cluster.catalog();
         self.quotas = self.shared.accounts.quotas(&catalog, self.info.role, self.info.database_id)?;
         self.settings.show_quotas(self.quotas.limits);

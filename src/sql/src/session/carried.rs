@@ -1,7 +1,7 @@
 //! A session on its way between the node that its client has reached and the leader: all that it is goes along, so that it can go on there.
 //!
 //! `CARRIED` messages have it as JSON. To the leader one goes before the first message that belongs there; from there one comes before each
-//! ReadyForQuery at which the session may go back.
+//! ReadyForQuery at which the session may go back. They have only what has changed, and none goes to the leader if nothing has.
 
 use super::Session;
 use super::transaction::Block;
@@ -20,7 +20,8 @@ const NAMELESS: &str = "\0";
 /// A session.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Carried {
-    pub(super) settings: CarriedSettings,
+    /// The settings, if the other node has different ones.
+    pub(super) settings: Option<CarriedSettings>,
     /// The transaction block that is open.
     pub(super) block: Option<CarriedBlock>,
     /// Prepared statements that are new there, and names that mean none any more.
@@ -45,12 +46,12 @@ pub(super) struct CarriedBlock {
 impl Session {
     /// On the leader: goes on with a session of another node.
     pub(super) async fn take_over(&mut self, conn: &mut Connection, carried: &[u8]) -> Result<()> {
-        let carried: Carried = serde_json::from_slice(carried)
-            .map_err(|cause| Error::internal("what another node tells of a session").with_source(cause))?;
+        let carried = Carried::decode(carried)?;
         self.info.begin_statement();
         self.statements.take_over(carried.prepared);
-        self.adopt(conn, carried.settings.clone());
-        if let Some(block) = carried.block {
+        let block = carried.block.map(|block| (block, carried.settings.clone()));
+        self.adopt(conn, carried.settings);
+        if let Some((block, settings)) = block {
             let modes = TransactionModes {
                 isolation: Some(self.settings.with("transaction_isolation", isolation_named)?),
                 read_only: Some(self.settings.is_on("transaction_read_only")),
@@ -62,7 +63,7 @@ impl Session {
             }
             self.transaction.queried = block.queried;
             self.info.resume_transaction(block.begun_us);
-            self.settings.take_over(carried.settings);
+            settings.into_iter().for_each(|settings| self.settings.take_over(settings));
         }
         for statement in carried.binds {
             let Some(Message::Bind(mut bind)) = conn.input.message().await? else { break };
@@ -113,9 +114,9 @@ impl Session {
     }
 
     /// Goes on with settings that the client has been told.
-    pub(super) fn adopt(&mut self, conn: &mut Connection, settings: CarriedSettings) {
+    pub(super) fn adopt(&mut self, conn: &mut Connection, settings: Option<CarriedSettings>) {
+        let Some(settings) = settings else { return };
         self.settings.take_over(settings);
-        self.told_version = u64::MAX;
         let told = conn.output.buffer.len();
         self.tell_settings(conn);
         conn.output.buffer.truncate(told);
@@ -133,6 +134,17 @@ impl Session {
 }
 
 impl Carried {
+    /// From a message's body.
+    pub(super) fn decode(body: &[u8]) -> Result<Carried> {
+        serde_json::from_slice(body)
+            .map_err(|cause| Error::internal("what another node tells of a session").with_source(cause))
+    }
+
+    /// Whether the leader's session can go on as it is.
+    pub(super) fn is_empty(&self) -> bool {
+        self.settings.is_none() && self.block.is_none() && self.prepared.is_empty() && self.binds.is_empty()
+    }
+
     pub(super) fn seen(&self) -> Cut {
         Cut { catalog: self.seen.0, ts: Timestamp(self.seen.1) }
     }

@@ -66,6 +66,9 @@ impl Session {
             (None, _) => Arc::new(Parsed::new(Statement::Empty, "", 0, (1, 1))),
         };
         self.check_not_failed(&parsed.statement)?;
+        if types.iter().any(|oid| *oid != 0 && oids::type_of_oid(*oid).is_none()) {
+            self.read_catalog().await?;
+        }
         let declared = types.iter().map(|oid| self.declared_type(*oid)).collect::<Result<Vec<_>>>()?;
         let offset = parsed.offset;
         let prepared = self.prepare(conn, parsed, &declared, query.clone(), false).await;
@@ -108,6 +111,17 @@ impl Session {
         };
         let prepared_us = crate::backends::now_us();
         Ok(Prepared { analyzed, query: query.into(), from_sql, prepared_us, _memory: Arc::new(memory) })
+    }
+
+    /// Whether [`Self::make_bindable`] has anything to do for a statement.
+    pub(super) fn waits_to_bind(&self, name: &str) -> bool {
+        self.statements.is_announced(name) || self.follower.is_some() && self.statements.takes_names(name)
+    }
+
+    /// Prepares a statement that only another node has, and reads the catalog in which parameters such as a regclass are looked up.
+    pub(super) async fn make_bindable(&mut self, conn: &mut Connection, name: &str) -> Result<()> {
+        self.prepare_announced(conn, name).await?;
+        if self.statements.takes_names(name) { self.read_catalog().await } else { Ok(()) }
     }
 
     /// B.

@@ -71,15 +71,16 @@ pub(super) enum Placement {
 /// Looks at all statements of a string.
 pub(super) fn placement(text: &str) -> Placement {
     let mut found = Placement::Session;
-    let mut beginning = None;
+    let (mut beginning, mut word) = (None, String::new());
     for token in Tokens(text) {
-        let Token::Word(word) = token else {
+        let Token::Word(written) = token else {
             if let Some((_, false)) = beginning.take() {
                 return Placement::Leader;
             }
             continue;
         };
-        let word = word.to_ascii_lowercase();
+        written.clone_into(&mut word);
+        word.make_ascii_lowercase();
         let Some((known, _)) = beginning else {
             let Some(known) = BEGINNINGS.iter().find(|known| **known == word) else {
                 return Placement::Leader;

@@ -7,7 +7,7 @@ use arrow::datatypes::FieldRef;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{Reservation, SqlType};
-use quiver_types::oids::type_oid;
+use quiver_types::oids::{shows_name, type_oid};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -84,6 +84,11 @@ impl Statements {
     pub(super) fn text(&self, name: &str) -> Option<Arc<str>> {
         let prepared = self.prepared.lock().get(name).map(|prepared| prepared.query.clone());
         prepared.or_else(|| self.announced.lock().get(name).map(|announced| announced.query.as_str().into()))
+    }
+
+    /// Whether a parameter of a prepared statement names an object of the catalog.
+    pub(super) fn takes_names(&self, name: &str) -> bool {
+        self.prepared.lock().get(name).is_some_and(|prepared| prepared.analyzed.params.iter().any(shows_name))
     }
 
     pub(super) fn is_announced(&self, name: &str) -> bool {

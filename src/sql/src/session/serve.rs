@@ -52,8 +52,8 @@ impl Session {
                 message if self.belongs_to_leader(&message) => Box::pin(self.forward(conn)).await,
                 Message::Sync => self.sync(conn).await,
                 Message::Bind(bind) => {
-                    let bound = match self.statements.is_announced(&bind.statement) {
-                        true => Box::pin(self.prepare_announced(conn, &bind.statement)).await,
+                    let bound = match self.waits_to_bind(&bind.statement) {
+                        true => Box::pin(self.make_bindable(conn, &bind.statement)).await,
                         false => Ok(()),
                     };
                     let bound = bound.and_then(|()| self.bind(conn, bind));

@@ -411,7 +411,12 @@ impl Session {
             }
             _ => false,
         };
-        if !names_role || self.follower.is_none() || self.shared.cluster.is_serving() {
+        if names_role { self.read_catalog().await } else { Ok(()) }
+    }
+
+    /// On a follower, makes [`Self::visible_catalog`] as new as a query would read it.
+    pub(super) async fn read_catalog(&mut self) -> Result<()> {
+        if self.follower.is_none() || self.shared.cluster.is_serving() {
             return Ok(());
         }
         let reads = self.reads();

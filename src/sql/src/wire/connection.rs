@@ -333,6 +333,23 @@ impl Input {
         Ok((is_whole && self.buffer[0] != b'X').then(|| self.buffer.split_to(bytes).freeze()))
     }
 
+    /// Moves the messages that have arrived whole behind `batch`, for another node, while it is short. Returns how many.
+    pub(crate) fn append_raw_messages(&mut self, batch: &mut Vec<u8>) -> u64 {
+        let mut count = 0;
+        // Terminate and malformed messages are left to `raw_message`.
+        while self.buffer.len() >= HEAD_BYTES
+            && self.buffer[0] != b'X'
+            && let Ok(bytes) = self.message_bytes()
+            && bytes <= self.buffer.len()
+            && batch.len() + bytes <= FLUSH_BYTES
+        {
+            batch.extend_from_slice(&self.buffer[..bytes]);
+            self.buffer.advance(bytes);
+            count += 1;
+        }
+        count
+    }
+
     /// The body of a startup packet, which has no type.
     pub(crate) async fn startup_packet(&mut self) -> Result<Option<Bytes>> {
         if !self.fill(4).await? {

@@ -1,0 +1,288 @@
+//! The connection of a follower's session to its counterpart on the leader: relays messages both ways until the session comes back.
+//!
+//! Messages that have arrived together leave in one write, as each write costs a system call here and a wake-up there.
+
+use super::Shared;
+use super::carried::Carried;
+use super::guard::{Watch, shut_down, stopped};
+use super::prepared::Statements;
+use crate::backends::{SessionInfo, Stop};
+use crate::wire::backend;
+use crate::wire::client::Client;
+use crate::wire::connection::{Connection, FLUSH_BYTES, Output};
+use crate::wire::frontend::CARRIED;
+use crate::wire::keepalive::Limits;
+use bytes::{Buf, Bytes, BytesMut};
+use quiver_base::{Error, NodeId, Result, SqlState};
+use quiver_cluster::{Cluster, Served};
+use quiver_rpc::Stream;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+
+/// A message's type and length.
+const HEAD_BYTES: usize = 5;
+const PIECE_BYTES: usize = 64 << 10;
+/// A leader that serves no more tells its sessions so; one that has vanished is not waited for.
+const FAREWELL: Duration = Duration::from_secs(1);
+/// Between looks whether a session has become idle.
+const IDLE_POLL: Duration = Duration::from_millis(20);
+const CANCEL_REQUEST: u32 = 80_877_102;
+
+/// The session's place on the leader.
+#[derive(Debug)]
+pub(super) struct Upstream {
+    node: NodeId,
+    read: ReadHalf<Stream>,
+    write: WriteHalf<Stream>,
+    buffer: BytesMut,
+    /// Messages of the client that went there.
+    sent: u64,
+}
+
+/// What a relay needs of its session.
+pub(super) struct Relayed<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) info: &'a SessionInfo,
+    pub(super) statements: &'a Statements,
+    pub(super) client: &'a Client,
+}
+
+impl Upstream {
+    /// `None` if this node leads.
+    pub(super) async fn connect(cluster: &Cluster, client: &Client) -> Result<Option<Upstream>> {
+        let Served::There(node, stream) = cluster.place_session(&client.encode()).await? else {
+            return Ok(None);
+        };
+        let (read, write) = tokio::io::split(stream);
+        let mut upstream = Upstream { node, read, write, buffer: BytesMut::new(), sent: 0 };
+        // It answers that it is ready, or why not.
+        loop {
+            let Some(ty) = upstream.message_type().await? else { return Err(lost()) };
+            let whole = upstream.whole_message().await?;
+            match ty {
+                b'Z' => return Ok(Some(upstream)),
+                b'E' => return Err(backend::read_error(&whole[HEAD_BYTES..])),
+                _ => {}
+            }
+        }
+    }
+
+    /// Whether that session still waits for this one.
+    pub(super) async fn is_open(&mut self, cluster: &Cluster) -> bool {
+        let arrived = futures::poll!(std::pin::pin!(self.read.read_buf(&mut self.buffer)));
+        // Nothing is said there without a question but a farewell.
+        arrived.is_pending() && cluster.is_led_by(self.node)
+    }
+
+    async fn message_type(&mut self) -> Result<Option<u8>> {
+        fill(&mut self.read, &mut self.buffer, HEAD_BYTES).await.map(|filled| filled.then(|| self.buffer[0]))
+    }
+
+    async fn whole_message(&mut self) -> Result<Bytes> {
+        let bytes = message_bytes(&self.buffer);
+        match fill(&mut self.read, &mut self.buffer, bytes).await? {
+            true => Ok(self.buffer.split_to(bytes).freeze()),
+            false => Err(lost()),
+        }
+    }
+
+    /// Carries messages both ways until the session comes back. `batch` goes first, and has so many `messages` of the client.
+    pub(super) async fn relay(
+        &mut self,
+        session: Relayed<'_>,
+        conn: &mut Connection,
+        mut batch: Vec<u8>,
+        messages: u64,
+    ) -> Result<Carried> {
+        let Upstream { node, read, write, buffer, sent } = self;
+        let Relayed { shared: Shared { cluster, shutdown, .. }, info, statements, client } = session;
+        let (socket, input, output) = (conn.socket, &mut conn.input, &mut conn.output);
+        let counted = AtomicU64::new(*sent + messages);
+        let is_idle = AtomicBool::new(false);
+        // An error without a ReadyForQuery after it: the last one of a session that has ended there.
+        let is_told = AtomicBool::new(false);
+        let up = async {
+            send(write, &batch).await?;
+            while let Some(message) = input.raw_message().await? {
+                batch.clear();
+                let is_long = message.len() > FLUSH_BYTES;
+                let mut messages = 1;
+                if !is_long {
+                    batch.extend_from_slice(&message);
+                    messages += input.append_raw_messages(&mut batch);
+                }
+                // First: the other direction must not take the session for one that waits.
+                counted.fetch_add(messages, Ordering::SeqCst);
+                is_idle.store(false, Ordering::SeqCst);
+                send(write, if is_long { &message } else { &batch }).await?;
+            }
+            Err::<Carried, _>(Error::new(SqlState::CONNECTION_FAILURE, "the client has left"))
+        };
+        let down = async {
+            let (mut limits, mut back, mut settings) = (Limits::default(), None::<Carried>, None);
+            let mut answers = Answers { read, buffer, output, unsent: Vec::new() };
+            loop {
+                answers.fill(HEAD_BYTES).await?;
+                let (ty, bytes) = (answers.buffer[0], message_bytes(answers.buffer));
+                if ty == b'E' || ty == b'Z' {
+                    is_told.store(ty == b'E', Ordering::SeqCst);
+                }
+                if matches!(ty, CARRIED | b'S') {
+                    answers.fill(bytes).await?;
+                    let body = &answers.buffer[HEAD_BYTES..bytes];
+                    let before = limits;
+                    if ty == CARRIED {
+                        let mut carried = Carried::decode(body)?;
+                        // The leader tells each change once, also if the session then stays there for more messages.
+                        statements.take_over(std::mem::take(&mut carried.prepared));
+                        settings = carried.settings.take().or(settings);
+                        back = Some(carried);
+                        answers.buffer.advance(bytes);
+                        continue;
+                    }
+                    if limits.learn(body)
+                        && let Some(socket) = socket
+                    {
+                        limits.apply(before, socket);
+                        answers.buffer.advance(bytes);
+                        continue;
+                    }
+                }
+                answers.pass(bytes).await?;
+                if ty == b'Z' {
+                    answers.flush().await?;
+                    is_idle.store(true, Ordering::SeqCst);
+                    // What the client has sent meanwhile is answered there, too.
+                    if let Some(back) = back.take().filter(|it| it.handled == counted.load(Ordering::SeqCst))
+                    {
+                        return Ok(Carried { settings, ..back });
+                    }
+                }
+            }
+        };
+        let stops = async {
+            loop {
+                match info.interrupt.wanted().await {
+                    Stop::Cancel => {
+                        Box::pin(cancel(cluster, client)).await;
+                        info.interrupt.finish();
+                        info.interrupt.start(Watch::default());
+                    }
+                    stop => return Err(stopped(stop)),
+                }
+            }
+        };
+        let over = async {
+            tokio::select! {
+                () = cluster.leader_is_not(*node) => {
+                    tokio::time::sleep(FAREWELL).await;
+                }
+                () = shutdown.cancelled() => {
+                    while !is_idle.load(Ordering::SeqCst) {
+                        tokio::time::sleep(IDLE_POLL).await;
+                    }
+                }
+            }
+            Err(shut_down())
+        };
+        let back = tokio::select! {
+            biased;
+            back = down => back,
+            ended = up => ended,
+            stopped = stops => stopped,
+            over = over => over,
+        };
+        *sent = counted.load(Ordering::SeqCst);
+        match back {
+            Err(error) if error.state() == SqlState::ADMIN_SHUTDOWN && is_told.load(Ordering::SeqCst) => {
+                Err(Error::new(SqlState::CONNECTION_FAILURE, "the session has ended on the leader"))
+            }
+            back => back,
+        }
+    }
+}
+
+/// The leader's answers on their way to the client.
+struct Answers<'a> {
+    read: &'a mut ReadHalf<Stream>,
+    buffer: &'a mut BytesMut,
+    output: &'a mut Output,
+    /// Leaves before the leader is waited for.
+    unsent: Vec<u8>,
+}
+
+impl Answers<'_> {
+    /// Waits until so many bytes are in the buffer.
+    async fn fill(&mut self, bytes: usize) -> Result<()> {
+        if self.buffer.len() >= bytes {
+            return Ok(());
+        }
+        self.flush().await?;
+        if fill(self.read, self.buffer, bytes).await? { Ok(()) } else { Err(lost()) }
+    }
+
+    /// Passes so many bytes on as they come, however many they are.
+    async fn pass(&mut self, mut bytes: usize) -> Result<()> {
+        while bytes > 0 {
+            self.fill(1).await?;
+            let here = bytes.min(self.buffer.len());
+            self.unsent.extend_from_slice(&self.buffer[..here]);
+            self.buffer.advance(here);
+            bytes -= here;
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        if !self.unsent.is_empty() {
+            self.output.pass(&self.unsent).await?;
+            self.unsent.clear();
+        }
+        Ok(())
+    }
+}
+
+async fn send(write: &mut WriteHalf<Stream>, bytes: &[u8]) -> Result<()> {
+    write.write_all(bytes).await.map_err(|_| lost())?;
+    write.flush().await.map_err(|_| lost())
+}
+
+/// Asks the leader to cancel what it runs for a client.
+async fn cancel(cluster: &Cluster, client: &Client) {
+    let Some(login) = &client.login else { return };
+    let asker = Client { login: None, ..client.clone() };
+    let Ok(Served::There(_, mut stream)) = cluster.place_session(&asker.encode()).await else { return };
+    let mut request = Vec::with_capacity(16 + login.secret.len());
+    request.extend_from_slice(&(12 + login.secret.len() as u32).to_be_bytes());
+    request.extend_from_slice(&CANCEL_REQUEST.to_be_bytes());
+    request.extend_from_slice(&login.pid.to_be_bytes());
+    request.extend_from_slice(&login.secret);
+    // As with any cancel request, nobody hears whether it came in time.
+    let _ = stream.write_all(&request).await;
+    let _ = stream.flush().await;
+    let _ = stream.read_u8().await;
+}
+
+/// The length of the message that begins here, its head included.
+fn message_bytes(buffer: &[u8]) -> usize {
+    1 + buffer[1..HEAD_BYTES].iter().fold(0, |length, byte| length << 8 | usize::from(*byte))
+}
+
+/// Reads until so many bytes are there; false at the end of the connection.
+async fn fill(read: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut, bytes: usize) -> Result<bool> {
+    while buffer.len() < bytes {
+        if buffer.capacity() - buffer.len() < PIECE_BYTES / 2 {
+            buffer.reserve(PIECE_BYTES);
+        }
+        if read.read_buf(buffer).await.map_err(|_| lost())? == 0 {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// 57P01: what ran on the leader has ended with it.
+fn lost() -> Error {
+    Error::new(SqlState::ADMIN_SHUTDOWN, "terminating connection: the leader of the cluster has gone")
+}
