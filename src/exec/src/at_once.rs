@@ -12,6 +12,7 @@ use crate::columns::projected;
 use crate::filter::passes;
 use crate::first_rows::windows_of;
 use crate::optimistic::OptimisticTopKExec;
+use crate::recursion::RecursionExec;
 use crate::scan::CollectionScanExec;
 use crate::topk::VectorTopKExec;
 use crate::work_table::WorkTableExec;
@@ -112,6 +113,9 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
     }
     if let Some(top) = plan.downcast_ref::<OptimisticTopKExec>() {
         return top.rows_at_once(|plan| rows(plan, run));
+    }
+    if let Some(recursion) = plan.downcast_ref::<RecursionExec>() {
+        return Ok(recursion.rows_at_once(run));
     }
     if let Some(work_table) = plan.downcast_ref::<WorkTableExec>() {
         return work_table.read(Some(context)).map(Some);
@@ -289,7 +293,7 @@ fn polled(plan: &dyn ExecutionPlan, run: &Run<'_>) -> Result<Option<Vec<RecordBa
 }
 
 /// A batch with the columns of `rows` under the names that an operator gives them.
-fn named(rows: RecordBatch, schema: SchemaRef) -> Result<RecordBatch> {
+pub(crate) fn named(rows: RecordBatch, schema: SchemaRef) -> Result<RecordBatch> {
     let (_, columns, count) = rows.into_parts();
     Ok(RecordBatch::try_new_with_options(
         schema,

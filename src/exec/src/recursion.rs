@@ -2,7 +2,7 @@
 //! are few, so that a path through a tree costs no more than its rows.
 
 use crate::QueryContext;
-use crate::at_once::{Run, rows};
+use crate::at_once::{Run, named, rows};
 use crate::context::running_statement;
 use crate::joins_by_index::with_join_keys;
 use crate::sorts_by_index::with_sort_bounds;
@@ -34,6 +34,10 @@ use quiver_base::batch_bytes;
 use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::Arc;
+
+/// A recursion with more steps or bytes begins again as a stream, which counts its memory and stops at a LIMIT.
+const AT_ONCE_STEPS_MAX: usize = 32;
+const AT_ONCE_BYTES_MAX: usize = 1 << 20;
 
 /// Puts [`RecursionExec`] in the place of DataFusion's operator. The first rule: joins are planned by how many rows a step is expected to have.
 #[derive(Debug)]
@@ -89,6 +93,42 @@ impl RecursionExec {
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
         })
+    }
+
+    /// All rows of a short recursion whose steps are look-ups. An error is left to the stream, whose reader may stop before the step that fails.
+    pub(crate) fn rows_at_once(&self, run: &Run<'_>) -> Option<Vec<RecordBatch>> {
+        let found = self.short_steps(run);
+        self.rows.forget();
+        found.ok().flatten()
+    }
+
+    fn short_steps(&self, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
+        let mut seen = self.is_distinct.then(|| Seen::new(self.schema(), &(run.task)())).transpose()?;
+        let (mut all, mut bytes, mut term) = (Vec::new(), 0, &self.first);
+        for _ in 0..AT_ONCE_STEPS_MAX {
+            let Some(found) = rows(term, run)? else { return Ok(None) };
+            let mut new = Vec::with_capacity(found.len());
+            for batch in found {
+                let batch = match &mut seen {
+                    Some(seen) => seen.new_rows(&batch)?,
+                    None => batch,
+                };
+                if batch.num_rows() > 0 {
+                    bytes += batch_bytes(&batch);
+                    new.push(named(batch, self.schema())?);
+                }
+            }
+            if new.is_empty() {
+                return Ok(Some(all));
+            }
+            if bytes > AT_ONCE_BYTES_MAX {
+                break;
+            }
+            all.extend_from_slice(&new);
+            self.rows.set(new)?;
+            term = &self.next;
+        }
+        Ok(None)
     }
 
     /// Runs the term over the rows of the last step.
