@@ -8,6 +8,7 @@ reports   TPC-H on one server, through a follower, and over 2, 4 and 8 query nod
 faults    the spread search while query nodes are killed, frozen and added; with QUIVER_S3_SERVER set, over a bucket that hangs at times, too
 
 Needs `ss` (Debian: iproute2). Prints Markdown tables. "Of 1/n" is 1.0 if the busiest of n nodes does an n-th of the work of one node.
+That one node is a second cluster, which takes turns with the first: this machine's speed drifts by more than the differences that are measured.
 """
 
 import argparse
@@ -92,34 +93,46 @@ def run_sessions(cluster: nodes.Cluster, script: pathlib.Path, level: str, at_on
         list(pool.map(on, cluster.running()))
 
 
-def replicas(program: str, data: WordNet, folder: pathlib.Path) -> None:
-    by_key = "\\set id random(0, 19999)\nSELECT gloss FROM words WHERE id = :id;\n"
-    scripts = {"look-up by key": by_key, "search": pgbench.from_table(data)[0]}
-    head("statement", "level", "load", "replicas", "busiest node, µs", "of 1/n", "all nodes, µs")
-    found: dict[tuple[str, str, str], list[list[float]]] = {}
+@contextlib.contextmanager
+def small_table(program: str, data: WordNet, folder: pathlib.Path) -> Iterator[nodes.Cluster]:
+    """One replica with 20,000 rows."""
     with nodes.cluster(program, str(folder), 1) as cluster:
         first = servers.Server("127.0.0.1", cluster.nodes[1].sql)
         with contextlib.closing(wire.connect(first.url())) as connection:
             wire.load(connection, wire.copied(data)[:40])
         pgbench.table_of_queries(first, data)
-        for count in COUNTS:
-            for number in range(len(cluster.nodes) + 1, count + 1):
-                cluster.start(number)
-            cluster.wait_for("all have caught up", partial(is_whole, cluster, count))
-            for name, script in scripts.items():
-                (folder / "script").write_text(script)
-                run_sessions(cluster, folder / "script", "bounded", count)
-                loads = {"at once": count, "in turn": 1}
-                for level, (load, at_once) in itertools.product(["strong", "bounded"], loads.items()):
-                    work = partial(run_sessions, cluster, folder / "script", level, at_once)
-                    statements = SESSIONS * STATEMENTS * count // at_once
-                    turns = [costs(cluster.running(), statements, work) for _ in range(3)]
-                    times = [statistics.median_low(own)[0] for own in zip(*turns, strict=True)]
-                    found.setdefault((name, level, load), []).append(times)
-    for case, runs in found.items():
-        for times in runs:
-            share = runs[0][0] / len(times) / max(times)
-            row(*case, len(times), f"{max(times):.1f}", f"{share:.2f}", f"{sum(times):.0f}")
+        yield cluster
+
+
+def statement_costs(cluster: nodes.Cluster, script: pathlib.Path, level: str, is_at_once: bool) -> list[float]:
+    """Microseconds on each replica for one statement of the cluster."""
+    count = len(cluster.running())
+    at_once = count if is_at_once else 1
+    work = partial(run_sessions, cluster, script, level, at_once)
+    return [micros for micros, _ in costs(cluster.running(), SESSIONS * STATEMENTS * count // at_once, work)]
+
+
+def replicas(program: str, data: WordNet, folder: pathlib.Path) -> None:
+    by_key = "\\set id random(0, 19999)\nSELECT gloss FROM words WHERE id = :id;\n"
+    scripts = {"look-up by key": by_key, "search": pgbench.from_table(data)[0]}
+    head("replicas", "statement", "level", "load", "one replica, µs", "busiest, µs", "of 1/n", "all nodes, µs")
+    script = folder / "script"
+    with small_table(program, data, folder / "one") as one, small_table(program, data, folder / "many") as many:
+        for count in COUNTS[1:]:
+            for number in range(len(many.nodes) + 1, count + 1):
+                many.start(number)
+            many.wait_for("all have caught up", partial(is_whole, many, count))
+            for name, text in scripts.items():
+                script.write_text(text)
+                run_sessions(one, script, "bounded", 1)
+                run_sessions(many, script, "bounded", count)
+                for level, load in itertools.product(["strong", "bounded"], ["at once", "in turn"]):
+                    turns = []
+                    for _ in range(3):
+                        [alone], own = (statement_costs(it, script, level, load == "at once") for it in [one, many])
+                        turns.append((alone, max(own), alone / count / max(own), sum(own)))
+                    alone, busiest, share, total = map(statistics.median, zip(*turns, strict=True))
+                    row(count, name, level, load, f"{alone:.0f}", f"{busiest:.1f}", f"{share:.2f}", f"{total:.0f}")
 
 
 def is_whole(cluster: nodes.Cluster, count: int) -> bool:
@@ -161,21 +174,30 @@ def recall(found: list[tuple[list[int], float]], data: WordNet) -> str:
 def segments(program: str, data: WordNet, folder: pathlib.Path) -> None:
     of_nodes = ["busiest, µs", "of 1/n", "all of them, µs", "request, bytes", "files read, MB"]
     head("query nodes", *of_nodes, "gateway, µs", "answers, bytes", "median, ms", "recall")
-    with large_table(program, data, folder, f"file://{folder}/store") as cluster:
-        connection, of_one = wire.connect(cluster.conninfo()), 0.0
-        connection.execute("SET quiver.busy_poll_us = 0")
+    with (
+        large_table(program, data, folder / "one", f"file://{folder}/one/store") as one,
+        large_table(program, data, folder / "many", f"file://{folder}/many/store") as cluster,
+    ):
+        connection, to_one = wire.connect(cluster.conninfo()), wire.connect(one.conninfo())
+        for session in [connection, to_one]:
+            session.execute("SET quiver.busy_poll_us = 0")
+        replace_query_nodes(one, 1)
+        searches(to_one, data)
         for count in [0, *COUNTS]:
             replace_query_nodes(cluster, count)
             searches(connection, data)
             found = searches(connection, data)
-            measured = [cluster.nodes[1], *query_nodes(cluster)]
-            turns = [costs(measured, len(data.queries), partial(searches, connection, data)) for _ in range(TURNS)]
+            measured, turns, of_one = [cluster.nodes[1], *query_nodes(cluster)], [], []
+            for _ in range(TURNS if count else 1):
+                turns.append(costs(measured, len(data.queries), partial(searches, connection, data)))
+                of_one += costs(query_nodes(one), len(data.queries), partial(searches, to_one, data))
             gateway, *others = (statistics.median_low(own) for own in zip(*turns, strict=True))
             shares = [""] * len(of_nodes)
             if others:
                 (busiest, request), files = max(others), max(map(mapped_bytes, measured[1:]))
-                of_one = busiest if count == 1 else of_one
-                shares = [f"{busiest:.0f}", f"{of_one / count / busiest:.2f}", f"{sum(it[0] for it in others):.0f}"]
+                pairs = zip(of_one, turns, strict=True)
+                share = statistics.median(alone / count / max(turn[1:])[0] for (alone, _), turn in pairs)
+                shares = [f"{busiest:.0f}", f"{share:.2f}", f"{sum(it[0] for it in others):.0f}"]
                 shares += [f"{request:.0f}", f"{files / 1e6:.0f}"]
             median = statistics.median(seconds for _, seconds in found) * 1e3
             row(count, *shares, *(f"{it:.0f}" for it in gateway), f"{median:.2f}", recall(found, data))
