@@ -34,10 +34,15 @@ use quiver_base::batch_bytes;
 use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
 
-/// A recursion with more steps or bytes begins again as a stream, which counts its memory and stops at a LIMIT.
+/// A recursion with more steps, bytes or time begins again as a stream, which counts its memory and stops at a LIMIT.
 const AT_ONCE_STEPS_MAX: usize = 32;
 const AT_ONCE_BYTES_MAX: usize = 1 << 20;
+const AT_ONCE_TIME_MAX: Duration = Duration::from_millis(1);
+/// After that, so many runs of its plan begin as streams.
+const STREAMED_RUNS: u32 = 64;
 
 /// Puts [`RecursionExec`] in the place of DataFusion's operator. The first rule: joins are planned by how many rows a step is expected to have.
 #[derive(Debug)]
@@ -72,6 +77,8 @@ pub(crate) struct RecursionExec {
     first: Arc<dyn ExecutionPlan>,
     next: Arc<dyn ExecutionPlan>,
     rows: Arc<StepRows>,
+    /// Runs that are still to begin as streams.
+    streamed_runs: Arc<AtomicU32>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
 }
@@ -90,6 +97,7 @@ impl RecursionExec {
             first: query.static_term().clone(),
             next: query.recursive_term().clone(),
             rows: rows_read(query.recursive_term(), query.name())?,
+            streamed_runs: Arc::default(),
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
         })
@@ -97,14 +105,24 @@ impl RecursionExec {
 
     /// All rows of a short recursion whose steps are look-ups. An error is left to the stream, whose reader may stop before the step that fails.
     pub(crate) fn rows_at_once(&self, run: &Run<'_>) -> Option<Vec<RecordBatch>> {
-        let found = self.short_steps(run);
+        if self
+            .streamed_runs
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |runs| runs.checked_sub(1))
+            .is_ok()
+        {
+            return None;
+        }
+        let found = self.short_steps(run).ok().flatten();
         self.rows.forget();
-        found.ok().flatten()
+        if found.is_none() {
+            self.streamed_runs.store(STREAMED_RUNS, Ordering::Relaxed);
+        }
+        found
     }
 
     fn short_steps(&self, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
         let mut seen = self.is_distinct.then(|| Seen::new(self.schema(), &(run.task)())).transpose()?;
-        let (mut all, mut bytes, mut term) = (Vec::new(), 0, &self.first);
+        let (mut all, mut bytes, mut term, began) = (Vec::new(), 0, &self.first, Instant::now());
         for _ in 0..AT_ONCE_STEPS_MAX {
             let Some(found) = rows(term, run)? else { return Ok(None) };
             let mut new = Vec::with_capacity(found.len());
@@ -121,7 +139,7 @@ impl RecursionExec {
             if new.is_empty() {
                 return Ok(Some(all));
             }
-            if bytes > AT_ONCE_BYTES_MAX {
+            if bytes > AT_ONCE_BYTES_MAX || began.elapsed() > AT_ONCE_TIME_MAX {
                 break;
             }
             all.extend_from_slice(&new);

@@ -13,6 +13,8 @@ use std::sync::Weak;
 
 /// The longest answer of a node. A session's query has up to a kilobyte, and more once it is escaped.
 const ANSWER_BYTES_MAX: usize = 900 << 10;
+/// So many patterns of a reset fit one question.
+const PATTERNS_MAX: usize = 8_192;
 const STATES: [&str; 4] = ["idle", "active", "idle in transaction", "idle in transaction (aborted)"];
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -28,7 +30,7 @@ enum Request {
     Statements {
         from: Option<Key>,
     },
-    ResetStatements(KeyPattern),
+    ResetStatements(Vec<KeyPattern>),
 }
 
 /// As many of a node's counted statements as fit an answer, in the order of their keys.
@@ -110,8 +112,8 @@ impl SessionService for LocalSessions {
             Request::Statements { from } => {
                 serde_json::to_string(&Page::of(&backends.statements, from)).unwrap_or_default()
             }
-            Request::ResetStatements(pattern) => {
-                backends.statements.reset(pattern);
+            Request::ResetStatements(patterns) => {
+                patterns.into_iter().for_each(|pattern| backends.statements.reset(pattern));
                 String::new()
             }
             Request::List => {
@@ -186,9 +188,11 @@ pub(crate) fn statements_of_all_nodes(
 }
 
 /// Resets entries of pg_stat_statements on this node and on the others that answer. Blocks.
-pub(crate) fn reset_statements_everywhere(cluster: &Cluster, backends: &Backends, pattern: KeyPattern) {
-    backends.statements.reset(pattern);
-    ask_blocking(cluster, &Request::ResetStatements(pattern));
+pub(crate) fn reset_statements_everywhere(cluster: &Cluster, backends: &Backends, patterns: &[KeyPattern]) {
+    patterns.iter().for_each(|pattern| backends.statements.reset(*pattern));
+    for patterns in patterns.chunks(PATTERNS_MAX) {
+        ask_blocking(cluster, &Request::ResetStatements(patterns.to_vec()));
+    }
 }
 
 fn ask_blocking(cluster: &Cluster, request: &Request) -> Vec<String> {

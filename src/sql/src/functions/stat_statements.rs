@@ -36,7 +36,7 @@ fn reset(context: &FunctionContext, args: &Args<'_>) -> Result<arrow::array::Arr
         return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     }
     let given = (0..args.count()).map(|place| args.int8(place)).collect::<Result<Vec<_>>>()?;
-    let mut done = Vec::with_capacity(args.rows());
+    let (mut done, mut patterns) = (Vec::with_capacity(args.rows()), Vec::new());
     for row in 0..args.rows() {
         if given.iter().any(|values| values.is_null(row)) {
             done.push(None);
@@ -44,10 +44,11 @@ fn reset(context: &FunctionContext, args: &Args<'_>) -> Result<arrow::array::Arr
         }
         let wanted = |place: usize| given.get(place).map(|values| values.value(row)).filter(|id| *id != 0);
         let [role, database, shape] = [0, 1, 2].map(wanted);
-        if let Some(backends) = context.session.backends.upgrade() {
-            reset_statements_everywhere(&context.cluster, &backends, KeyPattern { role, database, shape });
-        }
+        patterns.push(KeyPattern { role, database, shape });
         done.push(Some(""));
+    }
+    if let Some(backends) = context.session.backends.upgrade() {
+        reset_statements_everywhere(&context.cluster, &backends, &patterns);
     }
     Ok(Arc::new(StringArray::from(done)))
 }

@@ -67,7 +67,7 @@ impl Session {
         };
         self.check_not_failed(&parsed.statement)?;
         if types.iter().any(|oid| *oid != 0 && oids::type_of_oid(*oid).is_none()) {
-            self.read_catalog().await?;
+            self.read_catalog(conn).await?;
         }
         let declared = types.iter().map(|oid| self.declared_type(*oid)).collect::<Result<Vec<_>>>()?;
         let offset = parsed.offset;
@@ -121,7 +121,7 @@ impl Session {
     /// Prepares a statement that only another node has, and reads the catalog in which parameters such as a regclass are looked up.
     pub(super) async fn make_bindable(&mut self, conn: &mut Connection, name: &str) -> Result<()> {
         self.prepare_announced(conn, name).await?;
-        if self.statements.takes_names(name) { self.read_catalog().await } else { Ok(()) }
+        if self.statements.takes_names(name) { self.read_catalog(conn).await } else { Ok(()) }
     }
 
     /// B.

@@ -133,8 +133,11 @@ impl Statements {
                 told.insert(name.clone(), prepared.query.clone());
             }
         }
-        for (name, announced) in announced.iter().filter(|(name, _)| !told.contains_key(*name)) {
-            changes.push((name.clone(), Some(announced.clone())));
+        for (name, announced) in announced.iter() {
+            if !told.contains_key(name) {
+                changes.push((name.clone(), Some(announced.clone())));
+                told.insert(name.clone(), Arc::from(""));
+            }
         }
         changes
     }

@@ -98,12 +98,17 @@ impl Session {
     /// Waits for the client, but not for ever: the server may stop, an idle session time out.
     async fn next_message(&mut self, conn: &mut Connection) -> Result<Option<Message>> {
         if let Some(message) = conn.input.message_at_hand()? {
+            // It may have been read ahead during the last one, and a strong read must see what was acknowledged until then.
+            if std::mem::take(&mut conn.input.has_read) {
+                self.since = Instant::now();
+            }
             return Ok(Some(message));
         }
         self.info.interrupt.finish();
         if self.poll_socket(conn)
             && let Some(message) = conn.input.message_at_hand()?
         {
+            conn.input.has_read = false;
             self.hear(false);
             return Ok(Some(message));
         }
@@ -135,6 +140,7 @@ impl Session {
             stop = self.info.interrupt.terminated() => Err(stopped(stop)),
             error = too_long => Err(error),
         };
+        conn.input.has_read = false;
         self.hear(true);
         message
     }

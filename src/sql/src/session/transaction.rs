@@ -2,11 +2,13 @@
 //! error until ROLLBACK.
 
 use super::Session;
+use super::guard::guarded;
 use crate::backends::{SessionInfo, Stop, current_role, is_superuser};
 use crate::constraints::PendingChecks;
 use crate::notice::Notice;
 use crate::parser::session_command::{SessionCommand, TransactionModes, isolation_named};
 use crate::settings::SetScope;
+use crate::wire::connection::Connection;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{Catalog, Savepoint, Txn, TxnOptions};
 use std::sync::Arc;
@@ -401,7 +403,11 @@ impl Session {
     }
 
     /// On a follower, a command that looks a role up needs a catalog as new as a query would read.
-    pub(super) async fn read_roles_for(&mut self, command: &SessionCommand) -> Result<()> {
+    pub(super) async fn read_roles_for(
+        &mut self,
+        conn: &mut Connection,
+        command: &SessionCommand,
+    ) -> Result<()> {
         let names_role = match command {
             SessionCommand::SetRole { name, .. } | SessionCommand::SetAuthorization { name, .. } => {
                 name.is_some()
@@ -411,18 +417,18 @@ impl Session {
             }
             _ => false,
         };
-        if names_role { self.read_catalog().await } else { Ok(()) }
+        if names_role { self.read_catalog(conn).await } else { Ok(()) }
     }
 
     /// On a follower, makes [`Self::visible_catalog`] as new as a query would read it.
-    pub(super) async fn read_catalog(&mut self) -> Result<()> {
+    pub(super) async fn read_catalog(&mut self, conn: &mut Connection) -> Result<()> {
         if self.follower.is_none() || self.shared.cluster.is_serving() {
             return Ok(());
         }
-        let reads = self.reads();
+        let (reads, watch, info) = (self.reads(), self.watch(), self.info.clone());
         let txn = self.ensure_transaction()?;
         txn.set_reads(reads);
-        Box::pin(txn.begin_statement()).await
+        Box::pin(guarded(&mut conn.input, &info, &watch, txn.begin_statement())).await
     }
 
     /// Keeps `is_superuser` true to the role that the session acts as.

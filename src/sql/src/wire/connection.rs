@@ -125,6 +125,7 @@ impl Connection {
                 taken: 0,
                 last: None,
                 keeps_last: false,
+                has_read: false,
             },
             output: Output {
                 half: write,
@@ -218,6 +219,8 @@ pub(crate) struct Input {
     /// The last one as it came, on a node that may have to pass it on.
     last: Option<Bytes>,
     pub keeps_last: bool,
+    /// Set by each read from the socket. The session clears it when it notes the time of a message.
+    pub has_read: bool,
 }
 
 /// A message that there is no memory for. It is read to its end, so that the next one can be.
@@ -406,6 +409,7 @@ impl Input {
                 self.memory.try_grow("a message of a client", needed - self.memory.bytes())?;
             }
             self.buffer.reserve(room);
+            self.has_read = true;
             if self.half.read_buf(&mut self.buffer).await.map_err(lost)? == 0 {
                 return Ok(false);
             }
@@ -427,6 +431,7 @@ impl Input {
                 self.buffer.reserve(2 * PIECE_BYTES);
             }
             self.buffer.extend_from_slice(&piece[..bytes]);
+            self.has_read = true;
             if bytes < PIECE_BYTES {
                 break;
             }
@@ -444,7 +449,7 @@ impl Input {
             self.buffer.reserve(8 * 1024);
             match self.half.read_buf(&mut self.buffer).await {
                 Ok(0) | Err(_) => return,
-                Ok(_) => {}
+                Ok(_) => self.has_read = true,
             }
         }
     }

@@ -164,7 +164,7 @@ impl MapTable {
     }
 
     /// Chooses what must leave the cache so that `bytes` more fit and the disk has as much room again as it is `short` of: what was used longest ago and
-    /// is not mapped. Also returns whether that is enough.
+    /// is neither mapped nor about to be. Also returns whether that is enough.
     pub(super) fn make_room(&self, bytes: u64, short: u64) -> (Vec<String>, bool) {
         let state = self.state.lock();
         let over = (state.cached_bytes.saturating_add(bytes)).saturating_sub(self.cached_bytes_max);
@@ -172,10 +172,12 @@ impl MapTable {
         if over == 0 {
             return (Vec::new(), true);
         }
+        let in_flight = self.in_flight.lock().clone();
         let mut idle: Vec<_> = state
             .entries
             .iter()
             .filter(|(_, entry)| entry.cached_bytes.is_some() && entry.map.strong_count() == 0)
+            .filter(|(path, _)| !in_flight.contains(*path))
             .collect();
         idle.sort_by_key(|(_, entry)| entry.used);
         let mut chosen = Vec::new();
