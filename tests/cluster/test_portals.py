@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import psycopg
 import pytest
 from harness import nodes
-from test_tokens import on_follower
+from test_reads import on_follower
 
 
 @pytest.fixture(scope="module")

@@ -1,5 +1,6 @@
 """Every node reads: what sessions on nodes that follow see, and what they do at the leader without their clients' notice."""
 
+import concurrent.futures
 import signal
 import threading
 import time
@@ -21,6 +22,19 @@ def cluster(tmp_path_factory) -> Iterator[nodes.Cluster]:
 def followers(cluster: nodes.Cluster) -> list[int]:
     leader = cluster.leader()
     return [number for number in cluster.nodes if number != leader]
+
+
+def on_follower(cluster: nodes.Cluster, number: int | None = None) -> psycopg.Connection:
+    """A session that the follower serves itself. A busy one passes some sessions on to the leader."""
+    place = f"{cluster.conninfo(number or followers(cluster)[0])} target_session_attrs=standby"
+    sessions: list[psycopg.Connection] = []
+
+    def connect() -> bool:
+        sessions.append(psycopg.connect(place, autocommit=True))
+        return True
+
+    cluster.wait_for("a session on a follower", connect)
+    return sessions[0]
 
 
 def value(connection: psycopg.Connection, statement: str, *params: object) -> object:
@@ -198,6 +212,54 @@ def test_settings_are_the_same_on_both_nodes_whichever_has_changed_them(cluster)
             check(wanted)
         connection.execute("SET app.mark = 'here'")
         check("here")
+
+
+def test_a_pipeline_without_begin_is_one_transaction_on_both_nodes(cluster):
+    with cluster.connect(followers(cluster)[0]) as connection:
+        connection.execute(
+            "CREATE SCHEMA other; CREATE TABLE other.twin (n int); CREATE TABLE twin (n int PRIMARY KEY)"
+        )
+
+        def pipeline(*statements: str) -> None:
+            with connection.pipeline():
+                for statement in statements:
+                    connection.execute(statement)
+
+        with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
+            pipeline("SET TRANSACTION READ ONLY", "INSERT INTO twin VALUES (1)")
+        pipeline("SET LOCAL search_path = other", "INSERT INTO twin VALUES (2)")
+        with pytest.raises(psycopg.errors.UniqueViolation):
+            pipeline("SET timezone = 'Asia/Tokyo'", "INSERT INTO twin VALUES (3), (3)")
+        assert value(connection, "SHOW timezone") == connection.info.parameter_status("TimeZone") == "UTC"
+        counted = "SELECT (SELECT count(*) FROM twin), (SELECT sum(n) FROM other.twin)"
+        assert connection.execute(counted).fetchone() == (0, 2)
+        pipeline("SET timezone = 'Asia/Tokyo'", "INSERT INTO twin VALUES (3)")
+        assert value(connection, "SHOW timezone") == connection.info.parameter_status("TimeZone") == "Asia/Tokyo"
+
+
+@pytest.mark.parametrize(
+    "opening",
+    [
+        ["BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT n FROM snapped"],
+        ["SET default_transaction_isolation = 'repeatable read'", "BEGIN; SELECT n FROM snapped"],
+    ],
+)
+def test_a_snapshot_that_a_string_takes_counts_for_later_writes(cluster, opening):
+    cluster.execute("DROP TABLE IF EXISTS snapped; CREATE TABLE snapped AS SELECT 0 AS n")
+    with cluster.connect(followers(cluster)[0]) as connection:
+        for string in opening:
+            connection.execute(string)
+        cluster.execute("UPDATE snapped SET n = 1")
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            connection.execute("UPDATE snapped SET n = 2")
+        connection.execute("ROLLBACK")
+
+
+def test_statements_that_a_follower_has_prepared_are_listed(cluster):
+    with cluster.connect(followers(cluster)[0]) as connection:
+        connection.pgconn.prepare(b"mine", b"SELECT $1::int > 0")
+        listed = "SELECT name, parameter_types::text, result_types::text FROM pg_prepared_statements"
+        assert connection.execute(listed).fetchall() == [("mine", "{integer}", "{boolean}")]
 
 
 def test_locks_and_cancels_reach_the_leader(cluster):
@@ -414,6 +476,24 @@ def test_a_leader_that_stops_tells_clients_of_others_once(cluster):
     assert [code for code in errors if code] in ([b"57P01"], [b"57P03"])
     cluster.start(leader)
     cluster.wait_whole(3)
+
+
+@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP])
+def test_sessions_of_followers_wait_for_the_next_leader(tmp_path, fault):
+    with nodes.cluster(nodes.binary(), str(tmp_path)) as cluster:
+        cluster.execute("CREATE TABLE kept AS SELECT 7 AS n")
+        leader = cluster.leader()
+        sessions = [on_follower(cluster, number) for number in followers(cluster) for _ in range(4)]
+        statements = ["SELECT n FROM kept"] * len(sessions)
+        if fault == signal.SIGKILL:
+            # A write that has gone to a frozen leader ends its session.
+            statements[0] = statements[-1] = "UPDATE kept SET n = 7 RETURNING n"
+        for session in sessions:
+            assert value(session, "SELECT n FROM kept") == 7
+        cluster.signal(leader, fault)
+        time.sleep(0.1)
+        with concurrent.futures.ThreadPoolExecutor(len(sessions)) as pool:
+            assert list(pool.map(value, sessions, statements)) == [7] * len(sessions)
 
 
 def test_reads_go_on_without_a_leader(tmp_path):

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import psycopg
 import pytest
 from harness import nodes
-from test_reads import followers, value
+from test_reads import followers, on_follower, value
 
 
 @pytest.fixture(scope="module")
@@ -14,19 +14,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[nodes.Cluster]
     with nodes.cluster(nodes.binary(), str(tmp_path_factory.mktemp("tokens"))) as cluster:
         cluster.execute("CREATE TABLE counter AS SELECT 0 AS n")
         yield cluster
-
-
-def on_follower(cluster: nodes.Cluster) -> psycopg.Connection:
-    """A session that the follower serves itself. A busy one passes some sessions on to the leader."""
-    place = f"{cluster.conninfo(followers(cluster)[0])} target_session_attrs=standby"
-    sessions: list[psycopg.Connection] = []
-
-    def connect() -> bool:
-        sessions.append(psycopg.connect(place, autocommit=True))
-        return True
-
-    cluster.wait_for("a session on a follower", connect)
-    return sessions[0]
 
 
 def token(connection: psycopg.Connection) -> tuple[int, ...]:

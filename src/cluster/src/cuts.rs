@@ -9,6 +9,7 @@ mod read_leases;
 mod revocations;
 
 use crate::data::DataGroup;
+use crate::membership::no_leader;
 use crate::nodes::Nodes;
 use crate::nodes::ask::Answer;
 use crate::pause::now;
@@ -184,7 +185,7 @@ impl Cluster {
     /// Returns once this node has the catalog of now, for a login that begins; 57P03 if there is no leader.
     pub async fn catch_up(self: &Arc<Self>) -> Result<()> {
         let Some(group) = self.data.values().next() else { return Ok(()) };
-        self.fresh_cut(group).await.map(drop)
+        self.fresh_cut(group).await?.map(drop).ok_or_else(no_leader)
     }
 
     /// Whether sessions of this node read what it has while another one leads.
@@ -196,7 +197,7 @@ impl Cluster {
             && !self.has_failed()
     }
 
-    /// What a statement reads here, with its catalog. Waits until that has been applied.
+    /// What a statement reads here, with its catalog. Waits for a leader if it has to ask one, and until the cut has been applied.
     pub(crate) async fn cut_here(
         self: &Arc<Self>,
         group: &Arc<DataGroup>,
@@ -216,7 +217,10 @@ impl Cluster {
             .filter(|known| reads.allow(known, revocations) && known.installs == group.installs())
         {
             Some(known) => known,
-            None => self.fresh_cut(group).await?,
+            None => match self.fresh_cut(group).await? {
+                Some(known) => known,
+                None => Box::pin(self.until_led(|| self.fresh_cut(group))).await?,
+            },
         };
         #[cfg(test)]
         if crate::planted::has(crate::planted::Bug::CatalogOutsideCut) {
@@ -235,12 +239,12 @@ impl Cluster {
         self.cuts.known.lock().entry(group.id).or_default().learn(new, |cut| self.is_applied(group, cut));
     }
 
-    /// Asks the leader for a cut, and waits until this node has applied it.
-    async fn fresh_cut(self: &Arc<Self>, group: &Arc<DataGroup>) -> Result<KnownCut> {
-        let known = self.ask_cut(group).await?;
+    /// Asks the leader for a cut, and waits until this node has applied it. `None` if there is no leader to answer.
+    async fn fresh_cut(self: &Arc<Self>, group: &Arc<DataGroup>) -> Result<Option<KnownCut>> {
+        let Some(known) = self.ask_cut(group).await? else { return Ok(None) };
         self.wait_applied(group, known.cut).await?;
         self.learn_cut(group, known);
-        Ok(known)
+        Ok(Some(known))
     }
 
     fn is_applied(&self, group: &DataGroup, cut: Cut) -> bool {
@@ -286,7 +290,7 @@ impl Cluster {
                 continue;
             }
             match self.ask_cut(group).await {
-                Ok(known) => self.learn_cut(group, known),
+                Ok(known) => known.into_iter().for_each(|known| self.learn_cut(group, known)),
                 Err(error) => tracing::debug!(%error, "the leader was not asked what is new"),
             }
         }

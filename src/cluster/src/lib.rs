@@ -64,7 +64,7 @@ pub use cluster::{Cluster, ClusterConfig, ROW_BYTES_MAX};
 pub use cuts::{Consistency, Cut, Reads};
 pub use layout::{IndexCompiler, KeyPart};
 pub use locks::advisory::{AdvisoryKey, AdvisoryLocks, AdvisoryMode, LockInfo, LockTarget};
-pub use membership::{NodeStatus, RestoreReport, Served, SessionService, restore};
+pub use membership::{Leaderless, NodeStatus, RestoreReport, Served, SessionService, restore};
 pub use nodes::{NodesConfig, PassedSession};
 pub use quiver_rpc::{RpcConfig, TlsConfig};
 pub use stateless::StatelessNode;

@@ -16,5 +16,6 @@ mod status;
 
 pub use restore::{RestoreReport, restore};
 pub use session_service::SessionService;
-pub use sessions::Served;
+pub(crate) use sessions::no_leader;
+pub use sessions::{Leaderless, Served};
 pub use status::NodeStatus;

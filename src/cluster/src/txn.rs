@@ -270,9 +270,10 @@ impl Txn {
         }
     }
 
-    /// Whether another node leads its group: it can read then, and nothing else.
+    /// Whether another node leads its group: it can read then, and nothing else. A follower's session stays so until its node serves.
     fn follows(&self) -> bool {
-        self.cluster.has_other_nodes() && self.group.term.borrow().0 == 0
+        let is_being_elected = || self.options.reads.since.is_some() && !self.cluster.is_serving();
+        self.cluster.has_other_nodes() && (self.group.term.borrow().0 == 0 || is_being_elected())
     }
 
     /// Takes the snapshot that the next statement reads, on a follower node.

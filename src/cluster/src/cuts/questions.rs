@@ -41,7 +41,7 @@ type Line = Option<(NodeId, BufReader<Stream>)>;
 #[derive(Default)]
 struct Desk {
     /// The question that has not been sent yet. A statement must not join one that has.
-    waiting: Mutex<Option<Shared<BoxFuture<'static, Result<KnownCut>>>>>,
+    waiting: Mutex<Option<Shared<BoxFuture<'static, Result<Option<KnownCut>>>>>>,
     /// Whoever holds this is asking.
     line: tokio::sync::Mutex<Line>,
     answered_at: Mutex<Option<Instant>>,
@@ -57,8 +57,8 @@ impl Cluster {
         self.nodes.is_some()
     }
 
-    /// Asks the leader for a cut, together with all who wait for one.
-    pub(super) async fn ask_cut(self: &Arc<Self>, group: &Arc<DataGroup>) -> Result<KnownCut> {
+    /// Asks the leader for a cut, together with all who wait for one. `None` if there is no leader to answer.
+    pub(super) async fn ask_cut(self: &Arc<Self>, group: &Arc<DataGroup>) -> Result<Option<KnownCut>> {
         let desk = self.cuts.questions.desks.lock().entry(group.id).or_default().clone();
         let question = {
             let mut waiting = desk.waiting.lock();
@@ -68,7 +68,11 @@ impl Cluster {
         question.await
     }
 
-    async fn question(cluster: Arc<Cluster>, group: Arc<DataGroup>, desk: Arc<Desk>) -> Result<KnownCut> {
+    async fn question(
+        cluster: Arc<Cluster>,
+        group: Arc<DataGroup>,
+        desk: Arc<Desk>,
+    ) -> Result<Option<KnownCut>> {
         let mut line = desk.line.lock().await;
         // Whoever comes from here on waits for the next question.
         let sent = desk.waiting.lock().take();
@@ -95,9 +99,9 @@ impl Cluster {
         };
         match answer? {
             Answer::Cut(catalog, ts, lease) => {
-                Ok(KnownCut { cut: Cut { catalog, ts }, asked_at, lease, revocations, installs })
+                Ok(Some(KnownCut { cut: Cut { catalog, ts }, asked_at, lease, revocations, installs }))
             }
-            _ => Err(no_leader()),
+            _ => Ok(None),
         }
     }
 
@@ -106,23 +110,40 @@ impl Cluster {
         if let Some(ask) = self.cuts.questions.simulated.get() {
             return Ok(ask(group, wants_lease).await);
         }
-        let nodes = self.nodes.as_ref().ok_or_else(no_leader)?;
-        let leader = (*nodes.leader.borrow()).ok_or_else(no_leader)?;
+        let nobody = Answer::AskLeader(None);
+        let Some(nodes) = &self.nodes else { return Ok(nobody) };
+        let mut leaders = nodes.leader.subscribe();
+        let Some(leader) = *leaders.borrow_and_update() else { return Ok(nobody) };
         // The stream is taken out of the line: a question that is abandoned leaves its answer behind on it.
-        let mut stream = match line.take().filter(|(node, _)| *node == leader) {
-            Some((_, stream)) => stream,
-            None => BufReader::new(nodes.call_on_threads(leader, Purpose::Ask).await?),
+        let kept = line.take().filter(|(node, _)| *node == leader).map(|(_, stream)| stream);
+        let asked = async {
+            let is_new = kept.is_none();
+            let mut stream = match kept {
+                Some(stream) => stream,
+                None => match nodes.call_on_threads(leader, Purpose::Ask).await {
+                    Ok(stream) => BufReader::new(stream),
+                    Err(_) => return Ok(None),
+                },
+            };
+            match ask_on(&mut stream, &Question::Cut(group, wants_lease)).await {
+                Ok(answer) => Ok(Some((answer, stream))),
+                // A leader of an earlier release takes the call and hangs up. It can run the statement itself.
+                Err(error) if is_new => {
+                    Err(Error::new(SqlState::CANNOT_CONNECT_NOW, error.message().to_owned()))
+                }
+                Err(_) => Ok(None),
+            }
         };
-        let answer = ask_on(&mut stream, &Question::Cut(group, wants_lease)).await;
-        let answer =
-            answer.map_err(|error| Error::new(SqlState::CANNOT_CONNECT_NOW, error.message().to_owned()))?;
+        // A leader that is frozen never answers, but is replaced.
+        let answered = tokio::select! {
+            biased;
+            answered = asked => answered?,
+            _ = leaders.changed() => None,
+        };
+        let Some((answer, stream)) = answered else { return Ok(nobody) };
         *line = Some((leader, stream));
         Ok(answer)
     }
-}
-
-fn no_leader() -> Error {
-    Error::new(SqlState::CANNOT_CONNECT_NOW, "the cluster has no leader now")
 }
 
 /// Carries a question to the leader in a simulation, and its answer back.

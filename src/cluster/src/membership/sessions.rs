@@ -27,18 +27,68 @@ pub enum Served {
     There(NodeId, Stream),
 }
 
+/// The cause of an error that says that no leader can be reached, so that there is no point in passing the statement on.
+#[derive(Debug)]
+pub struct Leaderless;
+
+impl Leaderless {
+    fn error(message: &str) -> Error {
+        Error::new(SqlState::CANNOT_CONNECT_NOW, message)
+            .with_hint("More than half of the cluster's nodes must run and reach each other.")
+            .with_source(Leaderless)
+    }
+
+    /// Whether it is the cause of this error.
+    pub fn has_caused(error: &Error) -> bool {
+        std::error::Error::source(error).is_some_and(|cause| cause.is::<Leaderless>())
+    }
+}
+
+impl std::fmt::Display for Leaderless {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("no leader answers")
+    }
+}
+
+impl std::error::Error for Leaderless {}
+
+pub(crate) fn no_leader() -> Error {
+    Leaderless::error("the cluster has no leader now")
+}
+
 impl Cluster {
     /// Finds the node that serves sessions, and waits for one while others can still elect it: 57P03 if that takes too long, and soon where too
     /// few of them answer, so that a client which knows other nodes goes there. `head` is what that node should know of the client.
     pub async fn place_session(&self, head: &[u8]) -> Result<Served> {
         let Some(nodes) = &self.nodes else { return Ok(Served::Here) };
+        self.unless_cut_off(nodes, self.find_leader(nodes, head)).await
+    }
+
+    /// Tries something that needs a leader until it gives a value, for as long as [`Self::place_session`] would wait for one.
+    pub(crate) async fn until_led<T, F>(&self, attempt: impl Fn() -> F) -> Result<T>
+    where
+        F: Future<Output = Result<Option<T>>>,
+    {
+        let Some(nodes) = &self.nodes else { return Err(no_leader()) };
+        let deadline = Instant::now() + WAIT_MAX;
+        let attempts = async {
+            while Instant::now() < deadline {
+                tokio::time::sleep(RETRY).await;
+                nodes.expelled().map_or_else(|| self.refuse_stopping(), Err)?;
+                if let Some(value) = attempt().await? {
+                    return Ok(value);
+                }
+            }
+            Err(no_leader())
+        };
+        self.unless_cut_off(nodes, attempts).await
+    }
+
+    async fn unless_cut_off<T>(&self, nodes: &Nodes, wait: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             biased;
-            placed = self.find_leader(nodes, head) => placed,
-            () = self.is_cut_off(nodes) => {
-                Err(Error::new(SqlState::CANNOT_CONNECT_NOW, "this node reaches too few others to have a leader")
-                    .with_hint("More than half of the cluster's nodes must run and reach each other."))
-            }
+            ended = wait => ended,
+            () = self.is_cut_off(nodes) => Err(Leaderless::error("this node reaches too few others to have a leader")),
         }
     }
 
@@ -64,8 +114,7 @@ impl Cluster {
             }
             self.refuse_stopping()?;
             if Instant::now() >= deadline {
-                let error = Error::new(SqlState::CANNOT_CONNECT_NOW, "the cluster has no leader now")
-                    .with_hint("More than half of its nodes must run and reach each other.");
+                let error = no_leader();
                 if !nodes.standing.takes_part() {
                     return Err(error.with_detail(nodes.standing.lack()));
                 }

@@ -22,7 +22,7 @@ const NAMELESS: &str = "\0";
 pub(super) struct Carried {
     /// The settings, if the other node has different ones.
     pub(super) settings: Option<CarriedSettings>,
-    /// The transaction block that is open.
+    /// The transaction that is open.
     pub(super) block: Option<CarriedBlock>,
     /// Prepared statements that are new there, and names that mean none any more.
     pub(super) prepared: Vec<(String, Option<Announced>)>,
@@ -34,9 +34,11 @@ pub(super) struct Carried {
     pub(super) seen: (u64, u64),
 }
 
-/// A transaction block that has written nothing.
+/// A transaction that has written nothing.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct CarriedBlock {
+    /// BEGIN has opened it. Otherwise it ends with its pipeline.
+    pub(super) is_explicit: bool,
     pub(super) savepoints: Vec<String>,
     pub(super) queried: bool,
     /// now()
@@ -57,7 +59,7 @@ impl Session {
                 read_only: Some(self.settings.is_on("transaction_read_only")),
                 deferrable: None,
             };
-            self.begin(modes)?;
+            self.open(if block.is_explicit { Block::Explicit } else { Block::Implicit }, modes)?;
             for name in block.savepoints {
                 self.savepoint(name).await?;
             }
@@ -69,7 +71,7 @@ impl Session {
             let Some(Message::Bind(mut bind)) = conn.input.message().await? else { break };
             let answered = conn.output.buffer.len();
             match statement {
-                Some(Announced { query, types }) => {
+                Some(Announced { query, types, .. }) => {
                     bind.statement = NAMELESS.to_owned();
                     self.parse(conn, NAMELESS.to_owned(), query, &types).await?;
                 }

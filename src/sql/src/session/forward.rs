@@ -18,7 +18,7 @@ use crate::wire::connection::Connection;
 use crate::wire::frontend::{CARRIED, Message, Target};
 use bytes::Bytes;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::Cluster;
+use quiver_cluster::{Cluster, Leaderless};
 use quiver_types::Clock;
 use std::sync::Arc;
 
@@ -85,7 +85,11 @@ impl Session {
             Placement::Session => false,
             // One snapshot for a whole transaction is taken where the transaction may write.
             Placement::Reads => {
-                in_block && self.settings.with("transaction_isolation", |level| !level.starts_with("read "))
+                let level = match self.transaction.block {
+                    Block::None => "default_transaction_isolation",
+                    Block::Implicit | Block::Explicit => "transaction_isolation",
+                };
+                self.settings.with(level, |level| !level.starts_with("read "))
             }
         };
         // This node may lead by now.
@@ -96,6 +100,7 @@ impl Session {
     pub(super) fn may_forward(&self, conn: &mut Connection, error: &Error, told: (u64, usize)) -> bool {
         let may = self.follower.is_some()
             && matches!(error.state(), SqlState::CANNOT_CONNECT_NOW | SqlState::SNAPSHOT_TOO_OLD)
+            && !Leaderless::has_caused(error)
             && conn.output.flushes == told.0
             && !self.shared.cluster.is_serving();
         if may {
@@ -104,11 +109,28 @@ impl Session {
         may
     }
 
-    /// Has the leader go on with the last message, until the session can be here again.
+    /// Has the leader go on with a message that has not begun here. If this node is elected meanwhile, it handles the message itself.
+    pub(super) async fn forward_new(&mut self, conn: &mut Connection) -> Flow {
+        let message = conn.input.last_message();
+        let forwarded = self.forward_message(conn, &message).await;
+        let forwarded = forwarded.map(|is_forwarded| {
+            if !is_forwarded {
+                conn.input.repeat_last();
+            }
+        });
+        self.end_forwarded(conn, &message, forwarded).await
+    }
+
+    /// Has the leader go on with the last message, which has failed here.
     pub(super) async fn forward(&mut self, conn: &mut Connection) -> Flow {
         self.uncount_statements();
         let message = conn.input.last_message();
         let forwarded = self.forward_message(conn, &message).await;
+        let forwarded = forwarded.and_then(|is_forwarded| is_forwarded.then_some(()).ok_or_else(shut_down));
+        self.end_forwarded(conn, &message, forwarded).await
+    }
+
+    async fn end_forwarded(&mut self, conn: &mut Connection, message: &Bytes, forwarded: Flow) -> Flow {
         match forwarded {
             Err(error) if !ends_session(&error) && message.first() == Some(&b'Q') => {
                 self.fail().await;
@@ -122,10 +144,10 @@ impl Session {
         }
     }
 
-    async fn forward_message(&mut self, conn: &mut Connection, message: &Bytes) -> Flow {
+    /// Returns when the session is here again; false, and nothing has happened, if this node leads by now.
+    async fn forward_message(&mut self, conn: &mut Connection, message: &Bytes) -> Result<bool> {
         conn.output.flush().await?;
-        let (binds, statements): (Vec<_>, Vec<_>) = self.binds().into_iter().unzip();
-        let Some(mut follower) = self.follower.take() else { return Ok(()) };
+        let Some(mut follower) = self.follower.take() else { return Ok(false) };
         self.info.interrupt.start(Watch::default());
         let is_open = match &mut follower.upstream {
             Some(upstream) => upstream.is_open(&self.shared.cluster).await,
@@ -138,15 +160,14 @@ impl Session {
                 self.settings.tell_anew();
                 match Box::pin(Upstream::connect(&self.shared.cluster, &follower.client)).await {
                     Ok(Some(upstream)) => upstream,
-                    // This node leads by now.
-                    Ok(None) => return Err(shut_down()),
-                    Err(error) => {
+                    other => {
                         self.follower = Some(follower);
-                        return Err(error);
+                        return other.map(|_| false);
                     }
                 }
             }
         };
+        let (binds, statements): (Vec<_>, Vec<_>) = self.binds().into_iter().unzip();
         let carried = self.carried(statements).await;
         let mut ahead = Vec::new();
         if !carried.is_empty() {
@@ -168,7 +189,7 @@ impl Session {
         self.info.set_state("idle");
         self.seen = self.seen.max(back.seen());
         self.adopt(conn, back.settings);
-        Ok(())
+        Ok(true)
     }
 
     /// The Bind messages of portals that have not run, each with its statement if the name in the message has lost that meaning.
@@ -186,7 +207,8 @@ impl Session {
 
     /// The session as the leader goes on with it. Here its transaction is over.
     async fn carried(&mut self, binds: Vec<Option<Announced>>) -> Carried {
-        let block = (self.transaction.block == Block::Explicit).then(|| CarriedBlock {
+        let block = (self.transaction.block != Block::None).then(|| CarriedBlock {
+            is_explicit: self.transaction.block == Block::Explicit,
             savepoints: self.transaction.savepoint_names(),
             queried: self.transaction.queried,
             begun_us: self.info.transaction_start_us(),
@@ -196,9 +218,6 @@ impl Session {
             Box::pin(txn.rollback()).await;
         }
         self.portals.clear();
-        if block.is_none() {
-            self.settings.end(true);
-        }
         let settings = self.settings.carried();
         Carried { settings, block, prepared: self.statements.changes(), binds, ..Carried::default() }
     }

@@ -70,7 +70,7 @@ pub(super) enum Placement {
 
 /// Looks at all statements of a string.
 pub(super) fn placement(text: &str) -> Placement {
-    let mut found = Placement::Session;
+    let (mut found, mut sets_isolation) = (Placement::Session, false);
     let (mut beginning, mut word) = (None, String::new());
     for token in Tokens(text) {
         let Token::Word(written) = token else {
@@ -94,6 +94,7 @@ pub(super) fn placement(text: &str) -> Placement {
         };
         match word.as_str() {
             "stdout" => beginning = Some((known, true)),
+            word if word.ends_with("isolation") && OF_SESSION.contains(&known) => sets_isolation = true,
             // SET quiver.consistency and its kin.
             "quiver" if ["set", "show", "reset"].contains(&known) => {}
             word if OF_LEADER.contains(&word) || OF_LEADER_PREFIXES.iter().any(|it| word.starts_with(it)) => {
@@ -104,6 +105,8 @@ pub(super) fn placement(text: &str) -> Placement {
     }
     match beginning {
         Some((_, false)) => Placement::Leader,
+        // It may take the one snapshot of a transaction that writes later.
+        _ if sets_isolation && found == Placement::Reads => Placement::Leader,
         _ => found,
     }
 }
@@ -258,6 +261,7 @@ mod tests {
             "prepare x as select 1",
             "declare c cursor for select 1",
             "vacuum",
+            "begin isolation level repeatable read; select 1",
             "show backups",
             "explain analyze update t set a = 1",
             "do $$ begin null; end $$",

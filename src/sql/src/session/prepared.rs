@@ -1,13 +1,13 @@
 //! Statements that a session keeps: those that were prepared, and those that it remembers by their text.
 
-use crate::backends::{ListedPlan, ListedStatement, ListsStatements};
+use crate::backends::{ListedPlan, ListedStatement, ListsStatements, PlanCounts};
 use crate::plan_cache::KnownStatements;
 use crate::statement::Analyzed;
 use arrow::datatypes::FieldRef;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{Reservation, SqlType};
-use quiver_types::oids::{shows_name, type_oid};
+use quiver_types::oids::{shows_name, type_of_oid, type_oid};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,18 +27,43 @@ pub(crate) struct Prepared {
     pub _memory: Arc<Reservation>,
 }
 
+impl Prepared {
+    fn column_types(&self) -> Option<Vec<SqlType>> {
+        let ty = |field: &FieldRef| SqlType::of_field(field).unwrap_or(SqlType::Unknown);
+        self.analyzed.columns.as_ref().map(|columns| columns.fields().iter().map(ty).collect())
+    }
+}
+
 /// A prepared statement as another node has to know it: the session may go on there.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Announced {
     pub(super) query: String,
     /// Oids of its parameters' types.
     pub(super) types: Vec<u32>,
+    /// Oids of its columns' types, and when it was prepared, for pg_prepared_statements.
+    columns: Option<Vec<u32>>,
+    prepared_us: i64,
 }
 
 impl Announced {
     pub(super) fn of(prepared: &Prepared) -> Announced {
         let types = prepared.analyzed.params.iter().map(type_oid).collect();
-        Announced { query: prepared.query.to_string(), types }
+        let columns = prepared.column_types().map(|columns| columns.iter().map(type_oid).collect());
+        Announced { query: prepared.query.to_string(), types, columns, prepared_us: prepared.prepared_us }
+    }
+
+    fn listed(&self, name: &str) -> ListedStatement {
+        let types =
+            |oids: &[u32]| oids.iter().map(|oid| type_of_oid(*oid).unwrap_or(SqlType::Unknown)).collect();
+        ListedStatement {
+            name: name.to_owned(),
+            statement: self.query.clone(),
+            prepared_us: self.prepared_us,
+            params: types(&self.types),
+            columns: self.columns.as_deref().map(types),
+            from_sql: false,
+            plans: PlanCounts::default(),
+        }
     }
 }
 
@@ -174,14 +199,13 @@ impl ListsStatements for Statements {
             statement: prepared.query.to_string(),
             prepared_us: prepared.prepared_us,
             params: prepared.analyzed.params.clone(),
-            columns: prepared.analyzed.columns.as_ref().map(|columns| {
-                let ty = |field: &FieldRef| SqlType::of_field(field).unwrap_or(SqlType::Unknown);
-                columns.fields().iter().map(ty).collect()
-            }),
+            columns: prepared.column_types(),
             from_sql: prepared.from_sql,
             plans: prepared.analyzed.plans(),
         };
-        let mut list: Vec<_> = prepared.iter().filter(|(name, _)| !name.is_empty()).map(listed).collect();
+        let mut list: Vec<_> = prepared.iter().map(listed).collect();
+        list.extend(self.announced.lock().iter().map(|(name, announced)| announced.listed(name)));
+        list.retain(|listed| !listed.name.is_empty());
         list.sort_by(|one, other| one.name.cmp(&other.name));
         list
     }

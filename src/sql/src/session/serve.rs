@@ -49,7 +49,7 @@ impl Session {
             let handled = match message {
                 Message::Terminate => return Ok(()),
                 message if self.skip_until_sync && !matches!(message, Message::Sync) => Ok(()),
-                message if self.belongs_to_leader(&message) => Box::pin(self.forward(conn)).await,
+                message if self.belongs_to_leader(&message) => Box::pin(self.forward_new(conn)).await,
                 Message::Sync => self.sync(conn).await,
                 Message::Bind(bind) => {
                     let bound = match self.waits_to_bind(&bind.statement) {

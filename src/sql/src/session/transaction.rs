@@ -124,7 +124,8 @@ impl Session {
             .ok_or_else(|| Error::internal("a transaction that was just opened is gone"))
     }
 
-    fn open(&mut self, block: Block, modes: TransactionModes) -> Result<()> {
+    /// Opens a transaction where there is none.
+    pub(super) fn open(&mut self, block: Block, modes: TransactionModes) -> Result<()> {
         self.info.begin_transaction();
         self.settings.begin();
         let (isolation, isolation_name) = match modes.isolation {

@@ -325,6 +325,13 @@ impl Input {
         self.last.clone().unwrap_or_default()
     }
 
+    /// Has the last message read once more.
+    pub(crate) fn repeat_last(&mut self) {
+        let mut buffer = BytesMut::from(self.last_message().as_ref());
+        buffer.extend_from_slice(&self.buffer);
+        self.buffer = buffer;
+    }
+
     /// The next message as it comes, for another node; `None` when the client leaves. Dropping the future loses nothing.
     pub(crate) async fn raw_message(&mut self) -> Result<Option<Bytes>> {
         self.forget_last();
