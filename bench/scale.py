@@ -2,7 +2,8 @@
 
     target/bench/bin/python bench/scale.py PROGRAM [--only replicas|segments|reports|faults]
 
-replicas  sessions spread evenly over 1, 2, 4 and 8 replicas, which work at once or in turn
+replicas  sessions spread evenly over 1, 2, 4 and 8 replicas, which work at once or in turn; beside them as many unrelated servers,
+          which show what it costs that the nodes share this machine
 segments  one search spread over 1, 2, 4 and 8 query nodes
 reports   TPC-H on one server, through a follower, and over 2, 4 and 8 query nodes; fails if an answer differs
 faults    the spread search while query nodes are killed, frozen and added; with QUIVER_S3_SERVER set, over a bucket that hangs at times, too
@@ -14,7 +15,6 @@ That one node is a second cluster, which takes turns with the first: this machin
 import argparse
 import concurrent.futures
 import contextlib
-import itertools
 import os
 import pathlib
 import random
@@ -81,16 +81,16 @@ def head(*cells: str) -> None:
     print("|---" * len(cells) + "|")
 
 
-def run_sessions(cluster: nodes.Cluster, script: pathlib.Path, level: str, at_once: int) -> None:
+def run_sessions(places: list[nodes.Node], script: pathlib.Path, at_once: int) -> None:
     """Runs the sessions on each replica, `at_once` replicas at a time. One at a time has the processors that a single server has."""
 
     def on(node: nodes.Node) -> None:
         options = ["-n", "-M", "prepared", "-c", str(SESSIONS // at_once), "-t", str(STATEMENTS)]
-        settings = f"-c quiver.consistency={level} -c quiver.busy_poll_us=0"
+        settings = "-c quiver.busy_poll_us=0"
         pgbench.call(servers.Server(node.host, node.sql), *options, "-f", str(script), settings=settings)
 
     with concurrent.futures.ThreadPoolExecutor(at_once) as pool:
-        list(pool.map(on, cluster.running()))
+        list(pool.map(on, places))
 
 
 @contextlib.contextmanager
@@ -104,35 +104,39 @@ def small_table(program: str, data: WordNet, folder: pathlib.Path) -> Iterator[n
         yield cluster
 
 
-def statement_costs(cluster: nodes.Cluster, script: pathlib.Path, level: str, is_at_once: bool) -> list[float]:
-    """Microseconds on each replica for one statement of the cluster."""
-    count = len(cluster.running())
-    at_once = count if is_at_once else 1
-    work = partial(run_sessions, cluster, script, level, at_once)
-    return [micros for micros, _ in costs(cluster.running(), SESSIONS * STATEMENTS * count // at_once, work)]
+def busiest_cost(places: list[nodes.Node], script: pathlib.Path, is_at_once: bool) -> float:
+    """Microseconds on the busiest node for one statement of all of them."""
+    at_once = len(places) if is_at_once else 1
+    work = partial(run_sessions, places, script, at_once)
+    return max(costs(places, SESSIONS * STATEMENTS * len(places) // at_once, work))[0]
 
 
 def replicas(program: str, data: WordNet, folder: pathlib.Path) -> None:
     by_key = "\\set id random(0, 19999)\nSELECT gloss FROM words WHERE id = :id;\n"
     scripts = {"look-up by key": by_key, "search": pgbench.from_table(data)[0]}
-    head("replicas", "statement", "level", "load", "one replica, µs", "busiest, µs", "of 1/n", "all nodes, µs")
+    head("replicas", "statement", "load", "one replica, µs", "busiest, µs", "of 1/n", "unrelated servers, of 1/n")
     script = folder / "script"
-    with small_table(program, data, folder / "one") as one, small_table(program, data, folder / "many") as many:
+    with contextlib.ExitStack() as running:
+        many = running.enter_context(small_table(program, data, folder / "many"))
+        unrelated: list[nodes.Node] = []
         for count in COUNTS[1:]:
             for number in range(len(many.nodes) + 1, count + 1):
                 many.start(number)
+            for number in range(len(unrelated), count):
+                unrelated += running.enter_context(small_table(program, data, folder / f"alone{number}")).running()
             many.wait_for("all have caught up", partial(is_whole, many, count))
+            measured = [unrelated[:1], many.running(), unrelated]
             for name, text in scripts.items():
                 script.write_text(text)
-                run_sessions(one, script, "bounded", 1)
-                run_sessions(many, script, "bounded", count)
-                for level, load in itertools.product(["strong", "bounded"], ["at once", "in turn"]):
+                for places in measured[1:]:
+                    run_sessions(places, script, count)
+                for load in ["at once", "in turn"]:
                     turns = []
                     for _ in range(3):
-                        [alone], own = (statement_costs(it, script, level, load == "at once") for it in [one, many])
-                        turns.append((alone, max(own), alone / count / max(own), sum(own)))
-                    alone, busiest, share, total = map(statistics.median, zip(*turns, strict=True))
-                    row(count, name, level, load, f"{alone:.0f}", f"{busiest:.1f}", f"{share:.2f}", f"{total:.0f}")
+                        alone, busiest, apart = (busiest_cost(it, script, load == "at once") for it in measured)
+                        turns.append((alone, busiest, alone / count / busiest, alone / count / apart))
+                    alone, busiest, *shares = map(statistics.median, zip(*turns, strict=True))
+                    row(count, name, load, f"{alone:.0f}", f"{busiest:.1f}", *(f"{it:.2f}" for it in shares))
 
 
 def is_whole(cluster: nodes.Cluster, count: int) -> bool:

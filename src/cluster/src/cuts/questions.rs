@@ -37,11 +37,14 @@ impl std::fmt::Debug for Questions {
 /// The connection to the leader, between two questions.
 type Line = Option<(NodeId, BufReader<Stream>)>;
 
+/// A question that several statements wait for.
+type SharedQuestion = Shared<BoxFuture<'static, Result<Option<KnownCut>>>>;
+
 /// The questions about one group.
 #[derive(Default)]
 struct Desk {
     /// The question that has not been sent yet. A statement must not join one that has.
-    waiting: Mutex<Option<Shared<BoxFuture<'static, Result<Option<KnownCut>>>>>>,
+    waiting: Mutex<Option<SharedQuestion>>,
     /// Whoever holds this is asking.
     line: tokio::sync::Mutex<Line>,
     answered_at: Mutex<Option<Instant>>,
