@@ -77,13 +77,22 @@ def test_memory_is_limited_on_the_follower_and_on_the_leader(cluster: nodes.Clus
                 connection.execute(statement)
 
 
-def test_a_follower_applies_a_quota_to_the_next_statement(cluster: nodes.Cluster) -> None:
-    cluster.execute("CREATE ROLE prompt LOGIN")
-    sort = "SELECT count(DISTINCT md5(g::text)) FROM generate_series(1, 40000) g"
+@pytest.mark.parametrize("prepare", [True, False])
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "SELECT count(DISTINCT md5(g::text)) FROM generate_series(1, 40000) g",
+        "SELECT length(repeat('x', 4000000 + {})) / 100",
+    ],
+)
+def test_a_follower_applies_a_quota_to_the_next_statement(
+    cluster: nodes.Cluster, statement: str, prepare: bool
+) -> None:
+    cluster.execute("DROP ROLE IF EXISTS prompt; CREATE ROLE prompt LOGIN")
     with cluster.connect(cluster.leader()) as admin, connect(cluster, a_follower(cluster), "prompt") as connection:
-        for _ in range(10):
+        for turn in range(10):
             admin.execute("ALTER ROLE prompt SET quiver.role_memory_limit = '1GB'")
-            assert connection.execute(sort, prepare=True).fetchone() == (40000,)
+            assert connection.execute(statement.format(turn), prepare=prepare).fetchone() == (40000,)
             admin.execute("ALTER ROLE prompt SET quiver.role_memory_limit = '256kB'")
             with pytest.raises(errors.OutOfMemory):
-                connection.execute(sort, prepare=True)
+                connection.execute(statement.format(turn + 10), prepare=prepare)

@@ -290,6 +290,14 @@ impl Txn {
         self.rebase(catalog)
     }
 
+    /// Returns once this node has applied all that the next statement has to see. That statement then asks no question of its own.
+    pub async fn catch_up(&self) -> Result<()> {
+        if self.follows() {
+            self.cluster.cut_here(&self.group, &self.options.reads).await?;
+        }
+        Ok(())
+    }
+
     /// What it has to read from now on, on a node that follows.
     pub fn set_reads(&mut self, reads: Reads) {
         let seen = self.options.reads.seen.max(reads.seen);

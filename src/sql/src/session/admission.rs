@@ -1,7 +1,9 @@
 //! Holds a session to its quotas: reads them again when the catalog has changed, and counts statements before they are parsed or run.
 
 use super::Session;
+use super::guard::guarded;
 use super::placement::first_word;
+use crate::wire::connection::Connection;
 use quiver_base::{MemoryBudget, Result};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +40,24 @@ impl Session {
     #[inline]
     pub(super) fn follow_quotas(&mut self) -> Result<()> {
         self.counted_statements = 0;
+        self.follow_catalog()
+    }
+
+    /// On a follower, a quota that was just changed may not have arrived yet. Waits for the catalog that a statement would read, and applies its quotas.
+    pub(super) async fn await_quotas(&mut self, conn: &mut Connection, text: &str) -> Result<()> {
+        if self.transaction.failed || is_exempt(text) {
+            return Ok(());
+        }
+        let (reads, watch, info) = (self.reads(), self.watch(), self.info.clone());
+        let txn = self.ensure_transaction()?;
+        txn.set_reads(reads);
+        guarded(&mut conn.input, &info, &watch, txn.catch_up()).await?;
+        self.follow_catalog()
+    }
+
+    /// Reads the quotas again if the catalog has changed.
+    #[inline]
+    pub(super) fn follow_catalog(&mut self) -> Result<()> {
         if self.shared.cluster.catalog_version() == self.quotas.catalog_version {
             return Ok(());
         }
@@ -45,7 +65,7 @@ impl Session {
     }
 
     #[cold]
-    pub(super) fn read_quotas(&mut self) -> Result<()> {
+    fn read_quotas(&mut self) -> Result<()> {
         let catalog = self.shared.cluster.catalog();
         self.quotas = self.shared.accounts.quotas(&catalog, self.info.role, self.info.database_id)?;
         self.settings.show_quotas(self.quotas.limits);

@@ -53,7 +53,7 @@ impl Session {
         if self.transaction.failed && !matches!(command, Commit { .. } | Rollback { .. } | RollbackTo(_)) {
             return Err(super::transaction::aborted());
         }
-        self.read_roles_for(conn, &command).await?;
+        self.read_catalog_for(conn, &command).await?;
         match self.reply(conn, command, &step).await? {
             Reply::Tag(tag) => self.complete(conn, &tag, step.last).await,
             Reply::Rows(schema, batches, tag) => {

@@ -42,6 +42,9 @@ impl Session {
         } else if self.statements.has(&name) {
             return Err(already_prepared(&name));
         }
+        if self.follower.is_some() {
+            Box::pin(self.await_quotas(conn, &query)).await?;
+        }
         let kinds: Vec<u64> = types.iter().map(|oid| u64::from(*oid)).collect();
         if let Some(analyzed) = self.recall(conn, &query, &kinds).await? {
             let prepared = Prepared {
@@ -275,6 +278,9 @@ impl Session {
     ) -> Result<()> {
         let analyzed = &prepared.analyzed;
         self.check_not_failed(&analyzed.parsed.statement)?;
+        if self.follower.is_some() {
+            Box::pin(self.await_quotas(conn, &prepared.query)).await?;
+        }
         if self.quotas.limits_rate() {
             Box::pin(self.count_statement(&prepared.query)).await?;
         }

@@ -194,27 +194,19 @@ impl Session {
         self.transaction.queried = true;
         self.measure(&analyzed.parsed);
         let info = self.info.clone();
-        // On a follower the statement may wait for a catalog that has other quotas than those that were read when its message came.
-        let mut quotas_of = self.follower.is_some().then_some(self.quotas.catalog_version);
-        loop {
-            let mut ctx = self.context(&watch, in_block)?;
-            let execute = async {
-                ctx.txn.begin_statement().await?;
-                if quotas_of.take().is_some_and(|version| ctx.txn.last_cut().catalog > version) {
-                    return Ok(None);
-                }
-                match statement::execute_kept(&ctx, analyzed, params)? {
-                    Some(outcome) => Ok(Some(outcome)),
-                    // Apart: room for all that it holds would be made for those with a plan otherwise.
-                    None => Box::pin(statement::execute(&mut ctx, analyzed, params)).await.map(Some),
-                }
-            };
-            let outcome = guarded(&mut conn.input, &info, &watch, execute).await;
-            match outcome.map_err(|error| placed(located(error, &analyzed.parsed), &analyzed.parsed.sql))? {
-                Some(outcome) => return Ok(Executed { outcome, watch }),
-                None => self.read_quotas()?,
+        let mut ctx = self.context(&watch, in_block)?;
+        let execute = async {
+            ctx.txn.begin_statement().await?;
+            match statement::execute_kept(&ctx, analyzed, params)? {
+                Some(outcome) => Ok(outcome),
+                // Apart: room for all that it holds would be made for those with a plan otherwise.
+                None => Box::pin(statement::execute(&mut ctx, analyzed, params)).await,
             }
-        }
+        };
+        let outcome = guarded(&mut conn.input, &info, &watch, execute).await;
+        let outcome =
+            outcome.map_err(|error| placed(located(error, &analyzed.parsed), &analyzed.parsed.sql))?;
+        Ok(Executed { outcome, watch })
     }
 
     /// Sends an outcome to its end. `describe`: RowDescription goes before rows, as the simple protocol has it.

@@ -38,6 +38,9 @@ impl Session {
     }
 
     async fn run_string(&mut self, conn: &mut Connection, query: &str) -> Result<()> {
+        if self.follower.is_some() {
+            Box::pin(self.await_quotas(conn, query)).await?;
+        }
         if self.quotas.limits_rate() {
             Box::pin(self.count_statement(query)).await?;
         }
@@ -54,6 +57,9 @@ impl Session {
         let statements = self.parse_text(query)?;
         let count = statements.len();
         for (place, parsed) in statements.into_iter().enumerate() {
+            if place > 0 && self.follower.is_some() {
+                Box::pin(self.await_quotas(conn, &parsed.sql)).await?;
+            }
             if place > 0 && self.quotas.limits_rate() {
                 Box::pin(self.count_statement(&parsed.sql)).await?;
             }

@@ -7,7 +7,7 @@ use crate::backends::{SessionInfo, Stop, current_role, is_superuser};
 use crate::constraints::PendingChecks;
 use crate::notice::Notice;
 use crate::parser::session_command::{SessionCommand, TransactionModes, isolation_named};
-use crate::settings::SetScope;
+use crate::settings::{Holder, SetScope};
 use crate::wire::connection::Connection;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{Catalog, Savepoint, Txn, TxnOptions};
@@ -403,22 +403,27 @@ impl Session {
         }
     }
 
-    /// On a follower, a command that looks a role up needs a catalog as new as a query would read.
-    pub(super) async fn read_roles_for(
+    /// On a follower, a command that looks a role or a quota up needs a catalog as new as a query would read.
+    pub(super) async fn read_catalog_for(
         &mut self,
         conn: &mut Connection,
         command: &SessionCommand,
     ) -> Result<()> {
-        let names_role = match command {
+        let looks_up = match command {
             SessionCommand::SetRole { name, .. } | SessionCommand::SetAuthorization { name, .. } => {
                 name.is_some()
             }
             SessionCommand::Set { name, .. } => {
                 ["role", "session_authorization"].iter().any(|it| name.eq_ignore_ascii_case(it))
             }
+            SessionCommand::Show(name) => Holder::of_setting(&name.to_ascii_lowercase()).is_some(),
             _ => false,
         };
-        if names_role { self.read_catalog(conn).await } else { Ok(()) }
+        if !looks_up {
+            return Ok(());
+        }
+        self.read_catalog(conn).await?;
+        self.follow_catalog()
     }
 
     /// On a follower, makes [`Self::visible_catalog`] as new as a query would read it.
