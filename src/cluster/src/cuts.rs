@@ -9,9 +9,9 @@ mod read_leases;
 mod revocations;
 
 use crate::data::DataGroup;
-use crate::membership::no_leader;
 use crate::nodes::Nodes;
 use crate::nodes::ask::Answer;
+use crate::nodes::leaderless::no_leader;
 use crate::pause::now;
 use crate::{Catalog, Cluster};
 use known::{Known, KnownCut};

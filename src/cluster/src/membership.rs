@@ -16,6 +16,5 @@ mod status;
 
 pub use restore::{RestoreReport, restore};
 pub use session_service::SessionService;
-pub(crate) use sessions::no_leader;
-pub use sessions::{Leaderless, Served};
+pub use sessions::Served;
 pub use status::NodeStatus;

@@ -6,6 +6,7 @@
 
 pub(crate) mod ask;
 mod book;
+pub(crate) mod leaderless;
 mod standing;
 pub(crate) mod wire;
 

@@ -12,7 +12,6 @@ use crate::columns::projected;
 use crate::filter::passes;
 use crate::first_rows::windows_of;
 use crate::optimistic::OptimisticTopKExec;
-use crate::recursion::RecursionExec;
 use crate::scan::CollectionScanExec;
 use crate::topk::VectorTopKExec;
 use crate::work_table::WorkTableExec;
@@ -53,6 +52,8 @@ pub(crate) struct Run<'a> {
     pub(crate) memory: &'a Arc<dyn MemoryPool>,
     /// For operators that cannot do without.
     pub(crate) task: &'a dyn Fn() -> Arc<TaskContext>,
+    /// Gives the rows of operators that are built on this module, such as a recursion.
+    pub(crate) others: fn(&Arc<dyn ExecutionPlan>, &Run<'_>) -> Option<Vec<RecordBatch>>,
 }
 
 /// All rows; `None` if the plan may take longer, or is to raise an error that its operators know better.
@@ -114,9 +115,6 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
     if let Some(top) = plan.downcast_ref::<OptimisticTopKExec>() {
         return top.rows_at_once(|plan| rows(plan, run));
     }
-    if let Some(recursion) = plan.downcast_ref::<RecursionExec>() {
-        return Ok(recursion.rows_at_once(run));
-    }
     if let Some(work_table) = plan.downcast_ref::<WorkTableExec>() {
         return work_table.read(Some(context)).map(Some);
     }
@@ -151,7 +149,9 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
     if hands_on && let [input] = plan.children().as_slice() {
         return Ok(rows(input, run)?.map(|rows| limited(rows, 0, plan.fetch())));
     }
-    let Some(with_values) = plan.downcast_ref::<ScalarSubqueryExec>() else { return Ok(None) };
+    let Some(with_values) = plan.downcast_ref::<ScalarSubqueryExec>() else {
+        return Ok((run.others)(plan, run));
+    };
     // Those of the run before.
     with_values.results().clear();
     for subquery in with_values.subqueries() {

@@ -19,7 +19,7 @@ use crate::lateral::{APPLY, optimized};
 use crate::listed::OneOf;
 use crate::optimistic::OptimisticTopKExec;
 use crate::params::{Expected, Slots};
-use crate::recursion::RecursionExec;
+use crate::recursion::{RecursionExec, short_recursion};
 use crate::scan::CollectionScanExec;
 use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::sorts_by_index::{has_bounded_sort, with_sort_bounds};
@@ -213,6 +213,7 @@ impl Engine {
     ) -> Result<Rows> {
         ready.slots.fill(values);
         let run = Run {
+            others: short_recursion,
             context: &context,
             memory: &self.runtime().memory_pool,
             task: &|| self.task(context.clone()),

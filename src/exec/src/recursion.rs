@@ -104,7 +104,7 @@ impl RecursionExec {
     }
 
     /// All rows of a short recursion whose steps are look-ups. An error is left to the stream, whose reader may stop before the step that fails.
-    pub(crate) fn rows_at_once(&self, run: &Run<'_>) -> Option<Vec<RecordBatch>> {
+    fn rows_at_once(&self, run: &Run<'_>) -> Option<Vec<RecordBatch>> {
         if self
             .streamed_runs
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |runs| runs.checked_sub(1))
@@ -153,7 +153,12 @@ impl RecursionExec {
     fn step(&self, task: &Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let context = task.session_config().get_extension::<QueryContext>();
         if let Some(context) = context {
-            let run = Run { context: &context, memory: task.memory_pool(), task: &|| task.clone() };
+            let run = Run {
+                others: short_recursion,
+                context: &context,
+                memory: task.memory_pool(),
+                task: &|| task.clone(),
+            };
             if let Some(found) = rows(&self.next, &run)? {
                 let found = stream::iter(found.into_iter().map(Ok));
                 return Ok(Box::pin(RecordBatchStreamAdapter::new(self.next.schema(), found)));
@@ -162,6 +167,11 @@ impl RecursionExec {
         let plan = with_sort_bounds(with_join_keys(reset_plan_states(self.next.clone())?)?)?;
         execute_stream(plan, task.clone())
     }
+}
+
+/// All rows of a plan that is a short recursion; see [`Run::others`].
+pub(crate) fn short_recursion(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Option<Vec<RecordBatch>> {
+    plan.downcast_ref::<RecursionExec>()?.rows_at_once(run)
 }
 
 /// Where a term reads its query's rows. An inner query of the same name has its own.

@@ -2,10 +2,11 @@
 
 use crate::Cluster;
 use crate::nodes::ask::{Question, ask};
+use crate::nodes::leaderless::{Leaderless, no_leader};
 use crate::nodes::{Nodes, PassedSession, Purpose};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use quiver_base::{Error, GroupId, NodeId, Result, SqlState};
+use quiver_base::{GroupId, NodeId, Result};
 use quiver_raft::Status;
 use quiver_rpc::Stream;
 use std::time::{Duration, Instant};
@@ -25,35 +26,6 @@ pub enum Served {
     Here,
     /// On that node, by this connection.
     There(NodeId, Stream),
-}
-
-/// The cause of an error that says that no leader can be reached, so that there is no point in passing the statement on.
-#[derive(Debug)]
-pub struct Leaderless;
-
-impl Leaderless {
-    fn error(message: &str) -> Error {
-        Error::new(SqlState::CANNOT_CONNECT_NOW, message)
-            .with_hint("More than half of the cluster's nodes must run and reach each other.")
-            .with_source(Leaderless)
-    }
-
-    /// Whether it is the cause of this error.
-    pub fn has_caused(error: &Error) -> bool {
-        std::error::Error::source(error).is_some_and(|cause| cause.is::<Leaderless>())
-    }
-}
-
-impl std::fmt::Display for Leaderless {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("no leader answers")
-    }
-}
-
-impl std::error::Error for Leaderless {}
-
-pub(crate) fn no_leader() -> Error {
-    Leaderless::error("the cluster has no leader now")
 }
 
 impl Cluster {

@@ -5,6 +5,7 @@ use crate::QueryContext;
 use crate::at_once::{self, Run};
 use crate::joins_by_index::with_join_keys;
 use crate::params::Slots;
+use crate::recursion::short_recursion;
 use crate::scan::IndexLoop;
 use crate::sorts_by_index::with_sort_bounds;
 use arrow::record_batch::RecordBatch;
@@ -75,7 +76,12 @@ impl RunsAgain {
         let Some(context) = task.session_config().get_extension::<QueryContext>() else { return Ok(None) };
         at_once::rows(
             &self.plan,
-            &Run { context: &context, memory: task.memory_pool(), task: &|| task.clone() },
+            &Run {
+                others: short_recursion,
+                context: &context,
+                memory: task.memory_pool(),
+                task: &|| task.clone(),
+            },
         )
     }
 

@@ -158,8 +158,8 @@ pub(crate) async fn stop_anywhere(cluster: &Cluster, session: &SessionInfo, stop
     }
 }
 
-/// The texts and counts of pg_stat_statements, of this node and of the others that answer. Blocks.
-pub(crate) fn statements_of_all_nodes(
+/// The texts and counts of pg_stat_statements, of this node and of the others that answer.
+pub(crate) async fn statements_of_all_nodes(
     cluster: &Cluster,
     backends: &Backends,
 ) -> BTreeMap<Key, (String, Counts)> {
@@ -168,7 +168,7 @@ pub(crate) fn statements_of_all_nodes(
         own.map(|entry| (entry.key, (entry.text.to_string(), entry.counts()))).collect();
     let mut from = None;
     loop {
-        let answers = ask_blocking(cluster, &Request::Statements { from });
+        let answers = ask(cluster, &Request::Statements { from }).await;
         let pages: Vec<Page> =
             answers.iter().filter_map(|answer| serde_json::from_str(answer).ok()).collect();
         // All nodes go on from where the shortest page ends.
@@ -187,16 +187,16 @@ pub(crate) fn statements_of_all_nodes(
     }
 }
 
-/// Resets entries of pg_stat_statements on this node and on the others that answer. Blocks.
-pub(crate) fn reset_statements_everywhere(cluster: &Cluster, backends: &Backends, patterns: &[KeyPattern]) {
+/// Resets entries of pg_stat_statements on this node and on the others that answer.
+pub(crate) async fn reset_statements_everywhere(
+    cluster: &Cluster,
+    backends: &Backends,
+    patterns: &[KeyPattern],
+) {
     patterns.iter().for_each(|pattern| backends.statements.reset(*pattern));
     for patterns in patterns.chunks(PATTERNS_MAX) {
-        ask_blocking(cluster, &Request::ResetStatements(patterns.to_vec()));
+        ask(cluster, &Request::ResetStatements(patterns.to_vec())).await;
     }
-}
-
-fn ask_blocking(cluster: &Cluster, request: &Request) -> Vec<String> {
-    crate::functions::wait(async { Ok(ask(cluster, request).await) }).unwrap_or_default()
 }
 
 async fn ask(cluster: &Cluster, request: &Request) -> Vec<String> {

@@ -4,6 +4,7 @@ use super::context::CatalogContext;
 use super::rows::{Cell, Rows};
 use super::shared::acts_as_superuser;
 use crate::backends::statements_of_all_nodes;
+use futures::FutureExt;
 use quiver_base::SqlType;
 use quiver_types::catalog::FixedColumn;
 use std::sync::LazyLock;
@@ -60,7 +61,8 @@ pub(super) fn statements(context: &CatalogContext, rows: &mut Rows<'_>) {
         .filter(|name| name.starts_with("jit_") || name.ends_with("_plan_time") || *name == "plans");
     let never: Vec<(&str, Cell)> =
         never.map(|name| (name, if name.ends_with("_time") { Cell::Float(0.0) } else { 0.into() })).collect();
-    for (key, (text, counts)) in statements_of_all_nodes(&context.cluster, &backends) {
+    let listed = crate::functions::wait(statements_of_all_nodes(&context.cluster, &backends).map(Ok));
+    for (key, (text, counts)) in listed.unwrap_or_default() {
         let sees = is_superuser || key.role == role;
         let text = if sees { text.as_str() } else { "<insufficient privilege>" };
         let counted = [

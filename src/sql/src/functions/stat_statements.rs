@@ -5,6 +5,7 @@ use crate::backends::reset_statements_everywhere;
 use crate::stat_statements::KeyPattern;
 use arrow::array::{Array, StringArray};
 use datafusion::logical_expr::Volatility;
+use futures::FutureExt;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{Args, Function};
 use std::sync::Arc;
@@ -48,7 +49,7 @@ fn reset(context: &FunctionContext, args: &Args<'_>) -> Result<arrow::array::Arr
         done.push(Some(""));
     }
     if let Some(backends) = context.session.backends.upgrade() {
-        reset_statements_everywhere(&context.cluster, &backends, &patterns);
+        super::wait(reset_statements_everywhere(&context.cluster, &backends, &patterns).map(Ok))?;
     }
     Ok(Arc::new(StringArray::from(done)))
 }
