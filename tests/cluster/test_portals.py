@@ -96,7 +96,7 @@ def test_a_statement_that_a_second_leader_was_told_of_can_be_closed(cluster: nod
     cluster.execute("CREATE TABLE closed (n int)")
     own, heir = (number for number in cluster.nodes if number != cluster.leader())
     insert = bound("INSERT INTO closed VALUES (1)", name="a") + execute()
-    with cluster.connect(own) as connection:
+    with on_follower(cluster, own) as connection:
         assert answers(connection, insert) == ["INSERT 0 1", "I"]
         with contextlib.suppress(psycopg.OperationalError), cluster.connect(cluster.leader()) as admin:
             admin.execute("SELECT quiver.transfer_leadership(%s)", [cluster.number_of(heir)])
