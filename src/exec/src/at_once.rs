@@ -1,8 +1,10 @@
 //! Plans that are over in less time than it takes to set up streams, metrics and a task: look-ups of keys, few rows that indexes name, quick
 //! searches, and any of these with values that look-ups find. Nobody sees how they went.
 
+mod found_rows;
 mod joins;
 
+use self::found_rows::in_memory;
 use self::joins::{joined, joined_by_loop};
 use crate::QueryContext;
 use crate::aggregates::over_raw_rows;
@@ -14,6 +16,7 @@ use crate::first_rows::windows_of;
 use crate::optimistic::OptimisticTopKExec;
 use crate::scan::CollectionScanExec;
 use crate::topk::VectorTopKExec;
+use crate::unordered::UnorderedExec;
 use crate::work_table::WorkTableExec;
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::datatypes::SchemaRef;
@@ -59,6 +62,9 @@ pub(crate) struct Run<'a> {
 /// All rows; `None` if the plan may take longer, or is to raise an error that its operators know better.
 pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     let context = run.context;
+    if !context.methods.inline_execution {
+        return Ok(None);
+    }
     check_interrupts().map_err(to_datafusion)?;
     if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
         return scan.rows_at_once(context.clone()).map_err(to_datafusion);
@@ -144,6 +150,7 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
         || plan.is::<CoalescePartitionsExec>()
         || plan.is::<AppendExec>()
         || plan.is::<CooperativeExec>()
+        || plan.is::<UnorderedExec>()
         || plan.is::<RepartitionExec>() && plan.output_ordering().is_none()
         || plan.is::<LocalLimitExec>() && plan.output_partitioning().partition_count() == 1;
     if hands_on && let [input] = plan.children().as_slice() {
@@ -182,7 +189,7 @@ fn over(
     plan: &Arc<dyn ExecutionPlan>,
     run: &Run<'_>,
 ) -> Result<Option<Vec<RecordBatch>>> {
-    let input = in_memory(found, plan.children()[0])?;
+    let input = in_memory(found, plan.children()[0]);
     polled(replace_children_if_necessary(plan.clone().reset_state()?, vec![input])?.as_ref(), run)
 }
 
@@ -223,7 +230,7 @@ fn aggregated(aggregate: &AggregateExec, run: &Run<'_>) -> Result<Option<Vec<Rec
             first.group_expr().clone(),
             first.aggr_expr().to_vec(),
             first.filter_expr().to_vec(),
-            in_memory(found, first.input())?,
+            in_memory(found, first.input()),
             first.input_schema(),
         )?;
         let groups = polled(&whole, run)?;
@@ -263,13 +270,6 @@ fn aggregated(aggregate: &AggregateExec, run: &Run<'_>) -> Result<Option<Vec<Rec
 const JOINED_BYTES_MAX: usize = 16 << 20;
 /// How often an operator over rows in memory is asked to go on: it only pauses to let others have a turn.
 const POLLS_MAX: usize = 64;
-
-/// Rows that a plan has given, in the order that it says they have.
-fn in_memory(rows: Vec<RecordBatch>, of: &Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    let source = MemorySourceConfig::try_new(&[rows], of.schema(), None)?;
-    let orders = of.output_ordering().cloned().into_iter().collect();
-    Ok(DataSourceExec::from_data_source(source.try_with_sort_information(orders)?))
-}
 
 /// What an operator over rows in memory gives.
 fn polled(plan: &dyn ExecutionPlan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {

@@ -1,7 +1,7 @@
 //! What a running query needs besides its plan. It travels as an extension of DataFusion's session config, so that a plan
 //! holds no snapshot and can be used again.
 
-use crate::MergeJoins;
+use crate::{MergeJoins, RuleSet};
 use arrow::record_batch::RecordBatch;
 use datafusion::execution::TaskContext;
 use datafusion::prelude::SessionConfig;
@@ -23,6 +23,8 @@ pub struct QueryContext {
     pub view: ReadView,
     /// Search settings at the time the statement began.
     pub search: SearchSettings,
+    /// How the statement may be planned and executed.
+    pub methods: Methods,
     /// The query nodes that were heard when the statement began.
     pub query_nodes: Option<Arc<QueryNodes>>,
     /// What functions may look at beside their arguments.
@@ -193,6 +195,21 @@ pub(crate) fn statement(config: &SessionConfig) -> Option<Arc<dyn Statement>> {
 pub(crate) fn running_statement(task: &TaskContext) -> datafusion::error::Result<Arc<dyn Statement>> {
     statement(task.session_config())
         .ok_or_else(|| to_datafusion(Error::internal("a table was read outside of a statement")))
+}
+
+/// The ways of planning and executing that a session allows. Each gives the same answers, so a user can turn one off to avoid a fault in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Methods {
+    /// The rules that plan the statement.
+    pub rules: RuleSet,
+    /// Whether short plans are executed inline, without streams and tasks.
+    pub inline_execution: bool,
+}
+
+impl Default for Methods {
+    fn default() -> Self {
+        Methods { rules: RuleSet::All, inline_execution: true }
+    }
 }
 
 /// Settings that change how a vector search runs.

@@ -1,23 +1,14 @@
 //! Plans and runs: one per process.
 
 use crate::context::{BATCH_ROWS, Statement};
-use crate::dependencies::WithoutDependencies;
-use crate::empties::PruneEmptyUnionInputs;
-use crate::extremes::ExtremesByOrder;
-use crate::guards::{FiltersBeforeArguments, PushDownInTurn, lowered_expr};
-use crate::item_labels::KeepItemLabels;
-use crate::join_conditions::{CarefulJoinKeys, CarefulJoinOrder};
+use crate::guards::lowered_expr;
 use crate::join_keys::JOIN_KEYS_MAX;
-use crate::lateral::{CorrelatedToJoins, FiltersBeforeSubqueries};
 use crate::memory::BudgetPool;
-use crate::one_row::ConstantsBesideRows;
 use crate::physical_optimizer::PhysicalRules;
 use crate::planning::Asks;
 use crate::query_planner::EngineQueryPlanner;
-use crate::stable::without_stable_calls;
-use crate::topk::{FirstBeforeRanks, SearchBeforeJoin};
-use crate::unlabelled::UnlabelledJoinKeys;
-use crate::volatile::SortsBeforeVolatile;
+use crate::rules::{self, RuleSet};
+use crate::simplify::Simplifier;
 use crate::{QueryContext, cancel};
 use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
@@ -29,9 +20,7 @@ use datafusion::execution::{FunctionRegistry, SendableRecordBatchStream, TaskCon
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::optimizer::optimizer::Optimizer;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
-use datafusion::optimizer::{Analyzer, AnalyzerRule, OptimizerRule};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::SessionConfig;
@@ -45,6 +34,8 @@ use std::sync::Arc;
 pub struct Engine {
     /// What a statement's state has but for its context. It has no functions by name, as every statement would copy their maps.
     template: Arc<SessionState>,
+    /// The same without the optional rules.
+    basic_template: Arc<SessionState>,
     /// The same rules and options, with all functions.
     functions: Arc<SessionState>,
     pool: Arc<BudgetPool>,
@@ -55,19 +46,28 @@ impl Engine {
     pub fn new(memory: Arc<MemoryBudget>) -> Result<Arc<Engine>> {
         cancel::hand_on_interrupts();
         let steady = steady(&memory, pgvector::sized::all(&memory));
-        let physical = Arc::new(PhysicalRules::new(memory.limit_bytes()));
+        let memory_limit_bytes = memory.limit_bytes();
         let pool = Arc::new(BudgetPool::new(memory));
         let runtime = runtime(pool.clone())?;
-        let template = SessionStateBuilder::new()
-            .with_config(config())
-            .with_runtime_env(runtime)
-            // The rule for DISTINCT ON looks this one up.
-            .with_aggregate_functions(vec![first_value_udaf()])
-            .with_optimizer_rules(logical_rules().into_iter().map(|rule| Arc::new(Asks(rule)) as _).collect())
-            .with_analyzer_rules(analyzer_rules().into_iter().map(|rule| Arc::new(Asks(rule)) as _).collect())
-            .with_physical_optimizer_rules(vec![physical])
-            .with_query_planner(Arc::new(EngineQueryPlanner))
-            .build();
+        let [template, basic_template] = [RuleSet::All, RuleSet::Basic].map(|set| {
+            SessionStateBuilder::new()
+                .with_config(config())
+                .with_runtime_env(runtime.clone())
+                // The rule for DISTINCT ON looks this one up.
+                .with_aggregate_functions(vec![first_value_udaf()])
+                .with_analyzer_rules(
+                    rules::analysis().into_iter().map(|rule| Arc::new(Asks(rule)) as _).collect(),
+                )
+                .with_optimizer_rules(
+                    rules::logical(set).into_iter().map(|rule| Arc::new(Asks(rule)) as _).collect(),
+                )
+                .with_physical_optimizer_rules(vec![Arc::new(PhysicalRules(rules::physical(
+                    set,
+                    memory_limit_bytes,
+                )))])
+                .with_query_planner(Arc::new(EngineQueryPlanner(set)))
+                .build()
+        });
         let mut functions =
             SessionStateBuilder::new_from_existing(template.clone()).with_default_features().build();
         for function in pgvector::extension_functions().into_iter().chain(steady) {
@@ -77,7 +77,8 @@ impl Engine {
         for function in pgvector::aggregate_functions(&builtin) {
             functions.register_udaf(function).map_err(from_datafusion)?;
         }
-        Ok(Arc::new(Engine { template: Arc::new(template), functions: Arc::new(functions), pool }))
+        let [template, basic_template, functions] = [template, basic_template, functions].map(Arc::new);
+        Ok(Arc::new(Engine { template, basic_template, functions, pool }))
     }
 
     /// The refusal of memory that has led to an error, if the error itself does not name the limit.
@@ -87,7 +88,10 @@ impl Engine {
 
     /// A session state for one statement: rules installed, `context` attached.
     pub fn state(&self, context: Arc<QueryContext>) -> SessionState {
-        let mut state = SessionState::clone(&self.template);
+        let mut state = SessionState::clone(match context.methods.rules {
+            RuleSet::All => &self.template,
+            RuleSet::Basic => &self.basic_template,
+        });
         state.config_mut().set_extension(context);
         state.mark_start_execution();
         state
@@ -170,61 +174,14 @@ impl Engine {
             .with_config_options(state.config_options().clone())
             .with_query_execution_start_time(state.execution_props().query_execution_start_time)
             .build();
-        let simplifier = ExprSimplifier::new(context);
-        let expr = simplifier.coerce(expr, schema);
-        let expr = expr.and_then(|expr| without_stable_calls(expr, |expr| simplifier.simplify(expr)));
+        let statement = state.config().get_extension::<QueryContext>();
+        let rules = statement.map_or(RuleSet::All, |statement| statement.methods.rules);
+        let expr = ExprSimplifier::new(context.clone()).coerce(expr, schema);
+        let simplifier = Simplifier::new(context, rules).for_later_statements();
+        let expr = expr.and_then(|expr| Ok(simplifier.simplify(expr)?.data));
         let expr = expr.and_then(|expr| lowered_expr(expr, schema, state.execution_props()));
         state.create_physical_expr(expr.map_err(from_datafusion)?, schema).map_err(from_datafusion)
     }
-}
-
-/// Joins in the place of correlated subqueries come first, so that what follows finds their types and schemas settled.
-fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
-    let ours: Arc<dyn AnalyzerRule + Send + Sync> = Arc::new(CorrelatedToJoins);
-    let last: Arc<dyn AnalyzerRule + Send + Sync> = Arc::new(SortsBeforeVolatile);
-    std::iter::once(ours).chain(Analyzer::new().rules).chain([last]).collect()
-}
-
-/// DataFusion's rules, with ours in the place of those that go wrong.
-fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
-    let mut rules: Vec<Arc<dyn OptimizerRule + Send + Sync>> = Vec::new();
-    for rule in Optimizer::new().rules {
-        match rule.name() {
-            // Nothing is left for these two: see `lateral`.
-            "scalar_subquery_to_join" | "decorrelate_lateral_join" => {}
-            // The analyser writes ANY and ALL in other terms.
-            "rewrite_set_comparison" => {}
-            // These bring fields of structs to a scan that can read them alone; ours reads whole columns.
-            "extract_leaf_expressions" | "push_down_leaf_projections" => {}
-            "common_sub_expression_eliminate" => {
-                rules.push(Arc::new(FiltersBeforeArguments));
-                rules.push(rule);
-            }
-            "replace_distinct_aggregate"
-            | "eliminate_join"
-            | "eliminate_duplicated_expr"
-            | "optimize_projections" => {
-                rules.push(Arc::new(WithoutDependencies(rule)));
-            }
-            "eliminate_cross_join" => rules.push(Arc::new(CarefulJoinOrder(rule))),
-            "extract_equijoin_predicate" => rules.push(Arc::new(CarefulJoinKeys(rule))),
-            "propagate_empty_relation" => rules.push(Arc::new(PruneEmptyUnionInputs::default())),
-            "push_down_filter" => {
-                let ours: [Arc<dyn OptimizerRule + Send + Sync>; 2] =
-                    [Arc::new(FiltersBeforeSubqueries), Arc::new(PushDownInTurn::default())];
-                rules.extend(ours);
-            }
-            _ => rules.push(rule),
-        }
-    }
-    // When limits have reached the sorts.
-    rules.push(Arc::new(ConstantsBesideRows));
-    rules.push(Arc::new(SearchBeforeJoin));
-    rules.push(Arc::new(FirstBeforeRanks));
-    rules.push(Arc::new(ExtremesByOrder));
-    rules.push(Arc::new(UnlabelledJoinKeys));
-    rules.push(Arc::new(KeepItemLabels));
-    rules
 }
 
 /// Evaluates expressions over a batch: one array each, as long as the batch.
@@ -263,8 +220,6 @@ fn config() -> SessionConfig {
     options.optimizer.enable_round_robin_repartition = false;
     // Branches of a union name their columns by different ids, of which its logical and its physical schema keep different ones.
     options.execution.skip_physical_aggregate_schema_check = true;
-    // Its groups come in another order than the plan says, once NULL is among them.
-    options.optimizer.enable_topk_aggregation = false;
     // A side of a join with more keys is looked through by the other side's index no quicker than it is read.
     options.optimizer.hash_join_inlist_pushdown_max_distinct_values = JOIN_KEYS_MAX;
     // An interleaved union has no order of its branches.

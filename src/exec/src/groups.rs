@@ -1,19 +1,13 @@
 //! Keeps limits above what groups rows. DataFusion's rule for sorts takes the limit of a sort with it through an aggregate whose rows come in the
 //! right order already, and cuts off rows below it that were still to be grouped: `DISTINCT … ORDER BY … LIMIT` loses values.
 
-use datafusion::common::internal_err;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::unordered::UnorderedExec;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
-use datafusion::execution::TaskContext;
-use datafusion::physical_expr::{Distribution, EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
-use datafusion::physical_plan::{
-    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties,
-    InputDistributionRequirements, PlanProperties, ReplaceChildrenOptions, SendableRecordBatchStream,
-};
-use std::fmt;
 use std::sync::Arc;
 
 /// The rule, which takes groups under a limit for rows in no order.
@@ -31,12 +25,12 @@ impl PhysicalOptimizerRule for LimitsAboveGroups {
         }
         let plan = self.0.optimize(unordered(plan, false)?.data, config)?;
         let bare = plan.transform_up(|node| {
-            Ok(match node.downcast_ref::<GroupsExec>() {
-                Some(groups) => Transformed::yes(groups.input.clone()),
+            Ok(match node.downcast_ref::<UnorderedExec>().and_then(UnorderedExec::removable_input) {
+                Some(groups) => Transformed::yes(groups),
                 None => Transformed::no(node),
             })
         });
-        bare.map(|plan| plan.data)
+        Ok(bare?.data.transform_up(without_soft_limit)?.data)
     }
 
     fn name(&self) -> &str {
@@ -48,86 +42,20 @@ impl PhysicalOptimizerRule for LimitsAboveGroups {
     }
 }
 
-/// The plan with [`GroupsExec`] above the first aggregates under each limit.
+/// An earlier rule lets an unordered DISTINCT stop at its LIMIT. That fails in execution once a new sort has ordered its input.
+fn without_soft_limit(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+    Ok(match node.downcast_ref::<AggregateExec>() {
+        Some(it) if it.limit_options().is_some() && !it.is_unordered_unfiltered_group_by_distinct() => {
+            Transformed::yes(Arc::new(it.with_new_limit_options(None)))
+        }
+        _ => Transformed::no(node),
+    })
+}
+
+/// The plan with an [`UnorderedExec`] above the first aggregates under each limit.
 fn unordered(plan: Arc<dyn ExecutionPlan>, is_limited: bool) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     let groups = plan.downcast_ref::<AggregateExec>().is_some_and(|it| !it.group_expr().is_empty());
     let is_below = !groups && (is_limited || plan.fetch().is_some());
     let plan = plan.map_children(|child| unordered(child, is_below))?;
-    Ok(if groups && is_limited { Transformed::yes(Arc::new(GroupsExec::new(plan.data))) } else { plan })
-}
-
-/// An aggregate's rows while the rule runs. Never executed.
-#[derive(Debug)]
-struct GroupsExec {
-    input: Arc<dyn ExecutionPlan>,
-    properties: Arc<PlanProperties>,
-}
-
-impl GroupsExec {
-    fn new(input: Arc<dyn ExecutionPlan>) -> GroupsExec {
-        let properties = Arc::new(PlanProperties::new(
-            EquivalenceProperties::new(input.schema()),
-            input.output_partitioning().clone(),
-            input.pipeline_behavior(),
-            input.boundedness(),
-        ));
-        GroupsExec { input, properties }
-    }
-}
-
-impl DisplayAs for GroupsExec {
-    fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "GroupsExec")
-    }
-}
-
-impl ExecutionPlan for GroupsExec {
-    fn name(&self) -> &str {
-        "GroupsExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        &self.properties
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.input]
-    }
-
-    fn input_distribution_requirements(&self) -> InputDistributionRequirements {
-        InputDistributionRequirements::new(vec![Distribution::UnspecifiedDistribution])
-    }
-
-    fn benefits_from_input_partitioning(&self) -> Vec<bool> {
-        vec![false]
-    }
-
-    fn replace_children(
-        self: Arc<Self>,
-        mut children: Vec<Arc<dyn ExecutionPlan>>,
-        _options: ReplaceChildrenOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        match children.pop().filter(|_| children.is_empty()) {
-            Some(input) => Ok(Arc::new(GroupsExec::new(input))),
-            None => internal_err!("GroupsExec has one child"),
-        }
-    }
-
-    fn with_new_children(
-        self: Arc<Self>,
-        children: Vec<Arc<dyn ExecutionPlan>>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        self.replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
-    }
-
-    fn apply_expressions(
-        &self,
-        _f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
-    fn execute(&self, _partition: usize, _task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        internal_err!("GroupsExec is gone before a plan runs")
-    }
+    Ok(if groups && is_limited { Transformed::yes(UnorderedExec::while_planning(plan.data)) } else { plan })
 }

@@ -3,7 +3,8 @@
 use crate::apply::{InnerQuery, InnerRows, InnerRuns};
 use crate::context::running_statement;
 use crate::lateral::{LateralApply, OuterRows, RowsAtOnce, is_volatile, with_queries_of_rows};
-use crate::ready::RunsAgain;
+use crate::params::Param;
+use crate::ready::{Inherited, RunsAgain, replace_params};
 use arrow::array::{ArrayRef, AsArray, UInt32Array, new_empty_array};
 use arrow::compute::{concat, concat_batches, take};
 use arrow::datatypes::{DataType, UInt32Type};
@@ -119,7 +120,7 @@ fn values_of(bindings: &[ArrayRef], row: usize) -> Result<Values> {
     bindings.iter().map(|values| ScalarValue::try_from_array(values, row)).collect()
 }
 
-type PlanAtOnce = (Arc<dyn ExecutionPlan>, Arc<OuterRows>);
+type PlanAtOnce = (Arc<dyn ExecutionPlan>, Arc<OuterRows>, Inherited);
 
 /// The runs for one partition of the outer side.
 struct Runs {
@@ -165,6 +166,7 @@ impl InnerRuns for Runs {
             return self.at_once(bindings, rows).now_or_never().unwrap_or(Ok(None));
         }
         let Some(plan) = self.template.plans.lock().as_mut().and_then(Vec::pop) else { return Ok(None) };
+        plan.inherited.load();
         let inner = self.by_index(&plan, bindings).transpose();
         let inner = inner.or_else(|| self.one_by_one(&plan, bindings, rows).transpose());
         self.give_back(plan);
@@ -248,16 +250,22 @@ impl Runs {
         };
         running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
         let planned = self.template.plans_at_once.lock().pop();
-        let (plan, outer) = match planned {
+        let (plan, outer, inherited) = match planned {
             Some(planned) => planned,
             None => {
                 let mut state = self.state();
                 // The rows of an outer one are to stay in their order.
                 state.config_mut().options_mut().execution.target_partitions = 1;
                 let (plan, outer) = template.over_own_rows()?;
-                (state.query_planner().create_physical_plan(&plan, &state).await?, outer)
+                let (plan, inherited) = Inherited::of(plan)?;
+                // The query may need the values of parameters to be planned, and then runs for each row.
+                let Ok(plan) = state.query_planner().create_physical_plan(&plan, &state).await else {
+                    return Ok(None);
+                };
+                (plan, outer, inherited)
             }
         };
+        inherited.load();
         outer.set(values.to_vec(), rows)?;
         let found = match collect(reset_plan_states(plan.clone())?, self.task.clone())
             .await
@@ -274,7 +282,8 @@ impl Runs {
         };
         let found = concat_batches(&plan.schema(), &found)?;
         outer.forget();
-        self.template.plans_at_once.lock().push((plan, outer));
+        inherited.forget();
+        self.template.plans_at_once.lock().push((plan, outer, inherited));
         let mut columns = found.columns().to_vec();
         let of = columns.pop().unwrap_or_else(|| new_empty_array(&DataType::UInt32));
         let mut of = of.as_primitive::<UInt32Type>().values().to_vec();
@@ -298,7 +307,8 @@ impl Runs {
         }
         let names = self.template.names.iter().map(String::as_str);
         let values: HashMap<&str, ScalarValue> = names.zip(values).collect();
-        let (inner, state) = (filled(self.template.inner.as_ref().clone(), &values)?, self.state());
+        let inner = replace_params(self.template.inner.as_ref().clone(), &mut Param::logical_literal)?;
+        let (inner, state) = (filled(inner, &values)?, self.state());
         let plan = state.query_planner().create_physical_plan(&inner, &state).await?;
         collect(plan, self.task.clone()).await
     }
@@ -309,12 +319,13 @@ impl Runs {
             Some(plans) => plans.pop(),
             None => return Ok(None),
         };
-        if idle.is_some() {
-            return Ok(idle);
-        }
-        let plan = RunsAgain::of(&self.state(), &self.template.inner, &self.template.names).await?;
-        if plan.is_none() {
-            *self.template.plans.lock() = None;
+        let plan = match idle {
+            Some(idle) => Some(idle),
+            None => RunsAgain::of(&self.state(), &self.template.inner, &self.template.names).await?,
+        };
+        match &plan {
+            Some(plan) => plan.inherited.load(),
+            None => *self.template.plans.lock() = None,
         }
         Ok(plan)
     }
@@ -325,7 +336,6 @@ fn filled(plan: LogicalPlan, values: &HashMap<&str, ScalarValue>) -> Result<Logi
     let plan = plan.transform_up_with_subqueries(|node| {
         let node = with_queries_of_rows(node, &mut |query, _| filled(query, values))?;
         let names = NamePreserver::new(&node);
-        let is_limit = matches!(node, LogicalPlan::Limit(_));
         let changed = node.map_expressions(|expr| {
             let name = names.save(&expr);
             let filled = expr.transform_up(|expr| {
@@ -336,14 +346,6 @@ fn filled(plan: LogicalPlan, values: &HashMap<&str, ScalarValue>) -> Result<Logi
                             Transformed::yes(Expr::Literal(value.clone(), metadata))
                         }
                         None => Transformed::no(expr),
-                    },
-                    // A limit is planned as a number.
-                    Expr::Cast(cast) if is_limit => match cast.expr.as_ref() {
-                        Expr::Literal(value, _) => {
-                            let value = value.cast_to(cast.field.data_type())?;
-                            Transformed::yes(Expr::Literal(value, None))
-                        }
-                        _ => Transformed::no(expr),
                     },
                     _ => Transformed::no(expr),
                 })

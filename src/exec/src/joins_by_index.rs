@@ -7,6 +7,7 @@ use crate::join_keys::{JoinKeys, unique_key};
 use crate::listed::widens;
 use crate::scan::CollectionScanExec;
 use crate::sorts_by_index::with_sort_bounds;
+use crate::unordered::UnorderedExec;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
@@ -108,6 +109,7 @@ fn confined(
     let passes = plan.is::<ProjectionExec>()
         || plan.is::<RepartitionExec>()
         || plan.is::<CooperativeExec>()
+        || plan.is::<UnorderedExec>()
         || aggregate.is_some();
     match plan.children().as_slice() {
         [input] if passes || is_filter => match confined(input, key, place, filter)? {

@@ -1,7 +1,6 @@
 //! Runs the logical optimiser. DataFusion applies all its rules again and again until a pass changes nothing. Most statements read one
 //! table, and for them one pass over a few rules, in the right order, gives the same plan.
 
-use datafusion::common::internal_datafusion_err;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
@@ -9,7 +8,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::ApplyOrder;
 
 /// The rules for a query of one table. A limit reaches the scan only after the filter has; the second time it merges with a sort.
-const ONE_TABLE_RULES: [&str; 11] = [
+pub(crate) const ONE_TABLE_RULES: [&str; 11] = [
     "simplify_expressions",
     "eliminate_duplicated_expr",
     "eliminate_filter",
@@ -30,8 +29,8 @@ pub(crate) fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<Logic
     }
     let mut plan = state.analyzer().execute_and_check(plan.clone(), state.config_options(), |_, _| {})?;
     for name in ONE_TABLE_RULES {
-        let rule = state.optimizers().iter().find(|rule| rule.name() == name);
-        let rule = rule.ok_or_else(|| internal_datafusion_err!("there is no rule {name}"))?;
+        // The session may have turned an optional rule off.
+        let Some(rule) = state.optimizers().iter().find(|rule| rule.name() == name) else { continue };
         let rewrite = |node| rule.rewrite(node, state);
         let rewritten = match rule.apply_order() {
             Some(ApplyOrder::TopDown) => plan.transform_down(rewrite),

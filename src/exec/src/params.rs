@@ -62,6 +62,11 @@ impl Param {
         Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(ScalarUDF::new_from_impl(param)), vec![]))
     }
 
+    /// A call of this parameter that reads another slot.
+    pub(crate) fn moved_to(&self, place: usize, slots: Arc<Slots>) -> Expr {
+        Param::call(self.id.clone(), place, self.field.clone(), slots)
+    }
+
     /// `$1`.
     pub(crate) fn id(&self) -> &str {
         &self.id
@@ -91,8 +96,16 @@ impl Param {
 
     /// What it stands for in this run.
     pub(crate) fn literal(&self) -> DfResult<Arc<dyn PhysicalExpr>> {
-        let metadata = (!self.field.metadata().is_empty()).then(|| FieldMetadata::from(self.field.as_ref()));
-        Ok(Arc::new(Literal::new_with_metadata(self.value()?, metadata)))
+        Ok(Arc::new(Literal::new_with_metadata(self.value()?, self.metadata())))
+    }
+
+    /// What it stands for in this run, for a logical plan.
+    pub(crate) fn logical_literal(&self) -> DfResult<Expr> {
+        Ok(Expr::Literal(self.value()?, self.metadata()))
+    }
+
+    fn metadata(&self) -> Option<FieldMetadata> {
+        (!self.field.metadata().is_empty()).then(|| FieldMetadata::from(self.field.as_ref()))
     }
 
     /// The type of its values.
@@ -117,6 +130,12 @@ impl ParamReader {
     /// NULL if no run is on.
     pub(crate) fn value(&self) -> ScalarValue {
         self.slots.0.read().get(self.place).cloned().unwrap_or(ScalarValue::Null)
+    }
+}
+
+impl PartialEq for ParamReader {
+    fn eq(&self, other: &Self) -> bool {
+        self.place == other.place && Arc::ptr_eq(&self.slots, &other.slots)
     }
 }
 

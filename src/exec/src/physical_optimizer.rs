@@ -1,25 +1,12 @@
 //! Runs the physical optimiser: DataFusion's rules and ours, in one order. The costly ones are left out where a plan has nothing
 //! that they could change.
 
-use crate::aggregates::AggregatesForEachGroup;
-use crate::append::UnionsInOrder;
-use crate::cancel::Stops;
-use crate::item_labels::KeepItemLabels;
-use crate::joins_by_index::JoinsByIndex;
-use crate::merge_join::ChooseMergeJoins;
-use crate::optimistic::{NoSlowAttempts, SearchesNeedNoAttempt};
-use crate::padded::HidePaddedConstants;
-use crate::pushdown::careful;
-use crate::recursion::Recursions;
-use crate::row_by_row::EffectsRowByRow;
-use crate::topk::VectorTopK;
+use crate::rules::{Physical, ensure_requirements};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::internal_err;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
-use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_optimizer::output_requirements::{OutputRequirementExec, OutputRequirements};
 use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -33,32 +20,20 @@ use quiver_types::to_datafusion;
 use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
-type Rule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
+
+const PUSH_DOWN_FILTERS: &str = "FilterPushdown";
+const PUSH_DOWN_DYNAMIC_FILTERS: &str = "FilterPushdown(Post)";
+const ENSURE_REQUIREMENTS: &str = "EnsureRequirements";
+const CHECK_REQUIREMENTS: &str = "SanityCheckPlan";
+
+/// The rules that are skipped for a plan that they cannot change.
+#[cfg(test)]
+pub(crate) const SKIPPED_WHERE_IDLE: [&str; 4] =
+    [PUSH_DOWN_FILTERS, PUSH_DOWN_DYNAMIC_FILTERS, ENSURE_REQUIREMENTS, CHECK_REQUIREMENTS];
 
 /// All rules as one. DataFusion would walk the plan once more after each.
 #[derive(Debug)]
-pub(crate) struct PhysicalRules(Vec<Rule>);
-
-impl PhysicalRules {
-    pub(crate) fn new(memory_limit_bytes: usize) -> PhysicalRules {
-        let mut theirs = PhysicalOptimizer::new().rules.into_iter().map(careful);
-        let mut rules: Vec<Rule> = vec![Arc::new(HidePaddedConstants), Arc::new(Recursions)];
-        // First the query's own order is written down as a requirement; then sorts may go.
-        rules.extend(theirs.next());
-        rules.push(Arc::new(VectorTopK));
-        rules.push(Arc::new(SearchesNeedNoAttempt));
-        rules.push(Arc::new(ChooseMergeJoins { memory_limit_bytes }));
-        rules.extend(theirs);
-        rules.push(Arc::new(UnionsInOrder));
-        rules.push(Arc::new(JoinsByIndex));
-        rules.push(Arc::new(NoSlowAttempts));
-        rules.push(Arc::new(AggregatesForEachGroup));
-        rules.push(Arc::new(EffectsRowByRow));
-        rules.push(Arc::new(KeepItemLabels));
-        rules.push(Arc::new(Stops));
-        PhysicalRules(rules)
-    }
-}
+pub(crate) struct PhysicalRules(pub(crate) Vec<Physical>);
 
 impl PhysicalOptimizerRule for PhysicalRules {
     fn optimize(&self, mut plan: Plan, config: &ConfigOptions) -> Result<Plan> {
@@ -66,11 +41,11 @@ impl PhysicalOptimizerRule for PhysicalRules {
             check_interrupts().map_err(to_datafusion)?;
             let before = plan.schema();
             let optimized = match rule.name() {
-                "FilterPushdown" if is_pipeline(&plan, true)? => continue,
-                "FilterPushdown(Post)" if is_pipeline(&plan, false)? => continue,
-                "EnsureRequirements" if is_pipeline(&plan, false)? && is_sane(&plan, config) => continue,
-                "SanityCheckPlan" if is_sane(&plan, config) => continue,
-                "SanityCheckPlan" => ensured_again(plan, config),
+                PUSH_DOWN_FILTERS if is_pipeline(&plan, true)? => continue,
+                PUSH_DOWN_DYNAMIC_FILTERS if is_pipeline(&plan, false)? => continue,
+                ENSURE_REQUIREMENTS if is_pipeline(&plan, false)? && is_sane(&plan, config) => continue,
+                CHECK_REQUIREMENTS if is_sane(&plan, config) => continue,
+                CHECK_REQUIREMENTS => ensured_again(plan, config),
                 _ => rule.optimize(plan, config),
             };
             plan = optimized.map_err(|error| error.context(rule.name()))?;
@@ -114,9 +89,9 @@ fn is_sane(plan: &Plan, config: &ConfigOptions) -> bool {
 /// A requirement may have been met because two columns are equal, which the plan forgets above a union or when a projection is moved.
 /// This sorts or repartitions the rows there after all.
 fn ensured_again(plan: Plan, config: &ConfigOptions) -> Result<Plan> {
-    let rules: [Rule; 3] = [
+    let rules: [Physical; 3] = [
         Arc::new(OutputRequirements::new_add_mode()),
-        careful(Arc::new(EnsureRequirements::new())),
+        ensure_requirements(),
         Arc::new(OutputRequirements::new_remove_mode()),
     ];
     let plan = rules.iter().try_fold(plan, |plan, rule| rule.optimize(plan, config))?;

@@ -1,34 +1,18 @@
-//! DataFusion's pushdown of filters and projections, kept from plans where it would go wrong. That of filters finds columns by their
-//! names, and a join's output may have two of the same name.
+//! Keeps DataFusion's pushdown of filters from plans where it would go wrong. It finds columns by their names, and a join's output may
+//! have two of the same name.
 
-use crate::groups::LimitsAboveGroups;
-use crate::guards::ProjectionsAboveFilters;
-use crate::offsets::SortsStopAtOffsets;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
 use datafusion::physical_plan::ExecutionPlan;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// Wraps the rules that push filters, projections and sorts down; others stay as they are.
-pub(crate) fn careful(
-    rule: Arc<dyn PhysicalOptimizerRule + Send + Sync>,
-) -> Arc<dyn PhysicalOptimizerRule + Send + Sync> {
-    match rule.name() {
-        name if name.starts_with("FilterPushdown") => Arc::new(CarefulPushdown { rule }),
-        "ProjectionPushdown" => Arc::new(ProjectionsAboveFilters(rule)),
-        "EnsureRequirements" => Arc::new(SortsStopAtOffsets(Arc::new(LimitsAboveGroups(rule)))),
-        _ => rule,
-    }
-}
-
 /// The rule, for plans whose columns its names tell apart.
 #[derive(Debug)]
-struct CarefulPushdown {
-    rule: Arc<dyn PhysicalOptimizerRule + Send + Sync>,
-}
+pub(crate) struct CarefulPushdown(pub(crate) FilterPushdown);
 
 impl PhysicalOptimizerRule for CarefulPushdown {
     fn optimize(
@@ -38,16 +22,16 @@ impl PhysicalOptimizerRule for CarefulPushdown {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         match has_namesakes(&plan)? {
             true => Ok(plan),
-            false => self.rule.optimize(plan, config),
+            false => self.0.optimize(plan, config),
         }
     }
 
     fn name(&self) -> &str {
-        self.rule.name()
+        self.0.name()
     }
 
     fn schema_check(&self) -> bool {
-        self.rule.schema_check()
+        self.0.schema_check()
     }
 }
 

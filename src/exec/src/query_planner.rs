@@ -4,7 +4,9 @@ use crate::apply::LateralApplyExec;
 use crate::guards::lowered;
 use crate::inner_query::Template;
 use crate::lateral::LateralApply;
+use crate::limits::with_evaluated_counts;
 use crate::optimistic::{OptimisticPlanner, with_attempts};
+use crate::rules::RuleSet;
 use async_trait::async_trait;
 use datafusion::catalog::Session;
 use datafusion::error::Result;
@@ -21,7 +23,7 @@ use std::sync::Arc;
 
 /// DataFusion's planner, with ours for our nodes.
 #[derive(Debug)]
-pub(crate) struct EngineQueryPlanner;
+pub(crate) struct EngineQueryPlanner(pub(crate) RuleSet);
 
 #[async_trait]
 impl QueryPlanner for EngineQueryPlanner {
@@ -35,7 +37,10 @@ impl QueryPlanner for EngineQueryPlanner {
         let planner = DefaultPhysicalPlanner::with_extension_planners(ours);
         let lowered = lowered(logical_plan, session.execution_props())?;
         let plan = lowered.as_ref().unwrap_or(logical_plan);
-        match with_attempts(plan)? {
+        let counted = with_evaluated_counts(plan, session.execution_props())?;
+        let plan = counted.as_ref().unwrap_or(plan);
+        let attempts = if self.0 == RuleSet::All { with_attempts(plan)? } else { None };
+        match attempts {
             Some(plan) => planner.create_physical_plan(&plan, session).await,
             None => planner.create_physical_plan(plan, session).await,
         }

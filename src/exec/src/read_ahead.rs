@@ -1,22 +1,23 @@
 //! Whether a query may give more rows than its LIMIT asks for, to have them cut off afterwards.
 
-use crate::guards::{Failure, failure};
+use crate::guards::{Columns, Failure, failure_on_row};
 use crate::subqueries::has_subquery;
 use crate::topk::is_distance;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
-/// Whether a few more rows cost little and change nothing: no output fails on ordinary values, no query runs for each row, and there is no search,
-/// whose first rows depend on how many it looks for.
+/// Whether a few more rows cost little and change nothing: no expression can fail on one of them, no query runs for each row, and there
+/// is no search, whose first rows depend on how many it looks for.
 pub fn may_read_ahead(plan: &LogicalPlan) -> bool {
-    let objects = |node: &LogicalPlan| match node {
-        LogicalPlan::Projection(projection) => projection.expr.iter().any(|expr| {
-            has_subquery(expr)
-                || is_distance(expr)
-                || failure(expr, projection.input.schema()) == Failure::Common
-        }),
-        LogicalPlan::Subquery(_) | LogicalPlan::Unnest(_) | LogicalPlan::RecursiveQuery(_) => true,
-        other => other.expressions().iter().any(|expr: &Expr| is_distance(expr)),
+    let objects = |node: &LogicalPlan| {
+        let is_list = matches!(node, LogicalPlan::Projection(_));
+        let objects_to = |expr: &Expr| {
+            is_distance(expr)
+                || is_list && has_subquery(expr)
+                || failure_on_row(expr, &Columns::of(node)) > Failure::Never
+        };
+        matches!(node, LogicalPlan::Subquery(_) | LogicalPlan::Unnest(_) | LogicalPlan::RecursiveQuery(_))
+            || node.expressions().iter().any(objects_to)
     };
     !plan.exists(|node| Ok(objects(node))).unwrap_or(true)
 }

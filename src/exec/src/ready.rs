@@ -2,10 +2,12 @@
 //! Only kinds of plan that keep nothing from one run to the next, or forget it when they are reset, are taken. Knows no statement text and no sessions.
 
 mod again;
+mod inherited;
 mod slots;
 mod sum;
 
 pub(crate) use again::RunsAgain;
+pub(crate) use inherited::{Inherited, replace_params};
 use slots::with_slots;
 use sum::Sum;
 
@@ -25,6 +27,7 @@ use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::sorts_by_index::{has_bounded_sort, with_sort_bounds};
 use crate::spread::spread;
 use crate::topk::VectorTopKExec;
+use crate::unordered::UnorderedExec;
 use crate::work_table::WorkTableExec;
 use crate::{Engine, MergeJoins, QueryContext};
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
@@ -339,6 +342,7 @@ fn can_all_run_again(
         || plan.is::<LocalLimitExec>()
         || plan.is::<CoalescePartitionsExec>()
         || plan.is::<CooperativeExec>()
+        || plan.is::<UnorderedExec>()
         || plan.is::<UnionExec>()
         || plan.is::<AppendExec>()
         || plan.is::<OptimisticTopKExec>()

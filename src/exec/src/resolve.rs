@@ -13,7 +13,9 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::{ColumnarValue, Operator};
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, InListExpr, Literal, lit};
+use datafusion::physical_expr::expressions::{
+    BinaryExpr, CaseExpr, CastExpr, Column, InListExpr, Literal, lit,
+};
 use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::simplifier::PhysicalExprSimplifier;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
@@ -70,7 +72,7 @@ fn has_unknowns(expr: &Arc<dyn PhysicalExpr>) -> Result<bool> {
 fn may_fold(expr: &Arc<dyn PhysicalExpr>) -> Result<bool> {
     let children = expr.children();
     let decides = |binary: &BinaryExpr| matches!(binary.op(), Operator::And | Operator::Or);
-    let is_decided = expr.downcast_ref::<BinaryExpr>().is_some_and(decides)
+    let is_decided = (expr.downcast_ref::<BinaryExpr>().is_some_and(decides) || expr.is::<CaseExpr>())
         && children.iter().any(|child| is_unknown(child));
     let reads_row = || expr.exists(|expr| Ok(expr.is::<Column>()));
     let needs_no_row = !children.is_empty() && !reads_row()? && has_unknowns(expr)?;
@@ -142,8 +144,11 @@ fn labelled_constant(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<Ar
     Some(Arc::new(Literal::new_with_metadata(value, Some(FieldMetadata::from(field.as_ref())))))
 }
 
-/// What is left of AND and OR with a side that is known.
+/// What is left of a CASE, AND or OR with a condition that is known.
 fn decided(expr: &Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>> {
+    if let Some(case) = expr.downcast_ref::<CaseExpr>() {
+        return chosen_branch(case);
+    }
     let binary = expr.downcast_ref::<BinaryExpr>()?;
     // What decides alone, whatever the other side is.
     let decides = match binary.op() {
@@ -162,6 +167,19 @@ fn decided(expr: &Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>> {
         (_, Some(_)) => Some(binary.left().clone()),
         (None, None) => None,
     }
+}
+
+/// The branch of a CASE that known conditions choose, as in `CASE WHEN $1 IS NULL THEN true ELSE id = $1 END`.
+fn chosen_branch(case: &CaseExpr) -> Option<Arc<dyn PhysicalExpr>> {
+    if case.expr().is_some() {
+        return None;
+    }
+    for (when, then) in case.when_then_expr() {
+        if *when.downcast_ref::<Literal>()?.value() == ScalarValue::Boolean(Some(true)) {
+            return Some(then.clone());
+        }
+    }
+    case.else_expr().cloned()
 }
 
 /// Lists whose items have become literals are looked up in sets, as those of constants are, and not compared item by item.

@@ -66,6 +66,7 @@ impl Node {
     async fn batches(&self, txn: &mut Txn, table: &Arc<Table>, sql: &str) -> Vec<RecordBatch> {
         txn.begin_statement().await.unwrap();
         let context = QueryContext {
+            methods: Default::default(),
             given: Vec::new(),
             view: txn.read_view(),
             query_nodes: None,

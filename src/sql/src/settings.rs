@@ -79,6 +79,7 @@ struct Read {
     numbers: [i64; NUMBERS.len()],
     words: [String; WORDS.len()],
     search_path: Vec<String>,
+    forces_custom_plans: bool,
 }
 
 /// How text is read and written.
@@ -102,12 +103,15 @@ const TIMEOUTS: [&str; 5] = [
     "transaction_timeout",
 ];
 /// Settings that are on or off that every statement asks for.
-const SWITCHES: [&str; 5] = [
+const SWITCHES: [&str; 8] = [
     "transaction_read_only",
     "default_transaction_read_only",
     "enable_indexscan",
     "enable_hashjoin",
     "enable_mergejoin",
+    "quiver.enable_inline_execution",
+    "quiver.enable_optional_rules",
+    "quiver.enable_plan_cache",
 ];
 /// Settings that are whole numbers that every query asks for.
 const NUMBERS: [&str; 3] = ["hnsw.ef_search", "ivfflat.probes", "quiver.busy_poll_us"];
@@ -418,6 +422,11 @@ impl Settings {
         }
     }
 
+    /// Whether a statement may use a plan that was made for an earlier execution.
+    pub(crate) fn caches_plans(&self) -> bool {
+        self.is_on("quiver.enable_plan_cache") && !self.read(|read| read.forces_custom_plans)
+    }
+
     /// A setting that is a whole number, in its base unit.
     #[inline(always)] // so that the name is looked up at compile time
     pub(crate) fn number(&self, name: &str) -> i64 {
@@ -510,6 +519,7 @@ impl Read {
             timeouts: TIMEOUTS.map(|name| milliseconds(state.kept(name))),
             switches: SWITCHES.map(|name| is_on(state.kept(name))),
             numbers: NUMBERS.map(|name| whole_number(state.kept(name))),
+            forces_custom_plans: state.kept("plan_cache_mode") == "force_custom_plan",
             words: WORDS.map(|name| state.kept(name).to_owned()),
         }
     }

@@ -3,6 +3,7 @@
 use super::{Run, in_memory, polled, rows};
 use crate::join_keys::{JOIN_KEYS_MAX, keys_of};
 use crate::scan::CollectionScanExec;
+use crate::unordered::UnorderedExec;
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::NullEquality;
@@ -35,7 +36,7 @@ pub(super) fn joined(join: &HashJoinExec, run: &Run<'_>) -> Result<Option<Vec<Re
     };
     let right = rows(partners.as_ref().unwrap_or(join.right()), run)?;
     let Some(right) = right else { return Ok(None) };
-    let sides = vec![in_memory(left, join.left())?, in_memory(right, join.right())?];
+    let sides = vec![in_memory(left, join.left()), in_memory(right, join.right())];
     polled(
         &join
             .builder()
@@ -64,6 +65,7 @@ fn with_partners(
     let is_between = plan.is::<ProjectionExec>()
         || plan.is::<FilterExec>()
         || plan.is::<CooperativeExec>()
+        || plan.is::<UnorderedExec>()
         || plan.is::<RepartitionExec>()
         || plan.is::<AggregateExec>();
     let input = if is_between { with_partners(input, join, left)? } else { None };
@@ -79,7 +81,7 @@ pub(super) fn joined_by_loop(
     for side in join.children() {
         let Some(found) = rows(side, run)? else { return Ok(None) };
         pairs *= found.iter().map(RecordBatch::num_rows).sum::<usize>();
-        sides.push(in_memory(found, side)?);
+        sides.push(in_memory(found, side));
     }
     if pairs > PAIRS_MAX {
         return Ok(None);

@@ -32,7 +32,7 @@ pub(crate) fn failure(expr: &Expr, columns: &dyn ExprSchema) -> Failure {
 
 /// The worst failure among an expression's per-row parts. Parts computed once for all rows, such as `$1 * 2`, do not count:
 /// PostgreSQL evaluates them before it reads any row.
-pub(super) fn failure_on_row(expr: &Expr, columns: &dyn ExprSchema) -> Failure {
+pub(crate) fn failure_on_row(expr: &Expr, columns: &dyn ExprSchema) -> Failure {
     let mut worst = Failure::Never;
     let visited = expr.apply(|part| {
         if !reads_rows(part) {

@@ -7,6 +7,7 @@
 //! from left to right, the right side for rows that it decides about (`lower.rs`, `lazy.rs`, `in_order.rs`); and what a projection
 //! computes stays above the filters below it (`projection.rs`); a FILTER comes before the arguments of its aggregate (`filtered.rs`). Scans evaluate their conjuncts in order by themselves (`filter.rs`).
 
+mod bounds;
 mod coalesce;
 mod failure;
 mod filtered;
@@ -18,7 +19,7 @@ mod pushdown;
 mod turn;
 
 pub use coalesce::coalesce_once;
-pub(crate) use failure::{Failure, failure};
+pub(crate) use failure::{Columns, Failure, failure, failure_on_row};
 pub(crate) use filtered::FiltersBeforeArguments;
 pub(crate) use in_order::InOrder;
 pub(crate) use lazy::inlined;

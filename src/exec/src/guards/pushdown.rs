@@ -1,6 +1,7 @@
 //! DataFusion's pushdown of filters, for conditions that can fail as well: each is marked with the columns of those before it, so that
 //! it neither overtakes them nor goes where they cannot follow.
 
+use super::bounds::with_comparable_bounds;
 use super::failure::{Columns, Failure, failure};
 use super::turn::{is_marked, marked};
 use datafusion::common::Column;
@@ -33,13 +34,25 @@ impl OptimizerRule for PushDownInTurn {
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let plan = match plan {
-            LogicalPlan::Filter(filter) if has_row_of_nothing(&filter.input) || counts_rows(&filter) => {
+            LogicalPlan::Filter(filter)
+                if has_row_of_nothing(&filter.input) || has_volatile_keys(&filter.input) =>
+            {
                 return Ok(Transformed::no(LogicalPlan::Filter(filter)));
             }
             LogicalPlan::Filter(filter) => in_filter(filter)?,
             LogicalPlan::Join(join) => in_join(join),
             other => return self.0.rewrite(other, config),
         };
+        if let LogicalPlan::Filter(filter) = &plan
+            && let Some((volatile, others)) = volatile_above(filter)?
+        {
+            let below = match others {
+                Some(others) => self.rewrite(others, config)?,
+                None => Transformed::no(filter.input.as_ref().clone()),
+            };
+            return below
+                .map_data(|below| Filter::try_new(volatile, Arc::new(below)).map(LogicalPlan::Filter));
+        }
         let own = conditions_that_fail(&plan);
         let pushed = self.0.rewrite(plan, config)?;
         Ok(if own.is_empty() { pushed } else { pushed.update_data(|plan| without_inferred(plan, &own)) })
@@ -70,6 +83,7 @@ fn in_filter(mut filter: Filter) -> Result<LogicalPlan> {
     if split_conjunction(&filter.predicate).into_iter().any(is_bound_by_null) {
         filter.predicate = lit(false);
     }
+    filter.predicate = with_comparable_bounds(filter.predicate);
     let plan = LogicalPlan::Filter(filter);
     let LogicalPlan::Filter(filter) = &plan else { return Ok(plan) };
     Ok(match in_turn(&filter.predicate, &Columns::of(&plan)) {
@@ -221,11 +235,23 @@ fn own_conditions(side: Arc<LogicalPlan>, own: &[Expr]) -> Arc<LogicalPlan> {
     }
 }
 
-/// Whether a volatile condition would be asked about other rows below its input.
-fn counts_rows(filter: &Filter) -> bool {
-    let rearranges = matches!(
-        filter.input.as_ref(),
-        LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) | LogicalPlan::Window(_)
-    );
-    rearranges && filter.predicate.is_volatile()
+/// Whether a condition on a group's key would compute that key a second time, with another result, if it were moved below.
+fn has_volatile_keys(plan: &LogicalPlan) -> bool {
+    matches!(plan, LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.iter().any(Expr::is_volatile))
+}
+
+/// The volatile conditions of a filter and a filter of the others, if the volatile ones would be evaluated for other rows below its
+/// input, or for both sides of a join.
+fn volatile_above(filter: &Filter) -> Result<Option<(Expr, Option<LogicalPlan>)>> {
+    use LogicalPlan::{Aggregate, Distinct, Extension, Join, Unnest, Window};
+    let changes_rows =
+        matches!(*filter.input, Aggregate(_) | Distinct(_) | Extension(_) | Join(_) | Unnest(_) | Window(_));
+    if !changes_rows || !filter.predicate.is_volatile() {
+        return Ok(None);
+    }
+    let (volatile, others): (Vec<Expr>, Vec<Expr>) =
+        split_conjunction_owned(filter.predicate.clone()).into_iter().partition(Expr::is_volatile);
+    let others =
+        conjunction(others).map(|others| Filter::try_new(others, filter.input.clone())).transpose()?;
+    Ok(conjunction(volatile).map(|volatile| (volatile, others.map(LogicalPlan::Filter))))
 }

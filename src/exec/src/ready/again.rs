@@ -1,9 +1,10 @@
 //! A plan that one operator runs again and again, with other values in the place of its placeholders each time.
 
-use super::{Slot, can_run_again, is_join, with_slots};
+use super::{Inherited, Slot, can_run_again, is_join, with_slots};
 use crate::QueryContext;
 use crate::at_once::{self, Run};
 use crate::joins_by_index::with_join_keys;
+use crate::limits::has_count;
 use crate::params::Slots;
 use crate::recursion::short_recursion;
 use crate::scan::IndexLoop;
@@ -14,7 +15,7 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
 use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::{ExecutionPlan, collect};
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub(crate) struct RunsAgain {
     plan: Arc<dyn ExecutionPlan>,
     slots: Arc<Slots>,
     wanted: Vec<Slot>,
+    pub(crate) inherited: Inherited,
     joins: bool,
     /// The query in a form that handles many values in one run, if it has one.
     pub(crate) index_loop: Option<IndexLoop>,
@@ -37,9 +39,14 @@ impl RunsAgain {
         query: &LogicalPlan,
         names: &[String],
     ) -> Result<Option<RunsAgain>> {
+        // Planning evaluates LIMIT and OFFSET.
+        if has_count(query, Expr::is_volatile)? {
+            return Ok(None);
+        }
+        let (query, inherited) = Inherited::of(query.clone())?;
         let slots = Arc::new(Slots::default());
         let mut wanted = Vec::new();
-        let query = with_slots(query.clone(), &slots, &mut wanted)?;
+        let query = with_slots(query, &slots, &mut wanted)?;
         // With the values of a run it may be planned: a LIMIT needs them.
         let Ok(plan) = state.query_planner().create_physical_plan(&query, state).await else {
             return Ok(None);
@@ -50,6 +57,7 @@ impl RunsAgain {
             plan,
             slots,
             wanted,
+            inherited,
             joins,
             index_loop,
         }))
@@ -100,5 +108,6 @@ impl RunsAgain {
     /// Gives up the values of the last run.
     pub(crate) fn forget(&self) {
         self.slots.fill(Vec::new());
+        self.inherited.forget();
     }
 }

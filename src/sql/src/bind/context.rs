@@ -16,7 +16,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::ScalarUDF;
 use quiver_base::{Error, Result, SqlType, TableId};
 use quiver_cluster::{Cluster, Database, ReadView, Table, View};
-use quiver_exec::{CollectionTable, Engine, QueryContext, SearchSettings};
+use quiver_exec::{CollectionTable, Engine, Methods, QueryContext, RuleSet, SearchSettings};
 use quiver_types::encode::OutputStyle;
 use quiver_types::{CastStyle, Clock};
 use std::sync::Arc;
@@ -105,10 +105,19 @@ impl Binder {
                 probes: ctx.settings.probes(),
                 use_index: ctx.settings.is_on("enable_indexscan"),
             },
+            methods: Binder::methods(&ctx.settings),
             query_nodes: ctx.cluster.query_nodes(),
             session_inputs: ctx.session.clone(),
             cancel: ctx.cancel.clone(),
             given: ctx.locked_rows.clone(),
+        }
+    }
+
+    /// The ways of planning and executing that a session's settings allow.
+    pub(crate) fn methods(settings: &Settings) -> Methods {
+        Methods {
+            rules: if settings.is_on("quiver.enable_optional_rules") { RuleSet::All } else { RuleSet::Basic },
+            inline_execution: settings.is_on("quiver.enable_inline_execution"),
         }
     }
 

@@ -18,7 +18,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use parking_lot::Mutex;
 use quiver_base::{Result, SqlType};
-use quiver_exec::{ReadyPlan, Rows, Slot, bounds_rank, may_read_ahead};
+use quiver_exec::{ReadyPlan, Rows, RuleSet, Slot, bounds_rank, may_read_ahead};
 use quiver_types::{CastContext, from_datafusion, to_datafusion, without_modifier};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -59,6 +59,8 @@ struct Kept {
     page: Option<(Page, usize)>,
     /// Parameters that the plan takes for one, as they had the same vector.
     equal: Vec<(usize, usize)>,
+    /// The rules that planned it.
+    rules: RuleSet,
 }
 
 /// Where a slot's value comes from.
@@ -78,10 +80,13 @@ impl KeptPlan {
         values: &[ScalarValue],
         types: &[SqlType],
     ) -> Result<Option<Rows>> {
+        if !ctx.settings.caches_plans() {
+            return Ok(None);
+        }
         let Some(kept) = self.take_here() else { return Ok(None) };
         // Puts the plan back however the run ends.
         let guard = PlanGuard { home: self.clone(), kept: Some(kept), refused: false };
-        let Some(kept) = guard.kept.as_ref().filter(|kept| kept.is_for(values)) else { return Ok(None) };
+        let Some(kept) = guard.kept.as_ref().filter(|kept| kept.is_for(ctx, values)) else { return Ok(None) };
         let page = kept.page.as_ref().map(|(page, _)| page.rows(values)).transpose()?;
         let rows = if kept.ready.reads_nothing() {
             self.kept.fetch_add(1, Ordering::Relaxed);
@@ -118,7 +123,9 @@ impl KeptPlan {
             if let Some(rows) = self.run_at_hand(ctx, values, types)? {
                 return Ok(rows);
             }
-            Box::pin(self.prepare(ctx, plan, values, types)).await;
+            if ctx.settings.caches_plans() {
+                Box::pin(self.prepare(ctx, plan, values, types)).await;
+            }
             if let Some(rows) = self.run_at_hand(ctx, values, types)? {
                 return Ok(rows);
             }
@@ -209,8 +216,9 @@ impl Drop for PlanGuard {
 
 impl Kept {
     /// Whether what the plan was made for holds of these values.
-    fn is_for(&self, values: &[ScalarValue]) -> bool {
-        self.has_limits(values)
+    fn is_for(&self, ctx: &StatementContext<'_>, values: &[ScalarValue]) -> bool {
+        self.rules == Binder::methods(&ctx.settings).rules
+            && self.has_limits(values)
             && self.equal.iter().all(|(param, first)| values.get(*param) == values.get(*first))
             && self
                 .page
@@ -291,7 +299,7 @@ async fn make(
     let expected = |slot: &Slot| slot_type(slot)?.value(ctx, values, types).ok();
     let (ready, slots) = ctx.engine.ready(&binder.state, &plan, &expected).await.ok()??;
     let slots = slots.iter().map(slot_type).collect::<Option<Vec<_>>>()?;
-    Some(Kept { ready, slots, limits, page, equal })
+    Some(Kept { ready, slots, limits, page, equal, rules: Binder::methods(&ctx.settings).rules })
 }
 
 /// A query with a limit as one for the rows up to its page and some more, if these cost little and change nothing.

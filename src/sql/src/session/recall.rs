@@ -38,7 +38,10 @@ impl Session {
         text: &str,
         types: &[u64],
     ) -> Result<Option<Analyzed>> {
-        if text.len() > TEXT_BYTES_MAX || self.statements.known.lock().is_empty() {
+        if text.len() > TEXT_BYTES_MAX
+            || !self.settings.caches_plans()
+            || self.statements.known.lock().is_empty()
+        {
             return Ok(None);
         }
         let key = (text.to_owned(), types.to_vec());
@@ -64,7 +67,9 @@ impl Session {
 impl Session {
     /// Runs a statement with its constants as parameters. `false`, and nothing has been sent, if it has to go the usual way.
     pub(super) async fn run_lifted(&mut self, conn: &mut Connection, query: &str) -> Result<bool> {
-        let Some(lifted) = lift(query) else { return Ok(false) };
+        let Some(lifted) = self.settings.caches_plans().then(|| lift(query)).flatten() else {
+            return Ok(false);
+        };
         let declared: Vec<_> = lifted.constants.iter().map(|constant| constant.declared()).collect();
         let types: Vec<u64> = lifted.constants.iter().map(|constant| constant.kind()).collect();
         if self.statements.known.lock().is_refused(&lifted.text) {

@@ -339,7 +339,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         "on",
         "Selects whether utility commands are tracked by pg_stat_statements.",
     ),
-    ignored(
+    works(
         "plan_cache_mode",
         Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]),
         "auto",
@@ -356,6 +356,24 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         Kind::Enum(&["strong", "session", "bounded", "eventual"]),
         "strong",
         "Sets how new what is read on a node that follows is.",
+    ),
+    works(
+        "quiver.enable_inline_execution",
+        Kind::Bool,
+        "on",
+        "Enables the execution of short plans on the connection's thread, without streams.",
+    ),
+    works(
+        "quiver.enable_optional_rules",
+        Kind::Bool,
+        "on",
+        "Enables the planner's rules that only make a plan faster.",
+    ),
+    works(
+        "quiver.enable_plan_cache",
+        Kind::Bool,
+        "on",
+        "Enables the reuse of a statement's plan by later executions.",
     ),
     works(
         "quiver.max_staleness",

@@ -1,0 +1,78 @@
+//! A leaf operator for rows that were found inline, so that one of DataFusion's operators can process them.
+
+use arrow::record_batch::RecordBatch;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::error::Result;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties,
+    ReplaceChildrenOptions,
+};
+use std::fmt;
+use std::sync::Arc;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// The rows that a plan has returned, with all that the plan promises of them. The operator above may rely on an order only because
+/// two columns are equal or one is constant.
+pub(super) fn in_memory(rows: Vec<RecordBatch>, of: &Plan) -> Plan {
+    let properties = match of.output_partitioning().partition_count() {
+        1 => of.properties().clone(),
+        _ => {
+            let mut promises = of.equivalence_properties().clone();
+            promises.clear_per_partition_constants();
+            let one = Partitioning::UnknownPartitioning(1);
+            Arc::new(PlanProperties::new(promises, one, EmissionType::Incremental, Boundedness::Bounded))
+        }
+    };
+    Arc::new(FoundRowsExec { rows, properties })
+}
+
+#[derive(Debug)]
+struct FoundRowsExec {
+    rows: Vec<RecordBatch>,
+    properties: Arc<PlanProperties>,
+}
+
+impl DisplayAs for FoundRowsExec {
+    fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for FoundRowsExec {
+    fn name(&self) -> &str {
+        "FoundRowsExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        Vec::new()
+    }
+
+    fn replace_children(self: Arc<Self>, _: Vec<Plan>, _: ReplaceChildrenOptions) -> Result<Plan> {
+        Ok(self)
+    }
+
+    fn with_new_children(self: Arc<Self>, _: Vec<Plan>) -> Result<Plan> {
+        Ok(self)
+    }
+
+    fn apply_expressions(
+        &self,
+        _f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, _partition: usize, _task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let rows = futures::stream::iter(self.rows.clone().into_iter().map(Ok));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
+    }
+}

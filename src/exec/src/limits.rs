@@ -1,0 +1,61 @@
+//! Turns the expressions of LIMIT and OFFSET into numbers, which is the only form that DataFusion plans.
+
+use crate::simplify::value_of;
+use arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::error::Result;
+use datafusion::execution::context::ExecutionProps;
+use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use quiver_base::{Error, SqlState};
+use quiver_types::to_datafusion;
+
+/// Whether a plan has a LIMIT or OFFSET that `is_wanted`.
+pub(crate) fn has_count(plan: &LogicalPlan, is_wanted: impl Fn(&Expr) -> bool) -> Result<bool> {
+    let visited = plan.apply_with_subqueries(|node| match node {
+        LogicalPlan::Limit(limit) if limit.skip.iter().chain(&limit.fetch).any(|count| is_wanted(count)) => {
+            Ok(TreeNodeRecursion::Stop)
+        }
+        _ => Ok(TreeNodeRecursion::Continue),
+    })?;
+    Ok(visited == TreeNodeRecursion::Stop)
+}
+
+/// The plan with each count evaluated; `None` if all are numbers already. A count that constant folding has left either fails, is
+/// volatile, or has only now been given the values of an outer row.
+pub(crate) fn with_evaluated_counts(
+    plan: &LogicalPlan,
+    props: &ExecutionProps,
+) -> Result<Option<LogicalPlan>> {
+    if !has_count(plan, |count| !matches!(count, Expr::Literal(ScalarValue::Int64(None | Some(0..)), _)))? {
+        return Ok(None);
+    }
+    let evaluated = |count: Expr| match value_of(&count, props)? {
+        Expr::Literal(value, _) => Ok(Transformed::yes(lit(value.cast_to(&DataType::Int64)?))),
+        other => Ok(Transformed::yes(other)),
+    };
+    let changed = plan.clone().transform_up_with_subqueries(|node| match node {
+        LogicalPlan::Limit(_) => node.map_expressions(evaluated)?.map_data(with_checked_counts),
+        _ => Ok(Transformed::no(node)),
+    })?;
+    Ok(Some(changed.data))
+}
+
+/// Raises PostgreSQL's errors for a node with a negative count, and removes a LIMIT whose sum with its OFFSET would overflow in
+/// DataFusion's rules. No table has that many rows.
+pub(crate) fn with_checked_counts(node: LogicalPlan) -> Result<LogicalPlan> {
+    let LogicalPlan::Limit(mut limit) = node else { return Ok(node) };
+    let number = |count: Option<&Expr>, clause: &str, negative: SqlState| match count {
+        Some(Expr::Literal(ScalarValue::Int64(Some(..0)), _)) => {
+            Err(to_datafusion(Error::new(negative, format!("{clause} must not be negative"))))
+        }
+        Some(Expr::Literal(ScalarValue::Int64(Some(count)), _)) => Ok(*count),
+        _ => Ok(0),
+    };
+    let skip = number(limit.skip.as_deref(), "OFFSET", SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE)?;
+    let fetch = number(limit.fetch.as_deref(), "LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
+    if skip.checked_add(fetch).is_none() {
+        limit.fetch = None;
+    }
+    Ok(LogicalPlan::Limit(limit))
+}

@@ -1,0 +1,71 @@
+//! Rewrites of calls. Selected functions may rewrite their own calls, and the others are not asked: DataFusion's `log` and `power`, for example, would cancel
+//! each other and lose errors and rounding.
+
+use super::Simplifier;
+use crate::listed::OneOf;
+use datafusion::error::Result;
+use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::simplify::ExprSimplifyResult;
+use quiver_functions::pgvector::Distance;
+
+/// DataFusion's functions that cannot be evaluated, and stand for a CASE, a cast or the time of the statement.
+const PLACEHOLDER_FUNCTIONS: [&str; 10] = [
+    "arrow_cast",
+    "arrow_try_cast",
+    "cast_to_type",
+    "coalesce",
+    "current_date",
+    "current_time",
+    "now",
+    "nvl",
+    "nvl2",
+    "try_cast_to_type",
+];
+
+/// Replaces a call of one of the [`PLACEHOLDER_FUNCTIONS`] with the expression that it stands for.
+pub(super) fn expand_placeholder_function(expr: &mut Expr, simplifier: &Simplifier) -> Result<Option<Expr>> {
+    match expr {
+        Expr::ScalarFunction(call) if PLACEHOLDER_FUNCTIONS.contains(&call.name()) => ask(expr, simplifier),
+        _ => Ok(None),
+    }
+}
+
+/// `x = ANY` of a constant array becomes a set, a distance parses a constant vector once, and `starts_with` a constant becomes a LIKE
+/// that indexes serve.
+pub(super) fn simplify_own_function(expr: &mut Expr, simplifier: &Simplifier) -> Result<Option<Expr>> {
+    let Expr::ScalarFunction(call) = expr else { return Ok(None) };
+    let function = call.func.inner();
+    match function.is::<OneOf>() || function.is::<Distance>() || call.name() == "starts_with" {
+        true => ask(expr, simplifier),
+        false => Ok(None),
+    }
+}
+
+/// `first_value(x ORDER BY a, a)`, which DISTINCT ON can produce, sorts by `a` once. DataFusion's aggregates fail on a repeated key.
+pub(super) fn remove_repeated_sort_keys(expr: &mut Expr, _: &Simplifier) -> Result<Option<Expr>> {
+    let Expr::AggregateFunction(call) = expr else { return Ok(None) };
+    let keys = &mut call.params.order_by;
+    let count = keys.len();
+    let mut seen: Vec<Expr> = Vec::with_capacity(count);
+    keys.retain(|key| {
+        let key = key.expr.clone().unalias();
+        let is_new = !seen.contains(&key);
+        seen.push(key);
+        is_new
+    });
+    Ok((keys.len() < count).then(|| std::mem::take(expr)))
+}
+
+fn ask(expr: &mut Expr, simplifier: &Simplifier) -> Result<Option<Expr>> {
+    let Expr::ScalarFunction(call) = expr else { return Ok(None) };
+    if !simplifier.may_call(&call.func) {
+        return Ok(None);
+    }
+    match call.func.simplify(std::mem::take(&mut call.args), &simplifier.context)? {
+        ExprSimplifyResult::Simplified(simplified) => Ok(Some(simplified)),
+        ExprSimplifyResult::Original(args) => {
+            call.args = args;
+            Ok(None)
+        }
+    }
+}
