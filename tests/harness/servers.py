@@ -171,8 +171,14 @@ def query_nodes(binary: str) -> Iterator[Server]:
         yield gateway
 
 
+def unoptimized(binary: str) -> contextlib.AbstractContextManager[Server]:
+    """A server whose sessions use no plan cache, no inline execution and no optional rules."""
+    off = " ".join(f"-c quiver.enable_{name}=off" for name in ["plan_cache", "inline_execution", "optional_rules"])
+    return quiver(binary, options=[f"--session-options={off}"])
+
+
 # What QUIVER_TEST_TOPOLOGY can name. Each takes the program and yields the server that clients connect to.
-TOPOLOGIES = {"single": quiver, "follower": follower, "query-nodes": query_nodes}
+TOPOLOGIES = {"single": quiver, "follower": follower, "query-nodes": query_nodes, "unoptimized": unoptimized}
 
 
 @contextlib.contextmanager

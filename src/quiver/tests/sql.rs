@@ -2,7 +2,7 @@
 
 mod support;
 
-use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Runner};
+use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, MakeConnection, Record, Runner, TestError};
 use std::path::{Path, PathBuf};
 use support::topology::Topology;
 use support::try_connect;
@@ -113,6 +113,33 @@ async fn some_files_answer_the_same_through_a_follower() {
     run(&files, Topology::Follower).await;
 }
 
+/// The plan cache, inline execution and the optional rules must change no answer.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_file_answers_the_same_without_optimizations() {
+    run(&chosen_files(), Topology::Unoptimized).await;
+}
+
+/// These files count how often cached plans are used.
+const OF_THE_PLAN_CACHE: [&str; 2] = ["quiver/plan_cache.slt", "quiver/plan_versions.slt"];
+
+/// Runs a file without comparing the output of EXPLAIN.
+async fn run_ignoring_plans(
+    runner: &mut Runner<Wire, impl MakeConnection<Conn = Wire>>,
+    file: &Path,
+) -> Result<(), TestError> {
+    for record in sqllogictest::parse_file(file).expect("a well-formed file") {
+        match &record {
+            Record::Query { sql, .. } if sql.to_ascii_uppercase().starts_with("EXPLAIN") => {
+                runner.apply_record(record).await;
+            }
+            _ => {
+                runner.run_async(record).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
 /// These files read the leader's statistics, which count a follower's scans only with its next report, and its statements never.
 const OF_ONE_NODE: [&str; 4] = [
     "catalog/stat_statements.slt",
@@ -124,14 +151,23 @@ const OF_ONE_NODE: [&str; 4] = [
 async fn run(found: &[PathBuf], topology: Topology) {
     let mut failures = Vec::new();
     for file in found {
-        if topology == Topology::Follower && OF_ONE_NODE.iter().any(|name| file.ends_with(name)) {
+        let skipped: &[&str] = match topology {
+            Topology::Follower => &OF_ONE_NODE,
+            Topology::Unoptimized => &OF_THE_PLAN_CACHE,
+            Topology::Single | Topology::QueryNodes => &[],
+        };
+        if skipped.iter().any(|name| file.ends_with(name)) {
             println!("skip {}", file.display());
             continue;
         }
         let deployment = topology.start().await;
         let address = deployment.address;
         let mut runner = Runner::new(move || async move { Ok(Wire { client: try_connect(address).await? }) });
-        match runner.run_file_async(file).await {
+        let outcome = match topology {
+            Topology::Unoptimized => run_ignoring_plans(&mut runner, file).await,
+            _ => runner.run_file_async(file).await,
+        };
+        match outcome {
             Ok(()) => println!("ok   {}", file.display()),
             Err(error) => {
                 println!("FAIL {}\n{}", file.display(), error.display(false));

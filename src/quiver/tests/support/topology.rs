@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 /// How long a node may take to join its cluster.
 const JOIN_MAX: Duration = Duration::from_secs(60);
 
+const UNOPTIMIZED: &str = "-c quiver.enable_plan_cache=off -c quiver.enable_inline_execution=off -c quiver.enable_optional_rules=off";
+
 /// Which processes run, and which of them clients connect to. `tests/harness/servers.py` has the same for the suites in Python.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Topology {
@@ -16,6 +18,8 @@ pub(crate) enum Topology {
     Follower,
     /// One server that spreads all searches over two query nodes.
     QueryNodes,
+    /// One server whose sessions use no plan cache, no inline execution and no optional rules.
+    Unoptimized,
 }
 
 /// The running processes of a topology. They are killed when this is dropped.
@@ -32,7 +36,10 @@ impl Topology {
             Err(_) | Ok("single") => Topology::Single,
             Ok("follower") => Topology::Follower,
             Ok("query-nodes") => Topology::QueryNodes,
-            Ok(other) => panic!("QUIVER_TEST_TOPOLOGY is single, follower or query-nodes, not {other}"),
+            Ok("unoptimized") => Topology::Unoptimized,
+            Ok(other) => {
+                panic!("QUIVER_TEST_TOPOLOGY is single, follower, query-nodes or unoptimized, not {other}")
+            }
         }
     }
 
@@ -42,6 +49,7 @@ impl Topology {
             Topology::Single => vec![TestServer::start()],
             Topology::Follower => cluster().await,
             Topology::QueryNodes => with_query_nodes().await,
+            Topology::Unoptimized => vec![TestServer::start_with(&[("--session-options", UNOPTIMIZED)])],
         };
         Deployment { address: nodes.last().expect("a node").address(), _nodes: nodes }
     }
