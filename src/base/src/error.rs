@@ -59,6 +59,7 @@ states! {
     DIVISION_BY_ZERO = "22012";
     CHARACTER_NOT_IN_REPERTOIRE = "22021";
     UNTRANSLATABLE_CHARACTER = "22P05";
+    NONSTANDARD_USE_OF_ESCAPE_CHARACTER = "22P06";
     STRING_DATA_LENGTH_MISMATCH = "22026";
     INVALID_PARAMETER_VALUE = "22023";
     DUPLICATE_JSON_OBJECT_KEY_VALUE = "22030";
@@ -396,6 +397,10 @@ impl From<arrow::error::ArrowError> for Error {
             }
             _ => SqlState::INTERNAL_ERROR,
         };
-        Error::new(state, cause.to_string()).with_source(cause)
+        let text = cause.to_string();
+        // These messages quote the user's value, which may look like anything.
+        let quotes_value = state == SqlState::INVALID_TEXT_REPRESENTATION;
+        let message = if quotes_value { text } else { crate::without_debug_output(&text).into_owned() };
+        Error::new(state, message).with_source(cause)
     }
 }

@@ -9,8 +9,10 @@ mod error;
 mod ids;
 mod interrupts;
 mod memory;
+mod message_text;
 mod records;
 mod scheduling;
+mod secret;
 pub mod sparse;
 mod types;
 
@@ -26,8 +28,10 @@ pub use interrupts::{
     InterruptFlag, InterruptPace, Interruptible, check_interrupts, interrupt_flag, interruptible,
 };
 pub use memory::{MemoryBudget, MemoryQuota, Reservation};
+pub use message_text::{bounded_field, without_debug_output};
 pub use records::RecordType;
 pub use scheduling::{Turns, allow_blocking, may_block, take_turns, yield_to_others};
+pub use secret::Secret;
 pub use types::{FIELD_ID_KEY, SQL_TYPE_KEY, SqlType, stored as stored_type};
 
 /// The oid of schema information_schema. PostgreSQL's own differs from build to build; it is below the first user oid.

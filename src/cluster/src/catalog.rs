@@ -33,7 +33,7 @@ pub use user_type::{UserType, enum_within};
 pub const FIRST_USER_OID: u32 = 16_384;
 
 /// Everything that exists, at one version.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Catalog {
     /// Rises with every edit.
     pub version: u64,
@@ -57,8 +57,10 @@ pub struct Catalog {
     pub(crate) shard_owners: ShardOwners,
 }
 
+quiver_base::opaque_debug!(Catalog);
+
 /// A database.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Database {
     /// The database's oid.
     pub id: DatabaseId,
@@ -101,6 +103,8 @@ pub struct Database {
     #[serde(skip)]
     pub(crate) keys: Keys,
 }
+
+quiver_base::opaque_debug!(Database);
 
 /// A schema.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -103,7 +103,6 @@ impl ClusterConfig {
 pub(crate) type OwnTables = Vec<(DatabaseId, Arc<Table>)>;
 
 /// One node.
-#[derive(Debug)]
 pub struct Cluster {
     pub(crate) config: ClusterConfig,
     pub(crate) disk: Arc<DiskSpace>,
@@ -136,6 +135,8 @@ pub struct Cluster {
     #[cfg(test)]
     pub(crate) crash_at: Mutex<Option<&'static str>>,
 }
+
+quiver_base::opaque_debug!(Cluster);
 
 impl Cluster {
     /// Opens or makes a data folder, replays the log, elects itself, starts the upkeep. A second process on the same folder

@@ -30,7 +30,7 @@ use quiver_types::from_datafusion;
 use std::sync::Arc;
 
 /// DataFusion with our rules, operators, functions and memory limit.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Engine {
     /// What a statement's state has but for its context. It has no functions by name, as every statement would copy their maps.
     template: Arc<SessionState>,
@@ -40,6 +40,8 @@ pub struct Engine {
     functions: Arc<SessionState>,
     pool: Arc<BudgetPool>,
 }
+
+quiver_base::opaque_debug!(Engine);
 
 impl Engine {
     /// An engine whose queries draw from `memory`.

@@ -3,7 +3,7 @@
 //! Caller: magic `QVRP`, protocol u8, length u32, then [`Hello`] as MessagePack with names, which later versions may add fields to.
 //! Answer: magic, protocol u8, status u8 (0 welcome, 1 not now, 2 never, 3 removed, 4 outdated, 5 in use, 6 no room), length u32, then the reason as text. Little endian.
 
-use quiver_base::{Error, NodeId, Result, SqlState};
+use quiver_base::{Error, NodeId, Result, SqlState, bounded_field};
 use serde::{Deserialize, Serialize};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -100,10 +100,10 @@ pub(crate) async fn hear<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S) -> R
 /// Lets the caller in, or says why not.
 pub(crate) async fn answer<S: AsyncWrite + Unpin>(stream: &mut S, verdict: &Result<()>) -> Result<()> {
     let (status, reason) = match verdict {
-        Ok(()) => (0, ""),
+        Ok(()) => (0, "".into()),
         Err(error) => {
             let known = REFUSALS.iter().find(|(_, state)| *state == error.state());
-            (known.map_or(NEVER, |(status, _)| *status), error.message())
+            (known.map_or(NEVER, |(status, _)| *status), bounded_field(error.message()))
         }
     };
     let mut bytes = [MAGIC.as_slice(), &[PROTOCOL, status]].concat();

@@ -2,7 +2,7 @@
 
 use arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
-use quiver_base::{Error, SqlState};
+use quiver_base::{Error, SqlState, without_debug_output};
 use std::error::Error as StdError;
 
 /// Wraps our error so that it passes through DataFusion unchanged.
@@ -62,9 +62,9 @@ fn translate(error: &DataFusionError) -> Error {
         DataFusionError::NotImplemented(text) | DataFusionError::Plan(text) => {
             Error::new(SqlState::FEATURE_NOT_SUPPORTED, text_of(text))
         }
-        DataFusionError::Execution(text) => execution(&text_of(text)),
+        DataFusionError::Execution(text) => execution(without_backtrace(text)),
         DataFusionError::ResourcesExhausted(text) => {
-            Error::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(text_of(text))
+            Error::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(without_backtrace(text))
         }
         DataFusionError::ExecutionJoin(cause) => Error::internal(format!("a query task failed: {cause}")),
         DataFusionError::IoError(cause) => Error::new(SqlState::IO_ERROR, cause.to_string()),
@@ -74,8 +74,13 @@ fn translate(error: &DataFusionError) -> Error {
 }
 
 /// A message without the backtrace that a debug build appends.
+fn without_backtrace(text: &str) -> &str {
+    text.split(DataFusionError::BACK_TRACE_SEP).next().unwrap_or(text).trim_end()
+}
+
+/// A message for clients: without a backtrace, and without the plans and expressions that DataFusion formats with `{:?}`.
 fn text_of(text: &str) -> String {
-    text.split(DataFusionError::BACK_TRACE_SEP).next().unwrap_or(text).trim_end().to_owned()
+    without_debug_output(without_backtrace(text)).into_owned()
 }
 
 fn arrow(error: &ArrowError) -> Error {
@@ -92,7 +97,7 @@ fn arrow(error: &ArrowError) -> Error {
             Some(inner) => translate(inner),
             None => Error::internal(inner.to_string()),
         },
-        ArrowError::InvalidArgumentError(text) => Error::new(SqlState::DATA_EXCEPTION, text.clone()),
+        ArrowError::InvalidArgumentError(text) => Error::new(SqlState::DATA_EXCEPTION, text_of(text)),
         other => Error::internal(other.to_string()),
     }
 }
@@ -128,7 +133,7 @@ fn cast(text: &str) -> Error {
         return Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "numeric field overflow").with_detail(text);
     }
     if text.starts_with("Casting from ") || text.contains("not supported") {
-        return Error::new(SqlState::CANNOT_COERCE, text);
+        return Error::new(SqlState::CANNOT_COERCE, text_of(text));
     }
     Error::new(SqlState::INVALID_TEXT_REPRESENTATION, text)
 }
@@ -179,7 +184,7 @@ fn execution(text: &str) -> Error {
     } else {
         SqlState::INTERNAL_ERROR
     };
-    Error::new(state, text)
+    Error::new(state, text_of(text))
 }
 
 #[cfg(test)]
@@ -200,6 +205,15 @@ mod tests {
         let found = from_datafusion(wrapped);
         assert_eq!(found.state(), SqlState::UNIQUE_VIOLATION);
         assert_eq!(found.detail(), Some("Key (id)=(1)."));
+    }
+
+    #[test]
+    fn expressions_in_debug_form_are_left_out() {
+        let text = format!("Unsupported expression: {:?}", datafusion::prelude::col("a"));
+        let kinds = [DataFusionError::Plan, DataFusionError::NotImplemented, DataFusionError::Execution];
+        for kind in kinds {
+            assert_eq!(from_datafusion(kind(text.clone())).message(), "Unsupported expression");
+        }
     }
 
     #[tokio::test]

@@ -15,10 +15,11 @@ use std::sync::Arc;
 
 /// A catalog and a read timestamp that belong together, with the transaction's own writes laid over. Every snapshot of a
 /// shard is taken once, so a table that appears twice in a statement reads the same. Cheap to clone.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ReadView(Arc<Inner>);
 
-#[derive(Debug)]
+quiver_base::opaque_debug!(ReadView);
+
 struct Inner {
     catalog: Arc<Catalog>,
     database: Arc<Database>,

@@ -333,7 +333,9 @@ impl Decoder<'_> {
 
     fn function(&self, callee: &Callee) -> Result<Arc<ScalarUDF>> {
         let make = |function: &PortableFunction| {
-            function.make(self.engine).ok_or_else(|| internal_datafusion_err!("cannot make {function:?}"))
+            function
+                .make(self.engine)
+                .ok_or_else(|| internal_datafusion_err!("cannot make a function of a plan fragment"))
         };
         match callee {
             Callee::Function(function) => make(function),

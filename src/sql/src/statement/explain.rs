@@ -14,6 +14,7 @@ use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::metrics::MetricValue;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{DisplayFormatType, ExecutionPlan};
 use datafusion::sql::sqlparser::ast::{self, UtilityOption};
 use futures::TryStreamExt;
@@ -208,7 +209,7 @@ fn describe(node: &Arc<dyn ExecutionPlan>, analyzed: bool, verbose: bool) -> Str
             self.0.fmt_as(DisplayFormatType::Default, f)
         }
     }
-    let mut text = One(node.as_ref()).to_string();
+    let mut text = describe_windows(node).unwrap_or_else(|| One(node.as_ref()).to_string());
     if !verbose {
         text = without_long_lists(&text);
     }
@@ -220,6 +221,17 @@ fn describe(node: &Arc<dyn ExecutionPlan>, analyzed: bool, verbose: bool) -> Str
         text.push_str(&format!("  (actual {metrics})"));
     }
     text
+}
+
+/// Describes a node that computes window functions. DataFusion's own text has their fields and frames in `Debug` form.
+fn describe_windows(node: &Arc<dyn ExecutionPlan>) -> Option<String> {
+    let windows = match node.downcast_ref::<WindowAggExec>() {
+        Some(node) => node.window_expr(),
+        None => node.downcast_ref::<BoundedWindowAggExec>()?.window_expr(),
+    };
+    let windows: Vec<String> =
+        windows.iter().map(|it| format!("{}, frame: {}", it.name(), it.get_window_frame())).collect();
+    Some(format!("{}: wdw=[{}]", node.name(), windows.join(", ")))
 }
 
 /// A node's line of the plain text format, and those with what a scan or a search has counted.

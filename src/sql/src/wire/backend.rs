@@ -2,7 +2,7 @@
 
 use crate::notice::{Notice, Severity};
 use arrow::datatypes::{Field, Schema};
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{Error, Result, SqlState, SqlType, bounded_field, without_debug_output};
 use quiver_types::oids;
 
 /// What the client is told about COPY data.
@@ -244,14 +244,33 @@ fn put_fields(
     put_field(out, b'S', Some(severity));
     put_field(out, b'V', Some(severity));
     put_field(out, b'C', Some(state.code()));
-    put_field(out, b'M', Some(message));
-    put_field(out, b'D', detail);
+    for (code, text) in [(b'M', Some(message)), (b'D', detail)] {
+        // Internal errors repeat the words of panics and libraries, whichever way they took to get here.
+        match state {
+            SqlState::INTERNAL_ERROR => put_field(out, code, text.map(without_debug_output).as_deref()),
+            _ => put_field(out, code, text),
+        }
+    }
     put_field(out, b'H', hint);
 }
 
 fn put_field(out: &mut Vec<u8>, code: u8, value: Option<&str>) {
     if let Some(value) = value {
         out.push(code);
-        put_text(out, value);
+        put_text(out, &bounded_field(value));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_internal_error_is_sent_without_debug_output() {
+        let mut out = Vec::new();
+        let panic = format!("assertion failed: {:?}", CopyFormat { binary: true, columns: 1 });
+        error(&mut out, &Error::internal(&panic).with_detail(&panic), false);
+        let sent = read_error(&out[5..]);
+        assert_eq!((sent.message(), sent.detail()), ("assertion failed", Some("assertion failed")));
     }
 }
