@@ -3,6 +3,7 @@
 use crate::hello::{Hello, answer, clock_now, greet, hear};
 use crate::log_throttle::LogThrottle;
 use crate::renewed::{Renewed, WATCH};
+use crate::socket_owner;
 use crate::stream::Stream;
 use crate::tls::{Tls, TlsConfig};
 use async_trait::async_trait;
@@ -158,7 +159,12 @@ impl Endpoint {
         let stream = TcpStream::connect(resolved).await.map_err(failed)?;
         tune(&stream).map_err(failed)?;
         match &self.tls {
-            None => Ok(Stream::Plain(stream)),
+            None => {
+                // Any user can listen on the port of a node that is down, and would be sent the log. The node may yet come back.
+                let user = socket_owner::of_callee(&stream).await?;
+                socket_owner::require_own_user(user).map_err(|error| unreachable(address, &error))?;
+                Ok(Stream::Plain(stream))
+            }
             Some(tls) => Ok(Stream::Tls(Box::new(tls.get().connect(split(address)?.0, stream).await?))),
         }
     }
@@ -205,12 +211,21 @@ impl Endpoint {
     async fn take_call(&self, stream: TcpStream, host: Arc<dyn Host>) -> Result<()> {
         tune(&stream).map_err(|cause| unreachable("a caller", &cause))?;
         let greeted = async {
-            let mut stream = match &self.tls {
-                None => Stream::Plain(stream),
-                Some(tls) => Stream::Tls(Box::new(tls.get().accept(stream).await?)),
+            let (mut stream, hello, authenticated) = match self.tls.as_ref().map(Renewed::get) {
+                None => {
+                    let mut stream = stream;
+                    let hello = hear(&mut stream).await?;
+                    let user = socket_owner::of_caller(&stream).await?;
+                    (Stream::Plain(stream), hello, socket_owner::require_own_user(user))
+                }
+                Some(tls) => {
+                    let mut stream = Box::new(tls.accept(stream).await?);
+                    let hello = hear(&mut stream).await?;
+                    let is_node = split(&hello.address).and_then(|(name, _)| tls.require_node(&stream, name));
+                    (Stream::Tls(stream), hello, is_node)
+                }
             };
-            let hello = hear(&mut stream).await?;
-            let verdict = host.admit(&hello);
+            let verdict = authenticated.and_then(|()| host.admit(&hello));
             answer(&mut stream, &verdict).await?;
             verdict.map(|()| (hello, stream))
         };

@@ -25,6 +25,37 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>> {
     PrivateKeyDer::from_pem_file(path).map_err(|cause| refused(&what(), &cause))
 }
 
+/// Returns the SubjectPublicKeyInfo of an X.509 version 1 certificate, and `None` for any other.
+pub fn version_1_public_key(certificate: &[u8]) -> Option<&[u8]> {
+    const INTEGER: u8 = 2;
+    let (_, certificate_fields, _) = der_item(certificate)?;
+    let (_, fields, _) = der_item(certificate_fields)?;
+    // Later versions begin with their version number, and version 1 with its serial number.
+    let (INTEGER, _, mut rest) = der_item(fields)? else { return None };
+    for _field in ["signature", "issuer", "validity", "subject"] {
+        (_, _, rest) = der_item(rest)?;
+    }
+    let (_, _, after_key) = der_item(rest)?;
+    Some(&rest[..rest.len() - after_key.len()])
+}
+
+/// Tag, content and what follows of the first item of a DER encoding.
+pub fn der_item(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
+    let (&tag, rest) = bytes.split_first()?;
+    let (&first, rest) = rest.split_first()?;
+    let (length, rest) = if first < 0x80 {
+        (usize::from(first), rest)
+    } else {
+        let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
+        if digits.len() > 4 {
+            return None;
+        }
+        (digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)), rest)
+    };
+    let (content, after) = rest.split_at_checked(length)?;
+    Some((tag, content, after))
+}
+
 /// F0000 for files that TLS cannot be set up with.
 pub fn refused(what: &str, cause: &dyn std::fmt::Display) -> Error {
     Error::new(SqlState::CONFIG_FILE_ERROR, format!("{what}: {cause}"))

@@ -1,10 +1,12 @@
-//! Mutual TLS: both sides show a certificate that the cluster's authority has signed, and the one who was called proves its name.
+//! Mutual TLS: both sides show a certificate that the cluster's authority has signed, and both prove their names.
 
-use crate::pem::{certificates, private_key, refused};
+use crate::pem::{certificates, private_key, refused, version_1_public_key};
 use crate::renewed::Renewed;
 use quiver_base::{Error, Result, SqlState};
 use rustls::RootCertStore;
-use rustls::pki_types::ServerName;
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,6 +28,7 @@ pub struct TlsConfig {
 pub(crate) struct Tls {
     acceptor: TlsAcceptor,
     connector: TlsConnector,
+    node_verifier: Arc<WebPkiServerVerifier>,
 }
 
 impl Tls {
@@ -45,7 +48,14 @@ impl Tls {
         }
         let roots = Arc::new(roots);
         let (chain, key) = (certificates(&files.cert)?, private_key(&files.key)?);
+        if chain.first().is_some_and(|certificate| version_1_public_key(certificate).is_some()) {
+            let what = format!("certificate \"{}\" cannot identify a node", files.cert.display());
+            return Err(refused(&what, &"it is an X.509 version 1 certificate, and version 3 is required")
+                .with_hint("Issue it with a subjectAltName extension that names the host of --rpc."));
+        }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let node_verifier = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
+        let node_verifier = node_verifier.build().map_err(|cause| setup(&cause))?;
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
         let verifier = verifier.build().map_err(|cause| setup(&cause))?;
         let server = rustls::ServerConfig::builder_with_provider(provider.clone())
@@ -63,11 +73,28 @@ impl Tls {
         Ok(Tls {
             acceptor: TlsAcceptor::from(Arc::new(server)),
             connector: TlsConnector::from(Arc::new(client)),
+            node_verifier,
         })
     }
 
     pub(crate) async fn accept(&self, stream: TcpStream) -> Result<TlsStream<TcpStream>> {
         self.acceptor.accept(stream).await.map(TlsStream::from).map_err(|cause| failed("a caller", cause))
+    }
+
+    /// Fails with F0000 unless a caller's certificate is that of a node at `host`.
+    ///
+    /// The handshake accepts every client certificate of the authority. A node is also called by others, so its certificate must be valid for a
+    /// server of that name as well.
+    pub(crate) fn require_node(&self, stream: &TlsStream<TcpStream>, host: &str) -> Result<()> {
+        let not_a_node = |cause: &dyn std::fmt::Display| {
+            refused(&format!("the caller's certificate is not that of a node at \"{host}\""), cause)
+        };
+        let name = ServerName::try_from(host).map_err(|cause| not_a_node(&cause))?;
+        let chain = stream.get_ref().1.peer_certificates().and_then(<[_]>::split_first);
+        let (certificate, intermediates) = chain.ok_or_else(|| not_a_node(&"it has sent none"))?;
+        let verified =
+            self.node_verifier.verify_server_cert(certificate, intermediates, &name, &[], UnixTime::now());
+        verified.map(drop).map_err(|cause| not_a_node(&cause))
     }
 
     pub(crate) async fn connect(&self, host: &str, stream: TcpStream) -> Result<TlsStream<TcpStream>> {

@@ -142,6 +142,9 @@ impl Host for NodeHost {
             let message = format!("node {} does not lead the cluster", endpoint.address());
             return Err(Error::new(SqlState::CANNOT_CONNECT_NOW, message));
         }
+        if hello.purpose == Purpose::Session as u8 {
+            self.cluster()?.require_member(hello)?;
+        }
         // As long as a group has it, it has to take part in its own removal.
         if cluster.is_ok_and(|cluster| cluster.has_left(hello.node)) {
             let message = format!("node {} was removed from the cluster", hello.address);

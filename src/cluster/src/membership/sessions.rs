@@ -6,9 +6,9 @@ use crate::nodes::leaderless::{Leaderless, no_leader};
 use crate::nodes::{Nodes, PassedSession, Purpose};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use quiver_base::{GroupId, NodeId, Result};
+use quiver_base::{Error, GroupId, NodeId, Result, SqlState};
 use quiver_raft::Status;
-use quiver_rpc::Stream;
+use quiver_rpc::{Hello, Stream};
 use std::time::{Duration, Instant};
 
 /// How long a client waits for a cluster that is electing a leader.
@@ -137,6 +137,16 @@ impl Cluster {
         for _ in own.len()..=voters.len() / 2 {
             answers.next().await;
         }
+    }
+
+    /// Fails with 57P03 unless a caller is a member of the cluster, at the address that it has proved. The leader believes what the caller says
+    /// about a client's address and login. A node that has just moved tries again until its new address is recorded.
+    pub(super) fn require_member(&self, hello: &Hello) -> Result<()> {
+        if self.meta.view().members.get(hello.node).is_some_and(|member| member.address == hello.address) {
+            return Ok(());
+        }
+        let message = format!("node {} is not a member of the cluster", hello.address);
+        Err(Error::new(SqlState::CANNOT_CONNECT_NOW, message))
     }
 
     /// Returns once another node than this one leads: what it serves goes on nowhere else.

@@ -2,7 +2,8 @@
 
 use quiver_base::Result;
 use quiver_rpc::Renewed;
-use quiver_rpc::pem::{certificates, private_key, refused};
+use quiver_rpc::pem::{certificates, der_item, private_key, refused, version_1_public_key};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -46,19 +47,32 @@ impl Tls {
         let end_point = chain.first().and_then(|certificate| end_point(certificate));
         let key = private_key(&files.key)?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let mismatch = |cause: &dyn std::fmt::Display| {
+            let what = format!(
+                "certificate \"{}\" and private key \"{}\" cannot be used together",
+                files.cert.display(),
+                files.key.display()
+            );
+            refused(&what, cause)
+        };
+        // rustls cannot parse a version 1 certificate to compare its key. PostgreSQL serves one, and libpq accepts it.
+        let certified = match chain.first().and_then(|certificate| version_1_public_key(certificate)) {
+            None => CertifiedKey::from_der(chain, key, &provider).map_err(|cause| mismatch(&cause))?,
+            Some(public_key) => {
+                let key = provider.key_provider.load_private_key(key).map_err(|cause| mismatch(&cause))?;
+                if key.public_key().is_some_and(|own| own.as_ref() != public_key) {
+                    return Err(mismatch(&"the certificate is for another key"));
+                }
+                let certificate = files.cert.display();
+                tracing::warn!(%certificate, "some clients refuse an X.509 version 1 certificate; one with a subjectAltName has version 3");
+                CertifiedKey::new(chain, key)
+            }
+        };
         let mut config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|cause| refused("could not set up TLS", &cause))?
             .with_no_client_auth()
-            .with_single_cert(chain, key)
-            .map_err(|cause| {
-                let what = format!(
-                    "certificate \"{}\" and private key \"{}\" cannot be used together",
-                    files.cert.display(),
-                    files.key.display()
-                );
-                refused(&what, &cause)
-            })?;
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
         config.alpn_protocols = vec![PROTOCOL.to_vec()];
         Ok(Tls { acceptor: TlsAcceptor::from(Arc::new(config)), end_point })
     }
@@ -148,23 +162,6 @@ fn pss_hash(parameters: &[u8]) -> Option<Hash> {
         [6] => Some(Hash::Sha512To256),
         _ => None,
     }
-}
-
-/// Tag, content and what follows of the first item of a DER encoding.
-fn der_item(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (&tag, rest) = bytes.split_first()?;
-    let (&first, rest) = rest.split_first()?;
-    let (length, rest) = if first < 0x80 {
-        (usize::from(first), rest)
-    } else {
-        let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-        if digits.len() > 4 {
-            return None;
-        }
-        (digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)), rest)
-    };
-    let (content, after) = rest.split_at_checked(length)?;
-    Some((tag, content, after))
 }
 
 #[cfg(test)]

@@ -1,0 +1,142 @@
+"""Only nodes are let in at `--rpc`: no other user of the machine, and no holder of a client certificate."""
+
+import contextlib
+import os
+import pathlib
+import socket
+import ssl
+import struct
+import subprocess
+from collections.abc import Iterator
+
+import psycopg
+import pytest
+from harness import nodes, servers
+
+WELCOME, NEVER = 0, 2
+KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can open a socket as another user")
+
+
+def greet(connection: socket.socket, address: str = "127.0.0.1:1") -> tuple[int, str]:
+    """Sends the hello of a node that has no cluster yet, and returns the status and the reason of the answer."""
+
+    def text(value: str) -> bytes:
+        return bytes([0xA0 + len(value)]) + value.encode()
+
+    fields = {
+        "cluster": b"\0",
+        "node": b"\x07",
+        "address": text(address),
+        "release": text("0.1.0"),
+        "purpose": b"\x01",
+        "head": b"\x90",
+    }
+    body = bytes([0x80 + len(fields)]) + b"".join(text(name) + value for name, value in fields.items())
+    connection.settimeout(nodes.PATIENCE)
+    connection.sendall(b"QVRP\x01" + struct.pack("<I", len(body)) + body)
+    with connection.makefile("rb") as answer:
+        status, length = struct.unpack("<5xBI", answer.read(10))
+        return status, answer.read(length).decode()
+
+
+@contextlib.contextmanager
+def socket_of(user: int) -> Iterator[socket.socket]:
+    os.seteuid(user)
+    try:
+        opened = socket.socket()
+    finally:
+        os.seteuid(0)
+    with opened:
+        yield opened
+
+
+def issue(folder: pathlib.Path, name: str, extensions: str | None) -> tuple[str, str]:
+    """Returns the files of a new certificate and its key. Without extensions it has X.509 version 1."""
+
+    def openssl(command: str) -> None:
+        subprocess.run(["openssl", *command.split()], check=True, capture_output=True, cwd=folder)
+
+    if not (folder / "ca.crt").exists():
+        openssl(f"req -x509 {KEY} -keyout ca.key -out ca.crt -subj /CN=authority -days 2")
+    openssl(f"req {KEY} -keyout {name}.key -out {name}.csr -subj /CN=localhost")
+    (folder / f"{name}.ext").write_text(extensions or "")
+    signed = f"x509 -req -in {name}.csr -out {name}.crt -CA ca.crt -CAkey ca.key -CAcreateserial -days 2"
+    openssl(f"{signed} -extfile {name}.ext" if extensions else signed)
+    return str(folder / f"{name}.crt"), str(folder / f"{name}.key")
+
+
+def node_options(folder: pathlib.Path, certificate: str, key: str) -> list[str]:
+    return ["--rpc-cert", certificate, "--rpc-key", key, "--rpc-ca", str(folder / "ca.crt")]
+
+
+@needs_root
+def test_another_user_of_the_machine_is_refused(tmp_path: pathlib.Path) -> None:
+    with nodes.cluster(nodes.binary(), str(tmp_path), 1) as cluster:
+        for user, expected in [(0, WELCOME), (servers.NOBODY, NEVER)]:
+            with socket_of(user) as connection:
+                connection.connect(("127.0.0.1", cluster.nodes[1].rpc))
+                status, reason = greet(connection)
+            assert status == expected and ("the same user" in reason) == (expected == NEVER)
+
+
+@needs_root
+def test_a_node_sends_nothing_to_the_port_of_another_user(tmp_path: pathlib.Path) -> None:
+    cluster = nodes.Cluster(nodes.binary(), str(tmp_path))
+    with socket_of(servers.NOBODY) as listener:
+        listener.bind(("127.0.0.1", 0))
+        listener.listen()
+        listener.settimeout(nodes.PATIENCE)
+        try:
+            cluster.start(1, "--join", f"127.0.0.1:{listener.getsockname()[1]}")
+            # Accepting a connection makes the accepting user its owner.
+            os.seteuid(servers.NOBODY)
+            try:
+                connection, _ = listener.accept()
+            finally:
+                os.seteuid(0)
+            with connection:
+                assert connection.recv(1) == b""
+        finally:
+            cluster.stop()
+
+
+def test_only_the_certificate_of_a_node_is_accepted(tmp_path: pathlib.Path) -> None:
+    name = "subjectAltName=IP:127.0.0.1"
+    options = node_options(tmp_path, *issue(tmp_path, "node", name))
+    with nodes.cluster(nodes.binary(), str(tmp_path), 2, options=options) as cluster:
+        cluster.connect(2).execute("CREATE TABLE forwarded (id int)")
+        for extensions, expected in [
+            (name, WELCOME),
+            (f"{name}\nextendedKeyUsage=serverAuth,clientAuth", WELCOME),
+            (f"{name}\nextendedKeyUsage=clientAuth", NEVER),
+            ("subjectAltName=DNS:laptop.example", NEVER),
+            ("basicConstraints=CA:FALSE", NEVER),
+        ]:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context.load_verify_locations(tmp_path / "ca.crt")
+            context.load_cert_chain(*issue(tmp_path, "caller", extensions))
+            plain = socket.create_connection(("127.0.0.1", cluster.nodes[1].rpc))
+            with context.wrap_socket(plain, server_hostname="127.0.0.1") as connection:
+                status, reason = greet(connection)
+            assert status == expected and ("not that of a node" in reason) == (expected == NEVER), extensions
+
+
+def test_a_version_1_certificate_serves_clients_but_not_nodes(tmp_path: pathlib.Path) -> None:
+    certificate, key = issue(tmp_path, "old", None)
+    shown = subprocess.run(["openssl", "x509", "-text", "-in", certificate], capture_output=True, text=True, check=True)
+    if "Version: 1" not in shown.stdout:
+        pytest.skip("this OpenSSL issues version 3 only")
+    with servers.quiver(nodes.binary(), options=["--tls-cert", certificate, "--tls-key", key]) as server:
+        names = {"host": "localhost", "hostaddr": server.host, "sslrootcert": str(tmp_path / "ca.crt")}
+        with psycopg.connect(server.url(), sslmode="verify-full", **names) as connection:
+            assert connection.pgconn.ssl_in_use
+
+    start = [nodes.binary(), "start", "--data-dir", str(tmp_path / "data")]
+    start += [word for option in ["--listen", "--http", "--rpc"] for word in (option, "127.0.0.1:0")]
+    for options, message in [
+        (node_options(tmp_path, certificate, key), "X.509 version 1 certificate"),
+        (["--tls-cert", certificate, "--tls-key", str(tmp_path / "ca.key")], "the certificate is for another key"),
+    ]:
+        ended = subprocess.run([*start, *options], capture_output=True, text=True, timeout=nodes.PATIENCE, check=False)
+        assert ended.returncode != 0 and message in ended.stderr
