@@ -131,3 +131,15 @@ def test_functions_know_the_same_encodings(connect):
         ("SELECT pg_char_to_encoding('latin1')", 8),
     ]:
         assert connection.execute(statement).fetchone() == (answer,), statement
+
+
+@pytest.mark.parametrize("encoding", ["UTF8", "EUC_JP", "SJIS", "BIG5", "GBK", "UHC", "GB18030", "JOHAB"])
+def test_backslash_quote_is_enforced(connect, encoding):
+    connection = connect(encoding)
+    # The first mode lets the statements into the plan cache.
+    for mode, is_allowed in [("on", True), ("safe_encoding", encoding in ("UTF8", "EUC_JP")), ("off", False)]:
+        connection.execute(f"SET backslash_quote = {mode}")
+        for statement in [rb"SELECT E'a\'b'", rb"DO $$ BEGIN PERFORM E'a\'b'; END $$"] * 3:
+            for result in [connection.pgconn.exec_(statement), connection.pgconn.exec_params(statement, [])]:
+                assert result.error_field(ord("C")) == (None if is_allowed else b"22P06"), (mode, statement)
+        assert connection.execute(r"SELECT E'a\\', 'b\', E'c''d'").fetchone() == ("a\\", "b\\", "c'd")

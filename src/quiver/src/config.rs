@@ -53,7 +53,7 @@ pub(crate) struct Options {
     archive: Option<String>,
     /// Password of the role `quiver`; needed to listen on an address that is not loopback. Clients on loopback give none, unless --hba asks for it
     #[arg(long, env = "QUIVER_PASSWORD", value_name = "TEXT", hide_env_values = true)]
-    password: Option<String>,
+    password: Option<quiver_base::Secret<String>>,
     /// The server's certificate and those that lead to its authority, as PEM; clients may then ask for TLS
     #[arg(long, env = "QUIVER_TLS_CERT", value_name = "FILE")]
     tls_cert: Option<PathBuf>,
@@ -127,7 +127,7 @@ pub(crate) struct Config {
     pub(crate) nodes: Option<NodesConfig>,
     pub(crate) object_store: Option<String>,
     pub(crate) archive: Option<String>,
-    pub(crate) password: Option<String>,
+    pub(crate) password: Option<quiver_base::Secret<String>>,
     pub(crate) tls: Option<TlsFiles>,
     pub(crate) hba: Option<HbaSource>,
     pub(crate) session_options: String,

@@ -15,7 +15,7 @@ pub(crate) use remote::{
     LocalSessions, Status, is_remote, remote_statuses, reset_statements_everywhere, statements_of_all_nodes,
     stop_anywhere,
 };
-pub(crate) use roles::{current_role, is_superuser, set_authorization, set_role};
+pub(crate) use roles::{NO_ROLE, current_role, is_superuser, set_authorization, set_role};
 
 use crate::stat_statements::StatStatements;
 use crate::wire::hba::Hba;
@@ -131,7 +131,7 @@ impl Backends {
     /// A cancel request of the protocol: silent if it does not know the secret.
     pub(crate) fn cancel_by_secret(&self, pid: i32, secret: &[u8]) {
         if let Some(info) = self.find(pid)
-            && equal(&info.secret, secret)
+            && equal(info.secret.expose(), secret)
         {
             info.interrupt.request(Stop::Cancel);
         }

@@ -26,6 +26,7 @@ mod session;
 mod settings;
 mod stat_statements;
 mod statement;
+mod string_literals;
 mod wire;
 
 pub use backup::parse_moment;

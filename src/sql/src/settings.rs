@@ -2,6 +2,7 @@
 
 mod carried;
 mod kind;
+mod login;
 mod quotas;
 mod table;
 /// Whether a part of a setting's name could be written without quotes.
@@ -42,14 +43,18 @@ pub(crate) enum SetScope {
 
 /// The settings of a session. Names are case-insensitive; unknown names with a dot are accepted, as in PostgreSQL.
 /// A handle: clones share the values.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Settings {
     state: Arc<RwLock<State>>,
 }
 
+quiver_base::opaque_debug!(Settings);
+
 #[derive(Debug, Default)]
 struct State {
     user: String,
+    /// The oid of the role that `user` named at the login.
+    login_role: Option<u32>,
     /// What RESET goes back to where it is not the table's default: what the client asked for when it connected.
     initial: Values,
     /// What counts now.

@@ -98,6 +98,11 @@ impl Encoding {
         self.form != Form::Mule
     }
 
+    /// Whether bytes within its multibyte characters can be ASCII. PostgreSQL allows such encodings for clients only.
+    pub fn is_client_only(&self) -> bool {
+        matches!(self.form, Form::ShiftJis | Form::Pairs | Form::Gb18030 | Form::Johab)
+    }
+
     /// Whether its text differs from the server's.
     pub fn is_foreign(&self) -> bool {
         self.form != Form::Utf8

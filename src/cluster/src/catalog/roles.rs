@@ -1,6 +1,7 @@
 //! Roles and what belongs to them: attributes, memberships, settings that their sessions begin with.
 
 use super::Catalog;
+use quiver_base::Secret;
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 
@@ -28,7 +29,7 @@ pub struct Role {
     /// Sessions at once; -1: any number.
     pub connection_limit: i32,
     /// PostgreSQL's `SCRAM-SHA-256$…` verifier.
-    pub password: Option<String>,
+    pub password: Option<Secret<String>>,
     /// Until when the password counts, in microseconds since 1970; the largest number: for ever.
     pub valid_until: Option<i64>,
     /// Roles that it is a member of.

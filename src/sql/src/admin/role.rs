@@ -7,7 +7,7 @@ use crate::notice::Notice;
 use crate::parser::admin::{GrantOptions, RoleOptions, RoleSpec};
 use crate::wire::scram::Verifier;
 use datafusion::scalar::ScalarValue;
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{Error, Result, Secret, SqlState, SqlType};
 use quiver_cluster::{CatalogEdit, Role};
 use quiver_types::Clock;
 use quiver_types::decode::value_from_text;
@@ -267,7 +267,7 @@ fn apply(ctx: &mut StatementContext<'_>, role: &mut Role, options: &RoleOptions)
         role.connection_limit = limit(given)?;
     }
     if let Some(password) = &options.password {
-        role.password = verifier(ctx, password.as_deref())?;
+        role.password = verifier(ctx, password.as_ref())?;
     }
     if let Some(text) = &options.valid_until {
         role.valid_until = Some(timestamp(ctx, text)?);
@@ -276,8 +276,11 @@ fn apply(ctx: &mut StatementContext<'_>, role: &mut Role, options: &RoleOptions)
 }
 
 /// What is kept of a password: a SCRAM verifier, given as such or made.
-fn verifier(ctx: &mut StatementContext<'_>, password: Option<&str>) -> Result<Option<String>> {
-    let Some(password) = password else { return Ok(None) };
+fn verifier(
+    ctx: &mut StatementContext<'_>,
+    password: Option<&Secret<String>>,
+) -> Result<Option<Secret<String>>> {
+    let Some(password) = password.map(Secret::expose) else { return Ok(None) };
     if password.is_empty() {
         let message = "empty string is not a valid password, clearing password";
         ctx.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
@@ -289,9 +292,9 @@ fn verifier(ctx: &mut StatementContext<'_>, password: Option<&str>) -> Result<Op
             .with_hint("Give the password itself, or a SCRAM-SHA-256 verifier."));
     }
     if Verifier::parse(password).is_some() {
-        return Ok(Some(password.to_owned()));
+        return Ok(Some(Secret::new(password.clone())));
     }
-    Ok(Some(Verifier::of_password(password).to_string()))
+    Ok(Some(Verifier::of_password(password).stored()))
 }
 
 fn timestamp(ctx: &StatementContext<'_>, text: &str) -> Result<i64> {

@@ -6,7 +6,7 @@ use crate::settings::Settings;
 use crate::wire::connection::Encryption;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use quiver_base::{DatabaseId, InterruptFlag, SqlType, TableId};
+use quiver_base::{DatabaseId, InterruptFlag, Secret, SqlType, TableId};
 use quiver_cluster::{AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database, SpreadMode};
 use quiver_exec::{MergeJoins, SessionInputs};
 use quiver_types::Clock;
@@ -20,7 +20,6 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// Who is connected, since when, what it does, and what nextval gave it.
-#[derive(Debug)]
 pub(crate) struct SessionInfo {
     /// session_user.
     pub user: String,
@@ -33,7 +32,7 @@ pub(crate) struct SessionInfo {
     /// pg_backend_pid().
     pub pid: i32,
     /// What a cancel request must know.
-    pub secret: Vec<u8>,
+    pub secret: Secret<Vec<u8>>,
     /// inet_client_addr().
     pub client: Option<SocketAddr>,
     /// How the connection is encrypted.
@@ -61,6 +60,8 @@ pub(crate) struct SessionInfo {
     /// Once it has logged in.
     settings: OnceLock<Settings>,
 }
+
+quiver_base::opaque_debug!(SessionInfo);
 
 /// Warnings of functions kept for one statement.
 const WARNINGS_MAX: usize = 1_000;
@@ -178,7 +179,7 @@ pub(crate) struct Identity {
     /// How the connection is encrypted.
     pub encryption: Option<Encryption>,
     /// What a cancel request must know.
-    pub secret: Vec<u8>,
+    pub secret: Secret<Vec<u8>>,
     /// Sessions at once of this role; negative: any number.
     pub role_limit: i32,
     /// Sessions at once in this database; negative: any number.
@@ -228,7 +229,7 @@ impl SessionInfo {
             database_id: database.id,
             client: None,
             encryption: None,
-            secret: Vec::new(),
+            secret: Secret::default(),
             role_limit: -1,
             database_limit: -1,
         };

@@ -6,14 +6,23 @@ use crate::settings::{SetScope, Settings};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{BOOTSTRAP_ROLE, Catalog};
 
+/// The oid of no role. A session that acts as it has no privileges.
+pub(crate) const NO_ROLE: u32 = 0;
+
 /// The oid of the role that a session acts as: the owner of what it makes. A name that is no role, which loopback lets in, acts as
 /// the bootstrap superuser.
 pub(crate) fn current_role(catalog: &Catalog, settings: &Settings) -> u32 {
-    role_or_bootstrap(catalog, &settings.current_user())
+    role_of_session(catalog, settings, &settings.current_user())
 }
 
-fn role_or_bootstrap(catalog: &Catalog, name: &str) -> u32 {
-    catalog.role(name).map_or(BOOTSTRAP_ROLE, |role| role.id)
+/// Resolves one of a session's role names. Renaming or dropping a role never gives its open sessions the privileges of another role.
+fn role_of_session(catalog: &Catalog, settings: &Settings, name: &str) -> u32 {
+    let named = || catalog.role(name).map(|role| role.id);
+    match settings.login_role(name) {
+        Some(BOOTSTRAP_ROLE) => named().unwrap_or(BOOTSTRAP_ROLE),
+        Some(role) => role,
+        None => named().unwrap_or(NO_ROLE),
+    }
 }
 
 pub(crate) fn is_superuser(catalog: &Catalog, role: u32) -> bool {
@@ -32,7 +41,7 @@ pub(crate) fn set_role(
         return Ok(());
     };
     let role = catalog.role(name).ok_or_else(|| no_role(name))?;
-    let session_user = role_or_bootstrap(catalog, &settings.session_user());
+    let session_user = role_of_session(catalog, settings, &settings.session_user());
     if !is_superuser(catalog, session_user) && !catalog.can_set_role(session_user, role.id) {
         return Err(Error::new(
             SqlState::INSUFFICIENT_PRIVILEGE,

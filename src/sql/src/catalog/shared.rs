@@ -4,6 +4,7 @@
 use super::context::CatalogContext;
 use super::rows::{Cell, Rows};
 use crate::backends::{Status, is_remote, remote_statuses};
+use crate::string_literals::without_passwords;
 use crate::wire::hba::{Address, Kind, Method, Name, Rule};
 use futures::FutureExt;
 use quiver_base::Result;
@@ -87,10 +88,14 @@ pub(super) fn pg_authid(context: &CatalogContext, rows: &mut Rows<'_>) -> Result
     }
     let sees = acts_as_superuser(context);
     for role in context.catalog.roles.values() {
-        let password = role.password.as_deref().filter(|_| sees).into();
+        let password = verifier(role, sees);
         rows.push_all(with(attributes(role), [("rolpassword", password)]));
     }
     Ok(())
+}
+
+fn verifier(role: &Role, is_visible: bool) -> Cell {
+    role.password.as_ref().filter(|_| is_visible).map(|verifier| verifier.expose().as_str()).into()
 }
 
 pub(super) fn acts_as_superuser(context: &CatalogContext) -> bool {
@@ -126,7 +131,7 @@ pub(super) fn pg_user(context: &CatalogContext, rows: &mut Rows<'_>) {
 /// pg_shadow.
 pub(super) fn pg_shadow(context: &CatalogContext, rows: &mut Rows<'_>) {
     let sees = acts_as_superuser(context);
-    users(context, rows, |role| role.password.as_deref().filter(|_| sees).into());
+    users(context, rows, |role| verifier(role, sees));
 }
 
 fn users(context: &CatalogContext, rows: &mut Rows<'_>, password: impl Fn(&Role) -> Cell) {
@@ -302,6 +307,7 @@ pub(super) fn activity(context: &CatalogContext, rows: &mut Rows<'_>) {
         let activity = Status::of(&session).or_remote(remote.remove(&session.pid));
         let state = activity.state();
         let sees = is_superuser || session.user == context.session.user;
+        let query = if sees { without_passwords(&activity.query) } else { "<insufficient privilege>".into() };
         let in_transaction = state != "idle";
         rows.push([
             ("datid", session.database_id.0.into()),
@@ -318,7 +324,7 @@ pub(super) fn activity(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("query_start", Some(activity.statement_start_us).filter(|_| sees).into()),
             ("state_change", Some(activity.state_change_us).filter(|_| sees).into()),
             ("state", Some(state).filter(|_| sees).into()),
-            ("query", if sees { activity.query } else { "<insufficient privilege>".to_owned() }.into()),
+            ("query", query.into_owned().into()),
             ("backend_xid", Cell::Null),
             ("backend_xmin", Cell::Null),
             ("query_id", Cell::Null),

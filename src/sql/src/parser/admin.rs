@@ -1,7 +1,7 @@
 //! From a statement's text to a command about roles or databases.
 
 use crate::parser::session_command::{Reader, Token};
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, Result, Secret, SqlState};
 
 /// A statement about roles or databases.
 #[derive(Clone, Debug)]
@@ -63,7 +63,7 @@ pub(crate) struct RoleOptions {
     /// CONNECTION LIMIT.
     pub connection_limit: Option<i64>,
     /// PASSWORD; `Some(None)`: NULL.
-    pub password: Option<Option<String>>,
+    pub password: Option<Option<Secret<String>>>,
     /// VALID UNTIL.
     pub valid_until: Option<String>,
     /// IN ROLE: what it becomes a member of.
@@ -238,7 +238,7 @@ fn role_option(reader: &mut Reader<'_>, options: &mut RoleOptions) -> Result<()>
         return Err(reader.syntax_error());
     }
     if reader.word("password") {
-        let password = if reader.word("null") { None } else { Some(text(reader)?) };
+        let password = if reader.word("null") { None } else { Some(Secret::new(text(reader)?)) };
         return once(reader, &mut options.password, password);
     } else if reader.words(&["connection", "limit"]) {
         let limit = number(reader)?;

@@ -15,7 +15,7 @@ use crate::wire::hba::{Hba, HbaSource};
 use crate::wire::scram::Verifier;
 use crate::wire::tls::{Tls, TlsFiles};
 use parking_lot::RwLock;
-use quiver_base::{Error, Result};
+use quiver_base::{Error, Result, Secret};
 use quiver_cluster::{Cluster, PassedSession};
 use quiver_exec::Engine;
 use quiver_rpc::{Renewed, Stream};
@@ -37,7 +37,7 @@ pub struct ServerConfig {
     pub listen: SocketAddr,
     /// The password of superusers that have none of their own. Without rules it is needed to listen on anything but loopback, and
     /// clients on loopback need no password.
-    pub password: Option<String>,
+    pub password: Option<Secret<String>>,
     /// What encrypts connections, for clients that ask for it.
     pub tls: Option<TlsFiles>,
     /// Who may connect from where, and how they prove who they are.
@@ -119,7 +119,7 @@ impl SqlServer {
         let server = Server {
             tls,
             session_options: RwLock::new(session_options),
-            bootstrap_verifier: config.password.as_deref().map(Verifier::of_password),
+            bootstrap_verifier: config.password.as_ref().map(|it| Verifier::of_password(it.expose())),
             sockets: Arc::new(Semaphore::new(config.max_connections * 2 + 64)),
             shared: Arc::new(shared),
             config,

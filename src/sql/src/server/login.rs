@@ -54,7 +54,7 @@ fn no_login(message: &str) -> Error {
 
 /// SCRAM-SHA-256 with the role's verifier; a superuser without one has the server's password.
 async fn authenticate(server: &Server, conn: &mut Connection, user: &str, role: Option<&Role>) -> Result<()> {
-    let own = role.and_then(|role| role.password.as_deref()).and_then(Verifier::parse);
+    let own = role.and_then(|role| Verifier::parse(role.password.as_ref()?.expose()));
     let bootstrap = || role.filter(|role| role.superuser).and(server.bootstrap_verifier.clone());
     let verifier = own.or_else(bootstrap).unwrap_or_else(Verifier::of_nobody);
     let end_point = conn.end_point.clone();
@@ -99,7 +99,7 @@ fn is_expired(role: &Role) -> bool {
 
 async fn password_message(conn: &mut Connection) -> Result<bytes::Bytes> {
     match conn.input.message().await? {
-        Some(Message::Password(bytes)) => Ok(bytes),
+        Some(Message::Password(bytes)) => Ok(bytes.expose().clone()),
         Some(Message::Malformed { error, .. }) => Err(error),
         Some(_) => Err(violation("expected SASL response")),
         None => Err(Error::new(SqlState::CONNECTION_FAILURE, "client left during authentication")),

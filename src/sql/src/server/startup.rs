@@ -3,7 +3,7 @@
 use super::listener::Server;
 use super::login::{admit, database_of};
 use super::passing::{Passed, pass_on};
-use crate::backends::Identity;
+use crate::backends::{Identity, NO_ROLE};
 use crate::session::{Follower, Session};
 use crate::settings::{Holder, Settings};
 use crate::wire::backend;
@@ -11,7 +11,7 @@ use crate::wire::client::Login;
 use crate::wire::connection::Connection;
 use crate::wire::frontend::{Body, violation};
 use bytes::Bytes;
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, Result, Secret, SqlState};
 use quiver_cluster::{BOOTSTRAP_ROLE, Catalog, Database, Role};
 use rand::Rng;
 use std::time::Duration;
@@ -116,7 +116,7 @@ pub(crate) async fn start(server: &Server, conn: &mut Connection) -> Result<Star
         false => None,
     };
     backend::authentication_ok(&mut conn.output.buffer);
-    backend::backend_key(&mut conn.output.buffer, registered.info.pid, &registered.info.secret);
+    backend::backend_key(&mut conn.output.buffer, registered.info.pid, registered.info.secret.expose());
     conn.input.keeps_last = follower.is_some();
     Ok(Started::Here(Box::new(Session::new(server.shared.clone(), registered, settings, follower))))
 }
@@ -156,10 +156,14 @@ fn forwarded(server: &Server, conn: &Connection, login: Login) -> Result<Session
         return Err(Error::new(SqlState::CANNOT_CONNECT_NOW, "the leader of the cluster has just changed"));
     }
     let catalog = cluster.catalog();
-    let (role, database) = (catalog.role(&login.user), database_of(cluster, &login.database)?);
-    let is_superuser = role.is_none_or(|role| role.superuser);
+    let database = database_of(cluster, &login.database)?;
+    // The role may have been renamed or dropped since the login. A name without a role is only let in while there are no rules.
+    let without_role = if server.shared.backends.hba().is_some() { NO_ROLE } else { BOOTSTRAP_ROLE };
+    let role_id = login.role.or_else(|| Some(catalog.role(&login.user)?.id)).unwrap_or(without_role);
+    let role = catalog.roles.get(&role_id);
+    let is_superuser = role.is_some_and(|role| role.superuser);
     let identity = Identity {
-        role: role.map_or(BOOTSTRAP_ROLE, |role| role.id),
+        role: role_id,
         user: login.user.clone(),
         database: database.name.clone(),
         database_id: database.id,
@@ -171,7 +175,7 @@ fn forwarded(server: &Server, conn: &Connection, login: Login) -> Result<Session
     };
     let registered = server.shared.backends.add(identity, Some(login.pid), cluster)?;
     still_there(&cluster.catalog(), &catalog, &database)?;
-    Ok(Session::new(server.shared.clone(), registered, Settings::new(&login.user), None))
+    Ok(Session::new(server.shared.clone(), registered, Settings::of_login(&login.user, role_id), None))
 }
 
 fn still_there(now: &Catalog, before: &Catalog, database: &Database) -> Result<()> {
@@ -183,10 +187,10 @@ fn still_there(now: &Catalog, before: &Catalog, database: &Database) -> Result<(
 }
 
 /// What a cancel request must know.
-fn secret(minor: u16) -> Vec<u8> {
+fn secret(minor: u16) -> Secret<Vec<u8>> {
     let mut secret = vec![0; if minor >= LONG_SECRETS { 32 } else { 4 }];
     rand::rng().fill(&mut secret[..]);
-    secret
+    Secret::new(secret)
 }
 
 /// Answers encryption requests and reads the packet after them; also gives it as it came.
@@ -303,7 +307,7 @@ fn settings_of(
     role: Option<&Role>,
     database: &Database,
 ) -> Result<Settings> {
-    let settings = Settings::new(&startup.user);
+    let settings = Settings::of_login(&startup.user, role.map_or(BOOTSTRAP_ROLE, |role| role.id));
     let superuser = role.is_none_or(|role| role.superuser);
     settings.set_fixed("is_superuser", if superuser { "on" } else { "off" });
     settings.set_fixed("session_authorization", &startup.user);

@@ -27,6 +27,21 @@ use quiver_types::{CastContext, CastStyle, Clock, oids};
 use std::sync::Arc;
 
 impl Session {
+    /// P, as a client sends it. A statement that another node has prepared was checked there, under the settings of that time.
+    pub(super) async fn parse_of_client(
+        &mut self,
+        conn: &mut Connection,
+        name: String,
+        query: String,
+        types: &[u32],
+    ) -> Result<()> {
+        if query.as_bytes().contains(&b'\\') {
+            let _reading = self.reserve_text(&query)?;
+            crate::string_literals::check_backslash_quote(&query, &self.settings)?;
+        }
+        self.parse(conn, name, query, types).await
+    }
+
     /// P.
     pub(super) async fn parse(
         &mut self,

@@ -43,6 +43,7 @@ impl Follower {
             database: info.database.clone(),
             pid: info.pid,
             secret: info.secret.clone(),
+            role: Some(info.role),
         };
         let client = Client { login: Some(login), ..client };
         if asks_nobody {

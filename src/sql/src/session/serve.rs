@@ -183,7 +183,7 @@ impl Session {
         );
         let handled = match message {
             Message::Query(query) => return self.simple_query(conn, query).await,
-            Message::Parse { name, query, types } => self.parse(conn, name, query, &types).await,
+            Message::Parse { name, query, types } => self.parse_of_client(conn, name, query, &types).await,
             Message::Close(target) => {
                 self.close(conn, &target);
                 Ok(())

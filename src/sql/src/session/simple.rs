@@ -45,6 +45,7 @@ impl Session {
             Box::pin(self.count_statement(query)).await?;
         }
         let _memory = self.reserve_text(query)?;
+        crate::string_literals::check_backslash_quote(query, &self.settings)?;
         let whole: Arc<str> = query.into();
         if let Some(analyzed) = self.recall(conn, query, &[]).await? {
             let step = Step { last: true, alone: true, query: whole };

@@ -253,11 +253,11 @@ async fn cancel(cluster: &Cluster, client: &Client) {
     let Some(login) = &client.login else { return };
     let asker = Client { login: None, ..client.clone() };
     let Ok(Served::There(_, mut stream)) = cluster.place_session(&asker.encode()).await else { return };
-    let mut request = Vec::with_capacity(16 + login.secret.len());
-    request.extend_from_slice(&(12 + login.secret.len() as u32).to_be_bytes());
+    let mut request = Vec::with_capacity(16 + login.secret.expose().len());
+    request.extend_from_slice(&(12 + login.secret.expose().len() as u32).to_be_bytes());
     request.extend_from_slice(&CANCEL_REQUEST.to_be_bytes());
     request.extend_from_slice(&login.pid.to_be_bytes());
-    request.extend_from_slice(&login.secret);
+    request.extend_from_slice(login.secret.expose());
     // As with any cancel request, nobody hears whether it came in time.
     let _ = stream.write_all(&request).await;
     let _ = stream.flush().await;

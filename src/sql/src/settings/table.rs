@@ -21,7 +21,7 @@ pub(crate) const DEFINITIONS: &[Definition] = &[
         "",
         "Sets the application name to be reported in statistics and logs.",
     )),
-    ignored(
+    works(
         "backslash_quote",
         Kind::Enum(&["safe_encoding", "on", "off"]),
         "safe_encoding",

@@ -146,6 +146,7 @@ async fn run_steps(ctx: &mut StatementContext<'_>, steps: &[Step], variables: &m
                     let message = "query string argument of EXECUTE is null";
                     Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, message)
                 })?;
+                crate::string_literals::check_backslash_quote(&sql, ctx.settings)?;
                 run_sql(ctx, &sql, false, &Variables::default()).await?;
             }
             Step::If(branches, otherwise) => {

@@ -3,7 +3,7 @@
 use super::connection::Encryption;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quiver_base::{Error, Result};
+use quiver_base::{Error, Result, Secret};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -26,7 +26,10 @@ pub(crate) struct Login {
     pub(crate) database: String,
     /// What it cancels with.
     pub(crate) pid: i32,
-    pub(crate) secret: Vec<u8>,
+    pub(crate) secret: Secret<Vec<u8>>,
+    /// The oid of its role. Nodes of version 0.1.0 do not send it.
+    #[serde(default)]
+    pub(crate) role: Option<u32>,
 }
 
 impl Client {
@@ -69,11 +72,18 @@ mod tests {
     fn what_is_known_of_a_client_comes_along() {
         let encryption = Encryption { version: "TLSv1.3".to_owned(), cipher: "TLS_AES".to_owned() };
         for (encryption, end_point) in [(None, None), (Some(encryption), Some(vec![0, 255]))] {
-            let login =
-                Login { user: "a\"b".to_owned(), database: "é".to_owned(), pid: 5, secret: vec![0, 200] };
+            let login = Login {
+                user: "a\"b".to_owned(),
+                database: "é".to_owned(),
+                pid: 5,
+                secret: Secret::new(vec![0, 200]),
+                role: Some(10),
+            };
             let client =
                 Client { peer: "[::1]:5".parse().unwrap(), encryption, end_point, login: Some(login) };
-            assert_eq!(format!("{:?}", Client::decode(&client.encode()).unwrap()), format!("{client:?}"));
+            let decoded = Client::decode(&client.encode()).unwrap();
+            assert_eq!(format!("{decoded:?}"), format!("{client:?}"));
+            assert_eq!(decoded.login.unwrap().secret.expose(), &[0, 200]);
         }
         assert!(Client::decode(b"{}").is_err());
     }

@@ -1,7 +1,7 @@
 //! Messages from the client.
 
 use bytes::{Buf, Bytes};
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, Result, Secret, SqlState};
 use quiver_types::decode::utf8;
 use quiver_types::encoding::Encoding;
 
@@ -33,7 +33,7 @@ pub(crate) enum Message {
     /// f.
     CopyFail(String),
     /// p: a password or a step of SASL.
-    Password(Bytes),
+    Password(Secret<Bytes>),
     /// Of another node, and of no client: the session goes on here. See `session::carried`.
     TakeOver(Bytes),
     /// F: the function call protocol, which is refused.
@@ -105,7 +105,7 @@ pub(crate) fn decode(ty: u8, body: Bytes, encoding: Option<&'static Encoding>) -
         b'd' => return Ok(Message::CopyData(body.bytes)),
         b'c' => Message::CopyDone,
         b'f' => Message::CopyFail(body.text()?),
-        b'p' => return Ok(Message::Password(body.bytes)),
+        b'p' => return Ok(Message::Password(Secret::new(body.bytes))),
         b'F' => return Ok(Message::FunctionCall),
         CARRIED => return Ok(Message::TakeOver(body.bytes)),
         _ => return Err(violation(format!("invalid frontend message type {ty}"))),

@@ -4,7 +4,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hmac::{Hmac, Mac};
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, Result, Secret, SqlState};
 use rand::Rng;
 use sha2::{Digest, Sha256};
 
@@ -21,8 +21,8 @@ const ITERATIONS: u32 = 4_096;
 pub(crate) struct Verifier {
     iterations: u32,
     salt: Vec<u8>,
-    stored_key: [u8; 32],
-    server_key: [u8; 32],
+    stored_key: Secret<[u8; 32]>,
+    server_key: Secret<[u8; 32]>,
 }
 
 impl Verifier {
@@ -39,8 +39,8 @@ impl Verifier {
         Verifier {
             iterations,
             salt: salt.to_vec(),
-            stored_key: Sha256::digest(hmac(&salted, b"Client Key")).into(),
-            server_key: hmac(&salted, b"Server Key"),
+            stored_key: Secret::new(Sha256::digest(hmac(&salted, b"Client Key")).into()),
+            server_key: Secret::new(hmac(&salted, b"Server Key")),
         }
     }
 
@@ -50,8 +50,8 @@ impl Verifier {
         Verifier {
             iterations: ITERATIONS,
             salt: salt.to_vec(),
-            stored_key: rand::rng().random(),
-            server_key: rand::rng().random(),
+            stored_key: Secret::new(rand::rng().random()),
+            server_key: Secret::new(rand::rng().random()),
         }
     }
 
@@ -63,18 +63,16 @@ impl Verifier {
         Some(Verifier {
             iterations: iterations.parse().ok()?,
             salt: BASE64.decode(salt).ok()?,
-            stored_key: BASE64.decode(stored).ok()?.try_into().ok()?,
-            server_key: BASE64.decode(server).ok()?.try_into().ok()?,
+            stored_key: Secret::new(BASE64.decode(stored).ok()?.try_into().ok()?),
+            server_key: Secret::new(BASE64.decode(server).ok()?.try_into().ok()?),
         })
     }
-}
 
-/// As pg_authid keeps it.
-impl std::fmt::Display for Verifier {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+    /// The verifier as pg_authid keeps it.
+    pub(crate) fn stored(&self) -> Secret<String> {
         let encode = |bytes: &[u8]| BASE64.encode(bytes);
-        let (salt, stored, server) = (encode(&self.salt), encode(&self.stored_key), encode(&self.server_key));
-        write!(f, "{MECHANISM}${}:{salt}${stored}:{server}", self.iterations)
+        let (stored, server) = (encode(self.stored_key.expose()), encode(self.server_key.expose()));
+        Secret::new(format!("{MECHANISM}${}:{}${stored}:{server}", self.iterations, encode(&self.salt)))
     }
 }
 
@@ -161,13 +159,13 @@ impl Exchange {
             return Err(malformed());
         }
         let signed = format!("{},{without_proof}", self.first_messages);
-        let signature = hmac(&self.verifier.stored_key, signed.as_bytes());
+        let signature = hmac(self.verifier.stored_key.expose(), signed.as_bytes());
         let client_key: Vec<u8> = proof.iter().zip(signature).map(|(proof, byte)| proof ^ byte).collect();
         let found: [u8; 32] = Sha256::digest(client_key).into();
-        if !equal(&found, &self.verifier.stored_key) {
+        if !equal(&found, self.verifier.stored_key.expose()) {
             return Ok(None);
         }
-        let answer = hmac(&self.verifier.server_key, signed.as_bytes());
+        let answer = hmac(self.verifier.server_key.expose(), signed.as_bytes());
         Ok(Some(format!("v={}", BASE64.encode(answer))))
     }
 }
@@ -255,7 +253,7 @@ mod tests {
             exchange.finish(client_final).unwrap().unwrap(),
             "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="
         );
-        assert_eq!(Verifier::parse(&verifier.to_string()), Some(verifier));
+        assert_eq!(Verifier::parse(verifier.stored().expose()), Some(verifier));
     }
 
     #[test]
