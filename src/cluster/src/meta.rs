@@ -1,13 +1,15 @@
 //! The replicated state of the meta group: the catalog, the bound of timestamps, decisions of transactions that changed both the
 //! catalog and rows, positions of sequences, the cluster's nodes. Applying an entry touches memory only and cannot fail.
 
+mod format;
 mod members;
 
 use crate::catalog::Basis;
 use crate::changes::Changes;
 use crate::command::{Command, Kind};
 use crate::requests::{Outcome, Outcomes, Requests};
-use crate::{Catalog, CatalogEdit, Database};
+use crate::{Catalog, CatalogEdit};
+pub(crate) use format::{Stored, Version};
 pub(crate) use members::{Member, Members};
 use parking_lot::{Mutex, RwLock};
 use quiver_base::{
@@ -321,14 +323,7 @@ impl StateMachine for MetaMachine {
         let state = self.state.clone();
         Box::new(move || {
             let part = rmp_serde::to_vec_named(&state).expect("a catalog always encodes");
-            let databases = state.catalog.databases.values();
-            let of_rest = match (state.backup_places.is_empty(), state.members.is_empty()) {
-                (true, true) => Version::First,
-                (true, false) => Version::Third,
-                (false, _) => Version::Fourth,
-            };
-            let version = databases.map(|database| Version::of(database)).fold(of_rest, Version::max);
-            crate::state_bytes::encode(STATE_MAGICS[version as usize], std::iter::once(part))
+            crate::state_bytes::encode(STATE_MAGICS[state.format() as usize], std::iter::once(part))
         })
     }
 
@@ -373,36 +368,3 @@ impl StateMachine for MetaMachine {
 
 const STATE_MAGICS: [&[u8; 4]; 4] = [b"QVM1", b"QVM2", b"QVM3", b"QVM4"];
 const CONTENT_MAGICS: [&[u8; 4]; 4] = [b"QVE1", b"QVE2", b"QVE3", b"QVE4"];
-
-/// What a reader has to know of. What the first one can say is written as it was, so that older servers read it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Version {
-    First,
-    /// Enum types, domains, foreign keys, generated columns, indexes on expressions and over some rows.
-    Second,
-    /// Other nodes.
-    Third,
-    /// Places with backups.
-    Fourth,
-}
-
-impl Version {
-    /// For what is in a database.
-    fn of(database: &Database) -> Version {
-        let is_new = !database.types.is_empty()
-            || !database.domains.is_empty()
-            || database.tables.values().any(|it| it.needs_second_version());
-        if is_new { Version::Second } else { Version::First }
-    }
-
-    /// For changes of the catalog.
-    pub(crate) fn of_edits(edits: &[CatalogEdit]) -> Version {
-        let is_new = |edit: &CatalogEdit| match edit {
-            CatalogEdit::PutTable(_, table) => table.needs_second_version(),
-            CatalogEdit::PutType(..) | CatalogEdit::DropType(..) => true,
-            CatalogEdit::PutDomain(..) | CatalogEdit::DropDomain(..) => true,
-            _ => false,
-        };
-        if edits.iter().any(is_new) { Version::Second } else { Version::First }
-    }
-}

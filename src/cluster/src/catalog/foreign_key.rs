@@ -1,6 +1,6 @@
 //! Foreign keys: what a table's rows refer to, and what becomes of them when that goes.
 
-use super::{Constraint, ConstraintKind, Index, Table};
+use super::{Constraint, ConstraintKind, Table};
 use quiver_base::{ColumnId, IndexId, TableId};
 use serde::{Deserialize, Serialize};
 
@@ -53,24 +53,6 @@ pub struct Referrer {
 }
 
 impl Table {
-    /// Whether it has what the first version of the catalog's formats could not say.
-    pub(crate) fn needs_second_version(&self) -> bool {
-        let is_new = |index: &Index| {
-            let is_computed = !index.is_vector()
-                && (index.predicate.is_some() || index.columns.iter().any(|key| key.expression.is_some()));
-            index.nulls_equal || !index.include.is_empty() || is_computed
-        };
-        !self.referrers.is_empty()
-            || self.constraints.iter().any(|it| {
-                matches!(
-                    it.kind,
-                    ConstraintKind::ForeignKey(_) | ConstraintKind::Check { not_valid: true, .. }
-                )
-            })
-            || self.columns.iter().any(|column| column.generated.is_some() || column.domain.is_some())
-            || self.indexes.iter().any(is_new)
-    }
-
     /// The table's foreign keys, each with its constraint.
     pub fn foreign_keys(&self) -> impl Iterator<Item = (&Constraint, &ForeignKey)> {
         self.constraints.iter().filter_map(|constraint| match &constraint.kind {

@@ -4,7 +4,7 @@ use super::Txn;
 use super::buffer::split_write;
 use crate::cluster::OwnTables;
 use crate::command::{Command, Kind};
-use crate::meta::{Version, encode_content};
+use crate::meta::{Stored, encode_content};
 use crate::proposer::Stamp;
 use crate::requests::Outcome;
 use crate::{CatalogEdit, Cluster};
@@ -124,10 +124,7 @@ impl Txn {
         let command = Command {
             request,
             staged: decides,
-            blobs: vec![(
-                self.group.id.0,
-                Bytes::from(encode_content(&change, Version::of_edits(&change.edits))?),
-            )],
+            blobs: vec![(self.group.id.0, Bytes::from(encode_content(&change, change.format())?))],
             ..Command::new(Kind::Change, txn)
         };
         let _restarted = self.cluster.sequences.hold_restarted(self.options.session, &self.edits).await;

@@ -1,0 +1,500 @@
+//! Decides which version of the meta group's formats a value needs. Each value is written in the oldest version that can express it, so that older
+//! nodes read it during a rolling upgrade, and refuse it instead of dropping a field that they do not know.
+//!
+//! Every pattern here names all fields and all variants. A new field or variant therefore does not compile until this file says whether older
+//! nodes may ignore it (`field: _`) or need a new [`Version`]. Do not use `..` or a wildcard arm.
+
+use super::{CatalogChange, Member, State};
+use crate::catalog::{
+    Catalog, CatalogEdit, CatalogObject, Column, ColumnDefault, Constraint, ConstraintKind, Database,
+    DefaultSetting, Domain, DomainCheck, ForeignKey, Identity, Index, IndexMethod, IndexText, KeyColumn,
+    Membership, ReferentialAction, Referrer, Role, Schema, Sequence, Table, UserType, View,
+};
+use quiver_base::{EnumLabel, EnumType, SqlType};
+use quiver_index::{HnswParams, IvfParams, Metric, Quantization, VectorIndexKind};
+use std::sync::Arc;
+
+/// A version of the formats of the meta group's commands and checkpoints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Version {
+    First,
+    /// Enum types, domains, foreign keys, generated columns, indexes on expressions and over some rows.
+    Second,
+    /// Other nodes.
+    Third,
+    /// Places with backups.
+    Fourth,
+}
+
+impl Version {
+    /// The version that changes of the catalog need.
+    pub(crate) fn of_edits(edits: &[CatalogEdit]) -> Version {
+        newest(edits)
+    }
+
+    /// This version if a feature of it is used, and otherwise the first.
+    fn when(self, is_used: bool) -> Version {
+        if is_used { self } else { Version::First }
+    }
+}
+
+/// A value that the meta group stores.
+pub(crate) trait Stored {
+    /// The oldest version that can express the value.
+    fn format(&self) -> Version;
+}
+
+impl<T: Stored> Stored for Arc<T> {
+    fn format(&self) -> Version {
+        T::format(self)
+    }
+}
+
+fn newest<'a, T: Stored + 'a>(values: impl IntoIterator<Item = &'a T>) -> Version {
+    values.into_iter().map(T::format).max().unwrap_or(Version::First)
+}
+
+impl Stored for State {
+    fn format(&self) -> Version {
+        let State { catalog, bound: _, decisions: _, requests: _, members, backup_places } = self;
+        let members = newest(members.all().map(|(_, member)| member));
+        catalog.format().max(members).max(Version::Fourth.when(!backup_places.is_empty()))
+    }
+}
+
+impl Stored for Member {
+    fn format(&self) -> Version {
+        let Member { replica: _, address: _, release: _, removed: _ } = self;
+        Version::Third
+    }
+}
+
+impl Stored for CatalogChange {
+    fn format(&self) -> Version {
+        let CatalogChange { edits, made_from } = self;
+        newest(edits).max(newest(made_from.iter().map(|(object, _)| object)))
+    }
+}
+
+impl Stored for CatalogEdit {
+    fn format(&self) -> Version {
+        match self {
+            CatalogEdit::PutDatabase(database) => database.format(),
+            CatalogEdit::PutRole(role) => role.format(),
+            CatalogEdit::PutSchema(_, schema) => schema.format(),
+            CatalogEdit::PutTable(_, table) => table.format(),
+            CatalogEdit::PutSequence(_, sequence) => sequence.format(),
+            CatalogEdit::PutView(_, view) => view.format(),
+            CatalogEdit::PutType(_, ty) => ty.format(),
+            CatalogEdit::PutDomain(_, domain) => domain.format(),
+            CatalogEdit::DropType(_, _) | CatalogEdit::DropDomain(_, _) => Version::Second,
+            CatalogEdit::DropDatabase(_)
+            | CatalogEdit::DropRole(_)
+            | CatalogEdit::DropSchema(_, _)
+            | CatalogEdit::DropTable(_, _)
+            | CatalogEdit::DropSequence(_, _)
+            | CatalogEdit::RestartSequence(_, _, _)
+            | CatalogEdit::DropView(_, _)
+            | CatalogEdit::PutExtension(_, _, _)
+            | CatalogEdit::DropExtension(_, _)
+            | CatalogEdit::PutComment(_, _, _)
+            | CatalogEdit::RaiseCounters { next_oid: _, next_shard: _ } => Version::First,
+        }
+    }
+}
+
+impl Stored for Catalog {
+    fn format(&self) -> Version {
+        let Catalog {
+            version: _,
+            next_oid: _,
+            next_shard: _,
+            databases,
+            roles,
+            changed_in,
+            definitions: _,
+            shard_owners: _,
+        } = self;
+        newest(databases.values()).max(newest(roles.values())).max(newest(changed_in.keys()))
+    }
+}
+
+impl Stored for CatalogObject {
+    fn format(&self) -> Version {
+        match self {
+            CatalogObject::Role(_)
+            | CatalogObject::Database(_)
+            | CatalogObject::Schema(_, _)
+            | CatalogObject::Relation(_, _)
+            | CatalogObject::Extensions(_) => Version::First,
+            CatalogObject::Type(_, _) => Version::Second,
+        }
+    }
+}
+
+impl Stored for Role {
+    fn format(&self) -> Version {
+        let Role {
+            id: _,
+            name: _,
+            superuser: _,
+            inherit: _,
+            create_role: _,
+            create_database: _,
+            login: _,
+            replication: _,
+            bypass_rls: _,
+            connection_limit: _,
+            password: _,
+            valid_until: _,
+            member_of,
+            settings,
+        } = self;
+        newest(member_of).max(newest(settings))
+    }
+}
+
+impl Stored for Membership {
+    fn format(&self) -> Version {
+        let Membership { id: _, role: _, grantor: _, admin: _, inherit: _, set: _ } = self;
+        Version::First
+    }
+}
+
+impl Stored for DefaultSetting {
+    fn format(&self) -> Version {
+        let DefaultSetting { database: _, name: _, value: _ } = self;
+        Version::First
+    }
+}
+
+impl Stored for Database {
+    fn format(&self) -> Version {
+        let Database {
+            id: _,
+            name: _,
+            owner: _,
+            group: _,
+            connection_limit: _,
+            allow_connections: _,
+            is_template: _,
+            settings,
+            schemas,
+            tables,
+            sequences,
+            views,
+            types,
+            domains,
+            extensions: _,
+            comments: _,
+            keys: _,
+        } = self;
+        newest(settings)
+            .max(newest(schemas.values()))
+            .max(newest(tables.values()))
+            .max(newest(sequences.values()))
+            .max(newest(views.values()))
+            .max(newest(types.values()))
+            .max(newest(domains.values()))
+    }
+}
+
+impl Stored for Schema {
+    fn format(&self) -> Version {
+        let Schema { id: _, name: _, owner: _ } = self;
+        Version::First
+    }
+}
+
+impl Stored for Table {
+    fn format(&self) -> Version {
+        let Table {
+            id: _,
+            schema: _,
+            name: _,
+            owner: _,
+            columns,
+            constraints,
+            indexes,
+            shards: _,
+            shard_key: _,
+            options: _,
+            version: _,
+            referrers,
+        } = self;
+        newest(columns).max(newest(constraints)).max(newest(indexes)).max(newest(referrers))
+    }
+}
+
+impl Stored for Column {
+    fn format(&self) -> Version {
+        let Column {
+            id: _,
+            name: _,
+            ty,
+            not_null: _,
+            default,
+            identity,
+            missing: _,
+            dropped: _,
+            generated,
+            domain,
+        } = self;
+        let own = Version::Second.when(generated.is_some() || domain.is_some());
+        own.max(ty.format()).max(newest(default)).max(newest(identity))
+    }
+}
+
+impl Stored for ColumnDefault {
+    fn format(&self) -> Version {
+        let ColumnDefault { sql: _, sequence: _ } = self;
+        Version::First
+    }
+}
+
+impl Stored for Identity {
+    fn format(&self) -> Version {
+        let Identity { always: _, sequence: _ } = self;
+        Version::First
+    }
+}
+
+impl Stored for Constraint {
+    fn format(&self) -> Version {
+        let Constraint { id: _, name: _, kind } = self;
+        match kind {
+            ConstraintKind::PrimaryKey { index: _ } | ConstraintKind::Unique { index: _ } => Version::First,
+            ConstraintKind::Check { sql: _, columns: _, not_valid } => Version::Second.when(*not_valid),
+            ConstraintKind::ForeignKey(key) => key.format(),
+        }
+    }
+}
+
+impl Stored for ForeignKey {
+    fn format(&self) -> Version {
+        let ForeignKey {
+            columns: _,
+            table: _,
+            index: _,
+            referenced: _,
+            match_full: _,
+            on_delete,
+            on_update,
+            set_columns: _,
+            deferrable: _,
+            deferred: _,
+            validated: _,
+        } = self;
+        on_delete.format().max(on_update.format())
+    }
+}
+
+impl Stored for ReferentialAction {
+    fn format(&self) -> Version {
+        match self {
+            ReferentialAction::NoAction
+            | ReferentialAction::Restrict
+            | ReferentialAction::Cascade
+            | ReferentialAction::SetNull
+            | ReferentialAction::SetDefault => Version::Second,
+        }
+    }
+}
+
+impl Stored for Referrer {
+    fn format(&self) -> Version {
+        let Referrer { table: _, constraint: _ } = self;
+        Version::Second
+    }
+}
+
+impl Stored for Index {
+    fn format(&self) -> Version {
+        let Index { id: _, name: _, method, columns, unique: _, options: _, predicate, include, nulls_equal } =
+            self;
+        // The first version has expressions and predicates for vector indexes only.
+        let is_computed = predicate.is_some() || columns.iter().any(|key| key.expression.is_some());
+        let own =
+            Version::Second.when(*nulls_equal || !include.is_empty() || (is_computed && !self.is_vector()));
+        own.max(method.format()).max(newest(columns)).max(newest(predicate))
+    }
+}
+
+impl Stored for IndexMethod {
+    fn format(&self) -> Version {
+        match self {
+            IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Gin => Version::First,
+            IndexMethod::Vector {
+                metric: Metric::L2 | Metric::InnerProduct | Metric::Cosine | Metric::L1 | Metric::Jaccard,
+                kind,
+            } => kind.format(),
+        }
+    }
+}
+
+impl Stored for VectorIndexKind {
+    fn format(&self) -> Version {
+        match self {
+            VectorIndexKind::IvfFlat(IvfParams { lists: _ })
+            | VectorIndexKind::Hnsw(HnswParams {
+                m: _,
+                ef_construction: _,
+                quantization:
+                    Quantization::Auto | Quantization::None | Quantization::Sq8 | Quantization::Rabitq(_),
+            }) => Version::First,
+        }
+    }
+}
+
+impl Stored for KeyColumn {
+    fn format(&self) -> Version {
+        let KeyColumn { column: _, descending: _, nulls_first: _, expression, class: _ } = self;
+        newest(expression)
+    }
+}
+
+impl Stored for IndexText {
+    fn format(&self) -> Version {
+        let IndexText { sql: _, ty, columns: _ } = self;
+        ty.format()
+    }
+}
+
+impl Stored for Sequence {
+    fn format(&self) -> Version {
+        let Sequence {
+            id: _,
+            schema: _,
+            name: _,
+            owner: _,
+            ty,
+            start: _,
+            increment: _,
+            min: _,
+            max: _,
+            cycle: _,
+            next: _,
+            exhausted: _,
+            owned_by: _,
+        } = self;
+        ty.format()
+    }
+}
+
+impl Stored for View {
+    fn format(&self) -> Version {
+        let View { id: _, schema: _, name: _, owner: _, columns, sql: _, search_path: _, reads: _ } = self;
+        newest(columns.iter().map(|(_, ty)| ty))
+    }
+}
+
+impl Stored for UserType {
+    fn format(&self) -> Version {
+        let UserType { schema: _, name: _, owner: _, ty } = self;
+        ty.format()
+    }
+}
+
+impl Stored for EnumType {
+    fn format(&self) -> Version {
+        let EnumType { oid: _, name: _, labels } = self;
+        Version::Second.max(newest(labels))
+    }
+}
+
+impl Stored for EnumLabel {
+    fn format(&self) -> Version {
+        let EnumLabel { value: _, name: _ } = self;
+        Version::Second
+    }
+}
+
+impl Stored for Domain {
+    fn format(&self) -> Version {
+        let Domain { oid: _, schema: _, name: _, owner: _, base, not_null: _, default: _, checks } = self;
+        Version::Second.max(base.format()).max(newest(checks))
+    }
+}
+
+impl Stored for DomainCheck {
+    fn format(&self) -> Version {
+        let DomainCheck { id: _, name: _, sql: _ } = self;
+        Version::Second
+    }
+}
+
+impl Stored for SqlType {
+    fn format(&self) -> Version {
+        match self {
+            SqlType::Array(item) => item.format(),
+            SqlType::Enum(ty) => ty.format(),
+            SqlType::Bool
+            | SqlType::Int2
+            | SqlType::Int4
+            | SqlType::Int8
+            | SqlType::Float4
+            | SqlType::Float8
+            | SqlType::Numeric(_)
+            | SqlType::Text
+            | SqlType::Varchar(_)
+            | SqlType::Bpchar(_)
+            | SqlType::Bytea
+            | SqlType::Date
+            | SqlType::Time(_)
+            | SqlType::Timestamp(_)
+            | SqlType::Timestamptz(_)
+            | SqlType::Interval(_)
+            | SqlType::Uuid
+            | SqlType::Json
+            | SqlType::Jsonb
+            | SqlType::Vector(_)
+            | SqlType::Halfvec(_)
+            | SqlType::Sparsevec(_)
+            | SqlType::Bit(_)
+            | SqlType::Varbit(_)
+            | SqlType::Oid
+            | SqlType::Name
+            | SqlType::Char
+            | SqlType::Regclass
+            | SqlType::Regtype
+            | SqlType::Regproc
+            | SqlType::Regnamespace
+            | SqlType::Regrole
+            | SqlType::Regprocedure
+            | SqlType::Regoper
+            | SqlType::Regoperator
+            | SqlType::Int2Vector
+            | SqlType::OidVector
+            | SqlType::Unknown
+            | SqlType::Void
+            | SqlType::Record(_) => Version::First,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quiver_base::{DatabaseId, GroupId};
+
+    #[test]
+    fn a_value_needs_the_version_of_its_newest_part() {
+        let mut database = Database::new(DatabaseId(20_000), "d", 10, GroupId(1));
+        let put = |database: &Database| [CatalogEdit::PutDatabase(Arc::new(database.clone()))];
+        assert_eq!(Version::of_edits(&put(&database)), Version::First);
+
+        let ty = EnumType { oid: 20_001, name: "mood".to_owned(), labels: Vec::new() };
+        assert_eq!(SqlType::Array(Box::new(SqlType::Enum(Box::new(ty.clone())))).format(), Version::Second);
+        database
+            .types
+            .insert(ty.oid, Arc::new(UserType { schema: 2_200, name: ty.name.clone(), owner: 10, ty }));
+        assert_eq!(Version::of_edits(&put(&database)), Version::Second);
+
+        let mut state = State::default();
+        assert_eq!(state.format(), Version::First);
+        state.catalog = Arc::new(state.catalog.with_edits(&put(&database)));
+        assert_eq!(state.format(), Version::Second);
+        state.backup_places = Arc::new(vec!["file:///backups".to_owned()]);
+        assert_eq!(state.format(), Version::Fourth);
+    }
+}
