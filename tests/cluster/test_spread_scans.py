@@ -1,6 +1,8 @@
 """Joins, aggregates and sorts on query nodes give what they give on one node."""
 
 import collections
+import os
+import pathlib
 import re
 import signal
 import threading
@@ -9,7 +11,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from harness import nodes
+from harness import nodes, servers
 from harness.queries import SETUP, queries
 from test_stateless import asked, plan, shared
 
@@ -169,6 +171,28 @@ def test_the_gateway_reads_each_row_once_when_no_node_answers(
         finally:
             for number in [11, 12, 13]:
                 cluster.signal(number, signal.SIGCONT)
+
+
+def test_the_gateway_scans_what_a_cold_node_cannot_fetch(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if "QUIVER_S3_SERVER" not in os.environ:
+        pytest.skip("QUIVER_S3_SERVER names no server")
+    with servers.s3(os.environ["QUIVER_S3_SERVER"], tmp_path) as (store, environment):
+        for name, value in environment.items():
+            monkeypatch.setenv(name, value)
+        with shared(tmp_path, 1, "s3://bucket/prefix") as cluster, cluster.connect() as connection:
+            connection.execute(TABLES)
+            connection.execute("VACUUM")
+            expected = {query: on_one_node(connection, query) for query in [GROUPED, JOINED, SORTED]}
+            cluster.add_stateless("query", 11, 12)
+            connection.execute("SET statement_timeout = '25s'")
+            store.send_signal(signal.SIGSTOP)
+            for query, rows in expected.items():
+                assert connection.execute(query).fetchall() == rows
+            assert "segments_asked_again" in plan(connection, GROUPED)
+            store.send_signal(signal.SIGCONT)
+            cluster.wait_for("the query nodes answer", lambda: len(asked(connection, GROUPED)) == 2)
 
 
 def test_random_queries_give_the_same_rows(session: psycopg.Connection) -> None:

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 pub(crate) const BATCH_ROWS: usize = 8192;
 
 /// Per-statement state that operators and functions find through the task context.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct QueryContext {
     /// Catalog and snapshots.
     pub view: ReadView,
@@ -34,6 +34,8 @@ pub struct QueryContext {
     /// Rows that were found before the plan runs: see [`crate::WorkTable::given`].
     pub given: Vec<Vec<RecordBatch>>,
 }
+
+quiver_base::opaque_debug!(QueryContext);
 
 /// What the results of functions depend on that are not immutable: settings, who asks, what day it is.
 pub trait SessionInputs: Send + Sync + fmt::Debug {
@@ -170,6 +172,8 @@ impl Statement for FragmentStatement {
     }
 
     fn is_cancelled(&self) -> bool {
+        // A scan asks before each part of a segment that it reads.
+        self.input.progress.fetch_add(1, Ordering::Relaxed);
         self.input.cancel.load(Ordering::Relaxed)
     }
 

@@ -1,7 +1,7 @@
 //! Messages between replicas and the nodes that work for them, framed as in `nodes::ask`. None of them is ever stored.
 
 use crate::{Column, Table};
-use quiver_base::{Error, IndexId, Result, SqlState};
+use quiver_base::{Error, IndexId, Result, SqlState, bounded_field};
 use quiver_index::VectorIndexKind;
 use quiver_storage::{
     Blob, JobInputs, ObjectRef, Publish, RemoteAnswer, RemoteQuery, ScanSegment, SegmentRequest,
@@ -79,8 +79,10 @@ pub(super) struct ScanRequest {
 /// What a query node sends back for a scan.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum ScanReply {
-    /// The scan goes on.
+    /// The scan has read rows since the last message.
     Working,
+    /// The node is alive, but the scan has read nothing since the last message. It usually waits for the object store.
+    Waiting,
     /// The next batch of the fragment's result.
     Batch(Blob),
     /// The result is complete. So many of the segments were in the node's cache.
@@ -135,7 +137,10 @@ pub(crate) struct Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
-        Failure { state: error.state().code().to_owned(), message: error.message().to_owned() }
+        Failure {
+            state: error.state().code().to_owned(),
+            message: bounded_field(error.message()).into_owned(),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //! which is opaque here.
 //!
 //! A task's answer counts whole or not at all, so it is kept until it is complete. A task whose node fails or falls silent goes to another node, and at
-//! last back to the caller.
+//! last back to the caller. If its node is alive but makes no progress, the caller is told, and runs the task as a hedge.
 
 use super::placement::owners;
 use super::protocol::{MESSAGE_BYTES_MAX, ScanReply, ScanRequest};
@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 /// Scans of tables with fewer rows in large segments take too little time to be spread, unless they exceed the gateway's memory limit.
@@ -30,6 +31,12 @@ const SEGMENT_BYTES_MIN: u64 = 256 << 10;
 const TRIES_MAX: usize = 3;
 /// A node that scans sends a message ten times a second. One that is silent for so long is frozen, or busy with other scans.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// A scan that has read nothing for this long, plus the time to fetch its largest segment, is stalled.
+const STALL_MIN: Duration = Duration::from_secs(1);
+/// The limit of that time, however large the segment is.
+const STALL_MAX: Duration = Duration::from_secs(4);
+/// The rate at which a node is expected to fetch segments.
+const FETCH_BYTES_PER_SECOND: f64 = 20e6;
 /// A node gets the time that a fragment takes to arrive at so many bytes a second, too.
 const SENT_BYTES_PER_SECOND: f64 = 20e6;
 /// The answers to one scan take up to this share of the memory limit.
@@ -61,6 +68,15 @@ struct Segment {
     part: u32,
     size: SegmentSize,
     data_bytes: u64,
+}
+
+/// When a task's nodes were last heard of.
+#[derive(Debug)]
+struct Liveness {
+    /// The moment at which another node is asked. Each message moves it.
+    due: Instant,
+    /// Since when a node has reported nothing but that it is waiting.
+    waiting_since: Option<Instant>,
 }
 
 /// A task's result.
@@ -150,26 +166,45 @@ impl SpreadScan {
 
     /// Has a query node run a fragment over a task's segments. Returns `None` if the caller has to do that itself: no node has answered, the answer
     /// does not fit into `memory`, or the fragment fails, in which case the caller gets the whole error by running it.
+    ///
+    /// Notifies `stalled` once if the node stops making progress, and goes on waiting for its answer. No other node is asked then, because it
+    /// would need the same object store.
     pub async fn ask(
         self: &Arc<Self>,
         task: usize,
         fragment: &Bytes,
         memory: &Arc<MemoryBudget>,
+        stalled: &Notify,
     ) -> Option<ScanAnswer> {
         let (links, Task { owner, segments }) = (&self.nodes.links, &self.tasks[task]);
         let in_turn = links.iter().cycle().skip(*owner).take(links.len());
         let mut untried = in_turn.filter(|link| !link.is_gone()).take(TRIES_MAX);
         // Dropping it closes the connections, which stops the scans there.
         let mut running = JoinSet::new();
-        let (mut tries, due) = (0, Arc::new(Mutex::new(Instant::now())));
+        let liveness = Arc::new(Mutex::new(Liveness { due: Instant::now(), waiting_since: None }));
+        let (mut tries, mut is_hedged, stall_after) = (0, false, self.tasks[task].stall_after());
         loop {
-            if running.is_empty() || Instant::now() > *due.lock() {
+            if !is_hedged && liveness.lock().waiting_since.is_some_and(|since| since.elapsed() > stall_after)
+            {
+                is_hedged = true;
+                self.asked_again.fetch_add(segments.len(), Ordering::Relaxed);
+                stalled.notify_one();
+            }
+            if running.is_empty() || Instant::now() > liveness.lock().due {
+                if is_hedged {
+                    return None;
+                }
                 self.asked_again.fetch_add(if tries > 0 { segments.len() } else { 0 }, Ordering::Relaxed);
                 let link = untried.next()?;
                 let sending = Duration::from_secs_f64(fragment.len() as f64 / SENT_BYTES_PER_SECOND);
-                (tries, *due.lock()) = (tries + 1, Instant::now() + sending + SILENCE_MAX);
-                let asked =
-                    self.clone().ask_node(task, link.clone(), fragment.clone(), memory.clone(), due.clone());
+                (tries, liveness.lock().due) = (tries + 1, Instant::now() + sending + SILENCE_MAX);
+                let asked = self.clone().ask_node(
+                    task,
+                    link.clone(),
+                    fragment.clone(),
+                    memory.clone(),
+                    liveness.clone(),
+                );
                 running.spawn_on(asked, &self.nodes.threads);
             }
             match tokio::time::timeout(POLL, running.join_next()).await {
@@ -186,14 +221,14 @@ impl SpreadScan {
         }
     }
 
-    /// Each message of the node moves `due`, the moment at which another one is asked.
+    /// Sends a task to one node, and records the node's messages in `liveness`.
     async fn ask_node(
         self: Arc<Self>,
         task: usize,
         link: Arc<Link>,
         fragment: Bytes,
         memory: Arc<MemoryBudget>,
-        due: Arc<Mutex<Instant>>,
+        liveness: Arc<Mutex<Liveness>>,
     ) -> Result<ScanAnswer> {
         let (scan, fragment_bytes) = (self.clone(), fragment.len());
         let mut room = memory.least_limit_bytes() / ANSWER_SHARE / self.tasks.len();
@@ -207,9 +242,9 @@ impl SpreadScan {
             stream.flush().await.map_err(lost)?;
             loop {
                 let reply = read_up_to(&mut stream, MESSAGE_BYTES_MAX).await?;
-                *due.lock() = Instant::now() + SILENCE_MAX;
+                liveness.lock().note_message(matches!(reply, Some(ScanReply::Waiting)));
                 match reply.ok_or_else(|| lost("it was closed"))? {
-                    ScanReply::Working => {}
+                    ScanReply::Working | ScanReply::Waiting => {}
                     ScanReply::Batch(batch) => {
                         room = room.checked_sub(batch.0.len()).ok_or_else(too_large)?;
                         let reserved = memory.try_reserve("rows of a query node", batch.0.len());
@@ -245,7 +280,20 @@ impl SpreadScan {
     }
 }
 
+impl Liveness {
+    fn note_message(&mut self, is_waiting: bool) {
+        let now = Instant::now();
+        self.due = now + SILENCE_MAX;
+        self.waiting_since = is_waiting.then(|| self.waiting_since.unwrap_or(now));
+    }
+}
+
 impl Task {
+    fn stall_after(&self) -> Duration {
+        let largest = self.segments.iter().map(|it| it.data_bytes).max().unwrap_or(0);
+        STALL_MAX.min(STALL_MIN + Duration::from_secs_f64(largest as f64 / FETCH_BYTES_PER_SECOND))
+    }
+
     fn has(&self, shard: usize, part: u32) -> bool {
         self.segments.iter().any(|it| (it.shard, it.part) == (shard, part))
     }

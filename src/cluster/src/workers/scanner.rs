@@ -36,6 +36,8 @@ pub struct FragmentInput {
     pub snapshots: Vec<Arc<Snapshot>>,
     /// Set when the fragment is to stop.
     pub cancel: InterruptFlag,
+    /// Incremented for each part of a segment that the fragment reads, so that a stalled scan can be told from a long one.
+    pub progress: Arc<AtomicU64>,
 }
 
 /// Runs the plan fragments that gateways send.
@@ -135,11 +137,13 @@ impl Scanner {
         let memory = self.within(request.quotas);
         let open = move || request.shards.into_iter().map(|shard| segments.snapshot(shard)).collect();
         let (snapshots, cached): (Vec<_>, Vec<usize>) = blocking(open).await?;
-        let input = FragmentInput { layout: self.layouts.of(&table), table, snapshots, cancel };
+        let (layout, progress) = (self.layouts.of(&table), Arc::<AtomicU64>::default());
+        let input = FragmentInput { layout, table, snapshots, cancel, progress: progress.clone() };
         let mut batches = self.runner.run(fragment, input, &memory)?;
         loop {
             let reply = match tokio::time::timeout(NEWS_EVERY, batches.try_next()).await {
-                Err(_) => ScanReply::Working,
+                Err(_) if progress.swap(0, Ordering::Relaxed) > 0 => ScanReply::Working,
+                Err(_) => ScanReply::Waiting,
                 Ok(batch) => match batch? {
                     Some(batch) => ScanReply::Batch(Blob(batch)),
                     None => return Ok(cached.iter().sum()),

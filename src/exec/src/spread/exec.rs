@@ -25,12 +25,14 @@ use datafusion::physical_plan::{
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use quiver_base::{Reservation, batch_bytes};
-use quiver_cluster::{FragmentInput, NodeShare, SpreadScan, Table};
+use quiver_base::{Reservation, SqlState, batch_bytes};
+use quiver_cluster::{FragmentInput, NodeShare, ScanAnswer, SpreadScan, Table};
 use quiver_storage::Snapshot;
 use quiver_types::{from_datafusion, to_datafusion};
 use std::fmt;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
+use tokio::sync::Notify;
 
 /// If the build sides of a fragment's joins turn out larger than this, the gateway runs it alone.
 const BROADCAST_BYTES_MAX: usize = 64 << 20;
@@ -122,17 +124,58 @@ impl SpreadExec {
             (None, None) => self.scan.all_rows(),
             (None, Some(_)) => self.scan.own_rows(),
             (Some(_), None) => Vec::new(),
-            (Some(task), Some(message)) => match self.scan.ask(task, message, self.engine.memory()).await {
-                Some(answer) => {
-                    self.answers.lock().push(answer.node);
-                    let decoded = stream::iter(answer.batches).map(|(bytes, _memory)| ipc::decode(&bytes));
-                    let batches = decoded.map_ok(|(_, batches)| stream::iter(batches).map(Ok)).try_flatten();
-                    return Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)));
-                }
-                None => self.scan.rows_of(task),
-            },
+            (Some(task), Some(message)) => return self.run_task(task, message, &prepared, context).await,
         };
         self.run_here(prepared, snapshots, context)
+    }
+
+    /// Has a query node run a task. If that stalls, the gateway runs the task too, and the first of the two to have a result provides all rows.
+    async fn run_task(
+        &self,
+        task: usize,
+        message: &Bytes,
+        prepared: &Arc<Prepared>,
+        context: Arc<QueryContext>,
+    ) -> Result<SendableRecordBatchStream> {
+        let run_here = || self.run_here(prepared.clone(), self.scan.rows_of(task), context.clone());
+        let stalled = Notify::new();
+        let mut asked = pin!(self.scan.ask(task, message, self.engine.memory(), &stalled));
+        tokio::select! {
+            biased;
+            answer = &mut asked => return answer.map_or_else(run_here, |answer| Ok(self.batches_of(answer))),
+            () = stalled.notified() => {}
+        }
+        let mut hedge = run_here()?;
+        let first = tokio::select! {
+            biased;
+            answer = &mut asked => match answer {
+                Some(answer) => return Ok(self.batches_of(answer)),
+                None => return Ok(hedge),
+            },
+            first = hedge.next() => first,
+        };
+        let first = match first.transpose().map_err(from_datafusion) {
+            Ok(first) => first,
+            // The query node may have the memory or the objects that the gateway lacks.
+            Err(error) if matches!(error.state(), SqlState::OUT_OF_MEMORY | SqlState::IO_ERROR) => {
+                drop(hedge);
+                return asked.await.map(|answer| self.batches_of(answer)).ok_or_else(|| to_datafusion(error));
+            }
+            Err(error) => return Err(to_datafusion(error)),
+        };
+        Ok(match first {
+            Some(first) => {
+                Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::iter([Ok(first)]).chain(hedge)))
+            }
+            None => Box::pin(EmptyRecordBatchStream::new(self.schema())),
+        })
+    }
+
+    fn batches_of(&self, answer: ScanAnswer) -> SendableRecordBatchStream {
+        self.answers.lock().push(answer.node);
+        let decoded = stream::iter(answer.batches).map(|(bytes, _memory)| ipc::decode(&bytes));
+        let batches = decoded.map_ok(|(_, batches)| stream::iter(batches).map(Ok)).try_flatten();
+        Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches))
     }
 
     fn run_here(
@@ -145,7 +188,13 @@ impl SpreadExec {
             return Ok(Box::pin(EmptyRecordBatchStream::new(self.schema())));
         }
         let (table, cancel) = (prepared.table.clone(), context.cancel.clone());
-        let input = FragmentInput { layout: context.layout(&table), table, snapshots, cancel };
+        let input = FragmentInput {
+            layout: context.layout(&table),
+            table,
+            snapshots,
+            cancel,
+            progress: Arc::default(),
+        };
         let batches = prepared.fragment.start(&self.engine, &prepared.builds, input)?;
         // The statement's lease lasts as long as the rows are read.
         let held = (prepared, context);
