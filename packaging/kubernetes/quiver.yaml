@@ -52,8 +52,8 @@ spec:
     metadata:
       labels: {app: quiver}
     spec:
-      # SIGTERM hands the lead over, then running statements have 30 seconds.
-      terminationGracePeriodSeconds: 300
+      # The preStop hook waits for up to 1,800 seconds. Then SIGTERM hands the lead over, and running statements have 30 seconds.
+      terminationGracePeriodSeconds: 2100
       securityContext: {runAsNonRoot: true, runAsUser: 999, fsGroup: 999}
       affinity:
         podAntiAffinity:
@@ -88,9 +88,24 @@ spec:
             - {name: http, containerPort: 8433}
             - {name: nodes, containerPort: 7433}
           lifecycle:
-            # Balancers learn within seconds that a pod is to end: it serves those whom they still send.
+            # A pod is ready before it has caught up, and a rollout then ends the next one. That one keeps running until /readyz says that the
+            # cluster can go on without it. It then serves the clients that balancers still send for some seconds. The image needs bash.
             preStop:
-              exec: {command: ["/bin/sleep", "10"]}
+              exec:
+                command:
+                  - /bin/bash
+                  - -c
+                  - |
+                    while (( SECONDS < 1800 )) && exec 3<>/dev/tcp/127.0.0.1/8433; do
+                      printf 'GET /readyz HTTP/1.0\r\n\r\n' >&3
+                      read -r -d '' -t 5 -u 3 answer
+                      case $answer in
+                        *'may restart: no, no other node can take over'*) break ;;
+                        *'may restart: no'* | '') sleep 1 ;;
+                        *) break ;;
+                      esac
+                    done
+                    sleep 10
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
