@@ -1,16 +1,28 @@
 //! A connection to a running server, for the commands that ask one.
 
+mod parameters;
+mod tls;
+mod verifier;
+
 use clap::Args;
+use parameters::Parameters;
 use quiver_base::{Error, Result, SqlState};
+use std::error::Error as _;
 use std::time::Duration;
-use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
+use tls::{Connector, Encryption};
+use tokio_postgres::config::SslMode;
+use tokio_postgres::{AsyncMessage, Client, Config, SimpleQueryMessage};
+
+/// The default of `connect_timeout`, in seconds.
+const CONNECT_TIMEOUT: &str = "10";
 
 /// Which server to ask.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Address {
-    /// The server, as a PostgreSQL connection string; a password comes from PGPASSWORD
-    #[arg(default_value = "host=127.0.0.1 port=5433 user=quiver dbname=quiver", value_name = "CONNECTION")]
-    server: String,
+    /// The server, as a libpq connection string or URI; PGHOST, PGSSLMODE and the other PG* variables fill in the rest
+    /// [default: host=127.0.0.1 port=5433 user=quiver dbname=quiver]
+    #[arg(value_name = "CONNECTION")]
+    server: Option<String>,
 }
 
 /// Runs what talks to a server.
@@ -22,15 +34,56 @@ pub(crate) fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     runtime.block_on(work)
 }
 
-/// Connects.
+/// Connects to the first host that accepts the connection. The error names the failure of each.
 pub(crate) async fn connect(address: &Address) -> Result<Client> {
-    let mut config: tokio_postgres::Config = address.server.parse().map_err(|cause| failed(&cause))?;
-    if let Ok(password) = std::env::var("PGPASSWORD") {
-        config.password(password);
+    let mut parameters = Parameters::read(address.server.as_deref().unwrap_or_default())?;
+    let encryption = Encryption::of(&mut parameters)?;
+    parameters.default_to("connect_timeout", CONNECT_TIMEOUT);
+    let mut failures = Vec::new();
+    for host in parameters.by_host()? {
+        let mut config: Config = host.to_connection_string().parse().map_err(|cause| failed(&cause))?;
+        let ((first, second), connector) = (encryption.attempts, encryption.connector());
+        match connect_once(config.ssl_mode(first), connector.clone()).await {
+            Ok(client) => return Ok(client),
+            Err((error, is_refused)) => {
+                failures.push(error);
+                // A second attempt helps only if it differs from the first in whether it is encrypted.
+                let differs = if first == SslMode::Disable { is_refused } else { connector.is_used() };
+                let Some(second) = second.filter(|_| differs) else { continue };
+                match connect_once(config.ssl_mode(second), connector).await {
+                    Ok(client) => return Ok(client),
+                    Err((error, _)) => failures.push(error),
+                }
+            }
+        }
     }
-    config.connect_timeout(Duration::from_secs(10));
-    let (client, connection) = config.connect(NoTls).await.map_err(|cause| failed(&cause))?;
-    tokio::spawn(connection);
+    let mut messages: Vec<&str> = failures.iter().map(Error::message).collect();
+    messages.dedup();
+    match &failures[..] {
+        [only, ..] if messages.len() == 1 => Err(only.clone()),
+        _ => Err(Error::new(SqlState::CONNECTION_FAILURE, messages.join("\n"))),
+    }
+}
+
+/// An error comes with whether the server sent it.
+async fn connect_once(config: &Config, connector: Connector) -> std::result::Result<Client, (Error, bool)> {
+    // The driver's own timeout does not cover the handshakes.
+    let timeout = config.get_connect_timeout().copied().unwrap_or(Duration::MAX);
+    let Ok(connected) = tokio::time::timeout(timeout, Box::pin(config.connect(connector))).await else {
+        return Err((
+            Error::new(SqlState::CONNECTION_FAILURE, "cannot ask the server: timeout expired"),
+            false,
+        ));
+    };
+    let (client, mut connection) =
+        connected.map_err(|cause| (failed(&cause), cause.as_db_error().is_some()))?;
+    tokio::spawn(async move {
+        while let Some(Ok(message)) = std::future::poll_fn(|cx| connection.poll_message(cx)).await {
+            if let AsyncMessage::Notice(notice) = message {
+                eprintln!("{}: {}", notice.severity(), notice.message());
+            }
+        }
+    });
     Ok(client)
 }
 
@@ -50,7 +103,8 @@ pub(crate) async fn query(client: &Client, sql: &str) -> Result<Vec<Vec<String>>
 
 fn failed(cause: &tokio_postgres::Error) -> Error {
     let Some(error) = cause.as_db_error() else {
-        return Error::new(SqlState::CONNECTION_FAILURE, format!("cannot ask the server: {cause}"));
+        let reason = cause.source().map(|reason| format!(": {reason}")).unwrap_or_default();
+        return Error::new(SqlState::CONNECTION_FAILURE, format!("cannot ask the server: {cause}{reason}"));
     };
     let told = Error::new(SqlState::CONNECTION_FAILURE, error.message().to_owned());
     let told = error.detail().into_iter().fold(told, |told, detail| told.with_detail(detail.to_owned()));

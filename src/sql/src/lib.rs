@@ -32,4 +32,5 @@ mod wire;
 pub use backup::parse_moment;
 pub use metrics::SqlMetrics;
 pub use server::{Reload, STACK_BYTES, ServerConfig, SqlServer};
+pub use wire::tls::end_point as tls_end_point;
 pub use wire::{HbaSource, TlsFiles};

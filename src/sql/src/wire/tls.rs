@@ -80,7 +80,7 @@ impl Tls {
 
 /// The certificate's hash, by the hash function of its signature; SHA-256 in place of MD5 and SHA-1 (RFC 5929). `None` where the signature has
 /// none of its own, as Ed25519: clients that can do without are then not asked to bind, which they could not.
-fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
+pub fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
     let (_, certificate_fields, _) = der_item(certificate)?;
     let (_, _, after_body) = der_item(certificate_fields)?;
     let (_, algorithm, _) = der_item(after_body)?;
