@@ -263,3 +263,30 @@ def test_moments_of_an_outage_are_told(tmp_path: pathlib.Path) -> None:
     assert restore(place, tmp_path / "latest", "--to", "latest").returncode == 0
     with connected(tmp_path / "latest") as db:
         assert count(db) == 101
+
+
+def test_foreign_files_in_the_destination_do_no_harm(tmp_path: pathlib.Path) -> None:
+    place = tmp_path / "mount"
+    for foreign in [".tmp/notes", "other/backups/daily/backup", "lost+found/1"]:
+        (place / foreign).parent.mkdir(parents=True)
+        (place / foreign).write_text("somebody else's")
+        os.utime(place / foreign, (0, 0))
+    with connected(tmp_path / "data") as db:
+        fill(db, 100)
+        name = db.execute(f"BACKUP TO '{place}'").fetchone()[0]
+        (tmp_path / "link").symlink_to(tmp_path / "data")
+        with pytest.raises(psycopg.errors.InvalidParameterValue, match="inside the data folder"):
+            db.execute(f"BACKUP TO '{tmp_path}/link/backups'")
+    backup = next(place.glob(f"*/backups/{name}"))
+    backup.with_name("zz-copy").mkdir()
+    (backup.with_name("zz-copy") / "backup").write_text("not one")
+    (place / "lost+found").chmod(0)
+    # Without these capabilities, root is refused as any other user is.
+    as_user = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
+    command = [*as_user, BINARY, "restore", str(place), "--data-dir", str(tmp_path / "restored")]
+    done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=120)
+    (place / "lost+found").chmod(0o700)
+    assert done.returncode == 0, done.stderr
+    assert (place / ".tmp/notes").exists()
+    with connected(tmp_path / "restored") as db:
+        assert count(db) == 100

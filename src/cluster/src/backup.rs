@@ -5,27 +5,39 @@
 //! yield; what is to be copied is held meanwhile (`Objects::hold`). Objects never change, so that the next backup copies new ones only.
 //!
 //! The log can be archived beside the backups ([`ClusterConfig::archive`](crate::ClusterConfig)): then every moment since the first one can be
-//! restored. An archived `Publish` comes after the objects that it names.
+//! restored. The log does not wait for the objects that it publishes: a restore leaves out a `Publish` whose objects had not arrived.
 //!
 //! | file | |
 //! |---|---|
 //! | `place` | what lies where in a place with backups, and how it is found again |
+//! | `destination` | checks a destination before anything is written to it |
 //! | `take` | makes a backup |
 //! | `archive` | sends the log after it |
+//! | `piece` | the names and the format of the archived log |
+//! | `copier` | sends the objects that the log publishes |
+//! | `monitor` | the archive's lag and counters; slows writers down while it cannot keep up |
+//! | `retention` | deletes what the retention period does not need |
+//! | `unarchived` | leaves publishes without objects out of a replay |
 //! | `replay` | the state of a backup, or of a moment after it, in memory |
 //!
 //! `membership::restore` makes a data folder of that state.
 
 mod archive;
+mod copier;
+mod destination;
+mod monitor;
+mod piece;
 mod place;
 mod replay;
+mod retention;
 mod take;
+mod unarchived;
 
 pub(crate) use archive::Archiver;
-pub(crate) use place::url_of;
+pub(crate) use destination::check_archive;
+pub use monitor::ArchiveStatus;
 pub use place::{BackupInfo, list_backups, show_moment};
 pub use replay::{OpenedBackup, Wanted};
-pub(crate) use take::copy_all;
 pub use take::{BackupProgress, TakenBackup};
 
 /// Microseconds since 1970.

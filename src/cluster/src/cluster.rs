@@ -6,7 +6,7 @@ pub(crate) mod ownership;
 pub(crate) mod sequences;
 pub(crate) mod upkeep;
 
-use crate::backup::{Archiver, BackupProgress, url_of};
+use crate::backup::{Archiver, BackupProgress, check_archive};
 use crate::cluster::leadership::ServingTerms;
 use crate::cluster::open::{Opened, Seat};
 use crate::cluster::sequences::Sequences;
@@ -67,6 +67,8 @@ pub struct ClusterConfig {
     pub row_bytes_max: usize,
     /// Where the log is archived beside backups, so that any moment can be restored; `None`: nowhere.
     pub archive: Option<String>,
+    /// For how long every moment stays restorable from the archive; `None`: nothing is deleted from it.
+    pub archive_retention: Option<Duration>,
     /// Bytes of the disk that rows leave alone, for what makes room again; `None`: 256 MB, and of a small disk a twentieth.
     pub disk_reserve: Option<u64>,
     /// How it finds other nodes and is found; `None`: a server without any.
@@ -93,6 +95,7 @@ impl ClusterConfig {
             log_bytes_max: 256 << 20,
             row_bytes_max: ROW_BYTES_MAX,
             archive: None,
+            archive_retention: None,
             disk_reserve: None,
             nodes: None,
         }
@@ -143,7 +146,7 @@ impl Cluster {
     /// is refused, as is a folder of a newer version.
     pub async fn open(config: ClusterConfig) -> Result<Arc<Cluster>> {
         if let Some(place) = &config.archive {
-            url_of(place)?;
+            check_archive(place).await?;
         }
         if config.data_dir.join(RESTORING).exists() {
             let message =
@@ -378,6 +381,7 @@ impl Cluster {
         self.keep_bound_ahead().await?;
         let encoded = command.encode();
         self.disk.admit_entry(encoded.len())?;
+        self.archiver.monitor.note_written(encoded.len());
         let proposal = self.proposer.propose(group.id, &group.outcomes, encoded, stamp, locks);
         if command.kind != Kind::Commit || !self.has_other_nodes() {
             return proposal.await;

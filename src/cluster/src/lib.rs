@@ -52,7 +52,9 @@ mod usage;
 mod watched;
 mod workers;
 
-pub use backup::{BackupInfo, BackupProgress, OpenedBackup, TakenBackup, Wanted, list_backups, show_moment};
+pub use backup::{
+    ArchiveStatus, BackupInfo, BackupProgress, OpenedBackup, TakenBackup, Wanted, list_backups, show_moment,
+};
 pub use catalog::{
     BOOTSTRAP_ROLE, Catalog, CatalogEdit, Column, ColumnDefault, Constraint, ConstraintKind, Database,
     DefaultSetting, Definitions, Domain, DomainCheck, FIRST_USER_OID, ForeignKey, Identity, Index,
@@ -68,6 +70,7 @@ pub use membership::{NodeStatus, RestoreReport, Served, SessionService, restore}
 pub use nodes::leaderless::Leaderless;
 pub use nodes::{NodesConfig, PassedSession};
 pub use quiver_rpc::{RpcConfig, TlsConfig};
+pub use quiver_storage::objects::{redact_store_urls, redact_url, redact_urls};
 pub use stateless::StatelessNode;
 pub use stats::{GroupStats, TableStats};
 pub use txn::read::ReadView;

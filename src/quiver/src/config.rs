@@ -8,6 +8,7 @@ use quiver_storage::objects::CACHE_BYTES_MAX;
 use serde::{Deserialize, Deserializer};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Settings as given, on the command line or in the file. Absent ones are filled from the next source.
 #[derive(Clone, Debug, Default, Args, Deserialize)]
@@ -42,15 +43,19 @@ pub(crate) struct Options {
     #[arg(long, env = "QUIVER_HTTP", value_name = "ADDR")]
     http: Option<SocketAddr>,
     /// Where segments go: file:///path, s3://bucket/prefix, gs://…, az://… [default: inside the data folder]
-    #[arg(long, env = "QUIVER_OBJECT_STORE", value_name = "URL")]
+    #[arg(long, env = "QUIVER_OBJECT_STORE", value_name = "URL", hide_env_values = true)]
     object_store: Option<String>,
     /// Disk space in the data folder for copies of a remote store's objects [default: 64GB]
     #[arg(long, env = "QUIVER_CACHE_SIZE", value_name = "SIZE")]
     cache_size: Option<String>,
     /// Where backups are and the log is archived beside them, so that any moment can be restored: a folder, s3://bucket/prefix, gs://…, az://…
     /// [default: the log is not archived]
-    #[arg(long, env = "QUIVER_ARCHIVE", value_name = "URL")]
+    #[arg(long, env = "QUIVER_ARCHIVE", value_name = "URL", hide_env_values = true)]
     archive: Option<String>,
+    /// For how long every moment stays restorable from the archive, as 7d or 36h. The leader then makes a backup each day, and deletes older
+    /// backups and what only they need [default: nothing is deleted]
+    #[arg(long, env = "QUIVER_ARCHIVE_RETENTION", value_name = "DURATION")]
+    archive_retention: Option<String>,
     /// Password of the role `quiver`; needed to listen on an address that is not loopback. Clients on loopback give none, unless --hba asks for it
     #[arg(long, env = "QUIVER_PASSWORD", value_name = "TEXT", hide_env_values = true)]
     password: Option<quiver_base::Secret<String>>,
@@ -127,6 +132,7 @@ pub(crate) struct Config {
     pub(crate) nodes: Option<NodesConfig>,
     pub(crate) object_store: Option<String>,
     pub(crate) archive: Option<String>,
+    pub(crate) archive_retention: Option<Duration>,
     pub(crate) password: Option<quiver_base::Secret<String>>,
     pub(crate) tls: Option<TlsFiles>,
     pub(crate) hba: Option<HbaSource>,
@@ -169,6 +175,11 @@ impl Config {
             nodes: nodes(given.rpc.or(file.rpc), given.join.or(file.join), rpc_tls)?,
             object_store: given.object_store.or(file.object_store),
             archive: given.archive.or(file.archive),
+            archive_retention: given
+                .archive_retention
+                .or(file.archive_retention)
+                .map(|text| parse_duration("archive-retention", &text))
+                .transpose()?,
             password: given.password.or(file.password),
             tls: tls_files(given.tls_cert.or(file.tls_cert), given.tls_key.or(file.tls_key))?,
             hba: match given.hba {
@@ -200,6 +211,9 @@ impl Config {
             true => Err(config_error(format!("{name} must be at least {least}"))),
             false => Ok(()),
         };
+        if self.archive_retention.is_some() && self.archive.is_none() {
+            return Err(config_error("archive-retention is set and archive is not"));
+        }
         at_least("memory-limit", self.memory_limit_bytes, 64 << 20)?;
         at_least("memtable-size", self.memtable_bytes, 64 << 10)?;
         at_least("cache-size", self.cache_bytes as usize, 1 << 20)?;
@@ -297,6 +311,19 @@ fn parse_size(name: &str, text: &str) -> Result<usize> {
     count.checked_mul(1 << shift).ok_or_else(|| config_error(format!("{name} is too large: {text}")))
 }
 
+/// `7d`, `36h`, `90min` or `30s`, with PostgreSQL's units. The unit is required, because a wrong guess would delete backups.
+fn parse_duration(name: &str, text: &str) -> Result<Duration> {
+    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic() || c == ' ');
+    let unit = [("s", 1), ("min", 60), ("h", 3_600), ("d", 86_400)]
+        .into_iter()
+        .find(|(unit, _)| *unit == text[digits.len()..].trim());
+    let seconds = unit.and_then(|(_, seconds)| digits.trim().parse::<u64>().ok()?.checked_mul(seconds));
+    seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs).ok_or_else(|| {
+        config_error(format!("invalid duration \"{text}\" for {name}"))
+            .with_hint("Give a positive whole number with one of the units s, min, h and d.")
+    })
+}
+
 /// The machine's memory, or the container's if it has a lower limit.
 fn machine_memory_bytes() -> usize {
     let machine = std::fs::read_to_string("/proc/meminfo").ok().and_then(|text| {
@@ -320,6 +347,15 @@ mod tests {
         assert_eq!(parse_size("x", "123").expect("valid"), 123);
         for bad in ["", "GB", "1 XB", "-1", "99999999999TB", "1.5GB"] {
             assert_eq!(parse_size("x", bad).expect_err(bad).state(), SqlState::CONFIG_FILE_ERROR);
+        }
+    }
+
+    #[test]
+    fn durations_need_a_unit() {
+        assert_eq!(parse_duration("x", "7d").expect("valid"), Duration::from_secs(7 * 86_400));
+        assert_eq!(parse_duration("x", "90 min").expect("valid"), Duration::from_secs(5_400));
+        for bad in ["", "7", "0d", "1m", "-1h", "1.5d", "999999999999999999d"] {
+            assert_eq!(parse_duration("x", bad).expect_err(bad).state(), SqlState::CONFIG_FILE_ERROR);
         }
     }
 

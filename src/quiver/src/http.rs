@@ -167,6 +167,11 @@ async fn metrics(State(health): State<Health>) -> impl IntoResponse {
     match TextEncoder::new().encode(&health.registry.gather(), &mut text) {
         Ok(()) => {
             text.extend_from_slice(health.sql.latencies().as_bytes());
+            if health.cluster.archive().is_some() {
+                text.extend_from_slice(
+                    crate::archive_metrics::text(&health.cluster.archive_status()).as_bytes(),
+                );
+            }
             ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
         }
         Err(cause) => (StatusCode::INTERNAL_SERVER_ERROR, cause.to_string()).into_response(),

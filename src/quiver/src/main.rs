@@ -1,6 +1,7 @@
 //! The `quiver` program: reads arguments, runs a command, turns an error into a message and an exit code.
 
 mod allocator;
+mod archive_metrics;
 mod backup;
 mod cli;
 mod client;
@@ -14,6 +15,7 @@ mod signals;
 mod stateless;
 
 use clap::Parser;
+use quiver_cluster::redact_store_urls;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
@@ -21,12 +23,12 @@ fn main() -> ExitCode {
     match cli::run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("quiver: {error}");
+            eprintln!("quiver: {}", redact_store_urls(&error.to_string()));
             if let Some(detail) = error.detail() {
-                eprintln!("detail: {detail}");
+                eprintln!("detail: {}", redact_store_urls(detail));
             }
             if let Some(hint) = error.hint() {
-                eprintln!("hint: {hint}");
+                eprintln!("hint: {}", redact_store_urls(hint));
             }
             ExitCode::FAILURE
         }

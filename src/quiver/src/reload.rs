@@ -3,7 +3,7 @@
 use crate::config::{Config, Options};
 use quiver_base::{Error, Result, SqlState};
 use quiver_sql::Reload;
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 use tokio::sync::watch;
 use tracing_subscriber::EnvFilter;
 
@@ -13,12 +13,27 @@ const STATEMENTS: &str = "quiver::statement=info";
 /// Sets the log's filter.
 pub(crate) type SetFilter = Box<dyn Fn(&str) -> Result<()> + Send + Sync>;
 
+/// Writes to standard error with the credentials in URLs hidden. The log hands over each event in one piece.
+struct RedactedStderr;
+
+impl Write for RedactedStderr {
+    fn write(&mut self, event: &[u8]) -> std::io::Result<usize> {
+        let text = String::from_utf8_lossy(event);
+        std::io::stderr().write_all(quiver_cluster::redact_store_urls(&text).as_bytes())?;
+        Ok(event.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        std::io::stderr().flush()
+    }
+}
+
 /// Logs go to standard error; the one line for people and scripts, and the demo, go to standard output.
 pub(crate) fn install_logging(filter: &str) -> Result<SetFilter> {
     // Standard error may be gone, as that of a closed terminal: a line that cannot be written must not raise a panic.
     let builder = tracing_subscriber::fmt()
         .log_internal_errors(false)
-        .with_writer(std::io::stderr)
+        .with_writer(|| RedactedStderr)
         .with_ansi(std::io::stderr().is_terminal())
         .with_env_filter(parse(filter)?)
         .with_filter_reloading();

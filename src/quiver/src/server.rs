@@ -146,6 +146,7 @@ pub(crate) fn cluster_config(config: &Config, memory: Arc<MemoryBudget>) -> Clus
         log_bytes_max: 256 << 20,
         row_bytes_max: config.row_bytes,
         archive: config.archive.clone(),
+        archive_retention: config.archive_retention,
         disk_reserve: config.disk_reserve,
         nodes: config.nodes.clone(),
     }

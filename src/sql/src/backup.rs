@@ -12,7 +12,10 @@ use arrow::array::{
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::scalar::ScalarValue;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_cluster::{BackupInfo, BackupProgress, ConflictMode, OpenedBackup, Wanted, list_backups};
+use quiver_cluster::{
+    BackupInfo, BackupProgress, ConflictMode, OpenedBackup, Wanted, list_backups, redact_store_urls,
+    redact_url, redact_urls,
+};
 use quiver_exec::Rows;
 use quiver_types::Clock;
 use quiver_types::decode::{InputStyle, value_from_text};
@@ -53,6 +56,15 @@ pub(crate) fn columns(command: &BackupCommand) -> Option<SchemaRef> {
     Some(Arc::new(Schema::new(fields)))
 }
 
+/// Hides the credentials of a backup destination in a syntax error, which quotes a part of the statement `sql`.
+pub(crate) fn without_credentials(sql: &str, error: Error) -> Error {
+    if redact_store_urls(sql) == sql {
+        return error;
+    }
+    let redacted = Error::new(error.state(), redact_urls(error.message()));
+    error.position().into_iter().fold(redacted, Error::with_position)
+}
+
 /// Runs a statement about backups.
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &BackupCommand) -> Result<Outcome> {
     if !ctx.settings.is_on("is_superuser") {
@@ -82,6 +94,10 @@ async fn take(
         );
     };
     let taken = ctx.cluster.back_up(place, BackupProgress::of_session(ctx.session.pid)).await?;
+    if taken.is_in_memory {
+        let message = "the backup is on a file system in memory and will be lost when the machine restarts";
+        ctx.notices.push(Notice::warning(SqlState::WARNING, message));
+    }
     let number = |value: u64| -> ArrayRef { Arc::new(Int64Array::from(vec![value as i64])) };
     let columns = vec![
         Arc::new(StringArray::from(vec![taken.id])) as ArrayRef,
@@ -110,7 +126,8 @@ async fn show(
             Ok(backups) => found.extend(backups),
             Err(error) if place.is_some() => return Err(error),
             Err(error) => {
-                let message = format!("backups in \"{at}\" cannot be listed: {}", error.message());
+                let message =
+                    format!("backups in \"{}\" cannot be listed: {}", redact_url(&at), error.message());
                 ctx.notices.push(Notice::warning(error.state(), message));
             }
         }

@@ -69,6 +69,10 @@ fn tokenize(text: &Text<'_>) -> Result<Vec<TokenWithSpan>> {
 
 /// Splits a query string into statements and parses each. Positions in errors count characters of the whole string.
 pub(crate) fn parse(sql: &str) -> Result<Vec<Parsed>> {
+    parse_all(sql).map_err(|error| crate::backup::without_credentials(sql, error))
+}
+
+fn parse_all(sql: &str) -> Result<Vec<Parsed>> {
     let text = Text::new(sql);
     let tokens = known_forms(cast_typed_literals(tokenize(&text)?));
     let mut statements = Vec::new();

@@ -3,11 +3,14 @@
 //! Every method blocks its thread, so call them from threads that may block. They are safe anywhere else, too: remote
 //! requests run on a small runtime of their own, so a blocked worker of another runtime cannot stop them.
 
+mod abandoned;
 mod answers;
 mod blocks;
 mod cache;
 mod copies;
+mod credentials;
 mod holds;
+mod listing;
 mod local;
 mod maps;
 mod ranges;
@@ -22,11 +25,13 @@ mod writer;
 
 pub use blocks::BlockMap;
 pub use copies::Copies;
+pub use credentials::{has_credentials, redact_store_urls, redact_url, redact_urls};
 pub use holds::Hold;
 pub use local::{LocalFs, RealFs};
 pub use maps::ObjectMap;
 pub use ranges::RemoteReads;
 pub use requests::{RemoteObjects, is_cancelled, until_cancelled};
+pub use transfer::{TransferFailure, TransferProgress};
 pub use writer::ObjectWriter;
 pub(crate) use writer::listing_written;
 
@@ -109,7 +114,7 @@ impl ObjectsOptions {
 #[derive(Debug)]
 pub struct Objects {
     store: Store,
-    maps: MapTable,
+    maps: Arc<MapTable>,
     copies: OnceLock<Arc<dyn Copies>>,
     holds: Holds,
     /// Paths of objects that this node has on a disk of its own, as far as it has looked. Empty without other nodes that have the same objects.
@@ -121,7 +126,7 @@ pub struct Objects {
 #[derive(Debug)]
 enum Store {
     Local(LocalStore),
-    Remote(RemoteStore),
+    Remote(Box<RemoteStore>),
 }
 
 impl Objects {
@@ -143,38 +148,88 @@ impl Objects {
 
     /// [`Objects::open`] for a thread that may block.
     pub fn open_with(url: &str, options: ObjectsOptions) -> Result<Arc<Objects>> {
-        let objects = match url::parse(url)? {
-            url::Location::Local(root) => Objects::local(&root, Arc::new(RealFs))?,
-            url::Location::Remote { store, prefix } => Objects::remote(store, &prefix, options)?,
-        };
-        objects.probe().map_err(|e| e.context(format!("cannot use object store \"{url}\"")))?;
+        let objects = Objects::open_unprobed(url, options, |root| LocalStore::open(root, Arc::new(RealFs)))?;
+        objects.probe().map_err(|error| unusable(url, error))?;
+        Ok(objects)
+    }
+
+    /// [`Objects::open_with`] for a store that may refuse to delete or overwrite objects. It only checks that the store can be listed.
+    pub fn open_to_append(url: &str, options: ObjectsOptions) -> Result<Arc<Objects>> {
+        let objects = Objects::open_unprobed(url, options, |root| LocalStore::open(root, Arc::new(RealFs)))?;
+        if let Store::Remote(store) = &objects.store {
+            // Some S3 servers create a bucket that is written to, but none lists a bucket that does not exist.
+            store.has_objects().map_err(|error| unusable(url, error))?;
+        }
         Ok(objects)
     }
 
     /// [`Objects::open_with`] for who only reads: the store may refuse everything else.
     pub fn open_to_read(url: &str, options: ObjectsOptions) -> Result<Arc<Objects>> {
-        let objects = match url::parse(url)? {
-            url::Location::Local(root) if !root.is_dir() => {
-                return Err(missing(url).with_hint("It is a folder of the machine that reads it."));
+        Objects::open_unprobed(url, options, |root| match root.is_dir() {
+            true => Ok(LocalStore::read_only(root)),
+            false => Err(missing(&redact_url(url)).with_hint("It is a folder of the machine that reads it.")),
+        })
+    }
+
+    fn open_unprobed(
+        url: &str,
+        options: ObjectsOptions,
+        open_local: impl FnOnce(&Path) -> Result<LocalStore>,
+    ) -> Result<Arc<Objects>> {
+        // Earlier releases took a query for a part of the path. What they stored under such a path has to stay readable.
+        let check_query = |is_in_use: &dyn Fn() -> Result<bool>| {
+            if has_credentials(url) {
+                if !is_in_use()? {
+                    return Err(url::credentials_refused(url));
+                }
+                tracing::warn!(
+                    url = %redact_url(url),
+                    "an earlier release made the query of this URL a part of the object keys: if it is a secret, revoke it and move to a URL without one"
+                );
             }
-            url::Location::Local(root) => Objects::local(&root, Arc::new(RealFs))?,
-            url::Location::Remote { store, prefix } => Objects::remote(store, &prefix, options)?,
+            Ok(())
         };
-        Ok(objects)
+        match url::parse(url)? {
+            url::Location::Local(root) => {
+                check_query(&|| Ok(root.is_dir()))?;
+                Ok(Objects::of_local(open_local(&root)?))
+            }
+            url::Location::Remote { store, prefix } => {
+                let objects = Objects::remote(store, &prefix, options)?;
+                if let Store::Remote(store) = &objects.store {
+                    check_query(&|| store.has_objects_under_query())?;
+                }
+                Ok(objects)
+            }
+        }
+    }
+
+    /// Opens a directory of this store as a store of its own, with the same credentials and the same right to write.
+    pub fn below(&self, path: &str, options: ObjectsOptions) -> Result<Arc<Objects>> {
+        check_path(path)?;
+        match &self.store {
+            Store::Local(store) => Ok(Objects::of_local(store.below(path)?)),
+            Store::Remote(store) => {
+                Objects::remote(store.store.clone(), &format!("{}/{path}", store.prefix), options)
+            }
+        }
     }
 
     /// A store in a local folder, over a given file layer. Not probed.
     pub fn local(root: &Path, fs: Arc<dyn LocalFs>) -> Result<Arc<Objects>> {
-        let store = LocalStore::open(root, fs)?;
-        Ok(Arc::new(Objects {
+        Ok(Objects::of_local(LocalStore::open(root, fs)?))
+    }
+
+    fn of_local(store: LocalStore) -> Arc<Objects> {
+        Arc::new(Objects {
             store: Store::Local(store),
-            maps: MapTable::new(u64::MAX),
+            maps: Arc::new(MapTable::new(u64::MAX)),
             copies: OnceLock::new(),
             holds: Holds::default(),
             here: Mutex::default(),
             disk: OnceLock::new(),
             trim: cache::Trim::default(),
-        }))
+        })
     }
 
     /// Whether objects are files of this machine.
@@ -213,14 +268,14 @@ impl Objects {
         prefix: &str,
         options: ObjectsOptions,
     ) -> Result<Arc<Objects>> {
-        let maps = MapTable::new(options.cache_bytes_max);
+        let maps = Arc::new(MapTable::new(options.cache_bytes_max));
         let store = RemoteStore::open(store, prefix, options)?;
         for (path, bytes) in store.cached_files()? {
             maps.add_cached(&path, bytes);
         }
         store.end_left_uploads();
         let objects = Objects {
-            store: Store::Remote(store),
+            store: Store::Remote(Box::new(store)),
             maps,
             copies: OnceLock::new(),
             holds: Holds::default(),
@@ -263,7 +318,7 @@ impl Objects {
     /// Ends requests that are tried again, and refuses new ones: the process is to stop.
     pub fn close(&self) {
         if let Store::Remote(store) = &self.store {
-            store.requests.close();
+            store.close();
         }
     }
 
@@ -391,14 +446,14 @@ impl Objects {
         }
     }
 
-    /// Objects whose path begins with `prefix` as a folder, by path; all of them for "".
-    pub fn list(&self, prefix: &str) -> Result<Vec<ObjectInfo>> {
-        let mut found = match &self.store {
-            Store::Local(store) => store.list(prefix)?,
-            Store::Remote(store) => store.list(prefix)?,
-        };
-        found.sort_by(|a, b| a.path.cmp(&b.path));
-        Ok(found)
+    /// Deletes many objects, with few requests where the store allows it. Holds are not consulted: this is for backup destinations, which have none.
+    pub fn delete_all(&self, paths: &[String]) -> Result<()> {
+        paths.iter().try_for_each(|path| check_path(path))?;
+        self.drop_cached(paths);
+        match &self.store {
+            Store::Local(store) => paths.iter().try_for_each(|path| store.delete(path)),
+            Store::Remote(store) => store.delete_all(paths),
+        }
     }
 
     /// Reads an object from where it is stored, not from a cache, and checks it; damage is XX001 and names it.
@@ -449,6 +504,10 @@ fn check_path(path: &str) -> Result<()> {
         return Ok(());
     }
     Err(Error::internal(format!("\"{path}\" is not a path of an object")))
+}
+
+fn unusable(url: &str, error: Error) -> Error {
+    error.context(format!("cannot use object store \"{}\"", redact_url(url)))
 }
 
 fn map_file(object: &ObjectRef, file: &Path) -> Result<Mapped> {

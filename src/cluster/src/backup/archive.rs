@@ -1,110 +1,177 @@
-//! Sends the log after the backups, piece by piece, on the node that leads. What it has not sent yet stays in the log, and objects that were published
-//! meanwhile are copied before the entries that name them; both within bounds, past which the archive begins anew with a backup.
-//!
-//! A piece is a part frame `QVL1` with a part for each group: group u64, the index behind which it begins u64, then for each entry the time at which it
-//! was applied u64 (microseconds since 1970; 0 if that is not known), its length u32 and the entry as Raft has it.
+//! Sends the log after the backups, piece by piece, on the leader. Entries that are not sent yet stay in the log within a bound, past which the
+//! archive begins anew with a backup. The objects that the entries publish follow through `copier`.
 
+use super::copier::{Batch, ObjectCopier};
+use super::destination::{check_destination, url_of};
+use super::monitor::{ArchiveMonitor, ArchiveStatus};
 use super::now_micros;
-use super::place::{BackupStore, LogPiece, archived_until, complete, has_gap, url_of};
-use super::take::{BackupProgress, copy_all, gently};
+use super::piece::{LogPiece, Positions, Records, read_piece, write_piece};
+use super::place::{BackupStore, LogStart};
+use super::take::{BackupProgress, TakenBackup, on_thread};
 use crate::Cluster;
 use crate::command::{Command, Kind};
-use crate::state_bytes;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quiver_base::{Error, GroupId, LogIndex, Result, SqlState};
-use quiver_raft::{LogRecord, RaftNode, SET_BACK_MIN};
-use quiver_storage::objects::Hold;
-use quiver_storage::{ObjectRef, Objects, Publish};
-use std::collections::BTreeMap;
+use quiver_raft::{RaftNode, SET_BACK_MIN};
+use quiver_storage::objects::{Hold, redact_url};
+use quiver_storage::{ObjectRef, Publish};
+use std::collections::HashSet;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-const MAGIC: &[u8; 4] = b"QVL1";
-/// Between pieces, if there is anything to send.
+/// From the start of one round to the start of the next.
 const ROUND: Duration = Duration::from_secs(1);
-/// How long a place that could not be written to is left alone.
-const BACK_OFF: Duration = Duration::from_secs(10);
+/// The longest pause after a failure.
+const BACK_OFF_MAX: Duration = Duration::from_secs(10);
 /// What a node that stops still gives to sending the last entries.
 const LAST_ROUND_MAX: Duration = Duration::from_secs(10);
+/// Between looks at the progress of the first backup, and at that of the last objects.
+const POLL: Duration = Duration::from_millis(100);
 /// Bytes of a group's entries in one piece, and a single larger one.
 const PIECE_BYTES: usize = 16 << 20;
+/// How far the log may run ahead of its objects. A restore holds the rows of that stretch in memory.
+const LOG_AHEAD_BYTES_MAX: u64 = 1 << 30;
 
 /// Archives the log while this node leads.
 #[derive(Debug, Default)]
 pub(crate) struct Archiver {
-    log: tokio::sync::Mutex<Option<ArchivedLog>>,
+    log: tokio::sync::Mutex<Option<Arc<ArchivedLog>>>,
+    pub(crate) monitor: Arc<ArchiveMonitor>,
+    /// The last piece that completed a moment, while the archive has no gap.
+    last_complete: Arc<Mutex<Option<LogStart>>>,
 }
 
-/// An archive without a gap, and where it ends.
+/// An archive without a gap.
 #[derive(Debug)]
 struct ArchivedLog {
     place: BackupStore,
-    /// The backup that it follows.
-    backup: String,
-    next: LogPiece,
-    ends: BTreeMap<GroupId, LogIndex>,
-    /// Keeps objects whose publish has not been sent yet.
-    hold: Hold,
+    /// The backup with which it began.
+    chain: String,
+    copier: ObjectCopier,
+    monitor: Arc<ArchiveMonitor>,
+    last_complete: Arc<Mutex<Option<LogStart>>>,
+    cursor: Mutex<Cursor>,
 }
 
-type Records = Vec<(GroupId, LogIndex, Vec<LogRecord>)>;
+/// How far the log has been sent.
+#[derive(Debug)]
+struct Cursor {
+    /// The newest backup that the log is known to follow.
+    backup: String,
+    last: LogPiece,
+    ends: Positions,
+    /// A piece whose upload has failed, and the entries at which it ends. It may have arrived all the same, and an append-only bucket would refuse
+    /// other bytes under its name, so it is sent again unchanged.
+    unsent: Option<(LogPiece, Bytes, Positions)>,
+    /// Objects that the copier has not been given yet, the hold that keeps them, and the bytes of the pieces that publish them.
+    published: Vec<ObjectRef>,
+    hold: Hold,
+    log_bytes: u64,
+}
+
+impl Cluster {
+    /// The lag and the counters of this node's archiver.
+    pub fn archive_status(&self) -> ArchiveStatus {
+        self.archiver.monitor.status()
+    }
+}
 
 impl Archiver {
     /// Begins to archive if a place is set; ends with the cluster.
     pub(crate) fn start(cluster: &Arc<Cluster>) {
-        if let Some(place) = cluster.config.archive.clone() {
-            drop(tokio::spawn(run(Arc::downgrade(cluster), place)));
+        let Some(place) = cluster.config.archive.clone() else { return };
+        if let Some(retention) = cluster.config.archive_retention {
+            drop(tokio::spawn(super::retention::run(Arc::downgrade(cluster), place.clone(), retention)));
         }
+        drop(tokio::spawn(run(Arc::downgrade(cluster), place)));
     }
 
     /// Sends what is left, before the node stops.
     pub(crate) async fn finish(&self, cluster: &Arc<Cluster>) {
+        let deadline = tokio::time::Instant::now() + LAST_ROUND_MAX;
         let last = async {
-            match self.log.lock().await.as_mut() {
-                Some(log) if cluster.is_serving() => log.go_on(cluster).await,
-                _ => Ok(()),
+            match self.log.lock().await.as_ref() {
+                Some(log) if cluster.is_serving() => log.go_on(cluster).await.map(|()| Some(log.clone())),
+                _ => Ok(None),
             }
         };
-        match tokio::time::timeout(LAST_ROUND_MAX, last).await {
-            Ok(Ok(())) => {}
+        match tokio::time::timeout_at(deadline, last).await {
+            // A restore does without the objects that do not make it in time.
+            Ok(Ok(log)) => {
+                while log.as_ref().is_some_and(|log| !log.copier.is_idle())
+                    && tokio::time::Instant::now() < deadline
+                {
+                    tokio::time::sleep(POLL).await;
+                }
+            }
             Ok(Err(error)) => tracing::warn!(%error, "the last changes are not archived"),
             Err(_) => tracing::warn!("the last changes are not archived: the place does not answer"),
         }
     }
+
+    /// The piece from which on a restore has to read the log behind a backup that is frozen after this call.
+    pub(super) fn log_start(&self) -> Option<LogStart> {
+        self.last_complete.lock().clone()
+    }
+
+    /// The archive, if this node writes to it.
+    pub(super) async fn store(&self) -> Option<BackupStore> {
+        self.log.lock().await.as_ref().map(|log| log.place.clone())
+    }
+
+    fn close(&self, log: &mut Option<Arc<ArchivedLog>>, cluster: &Cluster) {
+        let Some(closed) = log.take() else { return };
+        *self.last_complete.lock() = None;
+        release_log(cluster);
+        // Dropping its holds deletes objects.
+        drop(tokio::task::spawn_blocking(move || drop(closed)));
+    }
+}
+
+/// The pause after another failure in a row.
+pub(super) fn next_pause(last: Duration) -> Duration {
+    (last * 2).clamp(ROUND, BACK_OFF_MAX)
 }
 
 async fn run(cluster: Weak<Cluster>, place: String) {
-    let mut pause = ROUND;
+    let (mut begun, mut back_off) = (Instant::now(), Duration::ZERO);
     loop {
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(ROUND.saturating_sub(begun.elapsed()).max(back_off)).await;
+        begun = Instant::now();
         let Some(cluster) = cluster.upgrade() else { return };
         if cluster.is_stopping() {
             return;
         }
-        let mut log = cluster.archiver.log.lock().await;
-        if !cluster.is_serving() {
-            if let Some(left) = log.take() {
-                if let Ok(raft) = cluster.proposer.raft() {
-                    left.ends.keys().for_each(|group| raft.hold_log(*group, None));
-                }
-                drop(tokio::task::spawn_blocking(move || drop(left)));
-            }
+        let archiver = &cluster.archiver;
+        let mut log = archiver.log.lock().await;
+        let is_serving = cluster.is_serving();
+        archiver.monitor.set_active(is_serving);
+        if !is_serving {
+            archiver.close(&mut log, &cluster);
+            back_off = Duration::ZERO;
             continue;
         }
-        let sent = match log.as_mut() {
+        let sent = match log.as_ref() {
             Some(log) => log.go_on(&cluster).await,
-            None => ArchivedLog::open(&cluster, &place).await.map(|opened| *log = Some(opened)),
+            None => ArchivedLog::open(&cluster, &place).await.map(|opened| *log = Some(Arc::new(opened))),
         };
-        pause = ROUND;
-        if let Err(error) = sent {
-            match error.state() {
-                // A new backup takes the place of what is missing.
-                SqlState::SNAPSHOT_TOO_OLD => *log = None,
-                // It begins with the backup that is being made.
-                SqlState::OBJECT_IN_USE => continue,
-                _ => pause = BACK_OFF,
+        match sent {
+            Ok(()) => back_off = Duration::ZERO,
+            // It begins with the backup that is being made.
+            Err(error) if error.state() == SqlState::OBJECT_IN_USE => {}
+            Err(error) => {
+                let unsent =
+                    log.as_ref().and_then(|log| Some(log.cursor.try_lock()?.unsent.as_ref()?.0.name()));
+                archiver.monitor.note_failure(unsent.unwrap_or_else(|| "log".to_owned()));
+                tracing::warn!(%error, place = %redact_url(&place), "the log could not be archived");
+                match error.state() {
+                    // A new backup takes the place of what is missing.
+                    SqlState::SNAPSHOT_TOO_OLD => archiver.close(&mut log, &cluster),
+                    _ => back_off = next_pause(back_off),
+                }
             }
-            tracing::warn!(%error, place, "the log could not be archived");
         }
     }
 }
@@ -113,79 +180,181 @@ impl ArchivedLog {
     /// Goes on where the archive ends, if the log still reaches back to there, or with a new backup.
     async fn open(cluster: &Arc<Cluster>, place: &str) -> Result<ArchivedLog> {
         let (url, id, scratch) = (url_of(place)?, cluster.id(), cluster.backup_scratch().join("archive"));
-        let disk = cluster.disk.clone();
-        let progress = BackupProgress::of_session(0);
+        let (disk, data_dir) = (cluster.disk.clone(), cluster.config.data_dir.clone());
         let hold = cluster.objects().hold();
         let term = cluster.meta.leader_term()?.0;
         let raft = cluster.proposer.raft()?;
-        let (opened, found) = gently(&progress, move |_| {
-            let place = BackupStore::open(&url, id, &scratch, &disk)?;
+        let (opened, found) = on_thread(&BackupProgress::of_session(0), move |_| {
+            check_destination(&url, &data_dir)?;
+            let place = BackupStore::open_archive(&url, id, &scratch, &disk)?;
             let end = find_end(&place)?;
-            let reaches_back = |end: &ArchiveEnd| reaches(&raft, &end.ends);
-            Ok((place, end.filter(reaches_back)))
+            Ok((place, end.filter(|end| reaches(&raft, &end.ends))))
         })
         .await?;
-        let ArchiveEnd { backup, number, ends } = match found {
+        let end = match found {
             Some(end) => end,
             None => {
-                let taken = cluster.back_up(place, progress).await?;
-                ArchiveEnd { backup: taken.id, number: 0, ends: taken.positions.into_iter().collect() }
+                let taken = first_backup(cluster, place).await.inspect_err(|_| release_log(cluster))?;
+                ArchiveEnd::of_backup(taken.id, taken.positions.into_iter().collect(), Vec::new())
             }
         };
-        hold_log(&cluster.proposer.raft()?, &ends);
-        Ok(ArchivedLog { place: opened, backup, next: LogPiece { term, number, until: 0 }, ends, hold })
+        hold_log(&cluster.proposer.raft()?, &end.ends);
+        let groups: Vec<_> = cluster.data.values().cloned().collect();
+        // The previous leader may have stopped before it had copied all objects. The copier skips those that the archive has.
+        let mut published = Vec::new();
+        if end.watermark != end.ends {
+            published
+                .extend(groups.iter().flat_map(|group| group.shards()).flat_map(|shard| shard.objects()));
+            published.retain(|object| !end.backed_up.contains(object));
+        }
+        let Archiver { monitor, last_complete, .. } = &cluster.archiver;
+        let copier = ObjectCopier::start(
+            cluster.objects(),
+            opened.objects.clone(),
+            groups,
+            monitor.clone(),
+            end.watermark,
+        )?;
+        *last_complete.lock() =
+            end.last_complete.map(|piece| LogStart { chain: end.chain.clone(), piece: piece.name() });
+        let last = LogPiece { term, number: end.number, until: 0, bytes: 0 };
+        let cursor =
+            Cursor { backup: end.backup, last, ends: end.ends, unsent: None, published, hold, log_bytes: 0 };
+        Ok(ArchivedLog {
+            place: opened,
+            chain: end.chain,
+            copier,
+            monitor: monitor.clone(),
+            last_complete: last_complete.clone(),
+            cursor: Mutex::new(cursor),
+        })
     }
 
     /// Sends everything up to this moment.
-    async fn go_on(&mut self, cluster: &Arc<Cluster>) -> Result<()> {
+    async fn go_on(self: &Arc<Self>, cluster: &Arc<Cluster>) -> Result<()> {
+        if self.copier.log_bytes_ahead() > LOG_AHEAD_BYTES_MAX {
+            return Ok(());
+        }
         // What is published from here on is sent in the next round.
         let next_hold = cluster.objects().hold();
-        let (now, positions) = cluster.proposer.raft()?.positions().await?;
-        if is_ahead(self.next.until, now) {
+        let (raft, begun, log) = (cluster.proposer.raft()?, Instant::now(), self.clone());
+        let (now, positions) = raft.positions().await?;
+        on_thread(&BackupProgress::of_session(0), move |_| {
+            let mut cursor = log.cursor.lock();
+            log.send(&mut cursor, &raft, now, &positions)?;
+            log.monitor.note_log_archived(begun);
+            log.copier.push(Batch {
+                objects: std::mem::take(&mut cursor.published),
+                hold: std::mem::replace(&mut cursor.hold, next_hold),
+                ends: cursor.ends.clone(),
+                log_bytes: std::mem::take(&mut cursor.log_bytes),
+                since: begun,
+            });
+            Ok(())
+        })
+        .await
+    }
+
+    /// Sends the entries up to `positions`, which are those of the moment `now`.
+    fn send(
+        &self,
+        cursor: &mut Cursor,
+        raft: &RaftNode,
+        now: u64,
+        positions: &[(GroupId, LogIndex)],
+    ) -> Result<()> {
+        if is_ahead(cursor.last.until, now) {
             return Err(gap(
                 "the clock was set back: times of what comes next would mean two moments".to_owned()
             ));
         }
-        let is_sent = |ends: &BTreeMap<GroupId, LogIndex>| {
+        let is_sent = |ends: &Positions| {
             positions.iter().all(|(group, end)| ends.get(group).is_none_or(|sent| sent >= end))
         };
-        while !is_sent(&self.ends) {
-            let (raft, objects) = (cluster.proposer.raft()?, cluster.objects());
-            let (place, backup, positions) = (self.place.clone(), self.backup.clone(), positions.clone());
-            let (mut ends, mut next) = (self.ends.clone(), self.next.clone());
-            let data: Vec<_> = cluster.data.values().cloned().collect();
-            let work = move |_: &BackupProgress| {
-                if !place.has(&backup)? {
-                    return Err(gap(format!("backup {backup}, which the archived log follows, is gone")));
-                }
-                let records = read(&raft, &mut ends, &positions)?;
-                let is_needed = |path: &str| {
-                    let shards = data.iter().flat_map(|group| group.shards());
-                    shards.flat_map(|shard| shard.objects()).any(|object| object.path == path)
-                };
-                copy_published(&objects, &place, &records, &is_needed)?;
-                let is_last =
-                    positions.iter().all(|(group, end)| ends.get(group).is_none_or(|sent| sent >= end));
-                next = LogPiece { number: next.number + 1, until: if is_last { now } else { 0 }, ..next };
-                place.put_log(&backup, &next, &write_piece(&records))?;
-                hold_log(&raft, &ends);
-                Ok((ends, next))
-            };
-            (self.ends, self.next) = gently(&BackupProgress::of_session(0), work).await?;
+        if !is_sent(&cursor.ends) {
+            self.check_backup(cursor)?;
         }
-        let sent = std::mem::replace(&mut self.hold, next_hold);
-        drop(tokio::task::spawn_blocking(move || drop(sent)));
+        while !is_sent(&cursor.ends) {
+            let (piece, bytes, ends) = match &cursor.unsent {
+                Some(unsent) => unsent.clone(),
+                None => {
+                    let mut ends = cursor.ends.clone();
+                    let records = read(raft, &mut ends, positions)?;
+                    cursor.published.extend(published_by(&records)?);
+                    let bytes = write_piece(&records, &self.copier.watermark());
+                    let (number, until) = (cursor.last.number + 1, if is_sent(&ends) { now } else { 0 });
+                    let piece = LogPiece { number, until, bytes: bytes.len() as u64, ..cursor.last };
+                    cursor.unsent.insert((piece, bytes, ends)).clone()
+                }
+            };
+            self.place.put_log(&self.chain, &piece, bytes)?;
+            hold_log(raft, &ends);
+            self.monitor.note_sent(piece.bytes);
+            self.monitor.note_piece(piece.name(), piece.until);
+            if piece.until > 0 {
+                *self.last_complete.lock() =
+                    Some(LogStart { chain: self.chain.clone(), piece: piece.name() });
+            }
+            cursor.log_bytes += piece.bytes;
+            (cursor.last, cursor.ends, cursor.unsent) = (piece, ends, None);
+        }
         Ok(())
+    }
+
+    /// Fails if the archive has no backup any more that this log follows.
+    fn check_backup(&self, cursor: &mut Cursor) -> Result<()> {
+        if !self.place.has(&cursor.backup)? {
+            let newer = self.place.ids()?.pop().filter(|id| *id > cursor.backup);
+            let gone = || gap(format!("backup {}, which the archived log follows, is gone", cursor.backup));
+            cursor.backup = newer.ok_or_else(gone)?;
+        }
+        Ok(())
+    }
+}
+
+/// Makes the backup with which the archive begins. The log behind it is kept meanwhile, or the archive would start with a gap.
+async fn first_backup(cluster: &Arc<Cluster>, place: &str) -> Result<TakenBackup> {
+    let (raft, monitor) = (cluster.proposer.raft()?, &cluster.archiver.monitor);
+    hold_log(&raft, &raft.positions().await?.1.into_iter().collect());
+    let (progress, written_before, mut noted) = (BackupProgress::of_session(0), monitor.written_bytes(), 0);
+    let mut backup = Box::pin(cluster.back_up(place, progress.clone()));
+    loop {
+        if let Ok(taken) = tokio::time::timeout(POLL, &mut backup).await {
+            return taken;
+        }
+        let done = progress.done.load(Ordering::Relaxed);
+        if done > noted {
+            monitor.note_backup_sent(done - std::mem::replace(&mut noted, done), written_before);
+        }
     }
 }
 
 /// Where an archive ends.
 struct ArchiveEnd {
-    /// The backup that it follows.
+    chain: String,
+    /// The newest backup, and its objects.
     backup: String,
+    backed_up: HashSet<ObjectRef>,
     /// Of its last piece.
     number: u64,
-    ends: BTreeMap<GroupId, LogIndex>,
+    last_complete: Option<LogPiece>,
+    ends: Positions,
+    watermark: Positions,
+}
+
+impl ArchiveEnd {
+    /// The end of an archive that has no piece yet.
+    fn of_backup(id: String, ends: Positions, objects: Vec<ObjectRef>) -> ArchiveEnd {
+        ArchiveEnd {
+            chain: id.clone(),
+            backup: id,
+            backed_up: objects.into_iter().collect(),
+            number: 0,
+            last_complete: None,
+            watermark: ends.clone(),
+            ends,
+        }
+    }
 }
 
 /// Whether a time was told by a clock that has been set back since.
@@ -201,24 +370,7 @@ fn gap(message: String) -> Error {
 /// Where the archive ends: at its last piece, or at the newest backup. `None` if it has to begin anew.
 fn find_end(place: &BackupStore) -> Result<Option<ArchiveEnd>> {
     let Some(newest) = place.ids()?.pop() else { return Ok(None) };
-    let logs = place.logs()?;
-    let found = match place.log_after(&newest, &logs) {
-        Some((_, pieces))
-            if has_gap(&pieces)
-                || archived_until(&pieces).is_some_and(|until| is_ahead(until, now_micros())) =>
-        {
-            return Ok(None);
-        }
-        Some((backup, pieces)) if !complete(&pieces).is_empty() => {
-            pieces.last().map(|last| end_of(place, backup, last)).transpose()
-        }
-        _ => place.backup(&newest).map(|backup| {
-            let ends = backup.groups.into_iter().map(|(group, index, _)| (group, index)).collect();
-            let end = ArchiveEnd { backup: newest, number: 0, ends };
-            (!is_ahead(backup.at, now_micros())).then_some(end)
-        }),
-    };
-    match found {
+    match end_behind(place, &newest) {
         Err(error) if error.state() == SqlState::DATA_CORRUPTED => {
             tracing::warn!(%error, "the archive begins anew");
             Ok(None)
@@ -227,31 +379,52 @@ fn find_end(place: &BackupStore) -> Result<Option<ArchiveEnd>> {
     }
 }
 
-fn end_of(place: &BackupStore, backup: String, last: &LogPiece) -> Result<ArchiveEnd> {
-    let parts = read_piece(&place.read_log(&backup, last)?)?;
-    let end = |after: LogIndex, entries: usize| LogIndex(after.0 + entries as u64);
-    let ends = parts.into_iter().map(|(group, after, entries)| (group, end(after, entries.len()))).collect();
-    Ok(ArchiveEnd { backup, number: last.number, ends })
+fn end_behind(place: &BackupStore, id: &str) -> Result<Option<ArchiveEnd>> {
+    let backup = place.backup(id)?;
+    let log = place.log_after(&backup)?;
+    let until = log.as_ref().and_then(|log| log.archived_until()).unwrap_or(backup.at);
+    if log.as_ref().is_some_and(|log| log.has_gap()) || is_ahead(until, now_micros()) {
+        return Ok(None);
+    }
+    let ends = backup.groups.iter().map(|(group, index, _)| (*group, *index)).collect();
+    let end = ArchiveEnd::of_backup(backup.id, ends, backup.objects);
+    // Pieces that complete no moment count only in the backup's own log, where an append-only bucket would refuse their names a second time.
+    let log = log.filter(|log| log.chain == id || !log.complete().is_empty());
+    let Some((log, last)) = log.as_ref().and_then(|log| Some((log, log.pieces.last()?))) else {
+        return Ok(Some(end));
+    };
+    let content = read_piece(&place.read_log(&log.chain, last)?)?;
+    let ends = content.ends();
+    Ok(Some(ArchiveEnd {
+        chain: log.chain.clone(),
+        number: last.number,
+        last_complete: log.complete().last().cloned(),
+        watermark: if content.watermark.is_empty() { ends.clone() } else { content.watermark },
+        ends,
+        ..end
+    }))
 }
 
 /// Whether the log of this node has everything behind these entries.
-fn reaches(raft: &RaftNode, ends: &BTreeMap<GroupId, LogIndex>) -> bool {
+fn reaches(raft: &RaftNode, ends: &Positions) -> bool {
     ends.iter().all(|(group, end)| {
         let applied = raft.applied_index(*group).unwrap_or_default();
         applied >= *end && matches!(raft.read_log(*group, *end, applied, 1), Ok(Some(_)))
     })
 }
 
-fn hold_log(raft: &RaftNode, ends: &BTreeMap<GroupId, LogIndex>) {
+fn hold_log(raft: &RaftNode, ends: &Positions) {
     ends.iter().for_each(|(group, end)| raft.hold_log(*group, Some(*end)));
 }
 
+fn release_log(cluster: &Cluster) {
+    if let Ok(raft) = cluster.proposer.raft() {
+        cluster.data.keys().chain([&GroupId::META]).for_each(|group| raft.hold_log(*group, None));
+    }
+}
+
 /// The next entries of all groups; `ends` moves behind them.
-fn read(
-    raft: &RaftNode,
-    ends: &mut BTreeMap<GroupId, LogIndex>,
-    positions: &[(GroupId, LogIndex)],
-) -> Result<Records> {
+fn read(raft: &RaftNode, ends: &mut Positions, positions: &[(GroupId, LogIndex)]) -> Result<Records> {
     let mut records = Vec::new();
     for (group, through) in positions {
         let Some(end) = ends.get_mut(group) else { continue };
@@ -264,67 +437,18 @@ fn read(
     Ok(records)
 }
 
-/// Copies the objects that entries name, as far as they are still there: what another publish has replaced since is needed for no later moment.
-fn copy_published(
-    objects: &Objects,
-    place: &BackupStore,
-    records: &Records,
-    is_needed: &dyn Fn(&str) -> bool,
-) -> Result<()> {
-    let mut published: Vec<ObjectRef> = Vec::new();
-    for data in records.iter().flat_map(|(.., records)| records).filter_map(|record| record.data.as_ref()) {
-        let command = Command::decode(data)?;
-        if let (Kind::Publish, Some((_, bytes))) = (command.kind, command.blobs.first()) {
-            published.extend(Publish::decode(bytes)?.objects().into_iter().cloned());
-        }
-    }
-    for object in &published {
-        match copy_all(objects, &place.objects, &[object], &|_| Ok(()), &Arc::default()) {
-            // The same is said if no node that has it answers.
-            Err(error) if error.state() == SqlState::UNDEFINED_FILE && !is_needed(&object.path) => {
-                tracing::debug!(%error, "an object was replaced before it could be archived");
-            }
-            // The rest of the archive is as good without it.
-            Err(error) if error.state() == SqlState::DATA_CORRUPTED => {
-                tracing::error!(%error, "a damaged object cannot be archived");
-            }
-            copied => copied?,
-        }
-    }
-    Ok(())
+fn published_by(records: &Records) -> Result<Vec<ObjectRef>> {
+    let entries = records.iter().flat_map(|(.., records)| records).filter_map(|record| record.data.as_ref());
+    Ok(entries.map(objects_of_entry).collect::<Result<Vec<_>>>()?.concat())
 }
 
-fn write_piece(records: &Records) -> Vec<u8> {
-    let part = |(group, after, records): &(GroupId, LogIndex, Vec<LogRecord>)| {
-        let mut part = [group.0.to_le_bytes(), after.0.to_le_bytes()].concat();
-        for record in records {
-            part.extend_from_slice(&record.applied_at.unwrap_or(0).to_le_bytes());
-            part.extend_from_slice(&(record.bytes.len() as u32).to_le_bytes());
-            part.extend_from_slice(&record.bytes);
+/// The objects that an entry publishes.
+pub(super) fn objects_of_entry(data: &Bytes) -> Result<Vec<ObjectRef>> {
+    let command = Command::decode(data)?;
+    match (command.kind, command.blobs.first()) {
+        (Kind::Publish, Some((_, bytes))) => {
+            Ok(Publish::decode(bytes)?.objects().into_iter().cloned().collect())
         }
-        part
-    };
-    state_bytes::encode(MAGIC, records.iter().map(part))
-}
-
-/// Entries with the times at which they were applied.
-type TimedEntries = Vec<(u64, Bytes)>;
-
-/// What [`write_piece`] wrote: by group, the index behind which its entries begin, and these.
-pub(super) fn read_piece(bytes: &Bytes) -> Result<Vec<(GroupId, LogIndex, TimedEntries)>> {
-    let damaged = || Error::corrupt("a piece of the archived log");
-    let read = |part: &[u8]| {
-        let (group, rest) = part.split_first_chunk::<8>()?;
-        let (after, mut rest) = rest.split_first_chunk::<8>()?;
-        let mut entries = Vec::new();
-        while let Some((applied_at, entry)) = rest.split_first_chunk::<8>() {
-            let (length, entry) = entry.split_first_chunk::<4>()?;
-            let (entry, behind) = entry.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-            entries.push((u64::from_le_bytes(*applied_at), bytes.slice_ref(entry)));
-            rest = behind;
-        }
-        let (group, after) = (GroupId(u64::from_le_bytes(*group)), LogIndex(u64::from_le_bytes(*after)));
-        rest.is_empty().then_some((group, after, entries))
-    };
-    state_bytes::decode(MAGIC, bytes)?.into_iter().map(|part| read(part).ok_or_else(damaged)).collect()
+        _ => Ok(Vec::new()),
+    }
 }

@@ -4,24 +4,33 @@
 //! <cluster>/objects/shards/…            objects, under the paths that manifests give them
 //! <cluster>/backups/<id>/backup         what is in a backup; written last
 //! <cluster>/backups/<id>/group-<n>      the state of a Raft group
+//! <cluster>/backups/<id>/obsolete       objects that no moment from this backup on needs; only with a retention period
 //! <cluster>/log/<id>/<term>-<number>-<until>   the log that follows a backup
 //! ```
 
+use super::destination::url_of;
+use super::piece::{LogPiece, LogTail};
 use crate::state_bytes;
+use bytes::Bytes;
 use chrono::{NaiveDateTime, TimeDelta};
 use quiver_base::{DiskSpace, Error, GroupId, LogIndex, NodeId, ReplicaId, Result, SqlState};
-use quiver_storage::objects::ObjectsOptions;
+use quiver_storage::objects::{ObjectsOptions, redact_url};
 use quiver_storage::{ObjectRef, Objects};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 const MAGIC: &[u8; 4] = b"QVB1";
 /// How the time of a backup is written in its id.
 const ID_FORMAT: &str = "%Y%m%dT%H%M%S%3fZ";
 /// The object of a backup that makes it one.
 const HEAD: &str = "backup";
+const OBSOLETE: &str = "obsolete";
+const OBSOLETE_MAGIC: &[u8; 4] = b"QVD1";
+/// How long the archiver tries a request again. It reports the failure then, and goes on trying by itself.
+const ARCHIVE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// What is in a backup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -41,6 +50,18 @@ pub(crate) struct Backup {
     pub(crate) objects: Vec<ObjectRef>,
     /// Bytes of objects that were new.
     pub(crate) new_bytes: u64,
+    /// The last piece of the archived log before the backup, if the leader knew one. Earlier pieces need not be listed.
+    #[serde(default)]
+    pub(crate) log_start: Option<LogStart>,
+}
+
+/// A piece of the archived log that completes a moment.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct LogStart {
+    /// The backup with which its log began.
+    pub(crate) chain: String,
+    /// The name of the piece.
+    pub(crate) piece: String,
 }
 
 /// A backup as it is listed.
@@ -64,48 +85,15 @@ pub struct BackupInfo {
     pub release: String,
 }
 
-/// A piece of the archived log, by its name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct LogPiece {
-    /// The meta group's term in which it was written: a later leader goes on where the archive ends.
-    pub(crate) term: u64,
-    pub(crate) number: u64,
-    /// Everything up to this time is archived with it; 0: the next piece belongs to the same moment.
-    pub(crate) until: u64,
-}
-
-impl LogPiece {
-    fn name(&self) -> String {
-        format!("{:016x}-{:016x}-{:016x}", self.term, self.number, self.until)
-    }
-
-    fn parse(name: &str) -> Option<LogPiece> {
-        let mut numbers = name.split('-').map(|hex| u64::from_str_radix(hex, 16).ok());
-        Some(LogPiece { term: numbers.next()??, number: numbers.next()??, until: numbers.next()?? })
-    }
-}
-
 /// One cluster's part of a place.
 #[derive(Clone, Debug)]
 pub(crate) struct BackupStore {
+    /// For messages: credentials are hidden in it.
     url: String,
     cluster: String,
     root: Arc<Objects>,
     /// The cluster's backed-up objects, under the paths that manifests give them.
     pub(crate) objects: Arc<Objects>,
-}
-
-/// `/folder` is short for `file:///folder`.
-pub(crate) fn url_of(place: &str) -> Result<String> {
-    if place.starts_with('/') {
-        return Ok(format!("file://{}", place.trim_end_matches('/')));
-    }
-    if place.contains("://") {
-        return Ok(place.trim_end_matches('/').to_owned());
-    }
-    let message = format!("\"{place}\" is no place for backups");
-    Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
-        .with_hint("Use an absolute path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix."))
 }
 
 /// Options of a store that nothing is read from twice: no cache.
@@ -121,35 +109,52 @@ impl BackupStore {
         scratch: &Path,
         disk: &Arc<DiskSpace>,
     ) -> Result<BackupStore> {
+        BackupStore::open_with(place, cluster, disk, |name| options(&scratch.join(name)))
+    }
+
+    /// As [`BackupStore::open`] for the archiver.
+    pub(super) fn open_archive(
+        place: &str,
+        cluster: u64,
+        scratch: &Path,
+        disk: &Arc<DiskSpace>,
+    ) -> Result<BackupStore> {
+        BackupStore::open_with(place, cluster, disk, |name| ObjectsOptions {
+            read_patience: ARCHIVE_PATIENCE,
+            write_patience: ARCHIVE_PATIENCE,
+            ..options(&scratch.join(name))
+        })
+    }
+
+    fn open_with(
+        place: &str,
+        cluster: u64,
+        disk: &Arc<DiskSpace>,
+        options: impl Fn(&str) -> ObjectsOptions,
+    ) -> Result<BackupStore> {
         let (url, cluster) = (url_of(place)?, format!("{cluster:016x}"));
-        let root = Objects::open_with(&url, options(&scratch.join("root")))?;
-        let objects =
-            Objects::open_with(&format!("{url}/{cluster}/objects"), options(&scratch.join("objects")))?;
-        if url.strip_prefix("file://").is_none_or(|folder| disk.has(Path::new(folder))) {
+        let root = Objects::open_to_append(&url, options("root"))?;
+        let objects = root.below(&format!("{cluster}/objects"), options("objects"))?;
+        if url.strip_prefix("file://").is_some_and(|folder| disk.has(Path::new(folder))) {
             [&root, &objects].into_iter().for_each(|store| store.set_disk(disk.clone()));
         }
-        Ok(BackupStore { url, cluster, root, objects })
+        Ok(BackupStore { url: redact_url(&url).into_owned(), cluster, root, objects })
     }
 
     /// The parts of a place, to be read. `cache_bytes` are what may be kept of its objects on this machine. Blocks.
     pub(crate) fn all(place: &str, scratch: &Path, cache_bytes: u64) -> Result<Vec<BackupStore>> {
         let url = url_of(place)?;
         let root = Objects::open_to_read(&url, options(&scratch.join("root")))?;
-        let listed = root.list("")?;
-        let mut clusters: Vec<&str> = listed
-            .iter()
-            .filter_map(|object| object.path.split_once('/'))
-            .filter(|(_, rest)| rest.starts_with("backups/"))
-            .map(|(cluster, _)| cluster)
-            .collect();
-        clusters.dedup();
-        let open = |cluster: &str| {
+        let mut clusters = root.list_directories("")?;
+        // Other directories are not entered: they may be large, or unreadable as `lost+found` is.
+        clusters.retain(|name| name.len() == 16 && name.bytes().all(|byte| byte.is_ascii_hexdigit()));
+        let open = |cluster: String| {
             let options = ObjectsOptions {
                 cache_bytes_max: cache_bytes,
-                ..ObjectsOptions::new(scratch.join("objects").join(cluster))
+                ..ObjectsOptions::new(scratch.join("objects").join(&cluster))
             };
-            let objects = Objects::open_to_read(&format!("{url}/{cluster}/objects"), options)?;
-            Ok(BackupStore { url: url.clone(), cluster: cluster.to_owned(), root: root.clone(), objects })
+            let objects = root.below(&format!("{cluster}/objects"), options)?;
+            Ok(BackupStore { url: redact_url(&url).into_owned(), cluster, root: root.clone(), objects })
         };
         clusters.into_iter().map(open).collect()
     }
@@ -159,12 +164,12 @@ impl BackupStore {
         &self.cluster
     }
 
-    pub(crate) fn put(&self, path: &str, bytes: &[u8]) -> Result<ObjectRef> {
-        self.root.put(&format!("{}/{path}", self.cluster), bytes)
+    pub(crate) fn put(&self, path: &str, bytes: impl Into<Bytes>) -> Result<ObjectRef> {
+        self.root.send(&format!("{}/{path}", self.cluster), bytes.into())
     }
 
     /// Reads what [`BackupStore::put`] wrote, and checks it.
-    pub(crate) fn read(&self, object: &ObjectRef) -> Result<bytes::Bytes> {
+    pub(crate) fn read(&self, object: &ObjectRef) -> Result<Bytes> {
         self.root.read(object)
     }
 
@@ -173,17 +178,48 @@ impl BackupStore {
         let part = rmp_serde::to_vec_named(backup)
             .map_err(|cause| Error::internal("cannot encode a backup's list").with_source(cause))?;
         let bytes = state_bytes::encode(MAGIC, std::iter::once(part));
-        self.put(&format!("backups/{}/{HEAD}", backup.id), &bytes).map(drop)
+        self.put(&format!("backups/{}/{HEAD}", backup.id), bytes).map(drop)
     }
 
     /// The names of all backups. They rise with time.
     pub(crate) fn ids(&self) -> Result<Vec<String>> {
+        let files = self.backup_files()?.into_iter();
+        Ok(files.filter(|(_, name)| name == HEAD).map(|(id, _)| id).collect())
+    }
+
+    /// The backup and the name of each file of all backups, also of unfinished ones.
+    fn backup_files(&self) -> Result<Vec<(String, String)>> {
         let prefix = format!("{}/backups", self.cluster);
-        let id = |path: &str| {
+        let split = |path: &str| {
             let (id, name) = path.strip_prefix(&prefix)?.strip_prefix('/')?.split_once('/')?;
-            (name == HEAD).then(|| id.to_owned())
+            time_of_id(id).map(|_| (id.to_owned(), name.to_owned()))
         };
-        Ok(self.root.list(&prefix)?.iter().filter_map(|object| id(&object.path)).collect())
+        Ok(self.root.list(&prefix)?.iter().filter_map(|object| split(&object.path)).collect())
+    }
+
+    /// Deletes the files of all backups before one. Their heads go first, so that no backup is listed that lacks a file.
+    pub(super) fn delete_backups_before(&self, oldest_kept: &str) -> Result<()> {
+        let expired = self.backup_files()?.into_iter().filter(|(id, _)| id.as_str() < oldest_kept);
+        let paths = expired.map(|(id, name)| format!("{}/backups/{id}/{name}", self.cluster));
+        let (heads, others): (Vec<_>, Vec<_>) = paths.partition(|path| path.rsplit('/').next() == Some(HEAD));
+        self.root.delete_all(&heads)?;
+        self.root.delete_all(&others)
+    }
+
+    /// Records the objects that no moment from a backup on needs.
+    pub(super) fn put_obsolete_objects(&self, id: &str, paths: Vec<String>) -> Result<()> {
+        let bytes = state_bytes::encode(OBSOLETE_MAGIC, paths.into_iter().map(String::into_bytes));
+        self.put(&format!("backups/{id}/{OBSOLETE}"), bytes).map(drop)
+    }
+
+    /// Reads what [`BackupStore::put_obsolete_objects`] wrote. A backup that was made without a retention period has none.
+    pub(super) fn obsolete_objects(&self, id: &str) -> Result<Vec<String>> {
+        let bytes = match self.root.get(&format!("{}/backups/{id}/{OBSOLETE}", self.cluster)) {
+            Err(error) if error.state() == SqlState::UNDEFINED_FILE => return Ok(Vec::new()),
+            bytes => bytes?,
+        };
+        let paths = state_bytes::decode(OBSOLETE_MAGIC, &bytes)?.into_iter();
+        Ok(paths.map(|path| String::from_utf8_lossy(path).into_owned()).collect())
     }
 
     /// A name for a backup of this moment. It is the time for who reads it, and rises from backup to backup, whatever clocks do.
@@ -213,73 +249,101 @@ impl BackupStore {
     }
 
     /// Writes a piece of the log that follows a backup.
-    pub(crate) fn put_log(&self, chain: &str, piece: &LogPiece, bytes: &[u8]) -> Result<()> {
+    pub(super) fn put_log(&self, chain: &str, piece: &LogPiece, bytes: Bytes) -> Result<()> {
         self.put(&format!("log/{chain}/{}", piece.name()), bytes).map(drop)
     }
 
-    pub(crate) fn read_log(&self, chain: &str, piece: &LogPiece) -> Result<bytes::Bytes> {
-        self.root.get(&format!("{}/log/{chain}/{}", self.cluster, piece.name()))
+    fn log_path(&self, chain: &str, name: &str) -> String {
+        format!("{}/log/{chain}/{name}", self.cluster)
     }
 
-    /// What is archived, by the backup that it follows without a gap; pieces in the order in which they are read.
-    pub(crate) fn logs(&self) -> Result<BTreeMap<String, Vec<LogPiece>>> {
-        let prefix = format!("{}/log", self.cluster);
-        let mut found: BTreeMap<String, Vec<LogPiece>> = BTreeMap::new();
-        for object in self.root.list(&prefix)? {
-            let Some((chain, name)) =
-                object.path.strip_prefix(&prefix).and_then(|rest| rest.strip_prefix('/')?.split_once('/'))
-            else {
-                continue;
-            };
-            found.entry(chain.to_owned()).or_default().extend(LogPiece::parse(name));
-        }
-        found.values_mut().for_each(|pieces| pieces.sort_unstable());
-        Ok(found)
+    pub(super) fn read_log(&self, chain: &str, piece: &LogPiece) -> Result<Bytes> {
+        self.root.get_range(&self.log_path(chain, &piece.name()), 0..piece.bytes)
+    }
+
+    /// The backups with which a log without a gap began, the oldest first.
+    pub(super) fn chains(&self) -> Result<Vec<String>> {
+        let mut chains = self.root.list_directories(&format!("{}/log", self.cluster))?;
+        chains.retain(|chain| time_of_id(chain).is_some());
+        Ok(chains)
+    }
+
+    /// The pieces of a log in the order in which they are read, from `first` on.
+    fn pieces(&self, chain: &str, first: Option<&LogPiece>) -> Result<Vec<LogPiece>> {
+        let directory = self.log_path(chain, "");
+        // The name without its time sorts right before the piece itself.
+        let after =
+            first.map(|first| self.log_path(chain, &format!("{:016x}-{:016x}", first.term, first.number)));
+        let listed = self.root.list_after(directory.trim_end_matches('/'), after.as_deref())?;
+        Ok(listed
+            .iter()
+            .filter_map(|it| LogPiece::parse(it.path.strip_prefix(&directory)?, it.bytes))
+            .collect())
+    }
+
+    pub(super) fn delete_log(&self, chain: &str, is_expired: &dyn Fn(&LogPiece) -> bool) -> Result<()> {
+        let expired = self.pieces(chain, None)?.into_iter().filter(is_expired);
+        self.root.delete_all(&expired.map(|piece| self.log_path(chain, &piece.name())).collect::<Vec<_>>())
     }
 
     /// The log that goes on after a backup: the newest that began with it or with an earlier one.
-    pub(crate) fn log_after(
-        &self,
-        id: &str,
-        logs: &BTreeMap<String, Vec<LogPiece>>,
-    ) -> Option<(String, Vec<LogPiece>)> {
-        let (chain, pieces) = logs.range(..=id.to_owned()).next_back()?;
-        Some((chain.clone(), pieces.clone()))
+    pub(super) fn log_after(&self, backup: &Backup) -> Result<Option<LogTail>> {
+        let chain = self.chains()?.into_iter().rfind(|chain| *chain <= backup.id);
+        chain.map(|chain| self.tail(chain, backup)).transpose()
     }
 
+    fn tail(&self, chain: String, backup: &Backup) -> Result<LogTail> {
+        let start = backup.log_start.as_ref().filter(|start| start.chain == chain);
+        let start = start.and_then(|start| LogPiece::parse(&start.piece, 0));
+        let pieces = self.pieces(&chain, start.as_ref())?;
+        // A backup that names no start may follow pieces that retention has deleted.
+        let is_older = |piece: &&LogPiece| (1..=backup.at).contains(&piece.until);
+        let after = start.as_ref().or(pieces.first().filter(is_older)).map_or(0, |piece| piece.number);
+        Ok(LogTail { chain, after, pieces })
+    }
+
+    /// The backups, the newest first.
     pub(crate) fn infos(&self) -> Result<Vec<BackupInfo>> {
-        let logs = self.logs()?;
-        let info = |id: String| {
+        let (chains, mut infos) = (self.chains()?, Vec::new());
+        // Each log is listed only behind its newest backup.
+        let mut ends: BTreeMap<&String, Option<u64>> = BTreeMap::new();
+        for id in self.ids()?.into_iter().rev() {
             let backup = match self.backup(&id) {
-                Err(error) if error.state() == SqlState::DATA_CORRUPTED => return Ok(self.damaged(id)),
+                Err(error) if error.state() == SqlState::DATA_CORRUPTED => {
+                    infos.push(self.damaged(id));
+                    continue;
+                }
+                // Retention has deleted it since it was listed.
+                Err(error) if error.state() == SqlState::UNDEFINED_FILE => continue,
                 backup => backup?,
             };
-            let until = self.log_after(&id, &logs).and_then(|(_, pieces)| archived_until(&pieces));
+            let chain = chains.iter().rfind(|chain| **chain <= id);
+            if let Some(chain) = chain.filter(|chain| !ends.contains_key(chain)) {
+                ends.insert(chain, self.tail(chain.clone(), &backup)?.archived_until());
+            }
             let groups = backup.groups.iter().map(|(_, _, file)| file.bytes);
-            Ok(BackupInfo {
+            infos.push(BackupInfo {
                 place: self.url.clone(),
                 cluster: self.cluster.clone(),
                 at: backup.at,
-                archived_until: until.filter(|until| *until > backup.at),
+                archived_until: chain.and_then(|chain| ends[chain]).filter(|until| *until > backup.at),
                 bytes: groups.chain(backup.objects.iter().map(|object| object.bytes)).sum(),
                 new_bytes: backup.new_bytes,
                 release: backup.release,
                 id,
-            })
-        };
-        self.ids()?.into_iter().map(info).collect()
+            });
+        }
+        Ok(infos)
     }
 }
 
 impl BackupStore {
     /// What is known of a backup whose list cannot be read.
     fn damaged(&self, id: String) -> BackupInfo {
-        let at =
-            NaiveDateTime::parse_from_str(&id, ID_FORMAT).map_or(0, |at| at.and_utc().timestamp_micros());
         BackupInfo {
             place: self.url.clone(),
             cluster: self.cluster.clone(),
-            at: at as u64,
+            at: time_of_id(&id).unwrap_or(0),
             archived_until: None,
             bytes: 0,
             new_bytes: 0,
@@ -287,6 +351,11 @@ impl BackupStore {
             id,
         }
     }
+}
+
+/// The time in a backup's id, in microseconds since 1970; `None` for any other name.
+pub(super) fn time_of_id(id: &str) -> Option<u64> {
+    NaiveDateTime::parse_from_str(id, ID_FORMAT).ok().map(|at| at.and_utc().timestamp_micros() as u64)
 }
 
 /// Microseconds since 1970 as a time.
@@ -297,29 +366,6 @@ fn time_of(micros: u64) -> NaiveDateTime {
 /// Microseconds since 1970 as PostgreSQL shows a time in UTC.
 pub fn show_moment(micros: u64) -> String {
     time_of(micros).format("%Y-%m-%d %H:%M:%S%.6f+00").to_string()
-}
-
-/// Whether a piece is missing among these: each has the number behind the one before, or one that a leader wrote which did not know of its successor.
-pub(crate) fn has_gap(pieces: &[LogPiece]) -> bool {
-    gapless(pieces).len() < pieces.len()
-}
-
-fn gapless(pieces: &[LogPiece]) -> &[LogPiece] {
-    let numbers = std::iter::once(0).chain(pieces.iter().map(|piece| piece.number));
-    let end = numbers.zip(pieces).position(|(last, piece)| piece.number > last + 1);
-    &pieces[..end.unwrap_or(pieces.len())]
-}
-
-/// Pieces up to the last moment that is archived as a whole.
-pub(crate) fn complete(pieces: &[LogPiece]) -> &[LogPiece] {
-    let pieces = gapless(pieces);
-    let end = pieces.iter().rposition(|piece| piece.until > 0).map_or(0, |last| last + 1);
-    &pieces[..end]
-}
-
-/// Up to when everything is archived.
-pub(crate) fn archived_until(pieces: &[LogPiece]) -> Option<u64> {
-    complete(pieces).last().map(|piece| piece.until)
 }
 
 /// All backups in a place, the oldest first. `scratch` is a folder for what is on its way. Blocks.

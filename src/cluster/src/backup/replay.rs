@@ -1,8 +1,9 @@
 //! The state of a backup in memory, or that of a later moment: the archived log is applied to it by the state machines that applied it when it was
 //! written. Objects stay in their place until something reads them.
 
-use super::archive::read_piece;
-use super::place::{Backup, BackupStore, LogPiece, complete, show_moment};
+use super::piece::{LogPiece, read_piece};
+use super::place::{Backup, BackupStore, show_moment};
+use super::unarchived::Unarchived;
 use crate::command::{Command, Kind};
 use crate::data::{DataGroup, DataMachine};
 use crate::layout::Layouts;
@@ -10,15 +11,21 @@ use crate::meta::{MetaGroup, MetaMachine};
 use crate::oracle::Oracle;
 use crate::{Catalog, Database, Table};
 use arrow::record_batch::RecordBatch;
+use bytes::Bytes;
 use quiver_base::{Error, GroupId, MemoryBudget, Result, SqlState, Timestamp};
 use quiver_raft::ReplayedGroup;
+use quiver_storage::objects::redact_url;
 use quiver_storage::{ObjectRef, ScanRequest, StorageEnv, StorageOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
 
 /// Rows that are read at once.
 const BATCH_ROWS: usize = 8_192;
+/// Pieces of the log that are read concurrently, and their bytes.
+const PIECES_AT_ONCE: usize = 64;
+const PIECE_BYTES_AT_ONCE: u64 = 32 << 20;
 
 /// Which state is wanted.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +42,7 @@ pub struct OpenedBackup {
     pub(crate) backup: Backup,
     pub(crate) groups: BTreeMap<GroupId, ReplayedGroup>,
     meta: Arc<MetaGroup>,
+    unarchived: Arc<Unarchived>,
     data: BTreeMap<GroupId, Arc<DataGroup>>,
     /// The moment that its state is of, in microseconds since 1970.
     pub at: u64,
@@ -54,6 +62,7 @@ impl OpenedBackup {
         let env = StorageEnv::new(place.objects.clone(), memory, StorageOptions::default());
         let oracle = Arc::new(Oracle::default());
         let meta = MetaGroup::new(oracle.clone());
+        let unarchived = Unarchived::new(place.objects.clone());
         let (mut groups, mut data) = (BTreeMap::new(), BTreeMap::new());
         for (id, _, file) in &backup.groups {
             let machine: Box<dyn quiver_raft::StateMachine> = match *id {
@@ -61,13 +70,13 @@ impl OpenedBackup {
                 id => {
                     let group = DataGroup::new(id, env.clone(), oracle.clone());
                     data.insert(id, group.clone());
-                    DataMachine::new(group)
+                    unarchived.leave_out_of(DataMachine::new(group))
                 }
             };
             groups.insert(*id, ReplayedGroup::open(*id, place.read(file)?, machine)?);
         }
         let at = backup.at;
-        let mut opened = OpenedBackup { place, backup, groups, meta, data, at };
+        let mut opened = OpenedBackup { place, backup, groups, meta, unarchived, data, at };
         if let Some(until) = wanted.until {
             opened.replay(until)?;
         }
@@ -77,12 +86,21 @@ impl OpenedBackup {
 
     /// Applies what is archived up to a moment.
     fn replay(&mut self, until: u64) -> Result<()> {
-        let logs = self.place.logs()?;
-        let Some((chain, pieces)) = self.place.log_after(&self.backup.id, &logs) else { return Ok(()) };
-        let pieces = complete(&pieces);
+        let Some(log) = self.place.log_after(&self.backup)? else { return Ok(()) };
+        let (chain, pieces) = (&log.chain, log.complete());
+        let end = log.archived_until().unwrap_or(0).max(self.backup.at);
+        if log.has_gap() && end < until {
+            tracing::warn!(
+                after = show_moment(end),
+                "a piece of the archived log is missing: later changes cannot be restored"
+            );
+        }
         // The last one is read in any case: it shows whether something before it was taken for older than it is.
         let first = first_behind(pieces, self.backup.at).min(pieces.len().saturating_sub(1));
-        if !self.apply(&chain, &pieces[first..], until)? && !self.apply(&chain, pieces, until)? {
+        if let Some(last) = pieces[first..].iter().find(|piece| piece.until > until).or(pieces.last()) {
+            self.unarchived.set_watermark(read_piece(&self.place.read_log(chain, last)?)?.watermark);
+        }
+        if !self.apply(chain, &pieces[first..], until)? && !self.apply(chain, pieces, until)? {
             return Err(Error::corrupt(format!(
                 "the archived log behind backup {} has a gap",
                 self.backup.id
@@ -93,14 +111,27 @@ impl OpenedBackup {
 
     /// Applies pieces of the log as far as they are not applied already; false if one is missing before them.
     fn apply(&mut self, chain: &str, pieces: &[LogPiece], until: u64) -> Result<bool> {
+        let place = self.place.clone();
+        std::thread::scope(|scope| {
+            let (sender, contents) = sync_channel(0);
+            scope.spawn(move || read_ahead(&place, chain, pieces, &sender));
+            self.apply_contents(pieces, contents.into_iter().flatten(), until)
+        })
+    }
+
+    fn apply_contents(
+        &mut self,
+        pieces: &[LogPiece],
+        contents: impl Iterator<Item = Result<Bytes>>,
+        until: u64,
+    ) -> Result<bool> {
         let mut finished = BTreeSet::new();
         let mut since = self.backup.at;
-        for (at, piece) in pieces.iter().enumerate() {
+        for ((at, piece), bytes) in pieces.iter().enumerate().zip(contents) {
             // Entries of unknown times were applied between these two.
             let end = pieces[at..].iter().map(|piece| piece.until).find(|end| *end > 0).unwrap_or(u64::MAX);
-            let bytes = self.place.read_log(chain, piece)?;
             let mut has_new = false;
-            for (group, after, entries) in read_piece(&bytes)? {
+            for (group, after, entries) in read_piece(&bytes?)?.groups {
                 let Some(replayed) = self.groups.get_mut(&group).filter(|_| !finished.contains(&group))
                 else {
                     continue;
@@ -135,6 +166,7 @@ impl OpenedBackup {
     }
 
     fn check(&self) -> Result<()> {
+        self.unarchived.check()?;
         self.meta.check()?;
         self.data.values().try_for_each(|group| group.check())
     }
@@ -187,7 +219,34 @@ impl OpenedBackup {
                 commit.encode().stamp(term, ts)
             });
         }
-        group.check()
+        self.check()
+    }
+}
+
+/// Reads pieces concurrently, batch by batch, until nobody takes them any more.
+fn read_ahead(
+    place: &BackupStore,
+    chain: &str,
+    mut pieces: &[LogPiece],
+    contents: &SyncSender<Vec<Result<Bytes>>>,
+) {
+    while !pieces.is_empty() {
+        let mut bytes = 0;
+        let fits = |piece: &&LogPiece| {
+            bytes += piece.bytes;
+            bytes - piece.bytes < PIECE_BYTES_AT_ONCE
+        };
+        let (batch, rest) = pieces.split_at(pieces.iter().take(PIECES_AT_ONCE).take_while(fits).count());
+        let read = std::thread::scope(|scope| {
+            let threads: Vec<_> =
+                batch.iter().map(|piece| scope.spawn(|| place.read_log(chain, piece))).collect();
+            let panicked = |_| Err(Error::internal("a thread that reads the archived log panicked"));
+            threads.into_iter().map(|thread| thread.join().unwrap_or_else(panicked)).collect()
+        });
+        if contents.send(read).is_err() {
+            return;
+        }
+        pieces = rest;
     }
 }
 
@@ -201,6 +260,7 @@ fn find(place: &str, wanted: &Wanted, scratch: &Path, cache_bytes: u64) -> Resul
             }
         }
     }
+    let place = redact_url(place);
     let refuse = |state, message: String| Err(Error::new(state, message));
     if found.is_empty() {
         return match &wanted.backup {

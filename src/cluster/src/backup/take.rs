@@ -1,6 +1,7 @@
 //! Makes a backup of the running cluster, on the node that leads it.
 
-use super::place::{Backup, BackupStore, url_of};
+use super::destination::{check_destination, url_of};
+use super::place::{Backup, BackupStore};
 use crate::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
@@ -10,16 +11,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quiver_base::{Error, GroupId, LogIndex, NodeId, Result, SqlState, TxnId, yield_to_others};
 use quiver_raft::FrozenGroup;
-use quiver_storage::objects::until_cancelled;
+use quiver_storage::objects::{has_credentials, until_cancelled};
 use quiver_storage::{ObjectRef, Objects};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-
-/// Objects that are copied at once from or to a remote store, which takes longer to answer than to receive. Between folders one after the other is
-/// quick enough, and leaves disk and processors to searches.
-const COPIES_AT_ONCE: usize = 4;
 
 /// How far a backup is, and how to stop it.
 #[derive(Debug, Default)]
@@ -44,6 +41,8 @@ pub struct TakenBackup {
     pub objects: (u64, u64),
     /// Bytes that it needs, and how many of them were new.
     pub bytes: (u64, u64),
+    /// Whether the destination is a file system in memory, which a restart of the machine empties.
+    pub is_in_memory: bool,
     /// The last entry of each group that is in it.
     pub(crate) positions: Vec<(GroupId, LogIndex)>,
 }
@@ -104,12 +103,6 @@ impl Cluster {
         progress: Arc<BackupProgress>,
     ) -> Result<TakenBackup> {
         let url = url_of(place)?;
-        let own =
-            std::path::absolute(&self.config.data_dir).map_err(|cause| Error::io("data folder", cause))?;
-        if url.strip_prefix("file://").is_some_and(|path| std::path::Path::new(path).starts_with(&own)) {
-            let message = "a backup inside the data folder would be lost with it";
-            return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
-        }
         let running = {
             let mut running = self.backup.lock();
             if running.is_some() {
@@ -121,8 +114,20 @@ impl Cluster {
         };
         let (at_place, cluster, scratch, disk) =
             (url.clone(), self.id(), self.backup_scratch(), self.disk.clone());
-        let place =
-            gently(&progress, move |_| BackupStore::open(&at_place, cluster, &scratch, &disk)).await?;
+        let data_dir = self.config.data_dir.clone();
+        let opened = gently(&progress, move |_| {
+            let is_in_memory = check_destination(&at_place, &data_dir)?;
+            let place = BackupStore::open(&at_place, cluster, &scratch, &disk)?;
+            let listed = place.objects.list("shards")?.into_iter();
+            let there: HashMap<String, u64> = listed.map(|object| (object.path, object.bytes)).collect();
+            Ok((place, there, is_in_memory))
+        });
+        // The objects are listed before the groups are frozen. One that the groups do not name then has left the manifests for good.
+        let (place, there, is_in_memory) = opened.await?;
+        let is_archive =
+            self.archive().is_some_and(|archive| url_of(archive).is_ok_and(|archive| archive == url));
+        let has_retention = is_archive && self.config.archive_retention.is_some();
+        let log_start = self.archiver.log_start();
         // What the groups name when they are frozen cannot have been deleted since.
         let hold = self.objects().hold();
         let (at, frozen) = self.proposer.raft()?.freeze().await?;
@@ -141,7 +146,14 @@ impl Cluster {
             let groups = put_groups(&place, &id, frozen)?;
             let named: Vec<ObjectRef> = groups.iter().flat_map(|group| group.objects.clone()).collect();
             hold.narrow(named.iter().map(|object| object.path.clone()));
-            let new_bytes = copy_new(&objects, &place, &named, progress, &data)?;
+            let new_bytes = copy_new(&objects, &place, &named, &there, progress, &data)?;
+            if has_retention {
+                let live: HashSet<&String> = named.iter().map(|object| &object.path).collect();
+                place.put_obsolete_objects(
+                    &id,
+                    there.into_keys().filter(|path| !live.contains(path)).collect(),
+                )?;
+            }
             let backup = Backup {
                 id,
                 release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -151,6 +163,7 @@ impl Cluster {
                 new_bytes: new_bytes.1 + groups.iter().map(|group| group.file.bytes).sum::<u64>(),
                 groups: groups.iter().map(|it| (it.group, it.index, it.file.clone())).collect(),
                 objects: named,
+                log_start,
             };
             place.finish(&backup)?;
             let all = backup.objects.iter().chain(backup.groups.iter().map(|(_, _, file)| file));
@@ -159,6 +172,7 @@ impl Cluster {
                 at,
                 objects: (backup.objects.len() as u64, new_bytes.0),
                 bytes: (all.map(|object| object.bytes).sum(), backup.new_bytes),
+                is_in_memory,
                 positions: groups.iter().map(|group| (group.group, group.index)).collect(),
             })
         });
@@ -180,7 +194,7 @@ impl Cluster {
 
     /// All nodes know the place from now on.
     async fn note_backup_place(&self, url: String) -> Result<()> {
-        if self.meta.view().backup_places.contains(&url) {
+        if has_credentials(&url) || self.meta.view().backup_places.contains(&url) {
             return Ok(());
         }
         if !self.all_know_backups() {
@@ -213,7 +227,7 @@ fn put_groups(place: &BackupStore, id: &str, frozen: Vec<FrozenGroup>) -> Result
             GroupId::META => Vec::new(),
             _ => crate::data::objects_of_state(encoded.state())?,
         };
-        let file = place.put(&format!("backups/{id}/group-{group}"), &encoded.into_bytes()?)?;
+        let file = place.put(&format!("backups/{id}/group-{group}"), encoded.into_bytes()?)?;
         Ok(StoredGroup { group, index, file, objects })
     };
     frozen.into_iter().map(put).collect()
@@ -224,13 +238,12 @@ fn copy_new(
     objects: &Objects,
     place: &BackupStore,
     named: &[ObjectRef],
+    there: &HashMap<String, u64>,
     progress: &BackupProgress,
     groups: &[Arc<DataGroup>],
 ) -> Result<(u64, u64)> {
-    let there: HashMap<String, u64> =
-        place.objects.list("shards")?.into_iter().map(|object| (object.path, object.bytes)).collect();
     let is_new = |object: &&ObjectRef| there.get(&object.path) != Some(&object.bytes);
-    let new: Vec<&ObjectRef> = named.iter().filter(is_new).collect();
+    let new: Vec<ObjectRef> = named.iter().filter(is_new).cloned().collect();
     let bytes = new.iter().map(|object| object.bytes).sum();
     progress.total.store(bytes, Ordering::Relaxed);
     let pace = Pace::new(objects.is_local() && place.objects.is_local(), groups);
@@ -238,7 +251,7 @@ fn copy_new(
         pace.rest();
         progress.note(bytes)
     };
-    copy_all(objects, &place.objects, &new, &note, &progress.is_cancelled)?;
+    objects.copy_to(&new, &place.objects, &note, &|_, error| Err(error))?;
     Ok((new.len() as u64, bytes))
 }
 
@@ -275,52 +288,26 @@ impl Pace<'_> {
     }
 }
 
-/// Copies objects from one store to another, some at a time, on threads that yield.
-pub(crate) fn copy_all(
-    from: &Objects,
-    to: &Arc<Objects>,
-    objects: &[&ObjectRef],
-    note: &(dyn Fn(u64) -> Result<()> + Sync),
-    is_cancelled: &Arc<AtomicBool>,
-) -> Result<()> {
-    let next = Mutex::new(objects.iter());
-    let work = || -> Result<()> {
-        loop {
-            let Some(object) = next.lock().next() else { return Ok(()) };
-            from.copy_to(object, to, &|bytes| note(bytes))?;
-        }
-    };
-    std::thread::scope(|scope| {
-        let at_once = if from.is_local() && to.is_local() { 1 } else { COPIES_AT_ONCE };
-        let threads: Vec<_> = (0..at_once.min(objects.len()))
-            .map(|_| {
-                scope.spawn(|| {
-                    yield_to_others();
-                    let copied = until_cancelled(Some(is_cancelled.clone()), work);
-                    if copied.is_err() {
-                        // The others need not go on.
-                        *next.lock() = [].iter();
-                    }
-                    copied
-                })
-            })
-            .collect();
-        let panicked = || Err(Error::internal("a thread that copies objects panicked"));
-        let results: Vec<Result<()>> =
-            threads.into_iter().map(|thread| thread.join().unwrap_or_else(|_| panicked())).collect();
-        results.into_iter().collect()
-    })
-}
-
 /// Runs work on a thread of its own that yields the processors to searches. Cancelling it ends what it waits for.
 pub(super) async fn gently<T: Send + 'static>(
+    progress: &Arc<BackupProgress>,
+    work: impl FnOnce(&BackupProgress) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    on_thread(progress, |progress| {
+        yield_to_others();
+        work(progress)
+    })
+    .await
+}
+
+/// As [`gently`], but at the usual priority: the archive has to keep up with the sessions that write.
+pub(super) async fn on_thread<T: Send + 'static>(
     progress: &Arc<BackupProgress>,
     work: impl FnOnce(&BackupProgress) -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let (done, result) = tokio::sync::oneshot::channel();
     let own = progress.clone();
     let run = move || {
-        yield_to_others();
         let cancel = own.is_cancelled.clone();
         let _nobody_waits = done.send(until_cancelled(Some(cancel), || work(&own)));
     };

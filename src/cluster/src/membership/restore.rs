@@ -1,7 +1,7 @@
 //! A data folder of a backup's state. A file marks it until everything is there and checked: no server starts on it before.
 
 use crate::Cluster;
-use crate::backup::{OpenedBackup, Wanted, copy_all};
+use crate::backup::{OpenedBackup, Wanted};
 use crate::cluster::ClusterConfig;
 use crate::cluster::open::local_url;
 use crate::cluster::ownership::owner_of;
@@ -57,7 +57,7 @@ async fn fill(
     if let Some(url) = &config.object_store
         && owner_of(url, &config.data_dir.join("cache")).await? != 0
     {
-        let message = format!("object store \"{url}\" belongs to a cluster already");
+        let message = format!("object store \"{}\" belongs to a cluster already", crate::redact_url(url));
         return Err(Error::new(SqlState::OBJECT_IN_USE, message).with_hint("Give an empty prefix."));
     }
     let written = {
@@ -95,7 +95,11 @@ fn write(
         Ok(())
     };
     let objects = Objects::open_with(&url, quiver_storage::objects::ObjectsOptions::new(folder.cache()))?;
-    copy_all(&opened.place.objects, &objects, &named.values().collect::<Vec<_>>(), &count, &Arc::default())
+    let listed: Vec<ObjectRef> = named.values().cloned().collect();
+    opened
+        .place
+        .objects
+        .copy_to(&listed, &objects, &count, &|_, error| Err(error))
         .map_err(|error| error.context(format!("backup {}", opened.backup.id)))?;
     let fs: Arc<dyn RaftFs> = Arc::new(DiskFs);
     let checkpoints = FileCheckpoints::open(folder.checkpoints(), fs.clone())?;

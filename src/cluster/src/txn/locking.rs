@@ -121,6 +121,7 @@ impl Txn {
         if self.changed(table).is_some() {
             return Err(outdated(table));
         }
+        self.cluster.archiver.monitor.admit_write().await;
         self.cluster.upkeep.admit_write(&self.cluster).await
     }
 

@@ -285,9 +285,10 @@ impl SessionInfo {
         /// As track_activity_query_size.
         const QUERY_BYTES_MAX: usize = 1_024;
         let end = (0..=QUERY_BYTES_MAX.min(query.len())).rev().find(|end| query.is_char_boundary(*end));
+        let query = quiver_cluster::redact_store_urls(&query[..end.unwrap_or(0)]);
         let mut activity = self.activity.lock();
         activity.query.clear();
-        activity.query.push_str(&query[..end.unwrap_or(0)]);
+        activity.query.push_str(&query);
         activity.state = "active";
         activity.state_change_us = self.statement_start_us();
     }

@@ -50,7 +50,7 @@ pub(super) fn pg_prepared_statements(context: &CatalogContext, rows: &mut Rows<'
     for listed in context.session.listed_statements() {
         rows.push([
             ("name", listed.name.into()),
-            ("statement", listed.statement.into()),
+            ("statement", quiver_cluster::redact_store_urls(&listed.statement).into_owned().into()),
             ("prepare_time", listed.prepared_us.into()),
             ("parameter_types", types(&listed.params)),
             ("result_types", listed.columns.map_or(Cell::Null, |columns| types(&columns))),

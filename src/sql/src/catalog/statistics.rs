@@ -187,6 +187,22 @@ pub(super) fn databases(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
+/// pg_stat_archiver. `last_archived_time` is the newest moment that can be restored, so under load its age is the archive's lag.
+pub(super) fn archiver(context: &CatalogContext, rows: &mut Rows<'_>) {
+    let status = context.cluster.archive_status();
+    let ((archived, archived_at), (failed, failed_at)) =
+        (status.last_archived.unzip(), status.last_failed.unzip());
+    rows.push([
+        ("archived_count", number(status.archived_count).into()),
+        ("last_archived_wal", archived.into()),
+        ("last_archived_time", archived_at.map(number).into()),
+        ("failed_count", number(status.failed_count).into()),
+        ("last_failed_wal", failed.into()),
+        ("last_failed_time", failed_at.map(number).into()),
+        ("stats_reset", context.cluster.usage().since_us().into()),
+    ]);
+}
+
 /// A view with one row of counters that are not kept.
 pub(super) fn one_row(context: &CatalogContext, rows: &mut Rows<'_>) {
     rows.leave_null();

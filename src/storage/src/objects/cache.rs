@@ -79,8 +79,7 @@ impl Objects {
             self.drop_cached(std::slice::from_ref(&object.path));
         }
         self.make_room(object.bytes);
-        store.download(object)?;
-        self.maps.add_cached(&object.path, object.bytes);
+        store.download(object, &self.maps)?;
         self.map_checked(object, &file)
     }
 
@@ -92,9 +91,7 @@ impl Objects {
         if is_short || self.maps.is_cached(&object.path) || !self.maps.has_room(object.bytes) {
             return Ok(());
         }
-        store.download(object)?;
-        self.maps.add_cached(&object.path, object.bytes);
-        Ok(())
+        store.download(object, &self.maps)
     }
 
     /// Removes objects from the cache, not from the store.

@@ -126,11 +126,13 @@ pub(super) struct LocalStore {
     /// Folders under the root that are known to be there after a power cut. Held while a folder is made or removed and
     /// while a file is renamed into one.
     durable_dirs: Mutex<HashSet<PathBuf>>,
+    is_read_only: bool,
 }
 
 impl LocalStore {
     pub(super) fn open(root: &Path, fs: Arc<dyn LocalFs>) -> Result<LocalStore> {
-        let store = LocalStore { root: root.to_owned(), fs, durable_dirs: Mutex::new(HashSet::new()) };
+        let store =
+            LocalStore { root: root.to_owned(), fs, durable_dirs: Mutex::default(), is_read_only: false };
         match store.make_dir(root).and_then(|()| store.make_dir(&store.temp_dir())) {
             // Who wants to write is told then.
             Err(e) if e.kind() == io::ErrorKind::ReadOnlyFilesystem && root.is_dir() => {}
@@ -138,6 +140,25 @@ impl LocalStore {
         }
         sweep(&store.temp_dir());
         Ok(store)
+    }
+
+    /// Opens a directory without changing anything in it, so that the permission to read is enough.
+    pub(super) fn read_only(root: &Path) -> LocalStore {
+        LocalStore {
+            root: root.to_owned(),
+            fs: Arc::new(RealFs),
+            durable_dirs: Mutex::default(),
+            is_read_only: true,
+        }
+    }
+
+    pub(super) fn below(&self, path: &str) -> Result<LocalStore> {
+        let root = self.file_path(path);
+        if self.is_read_only {
+            Ok(LocalStore::read_only(&root))
+        } else {
+            LocalStore::open(&root, self.fs.clone())
+        }
     }
 
     pub(super) fn temp_dir(&self) -> PathBuf {
@@ -203,6 +224,10 @@ impl LocalStore {
         self.fs.sync_dir(dir)
     }
 
+    pub(super) fn size(&self, path: &str) -> Result<u64> {
+        fs::metadata(self.file_path(path)).map(|meta| meta.len()).map_err(|e| read_failed(path, e))
+    }
+
     pub(super) fn get(&self, path: &str) -> Result<Bytes> {
         fs::read(self.file_path(path)).map(Bytes::from).map_err(|e| read_failed(path, e))
     }
@@ -242,6 +267,17 @@ impl LocalStore {
         list_files(&self.root.join(prefix), prefix.trim_end_matches('/'), &mut found)
             .map_err(|e| Error::io(format!("listing objects under \"{prefix}\""), e))?;
         Ok(found)
+    }
+
+    pub(super) fn list_directories(&self, prefix: &str) -> Result<Vec<String>> {
+        let failed = |e| Error::io(format!("listing objects under \"{prefix}\""), e);
+        let entries = match fs::read_dir(self.root.join(prefix)) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(failed)?,
+        };
+        let directories = entries.iter().filter(|entry| entry.path().is_dir());
+        let names = directories.filter_map(|entry| entry.file_name().into_string().ok());
+        Ok(names.filter(|name| !name.starts_with('.')).collect())
     }
 }
 
@@ -306,6 +342,12 @@ pub(super) fn mark_in_use(file: &File) {
     let _ = file.try_lock_shared();
 }
 
+/// Whether a file is named as a [`TempFile`] or a scratch file is. A backup destination may have a `.tmp` directory of somebody else's.
+fn is_temp_name(name: &str) -> bool {
+    name.starts_with(".tmp") && name.len() == 10
+        || name.len() == 32 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
 /// Removes what earlier processes left. Failures only leave it longer.
 pub(super) fn sweep(dir: &Path) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
@@ -314,7 +356,8 @@ pub(super) fn sweep(dir: &Path) {
             File::open(entry.path())
                 .is_ok_and(|file| matches!(file.try_lock(), Err(TryLockError::WouldBlock)))
         };
-        if age.is_some_and(|age| age > TEMP_AGE_MAX) && !is_in_use() {
+        let is_ours = entry.file_name().to_str().is_some_and(is_temp_name);
+        if is_ours && age.is_some_and(|age| age > TEMP_AGE_MAX) && !is_in_use() {
             let _ = fs::remove_file(entry.path());
         }
     }

@@ -1,11 +1,13 @@
 //! Objects behind a network: where they are in the store, reads in parts, and the folder they are cached in.
 
+use super::abandoned::Abandoned;
 use super::local::{RealFs, TempFile, list_files, sweep};
-use super::requests::{Asked, Patience, RemoteObjects, Requests, cancel, until_cancelled};
+use super::maps::MapTable;
+use super::requests::{Asked, Patience, RemoteObjects, Requests};
 use super::upload::Notes;
-use super::{ObjectInfo, ObjectRef, ObjectsOptions};
+use super::{ObjectRef, ObjectsOptions};
 use bytes::Bytes;
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
 use object_store::ObjectStoreExt;
 use object_store::path::Path as StorePath;
 use quiver_base::{Error, Result, SqlState};
@@ -24,14 +26,24 @@ const PARTS_IN_FLIGHT: usize = 4;
 /// Parts of objects on their way at once for searches, and their bytes.
 const RANGES_IN_FLIGHT: usize = 128;
 const KILOBYTES_IN_FLIGHT: usize = 64 * 1024;
-/// How many times the usual deadline a listing gets, which may have many pages.
-const LIST_TIMEOUTS: u32 = 10;
+/// Downloads into the cache that go on without a statement that waits. Together they are no larger than the cache.
+const ABANDONED_DOWNLOADS: usize = 4;
+/// Reads of ranges that go on without a statement that waits, and their bytes. The answers stay in memory until they are taken over or displaced.
+const ABANDONED_READS: usize = 64;
+const ABANDONED_READ_BYTES: u64 = 128 << 20;
+/// Objects that S3 deletes with one request.
+const DELETES_AT_ONCE: usize = 1_000;
+
+/// An object's path and ranges of it.
+type Ranges = (String, Vec<Range<u64>>);
 
 pub(super) struct RemoteStore {
-    store: Arc<dyn RemoteObjects>,
-    prefix: String,
+    pub(super) store: Arc<dyn RemoteObjects>,
+    pub(super) prefix: String,
     options: ObjectsOptions,
     gate: Arc<Gate>,
+    downloads: Abandoned<String, ()>,
+    reads: Abandoned<Ranges, Vec<Bytes>>,
     pub(super) requests: Requests,
     pub(super) notes: Arc<Notes>,
 }
@@ -53,7 +65,22 @@ impl RemoteStore {
         sweep(&temp_dir);
         let notes = Notes::open(&options.cache_dir)?;
         let (prefix, gate) = (prefix.to_owned(), Arc::new(Gate::new()));
-        Ok(RemoteStore { store, prefix, options, gate, requests: Requests::new()?, notes })
+        let downloads = Abandoned::new(ABANDONED_DOWNLOADS, options.cache_bytes_max);
+        let reads = Abandoned::new(ABANDONED_READS, ABANDONED_READ_BYTES);
+        Ok(RemoteStore { store, prefix, options, gate, downloads, reads, requests: Requests::new()?, notes })
+    }
+
+    /// Ends all requests and refuses new ones.
+    pub(super) fn close(&self) {
+        self.requests.close();
+        self.downloads.clear();
+        self.reads.clear();
+    }
+
+    /// Whether objects exist under a prefix that contains a query. The query is sent to the store only if some key there has one already.
+    pub(super) fn has_objects_under_query(&self) -> Result<bool> {
+        let before_secret = self.prefix.split_inclusive('?').next().unwrap_or_default();
+        Ok(self.has_key_beginning_with(StorePath::from(before_secret).to_string())? && self.has_objects()?)
     }
 
     pub(super) fn temp_dir(&self) -> PathBuf {
@@ -65,7 +92,7 @@ impl RemoteStore {
     }
 
     /// A request that somebody waits for who could do without, or try again himself.
-    fn asking(&self, doing: &'static str, path: &str) -> Asked {
+    pub(super) fn asking(&self, doing: &'static str, path: &str) -> Asked {
         Asked {
             store: self.store.clone(),
             at: self.store_path(path),
@@ -109,19 +136,29 @@ impl RemoteStore {
     }
 
     pub(super) fn get_range(&self, path: &str, range: Range<u64>) -> Result<Bytes> {
-        let mut parts = self.parts(range.clone());
+        let (parts, bytes) = (self.parts(range.clone()), range.end.saturating_sub(range.start));
         if parts.len() == 1 {
-            return self.get_part(path, parts.remove(0));
+            return self.get_part_among(path, range, bytes);
         }
-        let mut bytes = Vec::with_capacity((range.end - range.start) as usize);
-        for part in parts {
-            bytes.extend_from_slice(&self.get_part(path, part)?);
-        }
-        Ok(Bytes::from(bytes))
+        let asked = self.asking("reading", path).with_timeouts(parts.len().min(PARTS_IN_FLIGHT) as u32);
+        let parts = futures::stream::iter(parts).map(move |part| part_of(asked.clone(), part));
+        let append = |mut all: Vec<u8>, part: Bytes| async move {
+            all.extend_from_slice(&part);
+            Ok(all)
+        };
+        let whole = parts.buffered(PARTS_IN_FLIGHT).try_fold(Vec::with_capacity(bytes as usize), append);
+        self.requests.wait(whole).map(Bytes::from)
     }
 
-    fn get_part(&self, path: &str, range: Range<u64>) -> Result<Bytes> {
-        self.requests.wait(part_of(self.asking("reading", path), range))
+    /// Reads a range with one request, whose deadline allows for `shared_bytes` that are in flight together with it.
+    pub(super) fn get_part_among(&self, path: &str, range: Range<u64>, shared_bytes: u64) -> Result<Bytes> {
+        self.requests
+            .wait(part_of(self.asking("reading", path).with_timeouts(self.timeouts(shared_bytes)), range))
+    }
+
+    /// How many times the usual deadline so many bytes may take.
+    pub(super) fn timeouts(&self, bytes: u64) -> u32 {
+        bytes.div_ceil(self.part_bytes()).clamp(1, u64::from(u16::MAX)) as u32
     }
 
     /// Parts of an object, side by side, as far as there is room for them beside others.
@@ -134,8 +171,15 @@ impl RemoteStore {
                 part_of(asked, part).await
             }
         });
-        let mut read =
-            self.requests.wait(futures::future::try_join_all(requests.collect::<Vec<_>>()))?.into_iter();
+        let (key, bytes) =
+            ((path.to_owned(), ranges.to_vec()), ranges.iter().map(|it| it.end - it.start).sum());
+        let wait = |read| self.reads.wait(&self.requests, key.clone(), bytes, read);
+        let read = match self.reads.take(&key).map(wait) {
+            Some(Ok(read)) => read,
+            // An abandoned read may have failed long ago. If the caller has been cancelled, no new one starts.
+            _ => wait(self.requests.start(futures::future::try_join_all(requests.collect::<Vec<_>>()))?)?,
+        };
+        let mut read = read.into_iter();
         let join = |range: &Range<u64>| {
             let mut parts: Vec<Bytes> = read.by_ref().take(self.parts(range.clone()).len()).collect();
             if parts.len() == 1 { parts.remove(0) } else { Bytes::from(parts.concat()) }
@@ -151,31 +195,41 @@ impl RemoteStore {
         in_steps(range, self.part_bytes())
     }
 
-    /// Fetches an object into the cache folder.
-    pub(super) fn download(&self, object: &ObjectRef) -> Result<()> {
-        let failed = |e| Error::io(format!("caching object \"{}\"", object.path), e);
-        let temp = self.create_temp()?;
-        let next = parking_lot::Mutex::new(self.parts(0..object.bytes).into_iter());
-        let fetch = || -> Result<()> {
-            loop {
-                let Some(part) = next.lock().next() else { return Ok(()) };
-                let bytes = self.get_part(&object.path, part.clone())?;
-                temp.file.write_all_at(&bytes, part.start).map_err(failed)?;
-            }
+    /// Fetches an object into the cache folder and enters it in `maps`. The download goes on if the caller is cancelled.
+    pub(super) fn download(&self, object: &ObjectRef, maps: &Arc<MapTable>) -> Result<()> {
+        let download = match self.downloads.take(&object.path).filter(|download| !download.has_ended()) {
+            Some(download) => download,
+            // An abandoned download has ended since the caller looked.
+            None if maps.is_cached(&object.path) => return Ok(()),
+            None => self.requests.start(self.fetch(object.clone(), maps.clone())?)?,
         };
-        let cancel = cancel();
-        std::thread::scope(|scope| {
-            let help = || scope.spawn(|| until_cancelled(cancel.clone(), fetch));
-            let helpers: Vec<_> = (1..PARTS_IN_FLIGHT.min(next.lock().len())).map(|_| help()).collect();
-            let own = fetch();
-            helpers.into_iter().fold(own, |all, helper| {
-                all.and(helper.join().unwrap_or_else(|_| Err(Error::internal("a download thread panicked"))))
-            })
-        })?;
-        if !self.adopt(&object.path, &temp.path) {
-            return Err(failed(std::io::Error::other("the cache folder cannot be written")));
-        }
-        Ok(())
+        self.downloads.wait(&self.requests, object.path.clone(), object.bytes, download)
+    }
+
+    fn fetch(
+        &self,
+        object: ObjectRef,
+        maps: Arc<MapTable>,
+    ) -> Result<impl Future<Output = Result<()>> + use<>> {
+        let (temp, target) = (Arc::new(self.create_temp()?), self.cache_path(&object.path));
+        let (asked, parts) = (self.asking("reading", &object.path), self.parts(0..object.bytes));
+        Ok(async move {
+            let caching = format!("caching object \"{}\"", object.path);
+            let fetch_part = |part: Range<u64>| {
+                let (asked, temp, caching) = (asked.clone(), temp.clone(), caching.clone());
+                async move {
+                    let bytes = part_of(asked, part.clone()).await?;
+                    let written =
+                        tokio::task::spawn_blocking(move || temp.file.write_all_at(&bytes, part.start));
+                    written.await.unwrap_or_else(|panic| Err(panic.into())).map_err(|e| Error::io(caching, e))
+                }
+            };
+            let fetched = futures::stream::iter(parts).map(fetch_part).buffer_unordered(PARTS_IN_FLIGHT);
+            fetched.try_collect::<()>().await?;
+            move_file(&temp.path, &target).map_err(|e| Error::io(&caching, e))?;
+            maps.add_cached(&object.path, object.bytes);
+            Ok(())
+        })
     }
 
     pub(super) fn delete(&self, path: &str) -> Result<()> {
@@ -187,26 +241,32 @@ impl RemoteStore {
         }
     }
 
-    pub(super) fn list(&self, prefix: &str) -> Result<Vec<ObjectInfo>> {
-        let asked = self.asking("listing", prefix).with_timeouts(LIST_TIMEOUTS);
-        let found = self.ask(asked, |store, at| async move {
-            let found: Vec<_> = store.list(Some(&at)).try_collect().await?;
-            Ok(found)
-        })?;
-        let info = |meta: object_store::ObjectMeta| {
-            let path = self.own_path(&meta.location)?;
-            Some(ObjectInfo { path, bytes: meta.size })
-        };
-        Ok(found.into_iter().filter_map(info).collect())
+    pub(super) fn delete_all(&self, paths: &[String]) -> Result<()> {
+        for batch in paths.chunks(DELETES_AT_ONCE) {
+            let keys: Vec<StorePath> = batch.iter().map(|path| self.store_path(path)).collect();
+            self.ask(self.asking("deleting", &batch[0]), move |store, _| {
+                let mut answers = store.delete_stream(futures::stream::iter(keys.clone()).map(Ok).boxed());
+                async move {
+                    while let Some(answer) = answers.next().await {
+                        match answer {
+                            Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+                            Err(error) => return Err(error),
+                        }
+                    }
+                    Ok(())
+                }
+            })?;
+        }
+        Ok(())
     }
 
     /// Where an object is in the store, which has its own way to write some characters, and no empty folder names.
-    fn store_path(&self, path: &str) -> StorePath {
+    pub(super) fn store_path(&self, path: &str) -> StorePath {
         StorePath::from(format!("{}/{path}", self.prefix))
     }
 
     /// The object that is at a place of the store: the inverse of [`RemoteStore::store_path`]. `None` if none of ours can be there.
-    fn own_path(&self, at: &StorePath) -> Option<String> {
+    pub(super) fn own_path(&self, at: &StorePath) -> Option<String> {
         let inside: StorePath = at.prefix_match(&StorePath::from(self.prefix.as_str()))?.collect();
         let path = StorePath::from_url_path(inside.as_ref()).ok()?.to_string();
         (!path.is_empty() && self.store_path(&path) == *at).then_some(path)
@@ -220,9 +280,7 @@ impl RemoteStore {
 
     /// Moves a finished file into the cache. False if that failed; the object is then fetched when it is wanted.
     pub(super) fn adopt(&self, path: &str, temp: &Path) -> bool {
-        let target = self.cache_path(path);
-        let dir = target.parent().unwrap_or(&self.options.cache_dir);
-        let moved = fs::create_dir_all(dir).and_then(|()| fs::rename(temp, &target));
+        let moved = move_file(temp, &self.cache_path(path));
         if let Err(error) = &moved {
             tracing::warn!(object = path, %error, "cannot cache an object");
         }
@@ -230,6 +288,7 @@ impl RemoteStore {
     }
 
     pub(super) fn remove_cached(&self, path: &str) {
+        drop(self.downloads.take(&path.to_owned()));
         // Not there is as good; a file that cannot be removed is found again at the next start.
         let _ = fs::remove_file(self.cache_path(path));
     }
@@ -242,6 +301,10 @@ impl RemoteStore {
         found.sort_by_key(|file| fs::metadata(dir.join(&file.path)).and_then(|meta| meta.modified()).ok());
         Ok(found.into_iter().map(|file| (file.path, file.bytes)).collect())
     }
+}
+
+fn move_file(from: &Path, to: &Path) -> std::io::Result<()> {
+    to.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::rename(from, to))
 }
 
 /// Cuts a range into parts of so many bytes.

@@ -3,6 +3,7 @@
 
 use super::answers::explain;
 use object_store::ObjectStore;
+use object_store::list::PaginatedListStore;
 use object_store::multipart::MultipartStore;
 use object_store::path::Path as StorePath;
 use quiver_base::{Error, Result, SqlState};
@@ -11,9 +12,10 @@ use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
+use tokio::task::AbortHandle;
 
 /// The first pause, about; each is twice as long as the one before.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -23,10 +25,10 @@ const QUIET: Duration = Duration::from_secs(2);
 /// How often a waiting thread looks whether it is to go on waiting.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// A remote store whose large objects are sent part by part, so that a part can be sent again.
-pub trait RemoteObjects: ObjectStore + MultipartStore {}
+/// A remote store whose large objects are sent part by part, so that a part can be sent again, and that is listed page by page.
+pub trait RemoteObjects: ObjectStore + MultipartStore + PaginatedListStore {}
 
-impl<T: ObjectStore + MultipartStore> RemoteObjects for T {}
+impl<T: ObjectStore + MultipartStore + PaginatedListStore> RemoteObjects for T {}
 
 /// How long a request is tried again.
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +63,24 @@ pub fn is_cancelled() -> bool {
 /// What ends the requests of this thread, to hand on to helpers: a job's, or that of the statement that it works for.
 pub(super) fn cancel() -> Option<Arc<AtomicBool>> {
     CANCEL.with_borrow(Clone::clone).or_else(quiver_base::interrupt_flag)
+}
+
+/// A request in progress. Dropping it stops the request.
+pub(super) struct Running<T> {
+    task: AbortHandle,
+    answer: Receiver<Result<T>>,
+}
+
+impl<T> Running<T> {
+    pub(super) fn has_ended(&self) -> bool {
+        self.task.is_finished()
+    }
+}
+
+impl<T> Drop for Running<T> {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
 }
 
 /// The runtime and who may end what runs there.
@@ -108,16 +128,29 @@ impl Requests {
         &self,
         request: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
-        let cancel = cancel();
-        if let Some(error) = self.stopped(cancel.as_ref()) {
+        self.wait_for(&self.start(request)?)
+    }
+
+    /// Starts a request, unless the caller is cancelled already.
+    pub(super) fn start<T: Send + 'static>(
+        &self,
+        request: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Result<Running<T>> {
+        if let Some(error) = self.stopped(cancel().as_ref()) {
             return Err(error);
         }
-        let (sender, receiver) = sync_channel(1);
+        let (sender, answer) = sync_channel(1);
         let task = self.runtime()?.spawn(async move {
             let _ = sender.send(request.await);
         });
+        Ok(Running { task: task.abort_handle(), answer })
+    }
+
+    /// Blocks until a request has ended or the caller is cancelled. In the second case the request goes on.
+    pub(super) fn wait_for<T>(&self, request: &Running<T>) -> Result<T> {
+        let cancel = cancel();
         loop {
-            match receiver.recv_timeout(LOOK) {
+            match request.answer.recv_timeout(LOOK) {
                 Ok(answer) => return answer,
                 Err(RecvTimeoutError::Disconnected) => {
                     return Err(Error::internal("a request to the object store panicked"));
@@ -125,7 +158,6 @@ impl Requests {
                 Err(RecvTimeoutError::Timeout) => {}
             }
             if let Some(error) = self.stopped(cancel.as_ref()) {
-                task.abort();
                 return Err(error);
             }
         }

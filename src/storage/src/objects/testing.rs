@@ -4,7 +4,9 @@
 use super::{LocalFs, RealFs};
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::TryStreamExt;
 use futures::stream::BoxStream;
+use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::memory::InMemory;
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path as StorePath;
@@ -198,6 +200,7 @@ pub struct FaultyStore {
     faults: Mutex<Vec<Fault>>,
     requests: Mutex<u64>,
     reads: Mutex<Reads>,
+    is_paused: Mutex<bool>,
 }
 
 /// Reads of a [`FaultyStore`].
@@ -208,6 +211,14 @@ struct Reads {
 }
 
 impl FaultyStore {
+    /// The most objects on one page of a listing.
+    pub const PAGE: usize = 7;
+
+    /// Holds back the answers to all requests, or lets them go.
+    pub fn pause(&self, is_paused: bool) {
+        *self.is_paused.lock() = is_paused;
+    }
+
     /// Makes the next `count` requests fail.
     pub fn inject(&self, fault: Fault, count: usize) {
         self.faults.lock().extend(std::iter::repeat_n(fault, count));
@@ -244,6 +255,9 @@ impl FaultyStore {
     /// Whether the answer is to be lost.
     async fn request(&self, path: &StorePath) -> object_store::Result<bool> {
         *self.requests.lock() += 1;
+        while *self.is_paused.lock() {
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        }
         let fault = self.faults.lock().pop();
         let path = path.to_string();
         let source = "injected".into();
@@ -312,6 +326,33 @@ impl MultipartStore for FaultyStore {
         let is_lost = self.request(path).await?;
         let aborted = self.uploads.lock().remove(id).map(drop).ok_or_else(|| no_upload(id));
         answer(aborted, is_lost)
+    }
+}
+
+#[async_trait]
+impl PaginatedListStore for FaultyStore {
+    async fn list_paginated(
+        &self,
+        prefix: Option<&str>,
+        options: PaginatedListOptions,
+    ) -> object_store::Result<PaginatedListResult> {
+        let prefix = prefix.unwrap_or_default();
+        let is_lost = self.request(&StorePath::from(prefix)).await?;
+        let after = options.page_token.or(options.offset).unwrap_or_default();
+        let mut objects: Vec<ObjectMeta> = self.store.list(None).try_collect().await?;
+        objects.retain(|meta| {
+            meta.location.as_ref().starts_with(prefix) && meta.location.as_ref() > after.as_str()
+        });
+        let page_token = (objects.len() > Self::PAGE).then(|| objects[Self::PAGE - 1].location.to_string());
+        let mut result = ListResult { common_prefixes: Vec::new(), objects: Vec::new() };
+        for meta in objects.into_iter().take(Self::PAGE) {
+            let key: &str = meta.location.as_ref();
+            match key[prefix.len()..].find('/').filter(|_| options.delimiter.is_some()) {
+                Some(end) => result.common_prefixes.push(StorePath::parse(&key[..prefix.len() + end])?),
+                None => result.objects.push(meta),
+            }
+        }
+        answer(Ok(PaginatedListResult { result, page_token }), is_lost)
     }
 }
 

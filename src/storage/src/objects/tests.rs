@@ -5,3 +5,4 @@
 mod local;
 mod remote;
 mod s3;
+mod transfer;

@@ -5,6 +5,7 @@ use super::remote::{RemoteStore, in_steps};
 use super::requests::Asked;
 use bytes::Bytes;
 use futures::future::try_join_all;
+use object_store::multipart::PartId;
 use object_store::{ObjectStoreExt, PutMode, PutPayload};
 use parking_lot::Mutex;
 use quiver_base::{Error, Result, SqlState};
@@ -14,13 +15,14 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Folder, in that of the cache, of notes: a file for each upload, with the object's path and the upload's id in a line each.
 const NOTES_DIR: &str = ".uploads";
 /// Parts of one object on their way at once, of the usual size.
 const PARTS_IN_FLIGHT: usize = 4;
 /// S3 and Google's store join no more parts than that.
-const PARTS_MAX: u64 = 10_000;
+pub(super) const PARTS_MAX: u64 = 10_000;
 /// How many times the usual deadline a server gets to join the parts.
 const JOIN_TIMEOUTS: u32 = 10;
 
@@ -82,74 +84,107 @@ impl Notes {
     }
 }
 
-impl RemoteStore {
-    /// Sends a file's content.
-    pub(super) fn upload(&self, path: &str, file: &File, bytes: u64) -> Result<()> {
-        let read = |part: &Range<u64>| -> Result<PutPayload> {
-            let mut buffer = vec![0; (part.end - part.start) as usize];
-            file.read_exact_at(&mut buffer, part.start)
-                .map_err(|e| Error::io(format!("writing object \"{path}\""), e))?;
-            Ok(PutPayload::from_bytes(Bytes::from(buffer)))
-        };
-        let parts = in_steps(0..bytes, bytes.div_ceil(PARTS_MAX).max(self.part_bytes()));
-        if parts.len() <= 1 {
-            let content = read(&(0..bytes))?;
-            return self.ask(self.writing(path), move |store, at| {
-                let content = content.clone();
-                async move { store.put(&at, content).await.map(drop) }
-            });
+/// An upload in parts. It is aborted if it is dropped before it is complete.
+pub(super) struct Multipart<'a> {
+    store: &'a RemoteStore,
+    path: String,
+    upload: Upload,
+    is_complete: AtomicBool,
+}
+
+impl Drop for Multipart<'_> {
+    fn drop(&mut self) {
+        let is_complete = *self.is_complete.get_mut();
+        self.store.notes.end(&self.upload.note, is_complete);
+        if !is_complete {
+            self.store.end_left_uploads();
         }
-        let id =
-            self.ask(self.writing(path), |store, at| async move { store.create_multipart(&at).await })?;
-        let upload = self.notes.begin(path, id);
-        let sent = self.send_parts(path, &upload.id, &parts, &read, bytes);
-        self.notes.end(&upload.note, sent.is_ok());
-        if sent.is_err() {
-            self.end_left_uploads();
-        }
-        sent
+    }
+}
+
+impl Multipart<'_> {
+    /// Sends one part. Its deadline allows for `shared_bytes` that are in flight together with it.
+    pub(super) fn put_part(&self, number: usize, content: Bytes, shared_bytes: u64) -> Result<PartId> {
+        self.store.requests.wait(self.part_request(number, content, shared_bytes))
     }
 
-    fn send_parts(
+    fn part_request(
         &self,
-        path: &str,
-        id: &str,
-        parts: &[Range<u64>],
-        read: &dyn Fn(&Range<u64>) -> Result<PutPayload>,
-        bytes: u64,
-    ) -> Result<()> {
-        let mut sent = Vec::with_capacity(parts.len());
-        // Those of a very large object are larger, and fewer of them are in memory at once.
-        let usual_parts = |part: &Range<u64>| (part.end - part.start).div_ceil(self.part_bytes()) as usize;
-        let at_once = PARTS_IN_FLIGHT / parts.first().map_or(1, usual_parts);
-        for batch in parts.chunks(at_once.max(1)) {
-            let timeouts = batch.iter().map(usual_parts).sum::<usize>() as u32;
-            let mut requests = Vec::with_capacity(batch.len());
-            for (number, part) in (sent.len()..).zip(batch) {
-                let (content, id) = (read(part)?, id.to_owned());
-                // They share the way to the server.
-                let asked = self.writing(path).with_timeouts(timeouts);
-                requests.push(asked.answer(move |store, at| {
-                    let (content, id) = (content.clone(), id.clone());
-                    async move { store.put_part(&at, &id, number, content).await }
-                }));
-            }
-            sent.extend(self.requests.wait(try_join_all(requests))?);
-        }
-        let id = id.to_owned();
-        let joined = self.ask(self.writing(path).with_timeouts(JOIN_TIMEOUTS), move |store, at| {
-            let (sent, id) = (sent.clone(), id.clone());
-            async move { store.complete_multipart(&at, &id, sent).await.map(drop) }
+        number: usize,
+        content: Bytes,
+        shared_bytes: u64,
+    ) -> impl Future<Output = Result<PartId>> + use<> {
+        let asked = self.store.writing(&self.path).with_timeouts(self.store.timeouts(shared_bytes));
+        let id = self.upload.id.clone();
+        asked.answer(move |store, at| {
+            let (content, id) = (PutPayload::from_bytes(content.clone()), id.clone());
+            async move { store.put_part(&at, &id, number, content).await }
+        })
+    }
+
+    /// Joins the parts to an object of so many bytes.
+    pub(super) fn complete(&self, parts: Vec<PartId>, bytes: u64) -> Result<()> {
+        let (asked, id) =
+            (self.store.writing(&self.path).with_timeouts(JOIN_TIMEOUTS), self.upload.id.clone());
+        let joined = self.store.ask(asked, move |store, at| {
+            let (parts, id) = (parts.clone(), id.clone());
+            async move { store.complete_multipart(&at, &id, parts).await.map(drop) }
         });
         match joined {
             // The server had done it, and the answer was lost. No other upload has this path.
             Err(error)
-                if error.state() == SqlState::UNDEFINED_FILE && self.size(path).ok() == Some(bytes) =>
-            {
-                Ok(())
-            }
-            joined => joined,
+                if error.state() == SqlState::UNDEFINED_FILE
+                    && self.store.size(&self.path).ok() == Some(bytes) => {}
+            joined => joined?,
         }
+        self.is_complete.store(true, Ordering::Release);
+        Ok(())
+    }
+}
+
+impl RemoteStore {
+    /// Sends a file's content.
+    pub(super) fn upload(&self, path: &str, file: &File, bytes: u64) -> Result<()> {
+        let read = |part: &Range<u64>| -> Result<Bytes> {
+            let mut buffer = vec![0; (part.end - part.start) as usize];
+            file.read_exact_at(&mut buffer, part.start)
+                .map_err(|e| Error::io(format!("writing object \"{path}\""), e))?;
+            Ok(Bytes::from(buffer))
+        };
+        let part_bytes = bytes.div_ceil(PARTS_MAX).max(self.part_bytes());
+        let parts = in_steps(0..bytes, part_bytes);
+        if parts.len() <= 1 {
+            return self.put_among(path, read(&(0..bytes))?, bytes);
+        }
+        let upload = self.begin_multipart(path)?;
+        let mut sent = Vec::with_capacity(parts.len());
+        // Those of a very large object are larger, and fewer of them are in memory at once.
+        let at_once = PARTS_IN_FLIGHT / self.timeouts(part_bytes) as usize;
+        for batch in parts.chunks(at_once.max(1)) {
+            // They share the way to the server.
+            let shared_bytes = part_bytes * batch.len() as u64;
+            let mut requests = Vec::with_capacity(batch.len());
+            for (number, part) in (sent.len()..).zip(batch) {
+                requests.push(upload.part_request(number, read(part)?, shared_bytes));
+            }
+            sent.extend(self.requests.wait(try_join_all(requests))?);
+        }
+        upload.complete(sent, bytes)
+    }
+
+    /// Writes an object with one request, whose deadline allows for `shared_bytes` that are in flight together with it.
+    pub(super) fn put_among(&self, path: &str, content: Bytes, shared_bytes: u64) -> Result<()> {
+        self.ask(self.writing(path).with_timeouts(self.timeouts(shared_bytes)), move |store, at| {
+            let content = PutPayload::from_bytes(content.clone());
+            async move { store.put(&at, content).await.map(drop) }
+        })
+    }
+
+    pub(super) fn begin_multipart(&self, path: &str) -> Result<Multipart<'_>> {
+        let id =
+            self.ask(self.writing(path), |store, at| async move { store.create_multipart(&at).await })?;
+        let upload = self.notes.begin(path, id);
+        Ok(Multipart { store: self, path: path.to_owned(), upload, is_complete: AtomicBool::new(false) })
     }
 
     /// Writes a small object unless there is one: of several who try at once, one is told `true`. 0A000 if the server cannot do that.

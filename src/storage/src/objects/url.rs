@@ -1,6 +1,6 @@
 //! From the URL in the configuration to a store.
 
-use super::RemoteObjects;
+use super::{RemoteObjects, has_credentials, redact_url};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
@@ -21,9 +21,12 @@ pub(super) enum Location {
 
 pub(super) fn parse(url: &str) -> Result<Location> {
     let invalid = |why: &str| {
-        Error::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid object store URL \"{url}\""))
-            .with_detail(why.to_owned())
-            .with_hint("Use file:///path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix.")
+        Error::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("invalid object store URL \"{}\"", redact_url(url)),
+        )
+        .with_detail(why.to_owned())
+        .with_hint("Use file:///path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix.")
     };
     let (scheme, rest) = url.split_once("://").ok_or_else(|| invalid("It has no scheme."))?;
     if scheme == "file" {
@@ -36,6 +39,9 @@ pub(super) fn parse(url: &str) -> Result<Location> {
     if bucket.is_empty() {
         return Err(invalid("It names no bucket."));
     }
+    if has_credentials(url) && bucket.contains([':', '@', '?']) {
+        return Err(credentials_refused(url));
+    }
     let store = match scheme {
         "s3" | "s3a" => s3(bucket),
         "gs" => gcs(bucket),
@@ -44,6 +50,13 @@ pub(super) fn parse(url: &str) -> Result<Location> {
     };
     let store = store.map_err(|e| invalid(&e.to_string()).with_source(e))?;
     Ok(Location::Remote { store, prefix: prefix.trim_matches('/').to_owned() })
+}
+
+/// The error for a URL with user information or a query. It does not repeat them.
+pub(super) fn credentials_refused(url: &str) -> Error {
+    Error::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid object store URL \"{}\"", redact_url(url)))
+        .with_detail("It contains user information or a query.")
+        .with_hint("Set credentials and the endpoint in the environment of the server, as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL.")
 }
 
 fn s3(bucket: &str) -> object_store::Result<Arc<dyn RemoteObjects>> {

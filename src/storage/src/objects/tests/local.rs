@@ -245,7 +245,7 @@ fn temporary_files_in_use_outlive_a_wrong_clock() {
     let open = || Objects::local(dir.path(), Arc::new(RealFs)).unwrap();
     let mut writer = open().create("a/b").unwrap();
     writer.append(b"rows").unwrap();
-    let left_over = dir.path().join(".tmp/left-over");
+    let left_over = dir.path().join(format!(".tmp/{}", "0f".repeat(16)));
     fs::write(&left_over, b"x").unwrap();
     let long_ago = std::time::SystemTime::now() - Duration::from_secs(48 * 3600);
     for file in fs::read_dir(dir.path().join(".tmp")).unwrap() {

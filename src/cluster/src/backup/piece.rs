@@ -1,0 +1,147 @@
+//! Pieces of the archived log: their names, their contents, and which of them follow each other without a gap.
+//!
+//! A piece is a part frame `QVL1` with a part for each group: group u64, the index behind which it begins u64, then for each entry the time at which it
+//! was applied u64 (microseconds since 1970; 0 if that is not known), its length u32 and the entry as Raft has it. A second part for each group has
+//! the highest bit of the group set and no entries. Its index is the group's object watermark: the archive had all objects that the state as of that
+//! entry names when the piece was written.
+
+use crate::state_bytes;
+use bytes::Bytes;
+use quiver_base::{Error, GroupId, LogIndex, Result};
+use quiver_raft::LogRecord;
+use std::collections::BTreeMap;
+
+const MAGIC: &[u8; 4] = b"QVL1";
+/// Set in the group of a part that holds a watermark. Earlier releases take it for a group that they do not have.
+const WATERMARK: u64 = 1 << 63;
+
+/// An entry of each group.
+pub(super) type Positions = BTreeMap<GroupId, LogIndex>;
+
+/// For each group, the index behind which its entries begin, and these entries.
+pub(super) type Records = Vec<(GroupId, LogIndex, Vec<LogRecord>)>;
+
+/// Entries with the times at which they were applied.
+type TimedEntries = Vec<(u64, Bytes)>;
+
+/// A piece of the archived log, by its name.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LogPiece {
+    /// The meta group's term in which it was written: a later leader goes on where the archive ends.
+    pub(super) term: u64,
+    pub(super) number: u64,
+    /// Everything up to this time is archived with it; 0: the next piece belongs to the same moment.
+    pub(super) until: u64,
+    /// The length of the piece, which is no part of its name.
+    pub(super) bytes: u64,
+}
+
+impl LogPiece {
+    pub(super) fn name(&self) -> String {
+        format!("{:016x}-{:016x}-{:016x}", self.term, self.number, self.until)
+    }
+
+    /// Returns `None` for the name of any other file.
+    pub(super) fn parse(name: &str, bytes: u64) -> Option<LogPiece> {
+        let mut numbers = name.split('-').map(|hex| u64::from_str_radix(hex, 16).ok());
+        let piece =
+            LogPiece { term: numbers.next()??, number: numbers.next()??, until: numbers.next()??, bytes };
+        (piece.name() == name).then_some(piece)
+    }
+}
+
+/// The part of an archived log that a backup needs.
+#[derive(Debug)]
+pub(super) struct LogTail {
+    /// The backup with which this log began. Retention may have deleted that backup.
+    pub(super) chain: String,
+    /// Pieces up to this number hold nothing that is newer than the backup.
+    pub(super) after: u64,
+    /// In the order in which they are read.
+    pub(super) pieces: Vec<LogPiece>,
+}
+
+impl LogTail {
+    /// Whether a piece is missing: each has the number behind the one before, or one that a leader wrote which did not know of its successor.
+    pub(super) fn has_gap(&self) -> bool {
+        self.gapless().len() < self.pieces.len()
+    }
+
+    fn gapless(&self) -> &[LogPiece] {
+        let numbers = std::iter::once(self.after).chain(self.pieces.iter().map(|piece| piece.number));
+        let end = numbers.zip(&self.pieces).position(|(last, piece)| piece.number > last + 1);
+        &self.pieces[..end.unwrap_or(self.pieces.len())]
+    }
+
+    /// Pieces up to the last moment that is archived as a whole.
+    pub(super) fn complete(&self) -> &[LogPiece] {
+        let pieces = self.gapless();
+        let end = pieces.iter().rposition(|piece| piece.until > 0).map_or(0, |last| last + 1);
+        &pieces[..end]
+    }
+
+    /// Up to when everything is archived.
+    pub(super) fn archived_until(&self) -> Option<u64> {
+        self.complete().last().map(|piece| piece.until)
+    }
+}
+
+/// What a piece contains.
+pub(super) struct PieceContent {
+    /// For each group, the index behind which its entries begin, and these entries.
+    pub(super) groups: Vec<(GroupId, LogIndex, TimedEntries)>,
+    /// Empty in the pieces of earlier releases, which sent all objects before the piece that names them.
+    pub(super) watermark: Positions,
+}
+
+impl PieceContent {
+    /// The last entry of each group.
+    pub(super) fn ends(&self) -> Positions {
+        self.groups
+            .iter()
+            .map(|(group, after, entries)| (*group, LogIndex(after.0 + entries.len() as u64)))
+            .collect()
+    }
+}
+
+pub(super) fn write_piece(records: &Records, watermark: &Positions) -> Bytes {
+    let head = |group: u64, index: &LogIndex| [group.to_le_bytes(), index.0.to_le_bytes()].concat();
+    let entries = records.iter().map(|(group, after, records)| {
+        let mut part = head(group.0, after);
+        for record in records {
+            part.extend_from_slice(&record.applied_at.unwrap_or(0).to_le_bytes());
+            part.extend_from_slice(&(record.bytes.len() as u32).to_le_bytes());
+            part.extend_from_slice(&record.bytes);
+        }
+        part
+    });
+    let marks = watermark.iter().map(|(group, index)| head(group.0 | WATERMARK, index));
+    state_bytes::encode(MAGIC, entries.chain(marks).collect::<Vec<_>>().into_iter()).into()
+}
+
+/// Reads what [`write_piece`] wrote.
+pub(super) fn read_piece(bytes: &Bytes) -> Result<PieceContent> {
+    let read = |part: &[u8]| {
+        let (group, rest) = part.split_first_chunk::<8>()?;
+        let (after, mut rest) = rest.split_first_chunk::<8>()?;
+        let mut entries = Vec::new();
+        while let Some((applied_at, entry)) = rest.split_first_chunk::<8>() {
+            let (length, entry) = entry.split_first_chunk::<4>()?;
+            let (entry, behind) = entry.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+            entries.push((u64::from_le_bytes(*applied_at), bytes.slice_ref(entry)));
+            rest = behind;
+        }
+        rest.is_empty().then_some((u64::from_le_bytes(*group), LogIndex(u64::from_le_bytes(*after)), entries))
+    };
+    let mut content = PieceContent { groups: Vec::new(), watermark: Positions::new() };
+    for part in state_bytes::decode(MAGIC, bytes)? {
+        let (group, index, entries) =
+            read(part).ok_or_else(|| Error::corrupt("a piece of the archived log"))?;
+        if group & WATERMARK == 0 {
+            content.groups.push((GroupId(group), index, entries));
+        } else {
+            content.watermark.insert(GroupId(group & !WATERMARK), index);
+        }
+    }
+    Ok(content)
+}

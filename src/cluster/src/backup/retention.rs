@@ -1,0 +1,85 @@
+//! Deletes from the archive what no moment of the retention period needs (`--archive-retention`).
+//!
+//! The newest backup from before the period stays, with all later ones and the log behind it. So that older data can expire at all, the leader makes
+//! a backup whenever the newest one is a day old, or as old as a shorter period.
+
+use super::now_micros;
+use super::piece::LogPiece;
+use super::place::{Backup, BackupStore, time_of_id};
+use super::take::{BackupProgress, gently};
+use crate::Cluster;
+use quiver_base::{Result, SqlState};
+use std::collections::HashSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+const BACKUP_EVERY_MAX: Duration = Duration::from_secs(24 * 3600);
+/// The bounds of the time between two checks, which is a quarter of the period.
+const CHECK_EVERY_MIN: Duration = Duration::from_secs(1);
+const CHECK_EVERY_MAX: Duration = Duration::from_secs(600);
+
+/// Applies the retention period while this node archives; ends with the cluster.
+pub(super) async fn run(cluster: Weak<Cluster>, place: String, retention: Duration) {
+    let mut pruned_before = None;
+    loop {
+        tokio::time::sleep((retention / 4).clamp(CHECK_EVERY_MIN, CHECK_EVERY_MAX)).await;
+        let Some(cluster) = cluster.upgrade().filter(|cluster| !cluster.is_stopping()) else { return };
+        match apply(&cluster, &place, retention, &mut pruned_before).await {
+            Err(error) if error.state() != SqlState::OBJECT_IN_USE && !cluster.is_stopping() => {
+                cluster.archiver.monitor.note_failure("retention".to_owned());
+                tracing::warn!(%error, "the archive's retention period could not be applied");
+            }
+            _ => {}
+        }
+    }
+}
+
+/// `pruned_before` is the backup before which everything has been deleted already.
+async fn apply(
+    cluster: &Arc<Cluster>,
+    place: &str,
+    retention: Duration,
+    pruned_before: &mut Option<String>,
+) -> Result<()> {
+    let Some(store) = cluster.archiver.store().await else { return Ok(()) };
+    let ago =
+        |time: Duration| now_micros().saturating_sub(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
+    let listed = store.clone();
+    let ids = gently(&BackupProgress::of_session(0), move |_| listed.ids()).await?;
+    let is_due = ids.last().and_then(|id| time_of_id(id)) <= Some(ago(retention.min(BACKUP_EVERY_MAX)));
+    if is_due {
+        cluster.back_up(place, BackupProgress::of_session(0)).await?;
+    }
+    let start = ago(retention);
+    let oldest_kept = ids.into_iter().rfind(|id| time_of_id(id) <= Some(start));
+    if let Some(id) = oldest_kept.filter(|id| pruned_before.as_ref() != Some(id)) {
+        let own = id.clone();
+        gently(&BackupProgress::of_session(0), move |_| prune_before(&store, &store.backup(&own)?)).await?;
+        *pruned_before = Some(id);
+    }
+    Ok(())
+}
+
+/// Deletes what only the moments before a backup need. A run that is cut off at any point leaves every listed backup whole, and the next run
+/// finishes the work.
+fn prune_before(store: &BackupStore, oldest: &Backup) -> Result<()> {
+    store.delete_backups_before(&oldest.id)?;
+    let mut chains = store.chains()?;
+    chains.retain(|chain| *chain <= oldest.id);
+    if let Some(own) = chains.pop() {
+        chains.iter().try_for_each(|chain| store.delete_log(chain, &|_| true))?;
+        if let Some(start) = oldest.log_start.as_ref().filter(|start| start.chain == own) {
+            store.delete_log(&own, &|piece: &LogPiece| piece.name() < start.piece)?;
+        }
+    }
+    let mut obsolete: HashSet<String> = store.obsolete_objects(&oldest.id)?.into_iter().collect();
+    // An object that has left the manifests never returns, unless an older copy of the data directory was started since.
+    for id in if obsolete.is_empty() { Vec::new() } else { store.ids()? } {
+        match store.backup(&id) {
+            Ok(backup) => backup.objects.iter().for_each(|object| _ = obsolete.remove(&object.path)),
+            Err(error) if error.state() == SqlState::DATA_CORRUPTED => {}
+            Err(error) => return Err(error),
+        }
+    }
+    store.objects.delete_all(&obsolete.into_iter().collect::<Vec<_>>())
+}
