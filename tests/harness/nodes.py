@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 import psycopg
 
-from harness import network, servers
+from harness import copying, network, servers
 
 PASSWORD = "cluster"
 PATIENCE = 60
@@ -118,16 +118,38 @@ class Cluster:
         return library
 
     def offset(self, number: int) -> pathlib.Path:
-        """The file that says by how many seconds a node's wall clock is wrong."""
+        """The file that says by how many seconds a node's wall clock is wrong, and for how long its machine was suspended."""
         path = self.folder / f"offset{number}"
         if not path.exists():
-            path.write_bytes(bytes(8))
+            path.write_bytes(bytes(16))
         return path
 
     def set_clock(self, number: int, seconds: int) -> None:
         # In place: the node has the file mapped.
         with open(self.offset(number), "r+b") as file:
             file.write(struct.pack("l", seconds))
+
+    @contextlib.contextmanager
+    def frozen(self, number: int) -> Iterator[None]:
+        """Stops all threads of a node for the time of the block."""
+        process = self.nodes[number].process
+        assert process is not None
+        process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        try:
+            yield
+        finally:
+            process.send_signal(signal.SIGCONT)
+
+    @contextlib.contextmanager
+    def suspended(self, number: int) -> Iterator[None]:
+        """Suspends a node's machine for the time of the block: the node is frozen, and its monotonic clock stands still."""
+        with self.frozen(number), open(self.offset(number), "r+b", buffering=0) as file:
+            begun = time.monotonic_ns()
+            yield
+            _, before = struct.unpack("ll", file.read())
+            file.seek(8)
+            file.write(struct.pack("l", before + time.monotonic_ns() - begun))
 
     def certificates(self, node: Node) -> list[str]:
         """Options with certificates of one authority, which are made when they are first needed."""
@@ -178,10 +200,10 @@ class Cluster:
         shutil.rmtree(to, ignore_errors=True)
         shutil.copytree(self.nodes[number].folder / "data", to)
 
-    def restore_folder(self, number: int) -> None:
+    def restore_folder(self, number: int, way: copying.Way = copying.new_folder) -> None:
         """Puts the last copy of a node's data in their place."""
-        self.lose_disk(number)
-        (self.nodes[number].folder / "copy").rename(self.nodes[number].folder / "data")
+        way(self.nodes[number].folder / "copy", self.nodes[number].folder / "data")
+        shutil.rmtree(self.nodes[number].folder / "copy", ignore_errors=True)
 
     def running(self) -> list[Node]:
         return [node for node in self.nodes.values() if node.process is not None]

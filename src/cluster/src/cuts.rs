@@ -12,7 +12,6 @@ use crate::data::DataGroup;
 use crate::nodes::Nodes;
 use crate::nodes::ask::Answer;
 use crate::nodes::leaderless::no_leader;
-use crate::pause::now;
 use crate::{Catalog, Cluster};
 use known::{Known, KnownCut};
 use parking_lot::Mutex;
@@ -84,9 +83,9 @@ impl Reads {
     fn allow(&self, known: &KnownCut, revocations: u64) -> bool {
         let lease = if known.revocations == revocations { known.lease } else { Duration::ZERO };
         let is_new = match self.consistency {
-            Consistency::Strong => self.since.is_some_and(|since| known.asked_at + lease >= since),
+            Consistency::Strong => self.since.is_some_and(|since| known.asked_at.is_within(lease, since)),
             Consistency::Session | Consistency::Eventual => true,
-            Consistency::Bounded(bound) => now() - known.asked_at <= bound,
+            Consistency::Bounded(bound) => known.asked_at.elapsed() <= bound,
         };
         #[cfg(test)]
         if crate::planted::has(crate::planted::Bug::LevelForgetsSeen)
@@ -286,7 +285,7 @@ impl Cluster {
             return;
         }
         for group in self.data.values() {
-            if self.known_cut(group).is_some_and(|known| now() - known.asked_at <= max_age) {
+            if self.known_cut(group).is_some_and(|known| known.asked_at.elapsed() <= max_age) {
                 continue;
             }
             match self.ask_cut(group).await {

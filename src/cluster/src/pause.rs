@@ -2,6 +2,32 @@
 
 use std::time::{Duration, Instant};
 
+/// A moment on the clock that Raft counts its leases by, which goes on while the machine is suspended. A follower has to time the leader's
+/// promises by it: an [`Instant`] would let them last through a suspend. The leader may use either, since it only waits longer then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct BootTime(Duration);
+
+impl BootTime {
+    pub(crate) fn now() -> BootTime {
+        #[cfg(test)]
+        if let Some(clock) = crate::simulation::clock() {
+            return BootTime(clock.now());
+        }
+        BootTime(quiver_raft::boot_time())
+    }
+
+    /// The time that has passed since.
+    pub(crate) fn elapsed(self) -> Duration {
+        BootTime::now().0.saturating_sub(self.0)
+    }
+
+    /// Whether `instant` came no later than `period` after this moment. A suspend since `instant` can only turn the answer to false.
+    pub(crate) fn is_within(self, period: Duration, instant: Instant) -> bool {
+        let age = now().saturating_duration_since(instant);
+        self.elapsed() <= period + age
+    }
+}
+
 /// The time.
 #[cfg(not(test))]
 pub(crate) fn now() -> Instant {

@@ -6,6 +6,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 
+/// The time since the machine started, including the time for which it was suspended. `Instant` leaves that time out, so it must not decide
+/// whether a promise of another node still holds.
+pub fn boot_time() -> Duration {
+    let time = clock_gettime(ClockId::Boottime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
 /// Tells the time since some moment. Clones are handles of the same clock.
 #[derive(Clone)]
 pub struct Clock(Arc<dyn Fn() -> Duration + Send + Sync>);
@@ -13,10 +20,7 @@ pub struct Clock(Arc<dyn Fn() -> Duration + Send + Sync>);
 impl Clock {
     /// The machine's.
     pub fn system() -> Clock {
-        Clock::new(|| {
-            let time = clock_gettime(ClockId::Boottime);
-            Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
-        })
+        Clock::new(boot_time)
     }
 
     /// Whatever tells the time.

@@ -68,7 +68,7 @@ pub mod testing;
 mod wire;
 
 pub use checkpoint::{CheckpointStore, FileCheckpoints};
-pub use clock::{Clock, SET_BACK_MIN};
+pub use clock::{Clock, SET_BACK_MIN, boot_time};
 pub use config::RaftConfig;
 pub use fs::{DiskFs, RaftFile, RaftFs, ReservedFs};
 pub use incarnation::{Incarnation, Incarnations};

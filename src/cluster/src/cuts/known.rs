@@ -1,13 +1,14 @@
 //! The cuts of one group that a follower remembers, for statements that need not ask the leader.
 
 use super::Cut;
-use std::time::{Duration, Instant};
+use crate::pause::BootTime;
+use std::time::Duration;
 
 /// A cut, and what this node knew when it asked for it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KnownCut {
     pub(crate) cut: Cut,
-    pub(crate) asked_at: Instant,
+    pub(crate) asked_at: BootTime,
     /// The cut stays the newest one for so long after `asked_at`, unless a revocation comes.
     pub(crate) lease: Duration,
     /// How many revocations had come before `asked_at`.
@@ -63,7 +64,7 @@ mod tests {
     fn a_node_that_always_lags_moves_on_and_never_back() {
         let at = |ts| KnownCut {
             cut: Cut { catalog: 1, ts: Timestamp(ts) },
-            asked_at: Instant::now(),
+            asked_at: BootTime::now(),
             lease: Duration::ZERO,
             revocations: 0,
             installs: 0,

@@ -6,7 +6,7 @@ use crate::Cluster;
 use crate::data::DataGroup;
 use crate::nodes::Purpose;
 use crate::nodes::ask::{Answer, Question, ask_on};
-use crate::pause::now;
+use crate::pause::BootTime;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
@@ -14,7 +14,7 @@ use quiver_base::{Error, GroupId, NodeId, Result, SqlState};
 use quiver_rpc::Stream;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::io::BufReader;
 
 /// A follower whose strong reads come no further apart than this asks for a read lease. An idle one would only hold commits up.
@@ -47,7 +47,7 @@ struct Desk {
     waiting: Mutex<Option<SharedQuestion>>,
     /// Whoever holds this is asking.
     line: tokio::sync::Mutex<Line>,
-    answered_at: Mutex<Option<Instant>>,
+    answered_at: Mutex<Option<BootTime>>,
 }
 
 impl Cluster {
@@ -86,11 +86,11 @@ impl Cluster {
         // This future must not hold a handle to itself, or it would keep the line after its last waiter has gone.
         drop(sent);
         let (asked_at, installs, revocations) =
-            (now(), group.installs(), cluster.cuts.revocations.received());
+            (BootTime::now(), group.installs(), cluster.cuts.revocations.received());
         let reads = std::mem::take(&mut cluster.cuts.known.lock().entry(group.id).or_default().strong_reads);
-        let wants_lease = desk.answered_at.lock().is_some_and(|last| asked_at - last < BUSY_WITHIN * reads);
+        let wants_lease = desk.answered_at.lock().is_some_and(|last| last.elapsed() < BUSY_WITHIN * reads);
         let answer = cluster.send_question(&mut line, group.id, wants_lease).await;
-        *desk.answered_at.lock() = Some(now());
+        *desk.answered_at.lock() = Some(BootTime::now());
         #[cfg(test)]
         if crate::planted::has(crate::planted::Bug::JoinsSentQuestion) {
             desk.waiting.lock().take();
