@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable, Iterator
 
 import psycopg
-from harness import network, nodes
+from harness import copying, network, nodes
 from harness.backups import Backups
 from harness.workload import Workload, read_after_seldom_writes
 
@@ -48,6 +48,7 @@ class Faults:
             self.leader_paused,
             self.leader_paused_long,
             self.follower_paused,
+            self.follower_suspended,
             self.leader_cut_off,
             self.follower_cut_off,
             self.leader_heard_by_none,
@@ -59,6 +60,7 @@ class Faults:
             self.disk_full,
             self.clocks_jump,
             self.older_copy_restored,
+            self.all_moved,
             self.quiet_groups_restarted,
             self.writes_seldom,
         ]
@@ -146,6 +148,11 @@ class Faults:
     def follower_paused(self) -> None:
         self.paused(self.follower(), self.dice.uniform(1, 8))
 
+    def follower_suspended(self) -> None:
+        """The follower's monotonic clock stands still meanwhile, so it must not time read leases or staleness by it."""
+        with self.cluster.suspended(self.follower()):
+            time.sleep(self.dice.uniform(1, 8))
+
     def leader_cut_off(self) -> None:
         self.net.isolate(self.leader())
         self.failed_over("leader cut off", time.monotonic())
@@ -181,19 +188,34 @@ class Faults:
         """A node's disk is replaced by a copy of an hour ago, and only the one that was away meanwhile is there besides."""
         leader = self.leader()
         copied, away = self.dice.sample([number for number in [1, 2, 3] if number != leader], 2)
-        self.cluster.terminate(copied)
-        self.cluster.copy_folder(copied)
-        self.cluster.start(copied)
+        if self.dice.random() < 0.5:
+            with self.cluster.frozen(copied):
+                self.cluster.copy_folder(copied)
+        else:
+            self.cluster.terminate(copied)
+            self.cluster.copy_folder(copied)
+            self.cluster.start(copied)
         self.cluster.wait_whole(3)
         self.cluster.kill(away)
         time.sleep(self.dice.uniform(1, 3))
         for number in [leader, copied]:
             self.cluster.kill(number)
-        self.cluster.restore_folder(copied)
+        self.cluster.restore_folder(copied, self.dice.choice(copying.WAYS))
         for number in [copied, away]:
             self.cluster.start(number)
         time.sleep(self.dice.uniform(0, 5))
         self.cluster.start(leader)
+
+    def all_moved(self) -> None:
+        """All nodes lose power under load, and their folders are copied to new disks."""
+        for number in [1, 2, 3]:
+            self.cluster.signal(number, signal.SIGKILL)
+        for number in [1, 2, 3]:
+            self.cluster.wait_ended(number)
+        for number in self.dice.sample([1, 2, 3], 3):
+            self.cluster.copy_folder(number)
+            self.cluster.restore_folder(number)
+            self.cluster.start(number)
 
     def quiet_groups_restarted(self) -> None:
         """Logs go on without the groups that say little; then every node has to find these again."""

@@ -1,8 +1,12 @@
 """Copies of nodes' data folders that are started: what the nodes had promised since must not be lost, and no two may be one node."""
 
+import os
+import signal
+import time
+
 import psycopg
 import pytest
-from harness import nodes
+from harness import copying, nodes
 
 
 @pytest.fixture
@@ -83,3 +87,101 @@ def test_copies_of_all_stopped_nodes_are_the_cluster(three):
     three.wait_whole(3)
     assert count(three) == 1
     assert not any("older copy" in log(three, number) for number in [1, 2, 3])
+
+
+@pytest.mark.parametrize(
+    ("way", "was_running"),
+    [
+        (copying.changed_files, False),
+        (copying.changed_files, True),
+        (copying.in_place, True),
+        (copying.contents, False),
+    ],
+)
+def test_an_older_copy_is_recognised_however_it_is_put_back(three, way, was_running):
+    leader = three.leader()
+    copied, away = (number for number in [1, 2, 3] if number != leader)
+    three.execute("CREATE TABLE t (id int)")
+    three.connect(away).execute("SELECT * FROM t")
+    three.kill(away)
+    if was_running:
+        with three.frozen(copied):
+            three.copy_folder(copied)
+    else:
+        three.terminate(copied)
+        three.copy_folder(copied)
+        three.start(copied)
+    three.wait_for("two nodes", lambda: three.connect().execute("INSERT INTO t SELECT generate_series(1, 100)"))
+    time.sleep(0.5)
+    three.kill(leader)
+    three.kill(copied)
+    three.restore_folder(copied, way)
+    three.start(copied)
+    three.start(away)
+    three.wait_for("a warning", lambda: "quiver recover" in log(three, copied))
+    with pytest.raises(psycopg.OperationalError):
+        three.connect(away)
+    three.start(leader)
+    three.wait_whole(3)
+    assert count(three) == 100
+
+
+def test_a_changed_owner_does_not_make_a_folder_a_copy(three):
+    """Kubernetes changes the group of all files at each start of a pod."""
+    three.execute("CREATE TABLE t AS SELECT 1 AS id")
+    for number in [1, 2, 3]:
+        three.kill(number)
+    for number in [1, 2]:
+        for path in (three.nodes[number].folder / "data").rglob("*"):
+            os.chown(path, -1, os.getgid())
+        three.start(number)
+    assert three.execute("SELECT count(*) FROM t") == [(1,)]
+
+
+def test_a_follower_that_is_rolled_back_unnoticed_learns_anew_from_its_leader(three):
+    """As with a file system snapshot, nothing but the contents of the log tells."""
+    leader = three.leader()
+    copied = next(number for number in [1, 2, 3] if number != leader)
+    three.execute("CREATE TABLE t (id int)")
+    with three.frozen(copied):
+        three.copy_folder(copied)
+    three.execute("INSERT INTO t SELECT generate_series(1, 100)")
+    three.connect(copied).execute("SELECT * FROM t")
+    three.kill(copied)
+    folder = three.nodes[copied].folder
+    copying.contents(folder / "copy" / "raft" / "log", folder / "data" / "raft" / "log")
+    three.start(copied)
+    three.wait_for("a new start", lambda: "learns anew" in log(three, copied))
+    three.wait_for("all rows", lambda: three.connect(copied).execute("SELECT count(*) FROM t").fetchone() == (100,))
+
+
+def test_copies_of_all_crashed_nodes_are_the_cluster(three):
+    behind = next(number for number in [1, 2, 3] if number != three.leader())
+    three.execute("CREATE TABLE t (id int)")
+    three.signal(behind, signal.SIGSTOP)
+    with three.connect(*{1, 2, 3} - {behind}) as connection:
+        connection.execute("INSERT INTO t SELECT generate_series(1, 100)")
+    for number in [1, 2, 3]:
+        three.kill(number)
+        three.copy_folder(number)
+        three.restore_folder(number)
+    for number in [1, 2]:
+        three.start(number)
+    three.wait_for("the way out", lambda: "quiver recover" in log(three, 1))
+    three.start(3)
+    three.wait_whole(3)
+    assert count(three) == 100
+
+
+def test_copies_of_a_crashed_server_and_its_learner_are_the_cluster(tmp_path):
+    with nodes.cluster(nodes.binary(), str(tmp_path), count=2) as two:
+        two.execute("CREATE TABLE t AS SELECT 1 AS id")
+        for number in [1, 2]:
+            two.kill(number)
+            two.copy_folder(number)
+            two.restore_folder(number)
+        for number in [1, 2]:
+            two.start(number)
+        two.wait_whole(2)
+        two.execute("INSERT INTO t VALUES (2)")
+        two.wait_for("both rows", lambda: two.connect(2).execute("SELECT count(*) FROM t").fetchone() == (2,))

@@ -1,5 +1,6 @@
 //! The door: opens a node's data folder, hands out transactions, runs the upkeep, stops.
 
+pub(crate) mod history;
 pub(crate) mod leadership;
 pub(crate) mod open;
 pub(crate) mod ownership;
@@ -130,6 +131,7 @@ pub struct Cluster {
     pub(crate) backup: Mutex<Option<Arc<BackupProgress>>>,
     pub(crate) archiver: Archiver,
     pub(crate) cuts: Cuts,
+    pub(crate) history: history::History,
     pub(crate) workers: Workers,
     pub(crate) session_service: std::sync::OnceLock<Arc<dyn crate::SessionService>>,
     raising_bound: tokio::sync::Mutex<()>,
@@ -194,6 +196,7 @@ impl Cluster {
             backup: Mutex::default(),
             archiver: Archiver::default(),
             cuts: Cuts::default(),
+            history: history::History::default(),
             workers: Workers::default(),
             session_service: Default::default(),
             raising_bound: tokio::sync::Mutex::default(),
@@ -293,7 +296,7 @@ impl Cluster {
     /// is alone goes on to answer what it can.
     pub fn failure(&self) -> Option<Error> {
         let raft = self.proposer.raft().ok()?;
-        if let Some(error) = self.nodes.as_ref().and_then(|nodes| nodes.failure()) {
+        if let Some(error) = self.history.failure().or_else(|| self.nodes.as_ref()?.failure()) {
             return Some(error).filter(|_| !self.is_stopping());
         }
         raft.failure().filter(|_| self.nodes.is_some() && !self.is_stopping() && !self.is_sole_voter())
@@ -310,6 +313,7 @@ impl Cluster {
             return Ok(());
         }
         self.archiver.finish(self).await;
+        self.record_before_shutdown().await;
         // Nobody waits for a store in trouble: what a job wanted to write there is in the log.
         self.data.values().for_each(|group| group.env.objects.close());
         self.disk.close();

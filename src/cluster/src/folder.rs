@@ -6,6 +6,9 @@
 //!
 //! `outdated` has the log and the checkpoints of a folder that was an older copy of itself. Nothing reads it.
 
+mod rehearsal;
+pub(crate) mod stamp;
+
 use fs2::FileExt;
 use quiver_base::{Error, NodeId, ReplicaId, Result, SqlState};
 use std::fs::{File, OpenOptions};

@@ -3,6 +3,7 @@
 
 mod consent;
 mod copies;
+mod floors;
 mod host;
 mod join;
 mod keeper;

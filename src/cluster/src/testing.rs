@@ -69,7 +69,7 @@ impl Nodes {
         let seat = Seat {
             node: Some(NodeId(id)),
             nodes: None,
-            is_recovered: false,
+            store_use: crate::cluster::open::StoreUse::Claim,
             wire: self.network.wire(NodeId(id)),
             first_start,
             tune: |raft| {

@@ -156,6 +156,9 @@ pub(crate) fn cluster_config(config: &Config, memory: Arc<MemoryBudget>) -> Clus
 pub(crate) async fn recover(config: &Config, accepts_missing: bool) -> Result<()> {
     let memory = MemoryBudget::new(config.memory_limit_bytes);
     let cluster_config = ClusterConfig { nodes: None, ..cluster_config(config, memory) };
+    if !accepts_missing {
+        Cluster::refuse_lossy_recovery(&cluster_config).await?;
+    }
     let missing = Cluster::go_on_alone(cluster_config).await?;
     for path in &missing {
         println!("missing: {path}");

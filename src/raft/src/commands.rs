@@ -5,7 +5,7 @@ use quiver_base::{GroupId, LogIndex, Result};
 use raft::prelude::Snapshot;
 use tokio::sync::oneshot;
 
-use crate::group::{ArrivalJob, Arrived, CheckpointJob, Group, MembershipRequest, Proposal};
+use crate::group::{ArrivalJob, Arrived, CheckpointJob, Group, LogEnd, MembershipRequest, Proposal};
 
 /// Whoever waits for an answer of the event loop.
 pub(crate) type Answer<T> = oneshot::Sender<Result<T>>;
@@ -17,6 +17,8 @@ pub(crate) type Positions = (u64, Vec<(GroupId, LogIndex)>);
 pub(crate) enum Command {
     /// Answered on a channel that may block an async caller's thread, as the disk did before.
     Add(Box<Group>, Sender<Result<()>>),
+    /// Sets the floor of a replica that may be an older copy. Answered like `Add`.
+    Floor(GroupId, LogEnd, Sender<Result<()>>),
     Propose(GroupId, Proposal),
     Membership(GroupId, MembershipRequest),
     Transfer(GroupId, u64, Answer<()>),

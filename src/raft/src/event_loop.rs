@@ -143,7 +143,7 @@ impl EventLoop {
                 break;
             }
             if let Some(frame) = frame {
-                taken += self.receive(&frame);
+                taken += self.receive(&frame)?;
             }
             if let Some(command) = command
                 && !self.obey(command)?
@@ -155,22 +155,24 @@ impl EventLoop {
     }
 
     /// Steps a frame's messages; returns its size.
-    fn receive(&mut self, frame: &Bytes) -> usize {
+    fn receive(&mut self, frame: &Bytes) -> Result<usize> {
         self.shared.inbox_bytes.fetch_sub(frame.len(), Ordering::Relaxed);
         match wire::decode(frame) {
             Ok((from, messages)) => {
                 for (id, message) in messages {
                     if self.has_room_for(&message)
                         && let Ok(group) = self.touch(id)
-                        && let Some(job) = group.step(from, message)
                     {
-                        let _stopping = self.jobs.send(Job::Receive(id, Box::new(job)));
+                        group.check_acknowledged(&message)?;
+                        if let Some(job) = group.step(from, message) {
+                            let _stopping = self.jobs.send(Job::Receive(id, Box::new(job)));
+                        }
                     }
                 }
             }
             Err(e) => tracing::warn!(error = %e, "dropped a frame"),
         }
-        frame.len()
+        Ok(frame.len())
     }
 
     /// A follower without room is one that hears of no new entries: the others go on, and it does once it has room.
@@ -187,6 +189,9 @@ impl EventLoop {
             Command::Stop => return Ok(false),
             Command::GoOn => {}
             Command::Add(group, done) => self.add(*group, &done),
+            Command::Floor(id, floor, done) => {
+                drop(done.send(self.touch(id).map(|group| group.set_floor(floor))))
+            }
             Command::Remove(id, done) => self.remove(id, done)?,
             Command::Propose(id, proposal) => self.queue(id, proposal),
             Command::Membership(id, request) => match self.touch(id) {

@@ -6,13 +6,15 @@
 //! - Until enough others have agreed, a started node neither votes nor answers: for them it is as if it were cut off. Who knows a later
 //!   incarnation does not agree: the folder is an older copy, and the node has to learn anew under another identity.
 //! - *Enough* is a majority together with the node itself, without which there is no leader anyway. Of a folder that the file system knows to
-//!   be a copy it is so many that one of them knows of every later incarnation. If the copied node was running, its copy is always too old.
+//!   be a copy it is so many that one of them knows of every later incarnation.
+//! - A copy of a node that was running, or that had crashed, may lack promises of the same incarnation. It learns anew if the other nodes have a
+//!   leader. Otherwise it asks all voters where their logs end, and votes only above that floor ([`RaftNode::set_floor`](crate::RaftNode::set_floor)).
 //!
 //! Not found by this: a disk image, or a snapshot of a whole file system, that is put back while all who have heard of the node since are
-//! away.
+//! away. The remaining nodes then hold exactly the bytes that they would hold after an ordinary crash.
 //!
 //! `INCARNATIONS`: magic `QVRINCAR`, version u32; the node's own number u64 and token u64, flags u8 (1 confirmed, 2 closed, 4 outdated), when its folder
-//! was made u64 (nanoseconds since 1970, 0 if the file system does not say); how many others u32, of each node u64, number u64, token u64, the
+//! was made u64 (nanoseconds since 1970, 0 if the file system does not say, all ones if its files were put back); how many others u32, of each node u64, number u64, token u64, the
 //! length of its address u16 and the address; crc32c of all before it. Little endian.
 
 use std::collections::BTreeMap;
@@ -28,6 +30,8 @@ const FILE: &str = "INCARNATIONS";
 const SPARE: &str = "spare";
 const MAGIC: &[u8; 8] = b"QVRINCAR";
 const VERSION: u32 = 1;
+/// Stands for the creation time of a folder whose files were put back. It differs from every real one, so the folder stays a copy over restarts.
+const PUT_BACK: u64 = u64::MAX;
 
 /// One start of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -64,7 +68,14 @@ pub struct Incarnations {
 
 impl Incarnations {
     /// Begins an incarnation of the node whose folder this is. `made`: when the file system says that it was made, 0 if it does not.
-    pub fn begin(fs: Arc<dyn RaftFs>, dir: &Path, made: u64, token: u64) -> Result<Incarnations> {
+    /// `is_put_back`: files within the folder were replaced by copies.
+    pub fn begin(
+        fs: Arc<dyn RaftFs>,
+        dir: &Path,
+        made: u64,
+        is_put_back: bool,
+        token: u64,
+    ) -> Result<Incarnations> {
         fs.create_dir(dir).map_err(|e| Error::io(dir.display(), e))?;
         let path = dir.join(FILE);
         let state = match fs.open(&path, false).and_then(|file| read_all(file.as_ref())) {
@@ -76,10 +87,19 @@ impl Incarnations {
             Err(e) => return Err(Error::io(path.display(), e)),
         };
         let mut begun = Incarnations { fs, path, state, made };
+        let found = begun.state.clone();
+        if is_put_back {
+            begun.state.made = PUT_BACK;
+        }
         // One that nobody agreed to has promised nothing, and is gone on with.
         if begun.state.is_confirmed {
             begun.state.own = Incarnation { number: begun.state.own.number + 1, token };
             begun.state.is_confirmed = false;
+        } else if begun.is_copy() {
+            // The original may have gone on with the same incarnation, so its number proves nothing.
+            begun.state.was_closed = false;
+        }
+        if begun.state != found {
             begun.store()?;
         }
         Ok(begun)
@@ -100,12 +120,17 @@ impl Incarnations {
 
     /// Whether the file system says that the folder was copied since the last confirmed start.
     pub fn is_copy(&self) -> bool {
-        ![0, self.made].contains(&self.state.made) && self.made != 0
+        self.state.made == PUT_BACK || ![0, self.made].contains(&self.state.made) && self.made != 0
     }
 
     /// Whether the node has to learn anew.
     pub fn is_outdated(&self) -> bool {
-        self.state.is_outdated || self.is_copy() && !self.state.was_closed && !self.state.others.is_empty()
+        self.state.is_outdated
+    }
+
+    /// Whether the folder is a copy that may lack promises which no later incarnation gives away. The node needs a floor to take part.
+    pub fn needs_floor(&self) -> bool {
+        self.is_copy() && !self.state.was_closed && !self.state.others.is_empty()
     }
 
     /// Whether enough others have agreed.
@@ -122,9 +147,19 @@ impl Incarnations {
         }
     }
 
-    /// Enough others have agreed: the node takes part.
+    /// Enough others have agreed: the node takes part. A folder that needs a floor stays a copy until [`Incarnations::reach_floor`], because a
+    /// restart forgets the floor.
     pub fn confirm(&mut self) -> Result<()> {
-        (self.state.is_confirmed, self.state.was_closed, self.state.made) = (true, false, self.made);
+        if !self.needs_floor() {
+            self.state.made = self.made;
+        }
+        (self.state.is_confirmed, self.state.was_closed) = (true, false);
+        self.store()
+    }
+
+    /// The logs of all groups have reached their floors: the folder is as good as the original.
+    pub fn reach_floor(&mut self) -> Result<()> {
+        self.state.made = self.made;
         self.store()
     }
 
@@ -144,7 +179,7 @@ impl Incarnations {
 
     /// The node promises nothing more.
     pub fn close(&mut self) -> Result<()> {
-        self.state.was_closed |= self.state.is_confirmed;
+        self.state.was_closed |= self.state.is_confirmed && !self.needs_floor();
         self.store()
     }
 
@@ -273,7 +308,7 @@ mod tests {
     const NODE: NodeId = NodeId(2);
 
     fn begin(dir: &Path, made: u64, token: u64) -> Incarnations {
-        Incarnations::begin(Arc::new(DiskFs), dir, made, token).unwrap()
+        Incarnations::begin(Arc::new(DiskFs), dir, made, false, token).unwrap()
     }
 
     /// What a file-system copy of a folder has.
@@ -324,15 +359,42 @@ mod tests {
         node.hear(NodeId(3), Incarnation { number: 1, token: 1 }, "").unwrap();
         node.confirm().unwrap();
         copy(&own, &other);
-        assert!(begin(&other, 78, 2).is_outdated(), "it was running");
+        assert!(begin(&other, 78, 2).needs_floor(), "it was running");
         node.close().unwrap();
         copy(&own, &other);
         let mut copied = begin(&other, 78, 2);
-        assert!(copied.is_copy() && !copied.is_outdated());
+        assert!(copied.is_copy() && !copied.needs_floor());
         assert_eq!([1, 2, 3, 5].map(|voters| copied.needed(voters)), [0, 1, 2, 3]);
         assert_eq!([1, 2, 3, 5].map(|voters| begin(&own, 77, 3).needed(voters)), [0, 1, 1, 2]);
         copied.confirm().unwrap();
         assert!(!begin(&other, 78, 4).is_copy());
+    }
+
+    #[test]
+    fn files_that_were_put_back_need_a_floor_until_the_log_has_reached_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut node = begin(dir.path(), 77, 1);
+        node.hear(NODE, Incarnation { number: 1, token: 1 }, "").unwrap();
+        node.confirm().unwrap();
+        let mut node = Incarnations::begin(Arc::new(DiskFs), dir.path(), 77, true, 2).unwrap();
+        node.confirm().unwrap();
+        node.close().unwrap();
+        let mut node = begin(dir.path(), 77, 3);
+        assert!(node.needs_floor());
+        node.confirm().unwrap();
+        node.reach_floor().unwrap();
+        assert!(!begin(dir.path(), 77, 4).is_copy());
+    }
+
+    #[test]
+    fn a_copy_of_a_start_that_was_still_waiting_needs_a_floor() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut node = begin(dir.path(), 77, 1);
+        node.hear(NODE, Incarnation { number: 1, token: 1 }, "").unwrap();
+        node.confirm().unwrap();
+        node.close().unwrap();
+        assert!(!begin(dir.path(), 77, 2).needs_floor());
+        assert!(begin(dir.path(), 78, 3).needs_floor());
     }
 
     #[test]

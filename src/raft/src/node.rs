@@ -24,7 +24,7 @@ use crate::config::RaftConfig;
 use crate::driver::{Driver, Parts, Threads};
 use crate::event_loop::EventLoop;
 use crate::fs::RaftFs;
-use crate::group::{Group, Membership, MembershipRequest, Proposal};
+use crate::group::{Group, LogEnd, Membership, MembershipRequest, Proposal};
 use crate::identity;
 use crate::jobs::Worker;
 use crate::log::{GroupLog, GroupState, SharedLog};
@@ -253,6 +253,15 @@ impl RaftNode {
         self.command(Command::Add(Box::new(group), done))?;
         inner.driver.attend();
         answer.recv().unwrap_or_else(|_| Err(inner.shared.failure()))
+    }
+
+    /// Lets a replica whose disk may be an older copy vote safely. `floor` joins the log ends of all other voters, taken while none of them
+    /// led the group. Call it before the node sends or receives any frame. Blocks until the Raft thread has taken it.
+    pub fn set_floor(&self, group: GroupId, floor: LogEnd) -> Result<()> {
+        let (done, answer) = bounded(1);
+        self.command(Command::Floor(group, floor, done))?;
+        self.0.driver.attend();
+        answer.recv().unwrap_or_else(|_| Err(self.0.shared.failure()))
     }
 
     fn log(&self) -> Result<Arc<SharedLog>> {

@@ -33,6 +33,8 @@ pub struct Status {
     pub first_index: LogIndex,
     /// The last index in the log.
     pub last_index: LogIndex,
+    /// The term of the entry at that index.
+    pub last_term: Term,
     /// The index of the newest durable checkpoint.
     pub checkpoint_index: LogIndex,
     /// Bytes applied since the newest checkpoint was begun: what a restart would replay.
@@ -78,6 +80,7 @@ pub(crate) struct Published {
     pub(crate) commit: u64,
     pub(crate) first_index: u64,
     pub(crate) last_index: u64,
+    pub(crate) last_term: u64,
     pub(crate) checkpoint_index: u64,
     pub(crate) log_bytes: u64,
     pub(crate) voters: Vec<u64>,
@@ -218,6 +221,7 @@ impl GroupStatus {
             applied: self.applied(),
             first_index: LogIndex(published.first_index),
             last_index: LogIndex(published.last_index),
+            last_term: Term(published.last_term),
             checkpoint_index: LogIndex(published.checkpoint_index),
             log_bytes: published.log_bytes,
             last_fsync_micros,

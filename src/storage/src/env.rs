@@ -2,12 +2,13 @@
 
 use crate::Objects;
 use crate::column_cache::ColumnCache;
+use crate::gc::DeletionGuard;
 use crate::open_files::OpenFiles;
 use crate::range_cache::RangeCache;
 use parking_lot::Mutex;
 use quiver_base::{MemoryBudget, ShardId};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// What all shards of a process share.
@@ -22,6 +23,7 @@ pub struct StorageEnv {
     pub(crate) columns: ColumnCache,
     pub(crate) ranges: RangeCache,
     pub(crate) open_files: Arc<OpenFiles>,
+    pub(crate) deletion_guard: OnceLock<Arc<dyn DeletionGuard>>,
     /// Shards whose manifests have changed since this node last looked after their objects.
     changed: Mutex<Changed>,
 }
@@ -48,8 +50,14 @@ impl StorageEnv {
             columns,
             ranges,
             open_files,
+            deletion_guard: OnceLock::new(),
             changed: Mutex::default(),
         })
+    }
+
+    /// Makes garbage collection ask `guard` before it deletes objects. The first guard stays.
+    pub fn guard_deletions(&self, guard: Arc<dyn DeletionGuard>) {
+        self.deletion_guard.get_or_init(|| guard);
     }
 
     /// A shard may name objects that this node lacks, or have let go of some.

@@ -9,6 +9,21 @@ use quiver_base::{Result, ShardId};
 use std::collections::HashSet;
 use std::sync::{Arc, Weak};
 
+/// Has the last word on deletions of objects that are not this process's own unpublished work. A manifest says only what one log needs; a
+/// store outside the data folder may also hold objects of a later history of that log.
+pub trait DeletionGuard: std::fmt::Debug + Send + Sync {
+    /// Returns those of `paths` that may be deleted now. An error postpones all of them. Blocks.
+    fn permit(&self, paths: Vec<String>) -> Result<Vec<String>>;
+}
+
+/// The paths that the guard allows to be deleted. It is not asked if there are none, because asking costs requests to the store.
+fn permitted(env: &StorageEnv, paths: Vec<String>) -> Result<Vec<String>> {
+    match env.deletion_guard.get() {
+        Some(guard) if !paths.is_empty() => guard.permit(paths),
+        _ => Ok(paths),
+    }
+}
+
 /// Objects that may be deleted when nobody holds what named them.
 #[derive(Debug)]
 pub(crate) struct Retired {
@@ -59,20 +74,24 @@ pub(crate) fn collect(
     retired: &mut Vec<Retired>,
     named: &HashSet<String>,
 ) -> Result<usize> {
-    let held: HashSet<String> = retired
-        .iter()
-        .filter(|entry| entry.is_held())
-        .flat_map(|entry| entry.paths.iter().cloned())
-        .collect();
+    // Decided once: a reader may let go while the guard is asked.
+    let are_free: Vec<bool> = retired.iter().map(|entry| !entry.is_held()).collect();
+    let paths_of = |free: bool| {
+        let entries = retired.iter().zip(&are_free).filter(move |(_, is_free)| **is_free == free);
+        entries.flat_map(|(entry, _)| entry.paths())
+    };
+    let held: HashSet<String> = paths_of(false).collect();
+    let unneeded = paths_of(true).filter(|path| !named.contains(path) && !held.contains(path));
+    let permitted: HashSet<String> = permitted(env, unneeded.collect())?.into_iter().collect();
     let mut deleted = 0;
     let mut kept = Vec::new();
     let mut failed = None;
-    for mut entry in retired.drain(..) {
-        if entry.is_held() || failed.is_some() {
+    for (mut entry, is_free) in retired.drain(..).zip(are_free) {
+        if !is_free || failed.is_some() {
             kept.push(entry);
             continue;
         }
-        let gone = entry.paths.iter().filter(|path| !named.contains(*path) && !held.contains(*path));
+        let gone = entry.paths.iter().filter(|path| permitted.contains(*path));
         match gone.map(|path| env.objects.delete(path)).collect::<Result<Vec<()>>>() {
             Ok(paths) => deleted += paths.len(),
             Err(error) => {
@@ -96,6 +115,7 @@ pub(crate) fn discard(env: &StorageEnv, publish: &Publish, named: &HashSet<Strin
 /// Deletes those of a shard's stored objects that nothing names: leftovers of jobs that a crash cut off.
 pub(crate) fn sweep(env: &StorageEnv, stored: &[ObjectInfo], named: &HashSet<String>) -> Result<usize> {
     let orphans = stored.iter().filter(|object| !named.contains(&object.path));
-    let deleted = orphans.map(|object| env.objects.delete(&object.path)).collect::<Result<Vec<()>>>()?;
+    let orphans = permitted(env, orphans.map(|object| object.path.clone()).collect())?;
+    let deleted = orphans.iter().map(|path| env.objects.delete(path)).collect::<Result<Vec<()>>>()?;
     Ok(deleted.len())
 }

@@ -46,6 +46,7 @@ mod visibility;
 
 pub use env::{StorageEnv, StorageOptions};
 pub use filter::{ColumnStats, ComputedValues, ComputedVectors, RowFilter};
+pub use gc::DeletionGuard;
 pub use job::{Building, Job, JobControl, JobKind};
 pub use key::{KeyEncoder, encode_key, key_hash};
 pub use layout::{ColumnDef, ComputedColumn, Indexed, KeyDef, TableLayout, VectorIndexDef};

@@ -70,7 +70,7 @@ impl Cluster {
     }
 
     /// The terms in which this node leads all groups; `None` if it does not.
-    fn terms(&self) -> Option<ServingTerms> {
+    pub(super) fn terms(&self) -> Option<ServingTerms> {
         let meta = self.meta.leader_term().ok()?;
         let data = self.data.values().map(|group| group.leader_term().ok());
         std::iter::once(Some(meta)).chain(data).collect()
@@ -94,6 +94,7 @@ impl Cluster {
         let not_leading = || Error::new(SqlState::CANNOT_CONNECT_NOW, "this node does not lead every group");
         let terms = self.terms().ok_or_else(not_leading)?;
         self.groups().zip(&terms).for_each(|(group, term)| self.cuts.read_leases.begin_term(group, *term));
+        self.begin_history(&terms).await?;
         self.raise_bound().await?;
         if self.catalog().version == 0 {
             let edits = first_edits(self.data_groups());

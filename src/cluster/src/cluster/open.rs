@@ -32,8 +32,18 @@ pub(crate) struct Seat {
     pub(crate) wrap: Wrap,
     /// The other nodes.
     pub(crate) nodes: Option<Arc<Nodes>>,
-    /// It takes the object store over from the cluster that it was in.
-    pub(crate) is_recovered: bool,
+    pub(crate) store_use: StoreUse,
+}
+
+/// What a node does about the ownership of its object store when it opens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StoreUse {
+    /// It marks a new store, and refuses one of another cluster or of a later history.
+    Claim,
+    /// It takes the store over from the cluster that it was in.
+    TakeOver,
+    /// It only compares the store with its log.
+    Inspect,
 }
 
 type Wrap = Box<dyn Fn(Box<dyn StateMachine>) -> Box<dyn StateMachine> + Send>;
@@ -63,7 +73,7 @@ impl Seat {
             tune: |_| {},
             wrap: Box::new(|machine| machine),
             nodes: None,
-            is_recovered: false,
+            store_use: StoreUse::Claim,
         }
     }
 }
@@ -98,15 +108,17 @@ impl Cluster {
             ObjectsOptions { cache_bytes_max: config.cache_bytes_max, ..ObjectsOptions::new(folder.cache()) };
         let objects = Objects::open_async(&url, options).await?;
         objects.set_disk(disk.clone());
+        let (store_use, has_history) = (seat.store_use, seat.node.is_none() && config.object_store.is_some());
         // Nodes with ids of their own choice are tests', which tell clusters apart by who starts them.
         if seat.node.is_none() {
-            let (objects, id, is_recovered) = (objects.clone(), NodeId(folder.cluster()), seat.is_recovered);
+            let (objects, id) = (objects.clone(), NodeId(folder.cluster()));
             // Who joins a cluster that shares a store finds its mark there.
             let joins_store = folder.joined.is_some() && config.object_store.is_some();
             let is_new = folder.groups == 0 && !joins_store;
-            let claimed = tokio::task::spawn_blocking(move || match is_recovered {
-                true => ownership::take_over(&objects, id),
-                false => ownership::claim(&objects, &url, id, is_new),
+            let claimed = tokio::task::spawn_blocking(move || match store_use {
+                StoreUse::Claim => ownership::claim(&objects, &url, id, is_new),
+                StoreUse::TakeOver => ownership::take_over(&objects, id),
+                StoreUse::Inspect => Ok(()),
             });
             let claimed = claimed.await;
             claimed.map_err(|panic| Error::internal(format!("the start failed: {panic}")))??;
@@ -115,7 +127,11 @@ impl Cluster {
         let opening =
             tokio::task::spawn_blocking(move || Opened::new(config, folder, disk, env, &seat)).await;
         let opened = opening.map_err(|panic| Error::internal(format!("the start failed: {panic}")))??;
-        Ok(Arc::new(Cluster::of(opened)))
+        let cluster = Arc::new(Cluster::of(opened));
+        if has_history {
+            cluster.open_history(store_use != StoreUse::Claim)?;
+        }
+        Ok(cluster)
     }
 }
 

@@ -85,7 +85,10 @@ fn check(found: &[u8], mark: &[u8], url: &str) -> Result<()> {
         return Err(Error::corrupt(format!("object \"{PATH}\" in \"{url}\" is not a cluster's mark")));
     }
     let message = format!("object store \"{url}\" belongs to another cluster");
-    Err(Error::new(SqlState::OBJECT_IN_USE, message).with_hint("Give each cluster a prefix of its own."))
+    Err(Error::new(SqlState::OBJECT_IN_USE, message).with_hint(
+        "Give each cluster a prefix of its own. If \"quiver recover\" made another node the owner, join it from an empty data folder; to make \
+         this folder the owner instead, stop that node and run \"quiver recover\" here.",
+    ))
 }
 
 fn another_store(url: &str) -> Error {
@@ -107,11 +110,12 @@ impl Cluster {
     pub(crate) fn sweep_dropped_shards(&self) -> Result<()> {
         let Some(group) = self.data.values().next() else { return Ok(()) };
         let env = &group.env;
-        let listed = env.objects.list("shards")?;
+        let mut listed = env.objects.list("shards")?.into_iter().map(|object| object.path).collect();
+        self.without_kept(&mut listed);
         // Another node may have taken the lead and made shards since: what was listed before is none of its.
         self.confirm_lead(group)?;
         let id_of = |path: &str| path.strip_prefix("shards/")?.split('/').next()?.parse().ok().map(ShardId);
-        let found: BTreeSet<ShardId> = listed.iter().filter_map(|object| id_of(&object.path)).collect();
+        let found: BTreeSet<ShardId> = listed.iter().filter_map(|path| id_of(path)).collect();
         let next_shard = self.catalog().next_shard;
         for id in found.into_iter().filter(|id| id.0 < next_shard) {
             // A shard that comes into being has no objects before it is in its group.

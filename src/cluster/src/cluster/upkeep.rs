@@ -133,6 +133,10 @@ impl Upkeep {
                     tokio::time::sleep(AFTER_FAILURE).await;
                 }
             }
+            // A renewal writes to the data folder, which is about to be unlocked.
+            if let Some(cluster) = weak.upgrade() {
+                cluster.history.finish().await;
+            }
         };
         *cluster.upkeep.task.lock() = Some(tokio::spawn(rounds));
     }
@@ -184,6 +188,7 @@ impl Upkeep {
             }
         }
         self.schedule(cluster).await;
+        cluster.renew_record_if_due();
         self.sweep_again(cluster);
     }
 

@@ -1,6 +1,7 @@
 //! Asks the other nodes whether this one may take part, each time it has started, and tells them now and then that it still runs. What they
 //! look for is an older copy of its data folder: see `quiver_raft::Incarnations`.
 
+use super::floors::Floors;
 use crate::Cluster;
 use crate::nodes::Nodes;
 use crate::nodes::ask::{Answer, Question, ask};
@@ -21,24 +22,32 @@ const OBJECTIONS_MAX: Duration = Duration::from_millis(100);
 const PATIENCE: u32 = 3;
 /// A copy of the folder that is older than this is told apart.
 const RAISE: Duration = Duration::from_secs(60);
+/// Between stamps of a data folder whose log grows.
+const RESTAMP: Duration = Duration::from_millis(100);
 
 impl Cluster {
     /// Has the node take part as soon as enough others agree, and then keeps them informed.
     pub(super) async fn keep_standing(cluster: Weak<Cluster>) {
-        let mut rounds = 0;
+        let (mut rounds, mut floors) = (0, None);
         loop {
             let Some(cluster) = cluster.upgrade().filter(|cluster| !cluster.is_stopping()) else { return };
             let Some(nodes) = cluster.nodes.clone() else { return };
             if nodes.standing.failure().is_some() {
                 return;
             }
-            let pause = if nodes.standing.takes_part() {
+            let pause = if let Some(pending) = &floors {
+                if cluster.has_reached(pending) && nodes.standing.reach_floor().is_ok() {
+                    floors = None;
+                }
+                RETRY
+            } else if nodes.standing.takes_part() {
                 if let Err(error) = cluster.renew_standing(&nodes).await {
                     tracing::warn!(%error, "the others do not hear that this node still runs");
                 }
                 RAISE
             } else {
-                match cluster.ask_for_consent(&nodes).await {
+                match cluster.ask_for_consent(&nodes, &mut floors).await {
+                    Ok(true) if floors.is_some() => RETRY,
                     Ok(true) => RAISE,
                     Ok(false) => {
                         rounds += 1;
@@ -58,8 +67,28 @@ impl Cluster {
         }
     }
 
-    /// One round of questions; whether the node takes part from now on.
-    async fn ask_for_consent(&self, nodes: &Nodes) -> Result<bool> {
+    /// Renews the folder's stamp while the log grows, and marks the folder as outdated if the leader has proved that to Raft.
+    pub(super) async fn watch_log(cluster: Weak<Cluster>) {
+        let mut stamped_at_syncs = 0;
+        loop {
+            tokio::time::sleep(RESTAMP).await;
+            let Some(cluster) = cluster.upgrade() else { return };
+            let (Some(nodes), Ok(raft)) = (cluster.nodes.clone(), cluster.proposer.raft()) else { return };
+            if let Some(error) = raft.failure().filter(|error| error.state() == SqlState::SNAPSHOT_TOO_OLD) {
+                return nodes.standing.fail(error);
+            }
+            let syncs = raft.log_syncs();
+            let has_promised = syncs != stamped_at_syncs && !cluster.meta.view().members.is_empty();
+            drop((cluster, raft));
+            if has_promised && nodes.standing.takes_part() {
+                stamped_at_syncs = syncs;
+                let _stopping = tokio::task::spawn_blocking(move || nodes.standing.renew_stamp(false)).await;
+            }
+        }
+    }
+
+    /// One round of questions; whether the node takes part from now on. `floors` gets those that its logs have to reach, if it needs any.
+    async fn ask_for_consent(&self, nodes: &Nodes, floors: &mut Option<Floors>) -> Result<bool> {
         let status = self.proposer.raft()?.status(GroupId::META);
         // Only who has read its log knows how many vote.
         let Some(status) = status.filter(|status| status.applied >= status.commit) else { return Ok(false) };
@@ -71,7 +100,15 @@ impl Cluster {
         if agreed < needed || nodes.standing.failure().is_some() {
             return Ok(false);
         }
+        let mut found = None;
+        if nodes.standing.needs_floor() {
+            found = self.set_floors(nodes).await?;
+            if found.is_none() {
+                return Ok(false);
+            }
+        }
         nodes.standing.confirm()?;
+        *floors = found;
         Ok(true)
     }
 
@@ -88,12 +125,16 @@ impl Cluster {
 }
 
 impl Nodes {
+    /// Every address at which another node may answer.
+    pub(super) fn other_addresses(&self) -> BTreeSet<String> {
+        let known = self.join.iter().cloned().chain(self.book.addresses()).chain(self.standing.addresses());
+        known.filter(|address| address != self.endpoint.address()).collect()
+    }
+
     /// Calls all others, and those again who do not answer, until so many have agreed to this node's start. Returns how many have, apart from
     /// those that do not count; none if one says that another process is this node.
     async fn ask_others(&self, enough: usize, is_left_out: impl Fn(NodeId) -> bool) -> usize {
-        let own = self.endpoint.address();
-        let known = self.join.iter().cloned().chain(self.book.addresses()).chain(self.standing.addresses());
-        let addresses: BTreeSet<String> = known.filter(|address| address != own).collect();
+        let addresses = self.other_addresses();
         let ask_after = |pause, address| async move {
             tokio::time::sleep(pause).await;
             (address, ask(&self.endpoint, address, &Question::Who).await)

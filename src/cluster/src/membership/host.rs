@@ -82,6 +82,7 @@ impl NodeHost {
                 Answer::Done
             }
             Question::Who => Answer::I(self.nodes.node),
+            Question::Logs => cluster.replica_logs(),
             Question::Kept(objects) => copies::kept(cluster.objects(), objects).await,
             Question::Unneeded(paths) => cluster.unneeded_among(paths).await,
             Question::AmINeeded if cluster.is_serving() => Answer::Needed(cluster.why_needed(hello.node)),

@@ -1,6 +1,7 @@
 //! Starts a node that others may join or that joins others, and runs what it does for the cluster.
 
 use super::copies;
+use super::floors::has_leader;
 use super::host::NodeHost;
 use super::join::{Found, Newcomer};
 use crate::Cluster;
@@ -47,7 +48,7 @@ impl Cluster {
         };
         let mut standing = Standing::begin(&folder, &endpoint)?;
         let mut found = None;
-        if folder.groups > 0 && standing.is_outdated() {
+        if folder.groups > 0 && must_learn_anew(&endpoint, &standing, &others.join).await {
             found = Some(learn_anew(&config, &mut folder, &endpoint, &standing, &others.join).await?);
             standing = Standing::begin(&folder, &endpoint)?;
         }
@@ -100,6 +101,7 @@ impl Cluster {
         }
         *host.cluster.write() = Arc::downgrade(&cluster);
         nodes.threads().spawn(Cluster::keep_standing(Arc::downgrade(&cluster)));
+        nodes.threads().spawn(Cluster::watch_log(Arc::downgrade(&cluster)));
         cluster.lead_alone().await?;
         nodes.threads().spawn(Cluster::watch_leadership(Arc::downgrade(&cluster)));
         nodes.threads().spawn(Cluster::serve_cluster(Arc::downgrade(&cluster)));
@@ -148,6 +150,14 @@ fn newcomer<'a>(
     Newcomer { endpoint, node, addresses, store, instead_of: None }
 }
 
+/// Whether the folder is known to be an older copy, or may be one while the cluster goes on without it. The node has not told its incarnation
+/// yet, so a copy that is started beside its running original does not displace it.
+async fn must_learn_anew(endpoint: &Endpoint, standing: &Standing, join: &[String]) -> bool {
+    let known = join.iter().cloned().chain(standing.addresses());
+    let others = known.filter(|address| address != endpoint.address()).collect();
+    standing.is_outdated() || standing.needs_floor() && has_leader(endpoint, &others).await
+}
+
 /// The folder is an older copy: the node takes its own place in the cluster as a new one, as it would with an empty disk. Until somebody leads
 /// there, the folder stays what it is.
 async fn learn_anew(
@@ -159,7 +169,8 @@ async fn learn_anew(
 ) -> Result<Found> {
     tracing::error!(
         folder = %config.data_dir.display(),
-        "this data folder is an older copy, and has forgotten what the node promised: it learns anew from the others once one of them leads"
+        "this data folder is an older copy, and has forgotten what the node promised: it learns anew from the others once one of them leads. \
+         If none ever will, stop all nodes, run \"quiver recover\" on the newest data folder, and let the others join it from empty folders"
     );
     let addresses: Vec<String> = join.iter().cloned().chain(standing.addresses()).collect();
     let node = new_node();

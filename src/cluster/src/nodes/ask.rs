@@ -1,7 +1,7 @@
 //! Questions that nodes ask each other, apart from Raft's: a length u32 and MessagePack with names, and the answer likewise.
 
 use super::Purpose;
-use quiver_base::{Error, GroupId, LogIndex, NodeId, ReplicaId, Result, SqlState, Timestamp};
+use quiver_base::{Error, GroupId, LogIndex, NodeId, ReplicaId, Result, SqlState, Term, Timestamp};
 use quiver_rpc::Endpoint;
 use quiver_storage::objects::ObjectRef;
 use serde::de::DeserializeOwned;
@@ -46,6 +46,22 @@ pub(crate) enum Question {
     GiveUpReadLeases,
     /// A request for the node's [`crate::SessionService`].
     Sessions(String),
+    /// Where the node's logs end. The asker runs on a copied data folder. Earlier releases hang up on this request.
+    Logs,
+}
+
+/// A node's replica of one group, for a node that runs on a copied data folder.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ReplicaLog {
+    pub(crate) group: GroupId,
+    pub(crate) replica: ReplicaId,
+    /// The voters of the group, as far as this replica knows.
+    pub(crate) voters: Vec<ReplicaId>,
+    pub(crate) leads: bool,
+    pub(crate) term: Term,
+    /// The term and the index of its last entry.
+    pub(crate) last: (Term, LogIndex),
+    pub(crate) commit: LogIndex,
 }
 
 /// What a node tells of itself.
@@ -108,6 +124,7 @@ pub(crate) enum Answer {
     /// A version of the catalog, a timestamp that belongs to it, and the length of a read lease on both.
     Cut(u64, Timestamp, Duration),
     Sessions(String),
+    Logs(Vec<ReplicaLog>),
 }
 
 /// Asks one question.

@@ -1,12 +1,13 @@
 //! Whether this node may take part in its cluster, and which others may: a folder that was restored from an older copy must not vote. The rules
 //! are those of [`Incarnations`].
 
-use crate::folder::Folder;
+use crate::folder::{Folder, stamp};
 use parking_lot::{Mutex, RwLock};
 use quiver_base::{Error, NodeId, Result, SqlState};
 use quiver_raft::{DiskFs, Incarnation, Incarnations};
 use quiver_rpc::{Endpoint, Hello};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,6 +17,8 @@ pub(crate) struct Standing {
     /// The token of each other node's last start: asked for every frame, which must not wait until a start is written down.
     last: RwLock<BTreeMap<NodeId, u64>>,
     takes_part: AtomicBool,
+    /// The folder with the stamp, locked while the stamp is renewed; `None` once the node has stopped.
+    stamped: Mutex<Option<PathBuf>>,
     /// Why the node cannot go on.
     failure: Mutex<Option<Error>>,
 }
@@ -30,7 +33,9 @@ impl Standing {
     /// Begins another start of the node whose folder this is, and has the endpoint tell it.
     pub(crate) fn begin(folder: &Folder, endpoint: &Endpoint) -> Result<Standing> {
         let token = uuid::Uuid::new_v4().as_u64_pair().0;
-        let begin = || Incarnations::begin(Arc::new(DiskFs), &folder.raft(), folder.made(), token);
+        let is_put_back = stamp::is_put_back(&folder.raft());
+        let begin =
+            || Incarnations::begin(Arc::new(DiskFs), &folder.raft(), folder.made(), is_put_back, token);
         let incarnations = match begin() {
             // What is kept for the log is there for a start, too. The log keeps as much again once there is room.
             Err(error) if error.state() == SqlState::DISK_FULL => {
@@ -43,6 +48,7 @@ impl Standing {
             last: RwLock::new(incarnations.tokens().collect()),
             incarnations: Mutex::new(incarnations),
             takes_part: AtomicBool::new(false),
+            stamped: Mutex::new(Some(folder.raft())),
             failure: Mutex::default(),
         };
         standing.tell(endpoint);
@@ -64,13 +70,37 @@ impl Standing {
         self.incarnations.lock().is_outdated()
     }
 
+    /// Whether the folder is a copy of a running or crashed node: see `membership::floors`.
+    pub(crate) fn needs_floor(&self) -> bool {
+        self.incarnations.lock().needs_floor()
+    }
+
+    /// The logs have reached their floors.
+    pub(crate) fn reach_floor(&self) -> Result<()> {
+        self.incarnations.lock().reach_floor()
+    }
+
+    /// Makes copies of the folder that were taken before now recognisable. Blocks.
+    pub(crate) fn renew_stamp(&self, is_durable: bool) {
+        if let Some(dir) = &*self.stamped.lock()
+            && let Err(error) = stamp::renew(dir, is_durable)
+        {
+            // A full disk must not stop the node, and its log does not grow then either.
+            tracing::debug!(%error, "the data folder's stamp could not be renewed");
+        }
+    }
+
     /// What a started node waits for.
     pub(crate) fn lack(&self) -> &'static str {
-        if self.incarnations.lock().is_copy() {
+        if self.needs_floor() {
+            "This node's data folder is a copy of a node that was running or had crashed, so it may lack what the node promised. It takes \
+             part once all voters run, or once the others have a leader. If nodes are lost for good or their copies are of different times, \
+             stop all nodes, run \"quiver recover\" on the newest data folder, and let the others join it from empty folders."
+        } else if self.incarnations.lock().is_copy() {
             "This node's data folder was copied, and may be older than what the node promised. It takes part once enough other nodes run that \
              know; if they are lost for good, see quiver recover."
         } else {
-            "This node has started, and takes part once enough other nodes run."
+            "This node has started, and takes part once enough other nodes run. If they are lost for good, see quiver recover."
         }
     }
 
@@ -86,6 +116,7 @@ impl Standing {
 
     /// Enough others have agreed.
     pub(crate) fn confirm(&self) -> Result<()> {
+        self.renew_stamp(true);
         self.incarnations.lock().confirm()?;
         self.takes_part.store(self.failure.lock().is_none(), Ordering::Release);
         Ok(())
@@ -103,6 +134,10 @@ impl Standing {
 
     /// The node has stopped, and promises nothing more.
     pub(crate) fn close(&self) -> Result<()> {
+        if self.takes_part() {
+            self.renew_stamp(true);
+        }
+        *self.stamped.lock() = None;
         self.incarnations.lock().close()
     }
 

@@ -21,7 +21,7 @@ use node::Machine;
 use parking_lot::Mutex;
 use quiver_base::{GroupId, NodeId, ReplicaId};
 use quiver_raft::Peer;
-use quiver_raft::testing::{Dice, Nemesis, SimulatedClock, Simulation, run_seeds};
+use quiver_raft::testing::{Dice, Nemesis, Residue, SimulatedClock, Simulation, run_seeds};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,12 +56,14 @@ struct Plan {
     stages_rows: bool,
     /// A disk is replaced by an older copy of itself.
     is_restored: bool,
+    /// In the end all nodes lose power, and start on copies of their disks.
+    is_moved: bool,
 }
 
 impl Plan {
     fn of(seed: u64) -> Plan {
         let nodes = if seed % 4 == 3 { 5 } else { 3 };
-        Plan { nodes, stages_rows: seed % 3 == 2, is_restored: seed % 5 > 2 }
+        Plan { nodes, stages_rows: seed % 3 == 2, is_restored: seed % 5 > 2, is_moved: seed % 5 == 1 }
     }
 }
 
@@ -123,6 +125,15 @@ impl Simulated {
         }
     }
 
+    fn move_all(&mut self) {
+        for node in self.simulation.nodes() {
+            self.simulation.cut_power(node, Residue::Some);
+            self.simulation.copy(node);
+            self.simulation.put_copy_back(node);
+        }
+        self.simulation.nodes().into_iter().for_each(|node| self.start(node));
+    }
+
     /// Lets time pass until something holds.
     async fn until(&mut self, what: &str, mut holds: impl FnMut(&Simulated) -> bool) {
         let deadline = self.simulation.now() + PATIENCE;
@@ -176,6 +187,9 @@ impl Simulated {
             nemesis.act(&mut self.simulation).into_iter().for_each(|node| self.start(node));
         }
         nemesis.end(&mut self.simulation).into_iter().for_each(|node| self.start(node));
+        if self.plan.is_moved {
+            self.move_all();
+        }
         self.until("answers after all faults", |_| clients.iter().all(|client| client.is_finished())).await;
         for client in clients {
             client.await.unwrap();

@@ -5,6 +5,7 @@
 mod arrivals;
 mod checkpointing;
 mod elections;
+mod floor;
 mod followers;
 mod lease;
 mod membership;
@@ -24,6 +25,7 @@ pub(crate) use self::arrivals::{ArrivalJob, Arrived};
 pub(crate) use self::checkpointing::CheckpointJob;
 use self::checkpointing::Checkpointing;
 use self::elections::ElectionTimeouts;
+pub use self::floor::LogEnd;
 use self::followers::{Followers, INFLIGHT_MESSAGES_MAX};
 use self::lease::Lease;
 use self::membership::PendingMembership;
@@ -70,6 +72,8 @@ pub(crate) struct Group {
     checkpointing: Checkpointing,
     election_timeouts: ElectionTimeouts,
     lease: Lease,
+    /// The last entry that a candidate needs for this replica's vote: see `floor`.
+    floor: Option<(Term, LogIndex)>,
     /// The term whose leadership the state machine was told of.
     announced: Option<u64>,
     applied: u64,
@@ -120,6 +124,7 @@ impl Group {
             checkpointing: Checkpointing::new(applied),
             election_timeouts: ElectionTimeouts::new(config.seed, id, raft_config.id),
             lease: Lease::new(&config, is_known),
+            floor: None,
             announced: None,
             applied,
             status: Arc::new(GroupStatus::new(id)),
@@ -156,7 +161,11 @@ impl Group {
         // Nobody asks a leader on behalf of others.
         let is_forwarded =
             matches!(message.get_msg_type(), MessageType::MsgPropose | MessageType::MsgReadIndex);
-        if message.to != self.raw.raft.id || is_forwarded || !self.keeps_promise(&message) {
+        if message.to != self.raw.raft.id
+            || is_forwarded
+            || self.is_below_floor(&message)
+            || !self.keeps_promise(&message)
+        {
             return None;
         }
         self.followers.hear(&message, from);
@@ -292,6 +301,9 @@ impl Group {
         #[cfg(any(test, feature = "testing"))]
         let messages = self.ask_learners(messages);
         for message in messages {
+            if self.is_below_floor(&message) {
+                continue;
+            }
             self.give_up_lease_if_handed_over(&message);
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 self.followers.note_snapshot(message.to, self.config.snapshot_ticks);
@@ -342,6 +354,7 @@ impl Group {
             s.commit = raft.raft_log.committed;
             s.first_index = log.first();
             s.last_index = log.last();
+            s.last_term = raft::Storage::term(log, log.last()).unwrap_or_default();
             s.checkpoint_index = self.checkpointing.last;
             s.log_bytes = self.checkpointing.applied_bytes;
             if s.voters != log.conf_state.voters || s.learners != log.conf_state.learners {

@@ -284,8 +284,13 @@ async fn run(
         blobs: vec![(place.shard.id().0, Bytes::from(publish.encode()))],
         ..Command::new(Kind::Publish, TxnId(0))
     };
-    match cluster.propose_data(group, &command, Stamp::checked_in(term)).await {
+    let published = async {
+        cluster.record_before_publish(&running.control.cancel).await?;
+        cluster.propose_data(group, &command, Stamp::checked_in(term)).await
+    };
+    match published.await {
         Ok(Outcome::Done) => {
+            cluster.history.renew_soon();
             let shard = place.shard.clone();
             let (cluster, group) = (cluster.clone(), group.clone());
             let after = move || {

@@ -1,15 +1,17 @@
 //! Copies of disks that are put back later, and what keeps such a node from voting: each start has to be agreed to by others, as
 //! `quiver_raft::Incarnations` says and a server does with its neighbours.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quiver_base::{NodeId, Result};
+use quiver_base::{GroupId, NodeId, Result};
 
 use super::{Event, Member, Simulation};
 use crate::incarnation::{Incarnation, Incarnations};
 use crate::testing::Residue;
+use crate::{LogEnd, Status};
 
 /// Between two rounds of questions.
 const ROUND: Duration = Duration::from_millis(100);
@@ -23,6 +25,8 @@ pub(super) struct Standing {
     made: u64,
     /// Of a node that learns anew, so that others take it for another one.
     identity: u64,
+    /// The floors that its logs have still to reach.
+    floors: BTreeMap<GroupId, LogEnd>,
 }
 
 impl Standing {
@@ -52,7 +56,9 @@ impl Member {
     /// Begins a start, which nobody has agreed to yet.
     pub(super) fn begin(&mut self, token: u64) -> Result<()> {
         let dir = self.dir.join("raft");
-        let begun = Incarnations::begin(Arc::new(self.fs.clone()), &dir, self.standing.made + 1, token)?;
+        let begun =
+            Incarnations::begin(Arc::new(self.fs.clone()), &dir, self.standing.made + 1, false, token)?;
+        self.standing.floors.clear();
         (self.standing.incarnations, self.standing.takes_part) = (Some(begun), false);
         Ok(())
     }
@@ -68,6 +74,11 @@ impl Simulation {
             let _its_disk_has_failed = incarnations.close();
         }
         self.cut_power(node, Residue::All);
+        self.copy(node);
+    }
+
+    /// Copies the disk of a node, which may be running.
+    pub fn copy(&mut self, node: NodeId) {
         let member = self.member(node);
         replace(&member.dir, &member.copy_place());
     }
@@ -79,10 +90,15 @@ impl Simulation {
 
     /// Puts the copy of a node's disk in the place of its disk, while the node is off.
     pub fn put_copy_back(&mut self, node: NodeId) {
+        self.roll_back(node);
+        self.member(node).standing.made += 1;
+    }
+
+    /// Like [`Simulation::put_copy_back`], but as a file system snapshot does it: nothing on the disk shows that it is a copy.
+    pub fn roll_back(&mut self, node: NodeId) {
         let member = self.member(node);
         assert!(member.running.is_none());
         replace(&member.copy_place(), &member.dir);
-        member.standing.made += 1;
     }
 
     /// Empties the disk of a node, which comes back as another one.
@@ -108,8 +124,12 @@ impl Simulation {
     pub(super) fn ask_for_consent(&mut self, node: NodeId) {
         let member = &self.members[&node];
         let Some((raft, _)) = &member.running else { return };
-        let statuses = raft.statuses();
+        let (raft, statuses) = (raft.clone(), raft.statuses());
+        if member.standing.takes_part {
+            return self.look_at_floors(node, &statuses);
+        }
         let Some(incarnations) = member.standing.incarnations.as_ref() else { return };
+        let needs_floor = incarnations.needs_floor() && !self.trusts_copies;
         let (identity, own) = (member.standing.identity, incarnations.own());
         let mut is_outdated = incarnations.is_outdated();
         if statuses.is_empty() || statuses.iter().any(|status| status.applied < status.commit) {
@@ -117,13 +137,14 @@ impl Simulation {
         }
         let needed =
             incarnations.needed(statuses.iter().map(|status| status.voters.len()).max().unwrap_or(0));
-        let mut agreed = 0;
+        let (mut agreed, mut answers) = (0, Vec::new());
         for other in self.nodes().into_iter().filter(|other| *other != node) {
             let links = [(node, other), (other, node)];
             let is_reached =
                 links.iter().all(|(from, to)| !self.links.delays(*from, *to, &mut self.dice).is_empty());
             let other = self.member(other);
-            if is_reached && other.running.is_some() {
+            if is_reached && let Some((raft, _)) = &other.running {
+                answers.extend(raft.statuses());
                 let answer = other.standing.hears(node, identity, own);
                 agreed += usize::from(answer == Some(true));
                 is_outdated |= answer == Some(false);
@@ -132,16 +153,50 @@ impl Simulation {
         if self.trusts_copies {
             (is_outdated, agreed) = (false, needed);
         }
-        if is_outdated {
+        if is_outdated || needs_floor && answers.iter().any(|status| status.leader == Some(status.replica)) {
             return self.outdated.push(node);
+        }
+        if needs_floor {
+            let Some(floors) = floors(&statuses, &answers) else {
+                return self.plan(ROUND, Event::Consent(node));
+            };
+            if floors.iter().any(|(group, floor)| raft.set_floor(*group, *floor).is_err()) {
+                return;
+            }
+            self.member(node).standing.floors = floors;
         }
         let standing = &mut self.member(node).standing;
         let confirm = |incarnations: &mut Incarnations| incarnations.confirm().is_ok();
         standing.takes_part = agreed >= needed && standing.incarnations.as_mut().is_some_and(confirm);
-        if !standing.takes_part {
+        if !standing.takes_part || needs_floor {
             self.plan(ROUND, Event::Consent(node));
         }
     }
+
+    /// Notes that a copy has caught up, or looks again later.
+    fn look_at_floors(&mut self, node: NodeId, statuses: &[Status]) {
+        let standing = &mut self.member(node).standing;
+        let is_reached = |status: &Status| {
+            standing.floors.get(&status.group).is_none_or(|floor| LogEnd::of(status).covers(*floor))
+        };
+        let is_noted = statuses.iter().all(is_reached)
+            && standing.incarnations.as_mut().is_some_and(|incarnations| incarnations.reach_floor().is_ok());
+        if !is_noted {
+            self.plan(ROUND, Event::Consent(node));
+        }
+    }
+}
+
+/// The floor of each group, if all of its other voters have answered.
+fn floors(own: &[Status], answers: &[Status]) -> Option<BTreeMap<GroupId, LogEnd>> {
+    let floor = |own: &Status| {
+        let all: Vec<&Status> = answers.iter().filter(|it| it.group == own.group).chain([own]).collect();
+        let mut voters = all.iter().flat_map(|status| &status.voters);
+        let is_complete = voters.all(|voter| all.iter().any(|status| status.replica == *voter));
+        let floor = all.iter().map(|status| LogEnd::of(status)).reduce(LogEnd::join)?;
+        is_complete.then_some((own.group, floor))
+    };
+    own.iter().map(floor).collect()
 }
 
 /// Makes one folder what the other is.

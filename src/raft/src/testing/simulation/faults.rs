@@ -134,7 +134,8 @@ impl Nemesis {
                 self.take_down(simulation, victim);
                 simulation.put_copy_back(victim);
             }
-            4.. => {
+            4 | 5 => simulation.copy(victim),
+            6.. => {
                 simulation.stop_and_copy(victim);
                 self.take_down(simulation, victim);
             }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::testing::Residue;
+use quiver_base::SqlState;
 
 const SEEDS: u64 = 20;
 
@@ -43,6 +44,66 @@ fn restore(seed: u64, trusts_copies: bool, hears_of_it: bool) {
         }
         assert!(texts(&cluster).contains("third"), "{}", texts(&cluster));
         assert_eq!(cluster.simulation.outdated(), [copied]);
+    });
+}
+
+/// Lets two nodes go on without the third, cuts the power of all, and starts copies of their disks. The second node's copy is older if
+/// `is_older`, and the first node, which alone has everything then, is the last to stand for leader.
+fn move_all(seed: u64, trusts_copies: bool, is_older: bool) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    runtime.block_on(async {
+        let mut cluster = Cluster::new(seed, SOUND);
+        cluster.simulation.trusts_copies = trusts_copies;
+        let nodes @ [one, copied, away] = [1, 2, 3].map(NodeId);
+        cluster.append("first").await;
+        cluster.simulation.copy(copied);
+        cluster.simulation.cut_power(away, Residue::All);
+        cluster.append("second").await;
+        for node in nodes {
+            cluster.simulation.cut_power(node, Residue::Nothing);
+            if node != copied || !is_older {
+                cluster.simulation.copy(node);
+            }
+            cluster.simulation.put_copy_back(node);
+        }
+        nodes.into_iter().for_each(|node| cluster.start(node));
+        cluster.simulation.set_speed(one, 25);
+        cluster.append("third").await;
+        let directory = cluster.directory.lock();
+        let all = directory.values().map(|(_, journal)| journal.texts().join(" "));
+        let texts = all.max_by_key(|texts| texts.contains("third")).unwrap();
+        assert!(texts.contains("second"), "{texts}");
+        assert_eq!(cluster.simulation.outdated(), []);
+    });
+}
+
+#[test]
+fn copies_of_all_disks_after_a_power_cut_are_the_cluster() {
+    run_seeds(SEEDS, |seed| move_all(seed, false, false));
+}
+
+#[test]
+fn an_older_one_among_copies_of_all_disks_elects_no_leader_that_lacks_entries() {
+    run_seeds(SEEDS, |seed| move_all(seed, false, true));
+    assert!(find_failure(0..SEEDS, |seed| move_all(seed, true, true)).is_some());
+}
+
+#[test]
+fn the_leader_exposes_a_follower_that_was_rolled_back_to_a_snapshot() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    runtime.block_on(async {
+        let mut cluster = Cluster::new(0, SOUND);
+        cluster.append("first").await;
+        let nodes = cluster.simulation.nodes();
+        let follower = nodes.into_iter().find(|node| !cluster.simulation.leads(*node)).unwrap();
+        cluster.simulation.copy(follower);
+        cluster.append("second").await;
+        cluster.until("all replicas have the entry", Cluster::agrees).await;
+        cluster.simulation.cut_power(follower, Residue::All);
+        cluster.simulation.roll_back(follower);
+        cluster.start(follower);
+        cluster.until("the follower ends", |it| !it.simulation.is_running(follower)).await;
+        assert_eq!(cluster.simulation.failure(follower).unwrap().state(), SqlState::SNAPSHOT_TOO_OLD);
     });
 }
 

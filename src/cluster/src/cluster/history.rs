@@ -1,0 +1,325 @@
+//! Keeps an older history of a cluster from deleting what a later one wrote to an object store outside the data folder.
+//!
+//! A data folder can go back in time while its store does not. Garbage collection would then take the newer objects for leftovers of a crash.
+//! So the leader keeps a record in the store of how far its history got. It checks and renews the record when its term begins, before each
+//! publish, before each deletion, and every few seconds while the log grows. A leader that finds a record which is not part of its own history
+//! changes nothing in the store and stops.
+
+mod kept;
+mod ledger;
+pub(crate) mod receipt;
+mod record;
+
+use super::Cluster;
+use super::leadership::ServingTerms;
+use crate::threads::blocking;
+use ledger::{Ledger, Recorded, Standpoint};
+use parking_lot::Mutex;
+use quiver_base::{Error, LogIndex, Result, SqlState};
+use quiver_storage::DeletionGuard;
+use quiver_storage::objects::until_cancelled;
+use record::Progress;
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
+
+/// Between records of a log that grows without publishes. It bounds the age of a copy that is not recognised.
+const RENEW: Duration = Duration::from_secs(10);
+/// How long a fail-over or a shutdown waits for the store. Publishes and deletions wait for it in any case.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long a finished job waits for a store in trouble before its work is given up, and the pause between attempts.
+const JOB_PATIENCE: Duration = Duration::from_secs(300);
+const JOB_RETRY: Duration = Duration::from_millis(500);
+
+/// The state of this node's part in the store's history records.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    /// Not set if the objects are in the data folder, where they go back in time with it.
+    ledger: OnceLock<Mutex<Ledger>>,
+    /// The node was opened by `quiver recover`, which decides itself what to do about the records.
+    is_recovering: AtomicBool,
+    /// The terms in which this node last began to serve, and how far earlier leaders had got.
+    inherited: Mutex<Option<(ServingTerms, Progress)>>,
+    renewal: Mutex<Renewal>,
+    /// Held by the background task that renews the record.
+    renewing: Arc<tokio::sync::Mutex<()>>,
+    failure: OnceLock<Error>,
+}
+
+#[derive(Debug, Default)]
+struct Renewal {
+    /// What the last attempt recorded; `None` if it failed.
+    recorded: Option<Progress>,
+    /// When the next background attempt may begin; `None`: at once.
+    not_before: Option<Instant>,
+}
+
+impl History {
+    /// Why this node has stopped using its store, if it has.
+    pub(crate) fn failure(&self) -> Option<Error> {
+        self.failure.get().cloned()
+    }
+
+    /// How far earlier leaders had got when this node last began to serve.
+    pub(crate) fn inherited(&self) -> Option<Progress> {
+        self.inherited.lock().as_ref().map(|(_, progress)| progress.clone())
+    }
+
+    /// Has the next round of background work renew the record.
+    pub(crate) fn renew_soon(&self) {
+        self.renewal.lock().not_before = None;
+    }
+
+    /// Waits for a renewal that is under way.
+    pub(crate) async fn finish(&self) {
+        drop(self.renewing.lock().await);
+    }
+}
+
+/// A cluster's leader at one moment.
+struct Leader<'a> {
+    cluster: &'a Cluster,
+    inherited: Progress,
+    current: Progress,
+}
+
+impl Standpoint for Leader<'_> {
+    fn inherited(&self) -> &Progress {
+        &self.inherited
+    }
+
+    fn current(&self) -> &Progress {
+        &self.current
+    }
+
+    fn named(&self) -> HashSet<String> {
+        self.cluster.shards().iter().flat_map(|shard| shard.objects()).map(|object| object.path).collect()
+    }
+
+    fn known(&self) -> HashSet<String> {
+        self.cluster.shards().iter().flat_map(|shard| shard.needed_objects()).collect()
+    }
+
+    fn is_alone(&self) -> bool {
+        self.cluster.is_sole_voter()
+    }
+}
+
+#[derive(Debug)]
+struct Guard(Weak<Cluster>);
+
+impl DeletionGuard for Guard {
+    fn permit(&self, mut paths: Vec<String>) -> Result<Vec<String>> {
+        let cluster = self.0.upgrade().ok_or_else(not_leading)?;
+        let Some(ledger) = cluster.history.ledger.get() else { return Ok(paths) };
+        let mut ledger = ledger.lock();
+        match cluster.record_in(&mut ledger)? {
+            // The check is what protects other histories. A store that is full takes no record until something is deleted.
+            Recorded::Written | Recorded::Unwritten(_) => {}
+            Recorded::Overtaken(why) => return Err(cluster.overtaken(&why)),
+        }
+        paths.retain(|path| !ledger.kept.contains(path));
+        Ok(paths)
+    }
+}
+
+impl Cluster {
+    /// Puts deletions and publishes under the control of the store's history records. Blocks.
+    pub(super) fn open_history(self: &Arc<Self>, is_recovering: bool) -> Result<()> {
+        let ledger = Ledger::open(self.objects(), &self.config.data_dir, self.id(), self.folder.node)?;
+        self.history.ledger.get_or_init(|| Mutex::new(ledger));
+        self.history.is_recovering.store(is_recovering, Ordering::Release);
+        let guard = Arc::new(Guard(Arc::downgrade(self)));
+        self.data.values().for_each(|group| group.env.guard_deletions(guard.clone()));
+        Ok(())
+    }
+
+    /// Checks the store before this node serves in these terms. It must not have proposed anything in them.
+    pub(super) async fn begin_history(self: &Arc<Self>, terms: &ServingTerms) -> Result<()> {
+        let mut inherited = self.progress()?;
+        // A term begins with an empty entry, which no earlier leader can have recorded.
+        inherited.applied.values_mut().for_each(|index| *index = LogIndex(index.0.saturating_sub(1)));
+        *self.history.inherited.lock() = Some((terms.clone(), inherited));
+        if self.history.ledger.get().is_none() || self.history.is_recovering.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        if self.is_sole_voter() {
+            return self.renew_record().await;
+        }
+        // A cluster has to survive the loss of its leader while the store is down. The background task checks once it is back.
+        self.history.renewal.lock().recorded = None;
+        if let Ok(Err(error)) = tokio::time::timeout(WAIT_MAX, self.renew_record()).await {
+            tracing::warn!(%error, "the object store's history record could not be checked");
+        }
+        self.history.failure().map_or(Ok(()), Err)
+    }
+
+    /// Records that this history may name the objects which a job has written, so that no older one takes them for leftovers.
+    pub(crate) async fn record_before_publish(self: &Arc<Self>, cancel: &Arc<AtomicBool>) -> Result<()> {
+        if self.history.ledger.get().is_none() {
+            return Ok(());
+        }
+        let deadline = Instant::now() + JOB_PATIENCE;
+        loop {
+            let (cluster, cancelled) = (self.clone(), cancel.clone());
+            let error = match blocking(move || until_cancelled(Some(cancelled), || cluster.record())).await {
+                Ok(Recorded::Written) => return Ok(()),
+                Ok(Recorded::Overtaken(why)) => return Err(self.overtaken(&why)),
+                Ok(Recorded::Unwritten(error)) | Err(error) => error,
+            };
+            let is_wanted = self.is_serving() && !self.is_stopping() && !cancel.load(Ordering::Acquire);
+            if error.state() != SqlState::IO_ERROR || !is_wanted || Instant::now() >= deadline {
+                return Err(error);
+            }
+            tokio::time::sleep(JOB_RETRY).await;
+        }
+    }
+
+    /// Renews the record in the background, if it is time to and the log has grown. Called in each round of the leader.
+    pub(crate) fn renew_record_if_due(self: &Arc<Self>) {
+        let is_early = self.history.renewal.lock().not_before.is_some_and(|at| at > Instant::now());
+        if is_early || self.is_recorded() {
+            return;
+        }
+        let Ok(turn) = self.history.renewing.clone().try_lock_owned() else { return };
+        self.history.renewal.lock().not_before = Some(Instant::now() + RENEW);
+        let cluster = self.clone();
+        drop(tokio::spawn(async move {
+            let renewed = async {
+                cluster.renew_record().await?;
+                let objects = cluster.objects();
+                blocking(move || record::prune(&objects)).await
+            };
+            if let Err(error) = renewed.await
+                && !cluster.is_stopping()
+            {
+                tracing::warn!(%error, "the object store's history record could not be renewed");
+            }
+            drop((cluster, turn));
+        }));
+    }
+
+    /// Records where the history ends before the node stops, unless the store is slow.
+    pub(super) async fn record_before_shutdown(self: &Arc<Self>) {
+        if self.is_serving()
+            && !self.is_recorded()
+            && let Ok(Err(error)) = tokio::time::timeout(WAIT_MAX, self.renew_record()).await
+        {
+            tracing::warn!(%error, "the object store's history record could not be renewed");
+        }
+    }
+
+    /// Makes this history the store's newest one, and keeps the objects that another one may need. Returns the objects that the manifests name
+    /// and the store lacks. Blocks.
+    pub(crate) fn take_store_over(&self) -> Result<Vec<String>> {
+        let Some(ledger) = self.history.ledger.get() else { return Ok(Vec::new()) };
+        Ok(ledger.lock().take_over(&self.leader()?)?.missing)
+    }
+
+    /// Describes what [`Cluster::take_store_over`] would give up, if that includes objects. Blocks.
+    pub(crate) fn loss_by_taking_store_over(&self) -> Result<Option<String>> {
+        let Some(ledger) = self.history.ledger.get() else { return Ok(None) };
+        ledger.lock().loss(&self.leader()?)
+    }
+
+    /// Removes the objects that garbage collection has to leave alone from a list. Blocks.
+    pub(super) fn without_kept(&self, paths: &mut Vec<String>) {
+        if let Some(ledger) = self.history.ledger.get() {
+            let ledger = ledger.lock();
+            paths.retain(|path| !ledger.kept.contains(path));
+        }
+    }
+
+    /// Whether there is nothing new to record.
+    fn is_recorded(&self) -> bool {
+        self.history.ledger.get().is_none()
+            || self.history.is_recovering.load(Ordering::Acquire)
+            || self.history.failure.get().is_some()
+            || self.progress().ok() == self.history.renewal.lock().recorded
+    }
+
+    /// Checks and renews the record. If a later history owns the store, the node stops.
+    async fn renew_record(self: &Arc<Self>) -> Result<()> {
+        let (terms, cluster) = (self.terms(), self.clone());
+        let why = match blocking(move || cluster.record()).await? {
+            Recorded::Written => return Ok(()),
+            Recorded::Unwritten(error) => {
+                tracing::warn!(%error, "the object store's history record could not be written");
+                return Ok(());
+            }
+            Recorded::Overtaken(why) => why,
+        };
+        // A deposed leader finds the records of its successor, which is no fault.
+        let raft = self.proposer.raft()?;
+        futures::future::try_join_all(self.groups().map(|group| raft.read_index(group))).await?;
+        if self.terms() != terms {
+            return Err(not_leading());
+        }
+        let error = self.overtaken(&why);
+        tracing::error!(detail = why, hint = error.hint(), "{error}");
+        let mut failure = error;
+        if let Some(nodes) = self.nodes.as_ref().filter(|_| !self.is_sole_voter()) {
+            // This state makes the next start wait for a node that has the later history, and learn anew from it.
+            failure = Error::new(SqlState::SNAPSHOT_TOO_OLD, failure.message().to_owned());
+            nodes.standing.fail(failure.clone());
+        }
+        Err(self.history.failure.get_or_init(|| failure).clone())
+    }
+
+    fn record(&self) -> Result<Recorded> {
+        match self.history.ledger.get() {
+            Some(ledger) => self.record_in(&mut ledger.lock()),
+            None => Ok(Recorded::Written),
+        }
+    }
+
+    fn record_in(&self, ledger: &mut Ledger) -> Result<Recorded> {
+        self.history.failure().map_or(Ok(()), Err)?;
+        let leader = self.leader()?;
+        let recorded = ledger.record(&leader);
+        let mut renewal = self.history.renewal.lock();
+        renewal.recorded = matches!(recorded, Ok(Recorded::Written)).then_some(leader.current);
+        if matches!(recorded, Ok(Recorded::Overtaken(_))) {
+            // The background task asks a quorum and stops the node.
+            renewal.not_before = None;
+        }
+        recorded
+    }
+
+    /// This node as the leader that it became in `begin_history`; 57P03 if those terms have ended.
+    fn leader(&self) -> Result<Leader<'_>> {
+        let (terms, inherited) = self.history.inherited.lock().clone().ok_or_else(not_leading)?;
+        let current = self.progress()?;
+        // Checked afterwards, so that `current` has no entry of a successor.
+        if self.terms() != Some(terms) {
+            return Err(not_leading());
+        }
+        Ok(Leader { cluster: self, inherited, current })
+    }
+
+    fn progress(&self) -> Result<Progress> {
+        let raft = self.proposer.raft()?;
+        Ok(Progress {
+            applied: self.groups().filter_map(|group| Some((group, raft.applied_index(group)?))).collect(),
+            commits: self.data.values().map(|group| (group.id, group.last_commit())).collect(),
+            catalog: self.catalog_version(),
+        })
+    }
+
+    fn overtaken(&self, why: &str) -> Error {
+        let message = format!(
+            "data folder \"{}\" is older than its object store, or another copy of it uses the store",
+            self.config.data_dir.display()
+        );
+        Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_detail(why.to_owned()).with_hint(
+            "Start the server on the newest data folder, or restore a backup into a new folder and an empty prefix with \"quiver restore\". \
+             To go on from this folder without the later changes, run \"quiver recover\" with the same --data-dir and --object-store; it \
+             deletes no object.",
+        )
+    }
+}
+
+fn not_leading() -> Error {
+    Error::new(SqlState::CANNOT_CONNECT_NOW, "this node does not lead the cluster")
+}

@@ -1,0 +1,223 @@
+//! Compares one data folder with the history records of its object store, and appends to them. Knows no Raft; every method blocks.
+
+use super::kept;
+use super::receipt::Receipt;
+use super::record::{Progress, Record};
+use quiver_base::{Error, NodeId, Result, SqlState};
+use quiver_storage::Objects;
+use std::collections::{BTreeSet, HashSet};
+use std::path::Path;
+use std::sync::Arc;
+
+/// How often a leader reads the newest record again after another writer took the next number.
+const TRIES: usize = 5;
+
+/// What a leader knows of its own history.
+pub(super) trait Standpoint {
+    /// How far it was when its term began. Records of earlier leaders cannot be further.
+    fn inherited(&self) -> &Progress;
+    /// How far it is now.
+    fn current(&self) -> &Progress;
+    /// The objects that its manifests name.
+    fn named(&self) -> HashSet<String>;
+    /// Those, and the objects that it is about to publish or to delete.
+    fn known(&self) -> HashSet<String>;
+    /// Whether no other node votes, so that a refusal to start takes nothing down that was running.
+    fn is_alone(&self) -> bool;
+}
+
+/// The result of an attempt to write a record.
+#[derive(Debug)]
+pub(super) enum Recorded {
+    Written,
+    /// No later history has used the store, but the record could not be written.
+    Unwritten(Error),
+    /// The store belongs to a later history. The value says how that shows.
+    Overtaken(String),
+}
+
+/// How the objects in a store differ from those of a history.
+#[derive(Debug)]
+pub(super) struct Survey {
+    pub(super) stored: Vec<String>,
+    /// Named by a manifest and not stored.
+    pub(super) missing: Vec<String>,
+    /// Stored and not known: either leftovers of a crash, or the work of another history.
+    pub(super) unknown: Vec<String>,
+}
+
+/// One node's view of the records in its store.
+#[derive(Debug)]
+pub(super) struct Ledger {
+    objects: Arc<Objects>,
+    cluster: u64,
+    node: NodeId,
+    receipt: Receipt,
+    /// The last record that this process wrote.
+    written: Option<Record>,
+    /// Objects that must not be deleted, as of the last call of `record` that did not fail.
+    pub(super) kept: BTreeSet<String>,
+}
+
+impl Ledger {
+    /// The ledger of the node with this data folder.
+    pub(super) fn open(objects: Arc<Objects>, dir: &Path, cluster: u64, node: NodeId) -> Result<Ledger> {
+        let receipt = Receipt::open(dir)?;
+        Ok(Ledger { objects, cluster, node, receipt, written: None, kept: BTreeSet::new() })
+    }
+
+    /// Checks that no later history has used the store, and records how far this one is.
+    pub(super) fn record(&mut self, own: &dyn Standpoint) -> Result<Recorded> {
+        for _ in 0..TRIES {
+            let newest = self.newest()?;
+            if let Some(why) = newest.as_ref().and_then(|newest| self.why_behind(newest, own)) {
+                return Ok(Recorded::Overtaken(why));
+            }
+            if newest.as_ref().is_none_or(|newest| self.is_from_the_past(newest)) {
+                // Nothing says who wrote the objects: a release without records, or a history whose records were lost.
+                let survey = self.survey(own)?;
+                if let Some(why) = survey.describe_missing() {
+                    if own.is_alone() {
+                        return Ok(Recorded::Overtaken(why));
+                    }
+                    tracing::error!("{why}");
+                }
+                self.keep(survey.unknown)?;
+            } else if self.written == newest
+                && newest.as_ref().is_some_and(|it| it.progress == *own.current())
+            {
+                return Ok(Recorded::Written);
+            }
+            match self.append(newest.as_ref(), own.current()) {
+                Ok(true) => return Ok(Recorded::Written),
+                Ok(false) => {}
+                Err(error) => return Ok(Recorded::Unwritten(error)),
+            }
+        }
+        Err(contended())
+    }
+
+    /// Makes this history the store's newest one, whatever the records say. What another history may need is kept.
+    pub(super) fn take_over(&mut self, own: &dyn Standpoint) -> Result<Survey> {
+        for _ in 0..TRIES {
+            let (newest, survey) = (self.newest()?, self.survey(own)?);
+            let is_behind = newest.as_ref().is_some_and(|newest| !self.has_reached(newest, own));
+            // A later history also needs the objects that it shares with this one.
+            let is_shared = !survey.unknown.is_empty() && (is_behind || !survey.missing.is_empty());
+            // The list comes first: with the record, the next start feels free to delete.
+            self.keep(if is_shared { survey.stored.clone() } else { survey.unknown.clone() })?;
+            if self.append(newest.as_ref(), own.current())? {
+                return Ok(survey);
+            }
+        }
+        Err(contended())
+    }
+
+    /// Says what this history would give up by taking the store over, if that includes objects. Changes nothing.
+    pub(super) fn loss(&mut self, own: &dyn Standpoint) -> Result<Option<String>> {
+        let (newest, survey) = (self.newest()?, self.survey(own)?);
+        let later = survey.unknown.iter().filter(|path| !self.kept.contains(*path)).count();
+        let behind = newest.and_then(|newest| self.why_behind(&newest, own)).filter(|_| later > 0);
+        let behind = behind
+            .map(|why| format!("{why} The store has {later} objects that the data folder does not know."));
+        let reasons: Vec<String> = behind.into_iter().chain(survey.describe_missing()).collect();
+        Ok((!reasons.is_empty()).then(|| reasons.join(" ")))
+    }
+
+    /// Reads the newest record, and the lists of kept objects if another process may have changed them.
+    fn newest(&mut self) -> Result<Option<Record>> {
+        let newest = Record::newest(&self.objects, self.written.as_ref())?;
+        if newest.is_none() || newest != self.written {
+            self.kept = kept::read(&self.objects)?;
+        }
+        Ok(newest)
+    }
+
+    /// Whether the folder has seen later records than the store's newest one: the store is the older copy.
+    fn is_from_the_past(&self, newest: &Record) -> bool {
+        newest.number + 1 < self.receipt.number
+    }
+
+    fn has_reached(&self, newest: &Record, own: &dyn Standpoint) -> bool {
+        if newest.node != self.node {
+            return own.inherited().reaches(&newest.progress);
+        }
+        // A copy of the folder that went its own way can have a log of any length, so only the token tells.
+        (self.receipt.has(newest.token) || self.is_from_the_past(newest))
+            && own.current().reaches(&newest.progress)
+    }
+
+    /// Why the record cannot be part of this history, if it cannot.
+    fn why_behind(&self, newest: &Record, own: &dyn Standpoint) -> Option<String> {
+        let at = chrono::DateTime::from_timestamp(newest.written_at, 0).unwrap_or_default();
+        if newest.cluster != self.cluster {
+            return Some(format!("Another cluster wrote the store's last history record, at {at}."));
+        }
+        (!self.has_reached(newest, own)).then(|| {
+            format!(
+                "The store's last history record, written at {at} after {} log entries, is not part of the history in the data folder, \
+                 which has {} entries.",
+                newest.progress.entries(),
+                own.inherited().entries()
+            )
+        })
+    }
+
+    fn survey(&self, own: &dyn Standpoint) -> Result<Survey> {
+        // Before the listing: what is published meanwhile need not be in it.
+        let named = own.named();
+        let stored: Vec<String> =
+            self.objects.list("shards")?.into_iter().map(|object| object.path).collect();
+        let known = own.known();
+        let mut missing: Vec<String> =
+            named.into_iter().filter(|path| stored.binary_search(path).is_err()).collect();
+        missing.sort();
+        let unknown = stored.iter().filter(|path| !known.contains(*path)).cloned().collect();
+        Ok(Survey { stored, missing, unknown })
+    }
+
+    fn keep(&mut self, mut paths: Vec<String>) -> Result<()> {
+        paths.retain(|path| !self.kept.contains(path));
+        if paths.is_empty() {
+            return Ok(());
+        }
+        let list = kept::write(&self.objects, &paths)?;
+        tracing::warn!(
+            objects = paths.len(),
+            list,
+            "the object store has objects that another history may need; they are kept until you delete the list and restart"
+        );
+        self.kept.extend(paths);
+        Ok(())
+    }
+
+    /// Writes the record after `newest`. Returns false if another writer may have been first.
+    fn append(&mut self, newest: Option<&Record>, progress: &Progress) -> Result<bool> {
+        let (number, previous) = newest.map_or((1, 0), |newest| (newest.number + 1, newest.token));
+        let record = Record {
+            number,
+            cluster: self.cluster,
+            node: self.node,
+            token: self.receipt.prepare(number, previous)?,
+            written_at: chrono::Utc::now().timestamp(),
+            progress: progress.clone(),
+        };
+        let is_written = record.write(&self.objects)?;
+        self.written = is_written.then_some(record);
+        Ok(is_written)
+    }
+}
+
+impl Survey {
+    fn describe_missing(&self) -> Option<String> {
+        let (first, count) = (self.missing.first()?, self.missing.len());
+        Some(format!("The store lacks {count} objects that the data folder needs, among them \"{first}\"."))
+    }
+}
+
+fn contended() -> Error {
+    Error::new(SqlState::OBJECT_IN_USE, "another server keeps writing history records to the object store")
+}
+
+#[cfg(test)]
+mod tests;

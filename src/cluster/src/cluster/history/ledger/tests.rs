@@ -1,0 +1,225 @@
+//! A simulation of data folders that are copied, started in any order and run side by side on one store.
+#![allow(clippy::unwrap_used)] // tests
+
+use super::super::receipt;
+use super::*;
+use quiver_base::{GroupId, LogIndex};
+use quiver_raft::testing::{Dice, run_seeds};
+use quiver_storage::objects::testing::LossyFs;
+use std::path::PathBuf;
+
+const NODE: NodeId = NodeId(1);
+
+/// A data folder with its server.
+#[derive(Clone)]
+struct Folder {
+    dir: PathBuf,
+    cluster: u64,
+    progress: Progress,
+    named: HashSet<String>,
+}
+
+impl Standpoint for Folder {
+    fn inherited(&self) -> &Progress {
+        &self.progress
+    }
+
+    fn current(&self) -> &Progress {
+        &self.progress
+    }
+
+    fn named(&self) -> HashSet<String> {
+        self.named.clone()
+    }
+
+    fn known(&self) -> HashSet<String> {
+        self.named.clone()
+    }
+
+    fn is_alone(&self) -> bool {
+        true
+    }
+}
+
+impl Folder {
+    fn append(&mut self) {
+        self.progress.applied.entry(GroupId(1)).or_insert(LogIndex(0)).0 += 1;
+    }
+}
+
+struct World {
+    root: tempfile::TempDir,
+    objects: Arc<Objects>,
+    names: u64,
+}
+
+impl World {
+    fn new() -> (World, Folder) {
+        let root = tempfile::tempdir().unwrap();
+        let store = root.path().join("store");
+        let objects = Objects::local(&store, Arc::new(LossyFs::new(&store))).unwrap();
+        let mut world = World { root, objects, names: 0 };
+        let folder =
+            Folder { dir: world.new_dir(), cluster: 1, progress: Progress::default(), named: HashSet::new() };
+        (world, folder)
+    }
+
+    fn new_name(&mut self) -> u64 {
+        self.names += 1;
+        self.names
+    }
+
+    fn new_dir(&mut self) -> PathBuf {
+        let name = self.new_name().to_string();
+        let dir = self.root.path().join(name);
+        std::fs::create_dir(&dir).unwrap();
+        dir
+    }
+
+    fn new_object(&mut self) -> String {
+        let path = format!("shards/1/{}", self.new_name());
+        self.objects.put(&path, b"rows").unwrap();
+        path
+    }
+
+    fn copy(&mut self, folder: &Folder) -> Folder {
+        let dir = self.new_dir();
+        if folder.dir.join(receipt::FILE).exists() {
+            std::fs::copy(folder.dir.join(receipt::FILE), dir.join(receipt::FILE)).unwrap();
+        }
+        Folder { dir, ..folder.clone() }
+    }
+
+    fn stored(&self) -> HashSet<String> {
+        self.objects.list("shards").unwrap().into_iter().map(|object| object.path).collect()
+    }
+
+    fn ledger(&self, folder: &Folder) -> Ledger {
+        Ledger::open(self.objects.clone(), &folder.dir, folder.cluster, NODE).unwrap()
+    }
+
+    /// The ledger, if the store accepts the folder.
+    fn record(&self, folder: &Folder) -> Option<Ledger> {
+        let mut ledger = self.ledger(folder);
+        match ledger.record(folder).unwrap() {
+            Recorded::Written => Some(ledger),
+            Recorded::Overtaken(_) => None,
+            Recorded::Unwritten(error) => panic!("{error}"),
+        }
+    }
+
+    /// Collects garbage as a leader does. Returns whether the store accepts the folder.
+    fn sweep(&self, folder: &Folder) -> bool {
+        let listed = self.stored();
+        let Some(ledger) = self.record(folder) else { return false };
+        let garbage =
+            listed.iter().filter(|path| !folder.named.contains(*path) && !ledger.kept.contains(*path));
+        garbage.for_each(|path| self.objects.delete(path).unwrap());
+        true
+    }
+}
+
+fn run(seed: u64) {
+    let (mut dice, (mut world, first)) = (Dice::new(seed), World::new());
+    assert!(world.sweep(&first));
+    let (mut folders, mut newest, mut set_aside) = (vec![first], 0, HashSet::new());
+    for _ in 0..60 {
+        let at = if dice.chance(50) { newest } else { dice.below(folders.len() as u64) as usize };
+        let mut folder = folders[at].clone();
+        let is_accepted = match dice.below(10) {
+            // Commits, and the elections of starts that are refused, do not ask the store.
+            0 | 1 => {
+                folder.append();
+                None
+            }
+            2 | 3 => {
+                folders.push(world.copy(&folder));
+                None
+            }
+            // A flush or a merge. The server may die before its publish, and does nothing after it.
+            4..=6 => {
+                let object = world.new_object();
+                let is_accepted = world.record(&folder).is_some();
+                if is_accepted && dice.chance(80) {
+                    folder.named.retain(|_| seed.is_multiple_of(2));
+                    folder.named.insert(object);
+                    folder.append();
+                }
+                Some(is_accepted)
+            }
+            7 | 8 => Some(world.sweep(&folder)),
+            _ => {
+                set_aside.extend(world.stored().difference(&folder.named).cloned());
+                folder.cluster = world.new_name();
+                let missing = world.ledger(&folder).take_over(&folder).unwrap().missing;
+                folder.named.retain(|path| !missing.contains(path));
+                Some(true)
+            }
+        };
+        match is_accepted {
+            Some(true) => newest = at,
+            Some(false) => assert_ne!(at, newest, "the newest history is refused"),
+            None => {}
+        }
+        folders[at] = folder;
+        let stored = world.stored();
+        assert!(folders[newest].named.is_subset(&stored), "the newest history lacks objects");
+        assert!(set_aside.is_subset(&stored), "objects that a recovery set aside were deleted");
+    }
+}
+
+#[test]
+fn simulation_of_copied_folders_loses_no_object_of_the_newest_history() {
+    run_seeds(20, run);
+}
+
+#[test]
+fn a_copy_is_refused_after_a_publish_however_long_its_own_log_grows() {
+    let (mut world, mut folder) = World::new();
+    assert!(world.sweep(&folder));
+    let mut copy = world.copy(&folder);
+    let object = world.new_object();
+    world.record(&folder).unwrap();
+    folder.named.insert(object);
+    (0..100).for_each(|_| copy.append());
+    assert!(!world.sweep(&copy));
+    assert!(world.ledger(&copy).loss(&copy).unwrap().is_some());
+    assert!(world.sweep(&folder));
+    assert_eq!(world.stored(), folder.named);
+}
+
+#[test]
+fn a_crash_between_receipt_and_record_leaves_a_folder_that_is_accepted() {
+    let (world, folder) = World::new();
+    let mut ledger = world.record(&folder).unwrap();
+    let newest = ledger.written.clone().unwrap();
+    ledger.receipt.prepare(newest.number + 1, newest.token).unwrap();
+    assert!(world.sweep(&folder));
+}
+
+#[test]
+fn a_store_without_records_keeps_unknown_objects_and_refuses_a_folder_that_misses_some() {
+    let (mut world, mut folder) = World::new();
+    let later = world.new_object();
+    let mut older = world.copy(&folder);
+    older.named.insert("shards/1/merged-away".to_owned());
+    assert!(!world.sweep(&older));
+    folder.named.insert(world.new_object());
+    assert!(world.sweep(&folder));
+    world.new_object();
+    assert!(world.sweep(&folder));
+    folder.named.insert(later);
+    assert_eq!(world.stored(), folder.named);
+}
+
+#[test]
+fn another_node_is_accepted_once_it_has_applied_what_was_recorded() {
+    let (mut world, mut leader) = World::new();
+    let mut follower = world.copy(&leader);
+    leader.append();
+    assert!(world.sweep(&leader));
+    let mut ledger = Ledger::open(world.objects.clone(), &follower.dir, follower.cluster, NodeId(2)).unwrap();
+    assert!(matches!(ledger.record(&follower), Ok(Recorded::Overtaken(_))));
+    follower.append();
+    assert!(matches!(ledger.record(&follower), Ok(Recorded::Written)));
+}

@@ -1,0 +1,131 @@
+//! Decides how a copy of a running or crashed node comes back. Such a folder may have forgotten votes and entries. If the other nodes have a
+//! leader, the node learns anew from it. If they have none, as after a whole cluster was copied to new disks, the node asks every voter where its
+//! logs end and votes only above that floor: see `quiver_raft::LogEnd`.
+
+use crate::Cluster;
+use crate::nodes::Nodes;
+use crate::nodes::ask::{Answer, Question, ReplicaLog, ask};
+use futures::stream::{FuturesUnordered, StreamExt};
+use quiver_base::{Error, GroupId, Result, SqlState};
+use quiver_raft::{LogEnd, Status};
+use quiver_rpc::Endpoint;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How long the other nodes have to answer in one round.
+const ANSWERS_MAX: Duration = Duration::from_secs(2);
+
+/// The floor of each group.
+pub(super) type Floors = BTreeMap<GroupId, LogEnd>;
+
+impl Cluster {
+    /// Answers a node that needs floors.
+    pub(super) fn replica_logs(&self) -> Answer {
+        let statuses = self.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
+        Answer::Logs(statuses.iter().map(ReplicaLog::of).collect())
+    }
+
+    /// Sets the floors of all groups, and returns them; `None` if the node may not take part yet. If it has to learn anew, it stops.
+    pub(super) async fn set_floors(&self, nodes: &Nodes) -> Result<Option<Floors>> {
+        let (raft, addresses) = (self.proposer.raft()?, nodes.other_addresses());
+        let mut logs = Vec::new();
+        ask_all(&nodes.endpoint, &addresses, &Question::Logs, |answer| {
+            if let Answer::Logs(more) = answer {
+                logs.extend(more);
+            }
+            false
+        })
+        .await;
+        if self.is_sole_voter() {
+            return Ok(self.check_against_learners(nodes, &raft.statuses(), &logs).then(Floors::new));
+        }
+        let floor = |own: &Status| Some((own.group, floor_of(&ReplicaLog::of(own), &logs)?));
+        let Some(floors) = raft.statuses().iter().map(floor).collect::<Option<Floors>>() else {
+            if has_leader(&nodes.endpoint, &addresses).await {
+                nodes
+                    .standing
+                    .fail(older_copy("the data folder is a copy of a running node, and the cluster went on"));
+            }
+            return Ok(None);
+        };
+        floors.iter().try_for_each(|(group, floor)| raft.set_floor(*group, *floor))?;
+        Ok(Some(floors))
+    }
+
+    /// Whether this node's logs have reached their floors.
+    pub(super) fn has_reached(&self, floors: &Floors) -> bool {
+        let Ok(raft) = self.proposer.raft() else { return false };
+        floors
+            .iter()
+            .all(|(group, floor)| raft.status(*group).is_some_and(|own| LogEnd::of(&own).covers(*floor)))
+    }
+
+    /// The only voter has elected itself already. Returns whether all its learners have answered and have no commit that it lacked then.
+    fn check_against_learners(&self, nodes: &Nodes, own: &[Status], logs: &[ReplicaLog]) -> bool {
+        let Some(inherited) = self.history.inherited() else { return false };
+        if logs.iter().any(|log| log.commit > inherited.applied(log.group)) {
+            nodes
+                .standing
+                .fail(older_copy("the data folder is an older copy: a learner has entries that it lacks"));
+            return false;
+        }
+        let has_answered =
+            |group, replica| logs.iter().any(|log| (log.group, log.replica) == (group, replica));
+        own.iter().all(|own| own.learners.iter().all(|learner| has_answered(own.group, *learner)))
+    }
+}
+
+/// The floor of one group, if every voter that any replica knows of has answered and none of them leads.
+fn floor_of(own: &ReplicaLog, others: &[ReplicaLog]) -> Option<LogEnd> {
+    let all: Vec<&ReplicaLog> = others.iter().filter(|log| log.group == own.group).chain([own]).collect();
+    let has_answered = |voter| all.iter().any(|log| log.replica == voter);
+    let is_complete = all.iter().flat_map(|log| &log.voters).all(|voter| has_answered(*voter));
+    if !is_complete || own.voters.is_empty() || all.iter().any(|log| log.leads) {
+        return None;
+    }
+    all.iter().map(|log| LogEnd { term: log.term, last: log.last }).reduce(LogEnd::join)
+}
+
+/// Whether a node at one of these addresses leads with the support of a quorum.
+pub(super) async fn has_leader(endpoint: &Endpoint, addresses: &BTreeSet<String>) -> bool {
+    // Earlier releases know this request too, and only a leader that has asked a quorum answers it.
+    let request = Question::Unneeded(Vec::new());
+    ask_all(endpoint, addresses, &request, |answer| matches!(answer, Answer::Unneeded(_))).await
+}
+
+/// Sends a request to all addresses at once and passes the answers to `is_enough` until that returns true. Returns whether it did.
+async fn ask_all(
+    endpoint: &Endpoint,
+    addresses: &BTreeSet<String>,
+    request: &Question,
+    mut is_enough: impl FnMut(Answer) -> bool,
+) -> bool {
+    let mut answers: FuturesUnordered<_> =
+        addresses.iter().map(|address| ask(endpoint, address, request)).collect();
+    let deadline = tokio::time::Instant::now() + ANSWERS_MAX;
+    while let Ok(Some(answer)) = tokio::time::timeout_at(deadline, answers.next()).await {
+        if answer.is_ok_and(&mut is_enough) {
+            return true;
+        }
+    }
+    false
+}
+
+fn older_copy(message: &'static str) -> Error {
+    Error::new(SqlState::SNAPSHOT_TOO_OLD, message)
+}
+
+impl ReplicaLog {
+    fn of(status: &Status) -> ReplicaLog {
+        let LogEnd { term, last } = LogEnd::of(status);
+        ReplicaLog {
+            group: status.group,
+            replica: status.replica,
+            voters: status.voters.clone(),
+            leads: status.leader == Some(status.replica),
+            term,
+            last,
+            commit: status.commit,
+        }
+    }
+}
