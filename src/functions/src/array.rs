@@ -344,6 +344,7 @@ fn slice(args: &Args<'_>) -> Result<ArrayRef> {
     let (from, to) = (args.int8(1)?, args.int8(2)?);
     let mut indices = UInt32Builder::new();
     let mut lengths = Vec::with_capacity(list.len());
+    let nulls = NullBuffer::union(list.nulls(), NullBuffer::union(from.nulls(), to.nulls()).as_ref());
     for row in 0..list.len() {
         let count = i64::from(list.value_length(row));
         let mut length = 0;
@@ -364,7 +365,7 @@ fn slice(args: &Args<'_>) -> Result<ArrayRef> {
         _ => return Err(Error::internal("expected a list array")),
     };
     let offsets = arrow::buffer::OffsetBuffer::from_lengths(lengths);
-    Ok(Arc::new(ListArray::try_new(field, offsets, items, list.nulls().cloned())?))
+    Ok(Arc::new(ListArray::try_new(field, offsets, items, nulls)?))
 }
 
 /// The subscripts of a dimension as a list, backwards if asked: generate_subscripts before it is unnested.

@@ -101,7 +101,13 @@ pub(super) fn truncated(args: &Args<'_>, style: &CastStyle) -> Result<ArrayRef> 
                     None => style.input.time_zone,
                 };
                 let local = local_in(zone, values.value(row)).ok_or_else(timestamp_out_of_range)?;
-                instant_in(zone, truncated_local(unit, local)?).ok_or_else(timestamp_out_of_range)?
+                let start = truncated_local(unit, local)?;
+                // A part of a day keeps the value's offset: its wall-clock time occurs twice when summer time ends.
+                let start = match is_part_of_day(unit) {
+                    true => values.value(row).checked_sub(local - start),
+                    false => instant_in(zone, start),
+                };
+                start.ok_or_else(timestamp_out_of_range)?
             }
         });
     }
@@ -110,6 +116,10 @@ pub(super) fn truncated(args: &Args<'_>, style: &CastStyle) -> Result<ArrayRef> 
         true => Arc::new(out),
         false => Arc::new(out.with_timezone("+00:00")),
     })
+}
+
+fn is_part_of_day(name: &str) -> bool {
+    matches!(unit(name), "microseconds" | "milliseconds" | "second" | "minute" | "hour")
 }
 
 fn not_recognized(unit: &str, ty: &str) -> Error {

@@ -165,17 +165,8 @@ fn place(inner: &Inner, values: &[ArrayRef], row: usize, range: &Range<usize>) -
         Inner::First => Some(range.start),
         Inner::Last => range.end.checked_sub(1),
         _ => {
-            let nth = cast_array(
-                &values[1],
-                &SqlType::Int8,
-                &SqlType::Int8,
-                CastContext::Explicit,
-                &CastStyle::utc(),
-            )?;
-            if nth.is_null(row) {
-                return Ok(None);
-            }
-            let nth = nth.as_primitive::<Int64Type>().value(row);
+            let nth = arrow::compute::cast(&values[1].slice(row, 1), &SqlType::Int8.arrow_type())?;
+            let Some(nth) = nth.as_primitive::<Int64Type>().iter().next().flatten() else { return Ok(None) };
             if nth <= 0 {
                 let message = "argument of nth_value must be greater than zero";
                 return Err(Error::new(SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE, message));

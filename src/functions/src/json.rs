@@ -12,10 +12,10 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 /// How a part of a document is shown: as it is written, or as text.
-type Show = fn(&str) -> Result<Option<Cow<'_, str>>>;
+pub(super) type Show = fn(&str) -> Result<Option<Cow<'_, str>>>;
 
 /// The member of an object of that name.
-fn member<'a>(document: &'a str, key: &str) -> Result<Option<&'a str>> {
+pub(super) fn member<'a>(document: &'a str, key: &str) -> Result<Option<&'a str>> {
     if !document.trim_start().starts_with('{') {
         return Ok(None);
     }
@@ -90,7 +90,7 @@ pub fn json_operator(symbol: &str) -> Result<Function> {
 }
 
 /// A text for each document; NULL stays NULL.
-fn each_text(
+pub(super) fn each_text(
     args: &Args<'_>,
     value: impl for<'a> Fn(usize, &'a str) -> Result<Option<Cow<'a, str>>>,
 ) -> Result<ArrayRef> {

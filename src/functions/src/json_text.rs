@@ -93,7 +93,13 @@ pub(super) fn as_text(part: &str) -> Result<Option<Cow<'_, str>>> {
     let invalid = |_| Error::new(SqlState::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type json");
     match part.strip_prefix('"').and_then(|part| part.strip_suffix('"')) {
         Some(text) if !text.contains('\\') => Ok(Some(Cow::Borrowed(text))),
-        Some(_) => serde_json::from_str(part).map(|text| Some(Cow::Owned(text))).map_err(invalid),
+        Some(_) => match serde_json::from_str::<String>(part).map_err(invalid)? {
+            text if text.contains('\0') => {
+                Err(Error::new(SqlState::UNTRANSLATABLE_CHARACTER, "unsupported Unicode escape sequence")
+                    .with_detail("\\u0000 cannot be converted to text."))
+            }
+            text => Ok(Some(Cow::Owned(text))),
+        },
         None => Ok((part != "null").then_some(Cow::Borrowed(part))),
     }
 }

@@ -2,10 +2,12 @@
 //! session, the cluster or the system catalogs are in the crate `sql`.
 
 mod array;
+mod between;
 mod bit_aggregate;
 mod bits;
 mod bytes;
 mod cast;
+mod checked_sum;
 mod collect;
 mod containment;
 mod date_parse;
@@ -23,6 +25,7 @@ mod erf;
 mod exact;
 mod float_extreme;
 mod framed;
+mod hypothetical;
 mod identifiers;
 mod interval_extreme;
 mod interval_mean;
@@ -33,6 +36,7 @@ mod json_build;
 mod json_contains;
 mod json_edit;
 mod json_key;
+mod json_record;
 mod json_text;
 mod labelled;
 mod lists;
@@ -57,6 +61,7 @@ mod records;
 mod regex;
 mod regexp;
 mod regression;
+mod row_arguments;
 mod series;
 mod sliding;
 mod steady;
@@ -90,6 +95,7 @@ pub use portable::{PortableAggregate, PortableFunction};
 pub use real_sum::real_sum;
 pub use records::{make_row, row_field, row_is_null, row_values};
 pub use regex::{check_pattern, plain_pattern, regex_operator};
+pub use row_arguments::with_row_arguments;
 pub use sliding::windowed;
 pub use steady::steady;
 pub use sums::called;
@@ -419,10 +425,13 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             lists::functions(),
             math::functions(),
             regex::functions(),
+            hypothetical::functions(),
             json_edit::functions(),
+            json_record::functions(),
             misc::functions(),
             ordered_sets::functions(),
             vec![
+                between::between_once(),
                 numeric_math::product(),
                 pattern::unchecked_like_escape(),
                 similar_to_escape(),
@@ -472,7 +481,7 @@ pub struct SessionContext {
     pub style: Arc<CastStyle>,
     /// When its statements began.
     pub session: Arc<dyn Clock>,
-    /// When it began itself, in microseconds since 1970.
+    /// When its server started, in microseconds since 1970.
     pub started_us: i64,
 }
 

@@ -185,6 +185,15 @@ fn shift(name: &str, of: fn(i32, u32) -> i32) -> Function {
     })
 }
 
+/// A bitwise operator of two integers. The result has the wider type.
+fn bitwise(name: &str, of: fn(i64, i64) -> i64) -> Function {
+    let returns = |types: &[SqlType]| Ok(super::array::common(types));
+    Function::typed(name, Volatility::Immutable, returns, move |args| {
+        let bits: arrow::array::Int64Array = arrow::compute::binary(&args.int8(0)?, &args.int8(1)?, of)?;
+        Ok(arrow::compute::cast(&bits, &returns(args.types)?.arrow_type())?)
+    })
+}
+
 pub(super) fn functions() -> Vec<Function> {
     let mut list = vec![
         rounding("floor", Rounding::Down),
@@ -194,6 +203,9 @@ pub(super) fn functions() -> Vec<Function> {
     list.extend(vec![
         absolute(),
         truncation(),
+        bitwise("integer_and", |a, b| a & b).operator("&"),
+        bitwise("integer_or", |a, b| a | b).operator("|"),
+        bitwise("integer_xor", |a, b| a ^ b).operator("#"),
         shift("int2shl", i32::wrapping_shl),
         shift("int2shr", i32::wrapping_shr),
         Function::typed(

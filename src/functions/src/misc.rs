@@ -6,6 +6,7 @@ use arrow::compute::take;
 use arrow::datatypes::Int32Type;
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_types::without_modifier;
 use std::sync::Arc;
 
 pub(super) fn functions() -> Vec<Function> {
@@ -23,6 +24,7 @@ pub(super) fn functions() -> Vec<Function> {
     vec![
         nulls("num_nulls", true),
         nulls("num_nonnulls", false),
+        collation_for(),
         sign(),
         width_bucket(),
         Function::new("width_bucket_text", Volatility::Immutable, SqlType::Int4, width_bucket_text),
@@ -31,6 +33,25 @@ pub(super) fn functions() -> Vec<Function> {
         Function::new("encode", Volatility::Immutable, SqlType::Text, encode),
         Function::new("decode", Volatility::Immutable, SqlType::Bytea, decode),
     ]
+}
+
+/// `pg_collation_for(value)`: the collation of the value's type.
+fn collation_for() -> Function {
+    fn collation(ty: &SqlType) -> Result<Option<&'static str>> {
+        match ty {
+            SqlType::Unknown => Ok(None),
+            SqlType::Name => Ok(Some("\"C\"")),
+            SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar(_) => Ok(Some("\"default\"")),
+            SqlType::Array(item) if collation(item).is_ok() => collation(item),
+            other => {
+                let message = format!("collations are not supported by type {}", without_modifier(other));
+                Err(Error::new(SqlState::DATATYPE_MISMATCH, message))
+            }
+        }
+    }
+    Function::new("pg_collation_for", Volatility::Immutable, SqlType::Text, |args| {
+        Ok(Arc::new(StringArray::from(vec![collation(args.ty(0))?; args.rows()])))
+    })
 }
 
 /// -1, 0 or 1: of a numeric a numeric, of anything else a double.

@@ -114,10 +114,10 @@ pub(super) fn template(text: &str) -> Result<Template> {
             ('L' | 'l', _) => {
                 return Err(Error::unsupported(format!("\"{first}\" in a template of to_char for numbers")));
             }
+            ('\\', "\\\"") => (2, Some(Part::Text('"'.to_string()))),
             ('"', _) => {
-                let quoted = &rest[1..];
-                let end = quoted.find('"').unwrap_or(quoted.len());
-                ((end + 2).min(rest.len()), Some(Part::Text(quoted[..end].to_owned())))
+                let (length, text) = quoted(rest);
+                (length, Some(Part::Text(text)))
             }
             _ => (first.len_utf8(), Some(Part::Text(first.to_string()))),
         };
@@ -125,6 +125,19 @@ pub(super) fn template(text: &str) -> Result<Template> {
         rest = &rest[length..];
     }
     Ok(found)
+}
+
+/// The length and the contents of the quoted text that a template begins with. A backslash in it stands for the next character.
+fn quoted(template: &str) -> (usize, String) {
+    let (mut characters, mut text) = (template.char_indices().skip(1), String::new());
+    while let Some((at, character)) = characters.next() {
+        match character {
+            '"' => return (at + 1, text),
+            '\\' => text.push(characters.next().map_or('\\', |(_, escaped)| escaped)),
+            other => text.push(other),
+        }
+    }
+    (template.len(), text)
 }
 
 /// to_char of a number in its decimal form; of a double, which has so many digits.

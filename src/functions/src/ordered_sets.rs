@@ -1,10 +1,12 @@
 //! What percentile_disc, percentile_cont and mode take of the sorted array of their values.
 
+use super::ordering::comparable;
+use super::time::{multiplied, out_of_range};
 use super::{Args, Function};
 use arrow::array::*;
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute::{SortOptions, take};
-use arrow::datatypes::Float64Type;
+use arrow::datatypes::{Float64Type, IntervalMonthDayNanoType};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
@@ -22,7 +24,7 @@ fn item_of(types: &[SqlType]) -> SqlType {
 
 pub(super) fn functions() -> Vec<Function> {
     // Several fractions give an array of as many values.
-    let discrete = |types: &[SqlType]| {
+    let of_fractions = |types: &[SqlType]| {
         Ok(match types.get(1) {
             Some(SqlType::Array(_)) => array(item_of(types)),
             _ => item_of(types),
@@ -30,8 +32,8 @@ pub(super) fn functions() -> Vec<Function> {
     };
     vec![
         Function::typed("mode_of", Volatility::Immutable, |types| Ok(item_of(types)), mode),
-        Function::typed("percentile_disc_of", Volatility::Immutable, discrete, percentile_disc),
-        Function::new("percentile_cont_of", Volatility::Immutable, array(SqlType::Float8), percentile_cont),
+        Function::typed("percentile_disc_of", Volatility::Immutable, of_fractions, percentile_disc),
+        Function::typed("percentile_cont_of", Volatility::Immutable, of_fractions, percentile_cont),
     ]
 }
 
@@ -53,7 +55,8 @@ fn picked(lists: &ListArray, places: impl Iterator<Item = Option<usize>>) -> Res
 /// The most frequent value, the first of them in the order.
 fn mode(args: &Args<'_>) -> Result<ArrayRef> {
     let lists = args.array(0).as_list::<i32>();
-    let compare = make_comparator(lists.values(), lists.values(), SortOptions::default())?;
+    let keys = comparable(lists.values().clone(), &item_of(args.types))?;
+    let compare = make_comparator(&keys, &keys, SortOptions::default())?;
     let mode_of = |row: usize| {
         let mut best: Option<(usize, usize)> = None;
         let places = places(lists, row);
@@ -83,52 +86,66 @@ fn discrete(places: &[usize], fraction: f64) -> Option<usize> {
 }
 
 fn percentile_disc(args: &Args<'_>) -> Result<ArrayRef> {
-    let lists = args.array(0).as_list::<i32>();
-    if !matches!(args.ty(1), SqlType::Array(_)) {
-        let fractions = args.float8(1)?;
-        let mut found = Vec::with_capacity(args.rows());
-        for row in 0..args.rows() {
-            let fraction = fractions.is_valid(row).then(|| checked(fractions.value(row))).transpose()?;
-            found.push(fraction.and_then(|fraction| discrete(&places(lists, row), fraction)));
-        }
-        return picked(lists, found.into_iter());
-    }
     let mut found = Vec::new();
     let shape = each_fraction(args, |places, fraction| {
         found.push(fraction.and_then(|fraction| discrete(places, fraction)));
+        Ok(())
     })?;
-    let items = picked(lists, found.into_iter())?;
-    let field = Arc::new(item_of(&[args.ty(0).clone()]).field("item", true));
-    Ok(Arc::new(ListArray::try_new(field, shape.0, items, Some(shape.1))?))
+    shaped(args, picked(args.array(0).as_list::<i32>(), found.into_iter())?, shape)
 }
 
 fn percentile_cont(args: &Args<'_>) -> Result<ArrayRef> {
-    let lists = args.array(0).as_list::<i32>();
-    let values = lists.values().as_primitive::<Float64Type>();
-    let mut found = Float64Builder::new();
-    let shape = each_fraction(args, |places, fraction| {
-        found.append_option(fraction.and_then(|fraction| continuous(values, places, fraction)));
-    })?;
-    let field = Arc::new(SqlType::Float8.field("item", true));
-    Ok(Arc::new(ListArray::try_new(field, shape.0, Arc::new(found.finish()), Some(shape.1))?))
+    if !matches!(item_of(args.types), SqlType::Interval(_)) {
+        return continuous::<Float64Type>(args, |low, high, share| Ok(low + share * (high - low)));
+    }
+    continuous::<IntervalMonthDayNanoType>(args, |low, high, share| {
+        let step = multiplied(high.checked_sub(low).ok_or_else(out_of_range)?, share)?;
+        low.checked_add(step).ok_or_else(out_of_range)
+    })
 }
 
-/// Between the two values that the share falls between.
+/// For each fraction, the point between the two values that it falls between.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)] // counts of rows
-fn continuous(values: &Float64Array, places: &[usize], fraction: f64) -> Option<f64> {
-    let place = fraction * (places.len().checked_sub(1)? as f64);
-    let (low, high) = (place.floor(), place.ceil());
-    let value = |at: f64| places.get(at as usize).map(|place| values.value(*place));
-    let (first, second) = (value(low)?, value(high)?);
-    Some(if low == high { first } else { first + (place - low) * (second - first) })
+fn continuous<T: ArrowPrimitiveType>(
+    args: &Args<'_>,
+    interpolate: impl Fn(T::Native, T::Native, f64) -> Result<T::Native>,
+) -> Result<ArrayRef> {
+    let values = args.array(0).as_list::<i32>().values().as_primitive::<T>();
+    let mut found = PrimitiveBuilder::<T>::new();
+    let shape = each_fraction(args, |places, fraction| {
+        let point = |(fraction, last): (f64, usize)| {
+            let place = fraction * last as f64;
+            let (low, high) = (place.floor(), place.ceil());
+            let value = |at: f64| values.value(places[at as usize]);
+            if low == high { Ok(value(low)) } else { interpolate(value(low), value(high), place - low) }
+        };
+        found.append_option(fraction.zip(places.len().checked_sub(1)).map(point).transpose()?);
+        Ok(())
+    })?;
+    shaped(args, Arc::new(found.finish()), shape)
 }
 
-/// Calls for each fraction of each row; the offsets of the rows, and which of them have values at all.
+/// The offsets of the arrays that the results for arrays of fractions form, and which rows have one.
+type Shape = (OffsetBuffer<i32>, NullBuffer);
+
+fn shaped(args: &Args<'_>, items: ArrayRef, shape: Option<Shape>) -> Result<ArrayRef> {
+    let Some((offsets, nulls)) = shape else { return Ok(items) };
+    let field = Arc::new(item_of(args.types).field("item", true));
+    Ok(Arc::new(ListArray::try_new(field, offsets, items, Some(nulls))?))
+}
+
+/// Calls `take` for each fraction of each row. Returns the shape of the results if the fractions come in arrays.
 fn each_fraction(
     args: &Args<'_>,
-    mut take: impl FnMut(&[usize], Option<f64>),
-) -> Result<(OffsetBuffer<i32>, NullBuffer)> {
+    mut take: impl FnMut(&[usize], Option<f64>) -> Result<()>,
+) -> Result<Option<Shape>> {
     let lists = args.array(0).as_list::<i32>();
+    if !matches!(args.ty(1), SqlType::Array(_)) {
+        for (row, fraction) in args.float8(1)?.iter().enumerate() {
+            take(&places(lists, row), fraction.map(checked).transpose()?)?;
+        }
+        return Ok(None);
+    }
     let fractions = args.cast(1, &array(SqlType::Float8))?;
     let fractions = fractions.as_list::<i32>();
     let (mut lengths, mut valid) = (Vec::new(), Vec::new());
@@ -143,9 +160,9 @@ fn each_fraction(
         let wanted = fractions.value(row);
         let wanted = wanted.as_primitive::<Float64Type>();
         for fraction in wanted {
-            take(&places, fraction.map(checked).transpose()?);
+            take(&places, fraction.map(checked).transpose()?)?;
         }
         lengths.push(wanted.len());
     }
-    Ok((OffsetBuffer::from_lengths(lengths), NullBuffer::from(valid)))
+    Ok(Some((OffsetBuffer::from_lengths(lengths), NullBuffer::from(valid))))
 }

@@ -17,7 +17,7 @@ pub(crate) enum Recipe {
     Engine,
     /// DataFusion's own, which its simplifier puts in the place of the engine's.
     DataFusion,
-    /// A [`crate::session_function`], with the start of the session.
+    /// A [`crate::session_function`], with the start of the server.
     Session(Style, i64),
     /// From, to, and whether it is explicit.
     Cast(Type, Type, bool, Style),

@@ -1,8 +1,11 @@
 //! sum and avg with the types PostgreSQL gives them: the sum of bigints and the mean of integers are numeric.
 
+use super::checked_sum::{CheckedDistinctSum, CheckedSum, CheckedSums, checked_sums};
 use super::interval_mean::{self, IntervalMean};
 use super::numeric_mean::{NumericMean, NumericMeans};
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::arrow::datatypes::{
+    DECIMAL128_MAX_PRECISION, DECIMAL256_MAX_PRECISION, DataType, Field, FieldRef,
+};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
@@ -15,6 +18,12 @@ use std::sync::Arc;
 
 /// What plans call sum.
 const TOTAL: &str = "total";
+
+/// The digits that DataFusion adds to the precision of a sum, as far as its type has room for them.
+const SUM_DIGITS: u8 = 10;
+
+/// The precision of the 256-bit decimals that wide 128-bit ones are cast to before they are added.
+const WIDENED_PRECISION: u8 = 56;
 
 /// The name by which statements call an aggregate of a plan.
 pub fn called(name: &str) -> &str {
@@ -47,6 +56,26 @@ impl Exact {
 }
 
 impl Exact {
+    /// An accumulator that reports an overflow, if DataFusion's could wrap around.
+    fn checked(&self, args: &AccumulatorArgs<'_>) -> Option<Box<dyn CheckedSums>> {
+        let input = args.expr_fields.first()?.data_type();
+        match (self.mean, input) {
+            // The mean of 128-bit decimals has a 256-bit sum where it needs one, and that of different values has no limit.
+            (true, DataType::Decimal256(_, scale)) if !args.is_distinct => {
+                checked_sums(&DataType::Decimal256(DECIMAL256_MAX_PRECISION, *scale), true)
+            }
+            (true, _) => None,
+            (_, DataType::Decimal128(digits, _)) if digits + SUM_DIGITS <= DECIMAL128_MAX_PRECISION => None,
+            _ => checked_sums(args.return_type(), false),
+        }
+    }
+
+    /// The accumulator of one group over checked sums.
+    fn of_one_group(&self, sums: Box<dyn CheckedSums>) -> Box<dyn Accumulator> {
+        let sum = Box::new(CheckedSum(sums));
+        if self.mean { Box::new(NumericMean(sum)) } else { sum }
+    }
+
     /// What DataFusion's mean of numerics would return; `None` of anything else.
     fn field_of_inner(&self, args: &AccumulatorArgs<'_>) -> DfResult<Option<FieldRef>> {
         let over_numerics = self.is_over_numerics(args.expr_fields.first().map(|field| field.data_type()));
@@ -71,6 +100,14 @@ impl AggregateUDFImpl for Exact {
             (true, [Int8 | Int16 | Int32 | Int64 | UInt64]) => SqlType::Numeric(None).arrow_type(),
             // Ten more digits are left for the sum.
             (false, [Int64 | UInt64]) => DataType::Decimal128(20, 0),
+            // A large scale leaves 128 bits few digits before the point, and wide integers leave no room for a sum. The scales between keep
+            // their type, because arithmetic on 256-bit decimals drops trailing zeros. Their sums are checked.
+            (false, [DataType::Decimal128(digits, scale)])
+                if digits + SUM_DIGITS > DECIMAL128_MAX_PRECISION
+                    && !(1..=SqlType::NUMERIC_SCALE_DEFAULT).contains(scale) =>
+            {
+                DataType::Decimal256(WIDENED_PRECISION, *scale)
+            }
             _ => {
                 let inner = self.inner.signature();
                 return match inner.type_signature {
@@ -113,6 +150,14 @@ impl AggregateUDFImpl for Exact {
         if self.is_over_intervals(Some(args.return_type())) {
             return Ok(Box::new(IntervalMean::default()));
         }
+        match self.checked(&args) {
+            Some(_) if args.is_distinct => {
+                let ty = args.return_type().clone();
+                return Ok(Box::new(CheckedDistinctSum { different: self.inner.accumulator(args)?, ty }));
+            }
+            Some(sums) => return Ok(self.of_one_group(sums)),
+            None => {}
+        }
         if let Some(field) = self.field_of_inner(&args)? {
             let inner = self.inner.accumulator(AccumulatorArgs { return_field: field, ..args })?;
             return Ok(Box::new(NumericMean(inner)));
@@ -140,6 +185,10 @@ impl AggregateUDFImpl for Exact {
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn GroupsAccumulator>> {
+        if let Some(sums) = self.checked(&args) {
+            let sums: Box<dyn GroupsAccumulator> = sums;
+            return Ok(if self.mean { Box::new(NumericMeans(sums)) } else { sums });
+        }
         if let Some(field) = self.field_of_inner(&args)? {
             let args = AccumulatorArgs { return_field: field, ..args };
             return Ok(Box::new(NumericMeans(self.inner.create_groups_accumulator(args)?)));
@@ -150,6 +199,9 @@ impl AggregateUDFImpl for Exact {
     fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
         if self.is_over_intervals(Some(args.return_type())) {
             return Ok(Box::new(IntervalMean::default()));
+        }
+        if let Some(sums) = self.checked(&args).filter(|_| !args.is_distinct) {
+            return Ok(self.of_one_group(sums));
         }
         if let Some(field) = self.field_of_inner(&args)? {
             let args = AccumulatorArgs { return_field: field, ..args };

@@ -127,6 +127,11 @@ fn scaled_value(
     ))
 }
 
+/// An interval multiplied by a number; 22008 past its range.
+pub(super) fn multiplied(value: IntervalMonthDayNano, factor: f64) -> Result<IntervalMonthDayNano> {
+    scaled_value(value, factor, |part, factor| part * factor)
+}
+
 /// An interval divided by a number that is not 0; 22008 past its range.
 pub(super) fn divided(value: IntervalMonthDayNano, factor: f64) -> Result<IntervalMonthDayNano> {
     scaled_value(value, factor, |part, factor| part / factor)

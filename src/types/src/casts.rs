@@ -102,7 +102,7 @@ pub fn cast_array(
         | (SqlType::Array(_), SqlType::Int2Vector | SqlType::OidVector) => native(array, to),
         _ if is_string(from) && is_string(to) => string_to_string(array, from, to, context, style),
         // Read as it is written, then cut or padded.
-        _ if is_string(from) && is_bits(to) && without_modifier(to) != *to => {
+        _ if is_string(from) && has_length(to) && without_modifier(to) != *to => {
             let any_length = without_modifier(to);
             let read = from_text(array, &any_length, style)?;
             cast_array(&read, &any_length, to, context, style)
@@ -184,11 +184,11 @@ fn is_string(ty: &SqlType) -> bool {
     is_text(ty) || *ty == SqlType::Unknown
 }
 
-/// Bit strings and arrays of them.
-fn is_bits(ty: &SqlType) -> bool {
+/// Types whose input function refuses a value that an explicit cast cuts to their length, and arrays of them.
+fn has_length(ty: &SqlType) -> bool {
     match ty {
-        SqlType::Array(item) => is_bits(item),
-        ty => matches!(ty, SqlType::Bit(_) | SqlType::Varbit(_)),
+        SqlType::Array(item) => has_length(item),
+        ty => matches!(ty, SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Varchar(_) | SqlType::Bpchar(_)),
     }
 }
 

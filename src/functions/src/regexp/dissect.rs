@@ -4,6 +4,7 @@
 use super::program::{Compiler, Looks, Program, Subject, Wanted};
 use super::syntax::{Greed, Node};
 use quiver_base::Result;
+use std::ops::RangeInclusive;
 
 /// What is known of a part: its greed, greed of both kinds within it, groups and references in it.
 type Flags = u8;
@@ -77,13 +78,24 @@ impl Dissector {
     }
 
     /// The first match from a place on.
-    pub(super) fn find(&self, subject: &Subject<'_>, from: usize) -> Result<Option<Spans>> {
-        let Some((earliest, latest)) = self.root.program.first(subject, from)? else { return Ok(None) };
-        // With references the text may have to match further on.
-        let has_references = self.root.flags & REFERENCES != 0;
-        let latest = if has_references { subject.text.len() } else { latest };
+    pub(super) fn find(&self, subject: &Subject<'_>, mut from: usize) -> Result<Option<Spans>> {
+        while let Some((earliest, latest)) = self.root.program.first(subject, from)? {
+            if let Some(spans) = self.find_among(subject, earliest..=latest)? {
+                return Ok(Some(spans));
+            }
+            // With references the text may have to match further on. PostgreSQL does not search again at the very end of the text.
+            from = latest + 1;
+            if self.root.flags & REFERENCES == 0 || from >= subject.text.len() {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// The first match that begins at one of these places.
+    fn find_among(&self, subject: &Subject<'_>, starts: RangeInclusive<usize>) -> Result<Option<Spans>> {
         let is_short = self.root.flags & SHORTER != 0;
-        for start in earliest..=latest {
+        for start in starts {
             let (mut least, mut most) = (start, subject.text.len());
             loop {
                 let wanted = if is_short { Wanted::Shortest(least) } else { Wanted::Longest };
@@ -342,6 +354,12 @@ impl Times<'_, '_> {
     /// Finds where each time ends. Empty ones count only where the least number needs them.
     fn find(&mut self, from: usize, spans: &mut Spans) -> Result<bool> {
         if self.min == 0 && from == self.end {
+            // A greedy part matches the empty text once if it can, which sets its groups.
+            let may_match =
+                !self.inner.prefers_short() && self.inner.program.spans(self.subject, from, from)?;
+            if may_match && !self.inner.dissect(self.subject, from, from, spans)? {
+                self.inner.forget(spans);
+            }
             return Ok(true);
         }
         self.min = self.min.max(1);

@@ -241,7 +241,7 @@ impl<'a> Parser<'a> {
         match char::from_u32(code) {
             // PostgreSQL's text cannot hold it; json, which keeps what was written, can.
             Some('\0') if self.canonical => {
-                Err(Error::new(SqlState::INVALID_TEXT_REPRESENTATION, "unsupported Unicode escape sequence")
+                Err(Error::new(SqlState::UNTRANSLATABLE_CHARACTER, "unsupported Unicode escape sequence")
                     .with_detail("\\u0000 cannot be converted to text."))
             }
             Some(c) => {
