@@ -16,16 +16,16 @@ MISSING = {
     "export-snapshot": "transactions",
     "full-text": "full-text search",
     "function-and-trigger": "PL/pgSQL",
-    "json-nul": "JSON functions",
-    "json-recordset-arrays": "JSON functions",
     "jsonpath": "JSON paths",
     "lock-table": "locks",
     "merge": "MERGE",
+    "queries-upserts-by-merge": "MERGE",
     "select-into": "CREATE TABLE AS",
     "sequence-as-relation": "sequences",
     "setting-after-its-transaction": "settings",
     "temp-table": "temporary tables",
     "text-search-catalogs": "full-text search",
+    "types-exact-numeric": "exact numeric",
 }
 
 

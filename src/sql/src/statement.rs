@@ -29,6 +29,8 @@ use parking_lot::Mutex;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_cluster::{Database, Definitions, Table};
 use quiver_exec::Rows;
+use quiver_types::Clock;
+use quiver_types::decode::InputStyle;
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 
@@ -68,7 +70,7 @@ impl Analyzed {
 
     /// Whether catalog and settings are those that it was analysed by.
     pub(crate) fn is_current(&self, ctx: &StatementContext<'_>) -> bool {
-        self.plan.lock().as_ref().is_some_and(|plan| plan.is_current(ctx))
+        self.plan.lock().as_ref().is_some_and(|plan| plan.is_current(ctx) && !plan.has_older_literals)
     }
 
     /// A copy of the statement with the current labels of its enum types; `None` if nothing has changed.
@@ -119,11 +121,17 @@ impl Analyzed {
             return Ok(plan.clone());
         }
         let declared: Vec<_> = self.params.iter().cloned().map(Some).collect();
-        let (bound, _, reads) = bind(ctx, statement, &declared)?;
+        // As in PostgreSQL, literals keep their values until a change of the catalog or of search_path has the statement read again.
+        let holds =
+            |plan: &&Arc<Plan>| ctx.settings.has_search_path(&plan.search_path) && plan.is_defined_so(ctx);
+        let literals = self.plan.lock().as_ref().filter(holds).map(|plan| plan.literals);
+        let (bound, _, reads) = bind_reading(ctx, statement, &declared, literals)?;
         if self.is_told && !same_columns(columns(&bound).as_deref(), self.columns.as_deref()) {
             return Err(changed_result());
         }
-        let plan = Arc::new(Plan::new(ctx, statement, bound, reads));
+        let plan = Plan::new(ctx, statement, bound, reads);
+        let (has_older_literals, literals) = (literals.is_some(), literals.unwrap_or(plan.literals));
+        let plan = Arc::new(Plan { literals, has_older_literals, ..plan });
         *self.plan.lock() = Some(plan.clone());
         Ok(plan)
     }
@@ -140,6 +148,10 @@ struct Plan {
     search_path: Vec<String>,
     /// Casts print and read by it.
     style: StyleMark,
+    /// How its literals were read.
+    literals: InputStyle,
+    /// Whether they were read by earlier settings than `style`, so that a new statement with the same text cannot share the plan.
+    has_older_literals: bool,
     bound: Bound,
     /// If it has FOR UPDATE or FOR SHARE anywhere: what runs in the place of `bound`, from its first run on.
     locks: Option<OnceLock<BoundLocks>>,
@@ -155,6 +167,8 @@ impl Plan {
             reads,
             search_path: ctx.settings.search_path(),
             style: ctx.settings.style_mark(),
+            literals: ctx.settings.input_style(ctx.session.transaction_start_us()),
+            has_older_literals: false,
             bound,
             locks: locked::locks_rows(statement).then(OnceLock::new),
             kept: Arc::default(),
@@ -271,12 +285,22 @@ pub(crate) fn bind(
     statement: &ast::Statement,
     declared: &[Option<SqlType>],
 ) -> Result<(Bound, Vec<SqlType>, Arc<Reads>)> {
+    bind_reading(ctx, statement, declared, None)
+}
+
+/// As [`bind`], with the settings by which literals are read if these are not the current ones.
+fn bind_reading(
+    ctx: &StatementContext<'_>,
+    statement: &ast::Statement,
+    declared: &[Option<SqlType>],
+    literals: Option<InputStyle>,
+) -> Result<(Bound, Vec<SqlType>, Arc<Reads>)> {
     if let ast::Statement::Explain { .. } = statement {
         let (options, inner) = explain::options(statement)?;
-        let (bound, params, reads) = bind(ctx, inner, declared)?;
+        let (bound, params, reads) = bind_reading(ctx, inner, declared, literals)?;
         return Ok((Bound::Explain(options, Box::new(bound)), params, reads));
     }
-    let binder = Binder::new(ctx, declared);
+    let binder = Binder::new(ctx, declared).reading_literals(literals);
     let bound = binder.or_with_untyped_columns(|binder| bind_by(binder, statement))?;
     if binder.params.settle_deferred() {
         return bind(ctx, statement, &binder.params.finish()?.into_iter().map(Some).collect::<Vec<_>>());
@@ -309,7 +333,9 @@ fn columns(bound: &Bound) -> Option<SchemaRef> {
 fn same_columns(one: Option<&Schema>, other: Option<&Schema>) -> bool {
     let (Some(one), Some(other)) = (one, other) else { return one.is_none() && other.is_none() };
     let same = |(a, b): (&FieldRef, &FieldRef)| {
-        a.name() == b.name() && SqlType::of_field(a) == SqlType::of_field(b) && is_told(a) == is_told(b)
+        let ty = SqlType::of_field(a);
+        let has_modifier = ty.as_ref().is_some_and(|ty| *ty != quiver_types::without_modifier(ty));
+        a.name() == b.name() && ty == SqlType::of_field(b) && (!has_modifier || is_told(a) == is_told(b))
     };
     one.fields().len() == other.fields().len() && one.fields().iter().zip(other.fields()).all(same)
 }

@@ -11,7 +11,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Case, Exists};
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Subquery, lit};
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, Projection, Subquery, lit};
 use std::sync::Arc;
 
 /// Whether a subquery is correlated, and with this row alone: what reads a row further out waits until that one is dealt with.
@@ -65,6 +65,10 @@ impl Wider {
                 Ok(Expr::ScalarFunction(function))
             }
             Expr::Case(case) if case.expr.is_none() => self.in_branches(case, when),
+            Expr::Not(operand) => Ok(Expr::Not(Box::new(self.with_values(*operand, when)?))),
+            Expr::BinaryExpr(both) if matches!(both.op, Operator::And | Operator::Or) => {
+                self.in_turn(both, when)
+            }
             other => {
                 let replaced = other.transform_down(|part| {
                     let value = match &part {
@@ -113,6 +117,28 @@ impl Wider {
             case.else_expr = Some(Box::new(otherwise));
         }
         Ok(Expr::Case(case))
+    }
+
+    /// `a AND b`, `a OR b`: a subquery in `b` that can fail runs only for the rows that `a` leaves undecided.
+    fn in_turn(&mut self, mut both: BinaryExpr, when: Option<&Expr>) -> Result<Expr> {
+        *both.left = self.with_values(*both.left, when)?;
+        let can_fail =
+            |part: &Expr| subquery_of(part).map_or(Ok(false), |it| may_fail_on_outer(&it.subquery));
+        let is_guard =
+            !both.left.is_volatile() && !has_subquery(&both.left) && both.right.exists(can_fail)?;
+        let undecided = is_guard.then(|| {
+            let left = both.left.as_ref().clone();
+            let own = if both.op == Operator::And { left.is_not_false() } else { left.is_not_true() };
+            match when {
+                Some(when) => {
+                    let branch = (Box::new(when.clone()), Box::new(own));
+                    Expr::Case(Case::new(None, vec![branch], Some(Box::new(lit(false)))))
+                }
+                None => own,
+            }
+        });
+        *both.right = self.with_values(*both.right, undecided.as_ref().or(when))?;
+        Ok(Expr::BinaryExpr(both))
     }
 
     fn value(&mut self, subquery: &Subquery, when: Option<&Expr>) -> Result<Expr> {

@@ -122,6 +122,14 @@ pub(super) fn project(input: LogicalPlan, exprs: Vec<Expr>) -> Result<LogicalPla
     Projection::try_new(exprs, Arc::new(input)).map(LogicalPlan::Projection).map_err(from_datafusion)
 }
 
+/// Adds an expression to a plan as a column of this name, and replaces the expression by that column.
+pub(super) fn computed_once(input: LogicalPlan, expr: &mut Expr, name: &str) -> Result<LogicalPlan> {
+    let outputs = [columns(&input), vec![std::mem::take(expr).alias(name)]].concat();
+    let plan = project(input, outputs)?;
+    *expr = column(&plan, plan.schema().fields().len() - 1);
+    Ok(plan)
+}
+
 pub(super) fn filter(input: LogicalPlan, condition: Expr) -> Result<LogicalPlan> {
     Filter::try_new(condition, Arc::new(input)).map(LogicalPlan::Filter).map_err(from_datafusion)
 }

@@ -17,6 +17,7 @@ use datafusion::logical_expr::ScalarUDF;
 use quiver_base::{Error, Result, SqlType, TableId};
 use quiver_cluster::{Cluster, Database, ReadView, Table, View};
 use quiver_exec::{CollectionTable, Engine, Methods, QueryContext, RuleSet, SearchSettings};
+use quiver_types::decode::InputStyle;
 use quiver_types::encode::OutputStyle;
 use quiver_types::{CastStyle, Clock};
 use std::sync::Arc;
@@ -56,6 +57,8 @@ pub(crate) struct Binder {
     pub params: Arc<Params>,
     /// Text forms.
     pub style: Arc<CastStyle>,
+    /// How the statement's literals are read, if the session's settings have changed since it was prepared.
+    pub literal_style: Option<Arc<CastStyle>>,
     /// Session functions by name.
     functions: Arc<FunctionSet>,
     system: Arc<CatalogContext>,
@@ -74,6 +77,12 @@ impl Binder {
     /// A binder over the statement's snapshot.
     pub(crate) fn new(ctx: &StatementContext<'_>, declared: &[Option<SqlType>]) -> Binder {
         Binder::of_view(ctx, Binder::view_of(ctx), declared)
+    }
+
+    /// This binder, reading literals as they were read when the statement was prepared.
+    pub(crate) fn reading_literals(self, prepared: Option<InputStyle>) -> Binder {
+        let literal_style = prepared.map(|input| Arc::new(CastStyle { input, ..(*self.style).clone() }));
+        Binder { literal_style, ..self }
     }
 
     /// What the statement sees.
@@ -169,6 +178,7 @@ impl Binder {
             search_path,
             params,
             style,
+            literal_style: None,
             functions,
             system,
             targets: Vec::new(),

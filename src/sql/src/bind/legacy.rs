@@ -8,7 +8,7 @@ use super::names::scope::{Item, Match, Reference};
 use super::types::typing::is_untyped;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
-use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::ast::{self, SetQuantifier};
 use quiver_base::{Result, SqlState};
 
 impl Binder {
@@ -80,26 +80,44 @@ impl Analyzer<'_> {
     }
 }
 
+/// The recursive term of a union, and the union's quantifier without `BY NAME`. A term that has exactly the names of the first term is put
+/// in their order. Any other term is matched by position, as in released versions: `n + 1` continues the column `n`.
+pub(super) fn recursive_term_by_name(
+    quantifier: SetQuantifier,
+    names: &[String],
+    term: AnalyzedQuery,
+) -> Result<(SetQuantifier, AnalyzedQuery)> {
+    let plain = match quantifier {
+        SetQuantifier::AllByName => SetQuantifier::All,
+        SetQuantifier::ByName | SetQuantifier::DistinctByName => SetQuantifier::None,
+        other => return Ok((other, term)),
+    };
+    let is_once_in_term = |name: &String| term.names.iter().filter(|own| *own == name).count() == 1;
+    let has_same_names = names.len() == term.names.len()
+        && names.iter().all(is_once_in_term)
+        && term.names.iter().all(|name| names.contains(name));
+    Ok((plain, if has_same_names { with_columns(term, names)? } else { term }))
+}
+
 /// The arms of `UNION BY NAME`, each with the columns of both in one order. A column that an arm lacks is NULL.
 pub(super) fn aligned_by_name(arms: [AnalyzedQuery; 2]) -> Result<[AnalyzedQuery; 2]> {
     let mut names = arms[0].names.clone();
     names.extend(arms[1].names.iter().filter(|name| !arms[0].names.contains(name)).cloned());
-    let [left, right] = arms.map(|arm| -> Result<AnalyzedQuery> {
-        if let Some((_, name)) =
-            arm.names.iter().enumerate().find(|(at, name)| arm.names[..*at].contains(name))
-        {
-            let message = format!("column \"{name}\" specified more than once");
-            return Err(quiver_base::Error::new(SqlState::DUPLICATE_COLUMN, message));
-        }
-        let (mut outputs, mut untyped, mut taken) = (Vec::new(), Vec::new(), UniqueNames::beside(&arm.plan));
-        for (at, name) in names.iter().enumerate() {
-            let own = arm.names.iter().position(|own| own == name);
-            untyped.extend(
-                own.map_or(Some(null()), |own| arm.untyped_at(own).cloned()).map(|value| (at, value)),
-            );
-            outputs.push(own.map_or_else(|| null().alias(taken.claim(name)), |own| column(&arm.plan, own)));
-        }
-        Ok(AnalyzedQuery { plan: project(arm.plan, outputs)?, names: names.clone(), untyped })
-    });
+    let [left, right] = arms.map(|arm| with_columns(arm, &names));
     Ok([left?, right?])
+}
+
+/// An arm with the columns of these names, in their order.
+fn with_columns(arm: AnalyzedQuery, names: &[String]) -> Result<AnalyzedQuery> {
+    if let Some((_, name)) = arm.names.iter().enumerate().find(|(at, name)| arm.names[..*at].contains(name)) {
+        let message = format!("column \"{name}\" specified more than once");
+        return Err(quiver_base::Error::new(SqlState::DUPLICATE_COLUMN, message));
+    }
+    let (mut outputs, mut untyped, mut taken) = (Vec::new(), Vec::new(), UniqueNames::beside(&arm.plan));
+    for (at, name) in names.iter().enumerate() {
+        let own = arm.names.iter().position(|own| own == name);
+        untyped.extend(own.map_or(Some(null()), |own| arm.untyped_at(own).cloned()).map(|value| (at, value)));
+        outputs.push(own.map_or_else(|| null().alias(taken.claim(name)), |own| column(&arm.plan, own)));
+    }
+    Ok(AnalyzedQuery { plan: project(arm.plan, outputs)?, names: names.to_vec(), untyped })
 }

@@ -1,8 +1,9 @@
 //! Operators, conditions, CASE and rows, given the types of their operands.
 
+pub(super) mod between;
 pub(super) mod binary;
 pub(super) mod choices;
-mod comparison;
+pub(super) mod comparison;
 pub(super) mod conditions;
 mod date_bounds;
 mod numbers;

@@ -7,6 +7,7 @@ use arrow::array::{Array, ArrayRef, new_null_array};
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::{self, UnaryOperator, Value, ValueWithSpan};
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::is_time;
 use quiver_types::decode::ColumnBuilder;
 use quiver_types::oids::shows_name;
 use quiver_types::{CastContext, from_datafusion, is_text, without_modifier};
@@ -49,6 +50,10 @@ fn simple(binder: &Binder, expr: &ast::Expr, ty: &SqlType) -> Option<Cell> {
     if shows_name(ty) {
         return None;
     }
+    // A cell's text is read by the settings of each run.
+    if is_time(ty) && binder.literal_style.is_some() {
+        return None;
+    }
     match expr {
         ast::Expr::Value(ValueWithSpan { value, .. }) => match value {
             Value::Null => Some(Cell::Null),
@@ -68,7 +73,7 @@ fn simple(binder: &Binder, expr: &ast::Expr, ty: &SqlType) -> Option<Cell> {
             _ => None,
         },
         // '[1,2,3]'::vector, $1::vector and the like, where the cast is to the column's own type. A domain has more to say than its type.
-        ast::Expr::Cast { expr, data_type, .. } => {
+        ast::Expr::Cast { expr, data_type, .. } if !has_fields(data_type) => {
             let names = binder.type_names();
             if names.domain(data_type).is_some() || names.sql_type(data_type).ok()? != without_modifier(ty) {
                 return None;
@@ -87,6 +92,11 @@ fn simple(binder: &Binder, expr: &ast::Expr, ty: &SqlType) -> Option<Cell> {
         }
         _ => None,
     }
+}
+
+/// Whether a type is an interval with fields, which change how a literal is read and are no part of its SQL type.
+fn has_fields(ty: &ast::DataType) -> bool {
+    matches!(ty, ast::DataType::Interval { fields: Some(_), .. })
 }
 
 /// A parameter of the column's type. One that was declared as another is cast like any expression.

@@ -246,7 +246,8 @@ pub(crate) fn lift(query: &str) -> Option<Lifted<'_>> {
             b'\'' => {
                 let end = at + 2 + query.get(at + 1..)?.find('\'')?;
                 let inner = query.get(at + 1..end - 1)?;
-                (end, constant(after, inner, bytes.get(end)).filter(|_| part == Part::Condition))
+                let is_lifted = part == Part::Condition && !casts_to_fields(query.get(end..)?);
+                (end, constant(after, inner, bytes.get(end)).filter(|_| is_lifted))
             }
             b'"' => (at + 2 + query.get(at + 1..)?.find('"')?, None),
             b'$' | b'\\' => return None,
@@ -345,8 +346,21 @@ fn value_at(query: &str, at: usize) -> Option<(Constant<'_>, usize)> {
         }
     };
     let next = query.get(end..)?.trim_ascii_start();
-    let is_cast = next.starts_with("::") && matches!(constant, Constant::Value(_));
+    let is_cast = next.starts_with("::") && matches!(constant, Constant::Value(_)) && !casts_to_fields(next);
     (is_cast || next.starts_with([',', ')'])).then_some((constant, end))
+}
+
+/// Whether a text begins with a cast to an interval with fields. These change how a literal is read, but not how a parameter is:
+/// `'1'::interval day` is a day.
+fn casts_to_fields(text: &str) -> bool {
+    const FIELDS: [&str; 6] = ["year", "month", "day", "hour", "minute", "second"];
+    let Some(ty) = text.trim_ascii_start().strip_prefix("::").map(str::trim_ascii_start) else {
+        return false;
+    };
+    let (name, rest) = ty.split_at(word(ty.as_bytes()));
+    let rest = rest.trim_ascii_start();
+    let next = &rest[..word(rest.as_bytes())];
+    name.eq_ignore_ascii_case("interval") && FIELDS.iter().any(|field| next.eq_ignore_ascii_case(field))
 }
 
 /// A quoted text with what follows its last quote.
@@ -477,6 +491,7 @@ mod tests {
             "-0",
             "1, date '2000-01-01'",
             "1::int",
+            "'1'::interval day",
             "1) returning (a",
             "1) on conflict (a",
             "null",
@@ -507,6 +522,7 @@ mod tests {
             "select a = E'b', c = 'it''s' from t limit 3",
             "select a = 'foo'\n'bar'",
             "select a = 1 'bar'",
+            "select a = '1:30' :: INTERVAL minute to second from t",
             "select a in (select 1), in 1, in, 2, between and 3, a not in ((1)) from t order by 1",
             "select f(1, 2), (3, 4), a between symmetric 1 and 2, a between b and 3 from t limit 5",
         ] {

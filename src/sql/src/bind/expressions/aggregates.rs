@@ -6,15 +6,18 @@ use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{boxed, collect, subquery_of, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::functions::aggregates;
+use crate::bind::functions::resolve::no_function;
 use crate::bind::names::scope::{Reference, Source};
 use crate::bind::operators::binary::binary;
 use crate::bind::types::keys;
 use crate::parser::idents;
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{AggregateFunctionParams, Sort};
 use datafusion::logical_expr::{AggregateUDF, Expr, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, FunctionArg, FunctionArgExpr, OrderByExpr};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::array_agg;
+use quiver_types::is_number;
 use std::sync::Arc;
 
 /// The name of the aggregate that collects JSON values for `json_agg` or one of its kin.
@@ -28,10 +31,23 @@ fn json_collector(name: &str) -> Option<String> {
     }
 }
 
+/// Whether a call is `rank(…) WITHIN GROUP (…)` or one of its relatives.
+fn is_hypothetical(call: &Call<'_>) -> bool {
+    matches!(call.name.as_str(), "rank" | "dense_rank" | "percent_rank" | "cume_dist")
+        && !call.node.within_group.is_empty()
+}
+
 /// A sort key with PostgreSQL's defaults: ascending, and NULL larger than any value.
 pub(in crate::bind) fn sort(expr: Expr, options: &ast::OrderByOptions) -> Sort {
     let asc = options.asc.unwrap_or(true);
     Sort { expr, asc, nulls_first: options.nulls_first.unwrap_or(!asc) }
+}
+
+/// Whether DataFusion's `percentile_cont` takes a fraction: it wants a literal from 0 to 1.
+fn is_constant_fraction(fraction: &Expr) -> bool {
+    let Expr::Literal(value, _) = fraction else { return false };
+    let value = value.cast_to(&SqlType::Float8.arrow_type());
+    matches!(value, Ok(ScalarValue::Float64(Some(0.0..=1.0))))
 }
 
 impl Analyzer<'_> {
@@ -42,8 +58,11 @@ impl Analyzer<'_> {
         )
     }
 
-    pub(super) fn is_aggregate(&self, name: &str) -> bool {
-        matches!(name, "mode" | "percentile_disc") || self.aggregate_named(name).is_some()
+    pub(super) fn is_aggregate(&self, call: &Call<'_>) -> bool {
+        let name = call.name.as_str();
+        matches!(name, "mode" | "percentile_disc")
+            || is_hypothetical(call)
+            || self.aggregate_named(name).is_some()
     }
 
     pub(super) fn aggregate_call(&mut self, call: &Call<'_>) -> Result<Expr> {
@@ -70,6 +89,7 @@ impl Analyzer<'_> {
             ([], Some(function)) if call.name != "percentile_cont" || params.args.len() == 2 => {
                 aggregates::typed(function, params, &self.typing())?
             }
+            _ if is_hypothetical(call) => self.hypothetical_set(&call.name, params)?,
             (_, function) => self.ordered_set(call, function, params)?,
         };
         self.scope.clause.allow_aggregate()?;
@@ -80,11 +100,8 @@ impl Analyzer<'_> {
     /// The arguments, the order and the filter of an aggregate or a window function.
     pub(super) fn aggregate_params(&mut self, call: &Call<'_>) -> Result<AggregateFunctionParams> {
         let mut args = match (call.name.as_str(), call.args) {
-            ("count", []) => {
-                let message = "count(*) must be used to call a parameterless aggregate function";
-                return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
-            }
-            ("count", _) if call.has_star() => vec![lit(1_i64)],
+            // PostgreSQL refuses `count()`. Released versions did not, and views that they stored may have it.
+            ("count", args) if args.is_empty() || call.has_star() => vec![lit(1_i64)],
             ("count", [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(relation))])
                 if !call.distinct =>
             {
@@ -170,6 +187,39 @@ impl Analyzer<'_> {
         }
     }
 
+    /// `rank(a, b) WITHIN GROUP (ORDER BY x, y)`: a function of the hypothetical values and of an array of each key.
+    fn hypothetical_set(&self, name: &str, params: AggregateFunctionParams) -> Result<Expr> {
+        let typing = self.typing();
+        let AggregateFunctionParams { args: values, order_by, filter, .. } = params;
+        if values.len() != order_by.len() {
+            let all: Vec<Expr> = values.into_iter().chain(order_by.into_iter().map(|key| key.expr)).collect();
+            return Err(no_function(name, &typing.all_of(&all)?));
+        }
+        let mut args = Vec::new();
+        for (value, key) in values.into_iter().zip(order_by) {
+            let mut both = typing.unify(vec![key.expr, value], "WITHIN GROUP")?;
+            let value = both.pop().unwrap_or_default();
+            if matches!(typing.of(&value)?, SqlType::Array(_)) {
+                return Err(Error::unsupported(format!("{name} WITHIN GROUP of arrays")));
+            }
+            let (filter, order_by) = (filter.clone(), Vec::new());
+            let keys = AggregateFunctionParams {
+                args: both,
+                distinct: false,
+                filter,
+                order_by,
+                null_treatment: None,
+            };
+            args.extend([
+                aggregates::typed(array_agg(), keys, &typing)?,
+                value,
+                lit(!key.asc),
+                lit(key.nulls_first),
+            ]);
+        }
+        typing.call(&format!("{name}_of"), args)
+    }
+
     /// `f(…) WITHIN GROUP (ORDER BY x)`.
     fn ordered_set(
         &self,
@@ -189,17 +239,22 @@ impl Analyzer<'_> {
             ("mode", []) => "mode_of",
             ("percentile_disc", [_]) => "percentile_disc_of",
             ("percentile_cont", [fraction]) => {
-                if quiver_types::is_number(&typing.of(&key.expr)?) {
+                let ty = typing.of(&key.expr)?;
+                if is_number(&ty) {
                     key.expr = typing.cast(std::mem::take(&mut key.expr), &SqlType::Float8)?;
+                } else if !matches!(ty, SqlType::Interval(_)) {
+                    return Err(no_function(name, &[typing.of(fraction)?, ty]));
                 }
-                if matches!(typing.of(fraction)?, SqlType::Array(_)) { "percentile_cont_of" } else { "" }
+                if is_number(&ty) && is_constant_fraction(fraction) { "" } else { "percentile_cont_of" }
             }
             _ => "",
         };
         let direct = std::mem::replace(&mut params.args, vec![key.expr.clone()]);
         if !of_array.is_empty() {
             let values = aggregates::typed(array_agg(), params, &typing)?;
-            return typing.call(of_array, std::iter::once(values).chain(direct).collect());
+            let fractions = direct.into_iter().map(|fraction| typing.adapt(fraction, &SqlType::Float8));
+            return typing
+                .call(of_array, std::iter::once(Ok(values)).chain(fractions).collect::<Result<_>>()?);
         }
         let Some(function) = function.filter(|function| function.supports_within_group_clause()) else {
             let message = format!("{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP");

@@ -154,7 +154,7 @@ impl Analyzer<'_> {
             {
                 self.window_call(&call, function)
             }
-            _ if self.is_aggregate(&call.name) => self.aggregate_call(&call),
+            _ if self.is_aggregate(&call) => self.aggregate_call(&call),
             _ => self.scalar_call(&call),
         };
         // Errors about operators, literals and clauses in the arguments have places of their own.

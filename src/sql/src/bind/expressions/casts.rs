@@ -7,7 +7,7 @@ use crate::bind::types::casts::labelled;
 use crate::bind::types::domains::checking_function;
 use crate::bind::types::intervals::Fields;
 use datafusion::logical_expr::{Expr, TryCast};
-use datafusion::sql::sqlparser::ast::{self, DataType};
+use datafusion::sql::sqlparser::ast::{self, ArrayElemTypeDef, DataType};
 use quiver_base::{Result, SqlType};
 use quiver_types::is_float;
 
@@ -18,7 +18,20 @@ impl Analyzer<'_> {
             return Fields::of_type(fields, *precision).cast(operand, &self.typing());
         }
         let types = self.binder.type_names();
-        let value = self.cast_to(operand, &types.sql_type(written)?)?;
+        let to = types.sql_type(written)?;
+        // The fields of an interval are no part of its SQL type, so each item of a constructor is cast as the type is written.
+        if let (DataType::Array(ArrayElemTypeDef::SquareBracket(item_type, _)), ast::Expr::Array(array)) =
+            (written, bare(operand))
+            && matches!(**item_type, DataType::Interval { fields: Some(_), .. })
+            && !array.elem.is_empty()
+        {
+            let item = |item: &ast::Expr| {
+                self.cast(item, if matches!(item, ast::Expr::Array(_)) { written } else { item_type })
+            };
+            let items = array.elem.iter().map(item).collect::<Result<_>>()?;
+            return self.typing().call("make_array", items);
+        }
+        let value = self.cast_to(operand, &to)?;
         Ok(match types.domain(written) {
             Some(domain) => call(checking_function(self.binder, &domain)?, vec![value]),
             None => value,

@@ -6,8 +6,8 @@ use crate::bind::build::{boxed, has_subquery, native, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::operators::binary::binary;
 use crate::bind::operators::quantified::quantified;
-use crate::bind::operators::{choices, conditions};
-use datafusion::logical_expr::expr::{Between, Case, InList, Like};
+use crate::bind::operators::{between, choices, conditions};
+use datafusion::logical_expr::expr::{Case, InList, Like};
 use datafusion::logical_expr::utils::{conjunction, disjunction};
 use datafusion::logical_expr::{Expr, Operator, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
@@ -96,7 +96,7 @@ impl Analyzer<'_> {
             self.typing().pair(operand.clone(), low.clone(), ">=")?;
         }
         let high = self.expr(high)?;
-        conditions::between(Between::new(boxed(operand), negated, boxed(low), boxed(high)), &self.typing())
+        between::between(operand, negated, low, high, &self.typing())
     }
 
     pub(super) fn in_list(&mut self, operand: &ast::Expr, list: &[ast::Expr], negated: bool) -> Result<Expr> {

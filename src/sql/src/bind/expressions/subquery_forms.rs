@@ -5,8 +5,10 @@ use crate::bind::build::{
     UniqueNames, boxed, call, column, contains, filter, has_subquery, native, project, subquery,
 };
 use crate::bind::names::columns::seen_from_within;
+use crate::bind::operators::comparison::is_moment;
 use crate::bind::types::casts::{cast_expr, is_untold, labelled};
-use crate::bind::types::typing::{Typing, comparable, no_operator, operand_type};
+use crate::bind::types::keys;
+use crate::bind::types::typing::{Typing, comparable, no_operator, operand_type, wider};
 use arrow::datatypes::DataType;
 use datafusion::common::ExprSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -16,8 +18,12 @@ use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{Aggregate, Expr, Limit, LogicalPlan, Operator, lit};
 use quiver_base::{Error, Result, SqlType};
 use quiver_exec::is_correlated;
-use quiver_functions::{Quantifier, array_agg, array_of_nothing, compare_array, one_zero, typed_as};
-use quiver_types::{CastContext, from_datafusion, is_float, is_number, is_text, to_datafusion};
+use quiver_functions::{
+    Quantifier, array_agg, array_of_nothing, compare_array, first_instant, one_zero, typed_as,
+};
+use quiver_types::{
+    CastContext, from_datafusion, is_float, is_number, is_text, to_datafusion, without_modifier,
+};
 use std::sync::Arc;
 
 /// The value of a subquery of one column. It is NULL without a row, whatever the column says.
@@ -60,9 +66,6 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
         return Ok(native(left, if negated { Operator::NotEq } else { Operator::Eq }, right));
     }
     let ty = SqlType::of_field(plan.schema().field(0)).unwrap_or(SqlType::Text);
-    if matches!(ty, SqlType::Interval(_)) {
-        return Err(Error::unsupported("IN with a subquery of intervals"));
-    }
     let operand = typing.adapt(operand, &operand_type(&ty))?;
     let own = typing.of(&operand)?;
     if !comparable("=", &own, &ty) {
@@ -80,12 +83,30 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
     // Joins take the two zeros of a float for different values.
     let double =
         |expr, from: &SqlType| Ok(Expr::ScalarFunction(one_zero(cast(expr, from, &SqlType::Float8)?)));
+    // The engine would convert a date or a timestamp without the session's time zone.
+    let instant = |expr, from: &SqlType| {
+        let both = without_modifier(&wider(own.clone(), ty.clone()));
+        match from {
+            SqlType::Date => Ok(call(first_instant(&both, typing.style), vec![expr])),
+            _ => cast(expr, &without_modifier(from), &both),
+        }
+    };
+    let of_intervals = [&own, &ty].into_iter().find(|ty| keys::has_intervals(ty)).map(without_modifier);
+    let keyed = |expr: Expr, from: &SqlType| {
+        let to = of_intervals.as_ref().unwrap_or(from);
+        let value = cast(expr, from, to)?;
+        Ok(keys::grouping_key(&value, to).unwrap_or(value))
+    };
     let both = [&own, &ty];
     let form: &dyn Fn(Expr, &SqlType) -> Result<Expr> =
         if both.into_iter().all(is_text) && both.iter().any(|ty| matches!(ty, SqlType::Bpchar(_))) {
             &unpadded
         } else if both.into_iter().all(is_number) && both.into_iter().any(is_float) {
             &double
+        } else if both.into_iter().all(is_moment) && own != without_modifier(&ty) {
+            &instant
+        } else if of_intervals.is_some() {
+            &keyed
         } else {
             return Ok(Expr::InSubquery(InSubquery::new(boxed(operand), subquery(plan), negated)));
         };

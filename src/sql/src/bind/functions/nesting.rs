@@ -8,8 +8,6 @@ use quiver_types::{from_datafusion, to_datafusion};
 /// How many calls that planning doubles may stand around an argument: all but the last argument of a coalesce that is not
 /// itself an argument of one, the first of a nullif.
 const MAX_DOUBLED: usize = 10;
-/// How many BETWEENs may stand around an operand, which planning doubles at less cost.
-const MAX_BETWEEN: usize = 16;
 
 /// The arguments of a coalesce with those of a coalesce among them in its place, which means the same. Two levels stay as they are
 /// written, as the inner call may be a key of GROUP BY.
@@ -41,11 +39,6 @@ pub(in crate::bind) fn flat_coalesce(args: Vec<Expr>) -> Result<Vec<Expr>> {
 /// Refuses a nullif of too many choices within each other: it stands for a choice that has its first argument twice.
 pub(in crate::bind) fn check_nullif(value: &Expr) -> Result<()> {
     check(value, "nullif", MAX_DOUBLED, |expr| matches!(expr, Expr::Case(_)))
-}
-
-/// Refuses a BETWEEN of too many others within each other: it stands for two comparisons of its operand.
-pub(in crate::bind) fn check_between(operand: &Expr) -> Result<()> {
-    check(operand, "BETWEEN", MAX_BETWEEN, |expr| matches!(expr, Expr::Between(_)))
 }
 
 fn is_coalesce(expr: &Expr) -> bool {

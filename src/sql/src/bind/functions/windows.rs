@@ -4,12 +4,13 @@ use super::{aggregates, vectors};
 use crate::bind::types::keys;
 use crate::bind::types::typing::Typing;
 use arrow::datatypes::{DataType, FieldRef};
+use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::expr::{Cast, Sort, WindowFunction, WindowFunctionParams};
+use datafusion::logical_expr::expr::{Cast, NullTreatment, Sort, WindowFunction, WindowFunctionParams};
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{AggregateUDF, Expr, ExprSchemable, WindowFrame, WindowFunctionDefinition};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::{Edge, Frame, framed, keeping_item_labels};
+use quiver_functions::{Edge, Frame, framed, keeping_item_labels, with_row_arguments};
 use quiver_types::{from_datafusion, is_float, is_integer, is_number, without_modifier};
 
 /// The call of a window function over the engine's frame, or over one of ours.
@@ -18,6 +19,7 @@ pub(in crate::bind) fn typed(
     frame: Option<OwnFrame>,
     typing: &Typing<'_>,
 ) -> Result<Expr> {
+    let ignores_nulls = function.params.null_treatment == Some(NullTreatment::IgnoreNulls);
     let args = &mut function.params.args;
     function.fun = match function.fun {
         WindowFunctionDefinition::AggregateUDF(aggregate) => {
@@ -26,7 +28,10 @@ pub(in crate::bind) fn typed(
         own => {
             vectors::check_signature(own.name(), args, typing)?;
             typed_arguments(own.name(), args, typing)?;
-            own
+            let takes_rows = !has_plain_arguments(own.name(), args) && !ignores_nulls;
+            with_row_arguments(own.name())
+                .filter(|_| takes_rows)
+                .map_or(own, WindowFunctionDefinition::WindowUDF)
         }
     };
     // DataFusion counts in unsigned integers, which would be numerics.
@@ -48,6 +53,21 @@ pub(in crate::bind) fn typed(
         Some(ty) => Expr::Cast(Cast::new(Box::new(value), ty)),
         None => value,
     })
+}
+
+/// Whether DataFusion's own function gives PostgreSQL's answer: its count and its default must be literals, and the count valid.
+fn has_plain_arguments(name: &str, args: &[Expr]) -> bool {
+    let count = match args.get(usize::from(name != "ntile")) {
+        None => return true,
+        Some(Expr::Literal(ScalarValue::Int32(Some(count)), _)) => *count,
+        Some(_) => return false,
+    };
+    match name {
+        "ntile" => count > 0,
+        // Released versions count a negative position from the end of the frame.
+        "nth_value" => count != 0,
+        _ => args.get(2).is_none_or(|default| matches!(default, Expr::Literal(..))),
+    }
 }
 
 /// Counts are integers. A default is of one type with the value that it stands for.

@@ -264,7 +264,19 @@ fn bits(typing: &Typing<'_>, left: Expr, op: Operator, right: Expr) -> Result<Ex
     if !is_integer(&a) || !is_integer(&b) {
         return Err(no_operator(&op.to_string(), &a, &b));
     }
-    Ok(native(left, op, right))
+    // DataFusion cancels an operand that occurs twice (`n # n`, `a | (a & b)`), although it may be NULL. A mask of one value is safe.
+    let is_mask = |mask: &Expr, value: &Expr| {
+        matches!(mask, Expr::Literal(mask, _) if !mask.is_null()) && !matches!(value, Expr::BinaryExpr(_))
+    };
+    let name = match op {
+        _ if is_shift || is_mask(&left, &right) || is_mask(&right, &left) => {
+            return Ok(native(left, op, right));
+        }
+        Operator::BitwiseAnd => "integer_and",
+        Operator::BitwiseOr => "integer_or",
+        _ => "integer_xor",
+    };
+    typing.call(name, vec![left, right])
 }
 
 fn contains(typing: &Typing<'_>, op: &Op, left: Expr, right: Expr) -> Result<Expr> {

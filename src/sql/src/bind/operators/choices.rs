@@ -1,7 +1,6 @@
 //! Several values of one type, as CASE, COALESCE, VALUES and UNION want them. Where it is known which value is chosen, that one stands
 //! for the whole, with its own length.
 
-use super::conditions::is_padded;
 use crate::bind::build::{boxed, contains};
 use crate::bind::functions::vectors::alike;
 use crate::bind::types::casts::{labelled, literal, relabelled};
@@ -123,29 +122,16 @@ pub(in crate::bind) fn coalesced(args: Vec<Expr>, typing: &Typing<'_>) -> Result
 }
 
 pub(in crate::bind) fn case(case: Case, typing: &Typing<'_>) -> Result<Expr> {
-    let Case { mut expr, mut when_then_expr, else_expr } = case;
-    // DataFusion looks constant branches up in a table, which has no keys of a fixed size.
-    if let Some(operand) = expr
-        .take_if(|operand| !operand.is_volatile() && typing.of(operand).is_ok_and(|ty| ty == SqlType::Uuid))
-    {
-        for (when, _) in &mut when_then_expr {
-            let (left, right, ..) = typing.pair(*operand.clone(), std::mem::take(when), "=")?;
-            **when = left.eq(right);
-        }
-    }
-    let padded = match &expr {
-        Some(operand) if is_padded(operand, typing)? => Some(operand.clone()),
-        _ => None,
+    let Case { expr, mut when_then_expr, else_expr } = case;
+    let expr = match expr {
+        Some(operand) => compared_operand(*operand, &mut when_then_expr, typing)?.map(boxed),
+        None => None,
     };
     let mut whens = Vec::with_capacity(when_then_expr.len());
     let mut results = Vec::with_capacity(when_then_expr.len() + 1);
     for (when, then) in when_then_expr {
         let when = match expr {
-            Some(operand) => {
-                let (operand, when, ..) = typing.pair(*padded.clone().unwrap_or(operand), *when, "=")?;
-                expr = Some(boxed(operand));
-                when
-            }
+            Some(_) => *when,
             // NULL is not true, which DataFusion forgets of nested ones.
             None => match typing.adapt(*when, &SqlType::Bool)? {
                 when @ (Expr::Case(_) | Expr::ScalarFunction(_)) => Expr::IsTrue(boxed(when)),
@@ -182,6 +168,30 @@ pub(in crate::bind) fn case(case: Case, typing: &Typing<'_>) -> Result<Expr> {
     let case = Expr::Case(Case { expr, when_then_expr, else_expr });
     let ty = typing.of(&case)?;
     Ok(if is_lost_in_choice(&ty) { labelled(case, &ty) } else { case })
+}
+
+/// Makes the operand of a simple CASE comparable with the value of each branch, and returns it. Returns `None` if the branches had to
+/// become comparisons of their own.
+fn compared_operand(
+    operand: Expr,
+    branches: &mut [(Box<Expr>, Box<Expr>)],
+    typing: &Typing<'_>,
+) -> Result<Option<Expr>> {
+    let mut forms = Vec::with_capacity(branches.len());
+    for (when, _) in branches.iter_mut() {
+        let (form, value, ..) = typing.pair(operand.clone(), std::mem::take(when), "=")?;
+        **when = value;
+        forms.push(form);
+    }
+    // DataFusion looks constant branches up in a table, which has no keys of a fixed size.
+    let has_fixed_size = !operand.is_volatile() && typing.of(&operand)? == SqlType::Uuid;
+    if !has_fixed_size && forms.iter().all(|form| *form == forms[0]) {
+        return Ok(forms.pop());
+    }
+    for ((when, _), form) in branches.iter_mut().zip(forms) {
+        **when = form.eq(std::mem::take(when));
+    }
+    Ok(None)
 }
 
 /// Arrays whose items say what they are in some and not in others, all of one Arrow type.

@@ -101,6 +101,7 @@ fn digits_together(one: Option<(u8, i8)>, other: Option<(u8, i8)>) -> i32 {
     if s == t { 0 } else { (p - s).max(q - t) + s.max(t) }
 }
 
-fn is_moment(ty: &SqlType) -> bool {
+/// Whether a type is date, timestamp or timestamptz.
+pub(in crate::bind) fn is_moment(ty: &SqlType) -> bool {
     matches!(ty, SqlType::Date | SqlType::Timestamp(_) | SqlType::Timestamptz(_))
 }

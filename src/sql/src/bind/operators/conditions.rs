@@ -1,36 +1,17 @@
-//! BETWEEN, IN, LIKE and SIMILAR TO, their operands brought to one type.
+//! IN, LIKE and SIMILAR TO, their operands brought to one type.
 
+use super::comparison::is_moment;
 use crate::bind::build::{boxed, call};
 use crate::bind::functions::vectors;
 use crate::bind::types::casts::{literal, without_text_label};
 use crate::bind::types::typing::{Typing, wider};
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::expr::{Between, InList, Like, ScalarFunction};
+use datafusion::logical_expr::expr::{InList, Like, ScalarFunction};
 use datafusion::logical_expr::utils::{conjunction, disjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use quiver_base::{Error, Result, SqlType};
 use quiver_functions::{exact, like_escape, one_zero, regex_operator, similar_to_escape};
 use quiver_types::{is_float, is_number, is_text, is_vector_like, without_modifier};
-
-pub(in crate::bind) fn between(between: Between, typing: &Typing<'_>) -> Result<Expr> {
-    let Between { expr, negated, low, high } = between;
-    crate::bind::functions::nesting::check_between(&expr)?;
-    if is_vector_like(&typing.of(&expr)?) {
-        let low = vectors::comparison(Operator::GtEq, (*expr).clone(), typing.settle(*low), typing)?;
-        let high = vectors::comparison(Operator::LtEq, *expr, typing.settle(*high), typing)?;
-        let inside = Expr::BinaryExpr(BinaryExpr::new(boxed(low), Operator::And, boxed(high)));
-        return Ok(if negated { Expr::Not(boxed(inside)) } else { inside });
-    }
-    let padded = is_padded(&expr, typing)?.then(|| expr.clone());
-    let (expr, low, ..) = typing.pair(*expr, *low, ">=")?;
-    let (expr, high, ..) = typing.pair(padded.map_or(expr, |it| *it), *high, "<=")?;
-    Ok(Expr::Between(Between::new(boxed(expr), negated, boxed(low), boxed(high))))
-}
-
-/// Whether each operand it is compared with is a `char(n)` too, whose blanks at the end mean nothing.
-pub(in crate::bind) fn is_padded(expr: &Expr, typing: &Typing<'_>) -> Result<bool> {
-    Ok(matches!(typing.of(expr)?, SqlType::Bpchar(_)))
-}
 
 /// So many conditions hang on one another at most: the engine walks along them recursively.
 const CHAIN_MAX: usize = 256;
@@ -43,14 +24,14 @@ pub(in crate::bind) fn in_turns(mut tests: Vec<Expr>, join: fn(Vec<Expr>) -> Opt
     join(tests)
 }
 
-/// `IN` of a list, among numbers as PostgreSQL takes it apart: constants become of one type with the operand, as items of one array;
+/// `IN` of a list, among numbers or points in time as PostgreSQL takes it apart: constants become of one type with the operand, as items of one array;
 /// every item that reads a column is compared by itself.
 pub(in crate::bind) fn in_list(list: InList, typing: &Typing<'_>) -> Result<Expr> {
     let own = typing.of(&list.expr)?;
     if matches!(own, SqlType::Bpchar(_)) {
         return within(padded_items(list, typing)?, typing);
     }
-    if !is_number(&own) {
+    if !is_number(&own) && !is_moment(&own) {
         return within(list, typing);
     }
     let InList { expr, list, negated } = list;
@@ -81,11 +62,11 @@ fn padded_items(list: InList, typing: &Typing<'_>) -> Result<InList> {
     Ok(InList { list: items.into_iter().map(padded).collect::<Result<_>>()?, ..list })
 }
 
-/// Numbers as the widest type among them and `own`.
+/// Numbers, or points in time, as the widest type among them and `own`.
 fn alike(items: Vec<Expr>, own: SqlType, typing: &Typing<'_>) -> Result<Vec<Expr>> {
     let types = typing.all_of(&items)?;
     let known = types.iter().filter(|ty| **ty != SqlType::Unknown);
-    if !known.clone().all(is_number) {
+    if !known.clone().all(if is_number(&own) { is_number } else { is_moment }) {
         return Ok(items);
     }
     let all = without_modifier(&known.cloned().fold(own, wider));
@@ -98,7 +79,7 @@ fn alike(items: Vec<Expr>, own: SqlType, typing: &Typing<'_>) -> Result<Vec<Expr
 }
 
 pub(in crate::bind) fn within(list: InList, typing: &Typing<'_>) -> Result<Expr> {
-    let InList { mut expr, list, negated } = list;
+    let InList { expr, list, negated } = list;
     if let Some(list) = super::quantified::long_list(&expr, &list, negated, typing)? {
         return Ok(list);
     }
@@ -109,20 +90,27 @@ pub(in crate::bind) fn within(list: InList, typing: &Typing<'_>) -> Result<Expr>
         let any = any_of(tests);
         return Ok(if negated { Expr::Not(boxed(any)) } else { any });
     }
-    let padded = is_padded(&expr, typing)?.then(|| expr.clone());
-    let mut items = Vec::with_capacity(list.len());
+    // Items of different types may each need the operand in another form. There is one list for each form.
+    let mut lists: Vec<(Expr, Vec<Expr>)> = Vec::new();
     for item in list {
-        let (left, item, ..) = typing.pair(*padded.clone().unwrap_or(expr), item, "=")?;
-        expr = boxed(left);
-        items.push(item);
+        let (operand, item, ..) = typing.pair((*expr).clone(), item, "=")?;
+        match lists.iter_mut().find(|(known, _)| *known == operand) {
+            Some((_, items)) => items.push(item),
+            None => lists.push((operand, vec![item])),
+        }
     }
-    // The engine looks floats up by their bits, of which zero has two.
-    if is_float(&typing.of(&expr)?) && !items.iter().all(is_other_than_zero) {
-        let one_zero = |value| Expr::ScalarFunction(one_zero(value));
-        items = items.into_iter().map(one_zero).collect();
-        expr = boxed(one_zero(*expr));
-    }
-    Ok(Expr::InList(InList { expr, list: items, negated }))
+    let test = |(mut operand, mut items): (Expr, Vec<Expr>)| {
+        // The engine looks floats up by their bits, of which zero has two.
+        if is_float(&typing.of(&operand)?) && !items.iter().all(is_other_than_zero) {
+            let one_zero = |value| Expr::ScalarFunction(one_zero(value));
+            items = items.into_iter().map(one_zero).collect();
+            operand = one_zero(operand);
+        }
+        Ok(Expr::InList(InList::new(boxed(operand), items, negated)))
+    };
+    let tests = lists.into_iter().map(test).collect::<Result<Vec<_>>>()?;
+    let all = in_turns(tests, if negated { conjunction } else { disjunction });
+    Ok(all.unwrap_or_else(|| literal(ScalarValue::Boolean(Some(negated)), &SqlType::Bool)))
 }
 
 fn is_other_than_zero(item: &Expr) -> bool {

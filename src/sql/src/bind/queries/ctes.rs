@@ -5,6 +5,7 @@ use super::from::{renamed, scan};
 use super::set_operations::{common_types, keeps_duplicates};
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{call, columns, in_place_of, project};
+use crate::bind::legacy::recursive_term_by_name;
 use crate::bind::names::scope::Cte;
 use crate::bind::types::keys;
 use crate::parser::{at_span, folded};
@@ -98,6 +99,7 @@ impl Analyzer<'_> {
             let message = format!("{clause} in a recursive query is not implemented");
             return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
+        let (quantifier, next) = recursive_term_by_name(quantifier, &first.names, next)?;
         let is_distinct = !keeps_duplicates(quantifier)?;
         let mut types = common_types(SetOperator::Union, &first, &next)?;
         for (at, both) in types.iter_mut().enumerate() {

@@ -7,8 +7,8 @@ use crate::bind::build::{UniqueNames, boxed, column, one_row, project, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::expressions::calls::{function_name, plain_argument};
 use crate::bind::expressions::set_returning::{lists, returns_set, unnested};
-use crate::bind::operators::binary::binary;
 use crate::bind::operators::choices;
+use crate::bind::types::casts::cast_expr;
 use crate::parser::{ROWS_FROM, folded, idents};
 use datafusion::catalog::TableFunctionArgs;
 use datafusion::common::ScalarValue;
@@ -19,7 +19,7 @@ use datafusion::sql::sqlparser::ast::{
     TableAlias, TableFactor,
 };
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_types::from_datafusion;
+use quiver_types::{CastContext, from_datafusion};
 use std::borrow::Cow;
 
 /// The functions of one item of a FROM clause.
@@ -281,13 +281,16 @@ impl Analyzer<'_> {
         let types = self.binder.type_names();
         let column = |(name, ty): &(&Ident, &DataType)| {
             let (name, ty) = (folded(name), types.sql_type(ty)?);
-            let op = if matches!(ty, SqlType::Json | SqlType::Jsonb) {
-                BinaryOperator::Arrow
-            } else {
-                BinaryOperator::LongArrow
+            let function = match &ty {
+                SqlType::Json | SqlType::Jsonb => "record_json",
+                SqlType::Array(of) if matches!(**of, SqlType::Json | SqlType::Jsonb) => "record_json_array",
+                SqlType::Array(_) => "record_text_array",
+                _ => "record_text",
             };
-            let member = binary(&op, item.clone(), untyped(name.clone()), &typing)?;
-            Ok((Some(name), typing.cast(member, &ty)?))
+            let member = typing.call(function, vec![item.clone(), untyped(name.clone())])?;
+            // A value that is too long for its column is an error, as it is in an INSERT.
+            let value = cast_expr(member, &SqlType::Text, &ty, CastContext::Assignment, typing.style)?;
+            Ok((Some(name), value))
         };
         Ok(Outputs { columns: call.definitions.iter().map(column).collect::<Result<_>>()?, lists })
     }

@@ -7,8 +7,8 @@ use super::targets::Targets;
 use super::totals::with_grand_total;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{
-    UniqueNames, call, collect, column, columns, contains, filter, position_among, project, replace,
-    subquery_of,
+    UniqueNames, boxed, call, collect, column, columns, computed_once, contains, filter, position_among,
+    project, replace, subquery_of,
 };
 use crate::bind::clause::Clause;
 use crate::bind::names::scope::{Relation, Source};
@@ -17,7 +17,7 @@ use crate::bind::types::keys;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::functions_aggregate::expr_fn::{count, first_value};
-use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, lit};
+use datafusion::logical_expr::{Aggregate, Case, Expr, GroupingSet, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{self, GroupByExpr};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::ConstraintKind;
@@ -112,7 +112,7 @@ impl Analyzer<'_> {
             if contains(expr, |part| matches!(part, Expr::WindowFunction(_))) {
                 Clause::GroupBy.allow_window()?;
             }
-            keys::check_grouping(&self.typing().of(expr)?, "GROUP BY")?;
+            keys::check_equality(&self.typing().of(expr)?)?;
             Ok(at)
         };
         written.iter().map(key).collect()
@@ -242,9 +242,26 @@ impl Analyzer<'_> {
         if planned.iter().any(has_set) {
             input = lift_sets(input, &mut planned)?;
         }
+        // Where equal values differ in their bytes, the rows are grouped by a key, and an aggregate keeps the first value of each group.
+        let (mut names, mut shown) = (UniqueNames::beside(&input), Vec::new());
+        for (at, (value, key)) in planned.iter_mut().zip(keys).enumerate() {
+            let ty = typing.of(key)?;
+            if value.is_volatile() && keys::grouping_key(value, &ty).is_some() {
+                input = computed_once(input, value, &names.claim("group value"))?;
+            }
+            let Some(grouped) = keys::grouping_key(value, &ty) else { continue };
+            let first = first_value(std::mem::replace(value, grouped), Vec::new());
+            shown.push(at);
+            aggregates.push(match key {
+                // A subquery finds the value under the name of its column.
+                Expr::Column(own) if !keys[..at].contains(key) => {
+                    first.alias_qualified(own.relation.clone(), &own.name)
+                }
+                _ => first.alias(names.claim("group value")),
+            });
+        }
         // A key is computed below the groups where grouping sets want columns, and where a filter that is pushed down would compute
         // it again.
-        let mut names = UniqueNames::beside(&input);
         let mut computed = Vec::new();
         for (at, (value, key)) in planned.iter_mut().zip(keys).enumerate() {
             if value.try_as_col().is_some() && !keys[..at].contains(key) {
@@ -254,6 +271,8 @@ impl Analyzer<'_> {
                 let name = names.claim("group key");
                 computed.push(std::mem::take(value).alias(&name));
                 Expr::Column(Column::new_unqualified(name))
+            } else if shown.contains(&at) {
+                std::mem::take(value).alias(names.claim("group key"))
             } else if let Expr::Column(column) = key {
                 std::mem::take(value).alias_qualified(column.relation.clone(), &column.name)
             } else if matches!(value, Expr::Cast(_)) {
@@ -291,8 +310,10 @@ impl Analyzer<'_> {
             aggregates.push(count(lit(1_i64)));
         }
         let input = numbered_for(input, &mut aggregates, keys.is_empty())?;
-        let aggregates: Vec<Expr> =
-            aggregates.into_iter().map(|aggregate| names.distinguish(aggregate)).collect();
+        let aggregates: Vec<Expr> = aggregates
+            .into_iter()
+            .map(|it| if matches!(it, Expr::Alias(_)) { it } else { names.distinguish(it) })
+            .collect();
         let group_expr = match has_sets {
             false => planned.clone(),
             true => {
@@ -303,10 +324,19 @@ impl Analyzer<'_> {
         let width = aggregates.len();
         let node = Aggregate::try_new(Arc::new(input), group_expr, aggregates).map_err(from_datafusion)?;
         let field = |at| Expr::from(node.schema.qualified_field(at));
-        let key_values = if has_sets { planned } else { (0..keys.len()).map(field).collect() };
+        let mut key_values = if has_sets { planned } else { (0..keys.len()).map(field).collect() };
         let mut results = (node.schema.fields().len() - width..).take(count_of_aggregates).map(field);
-        let values =
+        let mut values: Vec<Expr> =
             constants.into_iter().filter_map(|constant| constant.or_else(|| results.next())).collect();
+        for (at, first) in shown.iter().zip(values.split_off(values.len() - shown.len())) {
+            // A grouping set that lacks the key shows NULL for it.
+            let is_grouped = boxed(key_values[*at].clone().is_not_null());
+            key_values[*at] = if has_sets {
+                Expr::Case(Case::new(None, vec![(is_grouped, boxed(first))], None))
+            } else {
+                first
+            };
+        }
         Ok((with_grand_total(node).map_err(from_datafusion)?, key_values, values))
     }
 }

@@ -2,13 +2,13 @@
 //! windows, set-returning functions, the output columns, DISTINCT, ORDER BY.
 
 use super::set_operations::distinct;
-use super::set_returning::{has_set, lift_sets};
+use super::set_returning::{has_set, lift_sets, lift_sets_in_order};
 use super::sorting::{SortKey, distinct_on, sorted};
 use super::targets::Targets;
 use super::windows::lift_windows;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{
-    UniqueNames, boxed, column, columns, contains, filter, has_subquery, null, project,
+    UniqueNames, boxed, columns, computed_once, contains, filter, has_subquery, null, project,
 };
 use crate::bind::clause::Clause;
 use crate::bind::names::scope::Source;
@@ -36,6 +36,22 @@ fn check_clauses(select: &Select) -> Result<()> {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"from\""));
     }
     Ok(())
+}
+
+/// The plan with a column for each volatile sort key, which the targets then read.
+fn with_volatile_keys(
+    mut plan: LogicalPlan,
+    order: &[SortKey],
+    targets: &mut Targets,
+) -> Result<LogicalPlan> {
+    for key in order {
+        let expr = &mut targets.exprs[key.target];
+        if expr.is_volatile() {
+            let name = UniqueNames::beside(&plan).claim("sort key");
+            plan = computed_once(plan, expr, &name)?;
+        }
+    }
+    Ok(plan)
 }
 
 impl Analyzer<'_> {
@@ -119,15 +135,7 @@ impl Analyzer<'_> {
             plan = lift_sets(plan, &mut targets.exprs)?;
         }
         // DataFusion computes a key once for the group and again for the output.
-        for key in order {
-            let expr = &mut targets.exprs[key.target];
-            if expr.is_volatile() {
-                let computed = std::mem::take(expr).alias(UniqueNames::beside(&plan).claim("sort key"));
-                let all = [columns(&plan), vec![computed]].concat();
-                plan = project(plan, all)?;
-                *expr = column(&plan, plan.schema().fields().len() - 1);
-            }
-        }
+        plan = with_volatile_keys(plan, order, targets)?;
         let keys: Vec<Sort> = order.iter().map(|key| key.sort(targets.exprs[key.target].clone())).collect();
         if !has_late_sets {
             let (outputs, _) = self.named_outputs(&plan, targets);
@@ -194,8 +202,17 @@ impl Analyzer<'_> {
         is_distinct: bool,
         order: &[SortKey],
     ) -> Result<LogicalPlan> {
-        if self.scope.has.sets {
+        let mut order = order.to_vec();
+        let sorts_items = is_distinct || order.iter().any(|key| has_set(&targets.exprs[key.target]));
+        if self.scope.has.sets && (order.is_empty() || sorts_items) {
             input = lift_sets(input, &mut targets.exprs)?;
+        } else if self.scope.has.sets {
+            // PostgreSQL sorts the rows first and expands their sets afterwards.
+            let positions;
+            (input, positions) =
+                lift_sets_in_order(with_volatile_keys(input, &order, targets)?, &mut targets.exprs)?;
+            order.extend((targets.exprs.len()..).take(positions.len()).map(SortKey::ascending));
+            targets.exprs.extend(positions);
         }
         let width = targets.names.len();
         let (mut outputs, mut taken) = self.named_outputs(&input, targets);

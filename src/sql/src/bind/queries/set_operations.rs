@@ -8,7 +8,7 @@ use crate::bind::operators::choices::meeting;
 use crate::bind::types::casts::labelled;
 use crate::bind::types::keys;
 use datafusion::common::{JoinType, NullEquality, ScalarValue};
-use datafusion::logical_expr::{Distinct, Expr, Join, JoinConstraint, LogicalPlan};
+use datafusion::logical_expr::{Distinct, DistinctOn, Expr, Join, JoinConstraint, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{SetOperator, SetQuantifier};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::{from_datafusion, is_vector_like, without_modifier};
@@ -130,7 +130,7 @@ impl Analyzer<'_> {
                 let kind = if op == SetOperator::Intersect { JoinType::LeftSemi } else { JoinType::LeftAnti };
                 let left = alias(distinct(left, self.binder)?, self.qualifier("left"))?;
                 let right = alias(in_one_form(right, self.binder)?, self.qualifier("right"))?;
-                let on = columns(&left).into_iter().zip(columns(&right)).collect();
+                let on = row_keys(&left).into_iter().zip(row_keys(&right)).collect();
                 let (left, right, nulls) = (Arc::new(left), Arc::new(right), NullEquality::NullEqualsNull);
                 let join = Join::try_new(left, right, on, None, kind, JoinConstraint::On, nulls, false);
                 LogicalPlan::Join(join.map_err(from_datafusion)?)
@@ -143,9 +143,23 @@ impl Analyzer<'_> {
 /// The different rows of a plan.
 pub(super) fn distinct(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
     for ty in input.schema().fields().iter().filter_map(|field| SqlType::of_field(field)) {
-        keys::check_grouping(&ty, "DISTINCT or UNION")?;
+        keys::check_equality(&ty)?;
     }
-    Ok(LogicalPlan::Distinct(Distinct::All(Arc::new(in_one_form(input, binder)?))))
+    let input = Arc::new(in_one_form(input, binder)?);
+    let (keys, outputs) = (row_keys(&input), columns(&input));
+    Ok(LogicalPlan::Distinct(match keys == outputs {
+        true => Distinct::All(input),
+        false => Distinct::On(DistinctOn::try_new(keys, outputs, None, input).map_err(from_datafusion)?),
+    }))
+}
+
+/// The expressions by which the rows of a plan are equal, one for each column.
+fn row_keys(plan: &LogicalPlan) -> Vec<Expr> {
+    let key = |(at, column): (usize, Expr)| {
+        let ty = SqlType::of_field(plan.schema().field(at));
+        ty.and_then(|ty| keys::grouping_key(&column, &ty)).unwrap_or(column)
+    };
+    columns(plan).into_iter().enumerate().map(key).collect()
 }
 
 /// Rows in which equal values are stored alike.

@@ -1,11 +1,16 @@
 //! Moves the calls of set-returning functions out of expressions into plan nodes. Calls side by side give their rows in step, and the
 //! shorter sets are filled up with NULL. A call within another is evaluated first.
 
-use crate::bind::build::{UniqueNames, collect, columns, contains, position_among, project, replace};
+use super::windows::lift_windows;
+use crate::bind::build::{
+    UniqueNames, collect, columns, computed_once, contains, position_among, project, replace,
+};
 use datafusion::common::{Column, UnnestOptions};
+use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::builder::unnest_with_options;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use quiver_base::Result;
+use quiver_base::{Error, Result};
+use quiver_functions::exact;
 use quiver_types::from_datafusion;
 
 /// Whether an expression calls a set-returning function.
@@ -14,7 +19,23 @@ pub(in crate::bind) fn has_set(expr: &Expr) -> bool {
 }
 
 /// The plan with a column for each call in `exprs`, which then read these columns.
-pub(super) fn lift_sets(mut plan: LogicalPlan, exprs: &mut [Expr]) -> Result<LogicalPlan> {
+pub(super) fn lift_sets(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<LogicalPlan> {
+    lift(plan, exprs, None)
+}
+
+/// As [`lift_sets`]. Also returns sort keys that keep the items of each input row together and in their order: the number of the
+/// row, and the position of the item at each level of calls.
+pub(super) fn lift_sets_in_order(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<(LogicalPlan, Vec<Expr>)> {
+    let mut keys = vec![row_number()];
+    let plan = lift(lift_windows(plan, &mut keys)?, exprs, Some(&mut keys))?;
+    Ok((plan, keys))
+}
+
+fn lift(
+    mut plan: LogicalPlan,
+    exprs: &mut [Expr],
+    mut positions: Option<&mut Vec<Expr>>,
+) -> Result<LogicalPlan> {
     loop {
         let mut calls = Vec::new();
         for expr in exprs.iter() {
@@ -30,9 +51,17 @@ pub(super) fn lift_sets(mut plan: LogicalPlan, exprs: &mut [Expr]) -> Result<Log
             outputs.push(call.expr.as_ref().clone().alias(&name));
             lists.push(Column::new_unqualified(name));
         }
+        plan = project(plan, outputs)?;
+        if let Some(positions) = &mut positions {
+            let ordinals =
+                exact("ordinals_list").ok_or_else(|| Error::internal("ordinals_list is missing"))?;
+            let mut position = ordinals.call(lists.iter().cloned().map(Expr::Column).collect());
+            plan = computed_once(plan, &mut position, &names.claim("set position"))?;
+            lists.extend(position.try_as_col().cloned());
+            positions.push(position);
+        }
         let options = UnnestOptions::new().with_preserve_nulls(false);
-        plan =
-            unnest_with_options(project(plan, outputs)?, lists.clone(), options).map_err(from_datafusion)?;
+        plan = unnest_with_options(plan, lists.clone(), options).map_err(from_datafusion)?;
         let mut position = position_among(&calls);
         for expr in exprs.iter_mut() {
             replace(expr, |part| position(part).map(|at| Expr::Column(lists[at].clone())))?;

@@ -27,6 +27,10 @@ pub(super) struct SortKey {
 }
 
 impl SortKey {
+    pub(super) fn ascending(target: usize) -> SortKey {
+        SortKey { target, asc: true, nulls_first: false }
+    }
+
     pub(super) fn sort(self, expr: Expr) -> Sort {
         expr.sort(self.asc, self.nulls_first)
     }
@@ -61,7 +65,7 @@ impl Analyzer<'_> {
         let mut on = Vec::with_capacity(written.len());
         for key in written {
             let target = self.target_of(key, targets, Clause::DistinctOn)?;
-            keys::check_grouping(&self.typing().of(&targets.exprs[target])?, "DISTINCT ON")?;
+            keys::check_equality(&self.typing().of(&targets.exprs[target])?)?;
             if !on.contains(&target) {
                 on.push(target);
             }
@@ -72,7 +76,7 @@ impl Analyzer<'_> {
         }
         for target in &on {
             if order.iter().all(|key| key.target != *target) {
-                order.push(SortKey { target: *target, asc: true, nulls_first: false });
+                order.push(SortKey::ascending(*target));
             }
         }
         Ok(on.len())
@@ -132,8 +136,14 @@ pub(super) fn distinct_on(
     count: usize,
     binder: &Binder,
 ) -> Result<LogicalPlan> {
-    // The keys of the groups stay as they are: DataFusion wants them at the head of the order.
-    let choosing = keys::sorted(order.split_off(count), &binder.typing(input.schema().as_ref()))?;
+    let typing = binder.typing(input.schema().as_ref());
+    // The keys of the groups stay as they are, unless equal values differ in their bytes. DataFusion wants them at the head of the order.
+    let choosing = keys::sorted(order.split_off(count), &typing)?;
+    for key in &mut order {
+        if let Some(grouped) = keys::grouping_key(&key.expr, &typing.of(&key.expr)?) {
+            key.expr = grouped;
+        }
+    }
     let on = order.iter().map(|key| key.expr.clone()).collect();
     order.extend(choosing);
     let node = DistinctOn::try_new(on, outputs, Some(order), Arc::new(input)).map_err(from_datafusion)?;

@@ -200,9 +200,18 @@ pub(in crate::bind) fn check_equality(ty: &SqlType) -> Result<()> {
     check_comparable(ty, "an equality operator")
 }
 
-/// Refuses a `clause` that would have DataFusion find equal values of a type by their bytes.
-pub(in crate::bind) fn check_grouping(ty: &SqlType, clause: &str) -> Result<()> {
-    if matches!(ty, SqlType::Interval(_)) { Err(refused(clause)) } else { check_equality(ty) }
+/// The key by which an interval, or an array of intervals, is grouped: `1 day` equals `24:00:00`, and DataFusion finds equal values by
+/// their bytes. Returns `None` for values of other types.
+pub(in crate::bind) fn grouping_key(value: &Expr, ty: &SqlType) -> Option<Expr> {
+    if has_intervals(ty) { key(ty, value.clone()) } else { None }
+}
+
+/// Whether a type is interval, or an array of intervals.
+pub(in crate::bind) fn has_intervals(ty: &SqlType) -> bool {
+    match ty {
+        SqlType::Array(item) => has_intervals(item),
+        ty => matches!(ty, SqlType::Interval(_)),
+    }
 }
 
 /// Whether the engine has groups by values of a type.

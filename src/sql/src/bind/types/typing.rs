@@ -189,8 +189,12 @@ impl Typing<'_> {
         }
         Ok(match to {
             SqlType::Numeric(_) => numeric_literal(text, to, self.style)?,
-            _ => literal(value_from_text(to, text, &self.style.input)?, to),
+            _ => literal(value_from_text(to, text, &self.literal_style().input)?, to),
         })
+    }
+
+    fn literal_style(&self) -> &Arc<CastStyle> {
+        self.binder.literal_style.as_ref().unwrap_or(self.style)
     }
 
     /// Casts to a type as an implicit or explicit cast would.
@@ -209,7 +213,8 @@ impl Typing<'_> {
         if from == SqlType::Unknown && matches!(&expr, Expr::Literal(ScalarValue::Null, _)) {
             return self.adapt(expr, to);
         }
-        cast_expr(expr, &from, to, CastContext::Explicit, self.style)
+        let style = if is_untyped(&expr) { self.literal_style() } else { self.style };
+        cast_expr(expr, &from, to, CastContext::Explicit, style)
     }
 
     /// A parameter with the type that another use has given it meanwhile; any other expression as it is.

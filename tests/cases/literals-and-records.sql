@@ -1,0 +1,24 @@
+-- Literals with fields and lengths, literals of prepared statements, and records made of JSON.
+CREATE TABLE t (id int, took interval, at timestamptz, names varchar(2)[]);
+INSERT INTO t VALUES (1, CAST('2' AS interval hour));
+INSERT INTO t VALUES (2, '1.55'::interval second(1)) RETURNING took;
+SELECT id FROM t WHERE took = '2'::interval hour;
+SELECT id FROM t WHERE took BETWEEN '1'::interval hour AND '3'::interval hour;
+SELECT '{abcd,NULL}'::char(2)[], x::varchar(1)[], (ARRAY[1, 2])[n:] FROM (VALUES ('{ab}', NULL::int)) v(x, n);
+INSERT INTO t (names) VALUES ('{abcd}');
+SET timezone = 'Asia/Tokyo';
+PREPARE put AS INSERT INTO t (id, at) VALUES (3, '2024-01-01') RETURNING at;
+SELECT timestamptz '2024-01-01';
+SET timezone = 'UTC';
+EXECUTE put;
+SELECT timestamptz '2024-01-01';
+SET timezone = 'Australia/Lord_Howe';
+SELECT date_trunc(u, timestamptz '2024-04-06 14:45:10Z') FROM unnest(ARRAY['second', 'minute', 'hour', 'day']) u;
+SELECT * FROM json_to_record('{"a":"{1,2}","b":null,"c":[],"d":"s","e":[{"x":1},"s\\\"",null,[1]],"f":["s",null]}') AS r(a int[], b jsonb, c int[], d jsonb, e text[], f json[]);
+SELECT * FROM json_to_record('{"a":5}') AS r(a int[]);
+SELECT * FROM json_to_record('{"a":"abc"}') AS r(a varchar(2));
+SELECT * FROM jsonb_to_recordset('[1]') AS r(a int);
+SELECT '"\u0000"'::jsonb;
+SELECT json_object_keys('{"\u0000":1}');
+SELECT '[1,2]'::jsonb->>-1, '["\\u0000"]'::json->>+0;
+SELECT ARRAY['1', NULL]::interval day[];

@@ -1,0 +1,23 @@
+-- Arguments of window functions and ordered-set aggregates that are NULL, invalid, or different for each row.
+CREATE TABLE t (id int, k int, s varchar(3), a varchar(3)[], i interval);
+INSERT INTO t VALUES (1, NULL, 'a', '{a}', '1 day'), (2, 2, 'b', '{b}', '24 hours'), (3, -1, NULL, NULL, '1 mon'), (4, 1, 'b', '{}', NULL), (5, 9, 'e', '{e}', '1 min');
+SELECT id, lag(id, k) OVER w, lead(s, k, 'z') OVER w, lag(id, 1, k) OVER w, lag(a, k) OVER w, lead(id, 1 + 1, 0.5::float8) OVER w FROM t WINDOW w AS (ORDER BY id) ORDER BY id;
+SELECT id, lag(id, NULL) OVER w, nth_value(id, NULL) OVER w, ntile(k) OVER w, ntile(1 + 1) OVER w FROM t WINDOW w AS (ORDER BY id) ORDER BY id;
+SELECT id, nth_value(s, abs(k)) OVER (PARTITION BY id % 2 ORDER BY id DESC ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING) FROM t ORDER BY id;
+SELECT id, nth_value(id, abs(k)) OVER (ORDER BY id RANGE BETWEEN 1 PRECEDING AND 1 FOLLOWING) FROM t ORDER BY id;
+SELECT nth_value(id, 0) OVER () FROM t;
+SELECT nth_value(id, k) OVER () FROM t;
+SELECT ntile(-1) OVER () FROM t;
+PREPARE p(int) AS SELECT ntile($1) OVER (ORDER BY id), lag(id, $1) OVER (ORDER BY id) FROM t ORDER BY id DESC LIMIT 2;
+EXECUTE p(2);
+EXECUTE p(NULL);
+EXECUTE p(3);
+SELECT percentile_cont(NULL::float8) WITHIN GROUP (ORDER BY id), percentile_cont(ARRAY[0.1, 0.9]) WITHIN GROUP (ORDER BY i) FROM t;
+SELECT percentile_cont(0.3) WITHIN GROUP (ORDER BY i DESC), mode() WITHIN GROUP (ORDER BY i) = '1 day' FROM t;
+SELECT percentile_cont(1.5) WITHIN GROUP (ORDER BY id) FROM t;
+SELECT percentile_cont(k) WITHIN GROUP (ORDER BY id) FROM t;
+SELECT rank('b') WITHIN GROUP (ORDER BY s DESC), dense_rank('c') WITHIN GROUP (ORDER BY s), percent_rank(2.5) WITHIN GROUP (ORDER BY id), cume_dist('b', 3) WITHIN GROUP (ORDER BY s, id) FROM t;
+SELECT s, rank(s) WITHIN GROUP (ORDER BY s), rank(3) WITHIN GROUP (ORDER BY id) FILTER (WHERE id > 1) FROM t GROUP BY s ORDER BY s;
+SELECT rank(1) WITHIN GROUP (ORDER BY id), percent_rank(1) WITHIN GROUP (ORDER BY id), cume_dist(1) WITHIN GROUP (ORDER BY id) FROM t WHERE id < 0;
+SELECT rank(1, 2) WITHIN GROUP (ORDER BY id) FROM t;
+SELECT rank(id) WITHIN GROUP (ORDER BY id) FROM t;
