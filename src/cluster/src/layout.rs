@@ -267,6 +267,13 @@ pub(crate) fn column_def(column: &Column) -> ColumnDef {
     ColumnDef { id: column.id, field: Arc::new(field), missing }
 }
 
+impl Column {
+    /// The value that older rows would have if `missing` were this text. Not every text form of every type can be read here.
+    pub fn read_missing(&self, text: &str) -> Result<ArrayRef> {
+        parse(&self.ty, text)
+    }
+}
+
 /// One row from a value's text form. The value was evaluated when the column was added, so text that cannot be read is not
 /// expected; it reads as NULL.
 fn missing_value(ty: &SqlType, text: &str) -> ArrayRef {

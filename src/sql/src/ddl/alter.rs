@@ -284,10 +284,18 @@ async fn add_missing(
     let (cluster, session) = (ctx.cluster.clone(), ctx.session.clone());
     let values = DefaultValues { cluster: &cluster, session: &session };
     let value = values.column(&defaults, live, 1).await?;
-    let text: StringArray =
-        quiver_types::to_text_array(&value, &as_kept(&column.ty), &quiver_types::CastStyle::utc())?;
+    let as_text =
+        |value: &_| quiver_types::to_text_array(value, &as_kept(&column.ty), &quiver_types::CastStyle::utc());
+    let text: StringArray = as_text(&value)?;
     if text.is_valid(0) {
-        maker.table.columns[position].missing = Some(text.value(0).to_owned());
+        // Storage reads the text itself. A value that it would not read back, such as most intervals, is written into the rows.
+        if column.read_missing(text.value(0)).and_then(|read| as_text(&read)).is_ok_and(|read| read == text) {
+            maker.table.columns[position].missing = Some(text.value(0).to_owned());
+        } else if has_rows {
+            let value =
+                datafusion::logical_expr::lit(quiver_types::only_value(&value).map_err(from_datafusion)?);
+            maker.conversions.push(Conversion::of_new(&maker.table, column.id, value));
+        }
     }
     maker.new_not_null.clear();
     Ok(())

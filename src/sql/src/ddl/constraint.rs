@@ -299,7 +299,9 @@ impl TableMaker {
             (None, ast::Expr::Value(_)) if is_oid(&base) => format!("{expr}::{base}"),
             (None, _) => own_text(ctx, &shown(expr), ""),
         };
-        if matches!(expr, ast::Expr::Value(value) if value.value == ast::Value::Null) {
+        // A NULL default is kept only where it overrides the default of a domain.
+        let is_null = matches!(expr, ast::Expr::Value(value) if value.value == ast::Value::Null);
+        if is_null && self.column_mut(id).domain.is_none() {
             self.column_mut(id).default = None;
             return Ok(());
         }
