@@ -406,7 +406,7 @@ impl Cluster {
     }
 
     /// A timestamp that nothing else has or will have.
-    pub(crate) async fn timestamp(&self) -> Result<Timestamp> {
+    pub async fn timestamp(&self) -> Result<Timestamp> {
         self.keep_bound_ahead().await?;
         self.proposer.oracle.next().ok_or_else(no_timestamp)
     }

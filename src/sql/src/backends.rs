@@ -35,6 +35,8 @@ pub(crate) struct Backends {
     sessions: Mutex<Sessions>,
     /// What they run, for pg_stat_statements.
     pub statements: StatStatements,
+    /// When the server started, in microseconds since 1970.
+    pub started_us: i64,
 }
 
 #[derive(Debug, Default)]
@@ -51,7 +53,8 @@ impl Backends {
     /// None yet, and at most so many. `memory` grows with what is known of their statements.
     pub(crate) fn new(connections_max: usize, hba: Option<Arc<Hba>>, memory: Reservation) -> Arc<Backends> {
         let (hba, sessions, statements) = (RwLock::new(hba), Mutex::default(), StatStatements::new(memory));
-        let backends = Arc::new(Backends { connections_max, hba, sessions, statements });
+        let backends =
+            Arc::new(Backends { connections_max, hba, sessions, statements, started_us: now_us() });
         watchdog::start(&backends);
         backends
     }

@@ -40,8 +40,8 @@ impl FunctionSet {
             return Some(function.clone());
         }
         let context = &self.context;
-        let (style, session, started_us) =
-            (context.style.clone(), context.session.clone(), context.session.started_us);
+        let (style, session) = (context.style.clone(), context.session.clone());
+        let started_us = session.backends.upgrade().map_or(session.started_us, |server| server.started_us);
         if let Some(function) =
             session_function(&Arc::new(SessionContext { style, session, started_us }), name)
         {

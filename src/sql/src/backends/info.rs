@@ -56,6 +56,8 @@ pub(crate) struct SessionInfo {
     activity: Mutex<Activity>,
     transaction_start_us: AtomicI64,
     statement_start_us: AtomicI64,
+    /// txid_current(); 0 until the transaction asks for it.
+    transaction_id: AtomicI64,
     sequences: Mutex<SequenceValues>,
     /// Once it has logged in.
     settings: OnceLock<Settings>,
@@ -215,6 +217,7 @@ impl SessionInfo {
             activity: Mutex::new(Activity { state: "idle", state_change_us: now, ..Activity::default() }),
             transaction_start_us: AtomicI64::new(now),
             statement_start_us: AtomicI64::new(now),
+            transaction_id: AtomicI64::new(0),
             sequences: Mutex::default(),
             settings: OnceLock::new(),
         }
@@ -250,6 +253,19 @@ impl SessionInfo {
     /// A transaction begins with the statement that needs it.
     pub(crate) fn begin_transaction(&self) {
         self.transaction_start_us.store(self.statement_start_us(), Ordering::Relaxed);
+        self.transaction_id.store(0, Ordering::Relaxed);
+    }
+
+    /// The id of the open transaction. The first call in a transaction gets it from `assign`.
+    pub(crate) fn transaction_id(
+        &self,
+        assign: impl FnOnce() -> quiver_base::Result<i64>,
+    ) -> quiver_base::Result<i64> {
+        if self.transaction_id.load(Ordering::Relaxed) == 0 {
+            // Two partitions of one statement may ask at once, and the first id stays.
+            let _ = self.transaction_id.compare_exchange(0, assign()?, Ordering::Relaxed, Ordering::Relaxed);
+        }
+        Ok(self.transaction_id.load(Ordering::Relaxed))
     }
 
     /// The transaction has begun at that time, on another node.
@@ -297,7 +313,12 @@ impl SessionInfo {
         self.activity.lock().application_name = name.to_owned();
     }
 
-    /// Remembers what nextval or setval gave.
+    /// Remembers what setval gave. It does not change which sequence lastval() reads.
+    pub(crate) fn put_current_value(&self, sequence: TableId, value: i64) {
+        self.sequences.lock().current.insert(sequence, value);
+    }
+
+    /// Remembers what nextval gave.
     pub(crate) fn set_current_value(&self, sequence: TableId, value: i64) {
         let mut values = self.sequences.lock();
         values.current.insert(sequence, value);
@@ -309,10 +330,9 @@ impl SessionInfo {
         self.sequences.lock().current.get(&sequence).copied()
     }
 
-    /// lastval().
-    pub(crate) fn last_value(&self) -> Option<i64> {
-        let values = self.sequences.lock();
-        values.last.and_then(|sequence| values.current.get(&sequence).copied())
+    /// The sequence that nextval was last called for.
+    pub(crate) fn last_sequence(&self) -> Option<TableId> {
+        self.sequences.lock().last
     }
 
     /// DISCARD SEQUENCES.

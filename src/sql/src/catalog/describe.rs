@@ -12,8 +12,10 @@ use quiver_types::catalog::{FixedTable, fixed};
 pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("pg_describe_object", Returns::Text, describe_object),
     ("pg_get_functiondef", Returns::Text, function_definition),
-    ("pg_get_function_sqlbody", Returns::Text, nothing),
-    ("pg_get_function_arg_default", Returns::Text, nothing),
+    ("pg_get_function_sqlbody", Returns::Text, |_, args| Ok(function_text(oid(args, 0), Some(0)))),
+    ("pg_get_function_arg_default", Returns::Text, |_, args| {
+        Ok(function_text(oid(args, 0), int(args, 1).filter(|argument| *argument > 0)))
+    }),
     ("pg_get_partition_constraintdef", Returns::Text, nothing),
     ("pg_get_statisticsobjdef", Returns::Text, nothing),
     ("pg_get_statisticsobjdef_expressions", Returns::Text, nothing),
@@ -22,7 +24,13 @@ pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
         Ok(Value::Text(context.settings.show("client_encoding").unwrap_or_default()))
     }),
     ("pg_relation_filenode", Returns::Oid, |context, args| {
-        let found = oid(args, 0).filter(|oid| names::relation(context, *oid).is_some());
+        // A view has no storage.
+        let is_view = |oid: u32| {
+            let classes = fixed().tables.get("pg_class");
+            context.database.views.values().any(|view| view.id.0 == oid)
+                || classes.and_then(|table| table.value(row_of(table, oid)?, "relkind")) == Some("v")
+        };
+        let found = oid(args, 0).filter(|oid| names::relation(context, *oid).is_some() && !is_view(*oid));
         Ok(found.map_or(Value::Null, |oid| Value::Int(oid.into())))
     }),
     ("pg_column_is_updatable", Returns::Bool, |context, args| {
@@ -30,7 +38,6 @@ pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
         // Nothing is written through views.
         Ok(Value::Bool(column > 0 && user_table(context, relation).is_some()))
     }),
-    ("pg_collation_for", Returns::Text, |_, _| Ok(Value::Text("\"default\"".to_owned()))),
     ("pg_my_temp_schema", Returns::Oid, |_, _| Ok(Value::Int(0))),
     ("pg_is_other_temp_schema", Returns::Bool, |_, _| Ok(Value::Bool(false))),
     ("row_security_active", Returns::Bool, |_, _| Ok(Value::Bool(false))),
@@ -44,20 +51,38 @@ pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("has_server_privilege", Returns::Bool, super::functions::always),
     ("has_foreign_data_wrapper_privilege", Returns::Bool, super::functions::always),
     ("has_parameter_privilege", Returns::Bool, super::functions::always),
-    ("pg_indexam_has_property", Returns::Bool, |_, args| {
-        let (Some(method), Some(property)) = (oid(args, 0), text(args, 1)) else { return Ok(Value::Null) };
-        Ok(match (method, property) {
-            (403, "can_order" | "can_unique" | "can_multi_col" | "can_exclude" | "can_include") => {
-                Value::Bool(true)
-            }
-            (_, "can_order" | "can_unique" | "can_multi_col" | "can_exclude" | "can_include") => {
-                Value::Bool(false)
-            }
-            _ => Value::Null,
-        })
-    }),
+    ("pg_indexam_has_property", Returns::Bool, method_has_property),
 ];
 
+/// `pg_indexam_has_property(method, property)`, with the answers of PostgreSQL's access methods.
+fn method_has_property(_: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
+    let name = |(table, oid): (&'static FixedTable, u32)| table.value(row_of(table, oid)?, "amname");
+    let method = fixed().tables.get("pg_am").zip(oid(args, 0)).and_then(name).filter(|name| *name != "heap");
+    let (Some(method), Some(property)) = (method, text(args, 1)) else { return Ok(Value::Null) };
+    let methods: &[&str] = match property.to_ascii_lowercase().as_str() {
+        "can_order" | "can_unique" => &["btree"],
+        "can_multi_col" => &["btree", "gist", "gin", "brin"],
+        "can_exclude" => &["btree", "hash", "gist", "spgist", "hnsw", "ivfflat"],
+        "can_include" => &["btree", "gist", "spgist"],
+        _ => return Ok(Value::Null),
+    };
+    Ok(Value::Bool(methods.contains(&method)))
+}
+
+/// The default of an argument of a built-in function, or its SQL body for argument 0.
+fn function_text(function: Option<u32>, argument: Option<i64>) -> Value {
+    let find = || {
+        let (table, function, argument) = (fixed().tables.get("function_texts")?, function?, argument?);
+        let row = table.rows.iter().find(|row| {
+            number(table, row, "oid") == Some(function)
+                && number(table, row, "argument").map(i64::from) == Some(argument)
+        })?;
+        Some(Value::Text(table.value(row, "text")?.to_owned()))
+    };
+    find().unwrap_or(Value::Null)
+}
+
+/// For objects that cannot exist here. PostgreSQL also returns NULL for an oid that names none.
 fn nothing(_: &CatalogContext, _: Arguments<'_>) -> Result<Value> {
     Ok(Value::Null)
 }

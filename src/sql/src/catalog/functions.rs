@@ -12,7 +12,7 @@ use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature,
     Volatility,
 };
-use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId};
+use quiver_base::{ColumnId, DatabaseId, Error, IndexId, Result, SqlState, SqlType, TableId};
 use quiver_cluster::{Constraint, Index, Table};
 use quiver_types::catalog::{PG_CATALOG, fixed};
 use quiver_types::encoding::Encoding;
@@ -141,7 +141,7 @@ const FUNCTIONS: &[(&str, Returns, Body)] = &[
         let view = oid.and_then(|oid| context.database.views.values().find(|view| view.id.0 == oid));
         Ok(view.map_or(Value::Null, |view| Value::Text(super::views::definition(view))))
     }),
-    ("pg_get_ruledef", Returns::Text, |_, _| Ok(Value::Null)),
+    ("pg_get_ruledef", Returns::Text, pg_get_ruledef),
     ("pg_get_partkeydef", Returns::Text, |_, _| Ok(Value::Null)),
     ("pg_get_serial_sequence", Returns::Text, pg_get_serial_sequence),
     ("pg_tablespace_location", Returns::Text, |_, _| Ok(Value::Text(String::new()))),
@@ -159,7 +159,7 @@ const FUNCTIONS: &[(&str, Returns, Body)] = &[
     }),
     ("obj_description", Returns::Text, obj_description),
     ("col_description", Returns::Text, col_description),
-    ("shobj_description", Returns::Text, |_, _| Ok(Value::Null)),
+    ("shobj_description", Returns::Text, shobj_description),
     ("to_regclass", Returns::Regclass, |context, args| optional_name(context, args, &SqlType::Regclass)),
     ("to_regtype", Returns::Regtype, |context, args| optional_name(context, args, &SqlType::Regtype)),
     ("to_regproc", Returns::Regproc, |context, args| optional_name(context, args, &SqlType::Regproc)),
@@ -374,6 +374,29 @@ fn obj_description(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
         },
     };
     Ok(comment(context, class, object, 0).map_or(Value::Null, Value::Text))
+}
+
+/// Of the shared objects only databases have comments. Each database stores its own.
+fn shobj_description(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
+    let (Some(object), Some("pg_database")) = (oid(args, 0), text(args, 1)) else { return Ok(Value::Null) };
+    let class = names::relation_in(context, PG_CATALOG, "pg_database");
+    let database = context.catalog.databases.get(&DatabaseId(object));
+    let comment =
+        class.zip(database).and_then(|(class, database)| database.comments.get(&(class, object, 0)));
+    Ok(comment.cloned().map_or(Value::Null, Value::Text))
+}
+
+/// The only rules are those of views, and each has the oid of its view.
+fn pg_get_ruledef(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
+    let view = oid(args, 0).and_then(|oid| context.database.views.values().find(|view| view.id.0 == oid));
+    Ok(view.map_or(Value::Null, |view| {
+        let (schema, name) =
+            (names::quote_ident(&context.schema_name(view.schema)), names::quote_ident(&view.name));
+        let query = super::views::definition(view);
+        Value::Text(format!(
+            "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}.{name} DO INSTEAD {query}"
+        ))
+    }))
 }
 
 fn col_description(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {

@@ -123,7 +123,8 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
             })
         }),
         Function::new("lastval", Volatility::Volatile, SqlType::Int8, move |args| {
-            let value = last.session.last_value().ok_or_else(|| {
+            let sequence = last.session.last_sequence().filter(|id| last.database.sequences.contains_key(id));
+            let value = sequence.and_then(|id| last.session.current_value(id)).ok_or_else(|| {
                 Error::new(
                     SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
                     "lastval is not yet defined in this session",
@@ -158,7 +159,7 @@ fn set_value(args: &Args<'_>, context: &FunctionContext) -> Result<ArrayRef> {
         let database = context.session.database_id;
         wait(context.cluster.set_value(context.session.owner(), database, sequence.id, value, called))?;
         if called {
-            context.session.set_current_value(sequence.id, value);
+            context.session.put_current_value(sequence.id, value);
         }
     }
     Ok(Arc::new(values))

@@ -1,5 +1,6 @@
 //! Functions about the session and the server: version(), current_setting(), pg_backend_pid() and their kin.
 
+use super::sequence::wait;
 use crate::backends::{SessionInfo, set_role};
 use crate::settings::{SetScope, Settings};
 use arrow::array::{
@@ -108,9 +109,7 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
             };
             Ok(Arc::new(Int64Array::from(vec![i64::from(oid); args.rows()])))
         }),
-        Function::new("txid_current", Volatility::Stable, SqlType::Int8, |args| {
-            Ok(Arc::new(Int64Array::from(vec![1; args.rows()])))
-        }),
+        transaction_id(context),
         Function::new("pg_is_in_recovery", Volatility::Stable, SqlType::Bool, move |args| {
             Ok(Arc::new(BooleanArray::from(vec![follows; args.rows()])))
         }),
@@ -137,6 +136,15 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     list.push(user("session_user", context, Settings::session_user));
     list.push(quiver_functions::array_of_nothing());
     list
+}
+
+/// txid_current(). The id is a timestamp of the cluster's oracle, so that ids are unique and rise across nodes and restarts.
+fn transaction_id(context: &Arc<FunctionContext>) -> Function {
+    let (cluster, session) = (context.cluster.clone(), context.session.clone());
+    Function::new("txid_current", Volatility::Stable, SqlType::Int8, move |args| {
+        let id = session.transaction_id(|| Ok(wait(cluster.timestamp())?.0.cast_signed()))?;
+        Ok(Arc::new(Int64Array::from(vec![id; args.rows()])))
+    })
 }
 
 /// Random version 4 uuids.

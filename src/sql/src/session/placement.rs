@@ -53,6 +53,7 @@ const OF_LEADER: &[&str] = &[
     "setval",
     "share",
     "truncate",
+    "txid_current",
     "update",
 ];
 const OF_LEADER_PREFIXES: &[&str] = &["pg_advisory", "pg_stat", "pg_try_advisory"];

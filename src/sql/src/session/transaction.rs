@@ -215,13 +215,20 @@ impl Session {
             };
             return Err(Error::new(SqlState::ACTIVE_SQL_TRANSACTION, what));
         }
-        if self.transaction.queried {
-            return match modes.read_only {
-                Some(true) if !was_read_only => {
-                    Err(Error::unsupported("SET TRANSACTION READ ONLY after a query"))
-                }
-                _ => Ok(()),
+        let has_savepoints = !self.transaction.savepoints.is_empty();
+        if has_savepoints && (is_new_level || widens) {
+            let what = match is_new_level {
+                true => "SET TRANSACTION ISOLATION LEVEL must not be called in a subtransaction",
+                false => "cannot set transaction read-write mode inside a read-only transaction",
             };
+            return Err(Error::new(SqlState::ACTIVE_SQL_TRANSACTION, what));
+        }
+        if self.transaction.queried || has_savepoints {
+            // Statements that write look at the setting, which a rollback to a savepoint restores.
+            if modes.read_only == Some(true) {
+                self.settings.set("transaction_read_only", "on", SetScope::Local)?;
+            }
+            return Ok(());
         }
         let block = self.transaction.block;
         let modes = TransactionModes {
