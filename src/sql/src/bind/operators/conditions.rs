@@ -11,7 +11,7 @@ use datafusion::logical_expr::utils::{conjunction, disjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use quiver_base::{Error, Result, SqlType};
 use quiver_functions::{exact, like_escape, one_zero, regex_operator, similar_to_escape};
-use quiver_types::{is_float, is_number, is_text, is_vector_like, without_modifier};
+use quiver_types::{is_float, is_number, is_text, without_modifier};
 
 /// So many conditions hang on one another at most: the engine walks along them recursively.
 const CHAIN_MAX: usize = 256;
