@@ -1,6 +1,7 @@
 """What the data folders of released versions hold, and the questions whose answers must stay the same.
 
-`fill` has what the first released version knew, `fill_more` what came after it. Both are only run by a released version's own program.
+`fill` has what the first released version knew; `fill_more` and `fill_latest` add what later releases knew. They are only run by a released
+version's own program.
 """
 
 import json
@@ -84,6 +85,25 @@ MORE = [
     "DELETE FROM app.people WHERE id = 9",
     "UPDATE app.orders SET state = 'sent' WHERE id % 10 = 3",
 ]
+LATEST = [
+    """CREATE TABLE app.prices (amount numeric PRIMARY KEY, rate numeric, rates numeric[], at timestamptz NOT NULL)
+        WITH (shards = 3)""",
+    "CREATE INDEX prices_rate ON app.prices (rate DESC, at)",
+    """INSERT INTO app.prices
+        SELECT g / 8.0, g % 40 * 0.25, ARRAY[1.5, g], timestamptz '2024-01-01 00:00+00' + g * interval '1 minute'
+        FROM generate_series(1, 1500) g""",
+    "VACUUM app.prices",
+    "INSERT INTO app.prices VALUES (123456789012345678901234567890.000000000001, -0.5, NULL, '2025-01-01 00:00+00')",
+    """CREATE VIEW app.first_of_rate AS SELECT amount FROM app.prices
+        QUALIFY row_number() OVER (PARTITION BY rate ORDER BY at) == 1""",
+    "CREATE VIEW app.by_name AS SELECT 1 AS a, 2 AS b UNION ALL BY NAME SELECT 3 AS b, ifnull(NULL, 4) AS a",
+    "CREATE ROLE writer LOGIN PASSWORD 'another-secret' CONNECTION LIMIT 9",
+    "ALTER ROLE writer SET quiver.role_max_statements_per_second = 5000",
+    "SET ROLE writer",
+    "CREATE TABLE notes (id serial PRIMARY KEY, body text)",
+    "INSERT INTO notes (body) VALUES ('one'), ('two')",
+    "RESET ROLE",
+]
 
 QUERIES = {
     "kinds": "SELECT * FROM kinds ORDER BY id",
@@ -110,9 +130,23 @@ QUERIES = {
     "enum": "SELECT enumlabel FROM pg_enum ORDER BY enumsortorder",
     "references": """SELECT conname, pg_get_constraintdef(oid) FROM pg_constraint
         WHERE conname LIKE 'orders%' OR conname LIKE 'people%' ORDER BY 1""",
+    "prices": """SELECT count(*), sum(amount) = 123456789012345678901234708608.750000000001, sum(rate)::float8,
+        sum(rates[2])::float8 FROM app.prices""",
+    "price by key": "SELECT at FROM app.prices WHERE amount IN (12.5, 12.500, 3, 0.125) ORDER BY at",
+    "prices in order": "SELECT amount::float8 FROM app.prices ORDER BY rate DESC, at LIMIT 5",
+    "views of other forms": "SELECT (SELECT count(*) FROM app.first_of_rate), (SELECT sum(a * 10 + b) FROM app.by_name)",
+    "writer": """SELECT rolconnlimit, (SELECT setconfig::text FROM pg_db_role_setting WHERE setrole = r.oid),
+        (SELECT tableowner FROM pg_tables WHERE tablename = 'notes') FROM pg_roles r WHERE rolname = 'writer'""",
+}
+# Released versions let a role without any grant read and write every table, and programs rely on that.
+AS_ROLES = {
+    "reader reads": ("reader", "SELECT count(*) FROM app.docs"),
+    "reader writes": ("reader", "UPDATE notes SET body = body RETURNING id > 0"),
+    "writer reads a view": ("writer", "SELECT count(*) FROM app.cheap"),
 }
 # Rows that constraints refuse, and the SQLSTATE of each.
 REFUSED = {
+    "a price twice": ("INSERT INTO app.prices (amount, at) VALUES (12.50, now())", "23505"),
     "a person without @": ("INSERT INTO app.people (email) VALUES ('nobody')", "23514"),
     "an email twice": ("INSERT INTO app.people (email) VALUES ('P7@example.org')", "23505"),
     "an order of nobody": ("INSERT INTO app.orders (id, person) VALUES (99999, 99999)", "23503"),
@@ -160,6 +194,12 @@ def fill_more(connection: psycopg.Connection) -> None:
         connection.execute(statement)
 
 
+def fill_latest(connection: psycopg.Connection) -> None:
+    """Numeric keys over shards, an ordered index, views in forms that PostgreSQL refuses, a role with a quota and a table."""
+    for statement in LATEST:
+        connection.execute(statement)
+
+
 def _state_of(connection: psycopg.Connection, statement: str) -> str | None:
     try:
         connection.execute(statement)
@@ -182,6 +222,11 @@ def answers(connect: Connect, wanted: Collection[str] | None = None) -> Answers:
         for name, (statement, _) in REFUSED.items():
             if wanted is None or name in wanted:
                 found[name] = _state_of(connection, statement)
+        for name, (role, statement) in AS_ROLES.items():
+            if wanted is None or name in wanted:
+                connection.execute(f"SET ROLE {role}")
+                found[name] = [[str(value) for value in row] for row in connection.execute(statement)]
+                connection.execute("RESET ROLE")
         for name, query in SEARCHES.items():
             connection.execute("SET enable_indexscan = off")
             exact = [[row[0] for row in connection.execute(query, (it,))] for it in vectors]

@@ -17,6 +17,11 @@ def with_cluster() -> list[str]:
     return sorted(path.parent.name for path in ARCHIVES.glob("*/cluster.tar.xz"))
 
 
+def with_backup() -> list[str]:
+    """The versions of which there is a backup."""
+    return sorted(path.parent.name for path in ARCHIVES.glob("*/backup.tar.xz"))
+
+
 def unpack(archive: pathlib.Path, folder: pathlib.Path) -> None:
     with tarfile.open(archive) as tar:
         tar.extractall(folder, filter="data")

@@ -3,7 +3,7 @@
     fixture.py check PROGRAM [VERSION…]   says of each folder whether everything is in it; ends with 0 if so
     fixture.py make PROGRAM VERSION       writes the folders of a release by its own program, once
 
-Each folder is opened, written to, and opened again. Needs Python 3.11 with psycopg 3.
+Each folder is opened, written to, and opened again; a backup is restored first. Needs Python 3.11 with psycopg 3.
 """
 
 import argparse
@@ -12,6 +12,8 @@ import fcntl
 import functools
 import json
 import pathlib
+import signal
+import subprocess
 import sys
 import tarfile
 import tempfile
@@ -19,9 +21,10 @@ import time
 from collections.abc import Iterator
 
 from harness import contents, nodes, servers
-from harness.released import ARCHIVES, unpack, versions, with_cluster
+from harness.released import ARCHIVES, unpack, versions, with_backup, with_cluster
 
 FOLDERS = ["stopped", "killed"]
+BACKUP = "backup"
 CLUSTER = [
     "CREATE TABLE t (id bigint PRIMARY KEY, v vector(4), s text)",
     "CREATE INDEX ON t USING hnsw (v vector_l2_ops)",
@@ -39,7 +42,10 @@ def differences(program: str, version: str, name: str) -> list[str]:
     expected = json.loads((ARCHIVES / version / "expected.json").read_text())
     wrong = []
     with tempfile.TemporaryDirectory(prefix="released-") as scratch, started(program, scratch) as cluster:
-        unpack(ARCHIVES / version / f"{name}.tar.xz", cluster.node(1).folder)
+        folder = cluster.node(1).folder
+        unpack(ARCHIVES / version / f"{name}.tar.xz", folder)
+        if name == BACKUP:
+            subprocess.run([program, "restore", folder / BACKUP, "--data-dir", folder / "data"], check=True)
         for turn in ["opened", "written to and opened again"]:
             cluster.start(1)
             cluster.wait_for("a server", lambda: cluster.connect(1))
@@ -58,7 +64,7 @@ def differences(program: str, version: str, name: str) -> list[str]:
 
 
 def differences_of_cluster(program: str, version: str) -> list[str]:
-    """Of nodes that were killed together: whether each has every row, and two of them take new ones."""
+    """Of nodes that ended together: whether each has every row, and two of them take new ones."""
     wrong = []
     with (
         released_addresses(),
@@ -126,9 +132,16 @@ def make(program: str, version: str) -> None:
             with cluster.connect() as connection:
                 contents.fill(connection)
                 contents.fill_more(connection)
+                contents.fill_latest(connection)
             expected = contents.answers(cluster.connect)
             for refused, (_, state) in contents.REFUSED.items():
                 assert expected[refused] == state, f"{refused} is {expected[refused]}"
+            if name == "stopped":
+                backup = pathlib.Path(scratch) / BACKUP
+                with cluster.connect() as connection:
+                    connection.execute(f"BACKUP TO '{backup}'")
+                with tarfile.open(target / f"{BACKUP}.tar.xz", "w:xz") as tar:
+                    tar.add(backup, BACKUP)
             (cluster.terminate if name == "stopped" else cluster.kill)(1)
             with tarfile.open(target / f"{name}.tar.xz", "w:xz") as tar:
                 tar.add(cluster.node(1).folder / "data", "data")
@@ -143,6 +156,11 @@ def make(program: str, version: str) -> None:
             # The followers get the segments.
             cluster.wait_whole(3)
             time.sleep(3)
+            # The nodes are stopped, because a copy of the directory of a killed node counts as an older copy.
+            for number in cluster.nodes:
+                cluster.signal(number, signal.SIGTERM)
+            for number in cluster.nodes:
+                cluster.wait_ended(number)
         with tarfile.open(target / "cluster.tar.xz", "w:xz") as tar:
             for number in cluster.nodes:
                 tar.add(cluster.nodes[number].folder / "data", f"n{number}")
@@ -151,6 +169,9 @@ def make(program: str, version: str) -> None:
 def check(program: str, wanted: list[str]) -> bool:
     """Prints a line for each folder; whether all are whole."""
     found = {f"{version} {name}": differences(program, version, name) for version in wanted for name in FOLDERS}
+    found |= {
+        f"{version} {BACKUP}": differences(program, version, BACKUP) for version in with_backup() if version in wanted
+    }
     found |= {
         f"{version} cluster": differences_of_cluster(program, version)
         for version in with_cluster()

@@ -21,6 +21,11 @@ def test_a_folder_opens_whole(program: str, version: str, name: str) -> None:
     assert fixture.differences(program, version, name) == []
 
 
+@pytest.mark.parametrize("version", released.with_backup())
+def test_a_backup_is_restored_whole(program: str, version: str) -> None:
+    assert fixture.differences(program, version, fixture.BACKUP) == []
+
+
 @pytest.mark.parametrize("version", released.with_cluster())
 def test_the_folders_of_a_cluster_open_whole(program: str, version: str) -> None:
     assert fixture.differences_of_cluster(program, version) == []
