@@ -73,6 +73,7 @@ pub use quiver_rpc::{RpcConfig, TlsConfig};
 pub use quiver_storage::objects::{redact_store_urls, redact_url, redact_urls};
 pub use stateless::StatelessNode;
 pub use stats::{GroupStats, TableStats};
+pub use txn::new_indexes::NewIndex;
 pub use txn::read::ReadView;
 pub use txn::{
     ConflictMode, InsertOutcome, Isolation, LockOutcome, Prior, RowLock, RowRef, RowTry, Savepoint,

@@ -7,6 +7,7 @@ mod edits;
 mod fetch;
 mod insert;
 mod locking;
+pub(crate) mod new_indexes;
 mod own_keys;
 pub(crate) mod read;
 mod references;

@@ -15,7 +15,9 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
         MaintenanceCommand::Vacuum { full, tables, .. } => {
             let database = ctx.session.database_id;
             for table in named(ctx, tables)? {
-                ctx.cluster.compact(database, table.id, *full).await?;
+                if has_committed_shards(ctx, &table) {
+                    ctx.cluster.compact(database, table.id, *full).await?;
+                }
                 ctx.cluster.usage().vacuumed(table.id);
             }
             Ok(Outcome::Done("VACUUM".to_owned()))
@@ -37,16 +39,25 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
             }
             let database = ctx.session.database_id;
             for table in reindexed(ctx, kind, name.as_ref())? {
+                if !has_committed_shards(ctx, &table) {
+                    continue;
+                }
                 ctx.cluster.compact(database, table.id, true).await?;
                 for index in &table.indexes {
-                    if index.is_vector() {
-                        ctx.cluster.wait_indexed(database, table.id, index.id).await?;
-                    }
+                    ctx.cluster.wait_indexed(database, table.id, index.id).await?;
                 }
             }
             Ok(Outcome::Done("REINDEX".to_owned()))
         }
     }
+}
+
+/// Whether the table's shards are committed. They are not if this transaction has created, truncated or rewritten the table, whose indexes
+/// are then built at the commit.
+fn has_committed_shards(ctx: &StatementContext<'_>, table: &Table) -> bool {
+    let catalog = ctx.cluster.catalog();
+    let committed = catalog.databases.get(&ctx.session.database_id).and_then(|it| it.tables.get(&table.id));
+    committed.is_some_and(|committed| committed.shards == table.shards)
 }
 
 /// The named tables; all if none is named.

@@ -6,7 +6,7 @@ use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use quiver_base::{IndexId, Result, TableId};
+use quiver_base::Result;
 use quiver_exec::Rows;
 
 /// What executing a statement gave.
@@ -15,9 +15,6 @@ pub(crate) enum Outcome {
     Rows { schema: SchemaRef, rows: Rows, tag: Tag },
     /// No rows: a command tag.
     Done(String),
-    /// CREATE INDEX whose index is built in the background. Outside a block: commit, then wait with `Cluster::wait_indexed`
-    /// before the tag `CREATE INDEX` is sent; in a block the tag is sent at once.
-    IndexCreated { table: TableId, index: IndexId },
     /// COPY … FROM STDIN: the client sends data.
     CopyIn(Box<dyn CopySink>),
     /// COPY … TO STDOUT: one item a CopyData message (a line, or a binary tuple; the header and trailer too).

@@ -12,6 +12,7 @@ mod extended;
 mod finished;
 mod forward;
 mod guard;
+mod index_builds;
 mod measure;
 mod placement;
 mod portal;

@@ -1,6 +1,7 @@
 //! The door to one shard: apply, snapshot, background work.
 
 mod backlog;
+mod value_indexes;
 
 use crate::arrivals::Arrivals;
 use crate::gc::{self, Retired};

@@ -204,8 +204,9 @@ fn check_gin(create: &CreateIndex) -> Result<()> {
     Err(Method::Gin.refuses(refused))
 }
 
+/// Adds the index to the catalog. Its files are built when the transaction commits.
 async fn add(ctx: &mut StatementContext<'_>, found: &Arc<Table>, index: Index) -> Result<Outcome> {
-    let (id, wait, unique) = (index.id, index.is_vector(), index.unique);
+    let (id, is_vector, unique) = (index.id, index.is_vector(), index.unique);
     let is_computed = index.columns.iter().any(|key| key.expression.is_some());
     let mut changed = (**found).clone();
     changed.indexes.push(index);
@@ -213,16 +214,13 @@ async fn add(ctx: &mut StatementContext<'_>, found: &Arc<Table>, index: Index) -
     ctx.txn.edit(vec![edit]).await?;
     let database = ctx.txn.database();
     let table = database.tables.get(&found.id).cloned().ok_or_else(|| Error::internal("a table is gone"))?;
-    if is_computed || wait {
+    if is_computed || is_vector {
         check_rows(ctx, &table).await?;
     }
     if unique {
         ctx.txn.check_unique(&table, id).await?;
     }
-    if !wait {
-        return done("CREATE INDEX");
-    }
-    Ok(Outcome::IndexCreated { table: found.id, index: id })
+    done("CREATE INDEX")
 }
 
 /// Rows that are there must fit an expression as new ones must.

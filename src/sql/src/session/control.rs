@@ -126,7 +126,7 @@ impl Session {
             SessionCommand::Commit { chain } => {
                 let modes = self.chained_modes(chain, "COMMIT AND CHAIN")?;
                 self.warn_without_block();
-                let tag = self.commit().await?;
+                let tag = self.commit(conn).await?;
                 self.begin_chained(modes)?;
                 tag
             }

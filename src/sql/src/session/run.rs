@@ -17,13 +17,8 @@ use crate::wire::connection::Connection;
 use arrow::datatypes::SchemaRef;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use quiver_base::{DatabaseId, Error, IndexId, Result, SqlState, SqlType, TableId};
-use quiver_cluster::{CatalogEdit, Cluster, Txn, TxnOptions};
+use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How long the table of an index that is not to stay may be locked by others.
-const WITHDRAW_WAIT: Duration = Duration::from_secs(10);
 
 /// Where a statement stands in its query string.
 #[derive(Clone, Debug)]
@@ -220,7 +215,14 @@ impl Session {
     ) -> Result<()> {
         let Executed { outcome, watch } = executed;
         let tag = match outcome {
-            Outcome::Done(tag) => tag,
+            Outcome::Done(tag) => {
+                // The statement's measured time includes the index builds, as in PostgreSQL.
+                if last && self.transaction.is_implicit_ddl() {
+                    self.transaction.commit_deadline = watch.deadline;
+                    Box::pin(self.commit(conn)).await?;
+                }
+                tag
+            }
             Outcome::Rows { schema, rows, tag } => {
                 let mut source = RowSource::new(schema, rows, watch);
                 let format = self.row_format(&source.schema, formats)?;
@@ -231,42 +233,10 @@ impl Session {
                 let (sent, _) = self.send_rows(conn, &mut source, &format, u64::MAX).await?;
                 tag_of(&tag, sent)
             }
-            Outcome::IndexCreated { table, index } => {
-                if self.transaction.block == Block::Implicit {
-                    self.transaction.unbuilt.push((table, index));
-                }
-                if last {
-                    self.commit_and_build(conn, &watch).await?;
-                }
-                "CREATE INDEX".to_owned()
-            }
             Outcome::CopyIn(sink) => self.copy_in(conn, sink, &watch).await?,
             Outcome::CopyOut { format, stream } => self.copy_out(conn, format, stream, &watch).await?,
         };
         self.complete(conn, &tag, last).await
-    }
-
-    /// Commits an implicit transaction and waits until the indexes that it made serve queries.
-    pub(super) async fn commit_and_build(&mut self, conn: &mut Connection, watch: &Watch) -> Result<()> {
-        if self.transaction.block != Block::Implicit {
-            return Ok(());
-        }
-        let unbuilt = std::mem::take(&mut self.transaction.unbuilt);
-        self.commit().await?;
-        // Too late for one that came before: all but the wait is done.
-        self.info.interrupt.finish();
-        for (table, index) in unbuilt {
-            let (cluster, database) = (self.shared.cluster.clone(), self.info.database_id);
-            let built = async move { cluster.wait_indexed(database, table, index).await };
-            if let Err(error) = guarded(&mut conn.input, &self.info, watch, built).await {
-                let cluster = self.shared.cluster.clone();
-                if let Err(cause) = withdraw(cluster, database, table, index).await {
-                    tracing::warn!(%index, %cause, "the index of a statement that was stopped is still there");
-                }
-                return Err(error);
-            }
-        }
-        Ok(())
     }
 
     /// How rows of these columns are sent. `formats`: none for all text, one for all, or one a column.
@@ -377,25 +347,4 @@ pub(super) fn tag_of(tag: &Tag, rows: u64) -> String {
         Tag::Counted(word) => String::with_capacity(16) + word + " " + itoa::Buffer::new().format(rows),
         Tag::Fixed(tag) => tag.clone(),
     }
-}
-
-/// A CREATE INDEX that was stopped leaves no index, though it has committed one.
-async fn withdraw(cluster: Arc<Cluster>, database: DatabaseId, table: TableId, index: IndexId) -> Result<()> {
-    let options = TxnOptions { lock_timeout: Some(WITHDRAW_WAIT), ..TxnOptions::default() };
-    let mut txn = cluster.begin(database, options);
-    loop {
-        let dropped = drop_index(&mut txn, database, table, index).await;
-        if !txn.restart_if_catalog_changed().await? {
-            dropped?;
-            return txn.commit().await;
-        }
-    }
-}
-
-async fn drop_index(txn: &mut Txn, database: DatabaseId, table: TableId, index: IndexId) -> Result<()> {
-    let Some(found) = txn.database().tables.get(&table).cloned() else { return Ok(()) };
-    let mut changed = (*found).clone();
-    changed.indexes.retain(|own| own.id != index);
-    changed.version += 1;
-    txn.edit(vec![CatalogEdit::PutTable(database, Arc::new(changed))]).await
 }

@@ -219,11 +219,10 @@ impl Session {
     /// Sync: the implicit transaction of a pipeline ends here.
     async fn sync(&mut self, conn: &mut Connection) -> Flow {
         self.skip_until_sync = false;
-        if self.transaction.block == Block::Implicit {
-            let watch = self.watch();
-            if let Err(error) = self.commit_and_build(conn, &watch).await {
-                self.tell_error(conn, &error, false);
-            }
+        if self.transaction.block == Block::Implicit
+            && let Err(error) = self.commit(conn).await
+        {
+            self.tell_error(conn, &error, false);
         }
         self.ready(conn).await
     }

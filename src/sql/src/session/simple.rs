@@ -71,7 +71,7 @@ impl Session {
             conn.output.flush_if_full().await?;
         }
         if self.transaction.block == Block::Implicit {
-            self.commit().await?;
+            self.commit(conn).await?;
         }
         Ok(())
     }
@@ -80,7 +80,7 @@ impl Session {
     pub(super) async fn complete(&mut self, conn: &mut Connection, tag: &str, last: bool) -> Result<()> {
         self.count_run(tag);
         if last && self.transaction.block == Block::Implicit {
-            self.commit().await?;
+            self.commit(conn).await?;
         }
         self.count(tag);
         self.tell(conn);

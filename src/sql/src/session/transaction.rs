@@ -26,8 +26,8 @@ pub(crate) struct Transaction {
     pub(super) queried: bool,
     /// Foreign keys that are to be checked at its end.
     pub(super) pending: PendingChecks,
-    /// Indexes that CREATE INDEX left to the background: waited for after the commit of an implicit transaction.
-    pub(super) unbuilt: Vec<(quiver_base::TableId, quiver_base::IndexId)>,
+    /// The deadline of the statement that ends an implicit transaction: building the indexes counts towards its timeout.
+    pub(super) commit_deadline: Option<tokio::time::Instant>,
     /// Ends the session if the transaction lasts too long.
     limit: Option<TimeLimit>,
 }
@@ -88,6 +88,11 @@ impl Transaction {
             Block::Explicit => b'T',
             _ => b'I',
         }
+    }
+
+    /// Whether it is an implicit transaction that has changed the catalog.
+    pub(super) fn is_implicit_ddl(&self) -> bool {
+        self.block == Block::Implicit && self.txn.as_ref().is_some_and(|txn| txn.has_edits())
     }
 
     /// How many savepoints are open.
@@ -243,8 +248,8 @@ impl Session {
         self.open(block, modes)
     }
 
-    /// COMMIT: the tag tells whether it was one.
-    pub(super) async fn commit(&mut self) -> Result<&'static str> {
+    /// COMMIT: the tag tells whether it was one. It returns when the transaction's new indexes are built.
+    pub(super) async fn commit(&mut self, conn: &mut Connection) -> Result<&'static str> {
         if self.transaction.failed {
             self.rollback().await;
             return Ok("ROLLBACK");
@@ -263,6 +268,10 @@ impl Session {
                 Ok(())
             }
             // Boxed: every statement would otherwise copy these large futures.
+            Ok(()) if txn.has_edits() => {
+                let deadline = self.transaction.commit_deadline.or_else(|| self.deadline());
+                Box::pin(self.commit_and_build(conn, txn, deadline)).await
+            }
             Ok(()) => Box::pin(txn.commit()).await,
             Err(error) => {
                 Box::pin(txn.rollback()).await;

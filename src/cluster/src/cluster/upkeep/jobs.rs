@@ -1,5 +1,7 @@
 //! One job from its claim to its publish.
 
+mod index_builds;
+
 use super::elsewhere::run_elsewhere;
 use super::{RunningJob, Upkeep};
 use crate::Table;
@@ -10,7 +12,7 @@ use crate::proposer::Stamp;
 use crate::requests::Outcome;
 use crate::threads::{blocking, yielding};
 use bytes::Bytes;
-use quiver_base::{DatabaseId, Error, IndexId, Result, ShardId, SqlState, TableId, TxnId};
+use quiver_base::{DatabaseId, Error, Result, ShardId, SqlState, TableId, TxnId};
 use quiver_storage::{Job, JobControl, JobKind, Publish, Shard, TableLayout};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -325,32 +327,6 @@ impl Cluster {
     /// Jobs that are running now.
     pub fn running_jobs(&self) -> Vec<RunningJob> {
         self.upkeep.state.lock().running.clone()
-    }
-
-    /// Waits until the rows that are there now are in segments that have the index; few rows, searched exactly, need none. What
-    /// CREATE INDEX waits for.
-    pub async fn wait_indexed(
-        self: &Arc<Self>,
-        database: DatabaseId,
-        table: TableId,
-        index: IndexId,
-    ) -> Result<()> {
-        for (group, place) in self.places(database, table)? {
-            let _awaited = Awaited::new(&self.upkeep, place.shard.id());
-            let flush = |running: &[Job]| {
-                if running.iter().any(Job::is_flush) { None } else { place.shard.index_flush_job() }
-            };
-            self.upkeep.drive(self, &group, &place, flush).await?;
-            let pending = |running: &[Job]| {
-                let oldest = group.leases.oldest(|| group.last_commit());
-                place.shard.pending_work_now(&place.layout, running, oldest)
-            };
-            // What comes in meanwhile is indexed in the background.
-            while !place.shard.is_indexed(&place.layout, index)
-                && self.upkeep.drive(self, &group, &place, pending).await?
-            {}
-        }
-        Ok(())
     }
 
     /// VACUUM: flush, write delete bitmaps, merge until nothing is left to do. `full`: into one segment a shard.
