@@ -23,6 +23,8 @@ mod relation;
 mod restored;
 mod retype;
 mod sequence;
+mod storage;
+mod storage_parameters;
 mod type_texts;
 mod types;
 mod view;
@@ -44,7 +46,7 @@ pub(crate) use domains::domain_command;
 pub(crate) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &AlterRelation) -> Result<Outcome> {
     match alter.word {
         AlterWord::Type => types::alter_type_as_object(ctx, alter).await,
-        AlterWord::Table | AlterWord::View => relation::alter_relation(ctx, alter).await,
+        AlterWord::Table | AlterWord::View | AlterWord::Index => relation::alter_relation(ctx, alter).await,
     }
 }
 

@@ -23,6 +23,7 @@ mod relation;
 mod rows_from;
 pub(crate) mod session_command;
 mod statement;
+mod storage;
 mod substrings;
 mod text;
 mod tree;
@@ -40,6 +41,7 @@ pub(crate) use place::{first_parameter, located, placed};
 pub(crate) use relation::{AlterRelation, AlterWord, RelationChange};
 pub(crate) use rows_from::ROWS_FROM;
 pub(crate) use statement::{Parsed, Statement, is_write, refuse_writes, writes};
+pub(crate) use storage::{ColumnSetting, Parameter, ParameterChange, StorageChange};
 pub(crate) use tree::{at_end_of, at_name, at_span, bare_select, idents, query_of, select_all, table_factor};
 pub(crate) use types::{is_lost_in_choice, needs_label, serial, sql_type, sql_type_or};
 pub(crate) use utility::{
@@ -209,10 +211,14 @@ fn parse_one(text: &Text<'_>, tokens: &[TokenWithSpan]) -> Result<Parsed> {
         _ if parser.peek_token_ref().token != Token::EOF => {
             return Err(errors::near(text, parser.peek_token_ref()));
         }
+        Sorted::Ready(Statement::AlterRelation(alter)) => {
+            extensions.name_sequences(identity::added_columns(alter.operations()), sequences);
+            Statement::AlterRelation(alter)
+        }
         Sorted::Ready(statement) => statement,
         Sorted::Ast(statement) => {
             foreign::refuse_in_writes(&statement)?;
-            extensions.name_sequences(&statement, sequences);
+            extensions.name_sequences(identity::columns(&statement), sequences);
             sort(*statement)?
         }
     };

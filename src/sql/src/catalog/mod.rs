@@ -32,6 +32,7 @@ mod sizes;
 mod stat_statements;
 mod statistics;
 mod table;
+mod table_options;
 mod views;
 
 pub(crate) use context::CatalogContext;
@@ -39,9 +40,11 @@ pub(crate) use functions::function;
 pub(crate) use objects::{extension_views, is_of_extension};
 pub(crate) use oid_names::CatalogNames;
 pub(crate) use references::{object_name, object_oid};
-pub(crate) use relations::REPLICA_IDENTITY;
 pub(crate) use shared::predefined_role;
 pub(crate) use table::{is_table_function, table, table_function};
+pub(crate) use table_options::{
+    COMPRESSION, REPLICA_IDENTITY, STATISTICS, STORAGE, column_key, type_storage,
+};
 
 /// Columns that exist, in order: what rows of the table consist of.
 pub(crate) fn live_columns(table: &Table) -> Vec<&Column> {

@@ -6,6 +6,7 @@ use super::index_text::default_text;
 use super::row_types;
 use super::rows::{Cell, Rows};
 use super::sizes::{index_pages, table_pages};
+use super::table_options::{self, ColumnSettings};
 use crate::catalog::index_text::expression_text;
 use crate::parser::{column_name, parse_expression};
 use quiver_base::{ColumnId, INFORMATION_SCHEMA, Result, SqlType};
@@ -35,16 +36,6 @@ const HNSW: u32 = 15_065;
 const IVFFLAT: u32 = 15_063;
 /// The default collation's oid.
 const DEFAULT_COLLATION: u32 = 100;
-
-fn options(list: &[(String, String)]) -> Cell {
-    match list.is_empty() {
-        true => Cell::Null,
-        false => Cell::Texts(list.iter().map(|(name, value)| format!("{name}={value}")).collect()),
-    }
-}
-
-/// The option of a table under which its letter for `relreplident` is kept, unless that is the default.
-pub(crate) const REPLICA_IDENTITY: &str = "replica identity";
 
 /// pg_class.
 pub(super) fn pg_class(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<()> {
@@ -92,8 +83,6 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
         table.constraints.iter().filter(|it| matches!(it.kind, ConstraintKind::Check { .. })).count();
     // psql looks for foreign keys where there are triggers, by which PostgreSQL enforces them.
     let has_references = !table.referrers.is_empty() || table.foreign_keys().next().is_some();
-    let (identity, given): (Vec<_>, Vec<_>) =
-        table.options.iter().cloned().partition(|(name, _)| name == REPLICA_IDENTITY);
     rows.push([
         ("oid", table.id.0.into()),
         ("relname", table.name.as_str().into()),
@@ -111,8 +100,8 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
         ("relnatts", table.columns.len().into()),
         ("relchecks", checks.into()),
         ("relispopulated", true.into()),
-        ("relreplident", identity.first().map_or("d", |(_, letter)| letter.as_str()).into()),
-        ("reloptions", options(&given)),
+        ("relreplident", table_options::replica_identity(table).into()),
+        ("reloptions", table_options::storage_parameters(table)),
     ]);
 }
 
@@ -133,7 +122,7 @@ fn push_index(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table, inde
         ("relnatts", index.columns.len().into()),
         ("relispopulated", true.into()),
         ("relreplident", "n".into()),
-        ("reloptions", options(&index.options)),
+        ("reloptions", table_options::shown(&index.options)),
     ]);
 }
 
@@ -161,12 +150,12 @@ pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) -> Res
     }
     for table in context.tables() {
         for column in &table.columns {
-            push_column(rows, table.id.0, column.id.0.into(), column);
+            push_column(rows, table.id.0, column.id.0.into(), column, &ColumnSettings::of(table, column.id));
         }
         for index in &table.indexes {
             for (position, key) in index.columns.iter().enumerate() {
                 if let Some(column) = index_column(table, key) {
-                    push_column(rows, index.id.0, position as i64 + 1, &column);
+                    push_column(rows, index.id.0, position as i64 + 1, &column, &ColumnSettings::default());
                 }
             }
         }
@@ -185,7 +174,7 @@ pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) -> Res
                 generated: None,
                 domain: None,
             };
-            push_column(rows, view.id.0, position as i64 + 1, &column);
+            push_column(rows, view.id.0, position as i64 + 1, &column, &ColumnSettings::default());
         }
     }
     Ok(())
@@ -231,21 +220,7 @@ fn access_method_oid(index: &Index) -> u32 {
     }
 }
 
-/// typstorage of a type: how PostgreSQL keeps large values.
-fn storage(ty: &SqlType) -> &'static str {
-    if let SqlType::Enum(_) = ty {
-        return "p";
-    }
-    let oid = oids::type_oid(ty).to_string();
-    let table = fixed().tables.get("pg_type");
-    let found = table.and_then(|table| {
-        let row = table.rows.iter().find(|row| table.value(row, "oid") == Some(&oid))?;
-        table.value(row, "typstorage")
-    });
-    found.unwrap_or("x")
-}
-
-fn push_column(rows: &mut Rows<'_>, relation: u32, number: i64, column: &Column) {
+fn push_column(rows: &mut Rows<'_>, relation: u32, number: i64, column: &Column, settings: &ColumnSettings) {
     let length = oids::type_len(&column.ty);
     let is_text = matches!(column.ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar(_));
     let dropped_name = format!("........pg.dropped.{number}........");
@@ -265,8 +240,8 @@ fn push_column(rows: &mut Rows<'_>, relation: u32, number: i64, column: &Column)
         ("attndims", i32::from(matches!(column.ty, SqlType::Array(_))).into()),
         ("attbyval", (length > 0 && length <= 8).into()),
         ("attalign", if length == 8 { "d" } else { "i" }.into()),
-        ("attstorage", storage(&column.ty).into()),
-        ("attcompression", "".into()),
+        ("attstorage", settings.storage(&column.ty)),
+        ("attcompression", settings.compression()),
         ("attnotnull", column.not_null.into()),
         ("atthasdef", (column.default.is_some() || column.generated.is_some()).into()),
         ("atthasmissing", column.missing.is_some().into()),
@@ -274,7 +249,8 @@ fn push_column(rows: &mut Rows<'_>, relation: u32, number: i64, column: &Column)
         ("attgenerated", if column.generated.is_some() { "s" } else { "" }.into()),
         ("attisdropped", column.dropped.into()),
         ("attislocal", true.into()),
-        ("attstattarget", (-1).into()),
+        ("attstattarget", settings.statistics()),
+        ("attoptions", settings.parameters()),
         ("attcollation", if is_text { DEFAULT_COLLATION } else { 0 }.into()),
     ]);
 }

@@ -12,7 +12,7 @@ use crate::catalog::live_columns;
 use crate::context::StatementContext;
 use crate::dml::{DefaultValues, Defaults, RowChecks, default_of, verify};
 use crate::outcome::Outcome;
-use crate::parser::folded;
+use crate::parser::{StorageChange, folded};
 use arrow::array::{Array, StringArray};
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::{
@@ -26,7 +26,7 @@ use quiver_functions::quote_ident;
 use quiver_types::{CastContext, from_datafusion};
 use std::sync::Arc;
 
-/// ALTER TABLE: every action in turn, then one edit, then checks over the rows that are there.
+/// ALTER TABLE with actions that sqlparser knows.
 pub(super) async fn alter_table(ctx: &mut StatementContext<'_>, alter: &AlterTable) -> Result<Outcome> {
     let found = match split(ctx, &alter.name).and_then(|name| table(ctx, &name)) {
         Ok(found) => found,
@@ -40,9 +40,19 @@ pub(super) async fn alter_table(ctx: &mut StatementContext<'_>, alter: &AlterTab
         }
         Err(error) => return Err(error),
     };
-    refuse_pending(ctx, &found, "ALTER TABLE")?;
+    alter_found(ctx, &found, &alter.operations, &[]).await
+}
+
+/// ALTER TABLE: every action in turn, then one edit, then checks over the rows that are there.
+pub(super) async fn alter_found(
+    ctx: &mut StatementContext<'_>,
+    found: &Table,
+    operations: &[AlterTableOperation],
+    storage: &[&StorageChange],
+) -> Result<Outcome> {
+    refuse_pending(ctx, found, "ALTER TABLE")?;
     ctx.txn.lock_table(found.id, TableLock::Exclusive).await?;
-    let mut maker = TableMaker::new(ctx, (*found).clone());
+    let mut maker = TableMaker::new(ctx, found.clone());
     maker.table.version = maker.table.version.max(1);
     // As in PostgreSQL, what is dropped goes first, wherever it is written.
     let is_drop = |operation: &&AlterTableOperation| {
@@ -51,9 +61,13 @@ pub(super) async fn alter_table(ctx: &mut StatementContext<'_>, alter: &AlterTab
             AlterTableOperation::DropConstraint { .. } | AlterTableOperation::DropColumn { .. }
         )
     };
-    let (drops, others): (Vec<_>, Vec<_>) = alter.operations.iter().partition(is_drop);
+    let (drops, others): (Vec<_>, Vec<_>) = operations.iter().partition(is_drop);
     for operation in drops.into_iter().chain(others) {
         apply(ctx, &mut maker, operation).await?;
+    }
+    // As in PostgreSQL, these come last, so they see added columns and new types.
+    for change in storage {
+        super::storage::alter(ctx, &mut maker, change)?;
     }
     maker.add_later_foreign_keys(ctx)?;
     let (keys, checks, not_null) =
@@ -67,7 +81,7 @@ pub(super) async fn alter_table(ctx: &mut StatementContext<'_>, alter: &AlterTab
     ctx.txn.edit(edits).await?;
     let database = ctx.txn.database();
     let table = database.tables.get(&id).cloned().ok_or_else(|| Error::internal("a table is gone"))?;
-    see_to_readers(ctx, &table, &alter.operations).await?;
+    see_to_readers(ctx, &table, operations).await?;
     if let Some(before) = before {
         rewrite(ctx, before, &table, &conversions).await?;
     }
@@ -121,7 +135,7 @@ pub(super) fn refuse_pending(ctx: &StatementContext<'_>, table: &Table, command:
     Ok(())
 }
 
-fn column_id(maker: &TableMaker, name: &Ident) -> Result<ColumnId> {
+pub(super) fn column_id(maker: &TableMaker, name: &Ident) -> Result<ColumnId> {
     let name = folded(name);
     maker.column(&name).map(|column| column.id).ok_or_else(|| {
         Error::new(
@@ -233,7 +247,10 @@ async fn apply(
             Ok(())
         }
         Op::ReplicaIdentity { identity } => maker.set_replica_identity(identity),
-        Op::SetOptionsParens { .. } => Ok(()),
+        // The parser leaves a list to sqlparser only if a value in it is neither a number, a string nor a name.
+        Op::SetOptionsParens { .. } => {
+            Err(Error::new(SqlState::SYNTAX_ERROR, "the value of a storage parameter must be a constant"))
+        }
         other => Err(Error::unsupported(format!("ALTER TABLE {other}"))),
     }
 }

@@ -1,14 +1,16 @@
 //! ALTER VIEW, and the texts of views that read a relation which gets another name.
 
 use super::names::{cut, is_taken, new_owner, split};
-use super::relation::{new_name, new_schema, refused};
+use super::relation::{new_name, new_schema, refused, refused_action};
+use super::storage::refuse_values;
+use super::storage_parameters::unrecognized_namespace;
 use super::view::check_readers_of;
 use crate::bind::relation_name;
 use crate::context::StatementContext;
-use crate::parser::{RelationChange, Statement, folded, text_of};
+use crate::parser::{RelationChange, Statement, StorageChange, folded, text_of};
 use datafusion::sql::sqlparser::ast::{
-    self, AlterColumnOperation, AlterTableOperation as Op, Ident, ObjectName, Query, SqlOption, TableAlias,
-    TableFactor, Visit, VisitMut, Visitor, VisitorMut,
+    self, AlterColumnOperation, AlterTableOperation as Op, Ident, ObjectName, Query, TableAlias, TableFactor,
+    Visit, VisitMut, Visitor, VisitorMut,
 };
 use quiver_base::{Error, Result, SqlState, TableId};
 use quiver_cluster::{CatalogEdit, Database, View};
@@ -34,9 +36,18 @@ pub(super) async fn alter_view(
                 }
                 continue;
             }
-            RelationChange::Reset(names) => {
-                names.iter().try_for_each(|name| check_option(name, None))?;
+            RelationChange::Storage(StorageChange::Table(change)) => {
+                refuse_values(change)?;
+                for parameter in &change.parameters {
+                    if let Some(namespace) = &parameter.namespace {
+                        return Err(unrecognized_namespace(namespace));
+                    }
+                    check_option(&parameter.name, (!change.resets).then(|| parameter.text()))?;
+                }
                 continue;
+            }
+            RelationChange::Storage(change) => {
+                return Err(refused_action(change.action(), &made.name, "views"));
             }
             RelationChange::Operation(operation) => &**operation,
         };
@@ -44,12 +55,6 @@ pub(super) async fn alter_view(
             Op::OwnerTo { new_owner: owner } => made.owner = new_owner(ctx, owner)?,
             Op::RenameColumn { old_column_name: old, new_column_name: new } => {
                 rename_column(&mut made, &folded(old), &cut(&folded(new)))?;
-            }
-            Op::SetOptionsParens { options } => {
-                for option in options {
-                    let SqlOption::KeyValue { key, value } = option else { continue };
-                    check_option(&folded(key), Some(value))?;
-                }
             }
             Op::AlterColumn { column_name, op: AlterColumnOperation::DropDefault } => {
                 column_place(&made, &folded(column_name)).ok_or_else(|| {
@@ -96,9 +101,9 @@ fn rename_column(view: &mut View, old: &str, new: &str) -> Result<()> {
 }
 
 /// An option of a view. They are about privileges and writes through the view, of which there are none: right ones change nothing.
-fn check_option(name: &str, value: Option<&ast::Expr>) -> Result<()> {
+fn check_option(name: &str, value: Option<&str>) -> Result<()> {
     let invalid = |message: String| Error::new(SqlState::INVALID_PARAMETER_VALUE, message);
-    let text = value.map(|value| value.to_string().trim_matches('\'').to_lowercase());
+    let text = value.map(str::to_lowercase);
     match (name, text) {
         ("check_option", Some(text)) if !matches!(text.as_str(), "local" | "cascaded") => {
             let message = format!("invalid value for enum option \"check_option\": {text}");

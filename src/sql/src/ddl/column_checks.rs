@@ -3,6 +3,11 @@
 use datafusion::sql::sqlparser::ast::{ColumnDef, ColumnOption};
 use quiver_base::{Error, Result, SqlState, SqlType};
 
+/// Whether PostgreSQL has a system column of this name.
+pub(super) fn is_system_column(name: &str) -> bool {
+    matches!(name, "tableoid" | "xmin" | "cmin" | "xmax" | "cmax" | "ctid")
+}
+
 /// 42P16 for a pseudo-type, 42601 for options that exclude each other.
 pub(super) fn check_column(name: &str, table: &str, ty: &SqlType, definition: &ColumnDef) -> Result<()> {
     if *ty == SqlType::Unknown {

@@ -1,7 +1,7 @@
 //! Adds columns and constraints to a table that is being made or altered.
 
 use super::changes::Changes;
-use super::column_checks::check_column;
+use super::column_checks::{check_column, is_system_column};
 use super::constant::{is_string_of, text_of_constant};
 use super::index_key::{self};
 use super::names::{choose, cut, is_taken};
@@ -116,7 +116,7 @@ impl TableMaker {
                 },
             ));
         }
-        if matches!(name.as_str(), "tableoid" | "xmin" | "cmin" | "xmax" | "cmax" | "ctid") {
+        if is_system_column(&name) {
             return Err(Error::new(
                 SqlState::DUPLICATE_COLUMN,
                 format!("column name \"{name}\" conflicts with a system column name"),
@@ -152,6 +152,9 @@ impl TableMaker {
         if serial_type.is_some() {
             let (sequence, sql) = self.own_sequence(ctx, id, &name, &ty, &SequenceSpec::default())?;
             self.column_mut(id).default = Some(ColumnDefault { sql, sequence: Some(sequence) });
+        }
+        for setting in ctx.extensions.storage.of_column(definition) {
+            super::storage::set_column(ctx, &mut self.table, id, &setting)?;
         }
         for option in &definition.options {
             let named = option.name.as_ref().map(|name| cut(&folded(name)));

@@ -11,17 +11,12 @@ use crate::outcome::Outcome;
 use crate::parser::folded;
 use crate::wire::backend::is_told;
 use arrow::datatypes::Field;
-use datafusion::sql::sqlparser::ast::{
-    self, CreateTable, CreateTableLikeKind, CreateTableOptions, SqlOption,
-};
+use datafusion::sql::sqlparser::ast::{self, CreateTable, CreateTableLikeKind, CreateTableOptions};
 use futures::StreamExt;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
 use quiver_cluster::{CatalogEdit, Column, ConflictMode, ConstraintKind, Table};
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
 use std::sync::Arc;
-
-/// The most shards a table may have.
-const SHARDS_MAX: usize = 64;
 
 /// CREATE TABLE.
 pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &CreateTable) -> Result<Outcome> {
@@ -33,6 +28,10 @@ pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &Create
     }
     if create.inherits.is_some() {
         return Err(Error::unsupported("INHERITS"));
+    }
+    // The parser has taken the first WITH out.
+    if let CreateTableOptions::With(_) = create.table_options {
+        return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"WITH\""));
     }
     let name = split(ctx, &create.name)?;
     let schema = creation_schema(ctx, &name)?;
@@ -48,7 +47,7 @@ pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &Create
         ));
     }
     check_row_type(&ctx.txn.database(), schema.id, &name.name)?;
-    let (shards, options) = table_options(&create.table_options)?;
+    let (shards, options) = super::storage::of_new_table(&ctx.extensions.storage.parameters)?;
     let table = Table {
         id: TableId(ctx.txn.new_oid()),
         schema: schema.id,
@@ -99,41 +98,6 @@ fn shard_key(table: &Table) -> Vec<quiver_base::ColumnId> {
     });
     let index = table.indexes.iter().find(|index| Some(index.id) == primary);
     index.map(|index| index.columns.iter().map(|key| key.column).collect()).unwrap_or_default()
-}
-
-fn table_options(options: &CreateTableOptions) -> Result<(usize, Vec<(String, String)>)> {
-    let CreateTableOptions::With(list) = options else { return Ok((1, Vec::new())) };
-    let mut shards = 1;
-    let mut kept = Vec::new();
-    for option in list {
-        let SqlOption::KeyValue { key, value } = option else {
-            return Err(Error::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{option}\"")));
-        };
-        let name = folded(key);
-        let text = value.to_string().trim_matches('\'').to_owned();
-        match name.as_str() {
-            "shards" => {
-                shards =
-                    text.parse::<usize>().ok().filter(|n| (1..=SHARDS_MAX).contains(n)).ok_or_else(|| {
-                        Error::new(
-                            SqlState::INVALID_PARAMETER_VALUE,
-                            format!("value {text} out of bounds for option \"shards\""),
-                        )
-                        .with_detail(format!("Valid values are between \"1\" and \"{SHARDS_MAX}\"."))
-                    })?;
-            }
-            // PostgreSQL's storage parameters mean nothing here; dumps have them.
-            "fillfactor" | "autovacuum_enabled" | "toast_tuple_target" | "parallel_workers" => {}
-            _ => {
-                return Err(Error::new(
-                    SqlState::INVALID_PARAMETER_VALUE,
-                    format!("unrecognized parameter \"{name}\""),
-                ));
-            }
-        }
-        kept.push((name, text));
-    }
-    Ok((shards, kept))
 }
 
 /// LIKE: names, types and NOT NULL, and defaults if they are asked for.

@@ -443,6 +443,7 @@ pub(super) fn drop_column_objects(
         }
         table.shard_key.clear();
     }
+    super::storage::forget_column(table, id);
     let column = &mut table.columns[usize::from(id.0) - 1];
     column.dropped = true;
     column.not_null = false;

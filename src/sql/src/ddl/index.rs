@@ -3,15 +3,19 @@
 use super::constraint::{TableMaker, skipping};
 use super::create::put;
 use super::done;
-use super::index_class::{Method, check_params, key_class, key_options, vector_class, vector_options};
+use super::index_class::{
+    Method, check_params, key_class, key_options, options_of, vector_class, vector_options,
+};
 use super::index_key::{Key, key, predicate};
 use super::names::{choose, index, is_taken, no_relation, split, table};
-use crate::bind::Binder;
+use super::storage::refuse_values;
+use super::storage_parameters::unrecognized_namespace;
+use crate::bind::{Binder, RelationName};
 use crate::catalog::live_columns;
 use crate::context::StatementContext;
 use crate::dml::RowChecks;
 use crate::outcome::Outcome;
-use crate::parser::folded;
+use crate::parser::{ParameterChange, folded};
 use datafusion::sql::sqlparser::ast::{AlterIndexOperation, CreateIndex, Ident, IndexType, ObjectName};
 use futures::StreamExt;
 use quiver_base::{Error, IndexId, Result, SqlState, SqlType};
@@ -104,7 +108,7 @@ fn vector_index(create: &CreateIndex, method: Method, mut keys: Vec<Key>) -> Res
     let ([key], [item]) = (keys.as_mut_slice(), create.columns.as_slice()) else {
         return Err(method.refuses("multicolumn indexes"));
     };
-    let (kind, options) = vector_options(method, &create.with)?;
+    let (kind, options) = vector_options(method, options_of(&create.with)?)?;
     let (class, kept) = vector_class(method, item.operator_class.as_ref(), &key.ty)?;
     if item.column.options.asc.is_some() {
         return Err(method.refuses("ASC/DESC options"));
@@ -151,7 +155,7 @@ fn key_index(create: &CreateIndex, method: Method, mut keys: Vec<Key>) -> Result
         Method::Gin => IndexMethod::Gin,
         _ => IndexMethod::BTree,
     };
-    Ok((kept, key_options(method, &create.with)?, keys))
+    Ok((kept, key_options(method, options_of(&create.with)?)?, keys))
 }
 
 /// 0A000 for an index whose first key has a type that no search finds rows by.
@@ -241,6 +245,41 @@ fn method_name(using: Option<&IndexType>) -> String {
         Some(IndexType::Custom(ident)) => folded(ident),
         Some(other) => other.to_string().to_lowercase(),
     }
+}
+
+/// `SET (…)` and `RESET (…)` of an index. The parameters that shape a vector index cannot change, because its files were built with them.
+pub(super) async fn alter_parameters(
+    ctx: &mut StatementContext<'_>,
+    name: &RelationName,
+    change: &ParameterChange,
+) -> Result<()> {
+    refuse_values(change)?;
+    let (found, position) = index(ctx, name).ok_or_else(|| no_relation(name))?;
+    let mut changed = Table::clone(&found);
+    let index = &mut changed.indexes[position];
+    let mut options = index.options.clone();
+    for parameter in &change.parameters {
+        if let Some(namespace) = &parameter.namespace {
+            return Err(unrecognized_namespace(namespace));
+        }
+        options.retain(|(name, _)| *name != parameter.name);
+        options.extend((!change.resets).then(|| (parameter.name.clone(), parameter.text().to_owned())));
+    }
+    index.options = match index.method {
+        IndexMethod::BTree => key_options(Method::BTree, options)?,
+        IndexMethod::Hash => key_options(Method::Hash, options)?,
+        IndexMethod::Gin => key_options(Method::Gin, options)?,
+        IndexMethod::Vector { kind, .. } => {
+            let (wanted, options) = vector_options(Method::of_kind(kind), options)?;
+            if wanted != kind {
+                return Err(Error::unsupported("changing the build parameters of a vector index")
+                    .with_hint("Create a new index with these parameters and drop this one."));
+            }
+            options
+        }
+    };
+    let edit = put(ctx, changed);
+    ctx.txn.edit(vec![edit]).await
 }
 
 /// ALTER INDEX … RENAME TO.

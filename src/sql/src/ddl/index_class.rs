@@ -278,8 +278,7 @@ fn default_key_class(ty: &SqlType) -> Option<&'static str> {
 pub(super) type Options = Vec<(String, String)>;
 
 /// Reads `WITH (…)` of a vector index.
-pub(super) fn vector_options(method: Method, with: &[Expr]) -> Result<(VectorIndexKind, Options)> {
-    let options = options_of(with)?;
+pub(super) fn vector_options(method: Method, options: Options) -> Result<(VectorIndexKind, Options)> {
     let mut hnsw = HnswParams::default();
     let mut lists = IvfParams::default();
     for (name, value) in &options {
@@ -313,8 +312,7 @@ pub(super) fn check_params(kind: VectorIndexKind, metric: Metric, ty: &SqlType) 
 }
 
 /// Reads `WITH (…)` of a btree, a hash or a gin index, whose options change nothing here.
-pub(super) fn key_options(method: Method, with: &[Expr]) -> Result<Options> {
-    let options = options_of(with)?;
+pub(super) fn key_options(method: Method, options: Options) -> Result<Options> {
     for (name, value) in &options {
         match name.as_str() {
             "fastupdate" if method == Method::Gin => boolean(name, value)?,
@@ -331,7 +329,7 @@ pub(super) fn key_options(method: Method, with: &[Expr]) -> Result<Options> {
     Ok(options)
 }
 
-fn options_of(with: &[Expr]) -> Result<Options> {
+pub(super) fn options_of(with: &[Expr]) -> Result<Options> {
     let mut options: Options = Vec::new();
     for option in with {
         let (name, value) = option_of(option)?;
@@ -346,7 +344,7 @@ fn options_of(with: &[Expr]) -> Result<Options> {
     Ok(options)
 }
 
-fn unrecognized(name: &str) -> Error {
+pub(super) fn unrecognized(name: &str) -> Error {
     Error::new(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized parameter \"{name}\""))
 }
 
@@ -390,7 +388,7 @@ fn boolean(name: &str, text: &str) -> Result<()> {
 }
 
 /// A whole number; a fraction is rounded, as PostgreSQL does with settings.
-fn bounded<T: TryFrom<i64>>(name: &str, text: &str, min: i64, max: i64) -> Result<T> {
+pub(super) fn bounded<T: TryFrom<i64>>(name: &str, text: &str, min: i64, max: i64) -> Result<T> {
     let text = text.trim();
     let whole = text.parse::<i64>().ok();
     let rounded = || {

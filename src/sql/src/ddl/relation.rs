@@ -9,7 +9,7 @@ use super::{alter_view, done, index as index_ddl, sequence as sequence_ddl};
 use crate::bind::RelationName;
 use crate::context::StatementContext;
 use crate::outcome::Outcome;
-use crate::parser::{AlterRelation, AlterSequence, AlterWord, RelationChange, SequenceOption};
+use crate::parser::{AlterRelation, AlterSequence, AlterWord, RelationChange, SequenceOption, StorageChange};
 use datafusion::sql::sqlparser::ast::{
     AlterColumnOperation, AlterIndexOperation, AlterTable, AlterTableOperation, Ident, ObjectName,
     RenameTableNameKind,
@@ -23,6 +23,7 @@ pub(crate) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &Alter
     let tag = match alter.word {
         AlterWord::Table => "ALTER TABLE",
         AlterWord::View => "ALTER VIEW",
+        AlterWord::Index => "ALTER INDEX",
         AlterWord::Type => "ALTER TYPE",
     };
     let name = match split(ctx, &alter.name) {
@@ -33,11 +34,15 @@ pub(crate) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &Alter
         }
         name => name?,
     };
+    let is_index = index(ctx, &name).is_some();
+    let is_other = table(ctx, &name).is_ok() || sequence(ctx, &name).is_some() || is_index;
+    if alter.word == AlterWord::Index && !is_index && (is_other || view(ctx, &name).is_some()) {
+        return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not an index", name.name)));
+    }
     if let Some(found) = view(ctx, &name) {
         alter_view::alter_view(ctx, &found, &alter.changes).await?;
         return done(tag);
     }
-    let is_other = table(ctx, &name).is_ok() || sequence(ctx, &name).is_some() || index(ctx, &name).is_some();
     match alter.word {
         _ if !is_other && alter.if_exists => {
             let message = format!("relation \"{}\" does not exist, skipping", name.name);
@@ -45,17 +50,18 @@ pub(crate) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &Alter
         }
         _ if !is_other => return Err(no_relation(&name)),
         AlterWord::View | AlterWord::Type => return Err(is_no(ctx, &name, "view")),
-        AlterWord::Table if table(ctx, &name).is_ok() => {
-            for change in &alter.changes {
-                if let RelationChange::Schema(to) = change {
-                    move_table(ctx, &name, to).await?;
-                }
+        AlterWord::Table if let Ok(found) = table(ctx, &name) => match alter.changes.as_slice() {
+            [RelationChange::Schema(to)] => move_table(ctx, &name, to).await?,
+            _ => {
+                let operations: Vec<_> = alter.operations().cloned().collect();
+                let storage: Vec<_> = alter.storage_changes().collect();
+                super::alter::alter_found(ctx, &found, &operations, &storage).await?;
             }
-        }
+        },
         AlterWord::Table if sequence(ctx, &name).is_some() => {
             alter_sequence(ctx, &alter.name, &name, &alter.changes).await?;
         }
-        AlterWord::Table => alter_index(ctx, &alter.name, &name, &alter.changes).await?,
+        AlterWord::Table | AlterWord::Index => alter_index(ctx, &alter.name, &name, &alter.changes).await?,
     }
     done(tag)
 }
@@ -119,6 +125,11 @@ pub(super) fn refused(operation: &AlterTableOperation, name: &str, kind: &str) -
         Op::SetOptionsParens { .. } => "SET".to_owned(),
         other => other.to_string().split_whitespace().take(2).collect::<Vec<_>>().join(" "),
     };
+    refused_action(&action, name, kind)
+}
+
+/// 42809 for an action of ALTER TABLE that this kind of relation does not have.
+pub(super) fn refused_action(action: &str, name: &str, kind: &str) -> Error {
     let message = format!("ALTER action {action} cannot be performed on relation \"{name}\"");
     Error::new(SqlState::WRONG_OBJECT_TYPE, message)
         .with_detail(format!("This operation is not supported for {kind}."))
@@ -173,7 +184,7 @@ async fn alter_sequence(
             let new = new.ok_or_else(|| refused(operation, &name.name, "sequences"))?;
             Ok(SequenceOption::RenameTo(new.clone()))
         }
-        RelationChange::Reset(_) => Err(Error::unsupported("RESET of a sequence")),
+        RelationChange::Storage(change) => Err(refused_action(change.action(), &name.name, "sequences")),
     };
     let changes = changes.iter().map(option).collect::<Result<Vec<_>>>()?;
     let alter = AlterSequence { name: said.clone(), if_exists: false, changes };
@@ -203,7 +214,12 @@ async fn alter_index(
                 let rename = AlterIndexOperation::RenameIndex { index_name: new.clone() };
                 index_ddl::alter_index(ctx, said, &rename).await?;
             }
-            RelationChange::Reset(_) => {}
+            RelationChange::Storage(StorageChange::Table(change)) => {
+                index_ddl::alter_parameters(ctx, name, change).await?;
+            }
+            RelationChange::Storage(change) => {
+                return Err(refused_action(change.action(), &name.name, "indexes"));
+            }
         }
     }
     Ok(())

@@ -55,6 +55,7 @@ pub(super) fn change_type(
     let domain = type_names(ctx).domain(data_type).map(|domain| domain.oid);
     maker.table.columns[place].domain = domain;
     maker.new_domains |= domain.is_some();
+    super::storage::reset_for_new_type(&mut maker.table, id);
     let column = maker.table.columns[place].clone();
     if let Some(generated) = generated_from(&maker.table, id)?.first() {
         let message = "cannot alter type of a column used by a generated column";

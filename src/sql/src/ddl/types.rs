@@ -168,7 +168,9 @@ pub(super) async fn alter_type_as_object(
                 AlterTableOperation::OwnerTo { new_owner: owner } => changed.owner = new_owner(ctx, owner)?,
                 other => return Err(Error::unsupported(format!("ALTER TYPE {other}"))),
             },
-            RelationChange::Reset(_) => return Err(Error::unsupported("ALTER TYPE RESET")),
+            RelationChange::Storage(change) => {
+                return Err(Error::unsupported(format!("ALTER TYPE {}", change.action())));
+            }
         }
         renew(ctx, &found, changed).await?;
     }

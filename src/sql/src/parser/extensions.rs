@@ -1,9 +1,10 @@
 //! Clauses of PostgreSQL that sqlparser's tree has no node for. They are taken out of a statement's tokens before sqlparser reads them, and
 //! kept beside the tree, each with the place in the text of the node that it belongs to.
 
+use super::storage::StorageClauses;
 use super::text::Text;
-use super::{at_word, conflict_target, expression_of, identity};
-use datafusion::sql::sqlparser::ast::{Expr, ForeignKeyConstraint, Ident, Insert, Statement};
+use super::{at_word, conflict_target, expression_of};
+use datafusion::sql::sqlparser::ast::{Expr, ForeignKeyConstraint, Ident, Insert};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use quiver_base::Result;
 use std::ops::Range;
@@ -35,12 +36,14 @@ pub(crate) struct Extensions {
     sequence_names: Vec<(String, String)>,
     /// Whether the statement is DROP INDEX CONCURRENTLY.
     pub drops_concurrently: bool,
+    /// `WITH (…)` of CREATE TABLE, and STORAGE and COMPRESSION of column definitions.
+    pub storage: StorageClauses,
 }
 
 impl Extensions {
     /// Takes the clauses out of the tokens; sequence names need the tree, too: see [`Self::name_sequences`].
     pub(super) fn take(text: &Text<'_>, tokens: &mut Vec<TokenWithSpan>) -> Result<Extensions> {
-        let mut taken = Extensions::default();
+        let mut taken = Extensions { storage: StorageClauses::take(text, tokens)?, ..Extensions::default() };
         if let Some(words) = find(tokens, 0, &["drop", "index", "concurrently"]).filter(|it| it.start == 0) {
             tokens.remove(words.end - 1);
             taken.drops_concurrently = true;
@@ -73,9 +76,9 @@ impl Extensions {
         Ok(taken)
     }
 
-    /// Gives the identity columns of a statement the names that [`identity::take_names`] has found.
-    pub(super) fn name_sequences(&mut self, statement: &Statement, names: Vec<Option<String>>) {
-        let named = identity::columns(statement).into_iter().zip(names);
+    /// Gives the identity columns of a statement the names that [`super::identity::take_names`] has found.
+    pub(super) fn name_sequences(&mut self, columns: Vec<String>, names: Vec<Option<String>>) {
+        let named = columns.into_iter().zip(names);
         self.sequence_names.extend(named.filter_map(|(column, name)| Some((column, name?))));
     }
 

@@ -97,13 +97,17 @@ pub(super) fn take_names(tokens: &mut Vec<TokenWithSpan>) -> Vec<Option<String>>
 
 /// The names of a statement's identity columns, in the order of the text.
 pub(super) fn columns(statement: &Statement) -> Vec<String> {
-    let of_column = |column: &ColumnDef| {
-        let is_identity = column
-            .options
-            .iter()
-            .any(|option| matches!(&option.option, ColumnOption::Generated { generation_expr: None, .. }));
-        is_identity.then(|| folded(&column.name))
-    };
+    match statement {
+        Statement::CreateTable(create) => create.columns.iter().filter_map(of_column).collect(),
+        Statement::AlterTable(alter) => added_columns(&alter.operations),
+        _ => Vec::new(),
+    }
+}
+
+/// The names of the identity columns that actions of ALTER TABLE add, in the order of the text.
+pub(super) fn added_columns<'a>(
+    operations: impl IntoIterator<Item = &'a AlterTableOperation>,
+) -> Vec<String> {
     let of_operation = |operation: &AlterTableOperation| match operation {
         AlterTableOperation::AddColumn { column_def, .. } => of_column(column_def),
         AlterTableOperation::AlterColumn { column_name, op: AlterColumnOperation::AddGenerated { .. } } => {
@@ -111,9 +115,13 @@ pub(super) fn columns(statement: &Statement) -> Vec<String> {
         }
         _ => None,
     };
-    match statement {
-        Statement::CreateTable(create) => create.columns.iter().filter_map(of_column).collect(),
-        Statement::AlterTable(alter) => alter.operations.iter().filter_map(of_operation).collect(),
-        _ => Vec::new(),
-    }
+    operations.into_iter().filter_map(of_operation).collect()
+}
+
+fn of_column(column: &ColumnDef) -> Option<String> {
+    let is_identity = column
+        .options
+        .iter()
+        .any(|option| matches!(&option.option, ColumnOption::Generated { generation_expr: None, .. }));
+    is_identity.then(|| folded(&column.name))
 }

@@ -1,8 +1,9 @@
 //! ALTER VIEW, and what ALTER TABLE says of a relation of any kind where sqlparser does not know it.
 
 use super::Sorted;
+use super::storage::{self, StorageChange};
 use crate::parser::Statement;
-use datafusion::sql::sqlparser::ast::{self, AlterTableOperation, Ident, ObjectName};
+use datafusion::sql::sqlparser::ast::{AlterTableOperation, Ident, ObjectName};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
@@ -20,12 +21,32 @@ pub(crate) struct AlterRelation {
     pub changes: Vec<RelationChange>,
 }
 
+impl AlterRelation {
+    /// The changes that sqlparser knows.
+    pub(crate) fn operations(&self) -> impl Iterator<Item = &AlterTableOperation> {
+        self.changes.iter().filter_map(|change| match change {
+            RelationChange::Operation(operation) => Some(&**operation),
+            _ => None,
+        })
+    }
+
+    /// The changes of parameters and storage settings.
+    pub(crate) fn storage_changes(&self) -> impl Iterator<Item = &StorageChange> {
+        self.changes.iter().filter_map(|change| match change {
+            RelationChange::Storage(change) => Some(change),
+            _ => None,
+        })
+    }
+}
+
 /// The word after ALTER.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // say it themselves
 pub(crate) enum AlterWord {
     Table,
     View,
+    /// `SET (…)` and `RESET (…)` of an index.
+    Index,
     /// What sqlparser does not know of types.
     Type,
 }
@@ -35,8 +56,8 @@ pub(crate) enum AlterWord {
 pub(crate) enum RelationChange {
     /// SET SCHEMA.
     Schema(Ident),
-    /// RESET (…): names of options.
-    Reset(Vec<String>),
+    /// Parameters of the relation, or a storage setting of a column.
+    Storage(StorageChange),
     /// What sqlparser knows.
     Operation(Box<AlterTableOperation>),
 }
@@ -47,6 +68,7 @@ pub(super) fn parse(parser: &mut Parser<'_>) -> Result<Option<Sorted>, ParserErr
         Token::Word(word) if word.keyword == Keyword::VIEW => AlterWord::View,
         Token::Word(word) if word.keyword == Keyword::TABLE => AlterWord::Table,
         Token::Word(word) if word.keyword == Keyword::TYPE => AlterWord::Type,
+        Token::Word(word) if word.keyword == Keyword::INDEX => AlterWord::Index,
         _ => return Ok(None),
     };
     let alter = match word {
@@ -54,9 +76,18 @@ pub(super) fn parse(parser: &mut Parser<'_>) -> Result<Option<Sorted>, ParserErr
         // All else that tables have is sqlparser's.
         AlterWord::Table => parser.maybe_parse(|parser| {
             let alter = alter(parser, word)?;
+            let moves = alter.changes.iter().any(|change| matches!(change, RelationChange::Schema(_)));
             match alter.changes.as_slice() {
-                [RelationChange::Schema(_) | RelationChange::Reset(_)] => Ok(alter),
+                [RelationChange::Schema(_)] => Ok(alter),
+                _ if !moves && alter.storage_changes().next().is_some() => Ok(alter),
                 _ => Err(ParserError::ParserError("for sqlparser to read".to_owned())),
+            }
+        })?,
+        AlterWord::Index => parser.maybe_parse(|parser| {
+            let alter = alter(parser, word)?;
+            match alter.storage_changes().count() == alter.changes.len() {
+                true => Ok(alter),
+                false => Err(ParserError::ParserError("for sqlparser to read".to_owned())),
             }
         })?,
         AlterWord::Type => parser.maybe_parse(|parser| {
@@ -64,7 +95,7 @@ pub(super) fn parse(parser: &mut Parser<'_>) -> Result<Option<Sorted>, ParserErr
             let is_known = |change: &RelationChange| match change {
                 RelationChange::Schema(_) => true,
                 RelationChange::Operation(it) => matches!(**it, AlterTableOperation::OwnerTo { .. }),
-                RelationChange::Reset(_) => false,
+                RelationChange::Storage(_) => false,
             };
             match alter.changes.iter().all(is_known) {
                 true => Ok(alter),
@@ -88,32 +119,8 @@ fn change(parser: &mut Parser<'_>) -> Result<RelationChange, ParserError> {
     if parser.parse_keywords(&[Keyword::SET, Keyword::SCHEMA]) {
         return Ok(RelationChange::Schema(parser.parse_identifier()?));
     }
-    if parser.parse_keyword(Keyword::RESET) {
-        parser.expect_token(&Token::LParen)?;
-        let names = parser.parse_comma_separated(Parser::parse_identifier)?;
-        parser.expect_token(&Token::RParen)?;
-        return Ok(RelationChange::Reset(names.iter().map(crate::parser::folded).collect()));
-    }
-    if parser.parse_keyword(Keyword::SET) {
-        if parser.peek_token_ref().token == Token::LParen {
-            return Ok(RelationChange::Operation(Box::new(options(parser)?)));
-        }
-        parser.prev_token();
+    if let Some(change) = storage::action(parser)? {
+        return Ok(RelationChange::Storage(change));
     }
     parser.parse_alter_table_operation().map(|it| RelationChange::Operation(Box::new(it)))
-}
-
-/// `(name = value, name)`: an option without a value is on, which sqlparser does not know.
-fn options(parser: &mut Parser<'_>) -> Result<AlterTableOperation, ParserError> {
-    parser.expect_token(&Token::LParen)?;
-    let options = parser.parse_comma_separated(|parser| {
-        let key = parser.parse_identifier()?;
-        let value = match parser.consume_token(&Token::Eq) {
-            true => parser.parse_expr()?,
-            false => ast::Expr::value(ast::Value::Boolean(true)),
-        };
-        Ok(ast::SqlOption::KeyValue { key, value })
-    })?;
-    parser.expect_token(&Token::RParen)?;
-    Ok(AlterTableOperation::SetOptionsParens { options })
 }
