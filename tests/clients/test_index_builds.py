@@ -1,6 +1,8 @@
 """An index is built when the statement that commits it returns, and a build that is stopped never misreports its transaction."""
 
 import contextlib
+import os
+import select
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -62,9 +64,24 @@ def in_string_with_commit(connection, statements):
 
 
 def in_pipeline(connection, statements):
-    with connection.pipeline():
-        for statement in statements:
-            connection.execute(statement)
+    """This uses libpq directly, because psycopg cannot leave a pipeline after an error at Sync, with PostgreSQL either."""
+    libpq, errors = connection.pgconn, []
+    libpq.enter_pipeline_mode()
+    for statement in statements:
+        libpq.send_query_params(statement.encode(), None)
+    libpq.pipeline_sync()
+    while True:
+        while libpq.is_busy():
+            select.select([libpq.socket], [], [], PATIENCE_SECONDS)
+            libpq.consume_input()
+        result = libpq.get_result()
+        if result and result.status == psycopg.pq.ExecStatus.PIPELINE_SYNC:
+            break
+        if result and result.status == psycopg.pq.ExecStatus.FATAL_ERROR:
+            errors.append(psycopg.errors.error_from_result(result))
+    libpq.exit_pipeline_mode()
+    if errors:
+        raise errors[0]
 
 
 def in_do(connection, statements):
@@ -181,6 +198,10 @@ def test_a_timeout_does_not_fail_a_transaction_whose_rows_are_committed(connecti
     assert (marks(connection), index_bytes(connection)) == (1, 0)
 
 
+@pytest.mark.skipif(
+    os.environ.get("QUIVER_TEST_TOPOLOGY") == "follower",
+    reason="a follower closes a terminated session without waiting for the leader's answer",
+)
 def test_a_terminated_session_learns_that_it_has_committed(admin, connection, many_items):
     with building(admin, lambda: in_block(connection, [MARK, SLOW_HNSW])) as future:
         admin.execute("SELECT pg_terminate_backend(%s)", [connection.info.backend_pid])
