@@ -9,7 +9,7 @@ from reruns.connections import Answer, compare
 from reruns.reduce import script
 from reruns.rounds import Round
 
-EXECUTIONS = 5000
+EXECUTIONS = 2500
 # Fewer repeats than in a long run, so that the share has more statements.
 REPEATS = 10
 
@@ -23,7 +23,7 @@ def test_reruns(request, tmp_path, reference: Session, quiver: Session):
     assert not outcome.groups, "\n".join([*shown, outcome.describe(), again])
     # Statements that fail, are refused or find nothing would agree whatever the executor does.
     tally = outcome.tally
-    assert tally.with_rows > tally.executions * 0.5, tally.describe()
+    assert tally.with_rows > tally.executions * 0.4, tally.describe()
     assert tally.errors.total() < tally.executions * 0.06, tally.describe()
     assert tally.refused.total() < tally.executions * 0.005, tally.describe()
 

@@ -8,7 +8,7 @@ from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wai
 from dataclasses import dataclass, field
 
 from .connections import Servers
-from .reduce import Report, report
+from .reduce import Report, reports
 from .rounds import EXECUTIONS, Round
 from .runner import Runner, Tally
 
@@ -47,12 +47,12 @@ def run_round(
         runner = Runner(servers, Round(seed, options.repeats))
         runner.run(executions)
     groups: Counter[str] = Counter()
-    reports = []
+    examples = []
     for difference in runner.differences:
         groups[difference.group] += 1
         if known[difference.group] + groups[difference.group] <= options.examples:
-            reports.append(report(difference, options.urls))
-    return runner.tally, groups, reports
+            examples.append(difference)
+    return runner.tally, groups, list(reports(examples, options.urls))
 
 
 def run(options: Options, show: Callable[[str], None]) -> Outcome:
@@ -71,10 +71,10 @@ def run(options: Options, show: Callable[[str], None]) -> Outcome:
                 return outcome
             for future in wait(running, return_when=FIRST_COMPLETED).done:
                 del running[future]
-                tally, groups, reports = future.result()
+                tally, groups, found = future.result()
                 outcome.tally.add(tally)
                 outcome.groups += groups
-                for it in reports:
+                for it in found:
                     options.scripts.mkdir(parents=True, exist_ok=True)
                     path = options.scripts / f"seed-{it.seed}-{next(numbers)}.sql"
                     path.write_text(it.script)

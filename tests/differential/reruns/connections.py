@@ -5,6 +5,7 @@ This is the inner loop of the test, so it uses libpq directly and compares bytes
 
 import os
 import re
+import select
 from collections import Counter
 from dataclasses import dataclass
 from typing import Self
@@ -49,6 +50,8 @@ SESSION = (
 )
 # Which constraint a write violates first depends on the order of its rows.
 ROW_ERRORS = {"21000", "23502", "23505", "23514"}
+# A server that has not answered by then has ignored `statement_timeout`.
+ANSWER_SECONDS = 60
 TIMED_OUT = "57014"
 UNSUPPORTED = "0A000"
 
@@ -115,6 +118,8 @@ def compare(
 
 
 def receive(connection: pq.abc.PGconn) -> Answer:
+    if not select.select([connection.socket], [], [], ANSWER_SECONDS)[0]:
+        raise ConnectionError(f"no answer in {ANSWER_SECONDS} seconds")
     result = connection.get_result()
     while connection.get_result() is not None:
         pass
@@ -158,7 +163,7 @@ class Servers:
 
     def __exit__(self, *_: object) -> None:
         for connection in self.both:
-            if connection.status == pq.ConnStatus.OK:
+            if connection.transaction_status not in (pq.TransactionStatus.ACTIVE, pq.TransactionStatus.UNKNOWN):
                 connection.exec_(b"ROLLBACK")
                 connection.exec_(f"DROP SCHEMA {self.schema} CASCADE".encode())
             connection.finish()

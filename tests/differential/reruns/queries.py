@@ -101,7 +101,7 @@ class Queries(Relations):
     def seek(self, relation: Relation, scope: Scope, keys: list[SortKey]) -> None:
         """Adds the conditions with which a page starts in the middle of an index."""
         first = keys[0][0]
-        if len(keys) > 1 and self.chance(0.4):
+        if len(keys) > 1 and relation.rows > FEW and self.chance(0.6):
             test = self.in_list(scope, first) if self.chance(0.3) else sql("{} = {}", first.text, self.comparand(first))
             relation.conditions.append(Node((test,), "bool"))
             keys = keys[1:]

@@ -4,11 +4,10 @@ The round's state is built again, without the earlier writes if the difference s
 parts of the statement are left out for as long as the same kind of difference remains.
 """
 
-import itertools
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
-from .connections import Mismatch, Servers, written_rows
+from .connections import SESSION, Mismatch, Servers, written_rows
 from .rounds import SWITCHES
 from .runner import Difference
 from .syntax import OPTIONAL, QUERY, Command, Execution, Node, Part, Setting, Statement, Step, descendants
@@ -112,11 +111,11 @@ class Reducer:
                     return True
         return False
 
-    def cures(self, settings: dict[str, Setting]) -> list[str]:
+    def cures(self, changed: list[Setting]) -> list[str]:
         """Returns the settings that remove the difference when they are turned off."""
         found = []
         for name in SWITCHES:
-            if (name not in settings or settings[name].value == "on") and self.servers.has_setting(name):
+            if Setting(name, "off") not in changed and self.servers.has_setting(name):
                 self.servers.require(Setting(name, "off").command())
                 found += [] if self.attempt(self.statement, self.history) else [name]
                 self.servers.require(Setting(name, "on").command())
@@ -124,7 +123,7 @@ class Reducer:
 
 
 def script(steps: list[Step]) -> list[str]:
-    """Returns the steps as SQL. The protocol's prepared statements become PREPARE and EXECUTE."""
+    """Returns the steps as SQL for Quiver. The protocol's prepared statements become PREPARE and EXECUTE."""
     lines: list[str] = []
     names: dict[Statement, str] = {}
     for step in steps:
@@ -149,34 +148,61 @@ def script(steps: list[Step]) -> list[str]:
     return lines
 
 
-def report(difference: Difference, urls: tuple[str, str]) -> Report:
-    mismatch, history, changes = difference.mismatch, difference.history, difference.changes
-    settings = {it.name: it for it in changes if isinstance(it, Setting)}
-    changed: list[Step] = [it for it in settings.values() if it.value != "on"]
-    note = "not shrunk"
-    for state in (changed, changes) if history else ():
+def replay(servers: Servers, steps: Iterable[Step]) -> None:
+    for step in steps:
+        if isinstance(step, Execution):
+            servers.execute(step)
+        else:
+            servers.require(step.command() if isinstance(step, Setting) else step)
+
+
+def changed_settings(difference: Difference) -> list[Setting]:
+    latest = {it.name: it for it in difference.changes if isinstance(it, Setting)}
+    return [it for it in latest.values() if it.value != "on"]
+
+
+def shrunk(servers: Servers, difference: Difference, changes: list[Step], note: str) -> Report | None:
+    """Shrinks a difference on servers that have run the changes. Returns None if it does not show there."""
+    reducer = Reducer(servers, difference.mismatch, difference.history)
+    if not reducer.shorten_history():
+        return None
+    reducer.shrink()
+    note += "".join(f"; right with {it} = off" for it in reducer.cures(changed_settings(difference)))
+    return report(replace(difference, mismatch=reducer.mismatch, history=reducer.history), changes, note)
+
+
+def reports(differences: list[Difference], urls: tuple[str, str]) -> Iterator[Report]:
+    """Yields a report for each of the differences of one round."""
+    yield from (report(it, it.changes, "not shrunk") for it in differences if not it.history)
+    differences, remaining = [it for it in differences if it.history], []
+    if not differences:
+        return
+    with Servers(*urls) as servers:
+        replay(servers, differences[0].setup)
+        for difference in differences:
+            settings = changed_settings(difference)
+            replay(servers, settings)
+            if found := shrunk(servers, difference, list(settings), "needs the initial data only"):
+                yield found
+            else:
+                remaining.append(difference)
+            replay(servers, (Setting(it.name, "on") for it in settings if it.name != "timezone"))
+    for difference in remaining:
         with Servers(*urls) as servers:
-            for step in itertools.chain(difference.setup, state):
-                if isinstance(step, Execution):
-                    servers.execute(step)
-                else:
-                    servers.require(step.command() if isinstance(step, Setting) else step)
-            reducer = Reducer(servers, mismatch, history)
-            if reducer.shorten_history():
-                reducer.shrink()
-                note = "needs the earlier writes and DDL" if state is changes else "needs the initial data only"
-                note += "".join(f"; right with {it} = off" for it in reducer.cures(settings))
-                mismatch, history, changes = reducer.mismatch, reducer.history, state
-                break
-            note = "not reproduced by its own executions"
+            replay(servers, [*difference.setup, *difference.changes])
+            found = shrunk(servers, difference, difference.changes, "needs the earlier writes and DDL")
+        yield found or report(difference, difference.changes, "not reproduced by its own executions")
+
+
+def report(difference: Difference, changes: list[Step], note: str) -> Report:
+    history = difference.history
     last = script(list(history) or changes[-1:])
     if history and history[-1].statement.table:
         # Each execution was tried on the same rows.
-        last = [
-            f"BEGIN; {it} {written_rows(history[-1])}; ROLLBACK;" if not it.startswith("PREPARE") else it for it in last
-        ]
-    summary = "\n".join([f"-- seed {difference.seed}: {difference.group} ({note})", *script(changed), *last[-12:]])
-    answers = "".join(f"\n-- {it}" for it in mismatch.describe().splitlines())
-    session = [Command("SET hnsw.ef_search = 1000"), Command("SET ivfflat.probes = 100")]
-    whole = script([*session, *difference.setup, *changes]) + (last if history else [])
+        runs = iter(history)
+        last = [it if it.startswith("PREPARE") else f"BEGIN; {it} {written_rows(next(runs))}; ROLLBACK;" for it in last]
+    heading = f"-- seed {difference.seed}: {difference.group} ({note})"
+    summary = "\n".join([heading, *script(list(changed_settings(difference))), *last])
+    answers = "".join(f"\n-- {it}" for it in difference.mismatch.describe().splitlines())
+    whole = script([*SESSION, *difference.setup, *changes]) + (last if history else [])
     return Report(difference.seed, summary + answers, "\n".join(whole) + answers + "\n")

@@ -121,7 +121,7 @@ class Relations(Expressions):
             return
         key = self.pick(*keys)
         partners = [it for it in context.outer if it.matches and it.domain is key.domain]
-        width = 1 if key.matches > 4 else 12
+        width = 2 if key.matches > 4 else 20
 
         def value(low: int = -2, high: int = 2) -> Parameter:
             return Parameter(key.domain, self.pick("int", "int", "bigint"), self.chance(0.1), 0.03, span=(low, high))
@@ -135,7 +135,8 @@ class Relations(Expressions):
                 patterns = ("{} BETWEEN {} - 1 AND {} + 1", "{} IN ({}, {} + 1)")
                 condition = sql(self.pick(*patterns), key.text, partner, partner)
         else:
-            match self.random.randrange(8):
+            # Single values of a sparse key find too little, so ranges are more frequent there.
+            match self.random.randrange(8 if key.matches > 2 else 13):
                 case 0 | 1:
                     condition, count = sql("{} = {}", key.text, value()), 1
                 case 2:
@@ -149,10 +150,10 @@ class Relations(Expressions):
                     count = 1 + other.matches / key.matches
                 case 5:
                     pattern = f"{{}} {self.pick('>', '>=')} {{}} AND {{}} {self.pick('<', '<=')} {{}}"
-                    condition, count = sql(pattern, key.text, value(-width, 0), key.text, value(0, width)), width + 1
+                    condition, count = sql(pattern, key.text, value(-width, 0), key.text, value(0, width)), width
                 case _:
                     condition = sql("{} BETWEEN {} AND {}", key.text, value(-width, 0), value(0, width))
-                    count = width + 1
+                    count = width
         relation.conditions.append(Node(condition.parts, "bool"))
         relation.rows = min(relation.rows, count * key.matches)
 

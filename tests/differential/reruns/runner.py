@@ -3,7 +3,7 @@
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
-from .connections import TIMED_OUT, UNSUPPORTED, Mismatch, Servers, compare
+from .connections import TIMED_OUT, UNSUPPORTED, Answer, Mismatch, Servers, compare
 from .rounds import SWITCHES, Round
 from .schema import TABLES
 from .syntax import Command, Execution, Setting, Statement, Step
@@ -14,7 +14,7 @@ class Difference:
     """A difference, with what is needed to reproduce it.
 
     `changes` are the earlier steps that changed data, schema or settings. `history` are the executions of the
-    statement, of which the last one differed; it is empty if a command or the final comparison of a table differed.
+    statement, of which the last one differed; it is empty if the last of the changes is what differed.
     """
 
     seed: int
@@ -109,7 +109,12 @@ class Runner:
         try:
             expected, actual, mismatch = self.servers.check(execution)
         except ConnectionError as error:
-            raise ConnectionError(f"seed {self.round.seed}: {statement.with_literals(execution.values)}") from error
+            # Shrinking would lose the connection again and again, so the statement is reported as it is.
+            self.changes.append(execution)
+            self.record(
+                Mismatch("lost connection", Answer("", "not read", [], []), Answer("08006", str(error), [], [])), []
+            )
+            return False
         if expected.sqlstate:
             self.tally.errors[expected.sqlstate] += 1
         else:

@@ -79,8 +79,8 @@ PATTERN = listed("text", ["", "%", "%1", "%b%", "A%", "_", "_3", "a%", "a1", "a_
 SMALL = integers(-2, 3)
 COUNT = integers(0, 6)
 POSITIVE = integers(1, 4)
-OFFSET = listed("int", [0, 0, 1, 2, 3, 5, 10, 20, 40, 130])
-LIMIT = listed("int", [0, 1, 1, 2, 3, 5, 10, 20, 45])
+OFFSET = listed("int", [0, 0, 0, 0, 0, 1, 1, 1, 2, 2, 3, 5, 10, 20, 130])
+LIMIT = listed("int", [1, 1, 2, 3, 0, 5, 5, 10, 10, 20, 45])
 # Every write stores a number of its own in the column `rev`, by which the rows that it wrote are found.
 REVISION = Domain("int", ("0",))
 
