@@ -375,6 +375,9 @@ class Expressions(ABC):
                 call = sql(f"array_agg({distinct}{{}} ORDER BY {{}}{direction})", this, this)
                 call = sql("md5({}{}::text)", call, self.filter(scope))
                 return Column(call, values.TEXT)
+            if column.type != "bool" and self.chance(0.3):
+                call = sql("rank({}) WITHIN GROUP (ORDER BY {})", self.typed(column.domain), this)
+                return Column(call, values.COUNT)
             return Column(sql("percentile_disc(0.5) WITHIN GROUP (ORDER BY {})", this), column.domain)
         elif column.type == "bool":
             call, domain = sql(self.pick("bool_and({})", "bool_or({})"), this), values.BOOL

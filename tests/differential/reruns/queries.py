@@ -150,6 +150,9 @@ class Queries(Relations):
         scope = self.scope(relation, context).plain()
         keys = [self.shrinkable(it) for it, _ in self.sort_keys(relation, scope)] if self.chance(0.7) else []
         aggregates = [self.shrinkable(self.aggregate(scope)) for _ in range(self.pick(1, 1, 2, 3))]
+        if self.chance(0.05) and (interval := self.column(scope, "interval")):
+            # Equal intervals are written differently, so the key is not returned.
+            return Query(self.select(aggregates, relation, sql(" GROUP BY {}", interval.text)), aggregates, 10)
         rest: list[Part] = []
         if keys:
             pattern = self.pick(*["{}"] * 9, "ROLLUP ({})", "CUBE ({})", "GROUPING SETS (({}), ())")

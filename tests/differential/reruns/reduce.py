@@ -4,6 +4,7 @@ The round's state is built again, without the earlier writes if the difference s
 parts of the statement are left out for as long as the same kind of difference remains.
 """
 
+import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
@@ -13,7 +14,7 @@ from .runner import Difference
 from .syntax import OPTIONAL, QUERY, Command, Execution, Node, Part, Setting, Statement, Step, descendants
 from .values import quoted
 
-TRIALS_MAX = 250
+SHRINK_SECONDS = 15
 
 
 @dataclass
@@ -91,15 +92,16 @@ class Reducer:
 
     def shrink(self) -> None:
         tried: set[Node] = set()
-        while self.trials < TRIALS_MAX and self.shrink_once(tried):
+        deadline = time.monotonic() + SHRINK_SECONDS
+        while self.shrink_once(tried, deadline):
             pass
         if len(self.history) > 1:
             self.shorten_history()
 
-    def shrink_once(self, tried: set[Node]) -> bool:
+    def shrink_once(self, tried: set[Node], deadline: float) -> bool:
         statement = self.statement
         for node in descendants(statement.tree):
-            if node in tried or self.trials >= TRIALS_MAX:
+            if node in tried or time.monotonic() > deadline:
                 continue
             tried.add(node)
             is_subquery = node.kind == QUERY and node is not statement.tree

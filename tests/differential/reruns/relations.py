@@ -154,7 +154,8 @@ class Relations(Expressions):
                 case _:
                     condition = sql("{} BETWEEN {} AND {}", key.text, value(-width, 0), value(0, width))
                     count = width
-        relation.conditions.append(Node(condition.parts, "bool"))
+        # The condition has no kind, because shrinking it away would make the statement quadratic.
+        relation.conditions.append(condition)
         relation.rows = min(relation.rows, count * key.matches)
 
     def derived(self, query: Query, text: Part | None = None) -> Relation:
@@ -382,6 +383,8 @@ class Relations(Expressions):
     def window_call(self, scope: Scope, over: Node) -> Column:
         """Returns a call of a window function. The window's order must be total."""
         column = self.scalar(scope.plain(), 1)
+        by_row = self.column(scope, "int") if self.chance(0.15) else None
+        count = sql("(abs({} % 3) + 1)::int", by_row.node()) if by_row else self.typed(values.POSITIVE)
         match self.random.randrange(6):
             case 0:
                 return Column(sql("row_number(){}", over), values.COUNT)
@@ -389,10 +392,13 @@ class Relations(Expressions):
                 return Column(sql("ntile({}){}", self.typed(values.POSITIVE), over), values.COUNT)
             case 2 | 3:
                 default = optional(", {}", self.typed(column.domain)) if self.chance(0.3) else ""
-                offset = optional(", {}{}", self.typed(values.SMALL), default) if self.chance(0.7) else ""
+                offset = (
+                    optional(", {}{}", self.pick(count, self.typed(values.SMALL)), default) if self.chance(0.7) else ""
+                )
                 return Column(sql(self.pick("lag", "lead") + "({}{}){}", column.node(), offset, over), column.domain)
             case 4:
-                call = self.pick("first_value({})", "last_value({})", "nth_value({}, 2)")
-                return Column(sql(call + "{}", column.node(), over), column.domain)
+                call = sql(self.pick("first_value({})", "last_value({})"), column.node())
+                call = self.pick(call, call, sql("nth_value({}, {})", column.node(), count))
+                return Column(sql("{}{}", call, over), column.domain)
             case _:
                 return self.aggregate(scope, over)
