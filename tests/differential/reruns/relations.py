@@ -227,7 +227,7 @@ class Relations(Expressions):
     def join(self, left: Relation, context: Context) -> Relation:
         if left.rows <= FEW and context.depth > 0 and self.chance(0.3):
             return self.lateral_join(left, context)
-        if self.chance(0.1):
+        if self.chance(0.15):
             return self.join_with_one_row(left, context)
         kind = self.pick("JOIN", "JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN")
         keeps_right = kind in ("RIGHT JOIN", "FULL JOIN")
@@ -267,7 +267,9 @@ class Relations(Expressions):
         return Relation(sql("{}{}", left.text, join), columns, identity, rows, left.orders, left.conditions)
 
     def join_with_one_row(self, left: Relation, context: Context) -> Relation:
-        if self.chance(0.4):
+        if self.chance(0.3) and (column := self.column(Scope(tuple(left.columns)), "int")):
+            return self.join_with_extreme(left, column)
+        if self.chance(0.3):
             outputs = [Column(self.typed(values.NUMBER), values.NUMBER)]
             right = self.derived(Query(sql("SELECT {} AS c0", outputs[0].text), outputs, 1))
         else:
@@ -281,8 +283,15 @@ class Relations(Expressions):
         else:
             join = optional(" CROSS JOIN {}", right.text)
         combined = self.combined(left, right, join, left.rows)
-        combined.orders = [*left.orders, [(right.columns[0], "")]]
+        combined.orders = [*left.orders[:1], [(right.columns[0], "")]]
         return combined
+
+    def join_with_extreme(self, left: Relation, column: Column) -> Relation:
+        """Returns an outer join in which some rows have the one partner, so that its column is not constant."""
+        outputs = [Column(sql(self.pick("min(g) + 2", "max(g) - 4")), values.GROUP)]
+        right = self.derived(Query(self.select(outputs, Relation("owners", [], [], 200)), outputs, 1))
+        join = optional(" LEFT JOIN {} ON {} % 4 = {}", right.text, column.text, right.columns[0].text)
+        return replace(self.combined(left, right, join, left.rows), orders=[[(right.columns[0], "")]])
 
     def lateral_join(self, left: Relation, context: Context) -> Relation:
         outer = tuple(left.columns) + context.outer
@@ -356,7 +365,7 @@ class Relations(Expressions):
             output = self.aggregate(inner)
             return Column(sql("({})", self.select([output], relation), kind=output.type), output.domain)
         order = self.order_by(self.sort_keys(relation, inner), relation.identity)
-        output = self.window_call(inner, sql(" OVER ({})", order)) if self.chance(0.15) else self.scalar(inner, 1)
+        output = self.window_call(inner, sql(" OVER ({})", order)) if self.chance(0.3) else self.scalar(inner, 1)
         if output.type in ("int", "text") and self.chance(0.25):
             query = self.select([output], relation, sql(" {}, 1 LIMIT 3", order))
             return Column(sql("ARRAY({})::text", query, kind="text"), values.TEXT)
