@@ -78,6 +78,8 @@ pub(crate) async fn run(address: SocketAddr) -> Result<()> {
     for (title, sql) in SEARCHES {
         show(&client, title, sql).await?;
     }
+    println!("\nThe embeddings come from the model sentence-transformers/all-MiniLM-L6-v2.");
+    println!("To search your own texts with it, follow docs/tutorial.md in Quiver's repository.");
     println!(
         "\nGo on with any PostgreSQL client; ctrl-C stops the server:\n\n    psql -h {} -p {} quiver\n",
         address.ip(),
