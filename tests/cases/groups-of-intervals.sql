@@ -11,7 +11,7 @@ SELECT count(*) FROM (SELECT DISTINCT i, id / 10 FROM t) s;
 SELECT DISTINCT i FROM t WHERE id IN (3, 4, 5) ORDER BY i;
 SELECT DISTINCT ON (i) id, i FROM t ORDER BY i, id DESC;
 SELECT count(*) FROM (SELECT i FROM t UNION SELECT interval '1 day 12 hours') s;
-SELECT i FROM t INTERSECT SELECT interval '1 day 12 hours';
+SELECT extract(epoch FROM i)::int FROM (SELECT i FROM t INTERSECT SELECT interval '1 day 12 hours') s;
 SELECT i FROM t EXCEPT VALUES (interval '720 hours'), (interval '1440 min'), (NULL);
 SELECT id FROM t WHERE i IN (SELECT interval '720 hours') ORDER BY id;
 SELECT id, i NOT IN (SELECT u.i FROM t u WHERE u.id = 1) FROM t ORDER BY id;

@@ -26,7 +26,10 @@ pub(super) fn lift_sets(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<Logical
 /// As [`lift_sets`]. Also returns sort keys that keep the items of each input row together and in their order: the number of the
 /// row, and the position of the item at each level of calls.
 pub(super) fn lift_sets_in_order(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<(LogicalPlan, Vec<Expr>)> {
-    let mut keys = vec![row_number()];
+    // The query's own `row_number() OVER ()` is used if it has one. DataFusion cannot plan the same call in two windows.
+    let own = Column::new_unqualified(row_number().schema_name().to_string());
+    let is_numbered = plan.schema().columns().contains(&own);
+    let mut keys = vec![if is_numbered { Expr::Column(own) } else { row_number() }];
     let plan = lift(lift_windows(plan, &mut keys)?, exprs, Some(&mut keys))?;
     Ok((plan, keys))
 }
