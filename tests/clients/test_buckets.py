@@ -1,6 +1,7 @@
 """Backups, the archive and cold reads against a bucket that is slow, append-only or out of order."""
 
 import contextlib
+import itertools
 import os
 import pathlib
 import re
@@ -145,14 +146,14 @@ def test_an_outage_shows_and_stops_no_writer(tmp_path, bucket):
 
 def test_writers_wait_for_an_archive_that_is_slower_than_they_are(tmp_path, bucket):
     with started(tmp_path / "data", "--archive", ARCHIVE) as node:
-        bucket.bandwidth, batches = 50e3, iter(range(0, 10**9, 200))
+        bucket.latency, bucket.bandwidth, ids = 1.5, 2e6, itertools.count()
 
         def is_throttled() -> bool:
-            node.insert(next(batches), 200)
+            node.db.execute("INSERT INTO t VALUES (%s, repeat('x', 400000))", [next(ids)])
             return node.metric("throttled_seconds_total") > 0
 
         wait_for(is_throttled)
-        bucket.bandwidth = float("inf")
+        bucket.latency, bucket.bandwidth = 0.0, float("inf")
         node.wait_archived()
         assert node.metric("failures_total") == 0
         state = node.state()

@@ -167,7 +167,7 @@ impl Shared {
             shards.flat_map(|shard| shard.objects()).any(|object| object.path == path)
         };
         let sent = |bytes| {
-            self.monitor.note_sent(bytes);
+            self.monitor.note_object_sent(bytes);
             Ok(())
         };
         let failed = |object: &ObjectRef, error: Error| {

@@ -15,6 +15,8 @@ const OBJECT_LAG_MAX: Duration = Duration::from_secs(30);
 const FIRST_BACKUP_LOG_BYTES: u64 = 512 << 20;
 /// Bytes that the archive sends for each byte that writers may add meanwhile. A row is sent several times: in the log, flushed, and in each merge.
 const SENT_PER_WRITTEN: u64 = 8;
+/// Bytes that writers may add for each piece, however small it is. If the lag comes from slow answers, smaller pieces would not arrive sooner.
+const CREDIT_PER_PIECE: i64 = 1 << 20;
 /// The most bytes that writers can save up.
 const CREDIT_MAX: i64 = 16 << 20;
 /// An archive that has sent nothing for so long counts as unavailable.
@@ -60,6 +62,8 @@ struct State {
     log_since: Option<Instant>,
     objects_since: Option<Instant>,
     sent_at: Option<Instant>,
+    /// When a part of an object was last sent; `None` after a failure.
+    objects_sent_at: Option<Instant>,
 }
 
 fn age(since: Option<Instant>) -> Duration {
@@ -68,7 +72,9 @@ fn age(since: Option<Instant>) -> Duration {
 
 impl State {
     fn is_behind(&self) -> bool {
-        age(self.log_since) > LOG_LAG_MAX || age(self.objects_since) > OBJECT_LAG_MAX
+        // The log may go on while objects fail. Slower writers would not help these.
+        let objects_move = self.objects_sent_at.is_some_and(|at| at.elapsed() < STALLED_AFTER);
+        age(self.log_since) > LOG_LAG_MAX || objects_move && age(self.objects_since) > OBJECT_LAG_MAX
     }
 }
 
@@ -113,11 +119,19 @@ impl ArchiveMonitor {
 
     /// Notes an archived piece. `until` is the moment that it completes, or 0.
     pub(super) fn note_piece(&self, name: String, until: u64) {
+        if self.is_throttling.load(Ordering::Relaxed) {
+            self.add_credit(CREDIT_PER_PIECE);
+        }
         let status = &mut self.state.lock().status;
         status.archived_count += 1;
         if until > 0 {
             status.last_archived = Some((name, until));
         }
+    }
+
+    pub(super) fn note_object_sent(&self, bytes: u64) {
+        self.state.lock().objects_sent_at = Some(Instant::now());
+        self.note_sent(bytes);
     }
 
     pub(super) fn note_sent(&self, bytes: u64) {
@@ -138,15 +152,20 @@ impl ArchiveMonitor {
         if !is_behind {
             return self.release_writers();
         }
-        let room = CREDIT_MAX - self.credit.load(Ordering::Relaxed);
-        self.credit.fetch_add(room.min((sent_bytes / SENT_PER_WRITTEN) as i64), Ordering::Relaxed);
+        self.add_credit((sent_bytes / SENT_PER_WRITTEN) as i64);
         self.is_throttling.store(true, Ordering::Relaxed);
     }
 
+    fn add_credit(&self, bytes: i64) {
+        let room = CREDIT_MAX - self.credit.load(Ordering::Relaxed);
+        self.credit.fetch_add(room.min(bytes), Ordering::Relaxed);
+    }
+
     pub(super) fn note_failure(&self, what: String) {
-        let status = &mut self.state.lock().status;
-        status.failed_count += 1;
-        status.last_failed = Some((what, now_micros()));
+        let mut state = self.state.lock();
+        state.status.failed_count += 1;
+        state.status.last_failed = Some((what, now_micros()));
+        state.objects_sent_at = None;
         self.release_writers();
     }
 
@@ -203,6 +222,9 @@ mod tests {
         assert!(monitor.must_wait());
         monitor.note_sent(800);
         assert!(!monitor.must_wait());
+        monitor.note_piece("a piece".to_owned(), 0);
+        monitor.note_written(CREDIT_PER_PIECE as usize);
+        assert!(!monitor.must_wait());
         monitor.note_written(100);
         monitor.note_failure("a piece".to_owned());
         assert!(!monitor.must_wait());
@@ -211,5 +233,18 @@ mod tests {
         assert!(monitor.must_wait());
         monitor.note_log_archived(Instant::now());
         assert!(!monitor.must_wait(), "the archive has caught up");
+    }
+
+    #[test]
+    fn objects_that_fail_slow_no_writer_down() {
+        let monitor = ArchiveMonitor::default();
+        monitor.note_objects_waiting(Some(Instant::now() - 2 * OBJECT_LAG_MAX));
+        monitor.note_object_sent(8);
+        monitor.note_written(100);
+        assert!(monitor.must_wait());
+        monitor.note_failure("objects".to_owned());
+        monitor.note_sent(8);
+        monitor.note_written(100);
+        assert!(!monitor.must_wait());
     }
 }

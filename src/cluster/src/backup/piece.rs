@@ -116,7 +116,7 @@ pub(super) fn write_piece(records: &Records, watermark: &Positions) -> Bytes {
         part
     });
     let marks = watermark.iter().map(|(group, index)| head(group.0 | WATERMARK, index));
-    state_bytes::encode(MAGIC, entries.chain(marks).collect::<Vec<_>>().into_iter()).into()
+    state_bytes::encode(MAGIC, entries.chain(marks)).into()
 }
 
 /// Reads what [`write_piece`] wrote.

@@ -131,7 +131,7 @@ fn der_items(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
             0..0x80 => (usize::from(first), rest),
             _ => {
                 let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-                (digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)), rest)
+                (digits.iter().fold(0, |length, digit| (length << 8) | usize::from(*digit)), rest)
             }
         };
         let (content, rest) = rest.split_at_checked(length)?;

@@ -181,12 +181,14 @@ enum Sink<'a> {
     Parts(Multipart<'a>),
 }
 
+type Ends<'a> = Arc<(Source<'a>, Sink<'a>)>;
+
 /// An object that is being copied. Dropping it removes what has been written of an unfinished object.
 struct Copying<'a> {
     object: &'a ObjectRef,
     parts: Vec<Range<u64>>,
     /// The first thread that needs the two ends opens them.
-    ends: Mutex<Option<Result<Arc<(Source<'a>, Sink<'a>)>>>>,
+    ends: Mutex<Option<Result<Ends<'a>>>>,
     done: Mutex<Vec<CopiedPart>>,
 }
 
@@ -292,7 +294,7 @@ impl<'a> Transfer<'a> {
         Some((copying, number, Taken { transfer: self, bytes }))
     }
 
-    fn open(&self, copying: &Copying<'a>) -> Result<Arc<(Source<'a>, Sink<'a>)>> {
+    fn open(&self, copying: &Copying<'a>) -> Result<Ends<'a>> {
         let source = (self.source)(copying.object)?;
         let target: &'a Objects = self.target;
         let sink = match &target.store {
@@ -338,6 +340,12 @@ impl<'a> Transfer<'a> {
             Sink::Parts(upload) => Some(upload.put_part(number, bytes, self.shared_bytes)?),
         };
         drop(taken);
+        if let Sink::File(_, temp) = sink
+            && copying.parts.len() > 1
+        {
+            // The disk works while later parts arrive, and not only after the last one.
+            temp.file.sync_data().map_err(|cause| failed("writing", cause))?;
+        }
         (self.progress)(length)?;
         let mut done = copying.done.lock();
         done.push(CopiedPart { number, crc32c, id });
