@@ -28,7 +28,7 @@ const ID_FORMAT: &str = "%Y%m%dT%H%M%S%3fZ";
 /// The object of a backup that makes it one.
 const HEAD: &str = "backup";
 const OBSOLETE: &str = "obsolete";
-const OBSOLETE_MAGIC: &[u8; 4] = b"QVD1";
+const OBSOLETE_MAGIC: &[u8; 4] = b"QVX1";
 /// How long the archiver tries a request again. It reports the failure then, and goes on trying by itself.
 const ARCHIVE_PATIENCE: Duration = Duration::from_secs(5);
 
