@@ -150,26 +150,37 @@ impl BoundConflict {
         if outcome.conflicts.is_empty() {
             return Ok(inserted);
         }
-        let mut rows = Vec::with_capacity(outcome.conflicts.len());
-        let mut proposed = Vec::with_capacity(outcome.conflicts.len());
+        let mut pending = Vec::with_capacity(outcome.conflicts.len());
         for (position, prior) in &outcome.conflicts {
             match prior {
-                Prior::Row(row) if !written.0.contains(row) && !rows.contains(row) => {
-                    rows.push(*row);
-                    proposed.push(*position);
-                }
+                Prior::Row(row) if !written.0.contains(row) => pending.push((*row, *position)),
                 _ => return Err(twice()),
             }
         }
-        let proposed_rows = take_rows(batch, &proposed)?;
-        let (updated, kept) =
-            update.apply(ctx, run, table, &rows, &proposed_rows, written, checks, references).await?;
+        let (mut batches, mut places) = (vec![inserted], positions);
+        // A row may be proposed again as long as the condition has skipped it, so each round takes the next proposal for each row.
+        while !pending.is_empty() {
+            let mut seen = HashSet::new();
+            let (round, later): (Vec<_>, Vec<_>) =
+                pending.into_iter().partition(|(row, _)| seen.insert(*row));
+            let (rows, proposed): (Vec<_>, Vec<usize>) = round.into_iter().unzip();
+            let proposed_rows = take_rows(batch, &proposed)?;
+            let (updated, kept) =
+                update.apply(ctx, run, table, &rows, &proposed_rows, written, checks, references).await?;
+            let changed: HashSet<_> = kept.iter().map(|at| rows[*at]).collect();
+            if later.iter().any(|(row, _)| changed.contains(row)) {
+                return Err(twice());
+            }
+            batches.push(updated);
+            places.extend(kept.into_iter().map(|at| proposed[at]));
+            pending = later;
+        }
         // RETURNING gives rows in the order in which they were proposed.
-        let places = positions.into_iter().chain(kept.into_iter().map(|row| proposed[row]));
-        let mut order: Vec<(usize, usize)> = places.enumerate().map(|(at, place)| (place, at)).collect();
+        let mut order: Vec<(usize, usize)> =
+            places.into_iter().enumerate().map(|(at, place)| (place, at)).collect();
         order.sort_unstable();
         let order: Vec<usize> = order.into_iter().map(|(_, at)| at).collect();
-        take_rows(&arrow::compute::concat_batches(&row_schema(table), [&inserted, &updated])?, &order)
+        take_rows(&arrow::compute::concat_batches(&row_schema(table), &batches)?, &order)
     }
 }
 
