@@ -1,11 +1,13 @@
 """Data folders that are older than their object store: they are refused, and no way of going on deletes what a later history wrote."""
 
+import contextlib
 import os
 import pathlib
 import shutil
 import subprocess
 from collections.abc import Iterator
 
+import psycopg
 import pytest
 from harness import nodes, servers
 
@@ -172,11 +174,13 @@ def test_of_two_servers_on_copies_of_one_folder_the_overtaken_one_stops(one, sto
         one.start(2, joins=False)
         one.wait_for("the second server", lambda: one.connect(2))
         one.connect(2).execute("INSERT INTO t VALUES (0)")
-        one.connect(2).execute("VACUUM t")
+        # With a single segment the second server has nothing left to merge and delete by itself.
+        one.connect(2).execute("VACUUM FULL t")
+        one.wait_for("one segment", lambda: len(store.segments()) == 1)
     later = store.segments()
-    one.wait_for(
-        "the first server stops", lambda: one.nodes[1].process.poll() or not one.connect(1).execute("VACUUM FULL t")
-    )
+    with contextlib.suppress(psycopg.Error), one.connect(1) as overtaken:
+        overtaken.execute("DROP TABLE t")
+    assert one.wait_ended(1) != 0
     assert "is older than its object store" in log(one, 1)
     assert store.segments() >= later
     assert one.connect(2).execute("SELECT count(id) FROM t").fetchone() == (1001,)
