@@ -9,8 +9,10 @@ use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Statistics, internal_err};
+use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
@@ -116,6 +118,13 @@ pub(crate) struct WorkTableExec {
     columns: Arc<[usize]>,
     pub(crate) rows: Arc<StepRows>,
     properties: Arc<PlanProperties>,
+}
+
+/// Whether a node scans the rows of the previous step of a recursive query.
+pub(crate) fn is_recursive_step(node: &LogicalPlan) -> bool {
+    let LogicalPlan::TableScan(scan) = node else { return false };
+    source_as_provider(&scan.source)
+        .is_ok_and(|provider| provider.downcast_ref::<WorkTable>().is_some_and(|table| table.given.is_none()))
 }
 
 impl WorkTableExec {

@@ -20,6 +20,7 @@ use crate::extremes::is_indexed;
 use crate::lateral::{applied, is_volatile};
 use crate::table::unique_column;
 use crate::topk::{below, is_distance, is_table, plain_column};
+use crate::work_table::is_recursive_step;
 use async_trait::async_trait;
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
@@ -85,6 +86,10 @@ fn attempt(limited: &LogicalPlan) -> Result<Option<LogicalPlan>> {
     let Some((input, order, fetch)) = first_wanted(limited) else { return Ok(None) };
     // What is asked twice must give the same.
     if input.exists(|node| Ok(node.expressions().iter().any(Expr::is_volatile)))? {
+        return Ok(None);
+    }
+    // A recursion hands the rows of a step to one scan, and an attempt would add another.
+    if input.exists(|node| Ok(is_recursive_step(node)))? {
         return Ok(None);
     }
     let mut tried: Option<LogicalPlan> = None;
