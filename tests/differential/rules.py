@@ -1,4 +1,4 @@
-"""The differences that have a reason: each is a line of docs/compatibility.md, and is as narrow as can be said.
+"""The differences that have a reason: each is a line of docs/reference/compatibility.md, and is as narrow as can be said.
 
 A rule looks at one statement and both answers and says whether it explains how they differ. A rule that explains nothing in a run
 of all statements fails that run.
