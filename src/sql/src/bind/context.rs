@@ -114,7 +114,7 @@ impl Binder {
                 probes: ctx.settings.probes(),
                 use_index: ctx.settings.is_on("enable_indexscan"),
             },
-            methods: Binder::methods(&ctx.settings),
+            methods: Binder::methods(ctx.settings),
             query_nodes: ctx.cluster.query_nodes(),
             session_inputs: ctx.session.clone(),
             cancel: ctx.cancel.clone(),

@@ -217,7 +217,7 @@ impl Drop for PlanGuard {
 impl Kept {
     /// Whether what the plan was made for holds of these values.
     fn is_for(&self, ctx: &StatementContext<'_>, values: &[ScalarValue]) -> bool {
-        self.rules == Binder::methods(&ctx.settings).rules
+        self.rules == Binder::methods(ctx.settings).rules
             && self.has_limits(values)
             && self.equal.iter().all(|(param, first)| values.get(*param) == values.get(*first))
             && self
@@ -299,7 +299,7 @@ async fn make(
     let expected = |slot: &Slot| slot_type(slot)?.value(ctx, values, types).ok();
     let (ready, slots) = ctx.engine.ready(&binder.state, &plan, &expected).await.ok()??;
     let slots = slots.iter().map(slot_type).collect::<Option<Vec<_>>>()?;
-    Some(Kept { ready, slots, limits, page, equal, rules: Binder::methods(&ctx.settings).rules })
+    Some(Kept { ready, slots, limits, page, equal, rules: Binder::methods(ctx.settings).rules })
 }
 
 /// A query with a limit as one for the rows up to its page and some more, if these cost little and change nothing.
