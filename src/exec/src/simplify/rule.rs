@@ -41,12 +41,8 @@ impl OptimizerRule for SimplifyExpressions {
             Expr::Alias(_) => expr.map_children(|value| simplifier.simplify(value)),
             _ => {
                 let name = names.save(&expr);
-                let simplified = simplifier.simplify(expr)?;
-                Ok(if simplified.transformed {
-                    simplified.update_data(|it| name.restore(it))
-                } else {
-                    simplified
-                })
+                // A function may replace its arguments without reporting a change, so the name is always restored.
+                Ok(simplifier.simplify(expr)?.update_data(|simplified| name.restore(simplified)))
             }
         };
         let simplified = plan.map_expressions(|expr| match expr {
