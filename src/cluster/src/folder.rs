@@ -16,6 +16,9 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+/// The file that says which history record this folder last wrote to the object store.
+pub(crate) const HISTORY_FILE: &str = "HISTORY";
+
 /// What a node has that has joined another's cluster; all others have 1.
 const FORMAT: u64 = 2;
 const TITLE: &str = "Quiver data folder";

@@ -9,11 +9,7 @@ pub(crate) struct BootTime(Duration);
 
 impl BootTime {
     pub(crate) fn now() -> BootTime {
-        #[cfg(test)]
-        if let Some(clock) = crate::simulation::clock() {
-            return BootTime(clock.now());
-        }
-        BootTime(quiver_raft::boot_time())
+        BootTime(since_boot())
     }
 
     /// The time that has passed since.
@@ -26,6 +22,11 @@ impl BootTime {
         let age = now().saturating_duration_since(instant);
         self.elapsed() <= period + age
     }
+}
+
+#[cfg(not(test))]
+fn since_boot() -> Duration {
+    quiver_raft::boot_time()
 }
 
 /// The time.
@@ -54,4 +55,9 @@ pub(crate) async fn pause(time: Duration) {
 pub(crate) fn now() -> Instant {
     static START: std::sync::LazyLock<Instant> = std::sync::LazyLock::new(Instant::now);
     crate::simulation::clock().map_or_else(Instant::now, |clock| *START + clock.now())
+}
+
+#[cfg(test)]
+fn since_boot() -> Duration {
+    crate::simulation::clock().map_or_else(quiver_raft::boot_time, |clock| clock.now())
 }

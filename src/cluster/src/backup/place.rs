@@ -1,4 +1,4 @@
-//! A place with backups: a folder or a bucket's prefix, which several clusters may share. docs/formats.md has the bytes.
+//! A place with backups: a folder or a bucket's prefix, which several clusters may share. docs/internals/formats.md has the bytes.
 //!
 //! ```text
 //! <cluster>/objects/shards/…            objects, under the paths that manifests give them

@@ -7,7 +7,7 @@
 
 mod kept;
 mod ledger;
-pub(crate) mod receipt;
+mod receipt;
 mod record;
 
 use super::Cluster;

@@ -1,7 +1,6 @@
 //! A temporary copy of a data folder's log, on which `quiver recover` finds out what it would lose before it changes anything.
 
 use super::{Folder, PARTS, cannot};
-use crate::cluster::history::receipt;
 use quiver_base::Result;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -36,7 +35,7 @@ impl Folder {
                 fs::remove_dir_all(to)?;
             }
             fs::create_dir(to)?;
-            let parts = PARTS.into_iter().chain(["VERSION", receipt::FILE]);
+            let parts = PARTS.into_iter().chain(["VERSION", super::HISTORY_FILE]);
             let mut present = parts.filter(|part| self.dir.join(part).exists());
             present.try_for_each(|part| copy(&self.dir.join(part), &to.join(part)))
         };

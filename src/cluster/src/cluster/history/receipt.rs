@@ -11,7 +11,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// The file's name in the data folder.
-pub(crate) const FILE: &str = "HISTORY";
+pub(super) const FILE: &str = crate::folder::HISTORY_FILE;
 const HEAD: &[u8; 8] = b"QVHR\x01\0\0\0";
 
 /// The record that this folder wrote last, or was about to write.
