@@ -122,14 +122,16 @@ async fn every_file_answers_the_same_without_optimizations() {
 /// These files count how often cached plans are used.
 const OF_THE_PLAN_CACHE: [&str; 2] = ["quiver/plan_cache.slt", "quiver/plan_versions.slt"];
 
-/// Runs a file without comparing the output of EXPLAIN.
+/// Runs a file without comparing the output of EXPLAIN or the counts of cached plans.
 async fn run_ignoring_plans(
     runner: &mut Runner<Wire, impl MakeConnection<Conn = Wire>>,
     file: &Path,
 ) -> Result<(), TestError> {
     for record in sqllogictest::parse_file(file).expect("a well-formed file") {
         match &record {
-            Record::Query { sql, .. } if sql.to_ascii_uppercase().starts_with("EXPLAIN") => {
+            Record::Query { sql, .. }
+                if sql.to_ascii_uppercase().starts_with("EXPLAIN") || sql.contains("generic_plans") =>
+            {
                 runner.apply_record(record).await;
             }
             _ => {
