@@ -159,7 +159,8 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (All, push_down_projections()),
         (Basic, Arc::new(OutputRequirements::new_remove_mode())),
         (All, Arc::new(LimitPushPastWindows::new())),
-        (All, Arc::new(LimitPushdown::new())),
+        // A LIMIT has to reach a filter to stop the calls of a function with effects.
+        (Basic, Arc::new(LimitPushdown::new())),
         (All, Arc::new(TopKRepartition::new())),
         (All, push_down_projections()),
         (All, Arc::new(PushdownSort::new())),
