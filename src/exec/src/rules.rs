@@ -24,6 +24,7 @@ use crate::padded::HidePaddedConstants;
 use crate::pushdown::CarefulPushdown;
 use crate::recursion::Recursions;
 use crate::row_by_row::EffectsRowByRow;
+use crate::rule_set::RuleSet;
 use crate::simplify::SimplifyExpressions;
 use crate::topk::{FirstBeforeRanks, SearchBeforeJoin, VectorTopK};
 use crate::unlabelled::UnlabelledJoinKeys;
@@ -68,26 +69,6 @@ use std::sync::Arc;
 type Analysis = Arc<dyn AnalyzerRule + Send + Sync>;
 type Logical = Arc<dyn OptimizerRule + Send + Sync>;
 pub(crate) type Physical = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
-
-/// Which rules plan a statement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RuleSet {
-    /// The rules without which a plan is wrong, cannot run, or reads every pair of rows of a join.
-    Basic,
-    /// The optional rules as well.
-    All,
-}
-
-impl RuleSet {
-    /// Whether this set has the rules of another.
-    pub(crate) fn includes(self, other: RuleSet) -> bool {
-        self >= other
-    }
-
-    fn choose<R>(self, rules: Vec<(RuleSet, R)>) -> Vec<R> {
-        rules.into_iter().filter(|(set, _)| self.includes(*set)).map(|(_, rule)| rule).collect()
-    }
-}
 
 /// The rules that run once, before the optimizer. Correlated subqueries become joins first, so that type coercion sees the final schemas.
 pub(crate) fn analysis() -> Vec<Analysis> {

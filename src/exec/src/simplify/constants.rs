@@ -50,7 +50,7 @@ pub(super) fn fold(expr: &Expr, simplifier: &Simplifier) -> Option<Expr> {
 }
 
 /// Evaluates an expression that reads no column, and returns a literal that keeps the label of its SQL type.
-pub(crate) fn value_of(expr: &Expr, props: &ExecutionProps) -> Result<Expr> {
+pub(super) fn value_of(expr: &Expr, props: &ExecutionProps) -> Result<Expr> {
     static NO_COLUMNS: LazyLock<DFSchema> = LazyLock::new(DFSchema::empty);
     let schema: &Arc<Schema> = NO_COLUMNS.inner();
     let physical = create_physical_expr(expr, &NO_COLUMNS, props, &PhysicalPlanningContext::default())?;

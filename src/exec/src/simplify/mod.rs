@@ -11,13 +11,14 @@ mod calls;
 mod comparisons;
 mod conditions;
 mod constants;
+mod limits;
 mod lists;
 mod rule;
 
-pub(crate) use constants::value_of;
+pub(crate) use limits::{has_count, with_evaluated_counts};
 pub(crate) use rule::SimplifyExpressions;
 
-use crate::rules::RuleSet;
+use crate::rule_set::RuleSet;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;

@@ -1,8 +1,8 @@
 //! The optimizer rule that simplifies the expressions of each plan node and keeps their names.
 
 use super::Simplifier;
-use crate::limits::with_checked_counts;
-use crate::rules::RuleSet;
+use super::limits::with_checked_counts;
+use crate::rule_set::RuleSet;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, DFSchemaRef};
 use datafusion::error::Result;

@@ -1,6 +1,6 @@
 //! Turns the expressions of LIMIT and OFFSET into numbers, which is the only form that DataFusion plans.
 
-use crate::simplify::value_of;
+use super::constants::value_of;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -43,7 +43,7 @@ pub(crate) fn with_evaluated_counts(
 
 /// Raises PostgreSQL's errors for a node with a negative count, and removes a LIMIT whose sum with its OFFSET would overflow in
 /// DataFusion's rules. No table has that many rows.
-pub(crate) fn with_checked_counts(node: LogicalPlan) -> Result<LogicalPlan> {
+pub(super) fn with_checked_counts(node: LogicalPlan) -> Result<LogicalPlan> {
     let LogicalPlan::Limit(mut limit) = node else { return Ok(node) };
     let number = |count: Option<&Expr>, clause: &str, negative: SqlState| match count {
         Some(Expr::Literal(ScalarValue::Int64(Some(..0)), _)) => {
