@@ -277,7 +277,7 @@ impl Search<'_> {
 }
 
 /// Candidates that a walk keeps for the recall that `ef` has in one graph over `all` rows. Walks grow with the logarithm of the rows; measured on WordNet
-/// (docs/vector-index.md), 1,300 to 41,600 of 115,659 rows need 0.5 to 0.8 of the candidates, this gives 0.5 to 0.87.
+/// (docs/internals/vector-index.md), 1,300 to 41,600 of 115,659 rows need 0.5 to 0.8 of the candidates, this gives 0.5 to 0.87.
 fn ef_among(ef: usize, rows: u32, all: u64) -> usize {
     let log = |rows: u64| (rows.max(3) as f64).ln();
     let share = log(rows.into()) / log(all.max(rows.into()));

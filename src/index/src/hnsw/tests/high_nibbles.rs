@@ -151,7 +151,7 @@ fn vectors_that_upper_halves_err_about_are_found_too() {
 fn an_error_that_no_build_writes_is_damage() {
     let rows = spread_out(&mut StdRng::seed_from_u64(35), 2000, DIM);
     let bytes = build_bytes(&column(DIM, &rows), Metric::L2, 1);
-    // Where docs/formats.md has it, and the checksum of the header behind it.
+    // Where docs/internals/formats.md has it, and the checksum of the header behind it.
     let with = |error: u32| {
         let mut bytes = bytes.clone();
         bytes[224..228].copy_from_slice(&error.to_le_bytes());
