@@ -201,6 +201,8 @@ fn operands(expr: &Arc<dyn PhysicalExpr>) -> Option<Operands<'_>> {
     }
     let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
     match (call.name(), call.args()) {
+        ("double_precision_+", [left, right]) => Some((Operator::Plus, left, right)),
+        ("double_precision_-", [left, right]) => Some((Operator::Minus, left, right)),
         ("double_precision_/", [left, right]) => Some((Operator::Divide, left, right)),
         ("double_precision_*", [left, right]) => Some((Operator::Multiply, left, right)),
         _ => None,
