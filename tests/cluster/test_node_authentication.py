@@ -122,6 +122,19 @@ def test_only_the_certificate_of_a_node_is_accepted(tmp_path: pathlib.Path) -> N
             assert status == expected and ("not that of a node" in reason) == (expected == NEVER), extensions
 
 
+def test_a_certificate_for_servers_only_is_refused(tmp_path: pathlib.Path) -> None:
+    name = "subjectAltName=IP:127.0.0.1"
+    options = node_options(tmp_path, *issue(tmp_path, "node", name))
+    with nodes.cluster(nodes.binary(), str(tmp_path), 1, options=options) as cluster:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(tmp_path / "ca.crt")
+        context.load_cert_chain(*issue(tmp_path, "web", f"{name}\nextendedKeyUsage=serverAuth"))
+        plain = socket.create_connection(("127.0.0.1", cluster.nodes[1].rpc), timeout=nodes.PATIENCE)
+        # In TLS 1.3 the client learns of the refusal when it first reads.
+        with context.wrap_socket(plain, server_hostname="127.0.0.1") as tls, pytest.raises(ssl.SSLError, match="ALERT"):
+            tls.recv(1)
+
+
 def test_a_version_1_certificate_serves_clients_but_not_nodes(tmp_path: pathlib.Path) -> None:
     certificate, key = issue(tmp_path, "old", None)
     shown = subprocess.run(["openssl", "x509", "-text", "-in", certificate], capture_output=True, text=True, check=True)
@@ -132,10 +145,16 @@ def test_a_version_1_certificate_serves_clients_but_not_nodes(tmp_path: pathlib.
         with psycopg.connect(server.url(), sslmode="verify-full", **names) as connection:
             assert connection.pgconn.ssl_in_use
 
-    start = [nodes.binary(), "start", "--data-dir", str(tmp_path / "data")]
+    # A server that joins nobody starts with unusable node certificates, as in every earlier release, and says why it stays alone.
+    unusable = node_options(tmp_path, certificate, key)
+    with servers.quiver(nodes.binary(), str(tmp_path), options=unusable):
+        [warning] = [line for line in (tmp_path / "log").read_text().splitlines() if "no other node can join" in line]
+        assert "X.509 version 1 certificate" in warning
+
+    start = [nodes.binary(), "start", "--data-dir", str(tmp_path / "refused")]
     start += [word for option in ["--listen", "--http", "--rpc"] for word in (option, "127.0.0.1:0")]
     for options, message in [
-        (node_options(tmp_path, certificate, key), "X.509 version 1 certificate"),
+        ([*unusable, "--join", f"127.0.0.1:{servers.free_port()}"], "X.509 version 1 certificate"),
         (["--tls-cert", certificate, "--tls-key", str(tmp_path / "ca.key")], "the certificate is for another key"),
     ]:
         ended = subprocess.run([*start, *options], capture_output=True, text=True, timeout=nodes.PATIENCE, check=False)
