@@ -1,10 +1,10 @@
-//! From the query that describes an index over an expression, or over some rows, to what storage builds it by.
+//! Compiles the definition of an expression index or a partial index into the form from which storage builds it.
 
-use crate::columns::ScanColumn;
-use crate::filter::indexed_values::IndexedValues;
-use crate::filter::{ExprFilter, Predicate, renumber};
-use crate::indexed::{IndexedExpr, IndexedRows};
-use crate::topk::Pipeline;
+use crate::expressions::columns::ScanColumn;
+use crate::scan::filter::indexed_values::IndexedValues;
+use crate::scan::filter::{ExprFilter, Predicate, renumber};
+use crate::scan::indexed_expressions::{IndexedExpr, IndexedRows};
+use crate::search::Pipeline;
 use crate::{CollectionTable, Engine, IndexedType};
 use arrow::datatypes::DataType;
 use datafusion::execution::session_state::SessionState;

@@ -1,7 +1,7 @@
-//! What a running query needs besides its plan. It travels as an extension of DataFusion's session config, so that a plan
-//! holds no snapshot and can be used again.
+//! The state that a running query needs besides its plan. It is an extension of DataFusion's session config, so that a plan holds
+//! no snapshot and can be reused.
 
-use crate::{MergeJoins, RuleSet};
+use crate::settings::{MergeJoins, Methods, SearchSettings};
 use arrow::record_batch::RecordBatch;
 use datafusion::execution::TaskContext;
 use datafusion::prelude::SessionConfig;
@@ -199,36 +199,4 @@ pub(crate) fn statement(config: &SessionConfig) -> Option<Arc<dyn Statement>> {
 pub(crate) fn running_statement(task: &TaskContext) -> datafusion::error::Result<Arc<dyn Statement>> {
     statement(task.session_config())
         .ok_or_else(|| to_datafusion(Error::internal("a table was read outside of a statement")))
-}
-
-/// The ways of planning and executing that a session allows. Each gives the same answers, so a user can turn one off to avoid a fault in it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Methods {
-    /// The rules that plan the statement.
-    pub rules: RuleSet,
-    /// Whether short plans are executed inline, without streams and tasks.
-    pub inline_execution: bool,
-}
-
-impl Default for Methods {
-    fn default() -> Self {
-        Methods { rules: RuleSet::All, inline_execution: true }
-    }
-}
-
-/// Settings that change how a vector search runs.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct SearchSettings {
-    /// hnsw.ef_search.
-    pub ef_search: usize,
-    /// ivfflat.probes.
-    pub probes: usize,
-    /// enable_indexscan: off means exact.
-    pub use_index: bool,
-}
-
-impl Default for SearchSettings {
-    fn default() -> Self {
-        SearchSettings { ef_search: 40, probes: 1, use_index: true }
-    }
 }

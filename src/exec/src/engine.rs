@@ -1,16 +1,17 @@
-//! Plans and runs: one per process.
+//! The query engine, which plans and executes statements. Each process has one.
 
+use crate::context::QueryContext;
 use crate::context::{BATCH_ROWS, Statement};
-use crate::guards::lowered_expr;
-use crate::join_keys::JOIN_KEYS_MAX;
 use crate::memory::BudgetPool;
-use crate::physical_optimizer::PhysicalRules;
-use crate::planning::Asks;
-use crate::query_planner::EngineQueryPlanner;
-use crate::rule_set::RuleSet;
-use crate::rules;
+use crate::operators::cancel;
+use crate::optimizer::interruptible::Interruptible;
+use crate::optimizer::physical_passes::PhysicalRules;
+use crate::optimizer::query_planner::EngineQueryPlanner;
+use crate::optimizer::rules;
+use crate::scan::join_keys::JOIN_KEYS_MAX;
+use crate::settings::RuleSet;
+use crate::short_circuit::lowered_expr;
 use crate::simplify::Simplifier;
-use crate::{QueryContext, cancel};
 use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::DFSchema;
@@ -59,10 +60,10 @@ impl Engine {
                 // The rule for DISTINCT ON looks this one up.
                 .with_aggregate_functions(vec![first_value_udaf()])
                 .with_analyzer_rules(
-                    rules::analysis().into_iter().map(|rule| Arc::new(Asks(rule)) as _).collect(),
+                    rules::analysis().into_iter().map(|rule| Arc::new(Interruptible(rule)) as _).collect(),
                 )
                 .with_optimizer_rules(
-                    rules::logical(set).into_iter().map(|rule| Arc::new(Asks(rule)) as _).collect(),
+                    rules::logical(set).into_iter().map(|rule| Arc::new(Interruptible(rule)) as _).collect(),
                 )
                 .with_physical_optimizer_rules(vec![Arc::new(PhysicalRules(rules::physical(
                     set,
@@ -109,7 +110,7 @@ impl Engine {
 
     /// Optimises and plans.
     pub async fn plan(&self, state: &SessionState, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
-        let optimized = crate::optimizer::optimize(state, plan).map_err(from_datafusion)?;
+        let optimized = crate::logical_passes::optimize(state, plan).map_err(from_datafusion)?;
         state.query_planner().create_physical_plan(&optimized, state).await.map_err(from_datafusion)
     }
 
@@ -120,7 +121,7 @@ impl Engine {
         plan: Arc<dyn ExecutionPlan>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let Some(context) = state.config().get_extension::<QueryContext>() else { return Ok(plan) };
-        crate::spread::spread(self, plan, &context).map_err(from_datafusion)
+        crate::distributed::spread(self, plan, &context).map_err(from_datafusion)
     }
 
     /// Runs a physical plan as one stream.

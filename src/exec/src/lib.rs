@@ -1,86 +1,59 @@
-//! DataFusion over the cluster: collections as tables, predicates and vector searches pushed into storage, distance functions.
-//! Knows nothing of PostgreSQL's protocol, of Raft or of files.
+//! Query planning and execution with DataFusion. This crate knows nothing of PostgreSQL's protocol, of Raft or of files.
+//!
+//! Each directory imports only from those that stand below it in this table.
+//!
+//! | directory | job |
+//! |---|---|
+//! | `optimizer` | The ordered tables of all rules, and the physical planner |
+//! | `plan_cache` | Generic plans, which run repeatedly with new parameters |
+//! | `distributed` | Plan fragments that run on query nodes |
+//! | `inline` | The executor for plans that are too short to be worth a task |
+//! | `index_plans` | Rules that let joins, sorts and limits use indexes |
+//! | `operators` | General physical operators that DataFusion lacks |
+//! | `search` | Vector searches |
+//! | `correlated` | Lateral joins and correlated subqueries |
+//! | `scan` | Table scans, key look-ups and index scans |
+//! | `simplify` | The expression simplifier |
+//! | `short_circuit` | Short-circuit evaluation of conditions that can fail |
+//! | `workarounds` | Protection against defects of DataFusion |
+//! | `expressions` | Parameters, lists and the inspection of expressions |
 
-mod aggregates;
-mod append;
-mod apply;
-mod at_once;
-mod cancel;
-mod columns;
 mod compile_index;
-mod constraints;
 mod context;
-mod dependencies;
-mod distinct_aggregates;
-mod empties;
+mod correlated;
+mod distributed;
 mod engine;
-mod extremes;
-mod filter;
-mod first_rows;
-#[cfg(test)]
-mod function_tests;
-mod groups;
-mod guards;
-mod implication;
-mod indexed;
-mod inner_query;
-mod item_labels;
-mod join_conditions;
-mod join_keys;
-mod joins_by_index;
-mod keys;
-mod lateral;
-mod listed;
+mod expressions;
+mod index_plans;
+mod inline;
+mod logical_passes;
 mod memory;
-mod merge_join;
-mod offsets;
-mod one_row;
-mod optimistic;
+mod operators;
 mod optimizer;
-mod padded;
-mod params;
-mod physical_optimizer;
-mod planning;
-mod pushdown;
-mod query_planner;
-mod read_ahead;
-mod ready;
+mod plan_cache;
 mod recursion;
-mod resolve;
-mod row_by_row;
-mod rule_set;
-mod rules;
 mod scan;
 mod search;
+mod settings;
+mod short_circuit;
 mod simplify;
-mod sort_bound;
-mod sorts_by_index;
-mod spread;
-mod subqueries;
-mod table;
 #[cfg(test)]
 mod testing;
-mod topk;
-mod unlabelled;
-mod unordered;
-mod volatile;
-mod window_keys;
-mod work_table;
+mod workarounds;
 
-pub use apply::plan_for_each_row;
 pub use compile_index::{compile_index, compile_key};
-pub use context::{Methods, QueryContext, SearchSettings, SessionInputs};
+pub use context::{QueryContext, SessionInputs};
+pub use correlated::{is_correlated, is_volatile, outer_columns};
 pub use engine::{Engine, evaluate};
-pub use filter::indexed_values::one_key;
-pub use guards::coalesce_once;
-pub use indexed::{IndexChecks, IndexedType};
-pub use lateral::{is_correlated, is_volatile, outer_columns};
-pub use listed::one_of;
-pub use merge_join::MergeJoins;
+pub use expressions::lists::one_of;
+pub use operators::apply::plan_for_each_row;
+pub use operators::work_table::WorkTable;
+pub use plan_cache::read_ahead::may_read_ahead;
+pub use plan_cache::{GenericPlan, Rows, Slot};
 pub use quiver_storage::{ComputedValues, Indexed, KeyEncoder};
-pub use read_ahead::may_read_ahead;
-pub use ready::{ReadyPlan, Rows, Slot};
-pub use rule_set::RuleSet;
-pub use table::{CollectionTable, ROW_COLUMN, SHARD_COLUMN};
-pub use topk::bounds_rank;
-pub use work_table::WorkTable;
+pub use scan::filter::indexed_values::one_key;
+pub use scan::indexed_expressions::{IndexChecks, IndexedType};
+pub use scan::table::{CollectionTable, ROW_COLUMN, SHARD_COLUMN};
+pub use search::bounds_rank;
+pub use settings::{MergeJoins, Methods, RuleSet, SearchSettings};
+pub use workarounds::volatile_coalesce::coalesce_once;

@@ -1,4 +1,4 @@
-//! DataFusion's memory pool as a part of the process's budget.
+//! DataFusion's memory pool, which draws on the memory budget of the process.
 
 use datafusion::error::Result;
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation};

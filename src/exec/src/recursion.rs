@@ -1,12 +1,12 @@
-//! WITH RECURSIVE: a term makes rows of those that it made before, until there are no new ones. Each step runs the same plan, by look-ups where the rows
-//! are few, so that a path through a tree costs no more than its rows.
+//! WITH RECURSIVE. The recursive term reads the rows of the previous step until it produces no new ones. Every step runs the same
+//! plan, and uses look-ups while the rows are few, so that the cost of a path through a tree depends only on its length.
 
 use crate::QueryContext;
-use crate::at_once::{Run, named, rows};
 use crate::context::running_statement;
-use crate::joins_by_index::with_join_keys;
-use crate::sorts_by_index::with_sort_bounds;
-use crate::work_table::{StepRows, WorkTableExec};
+use crate::index_plans::lookup_joins::with_join_keys;
+use crate::index_plans::sort_bounds::with_sort_bounds;
+use crate::inline::{Run, named, rows};
+use crate::operators::work_table::{StepRows, WorkTableExec};
 use arrow::array::BooleanArray;
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::SchemaRef;
@@ -104,7 +104,7 @@ impl RecursionExec {
     }
 
     /// All rows of a short recursion whose steps are look-ups. An error is left to the stream, whose reader may stop before the step that fails.
-    fn rows_at_once(&self, run: &Run<'_>) -> Option<Vec<RecordBatch>> {
+    fn rows_inline(&self, run: &Run<'_>) -> Option<Vec<RecordBatch>> {
         if self
             .streamed_runs
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |runs| runs.checked_sub(1))
@@ -171,7 +171,7 @@ impl RecursionExec {
 
 /// All rows of a plan that is a short recursion; see [`Run::others`].
 pub(crate) fn short_recursion(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Option<Vec<RecordBatch>> {
-    plan.downcast_ref::<RecursionExec>()?.rows_at_once(run)
+    plan.downcast_ref::<RecursionExec>()?.rows_inline(run)
 }
 
 /// Where a term reads its query's rows. An inner query of the same name has its own.

@@ -1,4 +1,4 @@
-//! Tables for tests, right on storage: no log and no transactions.
+//! Tables for tests, which are built directly on storage, without a log or transactions.
 #![allow(clippy::unwrap_used)] // tests
 
 use crate::context::Statement;

@@ -1,7 +1,7 @@
-//! The rows that the operators above a scan need, by an index that has them in its order.
+//! Uses an ordered index to find the first rows that the operators above a scan need.
 
 use super::CollectionScanExec;
-use crate::filter::{Predicate, indexed_column};
+use crate::scan::filter::{Predicate, indexed_column};
 use arrow::compute::SortOptions;
 use datafusion::physical_expr::PhysicalSortExpr;
 use datafusion::physical_expr::expressions::Column;

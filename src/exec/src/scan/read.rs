@@ -1,13 +1,14 @@
-//! The blocking half of a scan. It runs on a blocking thread, but for a few keys: waking one costs more than looking them up.
+//! The blocking half of a scan. It runs on a blocking thread, except for a look-up of a few keys, which costs less than waking
+//! one.
 
 use super::CollectionScanExec;
-use super::at_once::at_hand;
 use super::in_order::Found;
-use crate::columns::ScanColumn;
+use super::inline::at_hand;
 use crate::context::{BATCH_ROWS, Statement, running_statement};
-use crate::filter::Predicate;
-use crate::keys::KeyLookup;
-use crate::sort_bound::without_nulls;
+use crate::expressions::columns::ScanColumn;
+use crate::scan::filter::Predicate;
+use crate::scan::key_lookup::KeyLookup;
+use crate::scan::sort_bound::without_nulls;
 use arrow::array::{ArrayRef, AsArray, Int64Array};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::Int64Type;
@@ -294,14 +295,14 @@ impl Reader<'_> {
             if let Some(Measured { found, .. }) = &self.measured {
                 found.add(rows.len());
             }
-            let (mut left, mut at_once) = (rows.as_slice(), FIRST_ROWS);
+            let (mut left, mut batch_rows) = (rows.as_slice(), FIRST_ROWS);
             while !left.is_empty() {
-                let (rows, later) = left.split_at(at_once.min(left.len()));
+                let (rows, later) = left.split_at(batch_rows.min(left.len()));
                 left = later;
                 let (row_ids, locators): (Vec<RowId>, Vec<_>) = rows.iter().copied().unzip();
                 let batch = snapshot.fetch(layout, &locators, &wanted)?;
                 let row_bytes = batch_bytes(&batch) / rows.len();
-                at_once = (BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS);
+                batch_rows = (BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS);
                 let columns = self.scan.output_columns(&batch, *shard, &row_ids);
                 if self.send(columns, row_ids.len())? == Flow::Stop {
                     return Ok(());

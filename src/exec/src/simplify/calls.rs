@@ -2,7 +2,7 @@
 //! each other and lose errors and rounding.
 
 use super::Simplifier;
-use crate::listed::OneOf;
+use crate::expressions::lists::OneOf;
 use datafusion::error::Result;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::simplify::ExprSimplifyResult;

@@ -2,7 +2,7 @@
 
 use super::Simplifier;
 use super::comparisons::is_comparison;
-use crate::guards::{Failure, failure};
+use crate::short_circuit::{Failure, failure};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;

@@ -2,7 +2,7 @@
 //! are equal, and loses the NULL that an unknown value gives.
 
 use super::Simplifier;
-use crate::subqueries::subquery_of;
+use crate::expressions::subqueries::subquery_of;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::InList;

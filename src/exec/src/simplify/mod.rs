@@ -18,7 +18,7 @@ mod rule;
 pub(crate) use limits::{has_count, with_evaluated_counts};
 pub(crate) use rule::SimplifyExpressions;
 
-use crate::rule_set::RuleSet;
+use crate::settings::RuleSet;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;

@@ -2,7 +2,7 @@
 
 use super::Simplifier;
 use super::limits::with_checked_counts;
-use crate::rule_set::RuleSet;
+use crate::settings::RuleSet;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, DFSchemaRef};
 use datafusion::error::Result;

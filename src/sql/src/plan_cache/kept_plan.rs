@@ -18,7 +18,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use parking_lot::Mutex;
 use quiver_base::{Result, SqlType};
-use quiver_exec::{ReadyPlan, Rows, RuleSet, Slot, bounds_rank, may_read_ahead};
+use quiver_exec::{GenericPlan, Rows, RuleSet, Slot, bounds_rank, may_read_ahead};
 use quiver_types::{CastContext, from_datafusion, to_datafusion, without_modifier};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -51,7 +51,7 @@ enum State {
 /// A plan and what it was made for.
 #[derive(Debug)]
 struct Kept {
-    ready: ReadyPlan,
+    ready: GenericPlan,
     slots: Vec<SlotType>,
     /// Parameters of LIMIT and OFFSET, and bounds of ranks: their values are part of the plan.
     limits: Vec<(usize, ScalarValue)>,
@@ -99,7 +99,7 @@ impl KeptPlan {
             }
             self.kept.fetch_add(1, Ordering::Relaxed);
             let values = kept.values(ctx, values, types)?;
-            match ctx.engine.run_ready(&kept.ready, context, values)? {
+            match ctx.engine.run_generic(&kept.ready, context, values)? {
                 Rows::Stream(stream) => Rows::Stream(guard.until_end_of(stream)),
                 all => all,
             }
@@ -297,7 +297,7 @@ async fn make(
         (ty.arrow_type() == *slot.field.data_type()).then_some(SlotType::Param(param, wanted))
     };
     let expected = |slot: &Slot| slot_type(slot)?.value(ctx, values, types).ok();
-    let (ready, slots) = ctx.engine.ready(&binder.state, &plan, &expected).await.ok()??;
+    let (ready, slots) = ctx.engine.plan_generic(&binder.state, &plan, &expected).await.ok()??;
     let slots = slots.iter().map(slot_type).collect::<Option<Vec<_>>>()?;
     Some(Kept { ready, slots, limits, page, equal, rules: Binder::methods(ctx.settings).rules })
 }

@@ -2,8 +2,8 @@
 //! are evaluated for all outer rows together.
 
 use super::reads_outer;
-use crate::aggregates::over_raw_rows;
-use crate::columns::projected;
+use crate::expressions::columns::projected;
+use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::array::ArrayRef;
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};

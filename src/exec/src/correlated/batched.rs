@@ -1,0 +1,121 @@
+//! Runs a subquery that reads only the outer row, such as `unnest(tags)`, for a batch of outer rows. The batch becomes a table
+//! that the subquery reads, and each inner row carries the number of its outer row.
+
+use super::carried::{Carried, ROW, row_number};
+use super::{Gives, LateralApply};
+use arrow::array::{ArrayRef, UInt32Array};
+use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
+use arrow::record_batch::RecordBatch;
+use datafusion::catalog::streaming::StreamingTable;
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::datasource::provider_as_source;
+use datafusion::error::Result;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::{
+    Expr, ExprSchemable, FetchType, LogicalPlan, Projection, SkipType, TableSource,
+};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::streaming::PartitionStream;
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+/// The subquery over a table of outer rows; puts out its columns and the number of the row that they belong to.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct BatchedQuery {
+    pub(crate) plan: LogicalPlan,
+}
+
+/// Outer rows that a plan is to read when it runs.
+#[derive(Debug)]
+pub(crate) struct OuterRows {
+    schema: SchemaRef,
+    rows: Mutex<Option<RecordBatch>>,
+}
+
+impl OuterRows {
+    /// The next run is for these values, a row each.
+    pub(crate) fn set(&self, values: Vec<ArrayRef>, rows: usize) -> Result<()> {
+        // The optimiser has found that the plan needs no outer row.
+        if self.schema.fields().is_empty() {
+            return Ok(());
+        }
+        let numbers: ArrayRef = Arc::new(UInt32Array::from_iter_values(0..rows as u32));
+        let columns = std::iter::once(numbers).chain(values).collect();
+        *self.rows.lock() = Some(RecordBatch::try_new(self.schema.clone(), columns)?);
+        Ok(())
+    }
+
+    /// Gives up the values of the last run.
+    pub(crate) fn forget(&self) {
+        *self.rows.lock() = None;
+    }
+}
+
+impl PartitionStream for OuterRows {
+    fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let rows = self.rows.lock().clone().map(Ok);
+        Box::pin(RecordBatchStreamAdapter::new(self.schema.clone(), futures::stream::iter(rows)))
+    }
+}
+
+impl BatchedQuery {
+    /// `None` if the subquery reads tables, or has to see the inner rows of one outer row by themselves.
+    pub(crate) fn of(apply: &LateralApply) -> Result<Option<BatchedQuery>> {
+        let mut fields: Vec<FieldRef> = vec![Arc::new(Field::new(ROW, DataType::UInt32, false))];
+        for (name, binding) in apply.names.iter().zip(&apply.bindings) {
+            let (_, field) = binding.to_field(apply.outer.schema())?;
+            fields.push(Arc::new(field.as_ref().clone().with_name(name).with_nullable(true)));
+        }
+        let schema = Arc::new(Schema::new(fields));
+        let source = source(&OuterRows { schema: schema.clone(), rows: Mutex::default() }.into())?;
+        let carried = Carried {
+            names: &apply.names,
+            schema: Arc::new(DFSchema::from_unqualified_fields(schema.fields().clone(), Default::default())?),
+            source,
+        };
+        let inner = match (apply.gives, apply.inner()) {
+            // One row is as good as many.
+            (Gives::Existence, LogicalPlan::Limit(limit))
+                if matches!(limit.get_skip_type()?, SkipType::Literal(0))
+                    && matches!(limit.get_fetch_type()?, FetchType::Literal(Some(1..))) =>
+            {
+                limit.input.as_ref()
+            }
+            (_, inner) => inner,
+        };
+        let Some(plan) = carried.of(inner)? else { return Ok(None) };
+        let mut columns: Vec<Expr> = inner.schema().columns().into_iter().map(Expr::Column).collect();
+        columns.push(row_number());
+        Ok(Some(BatchedQuery {
+            plan: LogicalPlan::Projection(Projection::try_new(columns, Arc::new(plan))?),
+        }))
+    }
+
+    /// The optimised plan with rows of its own to read.
+    pub(crate) fn over_own_rows(&self) -> Result<(LogicalPlan, Arc<OuterRows>)> {
+        let mut rows = None;
+        let plan = self.plan.clone().transform_up(|node| {
+            let LogicalPlan::TableScan(mut scan) = node else { return Ok(Transformed::no(node)) };
+            let own = rows.get_or_insert_with(|| {
+                Arc::new(OuterRows { schema: scan.source.schema(), rows: Mutex::default() })
+            });
+            scan.source = source(own)?;
+            Ok(Transformed::yes(LogicalPlan::TableScan(scan)))
+        });
+        let plan = plan.data()?;
+        let rows = rows.unwrap_or_else(|| {
+            Arc::new(OuterRows { schema: Arc::new(Schema::empty()), rows: Mutex::default() })
+        });
+        Ok((plan, rows))
+    }
+}
+
+fn source(rows: &Arc<OuterRows>) -> Result<Arc<dyn TableSource>> {
+    let partition: Arc<dyn PartitionStream> = rows.clone();
+    Ok(provider_as_source(Arc::new(StreamingTable::try_new(rows.schema.clone(), vec![partition])?)))
+}

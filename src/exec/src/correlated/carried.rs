@@ -1,0 +1,341 @@
+//! Rewrites a subquery that reads no table into one over many outer rows: each of its nodes carries their columns behind its own.
+
+use super::grouped::of_no_rows;
+use super::row_numbers::row_number_within;
+use arrow::datatypes::FieldRef;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema, DFSchemaRef, JoinType, NullEquality, ScalarValue};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr::{Case, Placeholder, Sort as SortExpr};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{
+    Aggregate, Distinct, Expr, ExprSchemable, FetchType, Filter, Join, JoinConstraint, Limit, LogicalPlan,
+    LogicalPlanBuilder, Projection, SkipType, Sort, TableSource, Union, Unnest, Values, Window, lit,
+};
+use std::sync::Arc;
+
+/// The column with an outer row's number.
+pub(super) const ROW: &str = "$outer_row";
+/// The column with an inner row's number, while a limit is applied.
+const NUMBER: &str = "$inner_row";
+
+pub(super) fn row_number() -> Expr {
+    Expr::Column(Column::new_unqualified(ROW))
+}
+
+/// Whether a plan reads no table, in subqueries neither.
+fn reads_no_table(plan: &LogicalPlan) -> bool {
+    let scan = |node: &LogicalPlan| match node {
+        LogicalPlan::TableScan(_) => Ok(TreeNodeRecursion::Stop),
+        _ => Ok(TreeNodeRecursion::Continue),
+    };
+    matches!(plan.apply_with_subqueries(scan), Ok(TreeNodeRecursion::Continue))
+}
+
+/// The outer rows that a subquery is rewritten for.
+pub(super) struct Carried<'a> {
+    /// Placeholders, and columns.
+    pub(super) names: &'a [String],
+    pub(super) schema: DFSchemaRef,
+    pub(super) source: Arc<dyn TableSource>,
+}
+
+impl Carried<'_> {
+    fn columns(&self) -> impl Iterator<Item = Expr> {
+        self.schema.columns().into_iter().map(Expr::Column)
+    }
+
+    fn rows(&self) -> Result<LogicalPlan> {
+        let scan = LogicalPlanBuilder::scan("$outer_rows", self.source.clone(), None)?.build()?;
+        let columns = scan.schema().columns().into_iter().zip(self.schema.columns());
+        let columns = columns.map(|(from, to)| Expr::Column(from).alias(to.name)).collect();
+        Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(scan))?))
+    }
+
+    /// The columns of a node, then those of the outer rows, out of a plan that has them.
+    fn columns_of(&self, node: &DFSchema, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let columns = node.columns().into_iter().map(Expr::Column).chain(self.columns()).collect();
+        Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(plan))?))
+    }
+
+    /// The subquery over all outer rows; `None` if it reads tables, or has to see the inner rows of one outer row by themselves.
+    pub(super) fn of(&self, subquery: &LogicalPlan) -> Result<Option<LogicalPlan>> {
+        if !reads_no_table(subquery) {
+            return Ok(None);
+        }
+        // Its own subqueries and lateral joins read the carried columns as they read any outer row.
+        let referring = subquery.clone().transform_up(|node| {
+            let node = node.map_subqueries(|inner| self.by_references(inner).map(Transformed::yes))?.data;
+            let LogicalPlan::Join(join) = node else { return Ok(Transformed::yes(node)) };
+            let right = Arc::new(self.by_references(Arc::unwrap_or_clone(join.right))?);
+            Ok(Transformed::yes(LogicalPlan::Join(Join { right, ..join })))
+        });
+        self.plan(&referring.data()?)
+    }
+
+    /// A plan with references to the carried columns in the place of placeholders.
+    fn by_references(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let reference = |part: Expr| match part {
+            Expr::Placeholder(Placeholder { id, field: Some(field) }) if self.names.contains(&id) => {
+                Ok(Transformed::yes(Expr::OuterReferenceColumn(field, Column::new_unqualified(id))))
+            }
+            other => Ok(Transformed::no(other)),
+        };
+        let changed = plan.transform_up_with_subqueries(|node| {
+            let names = NamePreserver::new(&node);
+            node.map_expressions(|expr| {
+                let name = names.save(&expr);
+                Ok(expr.transform_up(reference)?.update_data(|expr| name.restore(expr)))
+            })
+        });
+        changed.data()
+    }
+
+    fn plan(&self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
+        let mut is_plain = true;
+        plan.apply_expressions(|expr| {
+            is_plain &= !matches!(expr, Expr::GroupingSet(_));
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        if !is_plain {
+            return Ok(None);
+        }
+        let input = match plan {
+            LogicalPlan::EmptyRelation(empty) => {
+                let is_row = empty.produce_one_row && empty.schema.fields().is_empty();
+                return is_row.then(|| self.rows()).transpose();
+            }
+            LogicalPlan::Subquery(lateral) => return self.plan(&lateral.subquery),
+            LogicalPlan::Values(values) => return self.values(plan, values).map(Some),
+            LogicalPlan::Limit(limit) => return self.limited(limit),
+            LogicalPlan::Join(join) if matches!(join.join_type, JoinType::Inner | JoinType::Left) => {
+                self.plan(&join.left)?
+            }
+            LogicalPlan::Union(union) => {
+                let branches = union.inputs.iter().map(|input| self.plan(input));
+                let Some(branches) = branches.collect::<Result<Option<Vec<_>>>>()? else { return Ok(None) };
+                return self.appended(&union.schema, branches).map(Some);
+            }
+            _ => match plan.inputs().as_slice() {
+                [input] => self.plan(input)?,
+                _ => None,
+            },
+        };
+        let Some(input) = input.map(Arc::new) else { return Ok(None) };
+        Ok(Some(match plan {
+            LogicalPlan::Projection(projection) => {
+                let own =
+                    projection.expr.iter().map(|expr| self.bound(expr, &NamePreserver::new_for_projection()));
+                let columns = own.chain(self.columns().map(Ok)).collect::<Result<_>>()?;
+                LogicalPlan::Projection(Projection::try_new(columns, input)?)
+            }
+            LogicalPlan::SubqueryAlias(alias) => {
+                let below = alias.input.schema().columns().into_iter();
+                let renamed = below.zip(alias.schema.columns());
+                let renamed =
+                    renamed.map(|(from, to)| Expr::Column(from).alias_qualified(to.relation, to.name));
+                let columns = renamed.chain(self.columns()).collect();
+                LogicalPlan::Projection(Projection::try_new(columns, input)?)
+            }
+            LogicalPlan::Filter(filter) => {
+                let predicate = self.bound(&filter.predicate, &NamePreserver::new(plan))?;
+                LogicalPlan::Filter(Filter::try_new(predicate, input)?)
+            }
+            LogicalPlan::Sort(sort) if sort.fetch.is_none() => {
+                LogicalPlan::Sort(Sort { expr: self.bound_keys(&sort.expr)?, input, fetch: None })
+            }
+            LogicalPlan::Join(join) => {
+                let on = join.on.iter().map(|(left, right)| Ok((self.filled(left)?, self.filled(right)?)));
+                let joined = Join::try_new(
+                    input,
+                    join.right.clone(),
+                    on.collect::<Result<_>>()?,
+                    join.filter.as_ref().map(|filter| self.filled(filter)).transpose()?,
+                    join.join_type,
+                    join.join_constraint,
+                    join.null_equality,
+                    join.null_aware,
+                )?;
+                self.columns_of(&join.schema, LogicalPlan::Join(joined))?
+            }
+            LogicalPlan::Window(window) => {
+                let [expr] = window.window_expr.as_slice() else { return Ok(None) };
+                let Expr::WindowFunction(call) = expr.clone().unalias() else { return Ok(None) };
+                if call.fun.name() != "row_number" || !call.params.partition_by.is_empty() {
+                    return Ok(None);
+                }
+                let numbered =
+                    self.numbered(input, &call.params.order_by, &expr.schema_name().to_string())?;
+                self.columns_of(&window.schema, numbered)?
+            }
+            LogicalPlan::Distinct(Distinct::All(_)) => LogicalPlan::Distinct(Distinct::All(input)),
+            LogicalPlan::Unnest(unnest) => {
+                let own = unnest.input.schema().fields().len();
+                let carried = own..own + self.schema.fields().len();
+                LogicalPlan::Unnest(Unnest {
+                    schema: Arc::new(unnest.schema.join(&self.schema)?),
+                    dependency_indices: unnest.dependency_indices.iter().copied().chain(carried).collect(),
+                    input,
+                    ..unnest.clone()
+                })
+            }
+            LogicalPlan::Aggregate(aggregate) => return self.aggregate(plan, aggregate, input),
+            _ => return Ok(None),
+        }))
+    }
+
+    /// The rows that a limit leaves of those of each outer row.
+    fn limited(&self, limit: &Limit) -> Result<Option<LogicalPlan>> {
+        let (SkipType::Literal(skip), FetchType::Literal(fetch)) =
+            (limit.get_skip_type()?, limit.get_fetch_type()?)
+        else {
+            return Ok(None);
+        };
+        let (input, order) = match limit.input.as_ref() {
+            // The keys of a sort below may be no columns up here.
+            above @ (LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_)) => {
+                let limited = |input| {
+                    Ok(Transformed::yes(LogicalPlan::Limit(Limit {
+                        input: Arc::new(input),
+                        ..limit.clone()
+                    })))
+                };
+                return self.plan(&above.clone().map_children(limited)?.data);
+            }
+            LogicalPlan::Sort(sort) if sort.fetch.is_none() => (sort.input.as_ref(), sort.expr.as_slice()),
+            other => (other, &[][..]),
+        };
+        let Some(rows) = self.plan(input)? else { return Ok(None) };
+        let number = Expr::Column(Column::new_unqualified(NUMBER));
+        let last = fetch.map_or(usize::MAX, |fetch| fetch.saturating_add(skip));
+        let is_left = number.clone().gt(lit(skip as u64)).and(number.lt_eq(lit(last as u64)));
+        let left = Filter::try_new(is_left, Arc::new(self.numbered(Arc::new(rows), order, NUMBER)?))?;
+        self.columns_of(input.schema(), LogicalPlan::Filter(left)).map(Some)
+    }
+
+    /// The rows in an order, with one more column: the number of each among those of its outer row.
+    fn numbered(&self, rows: Arc<LogicalPlan>, order: &[SortExpr], name: &str) -> Result<LogicalPlan> {
+        let number = row_number_within(row_number(), self.bound_keys(order)?).alias(name);
+        let numbered = LogicalPlan::Window(Window::try_new(vec![number], rows)?);
+        if order.is_empty() {
+            return Ok(numbered);
+        }
+        let expr = vec![Expr::Column(Column::new_unqualified(name)).sort(true, false)];
+        Ok(LogicalPlan::Sort(Sort { expr, input: Arc::new(numbered), fetch: None }))
+    }
+
+    /// The rows of VALUES, a branch of a union for each.
+    fn values(&self, plan: &LogicalPlan, values: &Values) -> Result<LogicalPlan> {
+        let names = NamePreserver::new(plan);
+        let typed = |(expr, field): (&Expr, &FieldRef)| {
+            let expr = self.bound(expr, &names)?;
+            match expr.get_type(&self.schema)? == *field.data_type() {
+                true => Ok(expr),
+                false => expr.cast_to(field.data_type(), &self.schema),
+            }
+        };
+        let branch = |row: &Vec<Expr>| {
+            let own = row.iter().zip(values.schema.fields()).map(typed).enumerate();
+            let own = own.map(|(at, expr)| Ok(expr?.alias(format!("column{}", at + 1))));
+            let columns = own.chain(self.columns().map(Ok)).collect::<Result<_>>()?;
+            Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(self.rows()?))?))
+        };
+        let branches = values.values.iter().map(branch).collect::<Result<_>>()?;
+        self.appended(&values.schema, branches)
+    }
+
+    /// Rows of several plans, whose columns are then called as `schema` has them.
+    fn appended(&self, schema: &DFSchema, branches: Vec<LogicalPlan>) -> Result<LogicalPlan> {
+        let branch = |plan: LogicalPlan| {
+            let own = plan.schema().columns().into_iter().zip(schema.columns());
+            let own = own.map(|(from, to)| Expr::Column(from).alias_qualified(to.relation, to.name));
+            let columns = own.chain(self.columns()).collect();
+            Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(plan))?)))
+        };
+        let mut branches = branches.into_iter().map(branch).collect::<Result<Vec<_>>>()?;
+        if branches.len() == 1 {
+            return Ok(Arc::unwrap_or_clone(branches.remove(0)));
+        }
+        let schema = Arc::new(schema.join(&self.schema)?);
+        Ok(LogicalPlan::Union(Union { inputs: branches, schema }))
+    }
+
+    /// [`Self::filled`], under the name that the expression had.
+    fn bound(&self, expr: &Expr, names: &NamePreserver) -> Result<Expr> {
+        Ok(names.save(expr).restore(self.filled(expr)?))
+    }
+
+    fn bound_keys(&self, keys: &[SortExpr]) -> Result<Vec<SortExpr>> {
+        keys.iter().map(|key| Ok(key.with_expr(self.filled(&key.expr)?))).collect()
+    }
+
+    /// The expression with columns in the place of placeholders.
+    fn filled(&self, expr: &Expr) -> Result<Expr> {
+        let bound = expr.clone().transform_up(|part| match &part {
+            Expr::Placeholder(Placeholder { id, .. }) if self.names.contains(id) => {
+                Ok(Transformed::yes(Expr::Column(Column::new_unqualified(id))))
+            }
+            _ => Ok(Transformed::no(part)),
+        });
+        bound.data()
+    }
+
+    /// The groups of each outer row.
+    fn aggregate(
+        &self,
+        plan: &LogicalPlan,
+        aggregate: &Aggregate,
+        input: Arc<LogicalPlan>,
+    ) -> Result<Option<LogicalPlan>> {
+        let names = NamePreserver::new(plan);
+        let bound =
+            |exprs: &[Expr]| exprs.iter().map(|expr| self.bound(expr, &names)).collect::<Result<Vec<_>>>();
+        let mut groups = bound(&aggregate.group_expr)?;
+        match groups.is_empty() {
+            // The other columns, which may be long lists, are beside it below.
+            true => groups.push(row_number()),
+            false => groups.extend(self.columns()),
+        }
+        let grouped = Aggregate::try_new(input, groups, bound(&aggregate.aggr_expr)?)?;
+        let own = aggregate.schema.columns();
+        if !aggregate.group_expr.is_empty() {
+            return self.columns_of(&aggregate.schema, LogicalPlan::Aggregate(grouped)).map(Some);
+        }
+        // Without groups there is a row for each outer one, also for one without rows.
+        let of_nothing = aggregate.aggr_expr.iter().map(|expr| of_no_rows(&expr.clone().unalias()));
+        let Some(of_nothing) = of_nothing.collect::<Option<Vec<ScalarValue>>>() else { return Ok(None) };
+        let value = |at: usize| format!("$value_{at}");
+        let found = "$found";
+        let mut values: Vec<Expr> = own
+            .iter()
+            .enumerate()
+            .map(|(at, column)| Expr::Column(column.clone()).alias(value(at)))
+            .collect();
+        values.push(row_number().alias(found));
+        let values = Projection::try_new(values, Arc::new(LogicalPlan::Aggregate(grouped)))?;
+        let found = Expr::Column(Column::new_unqualified(found));
+        let joined = Join::try_new(
+            Arc::new(self.rows()?),
+            Arc::new(LogicalPlan::Projection(values)),
+            vec![(row_number(), found.clone())],
+            None,
+            JoinType::Left,
+            JoinConstraint::On,
+            NullEquality::NullEqualsNothing,
+            false,
+        )?;
+        let columns = own.into_iter().zip(of_nothing).enumerate().map(|(at, (column, of_nothing))| {
+            let own = Expr::Column(Column::new_unqualified(value(at)));
+            let own = match of_nothing {
+                ScalarValue::Null => own,
+                of_nothing => {
+                    let none = (Box::new(found.clone().is_null()), Box::new(lit(of_nothing)));
+                    Expr::Case(Case::new(None, vec![none], Some(Box::new(own))))
+                }
+            };
+            own.alias_qualified(column.relation, column.name)
+        });
+        let columns = columns.chain(self.columns()).collect();
+        Ok(Some(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(LogicalPlan::Join(joined)))?)))
+    }
+}

@@ -1,0 +1,146 @@
+//! A correlated subquery as `SELECT outputs FROM source WHERE conditions`, if it can be written so with references to the outer row in
+//! the outputs and conditions only. Then it can be joined: a row of the source belongs to an outer row if the conditions hold of both.
+//! A filter under an outer join, an aggregate, a LIMIT or a set operation cannot be taken out of there.
+
+use super::scope::{free, free_in};
+use crate::expressions::subqueries::has_subquery;
+use crate::short_circuit::{Failure, failure};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema};
+use datafusion::error::Result;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction};
+use datafusion::logical_expr::{Distinct, Expr, FetchType, Filter, Limit, LogicalPlan, Projection, SkipType};
+use std::sync::Arc;
+
+/// The parts.
+#[derive(Debug)]
+pub(super) struct Flat {
+    /// Reads no outer row.
+    pub(super) source: LogicalPlan,
+    /// Over the source's columns and the outer row's.
+    pub(super) conditions: Vec<Expr>,
+    /// One a column of the subquery, over the same. `None` if it cannot be evaluated outside of it.
+    pub(super) outputs: Vec<Option<Expr>>,
+    /// The source has conditions that can fail on rows that belong to no outer row.
+    pub(super) may_fail: bool,
+}
+
+/// What is asked of a subquery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Asked {
+    /// The subquery's rows, in any order.
+    Rows,
+    /// Whether it has any.
+    Existence,
+}
+
+pub(super) fn flat(plan: &LogicalPlan, asked: Asked) -> Option<Flat> {
+    if free(plan).is_empty() {
+        let outputs = plan.schema().columns().into_iter().map(|column| Some(Expr::Column(column))).collect();
+        return Some(Flat { source: plan.clone(), conditions: Vec::new(), outputs, may_fail: false });
+    }
+    match plan {
+        LogicalPlan::SubqueryAlias(alias) => flat(&alias.input, asked),
+        LogicalPlan::Subquery(lateral) => flat(&lateral.subquery, asked),
+        LogicalPlan::Sort(sort) if sort.fetch.is_none() => flat(&sort.input, asked),
+        LogicalPlan::Distinct(Distinct::All(input)) if asked == Asked::Existence => flat(input, asked),
+        LogicalPlan::Limit(limit) if asked == Asked::Existence && keeps_any(limit) => {
+            flat(&limit.input, asked)
+        }
+        LogicalPlan::Projection(projection) => {
+            let below = flat(&projection.input, asked)?;
+            let outputs = projection.expr.iter();
+            let outputs = outputs.map(|expr| over(expr, projection.input.schema(), &below.outputs)).collect();
+            Some(Flat { outputs, ..below })
+        }
+        LogicalPlan::Filter(filter) => filtered(plan, filter),
+        _ => None,
+    }
+}
+
+/// Whether a limit leaves a row wherever there is one.
+fn keeps_any(limit: &Limit) -> bool {
+    matches!(limit.get_skip_type(), Ok(SkipType::Literal(0)))
+        && matches!(limit.get_fetch_type(), Ok(FetchType::Literal(rows)) if rows != Some(0))
+}
+
+fn filtered(plan: &LogicalPlan, filter: &Filter) -> Option<Flat> {
+    let (own, correlated): (Vec<&Expr>, Vec<&Expr>) =
+        split_conjunction(&filter.predicate).into_iter().partition(|it| free_in(it, plan).is_empty());
+    if !free(&filter.input).is_empty() {
+        let mut below = flat(&filter.input, Asked::Rows)?;
+        for condition in own.into_iter().chain(correlated) {
+            let condition = over(condition, filter.input.schema(), &below.outputs)?;
+            below.conditions.push(condition);
+        }
+        return Some(below);
+    }
+    // What reads the outer row in a subquery of its own can only run for each.
+    if correlated.iter().any(|condition| has_subquery(condition)) {
+        return None;
+    }
+    let fails = |condition: &&Expr| failure(condition, filter.input.schema()) == Failure::Common;
+    let may_fail = own.iter().any(fails);
+    let source = match conjunction(own.into_iter().cloned()) {
+        Some(own) => LogicalPlan::Filter(Filter::try_new(own, filter.input.clone()).ok()?),
+        None => filter.input.as_ref().clone(),
+    };
+    let outputs = source.schema().columns().into_iter().map(|column| Some(Expr::Column(column))).collect();
+    let conditions = correlated.into_iter().cloned().collect();
+    Some(Flat { source, conditions, outputs, may_fail })
+}
+
+/// The expression with `outputs` in the place of the columns of `schema`. `None` if it is more than a value of one row.
+pub(super) fn over(expr: &Expr, schema: &DFSchema, outputs: &[Option<Expr>]) -> Option<Expr> {
+    if has_subquery(expr) || expr.is_volatile() {
+        return None;
+    }
+    let mut whole = true;
+    let replaced = expr.clone().transform_down(|part| {
+        let output = match &part {
+            Expr::Column(column) => schema.index_of_column(column).ok().map(|at| outputs[at].clone()),
+            Expr::WindowFunction(_) | Expr::Unnest(_) | Expr::GroupingSet(_) => Some(None),
+            _ => return Ok(Transformed::no(part)),
+        };
+        Ok(match output.flatten() {
+            Some(output) => Transformed::new(output.unalias(), true, TreeNodeRecursion::Jump),
+            None => {
+                whole = false;
+                Transformed::no(part)
+            }
+        })
+    });
+    replaced.ok().filter(|_| whole).map(|replaced| replaced.data)
+}
+
+/// The plan's columns under names that no other plan has: `prefix_0`, `prefix_1`, …
+pub(super) fn renamed(source: LogicalPlan, prefix: &str) -> Result<LogicalPlan> {
+    let columns = source.schema().columns().into_iter().enumerate();
+    let exprs = columns.map(|(at, column)| Expr::Column(column).alias(name(prefix, at))).collect();
+    Ok(LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(source))?))
+}
+
+pub(super) fn name(prefix: &str, at: usize) -> String {
+    format!("{prefix}_{at}")
+}
+
+/// An expression over a source and the outer row as one over what both are joined to; `columns` are those of the source there.
+pub(super) fn joined(expr: Expr, source: &DFSchema, columns: &dyn Fn(usize) -> Expr) -> Result<Expr> {
+    // Top down and no further: what is put in has columns that mean something else.
+    let joined = expr.transform_down(|part| match part {
+        Expr::Column(column) => {
+            let at = source.index_of_column(&column)?;
+            Ok(Transformed::new(columns(at), true, TreeNodeRecursion::Jump))
+        }
+        Expr::OuterReferenceColumn(_, column) => {
+            Ok(Transformed::new(Expr::Column(column), true, TreeNodeRecursion::Jump))
+        }
+        other => Ok(Transformed::no(other)),
+    })?;
+    Ok(joined.data)
+}
+
+/// Column `at` of a renamed source.
+pub(super) fn column(prefix: &str, at: usize) -> Expr {
+    Expr::Column(Column::new_unqualified(name(prefix, at)))
+}

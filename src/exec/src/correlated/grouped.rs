@@ -1,0 +1,306 @@
+//! Correlated subqueries that give one row, as joins with groups: `(SELECT max(x) FROM b WHERE b.k = a.k)` is the maximum of each `k`
+//! of `b`, found by the `k` of `a`. Conditions must say that a column of the outer row equals something of the inner row.
+
+use super::flat::{Asked, Flat, column, flat, joined, name, over};
+use crate::short_circuit::{Failure, failure};
+use arrow::array::{Array, AsArray, BooleanArray};
+use arrow::datatypes::{DataType, Int64Type};
+use datafusion::common::tree_node::TreeNode;
+use datafusion::common::{DFSchema, JoinType, NullEquality, ScalarValue};
+use datafusion::error::Result;
+use datafusion::functions_aggregate::expr_fn::count;
+use datafusion::functions_aggregate::first_last::first_value_udaf;
+use datafusion::logical_expr::expr::{AggregateFunction, Case, ScalarFunction, Sort};
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{
+    Aggregate, BinaryExpr, ColumnarValue, Distinct, Expr, ExprSchemable, FetchType, Join, JoinConstraint,
+    Limit, LogicalPlan, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SkipType,
+    Volatility, lit,
+};
+use quiver_functions::pgvector::{Distance, Measure};
+use std::sync::{Arc, LazyLock};
+
+/// An outer plan joined to the groups, and what the subquery's columns are there.
+pub(super) type Joined = (LogicalPlan, Vec<Expr>);
+
+/// The subquery's only row beside each row of `outer`. `None` if it is not of that kind.
+pub(super) fn only_row(outer: &LogicalPlan, subquery: &LogicalPlan, prefix: &str) -> Result<Option<Joined>> {
+    match aggregated(subquery) {
+        Some((outputs, aggregate)) => of_aggregate(outer, outputs, aggregate, prefix),
+        None => Ok(None),
+    }
+}
+
+/// The subquery's value beside each row of `outer`: 21000 where it has several. `None` if it is not of that kind.
+pub(super) fn only_value(
+    outer: &LogicalPlan,
+    subquery: &LogicalPlan,
+    prefix: &str,
+) -> Result<Option<Joined>> {
+    if let Some(joined) = only_row(outer, subquery, prefix)? {
+        return Ok(Some(joined));
+    }
+    let Some(Wanted { value, order, first, plan }) = wanted(subquery) else { return Ok(None) };
+    let Some(rows) = flat(plan, Asked::Rows) else { return Ok(None) };
+    let source = rows.source.schema().clone();
+    // All rows that have a key are looked at, whether an outer row has it or not: there must be nothing to fail.
+    let over_source = |expr: &Expr| {
+        let found = over(expr, plan.schema(), &rows.outputs).filter(|expr| !expr.contains_outer());
+        found.filter(|expr| failure(expr, &source) < Failure::Common && !measures(expr))
+    };
+    let key = |sort: &Sort| Some(Sort { expr: over_source(&sort.expr)?, ..sort.clone() });
+    let order = order.iter().map(key).collect::<Option<Vec<Sort>>>();
+    let (Some(value), Some(order)) = (over_source(&value), order) else { return Ok(None) };
+    let value = AggregateFunction::new_udf(first_value_udaf(), vec![value], false, None, order, None);
+    let mut aggregates = vec![Expr::AggregateFunction(value)];
+    if !first {
+        aggregates.push(count(lit(1)));
+    }
+    let Some((plan, columns)) = left_join(outer, rows, aggregates, prefix)? else { return Ok(None) };
+    let value = match columns.get(1) {
+        None => columns[0].clone(),
+        Some(rows) => {
+            let checked = ScalarFunction::new_udf(ONE_ROW.clone(), vec![rows.clone()]);
+            let found = (Box::new(Expr::ScalarFunction(checked)), Box::new(columns[0].clone()));
+            Expr::Case(Case::new(None, vec![found], None))
+        }
+    };
+    Ok(Some((plan, vec![value])))
+}
+
+/// An aggregate without groups under projections: what these give over its columns, and the aggregate.
+fn aggregated(plan: &LogicalPlan) -> Option<(Vec<Option<Expr>>, &Aggregate)> {
+    match plan {
+        LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty() => {
+            let columns = aggregate.schema.columns().into_iter();
+            Some((columns.map(|column| Some(Expr::Column(column))).collect(), aggregate))
+        }
+        LogicalPlan::Projection(projection) => {
+            let (below, aggregate) = aggregated(&projection.input)?;
+            let outputs = projection.expr.iter().map(|expr| over(expr, projection.input.schema(), &below));
+            Some((outputs.collect(), aggregate))
+        }
+        LogicalPlan::SubqueryAlias(alias) => aggregated(&alias.input),
+        LogicalPlan::Subquery(lateral) => aggregated(&lateral.subquery),
+        LogicalPlan::Sort(sort) if sort.fetch != Some(0) => aggregated(&sort.input),
+        LogicalPlan::Distinct(Distinct::All(input)) => aggregated(input),
+        LogicalPlan::Limit(limit) if first_row(limit) => aggregated(&limit.input),
+        _ => None,
+    }
+}
+
+fn first_row(limit: &Limit) -> bool {
+    matches!(limit.get_skip_type(), Ok(SkipType::Literal(0)))
+        && matches!(limit.get_fetch_type(), Ok(FetchType::Literal(Some(rows))) if rows > 0)
+}
+
+fn of_aggregate(
+    outer: &LogicalPlan,
+    outputs: Vec<Option<Expr>>,
+    aggregate: &Aggregate,
+    prefix: &str,
+) -> Result<Option<Joined>> {
+    let Some(outputs) = outputs.into_iter().collect::<Option<Vec<Expr>>>() else { return Ok(None) };
+    if collects_in_order(aggregate) {
+        return Ok(None);
+    }
+    let Some(rows) = flat(&aggregate.input, Asked::Rows) else { return Ok(None) };
+    let source = rows.source.schema().clone();
+    let mut aggregates = Vec::with_capacity(aggregate.aggr_expr.len());
+    let mut empty = Vec::with_capacity(aggregate.aggr_expr.len());
+    for expr in &aggregate.aggr_expr {
+        let expr = expr.clone().unalias();
+        let Some(of_nothing) = of_no_rows(&expr) else { return Ok(None) };
+        let over_source = over(&expr, aggregate.input.schema(), &rows.outputs);
+        let Some(expr) = over_source.filter(|expr| is_safe(expr, &source)) else { return Ok(None) };
+        aggregates.push(expr);
+        empty.push(of_nothing);
+    }
+    let Some((plan, columns)) = left_join(outer, rows, aggregates, prefix)? else { return Ok(None) };
+    let or_empty = |at: usize| match &empty[at] {
+        ScalarValue::Null => columns[at].clone(),
+        value => {
+            let none = (Box::new(columns[at].clone().is_null()), Box::new(lit(value.clone())));
+            Expr::Case(Case::new(None, vec![none], Some(Box::new(columns[at].clone()))))
+        }
+    };
+    let outputs = outputs.into_iter().map(|output| joined(output, &aggregate.schema, &or_empty));
+    Ok(Some((plan, outputs.collect::<Result<_>>()?)))
+}
+
+/// Whether an aggregate may show the order that its rows are sorted in.
+fn collects_in_order(aggregate: &Aggregate) -> bool {
+    let shows = |expr: &Expr| match expr.clone().unalias() {
+        Expr::AggregateFunction(function) => {
+            !matches!(function.func.name(), "count" | "sum" | "avg" | "min" | "max" | "bool_and" | "bool_or")
+        }
+        _ => true,
+    };
+    let sorted = |plan: &LogicalPlan| Ok(matches!(plan, LogicalPlan::Sort(_)));
+    aggregate.aggr_expr.iter().any(shows) && aggregate.input.exists(sorted).unwrap_or(true)
+}
+
+/// What an aggregate gives for no rows; `None` if that is not known.
+pub(super) fn of_no_rows(expr: &Expr) -> Option<ScalarValue> {
+    const NULL: [&str; 20] = [
+        "array_agg",
+        "avg",
+        "bit_and",
+        "bit_or",
+        "bit_xor",
+        "bool_and",
+        "bool_or",
+        "first_value",
+        "last_value",
+        "max",
+        "min",
+        "stddev",
+        "stddev_pop",
+        "stddev_samp",
+        "string_agg",
+        "sum",
+        "var",
+        "var_pop",
+        "var_samp",
+        "variance",
+    ];
+    let Expr::AggregateFunction(function) = expr else { return None };
+    match function.func.name() {
+        "count" => Some(ScalarValue::Int64(Some(0))),
+        name if NULL.contains(&name) => Some(ScalarValue::Null),
+        _ => None,
+    }
+}
+
+/// Whether an aggregate may be computed for groups that no outer row asks for.
+fn is_safe(aggregate: &Expr, source: &DFSchema) -> bool {
+    let Expr::AggregateFunction(AggregateFunction { params, .. }) = aggregate else { return false };
+    let order = params.order_by.iter().map(|sort| &sort.expr);
+    let mut parts = params.args.iter().chain(params.filter.as_deref()).chain(order);
+    parts.all(|part| !part.contains_outer() && failure(part, source) < Failure::Common)
+}
+
+/// What a subquery's value is.
+struct Wanted<'a> {
+    /// Over `plan`.
+    value: Expr,
+    plan: &'a LogicalPlan,
+    /// That of the first row by an order; else of the only one.
+    first: bool,
+    order: Vec<Sort>,
+}
+
+fn wanted(subquery: &LogicalPlan) -> Option<Wanted<'_>> {
+    let column = |plan: &LogicalPlan| Some(Expr::Column(plan.schema().columns().into_iter().next()?));
+    let whole = Wanted { value: column(subquery)?, plan: subquery, first: false, order: Vec::new() };
+    let LogicalPlan::Limit(limit) = subquery else { return Some(whole) };
+    if !matches!(limit.get_fetch_type(), Ok(FetchType::Literal(Some(1)))) || !first_row(limit) {
+        return Some(whole);
+    }
+    let (under, value) = match limit.input.as_ref() {
+        // What is sorted by may be gone above the sort.
+        LogicalPlan::Projection(list) => (&list.input, list.expr.first()?.clone().unalias()),
+        other => (&limit.input, column(other)?),
+    };
+    Some(match under.as_ref() {
+        LogicalPlan::Sort(sort) => Wanted { value, plan: &sort.input, first: true, order: sort.expr.clone() },
+        _ => Wanted { value: column(&limit.input)?, plan: &limit.input, first: true, order: Vec::new() },
+    })
+}
+
+/// A search for the nearest rows is not a matter of groups.
+fn measures(expr: &Expr) -> bool {
+    let distance = |part: &Expr| match part {
+        Expr::ScalarFunction(call) => call.func.inner().is::<Distance>() || call.func.inner().is::<Measure>(),
+        _ => false,
+    };
+    expr.exists(|part| Ok(distance(part))).unwrap_or(true)
+}
+
+/// `outer` with the aggregates of its group; NULLs where there is none. `None` if the conditions are no keys.
+fn left_join(outer: &LogicalPlan, rows: Flat, aggregates: Vec<Expr>, prefix: &str) -> Result<Option<Joined>> {
+    if rows.may_fail {
+        return Ok(None);
+    }
+    let source = rows.source.schema().clone();
+    let mut groups = Vec::new();
+    let mut on = Vec::new();
+    for condition in rows.conditions {
+        if !condition.any_column_refs() {
+            on.push(joined(condition, &source, &|at| column(prefix, at))?);
+            continue;
+        }
+        let Some((of_outer, of_source)) = key(condition, &source) else { return Ok(None) };
+        let group = column(prefix, groups.len());
+        groups.push(of_source.alias(name(prefix, groups.len())));
+        on.push(joined(of_outer, &source, &|at| column(prefix, at))?.eq(group));
+    }
+    if groups.is_empty() {
+        return Ok(None);
+    }
+    let first = groups.len();
+    let named = aggregates.into_iter().enumerate().map(|(at, expr)| expr.alias(name(prefix, first + at)));
+    let named: Vec<Expr> = named.collect();
+    let columns = (0..named.len()).map(|at| column(prefix, first + at)).collect();
+    let groups = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(rows.source), groups, named)?);
+    let join = Join::try_new(
+        Arc::new(outer.clone()),
+        Arc::new(groups),
+        Vec::new(),
+        conjunction(on),
+        JoinType::Left,
+        JoinConstraint::On,
+        NullEquality::NullEqualsNothing,
+        false,
+    )?;
+    Ok(Some((LogicalPlan::Join(join), columns)))
+}
+
+/// The sides of an equation of the outer row and the inner one. Floats are none: two zeros are equal, and not one group.
+fn key(condition: Expr, source: &DFSchema) -> Option<(Expr, Expr)> {
+    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else { return None };
+    let (of_outer, of_source) = match (left.any_column_refs(), right.any_column_refs()) {
+        (false, true) => (*left, *right),
+        (true, false) => (*right, *left),
+        _ => return None,
+    };
+    let ty = of_source.get_type(source).ok()?;
+    let fails = failure(&of_source, source) == Failure::Common;
+    let is_key = !of_source.contains_outer() && !fails && !ty.is_floating() && !ty.is_nested();
+    is_key.then_some((of_outer, of_source))
+}
+
+/// Says of a count that it is one; 21000 if it is more.
+static ONE_ROW: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
+    let signature = Signature::exact(vec![DataType::Int64], Volatility::Immutable);
+    Arc::new(ScalarUDF::new_from_impl(OneRow { signature }))
+});
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct OneRow {
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for OneRow {
+    fn name(&self) -> &str {
+        "one_row"
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _args: &[DataType]) -> Result<DataType> {
+        Ok(DataType::Boolean)
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let counts = args.args[0].to_array(args.number_rows)?;
+        let counts = counts.as_primitive::<Int64Type>();
+        if counts.iter().flatten().any(|rows| rows > 1) {
+            return Err(super::several_rows());
+        }
+        let found: BooleanArray = (0..counts.len()).map(|row| Some(counts.is_valid(row))).collect();
+        Ok(ColumnarValue::Array(Arc::new(found)))
+    }
+}

@@ -1,0 +1,240 @@
+//! Joins whose right side reads rows of the left one, and joins whose condition holds subqueries.
+
+use super::flat::{Asked, Flat, column, flat, joined, renamed};
+use super::grouped::only_row;
+use super::rule::in_filter;
+use super::scope::free;
+use super::values::{Wider, reads};
+use super::{LateralApply, columns_of};
+use crate::expressions::subqueries::has_subquery;
+use datafusion::common::metadata::FieldMetadata;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, JoinType, NullEquality};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr::Case;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{
+    Expr, Filter, Join, JoinConstraint, LogicalPlan, Projection, Sort, SortExpr, lit,
+};
+use quiver_base::{Error, SqlState};
+use std::sync::Arc;
+
+/// The join as one without subqueries that read its rows; `None` if it is.
+pub(super) fn without_subqueries(join: &Join) -> Result<Option<LogicalPlan>> {
+    let read = free(&join.right);
+    if !read.is_empty() && read.iter().all(|column| join.left.schema().has_column(column)) {
+        return lateral(join).map(Some);
+    }
+    match &join.filter {
+        Some(filter) if is_correlated(filter, join) => condition(join).map(Some),
+        _ => Ok(None),
+    }
+}
+
+fn is_correlated(filter: &Expr, join: &Join) -> bool {
+    let known = |column: &Column| join.schema.has_column(column);
+    has_subquery(filter) && reads(filter).iter().any(|read| !read.is_empty() && read.iter().all(known))
+}
+
+/// What must hold of a pair of rows.
+fn on(join: &Join) -> Option<Expr> {
+    let equalities = join.on.iter().map(|(left, right)| left.clone().eq(right.clone()));
+    let on = conjunction(equalities.chain(join.filter.clone()));
+    on.filter(|on| !matches!(on, Expr::Literal(value, _) if *value == true.into()))
+}
+
+/// A lateral join.
+fn lateral(join: &Join) -> Result<LogicalPlan> {
+    let or_nulls = match join.join_type {
+        JoinType::Inner => false,
+        JoinType::Left => true,
+        other => {
+            return Err(quiver_types::to_datafusion(Error::unsupported(format!("a lateral {other} join"))));
+        }
+    };
+    let on = on(join);
+    let prefix = format!("__row{}", join.left.schema().fields().len());
+    if on.is_none()
+        && let Some((plan, values)) = only_row(&join.left, &join.right, &prefix)?
+    {
+        return beside(join, plan, values);
+    }
+    let right = match on {
+        Some(on) => filtered(join, on)?,
+        None => join.right.as_ref().clone(),
+    };
+    if let Some(rows) = flat(&right, Asked::Rows)
+        && let Some(outputs) = rows.outputs.iter().cloned().collect::<Option<Vec<Expr>>>()
+    {
+        return rows_beside(join, rows, outputs, or_nulls, &prefix);
+    }
+    LateralApply::of_rows(join.left.as_ref().clone(), right, or_nulls, join.schema.clone())
+}
+
+/// The rows of the right side that belong to a row of the left one, which is read by references.
+fn filtered(join: &Join, on: Expr) -> Result<LogicalPlan> {
+    let on = referring(on, &join.left, &join.right)?;
+    Ok(LogicalPlan::Filter(Filter::try_new(on, join.right.clone())?))
+}
+
+/// An expression over a pair of rows as one over the inner row that refers to the outer one.
+fn referring(expr: Expr, outer: &LogicalPlan, inner: &LogicalPlan) -> Result<Expr> {
+    let outer = outer.schema();
+    let reference = |part: Expr| match &part {
+        Expr::Column(column) if outer.has_column(column) && !inner.schema().has_column(column) => {
+            let field = outer.qualified_field_from_column(column)?.1.clone();
+            Ok(Transformed::new(
+                Expr::OuterReferenceColumn(field, column.clone()),
+                true,
+                TreeNodeRecursion::Jump,
+            ))
+        }
+        _ => Ok(Transformed::no(part)),
+    };
+    Ok(expr.transform_down(reference)?.data)
+}
+
+/// An inner join of two sides, with no more than the first `k` partners of each `outer` row in an order; `None` if it cannot run so.
+pub(crate) fn first_for_each(
+    join: &Join,
+    outer: &LogicalPlan,
+    inner: &Arc<LogicalPlan>,
+    order: Vec<SortExpr>,
+    k: usize,
+) -> Result<Option<LogicalPlan>> {
+    let on = on(join);
+    if join.null_equality != NullEquality::NullEqualsNothing
+        || order.iter().map(|key| &key.expr).chain(&on).any(has_subquery)
+    {
+        return Ok(None);
+    }
+    let input = match on {
+        Some(on) => {
+            Arc::new(LogicalPlan::Filter(Filter::try_new(referring(on, outer, inner)?, inner.clone())?))
+        }
+        None => inner.clone(),
+    };
+    let key = |key: SortExpr| Ok(SortExpr { expr: referring(key.expr, outer, inner)?, ..key });
+    let first = Sort { expr: order.into_iter().map(key).collect::<Result<_>>()?, input, fetch: Some(k) };
+    let both = Arc::new(outer.schema().join(inner.schema())?);
+    let pairs = LateralApply::of_rows(outer.clone(), LogicalPlan::Sort(first), false, both)?;
+    let columns = join.schema.columns().into_iter().map(Expr::Column).collect();
+    Ok(Some(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(pairs))?)))
+}
+
+fn rows_beside(
+    join: &Join,
+    rows: Flat,
+    outputs: Vec<Expr>,
+    or_nulls: bool,
+    prefix: &str,
+) -> Result<LogicalPlan> {
+    let source = rows.source.schema().clone();
+    let over_both = |expr| joined(expr, &source, &|at| column(prefix, at));
+    let conditions = rows.conditions.into_iter().map(over_both).collect::<Result<Vec<_>>>()?;
+    let mut inner = renamed(rows.source, prefix)?;
+    let found = format!("{prefix}_found");
+    if let LogicalPlan::Projection(columns) = &mut inner
+        && or_nulls
+    {
+        columns.expr.push(lit(true).alias(&found));
+        inner = inner.recompute_schema()?;
+    }
+    let found = Expr::Column(Column::new_unqualified(found));
+    let value = |output: Expr| {
+        // Without an inner row its columns are NULL, but not what is computed.
+        let computed = or_nulls && !matches!(output, Expr::Column(_));
+        let value = over_both(output)?;
+        Ok(match computed {
+            true => Expr::Case(Case::new(None, vec![(Box::new(found.clone()), Box::new(value))], None)),
+            false => value,
+        })
+    };
+    let values = outputs.into_iter().map(value).collect::<Result<Vec<Expr>>>()?;
+    let plan = Join::try_new(
+        join.left.clone(),
+        Arc::new(inner),
+        Vec::new(),
+        conjunction(conditions),
+        join.join_type,
+        JoinConstraint::On,
+        NullEquality::NullEqualsNothing,
+        false,
+    )?;
+    beside(join, LogicalPlan::Join(plan), values)
+}
+
+/// A join whose condition holds subqueries that read its rows.
+fn condition(join: &Join) -> Result<LogicalPlan> {
+    let mut left = Wider::new(join.left.as_ref().clone(), "__left");
+    let mut right = Wider::new(join.right.as_ref().clone(), "__right");
+    let mut conditions = Vec::new();
+    for condition in join.filter.iter().cloned().flat_map(split_conjunction_owned) {
+        // What reads one side alone is a column of that.
+        let condition = left.with_values(condition, None)?;
+        conditions.push(right.with_values(condition, None)?);
+    }
+    let (of_pairs, plain): (Vec<Expr>, Vec<Expr>) =
+        conditions.into_iter().partition(|condition| is_correlated(condition, join));
+    if !of_pairs.is_empty() && join.join_type != JoinType::Inner {
+        return of_each_pair(join);
+    }
+    let wider = Join::try_new(
+        Arc::new(left.plan),
+        Arc::new(right.plan),
+        join.on.clone(),
+        conjunction(plain),
+        join.join_type,
+        join.join_constraint,
+        join.null_equality,
+        join.null_aware,
+    )?;
+    let mut plan = LogicalPlan::Join(wider);
+    if let Some(of_pairs) = conjunction(of_pairs) {
+        plan = in_filter(&Filter::try_new(of_pairs, Arc::new(plan))?)?;
+    }
+    columns_of(&join.schema, plan)
+}
+
+/// An outer join with a subquery that reads both sides: the other side's rows are chosen for each row that is kept.
+fn of_each_pair(join: &Join) -> Result<LogicalPlan> {
+    let on = on(join).unwrap_or_else(|| lit(true));
+    match join.join_type {
+        JoinType::Left => {
+            let right = filtered(join, on)?;
+            LateralApply::of_rows(join.left.as_ref().clone(), right, true, join.schema.clone())
+        }
+        JoinType::Right => {
+            let turned = Join::try_new(
+                join.right.clone(),
+                join.left.clone(),
+                Vec::new(),
+                Some(on),
+                JoinType::Left,
+                JoinConstraint::On,
+                join.null_equality,
+                false,
+            )?;
+            let columns = join.schema.columns().into_iter().map(Expr::Column).collect();
+            let plan = of_each_pair(&turned)?;
+            Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(plan))?))
+        }
+        _ => {
+            let message = "FULL JOIN is only supported with merge-joinable or hash-joinable join conditions";
+            Err(quiver_types::to_datafusion(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message)))
+        }
+    }
+}
+
+/// The left side's columns and these values, as the join's columns.
+fn beside(join: &Join, plan: LogicalPlan, values: Vec<Expr>) -> Result<LogicalPlan> {
+    let columns = join.schema.columns();
+    let (left, right) = columns.split_at(join.left.schema().fields().len());
+    let mut exprs: Vec<Expr> = left.iter().cloned().map(Expr::Column).collect();
+    for (at, (value, column)) in values.into_iter().zip(right).enumerate() {
+        let metadata = join.schema.field(left.len() + at).metadata();
+        let metadata = (!metadata.is_empty()).then(|| FieldMetadata::from(metadata));
+        exprs.push(value.alias_qualified_with_metadata(column.relation.clone(), &column.name, metadata));
+    }
+    Ok(LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?))
+}

@@ -1,0 +1,309 @@
+//! Lateral joins and correlated subqueries.
+//!
+//! Simple ones become joins: EXISTS becomes a semi-join (`semi.rs`), and an aggregate or a value found by a key becomes a join
+//! with groups (`grouped.rs`). DataFusion's own rules for this are not used, because they pull filters out of outer joins,
+//! aggregates and limits, and find columns by names that are not unique.
+//!
+//! All others run for each outer row, as a top-k subquery does. The inner query becomes a template with a placeholder for each
+//! outer column, and is optimised once. One that reads no table runs for a batch of outer rows (`batched.rs`).
+
+mod batched;
+mod carried;
+mod flat;
+mod grouped;
+mod join;
+mod row_numbers;
+mod rule;
+mod scope;
+mod semi;
+mod values;
+
+pub(crate) use batched::{BatchedQuery, OuterRows};
+pub(crate) use join::first_for_each;
+pub(crate) use rule::{CorrelatedToJoins, FiltersBeforeSubqueries};
+
+/// The columns of rows further out that a subquery reads, be it in a subquery of its own.
+pub fn outer_columns(subquery: &LogicalPlan) -> Vec<Column> {
+    scope::free(subquery)
+}
+
+/// Whether a subquery reads a row further out, be it in a subquery of its own.
+pub fn is_correlated(subquery: &LogicalPlan) -> bool {
+    !scope::free(subquery).is_empty()
+}
+
+use arrow::datatypes::{DataType, Field};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema, DFSchemaRef};
+use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::expr::Placeholder;
+use datafusion::logical_expr::{
+    Expr, Extension, Limit, LogicalPlan, Projection, Sort, SortExpr, UserDefinedLogicalNodeCore, lit,
+};
+use quiver_base::{Error, SqlState};
+use std::cmp::Ordering;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering as AtomicOrdering};
+
+/// The name of the operator that runs it.
+pub(crate) const APPLY: &str = "LateralApplyExec";
+
+/// Runs `inner` for each row of `outer`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct LateralApply {
+    pub(crate) outer: LogicalPlan,
+    /// With placeholder `names[i]` for the outer row's value of `bindings[i]`. Not an input: rules that look through inputs
+    /// would take its columns for the outer's.
+    pub(crate) inner: Arc<LogicalPlan>,
+    /// Names of the placeholders, one a binding.
+    pub(crate) names: Vec<String>,
+    pub(crate) bindings: Vec<Expr>,
+    pub(crate) gives: Gives,
+    /// Outer rows for which it does not hold have no inner ones, and the inner query does not run for them. Over `outer`.
+    pub(crate) when: Option<Expr>,
+    /// The inner query for many outer rows, if it is of that kind. Known once both are optimised.
+    pub(crate) batched: Option<BatchedQuery>,
+    is_optimized: bool,
+    pub(crate) schema: DFSchemaRef,
+}
+
+/// What stands beside an outer row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Gives {
+    /// Each inner row; without one the outer row is left out.
+    Rows,
+    /// Each inner row, or NULLs.
+    RowsOrNulls,
+    /// The value of the only inner row, or NULL. A second row is an error.
+    Value,
+    /// Whether there is an inner row.
+    Existence,
+}
+
+impl LateralApply {
+    /// `inner` reads the rows of `outer` by references. `schema`: of both side by side.
+    fn of_rows(
+        outer: LogicalPlan,
+        inner: LogicalPlan,
+        or_nulls: bool,
+        schema: DFSchemaRef,
+    ) -> Result<LogicalPlan> {
+        let gives = if or_nulls { Gives::RowsOrNulls } else { Gives::Rows };
+        Self::node(
+            outer,
+            inner,
+            gives,
+            None,
+            crate::workarounds::functional_dependencies::without_dependencies(&schema)?,
+        )
+    }
+
+    /// Adds a column to `outer`: the value of a subquery, or whether it has rows.
+    fn of_value(
+        outer: LogicalPlan,
+        subquery: &LogicalPlan,
+        exists: bool,
+        when: Option<&Expr>,
+        name: &str,
+    ) -> Result<LogicalPlan> {
+        let (gives, field, inner) = if exists {
+            let first =
+                Limit { skip: None, fetch: Some(Box::new(lit(1_i64))), input: Arc::new(subquery.clone()) };
+            (Gives::Existence, Field::new(name, DataType::Boolean, true), LogicalPlan::Limit(first))
+        } else {
+            let value = subquery.schema().field(0).as_ref().clone();
+            (Gives::Value, value.with_name(name).with_nullable(true), subquery.clone())
+        };
+        let value = DFSchema::from_unqualified_fields(vec![field].into(), Default::default())?;
+        let schema = Arc::new(outer.schema().join(&value)?);
+        Self::node(outer, inner, gives, when.cloned(), schema)
+    }
+
+    fn node(
+        outer: LogicalPlan,
+        inner: LogicalPlan,
+        gives: Gives,
+        when: Option<Expr>,
+        schema: DFSchemaRef,
+    ) -> Result<LogicalPlan> {
+        let (inner, names, bindings) = template(inner, outer.schema())?;
+        let (inner, batched, is_optimized) = (Arc::new(inner), None, false);
+        let node = LateralApply { outer, inner, names, bindings, gives, when, batched, is_optimized, schema };
+        Ok(LogicalPlan::Extension(Extension { node: Arc::new(node) }))
+    }
+
+    /// This lateral join over only the first `k` outer rows in `order`, if the order is by outer columns alone.
+    pub(crate) fn over_first(&self, order: Vec<SortExpr>, k: usize) -> Option<LogicalPlan> {
+        let is_theirs = |key: &SortExpr| {
+            !key.expr.is_volatile()
+                && key.expr.column_refs().iter().all(|column| self.outer.schema().has_column(column))
+        };
+        let is_done = matches!(&self.outer, LogicalPlan::Sort(Sort { fetch: Some(rows), .. }) if *rows <= k);
+        if is_done || !order.iter().all(is_theirs) {
+            return None;
+        }
+        let outer =
+            LogicalPlan::Sort(Sort { expr: order, input: Arc::new(self.outer.clone()), fetch: Some(k) });
+        let node = Arc::new(LateralApply { outer, ..self.clone() });
+        Some(LogicalPlan::Extension(Extension { node }))
+    }
+
+    /// The inner query.
+    fn inner(&self) -> &LogicalPlan {
+        &self.inner
+    }
+
+    /// With the queries for outer rows optimised.
+    pub(crate) fn optimized(&self, state: &SessionState) -> Result<LateralApply> {
+        if self.is_optimized {
+            return Ok(self.clone());
+        }
+        let batched = match BatchedQuery::of(self)? {
+            Some(batched) => Some(BatchedQuery { plan: optimized(state, &batched.plan)? }),
+            None => None,
+        };
+        let inner = Arc::new(optimized(state, &self.inner)?);
+        Ok(LateralApply { inner, batched, is_optimized: true, ..self.clone() })
+    }
+}
+
+/// Optimises a query, and those that run for its rows.
+pub(crate) fn optimized(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
+    let changed = crate::logical_passes::optimize(state, plan)?.transform_up_with_subqueries(|node| {
+        match applied(&node) {
+            Some(apply) => {
+                let node = Arc::new(apply.optimized(state)?);
+                Ok(Transformed::yes(LogicalPlan::Extension(Extension { node })))
+            }
+            None => Ok(Transformed::no(node)),
+        }
+    })?;
+    Ok(changed.data)
+}
+
+/// Whether a query may give other rows when it runs again.
+pub fn is_volatile(plan: &LogicalPlan) -> bool {
+    let mut found = false;
+    let visited = plan.apply_with_subqueries(|node| {
+        node.apply_expressions(|expr| {
+            found |= expr.is_volatile();
+            Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+        })
+    });
+    found || visited.is_err()
+}
+
+pub(crate) fn applied(node: &LogicalPlan) -> Option<&LateralApply> {
+    match node {
+        LogicalPlan::Extension(Extension { node }) => node.as_any().downcast_ref(),
+        _ => None,
+    }
+}
+
+/// A node with the queries changed that run for its rows, if there are any. `change` is told which placeholders are the rows' values.
+pub(crate) fn with_queries_of_rows(
+    node: LogicalPlan,
+    change: &mut dyn FnMut(LogicalPlan, &[String]) -> Result<LogicalPlan>,
+) -> Result<LogicalPlan> {
+    let Some(apply) = applied(&node) else { return Ok(node) };
+    let inner = Arc::new(change(apply.inner().clone(), &apply.names)?);
+    let batched = match &apply.batched {
+        Some(batched) => Some(BatchedQuery { plan: change(batched.plan.clone(), &apply.names)? }),
+        None => None,
+    };
+    let node = Arc::new(LateralApply { inner, batched, ..apply.clone() });
+    Ok(LogicalPlan::Extension(Extension { node }))
+}
+
+impl PartialOrd for LateralApply {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        (self == other).then_some(Ordering::Equal)
+    }
+}
+
+impl UserDefinedLogicalNodeCore for LateralApply {
+    fn name(&self) -> &str {
+        "LateralApply"
+    }
+
+    fn inputs(&self) -> Vec<&LogicalPlan> {
+        vec![&self.outer]
+    }
+
+    fn schema(&self) -> &DFSchemaRef {
+        &self.schema
+    }
+
+    fn expressions(&self) -> Vec<Expr> {
+        self.bindings.iter().chain(&self.when).cloned().collect()
+    }
+
+    fn fmt_for_explain(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let bindings: Vec<String> = self.bindings.iter().map(ToString::to_string).collect();
+        write!(f, "LateralApply: {:?}, bindings=[{}]", self.gives, bindings.join(", "))
+    }
+
+    fn with_exprs_and_inputs(&self, mut exprs: Vec<Expr>, inputs: Vec<LogicalPlan>) -> Result<Self> {
+        let one_input = || quiver_types::to_datafusion(Error::internal("LateralApply has one input"));
+        let [outer] = inputs.try_into().map_err(|_| one_input())?;
+        let when = exprs.split_off(self.bindings.len()).pop();
+        let inner = self.schema.iter().skip(self.outer.schema().fields().len());
+        let fields = outer.schema().iter().chain(inner).map(|(of, field)| (of.cloned(), field.clone()));
+        let schema = DFSchema::new_with_metadata(fields.collect(), self.schema.metadata().clone())?;
+        Ok(LateralApply { outer, bindings: exprs, when, schema: Arc::new(schema), ..self.clone() })
+    }
+
+    /// Of the outer row's columns those that are wanted above; what the bindings read comes by itself.
+    fn necessary_children_exprs(&self, output_columns: &[usize]) -> Option<Vec<Vec<usize>>> {
+        let outer = self.outer.schema().fields().len();
+        Some(vec![output_columns.iter().copied().filter(|at| *at < outer).collect()])
+    }
+}
+
+/// The subquery with placeholders for the outer row's columns, and which columns those are.
+fn template(subquery: LogicalPlan, outer: &DFSchema) -> Result<(LogicalPlan, Vec<String>, Vec<Expr>)> {
+    // Templates lie within templates: no two have a placeholder in common.
+    static TEMPLATES: AtomicU64 = AtomicU64::new(0);
+    let template = TEMPLATES.fetch_add(1, AtomicOrdering::Relaxed);
+    let mut bindings: Vec<Expr> = Vec::new();
+    let inner = scope::bound(subquery, &mut |reference| {
+        let Expr::OuterReferenceColumn(field, column) = reference else { return None };
+        let index = if outer.has_column(column) { bind(&mut bindings, column) } else { return None };
+        let name = placeholder(template, index);
+        Some(Expr::Placeholder(Placeholder::new_with_field(name, Some(field.clone()))))
+    })?;
+    let names = (0..bindings.len()).map(|index| placeholder(template, index)).collect();
+    Ok((inner, names, bindings))
+}
+
+fn bind(bindings: &mut Vec<Expr>, column: &Column) -> usize {
+    let column = Expr::Column(column.clone());
+    bindings.iter().position(|bound| *bound == column).unwrap_or_else(|| {
+        bindings.push(column);
+        bindings.len() - 1
+    })
+}
+
+/// The placeholder that stands for a binding. Not a number, so that it is none of the statement's parameters.
+fn placeholder(template: u64, index: usize) -> String {
+    format!("$outer_{template}_{index}")
+}
+
+/// The columns of one plan out of those of a wider one.
+fn columns_of(schema: &DFSchema, wider: LogicalPlan) -> Result<LogicalPlan> {
+    if wider.schema().fields().len() == schema.fields().len() {
+        return Ok(wider);
+    }
+    let columns = schema.columns().into_iter().map(Expr::Column).collect();
+    Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(wider))?))
+}
+
+pub(crate) fn several_rows() -> DataFusionError {
+    let message = "more than one row returned by a subquery used as an expression";
+    quiver_types::to_datafusion(Error::new(SqlState::CARDINALITY_VIOLATION, message))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,75 @@
+//! Traces the columns of a plan back to a table, and substitutes expressions for columns.
+
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::error::Result;
+use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::projection::ProjectionExec;
+use quiver_base::ColumnId;
+use std::sync::Arc;
+
+/// Where a column of a scan comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ScanColumn {
+    /// A stored column.
+    Stored(ColumnId),
+    /// The row's shard.
+    Shard,
+    /// The row's id.
+    Row,
+}
+
+/// An expression and the name of the column it makes.
+pub(crate) type Output = (Arc<dyn PhysicalExpr>, String);
+
+/// The expression with column `i` replaced by `outputs[i]`.
+pub(crate) fn substitute(expr: Arc<dyn PhysicalExpr>, outputs: &[Output]) -> Result<Arc<dyn PhysicalExpr>> {
+    let substituted = expr.transform_down(|expr| match expr.downcast_ref::<Column>() {
+        // What is put in has columns of its own, which mean something else: do not go into it.
+        Some(column) => {
+            Ok(Transformed::new(outputs[column.index()].0.clone(), true, TreeNodeRecursion::Jump))
+        }
+        None => Ok(Transformed::no(expr)),
+    })?;
+    Ok(substituted.data)
+}
+
+/// What a projection makes of some rows.
+pub(crate) fn projected(projection: &ProjectionExec, rows: &RecordBatch) -> Result<RecordBatch> {
+    let values =
+        projection.expr().iter().map(|output| output.expr.evaluate(rows)?.into_array(rows.num_rows()));
+    let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
+    let values = values.collect::<Result<Vec<_>>>()?;
+    Ok(RecordBatch::try_new_with_options(projection.schema(), values, &options)?)
+}
+
+/// Whether two expressions over the table are the same. Names of columns do not matter, places do.
+pub(crate) fn same(a: &Arc<dyn PhysicalExpr>, b: &Arc<dyn PhysicalExpr>) -> bool {
+    if let (Some(a), Some(b)) = (a.downcast_ref::<Column>(), b.downcast_ref::<Column>()) {
+        return a.index() == b.index();
+    }
+    if let (Some(a), Some(b)) = (a.downcast_ref::<Literal>(), b.downcast_ref::<Literal>()) {
+        return a.value() == b.value();
+    }
+    if let (Some(a), Some(b)) =
+        (a.downcast_ref::<ScalarFunctionExpr>(), b.downcast_ref::<ScalarFunctionExpr>())
+    {
+        return a.fun() == b.fun() && all_same(a.args(), b.args());
+    }
+    if let (Some(a), Some(b)) = (a.downcast_ref::<CastExpr>(), b.downcast_ref::<CastExpr>()) {
+        return a.cast_type() == b.cast_type() && same(a.expr(), b.expr());
+    }
+    if let (Some(a), Some(b)) = (a.downcast_ref::<BinaryExpr>(), b.downcast_ref::<BinaryExpr>()) {
+        let straight = a.op() == b.op() && same(a.left(), b.left()) && same(a.right(), b.right());
+        let swapped =
+            || a.op().swap() == Some(*b.op()) && same(a.left(), b.right()) && same(a.right(), b.left());
+        return straight || swapped();
+    }
+    a.eq(b)
+}
+
+fn all_same(a: &[Arc<dyn PhysicalExpr>], b: &[Arc<dyn PhysicalExpr>]) -> bool {
+    a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b))
+}

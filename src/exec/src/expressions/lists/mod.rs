@@ -1,0 +1,266 @@
+//! `x = ANY (list)` and `x <> ALL (list)`. A list that is the same for all rows is turned into a set once. Indexes, keys and
+//! statistics use its values as they use those of IN.
+
+mod members;
+mod set;
+
+pub(crate) use members::{Members, distinct};
+
+use arrow::array::{Array, ArrayRef, ListArray};
+use arrow::datatypes::{DataType, Field, FieldRef, Schema};
+use datafusion::common::ScalarValue;
+use datafusion::common::config::ConfigOptions;
+use datafusion::error::Result;
+use datafusion::logical_expr::expr::{InList, ScalarFunction};
+use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+use datafusion::physical_expr::expressions::{CastExpr, Literal, lit};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use std::sync::{Arc, LazyLock};
+
+/// Lists of so few values become IN, of which the engine knows more.
+const SHORT_MAX: usize = 20;
+
+/// `x = ANY (list)`, or `x <> ALL (list)` if negated, as a function of both. `each` does it where every row has a list of its own, and says what the
+/// function is called.
+pub fn one_of(each: Arc<ScalarUDF>, negated: bool) -> Arc<ScalarUDF> {
+    Arc::new(ScalarUDF::new_from_impl(OneOf { each, negated }))
+}
+
+/// See [`one_of`].
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(crate) struct OneOf {
+    pub(crate) each: Arc<ScalarUDF>,
+    pub(crate) negated: bool,
+}
+
+impl OneOf {
+    /// What a call in a logical plan compares with which list. `None` if it is negated.
+    pub(crate) fn of_call(expr: &Expr) -> Option<(&Expr, &Expr)> {
+        let Expr::ScalarFunction(call) = expr else { return None };
+        let own = call.func.inner().downcast_ref::<OneOf>()?;
+        match call.args.as_slice() {
+            [value, list] if !own.negated => Some((value, list)),
+            _ => None,
+        }
+    }
+
+    /// A call in a physical plan, with its list.
+    pub(crate) fn of(expr: &Arc<dyn PhysicalExpr>) -> Option<(&ScalarFunctionExpr, &Arc<dyn PhysicalExpr>)> {
+        let call =
+            expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.fun().inner().is::<OneOf>())?;
+        Some((call, call.args().get(1)?))
+    }
+
+    /// A call in a physical plan whose list has become a literal, with the set in its place. `None` if it is none, or its values make no set.
+    pub(crate) fn with_set(
+        expr: &Arc<dyn PhysicalExpr>,
+        schema: &Schema,
+    ) -> Result<Option<Arc<dyn PhysicalExpr>>> {
+        let Some((call, list)) = Self::of(expr) else { return Ok(None) };
+        let Some(own) = call.fun().inner().downcast_ref::<OneOf>() else { return Ok(None) };
+        let Some(ScalarValue::List(list)) = list.downcast_ref::<Literal>().map(Literal::value) else {
+            return Ok(None);
+        };
+        let value = &call.args()[0];
+        if list.is_null(0) {
+            return Ok(Some(lit(ScalarValue::Boolean(None))));
+        }
+        let Some(members) = Members::of(list, &value.data_type(schema)?)? else { return Ok(None) };
+        let (value, members) = match uncast(value) {
+            Some(inner) => match members.narrowed(&inner.data_type(schema)?)? {
+                Some(members) => (inner, members),
+                None => (value, members),
+            },
+            None => (value, members),
+        };
+        Ok(Some(Listed::new(members, own.negated).over(value.clone())))
+    }
+}
+
+/// What a cast is of that loses nothing.
+fn uncast(expr: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn PhysicalExpr>> {
+    if let Some(cast) = expr.downcast_ref::<CastExpr>() {
+        return Some(cast.expr());
+    }
+    let call = expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == "cast")?;
+    // Of other types it may say more than Arrow's do.
+    call.args().first().filter(|_| is_decimal(call.return_type()))
+}
+
+/// The operand of a lossless cast in a logical plan.
+fn uncast_logical(expr: &Expr, ty: &DataType) -> Option<Expr> {
+    match expr {
+        Expr::Cast(cast) => Some((*cast.expr).clone()),
+        Expr::ScalarFunction(call) if call.func.name() == "cast" && is_decimal(ty) => {
+            call.args.first().cloned()
+        }
+        _ => None,
+    }
+}
+
+fn is_decimal(ty: &DataType) -> bool {
+    matches!(ty, DataType::Decimal128(..) | DataType::Decimal256(..))
+}
+
+impl ScalarUDFImpl for OneOf {
+    fn name(&self) -> &str {
+        self.each.name()
+    }
+
+    fn signature(&self) -> &Signature {
+        self.each.signature()
+    }
+
+    fn return_type(&self, args: &[DataType]) -> Result<DataType> {
+        self.each.return_type(args)
+    }
+
+    fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> Result<FieldRef> {
+        self.each.return_field_from_args(args)
+    }
+
+    fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
+        let [value, Expr::Literal(ScalarValue::List(list), _)] = args.as_slice() else {
+            return Ok(ExprSimplifyResult::Original(args));
+        };
+        Ok(match self.simplified(value, list, info)? {
+            Some(simple) => ExprSimplifyResult::Simplified(simple),
+            None => ExprSimplifyResult::Original(args),
+        })
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let ColumnarValue::Scalar(ScalarValue::List(list)) = &args.args[1] else {
+            return self.each.invoke_with_args(args);
+        };
+        if list.is_null(0) {
+            return Ok(ColumnarValue::Scalar(ScalarValue::Boolean(None)));
+        }
+        match Members::of(list, &args.args[0].data_type())? {
+            Some(members) => members.look_up(&args.args[0], self.negated),
+            None => self.each.invoke_with_args(args),
+        }
+    }
+}
+
+impl OneOf {
+    fn simplified(&self, value: &Expr, list: &ListArray, info: &SimplifyContext) -> Result<Option<Expr>> {
+        if list.is_null(0) {
+            return Ok(Some(Expr::Literal(ScalarValue::Boolean(None), None)));
+        }
+        let ty = info.get_data_type(value)?;
+        let Some(members) = Members::of(list, &ty)? else { return Ok(None) };
+        // NULL is in no list, but of an empty one that is known.
+        if members.is_empty() && matches!(value, Expr::Column(_)) {
+            return Ok(Some(Expr::Literal(ScalarValue::Boolean(Some(self.negated)), None)));
+        }
+        if let Some(list) = members.short(SHORT_MAX)?
+            && info.nullable(value)?
+        {
+            let list = list.into_iter().map(|item| Expr::Literal(item, None)).collect();
+            let expr = Box::new(value.clone());
+            return Ok(Some(Expr::InList(InList { expr, list, negated: self.negated })));
+        }
+        let mut known = (value.clone(), members);
+        if let Some(inner) = uncast_logical(value, &ty)
+            && let Some(members) = known.1.narrowed(&info.get_data_type(&inner)?)?
+        {
+            known = (inner, members);
+        }
+        let (value, members) = known;
+        let set = Arc::new(ScalarUDF::new_from_impl(Listed::new(members, self.negated)));
+        Ok(Some(Expr::ScalarFunction(ScalarFunction::new_udf(set, vec![value]))))
+    }
+}
+
+/// Whether its only argument is one of some values, or none of them.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Listed {
+    members: Members,
+    negated: bool,
+    name: String,
+    signature: Signature,
+}
+
+impl Listed {
+    fn new(members: Members, negated: bool) -> Listed {
+        let word = if negated { "none" } else { "one" };
+        let name = format!("{word} of {} values", members.len());
+        Listed { members, negated, name, signature: Signature::any(1, Volatility::Immutable) }
+    }
+
+    /// The list's items, whether it was empty before values that no row can have were left out, and whether the test is negated.
+    pub(crate) fn to_parts(&self) -> Result<(ArrayRef, bool, bool)> {
+        Ok((self.members.items()?, self.members.is_empty(), self.negated))
+    }
+
+    /// Undoes [`Self::to_parts`].
+    pub(crate) fn of_parts(items: &ArrayRef, is_empty: bool, negated: bool) -> Result<Listed> {
+        Ok(Listed::new(Members::of_items(items.clone(), is_empty)?, negated))
+    }
+
+    /// A physical expression that calls this membership test on `value`.
+    pub(crate) fn over(self, value: Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
+        // Nothing of it is looked at, and making one for each run takes long.
+        static CONFIG: LazyLock<Arc<ConfigOptions>> = LazyLock::new(Arc::default);
+        let (name, field) = (self.name.clone(), Arc::new(Field::new(&self.name, DataType::Boolean, true)));
+        let set = Arc::new(ScalarUDF::new_from_impl(self));
+        Arc::new(ScalarFunctionExpr::new(&name, set, vec![value], field, CONFIG.clone()))
+    }
+
+    /// Whether a value over columns of `schema` is one of an array's. `None` if these make no set.
+    pub(crate) fn of_values(
+        value: &Arc<dyn PhysicalExpr>,
+        values: &ArrayRef,
+        schema: &Schema,
+    ) -> Result<Option<Arc<dyn PhysicalExpr>>> {
+        let members = Members::of_array(values, &value.data_type(schema)?)?;
+        Ok(members.map(|members| Listed::new(members, false).over(value.clone())))
+    }
+
+    /// The list of a call in a physical plan, negated or not.
+    pub(crate) fn list_of(expr: &Arc<dyn PhysicalExpr>) -> Option<&Members> {
+        let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
+        call.fun().inner().downcast_ref::<Listed>().map(|own| &own.members)
+    }
+
+    /// What a call in a logical plan looks for, if that is to be found.
+    pub(crate) fn of_call(expr: &Expr) -> Option<(&Expr, &Members)> {
+        let Expr::ScalarFunction(call) = expr else { return None };
+        let own = call.func.inner().downcast_ref::<Listed>().filter(|own| !own.negated)?;
+        Some((call.args.first()?, &own.members))
+    }
+
+    /// The tested value and the members of a membership test in a physical plan, unless the test is negated.
+    pub(crate) fn of(expr: &Arc<dyn PhysicalExpr>) -> Option<(&Arc<dyn PhysicalExpr>, &Members)> {
+        let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
+        let own = call.fun().inner().downcast_ref::<Listed>().filter(|own| !own.negated)?;
+        Some((call.args().first()?, &own.members))
+    }
+}
+
+impl ScalarUDFImpl for Listed {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _args: &[DataType]) -> Result<DataType> {
+        Ok(DataType::Boolean)
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        self.members.look_up(&args.args[0], self.negated)
+    }
+}
+/// Whether every value of one type of whole numbers is one of the other, too.
+pub(crate) fn widens(narrow: &DataType, wide: &DataType) -> bool {
+    let bytes = |ty: &DataType| ty.is_signed_integer().then(|| ty.primitive_width()).flatten();
+    bytes(narrow).zip(bytes(wide)).is_some_and(|(narrow, wide)| narrow < wide)
+}

@@ -1,0 +1,9 @@
+//! Expressions that the engine adds to DataFusion, and functions that inspect or rewrite expressions. This directory knows
+//! nothing of storage.
+
+pub(crate) mod columns;
+pub(crate) mod implication;
+pub(crate) mod lists;
+pub(crate) mod params;
+pub(crate) mod resolve;
+pub(crate) mod subqueries;

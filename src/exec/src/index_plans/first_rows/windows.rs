@@ -1,0 +1,77 @@
+//! The rows that windows need: a value that depends on no later row is the same over the first rows of its partition.
+
+use super::Needed;
+use crate::search::last_number;
+use datafusion::logical_expr::WindowFrameBound;
+use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
+use datafusion::physical_expr::utils::split_conjunction;
+use datafusion::physical_expr::window::{StandardWindowExpr, WindowExpr};
+use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec, WindowUDFExpr};
+use std::sync::Arc;
+
+/// The windows that an operator computes, if it is of that kind.
+pub(crate) fn windows_of(plan: &Arc<dyn ExecutionPlan>) -> Option<&[Arc<dyn WindowExpr>]> {
+    let bounded = plan.downcast_ref().map(BoundedWindowAggExec::window_expr);
+    bounded.or_else(|| plan.downcast_ref().map(WindowAggExec::window_expr))
+}
+
+/// `WHERE row_number() OVER (PARTITION BY … ORDER BY …) <= k` needs the first k rows of each partition, and `rank()` those that tie with them.
+/// The keys are over the rows of the window operator, whatever a projection above it keeps.
+pub(super) fn of_ranked(filter: &FilterExec) -> Option<Needed> {
+    split_conjunction(filter.predicate()).into_iter().find_map(|condition| {
+        let condition = condition.downcast_ref::<BinaryExpr>()?;
+        let window = computed_by(condition.left(), filter.input())?;
+        function_of(window).filter(|function| matches!(function.fun().name(), "row_number" | "rank"))?;
+        let rows = last_number(*condition.op(), condition.right().downcast_ref::<Literal>()?.value())?;
+        let group_by: Vec<_> =
+            window.partition_by().iter().cloned().map(PhysicalSortExpr::new_default).collect();
+        let groups = if group_by.is_empty() { 1 } else { usize::MAX };
+        Some(Needed { group_by, groups, order_by: window.order_by().to_vec(), has_more_keys: true, rows })
+    })
+}
+
+/// The window whose values an expression over a plan's rows has, if that plan computes it, perhaps below a projection.
+fn computed_by<'a>(
+    value: &Arc<dyn PhysicalExpr>,
+    plan: &'a Arc<dyn ExecutionPlan>,
+) -> Option<&'a Arc<dyn WindowExpr>> {
+    let cast = value.downcast_ref::<CastExpr>().filter(|cast| cast.cast_type().is_integer());
+    let at = cast.map_or(value, CastExpr::expr).downcast_ref::<Column>()?.index();
+    if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
+        return computed_by(&projection.expr()[at].expr, projection.input());
+    }
+    let windows = windows_of(plan)?;
+    windows.get(at.checked_sub(plan.schema().fields().len() - windows.len())?)
+}
+
+/// What windows need to give the needed rows: the same, with all that tie with the last one, if they are first in the order of each window.
+pub(super) fn of_windowed(windows: &[Arc<dyn WindowExpr>], mut needed: Needed) -> Option<Needed> {
+    let groups: Vec<&Arc<dyn PhysicalExpr>> = needed.group_by.iter().map(|key| &key.expr).collect();
+    for window in windows {
+        if !window.partition_by().iter().eq(groups.iter().copied()) || !looks_back(window) {
+            return None;
+        }
+        let shared = needed.order_by.iter().zip(window.order_by()).take_while(|(a, b)| a == b).count();
+        needed.order_by.truncate(shared);
+    }
+    (!needed.order_by.is_empty()).then_some(Needed { has_more_keys: true, ..needed })
+}
+
+/// Whether a row's value depends on no row behind its peers.
+fn looks_back(window: &Arc<dyn WindowExpr>) -> bool {
+    if !window.as_any().is::<StandardWindowExpr>() {
+        // An aggregate.
+        return !matches!(window.get_window_frame().end_bound, WindowFrameBound::Following(_));
+    }
+    // Not `lag`: it keeps its name where it is turned round to run over rows in the opposite order.
+    function_of(window)
+        .is_some_and(|function| matches!(function.fun().name(), "row_number" | "rank" | "dense_rank"))
+}
+
+fn function_of(window: &Arc<dyn WindowExpr>) -> Option<&WindowUDFExpr> {
+    window.as_any().downcast_ref::<StandardWindowExpr>()?.get_standard_func_expr().as_any().downcast_ref()
+}

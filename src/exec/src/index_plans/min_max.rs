@@ -1,0 +1,117 @@
+//! Answers `SELECT max(at) FROM events` from an ordered index, by passing only the last row to the aggregate.
+
+use crate::CollectionTable;
+use datafusion::common::Column;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::datasource::source_as_provider;
+use datafusion::error::Result;
+use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr};
+use datafusion::optimizer::optimizer::ApplyOrder;
+use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use quiver_cluster::IndexMethod;
+use std::sync::Arc;
+
+/// The rule.
+#[derive(Debug)]
+pub(crate) struct ExtremesByOrder;
+
+impl OptimizerRule for ExtremesByOrder {
+    fn name(&self) -> &str {
+        "extremes_by_order"
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        Some(ApplyOrder::TopDown)
+    }
+
+    fn supports_rewrite(&self) -> bool {
+        true
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, _config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
+        if let Some(each) = each_alone(aggregate)? {
+            return Ok(Transformed::yes(each));
+        }
+        let Some((column, is_greatest)) = extreme(aggregate) else { return Ok(Transformed::no(plan)) };
+        if is_one_row(&aggregate.input) || !is_indexed(&aggregate.input, column) {
+            return Ok(Transformed::no(plan));
+        }
+        let value = Expr::Column(column.clone());
+        let known = Filter::try_new(value.clone().is_not_null(), aggregate.input.clone())?;
+        let order = SortExpr { expr: value, asc: !is_greatest, nulls_first: false };
+        let first = Sort { expr: vec![order], input: Arc::new(LogicalPlan::Filter(known)), fetch: Some(1) };
+        let mut aggregate = aggregate.clone();
+        aggregate.input = Arc::new(LogicalPlan::Sort(first));
+        Ok(Transformed::yes(LogicalPlan::Aggregate(aggregate)))
+    }
+}
+
+/// Aggregates that are looked up without the others.
+const ALONE_MAX: usize = 4;
+
+/// `SELECT min(at), max(at)`: each by itself, beside each other. `None` if it is not only such that an index knows.
+fn each_alone(aggregate: &Aggregate) -> Result<Option<LogicalPlan>> {
+    let calls = &aggregate.aggr_expr;
+    if !aggregate.group_expr.is_empty() || !(2..=ALONE_MAX).contains(&calls.len()) {
+        return Ok(None);
+    }
+    let alone = |call: &Expr| Aggregate::try_new(aggregate.input.clone(), Vec::new(), vec![call.clone()]);
+    let alone = calls.iter().map(alone).collect::<Result<Vec<_>>>()?;
+    let is_known = |alone: &Aggregate| {
+        extreme(alone)
+            .is_some_and(|(column, _)| is_indexed(&alone.input, column) && !is_one_row(&alone.input))
+    };
+    let is_volatile = aggregate.input.exists(|node| Ok(node.expressions().iter().any(Expr::is_volatile)))?;
+    if is_volatile || !alone.iter().all(is_known) {
+        return Ok(None);
+    }
+    let mut alone = alone.into_iter().map(LogicalPlan::Aggregate);
+    let Some(first) = alone.next() else { return Ok(None) };
+    let joined = alone.try_fold(LogicalPlanBuilder::from(first), LogicalPlanBuilder::cross_join)?;
+    joined.build().map(Some)
+}
+
+/// The column of the only aggregate, and whether its greatest value is wanted or its least.
+fn extreme(aggregate: &Aggregate) -> Option<(&Column, bool)> {
+    let ([], [expr]) = (aggregate.group_expr.as_slice(), aggregate.aggr_expr.as_slice()) else { return None };
+    let expr = if let Expr::Alias(alias) = expr { alias.expr.as_ref() } else { expr };
+    let Expr::AggregateFunction(function) = expr else { return None };
+    let is_greatest = match function.func.name() {
+        "max" => true,
+        "min" => false,
+        _ => return None,
+    };
+    match function.params.args.as_slice() {
+        [Expr::Column(column)] if function.params.filter.is_none() => Some((column, is_greatest)),
+        _ => None,
+    }
+}
+
+fn is_one_row(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Sort(sort) => sort.fetch == Some(1),
+        LogicalPlan::Projection(projection) => is_one_row(&projection.input),
+        _ => false,
+    }
+}
+
+/// Whether these are rows of a table with an index that may have a column's values in order.
+pub(crate) fn is_indexed(plan: &LogicalPlan, column: &Column) -> bool {
+    match plan {
+        LogicalPlan::Projection(projection) => is_indexed(&projection.input, column),
+        LogicalPlan::Filter(filter) => is_indexed(&filter.input, column),
+        LogicalPlan::SubqueryAlias(alias) => is_indexed(&alias.input, column),
+        LogicalPlan::TableScan(scan) => source_as_provider(&scan.source).is_ok_and(|provider| {
+            let Some(CollectionTable { table, .. }) = provider.downcast_ref::<CollectionTable>() else {
+                return false;
+            };
+            let named = table.columns.iter().find(|it| !it.dropped && it.name == column.name);
+            let mut indexes = table.indexes.iter().filter(|index| index.method == IndexMethod::BTree);
+            named.is_some_and(|named| {
+                indexes.any(|index| index.columns.iter().any(|key| key.column == named.id))
+            })
+        }),
+        _ => false,
+    }
+}

@@ -1,0 +1,328 @@
+//! The inline executor, for plans that finish faster than streams, metrics and a task can be set up: key look-ups, a few rows
+//! found by an index, quick searches, and joins of these. It collects no metrics.
+
+mod found_rows;
+mod joins;
+
+use self::found_rows::in_memory;
+use self::joins::{joined, joined_by_loop};
+use crate::QueryContext;
+use crate::expressions::columns::projected;
+use crate::index_plans::first_rows::windows_of;
+use crate::index_plans::optimistic::OptimisticTopKExec;
+use crate::operators::append::AppendExec;
+use crate::operators::apply::LateralApplyExec;
+use crate::operators::work_table::WorkTableExec;
+use crate::scan::CollectionScanExec;
+use crate::scan::filter::passes;
+use crate::search::VectorTopKExec;
+use crate::workarounds::join_input_order::UnorderedExec;
+use crate::workarounds::one_group_aggregates::over_raw_rows;
+use arrow::compute::{concat_batches, filter_record_batch};
+use arrow::datatypes::SchemaRef;
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion::common::ScalarValue;
+use datafusion::datasource::memory::{DataSourceExec, MemorySourceConfig};
+use datafusion::error::Result;
+use datafusion::execution::TaskContext;
+use datafusion::execution::memory_pool::MemoryPool;
+use datafusion::physical_expr::LexOrdering;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::coop::CooperativeExec;
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
+use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
+use datafusion::physical_plan::sorts::sort::{SortExec, sort_batch};
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::unnest::UnnestExec;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, replace_children_if_necessary};
+use futures::{FutureExt, StreamExt};
+use quiver_base::{batch_bytes, check_interrupts};
+use quiver_types::to_datafusion;
+use std::borrow::Cow;
+use std::sync::Arc;
+
+/// What a run is given.
+pub(crate) struct Run<'a> {
+    pub(crate) context: &'a Arc<QueryContext>,
+    pub(crate) memory: &'a Arc<dyn MemoryPool>,
+    /// For operators that cannot do without.
+    pub(crate) task: &'a dyn Fn() -> Arc<TaskContext>,
+    /// Gives the rows of operators that are built on this module, such as a recursion.
+    pub(crate) others: fn(&Arc<dyn ExecutionPlan>, &Run<'_>) -> Option<Vec<RecordBatch>>,
+}
+
+/// All rows; `None` if the plan may take longer, or is to raise an error that its operators know better.
+pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
+    let context = run.context;
+    if !context.methods.inline_execution {
+        return Ok(None);
+    }
+    check_interrupts().map_err(to_datafusion)?;
+    if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
+        return scan.rows_inline(context.clone()).map_err(to_datafusion);
+    }
+    if let Some(search) = plan.downcast_ref::<VectorTopKExec>() {
+        return Ok(search.search_inline(context.as_ref(), run.memory)?.map(|rows| vec![rows]));
+    }
+    if let Some(sort) = plan.downcast_ref::<SortExec>() {
+        return sorted(sort.input(), sort.expr(), sort.fetch(), run);
+    }
+    if let Some(aggregate) = plan.downcast_ref::<AggregateExec>() {
+        return aggregated(aggregate, run);
+    }
+    if let Some(windows) = windows_of(plan) {
+        let input = plan.children()[0];
+        let Some(found) = rows(input, run)? else { return Ok(None) };
+        if windows.iter().all(|window| window.partition_by().is_empty()) {
+            let found = concat_batches(&input.schema(), &found)?;
+            if found.num_rows() == 0 {
+                return Ok(Some(Vec::new()));
+            }
+            let values = windows.iter().map(|window| window.evaluate(&found));
+            let columns = found.columns().iter().cloned().map(Ok).chain(values).collect::<Result<_>>()?;
+            let options = RecordBatchOptions::new().with_row_count(Some(found.num_rows()));
+            return Ok(Some(vec![RecordBatch::try_new_with_options(plan.schema(), columns, &options)?]));
+        }
+        return over(found, plan, run);
+    }
+    if let Some(unnest) = plan.downcast_ref::<UnnestExec>() {
+        let Some(found) = rows(unnest.input(), run)? else { return Ok(None) };
+        return over(found, plan, run);
+    }
+    if plan.is::<PlaceholderRowExec>() || plan.is::<EmptyExec>() || is_values(plan) {
+        return if plan.output_partitioning().partition_count() == 1 {
+            polled(plan.as_ref(), run)
+        } else {
+            Ok(None)
+        };
+    }
+    if let Some(apply) = plan.downcast_ref::<LateralApplyExec>() {
+        let Some(outer) = rows(plan.children()[0], run)? else { return Ok(None) };
+        return apply.rows_inline(&outer, (run.task)(), JOINED_BYTES_MAX);
+    }
+    if let Some(limit) = plan.downcast_ref::<GlobalLimitExec>() {
+        let found = rows(limit.input(), run)?;
+        return Ok(found.map(|rows| limited(rows, limit.skip(), limit.fetch())));
+    }
+    if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
+        return joined(join, run);
+    }
+    if plan.is::<NestedLoopJoinExec>() || plan.is::<CrossJoinExec>() {
+        return joined_by_loop(plan, run);
+    }
+    if let Some(top) = plan.downcast_ref::<OptimisticTopKExec>() {
+        return top.rows_inline(|plan| rows(plan, run));
+    }
+    if let Some(work_table) = plan.downcast_ref::<WorkTableExec>() {
+        return work_table.read(Some(context)).map(Some);
+    }
+    if let Some(filter) = plan.downcast_ref::<FilterExec>() {
+        return filtered(filter, run);
+    }
+    if plan.is::<UnionExec>() {
+        let branches = plan.children().into_iter().map(|branch| rows(branch, run));
+        let branches = branches.collect::<Result<Option<Vec<_>>>>()?;
+        let named = |batch| named(batch, plan.schema());
+        return branches.map(|found| found.into_iter().flatten().map(named).collect()).transpose();
+    }
+    if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
+        let Some(found) = rows(projection.input(), run)? else { return Ok(None) };
+        return found
+            .iter()
+            .filter(|batch| batch.num_rows() > 0)
+            .map(|batch| projected(projection, batch))
+            .collect::<Result<_>>()
+            .map(Some);
+    }
+    if let Some(merge) = plan.downcast_ref::<SortPreservingMergeExec>().filter(|_| !sorts(plan)) {
+        return sorted(merge.input(), merge.expr(), merge.fetch(), run);
+    }
+    // They hand on what the first partition has: all of it, where rows are found at once.
+    let hands_on = plan.is::<SortPreservingMergeExec>()
+        || plan.is::<CoalescePartitionsExec>()
+        || plan.is::<AppendExec>()
+        || plan.is::<CooperativeExec>()
+        || plan.is::<UnorderedExec>()
+        || plan.is::<RepartitionExec>() && plan.output_ordering().is_none()
+        || plan.is::<LocalLimitExec>() && plan.output_partitioning().partition_count() == 1;
+    if hands_on && let [input] = plan.children().as_slice() {
+        return Ok(rows(input, run)?.map(|rows| limited(rows, 0, plan.fetch())));
+    }
+    let Some(with_values) = plan.downcast_ref::<ScalarSubqueryExec>() else {
+        return Ok((run.others)(plan, run));
+    };
+    // Those of the run before.
+    with_values.results().clear();
+    for subquery in with_values.subqueries() {
+        let Some(value) = value(&subquery.plan, run)? else { return Ok(None) };
+        with_values.results().set(subquery.index, value)?;
+    }
+    rows(with_values.input(), run)
+}
+
+/// Whether a plan is a list of constant rows.
+pub(crate) fn is_values(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    plan.downcast_ref::<DataSourceExec>()
+        .is_some_and(|source| source.data_source().is::<MemorySourceConfig>())
+}
+
+/// Whether a merge has the rows of one sort, and not of branches that are sorted by themselves.
+fn sorts(merge: &Arc<dyn ExecutionPlan>) -> bool {
+    let mut input = merge.children()[0];
+    while input.is::<ProjectionExec>() || input.is::<CooperativeExec>() {
+        input = input.children()[0];
+    }
+    input.is::<SortExec>()
+}
+
+/// What an operator with one input makes of its rows.
+fn over(
+    found: Vec<RecordBatch>,
+    plan: &Arc<dyn ExecutionPlan>,
+    run: &Run<'_>,
+) -> Result<Option<Vec<RecordBatch>>> {
+    let input = in_memory(found, plan.children()[0]);
+    polled(replace_children_if_necessary(plan.clone().reset_state()?, vec![input])?.as_ref(), run)
+}
+
+fn filtered(filter: &FilterExec, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
+    if filter.fetch().is_some() {
+        return Ok(None);
+    }
+    let Some(found) = rows(filter.input(), run)? else { return Ok(None) };
+    let passing = found.iter().map(|batch| {
+        let batch = filter_record_batch(batch, &passes(filter.predicate(), batch)?)?;
+        match filter.projection() {
+            Some(kept) => Ok(batch.project(kept)?),
+            None => Ok(batch),
+        }
+    });
+    passing.collect::<Result<_>>().map(Some)
+}
+
+/// A sort of few rows: those that a look-up finds, or that an index has in the order.
+fn sorted(
+    input: &Arc<dyn ExecutionPlan>,
+    order: &LexOrdering,
+    fetch: Option<usize>,
+    run: &Run<'_>,
+) -> Result<Option<Vec<RecordBatch>>> {
+    let Some(found) = rows(input, run)? else { return Ok(None) };
+    Ok(Some(vec![sort_batch(&concat_batches(&input.schema(), &found)?, order, fetch)?]))
+}
+
+/// Aggregates of few rows.
+fn aggregated(aggregate: &AggregateExec, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
+    let Some(first) = over_raw_rows(aggregate) else { return Ok(None) };
+    let is_plain = aggregate.group_expr().is_true_no_grouping() && first.group_expr().is_true_no_grouping();
+    let Some(found) = rows(first.input(), run)? else { return Ok(None) };
+    if !is_plain {
+        let whole = AggregateExec::try_new(
+            AggregateMode::Single,
+            first.group_expr().clone(),
+            first.aggr_expr().to_vec(),
+            first.filter_expr().to_vec(),
+            in_memory(found, first.input()),
+            first.input_schema(),
+        )?;
+        let groups = polled(&whole, run)?;
+        let named = |batch| named(batch, aggregate.schema());
+        return groups.map(|groups| groups.into_iter().map(named).collect()).transpose();
+    }
+    let values = first.aggr_expr().iter().zip(first.filter_expr()).map(|(call, condition)| {
+        let mut value = call.create_accumulator()?;
+        let sorted = match LexOrdering::new(call.order_bys().to_vec()) {
+            Some(order) => {
+                let all = concat_batches(&first.input().schema(), &found)?;
+                Cow::Owned(vec![sort_batch(&all, &order, None)?])
+            }
+            None => Cow::Borrowed(&found),
+        };
+        // What is collected in an order is given its keys, too.
+        let args: Vec<_> = call
+            .expressions()
+            .into_iter()
+            .chain(call.order_bys().iter().map(|key| key.expr.clone()))
+            .collect();
+        for batch in sorted.iter() {
+            let batch = match condition {
+                Some(condition) => Cow::Owned(filter_record_batch(batch, &passes(condition, batch)?)?),
+                None => Cow::Borrowed(batch),
+            };
+            let args = args.iter().map(|arg| arg.evaluate(&batch)?.into_array(batch.num_rows()));
+            value.update_batch(&args.collect::<Result<Vec<_>>>()?)?;
+        }
+        value.evaluate()?.to_array()
+    });
+    let row = RecordBatch::try_new(aggregate.schema(), values.collect::<Result<_>>()?)?;
+    Ok(Some(vec![row]))
+}
+
+/// Larger results are left to operators that count their memory.
+const JOINED_BYTES_MAX: usize = 16 << 20;
+/// How often an operator over rows in memory is asked to go on: it only pauses to let others have a turn.
+const POLLS_MAX: usize = 64;
+
+/// What an operator over rows in memory gives.
+fn polled(plan: &dyn ExecutionPlan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
+    let mut stream = plan.execute(0, (run.task)())?;
+    let mut found = Vec::new();
+    let mut bytes = 0;
+    for _ in 0..POLLS_MAX {
+        match stream.next().now_or_never() {
+            Some(Some(batch)) => {
+                found.push(batch?);
+                bytes += found.last().map_or(0, batch_bytes);
+                if bytes > JOINED_BYTES_MAX {
+                    return Ok(None);
+                }
+            }
+            Some(None) => return Ok(Some(found)),
+            None => {}
+        }
+    }
+    Ok(None)
+}
+
+/// A batch with the columns of `rows` under the names that an operator gives them.
+pub(crate) fn named(rows: RecordBatch, schema: SchemaRef) -> Result<RecordBatch> {
+    let (_, columns, count) = rows.into_parts();
+    Ok(RecordBatch::try_new_with_options(
+        schema,
+        columns,
+        &RecordBatchOptions::new().with_row_count(Some(count)),
+    )?)
+}
+
+/// OFFSET and LIMIT.
+fn limited(mut rows: Vec<RecordBatch>, mut skip: usize, fetch: Option<usize>) -> Vec<RecordBatch> {
+    let mut left = fetch.unwrap_or(usize::MAX);
+    for batch in &mut rows {
+        let start = skip.min(batch.num_rows());
+        let count = left.min(batch.num_rows() - start);
+        if count < batch.num_rows() {
+            *batch = batch.slice(start, count);
+        }
+        (skip, left) = (skip - start, left - count);
+    }
+    rows
+}
+
+/// What a scalar subquery gives; NULL if it finds no row.
+fn value(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Option<ScalarValue>> {
+    let Some(batches) = rows(plan, run)? else { return Ok(None) };
+    let mut found = batches.iter().filter(|batch| batch.num_rows() > 0);
+    match (found.next(), found.next()) {
+        (None, _) => ScalarValue::try_from(plan.schema().field(0).data_type()).map(Some),
+        (Some(row), None) if row.num_rows() == 1 => ScalarValue::try_from_array(row.column(0), 0).map(Some),
+        _ => Ok(None),
+    }
+}

@@ -1,0 +1,67 @@
+//! Runs the logical rules. DataFusion repeats all rules until a pass changes nothing. Most statements read one table, and for
+//! them a single pass over a few rules gives the same plan.
+
+use datafusion::common::tree_node::TreeNode;
+use datafusion::error::Result;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::optimizer::ApplyOrder;
+
+/// The rules for a query of one table. A limit reaches the scan only after the filter has; the second time it merges with a sort.
+pub(crate) const ONE_TABLE_RULES: [&str; 11] = [
+    "simplify_expressions",
+    "eliminate_duplicated_expr",
+    "eliminate_filter",
+    "eliminate_limit",
+    "propagate_empty_relation",
+    "push_down_filter",
+    "push_down_limit",
+    "push_down_limit",
+    "filters_before_arguments",
+    "common_sub_expression_eliminate",
+    "optimize_projections",
+];
+
+/// Analyses and optimises a plan.
+pub(crate) fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
+    if !reads_one_table(plan) {
+        return state.optimize(plan);
+    }
+    let mut plan = state.analyzer().execute_and_check(plan.clone(), state.config_options(), |_, _| {})?;
+    for name in ONE_TABLE_RULES {
+        // The session may have turned an optional rule off.
+        let Some(rule) = state.optimizers().iter().find(|rule| rule.name() == name) else { continue };
+        let rewrite = |node| rule.rewrite(node, state);
+        let rewritten = match rule.apply_order() {
+            Some(ApplyOrder::TopDown) => plan.transform_down(rewrite),
+            Some(ApplyOrder::BottomUp) => plan.transform_up(rewrite),
+            None => rewrite(plan),
+        };
+        plan = rewritten?.data;
+    }
+    Ok(plan)
+}
+
+/// Whether a plan is a select list, with perhaps WHERE, ORDER BY and LIMIT, over one table or none, and has no subquery.
+fn reads_one_table(plan: &LogicalPlan) -> bool {
+    let is_plain = |expr: &Expr| {
+        let is_subquery =
+            |part: &Expr| Ok(matches!(part, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_)));
+        matches!(expr.exists(is_subquery), Ok(false))
+    };
+    match plan {
+        LogicalPlan::Limit(limit) => {
+            !matches!(*limit.input, LogicalPlan::Limit(_)) && reads_one_table(&limit.input)
+        }
+        LogicalPlan::Projection(list) => list.expr.iter().all(is_plain) && reads_one_table(&list.input),
+        LogicalPlan::Sort(sort) => {
+            sort.expr.iter().all(|key| is_plain(&key.expr)) && reads_one_table(&sort.input)
+        }
+        LogicalPlan::Filter(filter) => is_plain(&filter.predicate) && is_source(&filter.input),
+        other => is_source(other),
+    }
+}
+
+fn is_source(plan: &LogicalPlan) -> bool {
+    matches!(plan, LogicalPlan::TableScan(_) | LogicalPlan::EmptyRelation(_))
+}

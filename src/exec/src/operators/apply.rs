@@ -1,0 +1,372 @@
+//! The nested-loop operator for the subqueries of [`crate::correlated`]. It pairs each outer row with the inner query's rows for
+//! its values.
+
+use crate::context::BATCH_ROWS;
+use crate::correlated::{APPLY, Gives, several_rows};
+use crate::scan::filter::passes;
+use crate::search::is_distance;
+use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array, new_empty_array, new_null_array};
+use arrow::compute::{concat_batches, take};
+use arrow::datatypes::SchemaRef;
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use async_trait::async_trait;
+use datafusion::common::internal_err;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::session_state::SessionState;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::{LogicalPlan, Sort};
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, ExecutionPlanProperties,
+    InputDistributionRequirements, PlanProperties, ReplaceChildrenOptions,
+};
+use futures::{StreamExt, TryStreamExt, stream};
+use quiver_base::batch_bytes;
+use std::fmt;
+use std::sync::Arc;
+
+/// Outer rows whose inner ones are put together in one batch.
+const ROWS_AT_ONCE: usize = 512;
+
+/// The query that runs for each outer row. Its plans may hold this operator in turn.
+#[async_trait]
+pub(crate) trait InnerQuery: fmt::Debug + Send + Sync {
+    /// The query for one outer row.
+    fn for_one(&self) -> &LogicalPlan;
+    /// The query for many outer rows at once, if it has such a form.
+    fn for_many(&self) -> Option<&LogicalPlan>;
+    /// The plan that a statement with this state would run for an outer row; `None` if it runs for many at once, or needs their values.
+    async fn plan_for_row(&self, state: &SessionState) -> Result<Option<Arc<dyn ExecutionPlan>>>;
+    /// Begins the runs for one partition of the outer side.
+    fn runs(self: Arc<Self>, task: Arc<TaskContext>) -> Arc<dyn InnerRuns>;
+}
+
+/// Finds the inner rows of so many outer ones, which give the placeholders these values. One call at a time.
+#[async_trait]
+pub(crate) trait InnerRuns: Send + Sync {
+    /// By whatever it takes.
+    async fn inner_rows(&self, bindings: &[ArrayRef], rows: usize) -> Result<InnerRows>;
+    /// `None` unless there is a plan that finds them quickly on this thread.
+    fn without_tasks(&self, bindings: &[ArrayRef], rows: usize) -> Result<Option<InnerRows>>;
+}
+
+/// Inner rows of some outer ones.
+pub(crate) struct InnerRows {
+    /// The outer row of each, in ascending order.
+    pub(crate) of: Vec<u32>,
+    pub(crate) columns: Vec<ArrayRef>,
+}
+
+/// Runs the inner query for each outer row and pairs the rows.
+#[derive(Clone, Debug)]
+pub(crate) struct LateralApplyExec {
+    outer: Arc<dyn ExecutionPlan>,
+    inner: Arc<dyn InnerQuery>,
+    bindings: Vec<Arc<dyn PhysicalExpr>>,
+    gives: Gives,
+    /// What an outer row must satisfy for the inner query to run.
+    when: Option<Arc<dyn PhysicalExpr>>,
+    schema: SchemaRef,
+    properties: Arc<PlanProperties>,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+impl LateralApplyExec {
+    pub(crate) fn new(
+        outer: Arc<dyn ExecutionPlan>,
+        inner: Arc<dyn InnerQuery>,
+        bindings: Vec<Arc<dyn PhysicalExpr>>,
+        gives: Gives,
+        when: Option<Arc<dyn PhysicalExpr>>,
+        schema: SchemaRef,
+    ) -> Self {
+        let properties = properties(&outer, &schema);
+        let metrics = ExecutionPlanMetricsSet::new();
+        LateralApplyExec { outer, inner, bindings, gives, when, schema, properties, metrics }
+    }
+
+    /// Whether the inner query gives the nearest rows.
+    pub(crate) fn searches(&self) -> bool {
+        let is_search =
+            |sort: &Sort| sort.fetch.is_some() && sort.expr.iter().any(|key| is_distance(&key.expr));
+        self.inner
+            .for_one()
+            .exists(|node| Ok(matches!(node, LogicalPlan::Sort(sort) if is_search(sort))))
+            .unwrap_or(false)
+    }
+
+    /// The pairs of few outer rows, if the inner query waits for nothing and they take no more than `room` bytes.
+    pub(crate) fn rows_inline(
+        &self,
+        outer: &[RecordBatch],
+        task: Arc<TaskContext>,
+        mut room: usize,
+    ) -> Result<Option<Vec<RecordBatch>>> {
+        let outer = concat_batches(&self.outer.schema(), outer)?;
+        if outer.num_rows() == 0 {
+            return Ok(Some(Vec::new()));
+        }
+        if outer.num_rows() > ROWS_AT_ONCE {
+            return Ok(None);
+        }
+        let runs = self.inner.clone().runs(task);
+        let bindings = self.bindings(&outer)?;
+        let Some(inner) = runs.without_tasks(&bindings.values, bindings.rows.len())? else { return Ok(None) };
+        let fits = |batch: Result<RecordBatch>| {
+            let batch = batch?;
+            let left = room.checked_sub(batch_bytes(&batch));
+            room = left.unwrap_or(0);
+            Ok(left.map(|_| batch))
+        };
+        self.beside(outer, &bindings.rows, inner)?.batches(self.schema.clone()).map(fits).collect()
+    }
+
+    /// The pairs for every row of a batch, in order.
+    async fn pairs(&self, outer: RecordBatch, runs: &dyn InnerRuns) -> Result<Pairs> {
+        let bindings = self.bindings(&outer)?;
+        let inner = runs.inner_rows(&bindings.values, bindings.rows.len()).await?;
+        self.beside(outer, &bindings.rows, inner)
+    }
+
+    fn bindings(&self, outer: &RecordBatch) -> Result<Bindings> {
+        let rows = outer.num_rows();
+        let chosen = match &self.when {
+            Some(when) => {
+                let when = passes(when, outer)?;
+                (0..rows as u32)
+                    .filter(|row| when.is_valid(*row as usize) && when.value(*row as usize))
+                    .collect()
+            }
+            None => (0..rows as u32).collect::<Vec<u32>>(),
+        };
+        let evaluate = |binding: &Arc<dyn PhysicalExpr>| binding.evaluate(outer)?.into_array(rows);
+        let mut bindings: Vec<ArrayRef> = self.bindings.iter().map(evaluate).collect::<Result<_>>()?;
+        if chosen.len() < rows {
+            let places = UInt32Array::from(chosen.clone());
+            bindings =
+                bindings.iter().map(|values| Ok(take(values, &places, None)?)).collect::<Result<_>>()?;
+        }
+        Ok(Bindings { rows: chosen, values: bindings })
+    }
+
+    /// The outer rows with what was found for the `chosen` ones.
+    fn beside(&self, outer: RecordBatch, chosen: &[u32], mut inner: InnerRows) -> Result<Pairs> {
+        inner.of.iter_mut().for_each(|row| *row = chosen[*row as usize]);
+        if inner.of.is_empty() {
+            let given = &self.schema.fields()[outer.num_columns()..];
+            inner.columns = given.iter().map(|field| new_empty_array(field.data_type())).collect();
+        }
+        let rows = outer.num_rows();
+        if self.gives == Gives::Existence {
+            let mut exists = vec![false; rows];
+            inner.of.iter().for_each(|row| exists[*row as usize] = true);
+            return Ok(Pairs {
+                outer,
+                outer_rows: None,
+                columns: vec![Arc::new(BooleanArray::from(exists))],
+            });
+        }
+        if self.gives == Gives::Value && inner.of.windows(2).any(|pair| pair[0] == pair[1]) {
+            return Err(several_rows());
+        }
+        let InnerRows { of, mut columns } = inner;
+        let mut outer_rows = Vec::with_capacity(of.len());
+        if self.gives == Gives::Rows {
+            outer_rows = of;
+        } else {
+            let mut places = Vec::with_capacity(of.len());
+            let mut found = of.into_iter().zip(0_u32..).peekable();
+            for row in 0..rows as u32 {
+                let before = places.len();
+                while let Some((_, place)) = found.next_if(|(of, _)| *of == row) {
+                    places.push(Some(place));
+                }
+                if places.len() == before {
+                    places.push(None);
+                }
+                outer_rows.resize(places.len(), row);
+            }
+            let places = UInt32Array::from(places);
+            let placed = |column: &ArrayRef| match column.is_empty() {
+                true => Ok(new_null_array(column.data_type(), places.len())),
+                false => Ok(take(column, &places, None)?),
+            };
+            columns = columns.iter().map(placed).collect::<Result<_>>()?;
+        }
+        Ok(Pairs { outer, outer_rows: Some(UInt32Array::from(outer_rows)), columns })
+    }
+}
+
+/// The plan that an operator runs for each of its rows, for EXPLAIN; `None` if it has none.
+pub async fn plan_for_each_row(
+    node: &Arc<dyn ExecutionPlan>,
+    state: &SessionState,
+) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+    match node.downcast_ref::<LateralApplyExec>() {
+        Some(apply) => apply.inner.plan_for_row(state).await,
+        None => Ok(None),
+    }
+}
+
+/// The outer rows of a batch that the inner query runs for.
+struct Bindings {
+    rows: Vec<u32>,
+    /// An array for each placeholder.
+    values: Vec<ArrayRef>,
+}
+
+/// Outer rows with what belongs beside them.
+struct Pairs {
+    outer: RecordBatch,
+    /// The outer row of each pair; `None`: each has one.
+    outer_rows: Option<UInt32Array>,
+    columns: Vec<ArrayRef>,
+}
+
+/// About how much a batch of pairs has of outer rows, which stand beside each of their inner ones.
+const PAIRED_BYTES: usize = 4 << 20;
+
+impl Pairs {
+    /// In batches, each made when it is asked for.
+    fn batches(self, schema: SchemaRef) -> impl Iterator<Item = Result<RecordBatch>> {
+        let rows = self.outer_rows.as_ref().map_or(self.outer.num_rows(), |rows| rows.len());
+        let row_bytes = batch_bytes(&self.outer) / self.outer.num_rows().max(1) + 1;
+        let batch_rows = match self.outer_rows {
+            Some(_) => (PAIRED_BYTES / row_bytes).clamp(1, BATCH_ROWS),
+            None => rows.max(1),
+        };
+        (0..rows).step_by(batch_rows).map(move |start| {
+            let count = batch_rows.min(rows - start);
+            let beside = |column: &ArrayRef| match &self.outer_rows {
+                Some(rows) => Ok(take(column, &rows.slice(start, count), None)?),
+                None => Ok(column.clone()),
+            };
+            let inner = self.columns.iter().map(|column| Ok(column.slice(start, count)));
+            let columns = self.outer.columns().iter().map(beside).chain(inner).collect::<Result<_>>()?;
+            let options = RecordBatchOptions::new().with_row_count(Some(count));
+            Ok(RecordBatch::try_new_with_options(schema.clone(), columns, &options)?)
+        })
+    }
+}
+
+fn properties(outer: &Arc<dyn ExecutionPlan>, schema: &SchemaRef) -> Arc<PlanProperties> {
+    Arc::new(PlanProperties::new(
+        EquivalenceProperties::new(schema.clone()),
+        outer.output_partitioning().clone(),
+        EmissionType::Incremental,
+        Boundedness::Bounded,
+    ))
+}
+
+impl DisplayAs for LateralApplyExec {
+    fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let bindings: Vec<String> = self.bindings.iter().map(ToString::to_string).collect();
+        let kind = match self.gives {
+            Gives::Rows => "inner",
+            Gives::RowsOrNulls => "left",
+            Gives::Value => "value",
+            Gives::Existence => "exists",
+        };
+        write!(f, "LateralApply: {kind}, for each=[{}]", bindings.join(", "))?;
+        if let Some(when) = &self.when {
+            write!(f, ", when={when}")?;
+        }
+        if let Some(batched) = self.inner.for_many() {
+            let inner = batched.display_indent().to_string();
+            return write!(
+                f,
+                ", at once=[{}]",
+                inner.lines().map(str::trim).collect::<Vec<_>>().join(" <- ")
+            );
+        }
+        let inner = self.inner.for_one().display_indent().to_string();
+        write!(f, ", run=[{}]", inner.lines().map(str::trim).collect::<Vec<_>>().join(" <- "))
+    }
+}
+
+impl ExecutionPlan for LateralApplyExec {
+    fn name(&self) -> &str {
+        APPLY
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.outer]
+    }
+
+    fn input_distribution_requirements(&self) -> InputDistributionRequirements {
+        InputDistributionRequirements::new(vec![Distribution::UnspecifiedDistribution])
+    }
+
+    /// It does keep the order, but does not tell what it is, so nobody may count on it.
+    fn maintains_input_order(&self) -> Vec<bool> {
+        vec![false]
+    }
+
+    fn replace_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+        _options: ReplaceChildrenOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let Some(outer) = children.pop().filter(|_| children.is_empty()) else {
+            return internal_err!("LateralApplyExec has one child");
+        };
+        let properties = properties(&outer, &self.schema);
+        let metrics = ExecutionPlanMetricsSet::new();
+        Ok(Arc::new(LateralApplyExec { outer, properties, metrics, ..self.as_ref().clone() }))
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let options =
+            ReplaceChildrenOptions::new(datafusion::physical_plan::ChildrenPropertiesMode::Recompute);
+        self.replace_children(children, options)
+    }
+
+    fn apply_expressions(
+        &self,
+        f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        for expr in self.bindings.iter().chain(&self.when) {
+            if f(expr)? == TreeNodeRecursion::Stop {
+                return Ok(TreeNodeRecursion::Stop);
+            }
+        }
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let outer = self.outer.execute(partition, task.clone())?;
+        let metrics = BaselineMetrics::new(&self.metrics, partition);
+        let apply = Arc::new(self.clone());
+        let runs = self.inner.clone().runs(task);
+        let parts = outer.map_ok(|batch| {
+            let starts = (0..batch.num_rows()).step_by(ROWS_AT_ONCE);
+            let part = move |start| batch.slice(start, ROWS_AT_ONCE.min(batch.num_rows() - start));
+            stream::iter(starts.map(part).map(Ok).collect::<Vec<Result<RecordBatch>>>())
+        });
+        let schema = self.schema.clone();
+        let pairs = parts.try_flatten().then(move |part| {
+            let (apply, runs, schema) = (apply.clone(), runs.clone(), schema.clone());
+            async move {
+                let pairs = Box::pin(apply.pairs(part?, runs.as_ref())).await?;
+                Ok::<_, DataFusionError>(stream::iter(pairs.batches(schema)))
+            }
+        });
+        let pairs = pairs.try_flatten().inspect_ok(move |pairs| metrics.record_output(pairs.num_rows()));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema.clone(), pairs)))
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+}

@@ -1,0 +1,7 @@
+//! General physical operators that DataFusion lacks, each with the rule that puts it into a plan.
+
+pub(crate) mod append;
+pub(crate) mod apply;
+pub(crate) mod cancel;
+pub(crate) mod row_by_row;
+pub(crate) mod work_table;

@@ -1,0 +1,9 @@
+//! Assembles the optimizer: the ordered tables of rules, the physical planner, and the small rules that belong to no other
+//! directory.
+
+pub(crate) mod constant_row;
+pub(crate) mod interruptible;
+pub(crate) mod physical_passes;
+pub(crate) mod query_planner;
+pub(crate) mod rules;
+pub(crate) mod volatile_after_sort;

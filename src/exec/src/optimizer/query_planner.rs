@@ -1,0 +1,94 @@
+//! Extends DataFusion's physical planner with the operators for lateral joins, optimistic top-k joins and short-circuit
+//! evaluation.
+
+use crate::correlated::LateralApply;
+use crate::index_plans::optimistic::{OptimisticPlanner, with_attempts};
+use crate::operators::apply::LateralApplyExec;
+use crate::plan_cache::inner_query::Template;
+use crate::settings::RuleSet;
+use crate::short_circuit::lowered;
+use crate::simplify::with_evaluated_counts;
+use async_trait::async_trait;
+use datafusion::catalog::Session;
+use datafusion::error::Result;
+use datafusion::execution::context::QueryPlanner;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
+use datafusion::logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNode};
+use datafusion::physical_expr::create_physical_expr;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
+use datafusion::prelude::SessionConfig;
+use quiver_base::Error;
+use std::sync::Arc;
+
+/// DataFusion's planner, with ours for our nodes.
+#[derive(Debug)]
+pub(crate) struct EngineQueryPlanner(pub(crate) RuleSet);
+
+#[async_trait]
+impl QueryPlanner for EngineQueryPlanner {
+    async fn create_physical_plan(
+        &self,
+        logical_plan: &LogicalPlan,
+        session: &dyn Session,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let ours: Vec<Arc<dyn ExtensionPlanner + Send + Sync>> =
+            vec![Arc::new(LateralPlanner), Arc::new(OptimisticPlanner)];
+        let planner = DefaultPhysicalPlanner::with_extension_planners(ours);
+        let lowered = lowered(logical_plan, session.execution_props())?;
+        let plan = lowered.as_ref().unwrap_or(logical_plan);
+        let counted = with_evaluated_counts(plan, session.execution_props())?;
+        let plan = counted.as_ref().unwrap_or(plan);
+        let attempts = if self.0 == RuleSet::All { with_attempts(plan)? } else { None };
+        match attempts {
+            Some(plan) => planner.create_physical_plan(&plan, session).await,
+            None => planner.create_physical_plan(plan, session).await,
+        }
+    }
+}
+
+/// Plans [`LateralApply`].
+#[derive(Debug)]
+pub(crate) struct LateralPlanner;
+
+#[async_trait]
+impl ExtensionPlanner for LateralPlanner {
+    async fn plan_extension(
+        &self,
+        _planner: &dyn PhysicalPlanner,
+        node: &dyn UserDefinedLogicalNode,
+        _logical_inputs: &[&LogicalPlan],
+        physical_inputs: &[Arc<dyn ExecutionPlan>],
+        session: &dyn Session,
+        context: &PhysicalPlanningContext,
+    ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+        let Some(apply) = node.as_any().downcast_ref::<LateralApply>() else { return Ok(None) };
+        let Some(state) = session.as_any().downcast_ref::<SessionState>() else {
+            return Err(quiver_types::to_datafusion(Error::internal("planned outside of a session")));
+        };
+        let over_outer = |expr: &Expr| {
+            create_physical_expr(expr, apply.outer.schema(), session.execution_props(), context)
+        };
+        let bindings = apply.bindings.iter().map(over_outer).collect::<Result<_>>()?;
+        let when = apply.when.as_ref().map(over_outer).transpose()?;
+        let optimized = apply.optimized(state)?;
+        let exec = LateralApplyExec::new(
+            physical_inputs[0].clone(),
+            Arc::new(Template::new(&optimized, without_context(state))),
+            bindings,
+            apply.gives,
+            when,
+            apply.schema.inner().clone(),
+        );
+        Ok(Some(Arc::new(exec)))
+    }
+}
+
+/// The operator keeps the state as long as the plan lives; the statement's snapshots must not live as long.
+fn without_context(state: &SessionState) -> SessionState {
+    let mut state = state.clone();
+    let options = state.config().options().clone();
+    *state.config_mut() = SessionConfig::from(options.as_ref().clone());
+    state
+}

@@ -1,0 +1,234 @@
+//! The optimizer's rules, in the order in which they run.
+//!
+//! Every rule is named here, so that an upgrade of DataFusion enables nothing by itself. The tests fail when DataFusion adds, removes or
+//! renames a rule. `docs/internals/optimizer.md` records what each rule was checked for.
+
+use crate::correlated::{CorrelatedToJoins, FiltersBeforeSubqueries};
+use crate::index_plans::lookup_joins::JoinsByIndex;
+use crate::index_plans::merge_join::ChooseMergeJoins;
+use crate::index_plans::min_max::ExtremesByOrder;
+use crate::index_plans::optimistic::{NoSlowAttempts, SearchesNeedNoAttempt};
+use crate::operators::append::UnionsInOrder;
+use crate::operators::cancel::Stops;
+use crate::operators::row_by_row::EffectsRowByRow;
+use crate::optimizer::constant_row::ConstantsBesideRows;
+use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
+use crate::recursion::Recursions;
+use crate::search::{FirstBeforeRanks, SearchBeforeJoin, VectorTopK};
+use crate::settings::RuleSet;
+use crate::short_circuit::{FiltersBeforeArguments, ProjectionsAboveFilters, PushDownFiltersInOrder};
+use crate::simplify::SimplifyExpressions;
+use crate::workarounds::distinct_aggregates::DistinctAsGroups;
+use crate::workarounds::empty_unions::PruneEmptyUnionInputs;
+use crate::workarounds::filter_pushdown::CarefulPushdown;
+use crate::workarounds::functional_dependencies::WithoutDependencies;
+use crate::workarounds::item_labels::KeepItemLabels;
+use crate::workarounds::join_conditions::{CarefulJoinKeys, CarefulJoinOrder};
+use crate::workarounds::join_input_order::HideFalseOrders;
+use crate::workarounds::join_key_labels::UnlabelledJoinKeys;
+use crate::workarounds::limits_above_groups::LimitsAboveGroups;
+use crate::workarounds::one_group_aggregates::AggregatesForEachGroup;
+use crate::workarounds::padded_constants::HidePaddedConstants;
+use crate::workarounds::sorts_at_offsets::SortsStopAtOffsets;
+use crate::workarounds::window_keys::PlainWindowKeys;
+use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
+use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
+use datafusion::optimizer::common_subexpr_eliminate::CommonSubexprEliminate;
+use datafusion::optimizer::decorrelate_predicate_subquery::DecorrelatePredicateSubquery;
+use datafusion::optimizer::eliminate_cross_join::EliminateCrossJoin;
+use datafusion::optimizer::eliminate_duplicated_expr::EliminateDuplicatedExpr;
+use datafusion::optimizer::eliminate_filter::EliminateFilter;
+use datafusion::optimizer::eliminate_group_by_constant::EliminateGroupByConstant;
+use datafusion::optimizer::eliminate_join::EliminateJoin;
+use datafusion::optimizer::eliminate_limit::EliminateLimit;
+use datafusion::optimizer::eliminate_outer_join::EliminateOuterJoin;
+use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
+use datafusion::optimizer::optimize_projections::OptimizeProjections;
+use datafusion::optimizer::optimize_unions::OptimizeUnions;
+use datafusion::optimizer::push_down_limit::PushDownLimit;
+use datafusion::optimizer::replace_distinct_aggregate::ReplaceDistinctWithAggregate;
+use datafusion::optimizer::{AnalyzerRule, OptimizerRule};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::aggregate_statistics::AggregateStatistics;
+use datafusion::physical_optimizer::combine_partial_final_agg::CombinePartialFinalAggregate;
+use datafusion::physical_optimizer::ensure_coop::EnsureCooperative;
+use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
+use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
+use datafusion::physical_optimizer::join_selection::JoinSelection;
+use datafusion::physical_optimizer::limit_pushdown::LimitPushdown;
+use datafusion::physical_optimizer::limit_pushdown_past_window::LimitPushPastWindows;
+use datafusion::physical_optimizer::limited_distinct_aggregation::LimitedDistinctAggregation;
+use datafusion::physical_optimizer::output_requirements::OutputRequirements;
+use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
+use datafusion::physical_optimizer::pushdown_sort::PushdownSort;
+use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
+use datafusion::physical_optimizer::topk_repartition::TopKRepartition;
+use datafusion::physical_optimizer::update_aggr_exprs::OptimizeAggregateOrder;
+use std::sync::Arc;
+
+type Analysis = Arc<dyn AnalyzerRule + Send + Sync>;
+type Logical = Arc<dyn OptimizerRule + Send + Sync>;
+pub(crate) type Physical = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
+
+/// The rules that run once, before the optimizer. Correlated subqueries become joins first, so that type coercion sees the final schemas.
+pub(crate) fn analysis() -> Vec<Analysis> {
+    vec![
+        Arc::new(CorrelatedToJoins),
+        Arc::new(ResolveGroupingFunction::new()),
+        Arc::new(TypeCoercion::new()),
+        Arc::new(SortsBeforeVolatile),
+    ]
+}
+
+/// The rules for logical plans. They are repeated until a pass changes nothing.
+pub(crate) fn logical(set: RuleSet) -> Vec<Logical> {
+    use RuleSet::{All, Basic};
+    let without_dependencies = |rule: Logical| -> Logical { Arc::new(WithoutDependencies(rule)) };
+    let rules: Vec<(RuleSet, Logical)> = vec![
+        (Basic, Arc::new(OptimizeUnions::new())),
+        (Basic, Arc::new(SimplifyExpressions(set))),
+        (Basic, without_dependencies(Arc::new(ReplaceDistinctWithAggregate::new()))),
+        (All, without_dependencies(Arc::new(EliminateJoin::new()))),
+        (Basic, Arc::new(DecorrelatePredicateSubquery::new())),
+        (Basic, Arc::new(CarefulJoinKeys(Arc::new(ExtractEquijoinPredicate::new())))),
+        (All, without_dependencies(Arc::new(EliminateDuplicatedExpr::new()))),
+        (Basic, Arc::new(EliminateFilter::new())),
+        (Basic, Arc::new(CarefulJoinOrder(Arc::new(EliminateCrossJoin::new())))),
+        (Basic, Arc::new(EliminateLimit::new())),
+        (All, Arc::new(PruneEmptyUnionInputs::default())),
+        (All, Arc::new(EliminateOuterJoin::new())),
+        (Basic, Arc::new(PushDownLimit::new())),
+        (Basic, Arc::new(FiltersBeforeSubqueries)),
+        (Basic, Arc::new(PushDownFiltersInOrder::default())),
+        (All, Arc::new(DistinctAsGroups::default())),
+        (All, Arc::new(EliminateGroupByConstant::new())),
+        (Basic, Arc::new(FiltersBeforeArguments)),
+        (All, Arc::new(CommonSubexprEliminate::new())),
+        (All, Arc::new(PlainWindowKeys)),
+        (Basic, without_dependencies(Arc::new(OptimizeProjections::new()))),
+        // These four look for limits that have reached their sorts.
+        (All, Arc::new(ConstantsBesideRows)),
+        (All, Arc::new(SearchBeforeJoin)),
+        (All, Arc::new(FirstBeforeRanks)),
+        (All, Arc::new(ExtremesByOrder)),
+        (Basic, Arc::new(UnlabelledJoinKeys)),
+        (Basic, Arc::new(KeepItemLabels)),
+    ];
+    set.choose(rules)
+}
+
+/// The rules for physical plans. Each runs once.
+pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical> {
+    use RuleSet::{All, Basic};
+    let push_down_projections = || Arc::new(ProjectionsAboveFilters(Arc::new(ProjectionPushdown::new())));
+    let rules: Vec<(RuleSet, Physical)> = vec![
+        (Basic, Arc::new(HidePaddedConstants)),
+        (Basic, Arc::new(Recursions)),
+        // The query's own order is recorded as a requirement before any sort is removed.
+        (Basic, Arc::new(OutputRequirements::new_add_mode())),
+        (Basic, Arc::new(VectorTopK)),
+        (All, Arc::new(SearchesNeedNoAttempt)),
+        (All, Arc::new(ChooseMergeJoins { memory_limit_bytes })),
+        (All, Arc::new(AggregateStatistics::new())),
+        (Basic, Arc::new(JoinSelection::new())),
+        (Basic, Arc::new(HideFalseOrders)),
+        (All, Arc::new(LimitedDistinctAggregation::new())),
+        (All, Arc::new(CarefulPushdown(FilterPushdown::new()))),
+        (Basic, ensure_requirements()),
+        (All, Arc::new(CombinePartialFinalAggregate::new())),
+        (Basic, Arc::new(OptimizeAggregateOrder::new())),
+        (All, push_down_projections()),
+        (Basic, Arc::new(OutputRequirements::new_remove_mode())),
+        (All, Arc::new(LimitPushPastWindows::new())),
+        // A LIMIT has to reach a filter to stop the calls of a function with effects.
+        (Basic, Arc::new(LimitPushdown::new())),
+        (All, Arc::new(TopKRepartition::new())),
+        (All, push_down_projections()),
+        (All, Arc::new(PushdownSort::new())),
+        (Basic, Arc::new(EnsureCooperative::new())),
+        (All, Arc::new(CarefulPushdown(FilterPushdown::new_post_optimization()))),
+        (Basic, Arc::new(SanityCheckPlan::new())),
+        (Basic, Arc::new(UnionsInOrder)),
+        (All, Arc::new(JoinsByIndex)),
+        (All, Arc::new(NoSlowAttempts)),
+        (Basic, Arc::new(AggregatesForEachGroup)),
+        (Basic, Arc::new(EffectsRowByRow)),
+        (Basic, Arc::new(KeepItemLabels)),
+        (Basic, Arc::new(Stops)),
+    ];
+    set.choose(rules)
+}
+
+/// The rule that adds the sorts and repartitions that operators need, and removes the others.
+pub(crate) fn ensure_requirements() -> Physical {
+    Arc::new(SortsStopAtOffsets(Arc::new(LimitsAboveGroups(Arc::new(EnsureRequirements::new())))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use datafusion::optimizer::{Analyzer, Optimizer};
+    use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
+
+    /// Checks that DataFusion's rules are, in order, those that are used here and those that are left out on purpose.
+    fn assert_accounted_for(theirs: Vec<&str>, ours: Vec<&str>, unused: &[&str]) {
+        let (left_out, used): (Vec<&str>, Vec<&str>) = theirs.iter().partition(|name| unused.contains(name));
+        assert_eq!(left_out, unused, "DataFusion has removed or renamed a rule that is left out");
+        let ours: Vec<&str> = ours.into_iter().filter(|name| theirs.contains(name)).collect();
+        assert_eq!(used, ours, "DataFusion's rules have changed: audit them, then list them here");
+    }
+
+    #[test]
+    fn every_analyzer_rule_of_datafusion_is_accounted_for() {
+        let (theirs, ours) = (Analyzer::new().rules, analysis());
+        let [theirs, ours] = [&theirs, &ours].map(|rules| rules.iter().map(|rule| rule.name()).collect());
+        assert_accounted_for(theirs, ours, &[]);
+    }
+
+    #[test]
+    fn every_logical_rule_of_datafusion_is_accounted_for() {
+        let unused = [
+            // The analyser writes ANY and ALL in other terms.
+            "rewrite_set_comparison",
+            // DataFusion disables this rule by default.
+            "unions_to_filter",
+            // `lateral` has replaced all correlated subqueries before these two would run.
+            "scalar_subquery_to_join",
+            "decorrelate_lateral_join",
+            // DataFusion disables this rule by default.
+            "filter_null_join_keys",
+            // These two move fields of structs to a scan that can read them alone, and ours reads whole columns.
+            "extract_leaf_expressions",
+            "push_down_leaf_projections",
+        ];
+        let (theirs, ours) = (Optimizer::new().rules, logical(RuleSet::All));
+        let [theirs, ours] = [&theirs, &ours].map(|rules| rules.iter().map(|rule| rule.name()).collect());
+        assert_accounted_for(theirs, ours, &unused);
+    }
+
+    #[test]
+    fn every_physical_rule_of_datafusion_is_accounted_for() {
+        let unused = [
+            // DataFusion disables this rule by default.
+            "WindowTopN",
+            // It returns groups in another order than the plan promises once NULL is among them.
+            "LimitAggregation",
+            // DataFusion disables this rule by default.
+            "HashJoinBuffering",
+        ];
+        let (theirs, ours) = (PhysicalOptimizer::new().rules, physical(RuleSet::All, 0));
+        let [theirs, ours] = [&theirs, &ours].map(|rules| rules.iter().map(|rule| rule.name()).collect());
+        assert_accounted_for(theirs, ours, &unused);
+    }
+
+    #[test]
+    fn the_rules_that_are_chosen_by_name_exist() {
+        let (logical, physical) = (logical(RuleSet::All), physical(RuleSet::All, 0));
+        for name in crate::logical_passes::ONE_TABLE_RULES {
+            assert!(logical.iter().any(|rule| rule.name() == name), "there is no rule {name}");
+        }
+        for name in crate::optimizer::physical_passes::SKIPPED_WHERE_IDLE {
+            assert!(physical.iter().any(|rule| rule.name() == name), "there is no rule {name}");
+        }
+    }
+}

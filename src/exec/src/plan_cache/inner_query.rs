@@ -1,0 +1,367 @@
+//! The query that runs for each outer row. It is planned once if it has a generic plan, and its results are reused for equal
+//! values.
+
+use crate::context::running_statement;
+use crate::correlated::{BatchedQuery, LateralApply, OuterRows, is_volatile, with_queries_of_rows};
+use crate::expressions::params::Param;
+use crate::operators::apply::{InnerQuery, InnerRows, InnerRuns};
+use crate::plan_cache::{Inherited, RepeatedPlan, replace_params};
+use arrow::array::{ArrayRef, AsArray, UInt32Array, new_empty_array};
+use arrow::compute::{concat, concat_batches, take};
+use arrow::datatypes::{DataType, UInt32Type};
+use arrow::record_batch::RecordBatch;
+use async_trait::async_trait;
+use datafusion::common::ScalarValue;
+use datafusion::common::metadata::FieldMetadata;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::error::Result;
+use datafusion::execution::TaskContext;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::expr::Placeholder;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::physical_plan::execution_plan::reset_plan_states;
+use datafusion::physical_plan::{ExecutionPlan, collect};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use quiver_base::{SqlState, batch_bytes};
+use quiver_types::{from_datafusion, to_datafusion};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Runs at once for one partition of the outer side.
+const RUNS_AT_ONCE: usize = 4;
+
+/// Beside more runs than these, a stream of the outer rows costs little.
+const RUNS_WITHOUT_TASKS_MAX: usize = 64;
+
+/// How much of what was found is kept for values that come again, in bytes.
+const KEPT_BYTES_MAX: usize = 1 << 20;
+
+/// The query, optimised, with placeholders; and what it takes to plan it.
+#[derive(Debug)]
+pub(crate) struct Template {
+    inner: Arc<LogicalPlan>,
+    /// The query for many outer rows at once, if it has such a form.
+    batched: Option<BatchedQuery>,
+    /// Names of the placeholders.
+    names: Vec<String>,
+    state: SessionState,
+    /// Whether runs with equal placeholder values may return different rows.
+    is_volatile: bool,
+    /// Plans that no run has at the moment; `None` if each run needs its own.
+    plans: Mutex<Option<Vec<RepeatedPlan>>>,
+    /// Idle plans for many outer rows at once, and where each plan reads those rows.
+    plans_at_once: Mutex<Vec<PlanAtOnce>>,
+}
+
+impl Template {
+    /// `state` has no statement: a plan may be kept longer.
+    pub(crate) fn new(apply: &LateralApply, state: SessionState) -> Template {
+        Template {
+            is_volatile: is_volatile(&apply.inner),
+            inner: apply.inner.clone(),
+            batched: apply.batched.clone(),
+            names: apply.names.clone(),
+            state,
+            plans: Mutex::new(Some(Vec::new())),
+            plans_at_once: Mutex::default(),
+        }
+    }
+}
+
+#[async_trait]
+impl InnerQuery for Template {
+    fn for_one(&self) -> &LogicalPlan {
+        &self.inner
+    }
+
+    fn for_many(&self) -> Option<&LogicalPlan> {
+        self.batched.as_ref().map(|batched| &batched.plan)
+    }
+
+    async fn plan_for_row(&self, state: &SessionState) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+        if self.batched.is_some() {
+            return Ok(None);
+        }
+        Ok(RepeatedPlan::of(state, &self.inner, &self.names).await?.map(RepeatedPlan::into_plan))
+    }
+
+    fn runs(self: Arc<Self>, task: Arc<TaskContext>) -> Arc<dyn InnerRuns> {
+        Arc::new(Runs {
+            template: self,
+            task,
+            kept: Mutex::default(),
+            is_too_much_at_once: AtomicBool::new(false),
+        })
+    }
+}
+
+/// The values of the placeholders.
+type Values = Vec<ScalarValue>;
+/// What was found for them.
+type Found = Arc<Vec<RecordBatch>>;
+
+impl InnerRows {
+    /// Of what was found for each outer row. Has no columns if there are no rows.
+    fn of_each(found: &[Found]) -> Result<InnerRows> {
+        let mut of = Vec::new();
+        for (row, found) in found.iter().enumerate() {
+            of.extend(std::iter::repeat_n(row as u32, found.iter().map(RecordBatch::num_rows).sum()));
+        }
+        let batches = || found.iter().flat_map(|batches| batches.iter());
+        let column = |at| Ok(concat(&batches().map(|batch| batch.column(at).as_ref()).collect::<Vec<_>>())?);
+        let columns = (0..batches().next().map_or(0, RecordBatch::num_columns)).map(column);
+        Ok(InnerRows { of, columns: columns.collect::<Result<_>>()? })
+    }
+}
+
+fn values_of(bindings: &[ArrayRef], row: usize) -> Result<Values> {
+    bindings.iter().map(|values| ScalarValue::try_from_array(values, row)).collect()
+}
+
+type PlanAtOnce = (Arc<dyn ExecutionPlan>, Arc<OuterRows>, Inherited);
+
+/// The runs for one partition of the outer side.
+struct Runs {
+    template: Arc<Template>,
+    task: Arc<TaskContext>,
+    kept: Mutex<Kept>,
+    /// Many outer rows have made more inner ones than there is room for.
+    is_too_much_at_once: AtomicBool,
+}
+
+#[derive(Default)]
+struct Kept {
+    found: HashMap<Values, Found>,
+    bytes: usize,
+}
+
+#[async_trait]
+impl InnerRuns for Runs {
+    async fn inner_rows(&self, bindings: &[ArrayRef], rows: usize) -> Result<InnerRows> {
+        if let Some(inner) = self.run_batched(bindings, rows).await? {
+            return Ok(inner);
+        }
+        if rows > 0
+            && !self.template.is_volatile
+            && let Some(plan) = self.plan().await?
+        {
+            let inner = self.by_index(&plan, bindings);
+            self.give_back(plan);
+            if let Some(inner) = inner? {
+                return Ok(inner);
+            }
+        }
+        let values = (0..rows).map(|row| values_of(bindings, row)).collect::<Result<_>>()?;
+        InnerRows::of_each(&self.rows(values).await?)
+    }
+
+    fn without_tasks(&self, bindings: &[ArrayRef], rows: usize) -> Result<Option<InnerRows>> {
+        if self.template.is_volatile {
+            return Ok(None);
+        }
+        if self.template.batched.is_some() {
+            // It reads no table and has one partition: it pauses only if it makes many rows.
+            return self.run_batched(bindings, rows).now_or_never().unwrap_or(Ok(None));
+        }
+        let Some(plan) = self.template.plans.lock().as_mut().and_then(Vec::pop) else { return Ok(None) };
+        plan.inherited.load();
+        let inner = self.by_index(&plan, bindings).transpose();
+        let inner = inner.or_else(|| self.one_by_one(&plan, bindings, rows).transpose());
+        self.give_back(plan);
+        inner.transpose()
+    }
+}
+
+impl Runs {
+    /// What the running statement plans with.
+    fn state(&self) -> SessionState {
+        let mut state = self.template.state.clone();
+        *state.config_mut() = self.task.session_config().clone();
+        state
+    }
+
+    fn by_index(&self, plan: &RepeatedPlan, bindings: &[ArrayRef]) -> Result<Option<InnerRows>> {
+        let Some(index_loop) = plan.index_loop.as_ref().filter(|_| !bindings.is_empty()) else {
+            return Ok(None);
+        };
+        let outer = RecordBatch::try_from_iter(self.template.names.iter().zip(bindings.iter().cloned()))?;
+        Ok(index_loop
+            .run(&outer, running_statement(&self.task)?)?
+            .map(|(of, columns)| InnerRows { of, columns }))
+    }
+
+    /// Runs the plan for each of a few outer rows; `None` if it needs tasks, or finds much.
+    fn one_by_one(
+        &self,
+        plan: &RepeatedPlan,
+        bindings: &[ArrayRef],
+        rows: usize,
+    ) -> Result<Option<InnerRows>> {
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        for row in 0..rows {
+            if rows > RUNS_WITHOUT_TASKS_MAX || bytes > KEPT_BYTES_MAX {
+                return Ok(None);
+            }
+            plan.bind(&self.template.names, &values_of(bindings, row)?);
+            let Some(batches) = plan.rows_inline(&self.task)? else { return Ok(None) };
+            bytes += batches.iter().map(batch_bytes).sum::<usize>();
+            found.push(Arc::new(batches));
+        }
+        InnerRows::of_each(&found).map(Some)
+    }
+
+    fn give_back(&self, plan: RepeatedPlan) {
+        plan.forget();
+        if let Some(plans) = self.template.plans.lock().as_mut() {
+            plans.push(plan);
+        }
+    }
+
+    /// The rows for each of some outer rows, by the values that they give the placeholders.
+    async fn rows(&self, rows: Vec<Values>) -> Result<Vec<Found>> {
+        if self.template.is_volatile {
+            let found = stream::iter(rows).map(|values| self.run(values)).buffered(RUNS_AT_ONCE);
+            return found.map_ok(Arc::new).try_collect().await;
+        }
+        let missing: Vec<Values> = {
+            let kept = self.kept.lock();
+            let mut missing: Vec<&Values> = Vec::new();
+            let mut seen = std::collections::HashSet::new();
+            missing.extend(rows.iter().filter(|row| !kept.found.contains_key(*row) && seen.insert(*row)));
+            missing.into_iter().cloned().collect()
+        };
+        let found = stream::iter(missing.clone()).map(|values| self.run(values)).buffered(RUNS_AT_ONCE);
+        let found: Vec<Found> = found.map_ok(Arc::new).try_collect().await?;
+        let mut kept = self.kept.lock();
+        for (values, found) in missing.into_iter().zip(found) {
+            kept.bytes += found.iter().map(RecordBatch::get_array_memory_size).sum::<usize>();
+            kept.bytes += values.iter().map(ScalarValue::size).sum::<usize>();
+            kept.found.insert(values, found);
+        }
+        let found = rows.iter().map(|row| kept.found.get(row).cloned().unwrap_or_default()).collect();
+        if kept.bytes > KEPT_BYTES_MAX {
+            *kept = Kept::default();
+        }
+        Ok(found)
+    }
+
+    /// The inner rows of so many outer ones with these values; `None` if the query has to run for each. One call at a time.
+    async fn run_batched(&self, values: &[ArrayRef], rows: usize) -> Result<Option<InnerRows>> {
+        let is_worth_trying = !self.is_too_much_at_once.load(Ordering::Relaxed);
+        let Some(template) = self.template.batched.as_ref().filter(|_| is_worth_trying) else {
+            return Ok(None);
+        };
+        running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
+        let planned = self.template.plans_at_once.lock().pop();
+        let (plan, outer, inherited) = match planned {
+            Some(planned) => planned,
+            None => {
+                let mut state = self.state();
+                // The rows of an outer one are to stay in their order.
+                state.config_mut().options_mut().execution.target_partitions = 1;
+                let (plan, outer) = template.over_own_rows()?;
+                let (plan, inherited) = Inherited::of(plan)?;
+                // The query may need the values of parameters to be planned, and then runs for each row.
+                let Ok(plan) = state.query_planner().create_physical_plan(&plan, &state).await else {
+                    return Ok(None);
+                };
+                (plan, outer, inherited)
+            }
+        };
+        inherited.load();
+        outer.set(values.to_vec(), rows)?;
+        let found = match collect(reset_plan_states(plan.clone())?, self.task.clone())
+            .await
+            .map_err(from_datafusion)
+        {
+            // The rows of a single outer one may fit.
+            Err(error)
+                if [SqlState::PROGRAM_LIMIT_EXCEEDED, SqlState::OUT_OF_MEMORY].contains(&error.state()) =>
+            {
+                self.is_too_much_at_once.store(true, Ordering::Relaxed);
+                return Ok(None);
+            }
+            found => found.map_err(to_datafusion)?,
+        };
+        let found = concat_batches(&plan.schema(), &found)?;
+        outer.forget();
+        inherited.forget();
+        self.template.plans_at_once.lock().push((plan, outer, inherited));
+        let mut columns = found.columns().to_vec();
+        let of = columns.pop().unwrap_or_else(|| new_empty_array(&DataType::UInt32));
+        let mut of = of.as_primitive::<UInt32Type>().values().to_vec();
+        if !of.is_sorted() {
+            let mut order: Vec<u32> = (0..of.len() as u32).collect();
+            order.sort_by_key(|at| of[*at as usize]);
+            let order = UInt32Array::from(order);
+            columns = columns.iter().map(|column| Ok(take(column, &order, None)?)).collect::<Result<_>>()?;
+            of.sort_unstable();
+        }
+        Ok(Some(InnerRows { of, columns }))
+    }
+
+    async fn run(&self, values: Values) -> Result<Vec<RecordBatch>> {
+        running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
+        if let Some(plan) = self.plan().await? {
+            plan.bind(&self.template.names, &values);
+            let rows = plan.run(&self.task).await;
+            self.give_back(plan);
+            return rows;
+        }
+        let names = self.template.names.iter().map(String::as_str);
+        let values: HashMap<&str, ScalarValue> = names.zip(values).collect();
+        let inner = replace_params(self.template.inner.as_ref().clone(), &mut Param::logical_literal)?;
+        let (inner, state) = (filled(inner, &values)?, self.state());
+        let plan = state.query_planner().create_physical_plan(&inner, &state).await?;
+        collect(plan, self.task.clone()).await
+    }
+
+    /// A plan that runs again, if there can be one.
+    async fn plan(&self) -> Result<Option<RepeatedPlan>> {
+        let idle = match self.template.plans.lock().as_mut() {
+            Some(plans) => plans.pop(),
+            None => return Ok(None),
+        };
+        let plan = match idle {
+            Some(idle) => Some(idle),
+            None => RepeatedPlan::of(&self.state(), &self.template.inner, &self.template.names).await?,
+        };
+        match &plan {
+            Some(plan) => plan.inherited.load(),
+            None => *self.template.plans.lock() = None,
+        }
+        Ok(plan)
+    }
+}
+
+/// The plan with values in the place of placeholders, also in queries that run for each row within it; other placeholders stay.
+fn filled(plan: LogicalPlan, values: &HashMap<&str, ScalarValue>) -> Result<LogicalPlan> {
+    let plan = plan.transform_up_with_subqueries(|node| {
+        let node = with_queries_of_rows(node, &mut |query, _| filled(query, values))?;
+        let names = NamePreserver::new(&node);
+        let changed = node.map_expressions(|expr| {
+            let name = names.save(&expr);
+            let filled = expr.transform_up(|expr| {
+                Ok(match &expr {
+                    Expr::Placeholder(Placeholder { id, field }) => match values.get(id.as_str()) {
+                        Some(value) => {
+                            let metadata = field.as_ref().map(|field| FieldMetadata::from(field.as_ref()));
+                            Transformed::yes(Expr::Literal(value.clone(), metadata))
+                        }
+                        None => Transformed::no(expr),
+                    },
+                    _ => Transformed::no(expr),
+                })
+            })?;
+            Ok(filled.update_data(|expr| name.restore(expr)))
+        })?;
+        match changed.transformed {
+            true => changed.map_data(LogicalPlan::recompute_schema),
+            false => Ok(changed),
+        }
+    })?;
+    Ok(plan.data)
+}

@@ -1,0 +1,422 @@
+//! Generic plans: physical plans whose parameters are read from slots that are filled before each execution. A plan qualifies
+//! only if its operators keep no state between executions, or drop it when they are reset. The cache of statement texts is in the
+//! crate `sql`.
+
+mod inherited;
+pub(crate) mod inner_query;
+pub(crate) mod read_ahead;
+mod repeated;
+mod slots;
+mod sum;
+
+pub(crate) use inherited::{Inherited, replace_params};
+pub(crate) use repeated::RepeatedPlan;
+use slots::with_slots;
+use sum::Sum;
+
+use crate::context::Statement;
+use crate::correlated::{APPLY, optimized};
+use crate::distributed::spread;
+use crate::expressions::lists::OneOf;
+use crate::expressions::params::{Expected, Slots};
+use crate::index_plans::lookup_joins::with_join_keys;
+use crate::index_plans::optimistic::OptimisticTopKExec;
+use crate::index_plans::sort_bounds::{has_bounded_sort, with_sort_bounds};
+use crate::inline::{self, Run};
+use crate::operators::append::AppendExec;
+use crate::operators::apply::LateralApplyExec;
+use crate::operators::work_table::WorkTableExec;
+use crate::recursion::{RecursionExec, short_recursion};
+use crate::scan::CollectionScanExec;
+use crate::scan::PARALLEL_SCAN_ROWS_MIN;
+use crate::scan::indexed_expressions::{computed, partial};
+use crate::search::VectorTopKExec;
+use crate::workarounds::join_input_order::UnorderedExec;
+use crate::{Engine, MergeJoins, QueryContext};
+use arrow::datatypes::{FieldRef, Schema, SchemaRef};
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::error::Result as DfResult;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::coop::CooperativeExec;
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::execution_plan::reset_plan_states;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
+use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::unnest::UnnestExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+use datafusion::physical_plan::{ExecutionPlan, execute_stream};
+use futures::StreamExt;
+use quiver_base::{Error, Result};
+use quiver_cluster::Table;
+use quiver_functions::pgvector::{Distance, Measure};
+use quiver_storage::{Indexed, TableLayout};
+use quiver_types::from_datafusion;
+
+use std::sync::{Arc, OnceLock};
+
+/// The largest row of constants that a plan keeps, in bytes: sessions keep many plans.
+const CONSTANT_BYTES_MAX: usize = 16 << 10;
+
+/// A plan without a snapshot. One run at a time: the slots are the plan's own.
+#[derive(Debug)]
+pub struct GenericPlan {
+    plan: Arc<dyn ExecutionPlan>,
+    /// What is done with its rows at last.
+    projected: Option<Projected>,
+    slots: Arc<Slots>,
+    /// The only row of a query that reads nothing and has no slots, once it was asked for, if it is small.
+    constant: OnceLock<RecordBatch>,
+    scanned: Vec<Scanned>,
+    /// Which side of a join is kept in memory was chosen by the tables' sizes.
+    joins: bool,
+    /// When the session that planned it wanted merge joins.
+    merge_joins: MergeJoins,
+    /// Whether a sort has a limit.
+    sorts: bool,
+    /// Of which a scan may have as many.
+    tasks: usize,
+}
+
+/// A table that is scanned, and what of its size the plan depends on.
+#[derive(Debug)]
+struct Scanned {
+    table: Arc<Table>,
+    /// By several tasks: small ones are not.
+    in_parallel: bool,
+    rows: u64,
+}
+
+/// A parameter at one type.
+#[derive(Clone, Debug)]
+pub struct Slot {
+    /// `$1`.
+    pub id: String,
+    /// The type that its place wants.
+    pub field: FieldRef,
+}
+
+impl GenericPlan {
+    /// Whether the plan is still the one that would be made now, for all that is in the tables.
+    pub fn fits(&self, context: &QueryContext) -> Result<bool> {
+        if self.joins && context.merge_joins() != self.merge_joins {
+            return Ok(false);
+        }
+        for scanned in &self.scanned {
+            let rows = rows_of(context, &scanned.table)?;
+            let is_other_size = self.joins && !is_like(rows, scanned.rows);
+            let in_parallel = self.tasks > 1 && rows >= PARALLEL_SCAN_ROWS_MIN;
+            if is_other_size || scanned.in_parallel != in_parallel {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether it is a row of expressions over nothing, as of `SELECT 1`: see [`Self::row`].
+    pub fn reads_nothing(&self) -> bool {
+        self.projected.is_some() && self.plan.is::<PlaceholderRowExec>()
+    }
+
+    /// Gives up the values of the last run, which may be long lists.
+    pub fn forget_values(&self) {
+        self.slots.fill(Vec::new());
+    }
+
+    /// All rows of a run, projected.
+    fn project(&self, rows: Vec<RecordBatch>) -> Result<Rows> {
+        let Some(projected) = &self.projected else { return Ok(Rows::Batches(rows)) };
+        let rows = rows.iter().map(|batch| projected.evaluate(batch)).collect::<DfResult<_>>();
+        rows.map(Rows::Batches).map_err(from_datafusion)
+    }
+
+    /// The only row of a plan that reads nothing; one value a slot.
+    pub fn row(&self, values: Vec<ScalarValue>) -> Result<RecordBatch> {
+        if let Some(row) = self.constant.get() {
+            return Ok(row.clone());
+        }
+        let has_slots = !values.is_empty();
+        self.slots.fill(values);
+        let one = RecordBatchOptions::new().with_row_count(Some(1));
+        let nothing = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &one)?;
+        let projected = self.projected.as_ref().ok_or_else(|| Error::internal("a plan of nothing"))?;
+        let row = projected.evaluate(&nothing).map_err(from_datafusion)?;
+        if !has_slots && row.get_array_memory_size() <= CONSTANT_BYTES_MAX {
+            // One run at a time: nobody else has set it.
+            let _ = self.constant.set(row.clone());
+        }
+        Ok(row)
+    }
+}
+
+impl Engine {
+    /// Plans a query whose types are settled and whose placeholders say theirs. With the plan come the slots to fill, in order. `expected`: the value of
+    /// a slot in the next run. `None`: plans of its kind are made for each run.
+    pub async fn plan_generic(
+        &self,
+        state: &SessionState,
+        plan: &LogicalPlan,
+        expected: &(dyn Fn(&Slot) -> Option<ScalarValue> + Sync),
+    ) -> Result<Option<(GenericPlan, Vec<Slot>)>> {
+        let optimized = optimized(state, plan).map_err(from_datafusion)?;
+        let slots = Arc::new(Slots::default());
+        let mut wanted = Vec::new();
+        let with_slots = with_slots(optimized, &slots, &mut wanted).map_err(from_datafusion)?;
+        let mut planning = state.clone();
+        if let Some(values) = wanted.iter().map(expected).collect() {
+            planning.config_mut().set_extension(Arc::new(Expected { slots: slots.clone(), values }));
+        }
+        let planned = state.query_planner().create_physical_plan(&with_slots, &planning).await;
+        let plan = planned.map_err(from_datafusion)?;
+        let mut scans = Vec::new();
+        if !can_run_again(&plan, &mut scans) {
+            return Ok(None);
+        }
+        let context = state.config().get_extension::<QueryContext>();
+        let context = context.ok_or_else(|| Error::internal("a statement without its context"))?;
+        let scanned = |(table, in_parallel): (Arc<Table>, bool)| {
+            Ok(Scanned { rows: rows_of(&context, &table)?, table, in_parallel })
+        };
+        let scanned = scans.into_iter().map(scanned).collect::<Result<_>>()?;
+        let joins = plan.exists(|node| Ok(is_join(node)));
+        let joins = joins.map_err(from_datafusion)?;
+        let sorts = has_bounded_sort(&plan).map_err(from_datafusion)?;
+        let (plan, projected) = match Projected::of(&plan) {
+            Some((input, projected)) => (input, Some(projected)),
+            None => (plan, None),
+        };
+        let constant = OnceLock::new();
+        let tasks = state.config().target_partitions();
+        let merge_joins = context.merge_joins();
+        Ok(Some((
+            GenericPlan { plan, projected, slots, constant, scanned, joins, merge_joins, sorts, tasks },
+            wanted,
+        )))
+    }
+
+    /// Runs a plan for a statement; one value a slot.
+    pub fn run_generic(
+        &self,
+        generic: &GenericPlan,
+        context: Arc<QueryContext>,
+        values: Vec<ScalarValue>,
+    ) -> Result<Rows> {
+        generic.slots.fill(values);
+        let run = Run {
+            others: short_recursion,
+            context: &context,
+            memory: &self.runtime().memory_pool,
+            task: &|| self.task(context.clone()),
+        };
+        let rows = inline::rows(&generic.plan, &run);
+        if let Some(rows) = rows.map_err(from_datafusion)? {
+            return generic.project(rows);
+        }
+        // With fresh metrics: they would grow with every run.
+        let mut plan = reset_plan_states(generic.plan.clone()).map_err(from_datafusion)?;
+        if generic.joins {
+            plan = with_join_keys(plan).map_err(from_datafusion)?;
+        }
+        if generic.sorts {
+            plan = with_sort_bounds(plan).map_err(from_datafusion)?;
+        }
+        let plan = spread(self, plan, &context).map_err(from_datafusion)?;
+        let rows = execute_stream(plan, self.task(context)).map_err(from_datafusion)?;
+        Ok(Rows::Stream(match &generic.projected {
+            Some(projected) => projected.clone().over(rows),
+            None => rows,
+        }))
+    }
+}
+
+/// Rows of a result.
+pub enum Rows {
+    /// All of them.
+    Batches(Vec<RecordBatch>),
+    /// As a plan that runs gives them.
+    Stream(SendableRecordBatchStream),
+}
+
+/// A projection that was at the top of a plan. The operator for it makes metrics for each of its expressions at each run, which takes longer than
+/// to evaluate them, and nobody sees those of a kept plan.
+#[derive(Clone, Debug)]
+struct Projected {
+    outputs: Arc<[Output]>,
+    schema: SchemaRef,
+}
+
+/// A column of it.
+#[derive(Debug)]
+struct Output {
+    expr: Arc<dyn PhysicalExpr>,
+    /// The expression in a form for a single row, if it is a sum or difference of integers.
+    sum: Option<Sum>,
+}
+
+impl Projected {
+    /// What is below it, and the projection; `None` if there is none.
+    fn of(plan: &Arc<dyn ExecutionPlan>) -> Option<(Arc<dyn ExecutionPlan>, Projected)> {
+        let projection = plan.downcast_ref::<ProjectionExec>()?;
+        let outputs =
+            projection.expr().iter().map(|it| Output { expr: it.expr.clone(), sum: Sum::of(&it.expr) });
+        let projected = Projected { outputs: outputs.collect(), schema: projection.schema() };
+        Some((projection.input().clone(), projected))
+    }
+
+    fn over(self, rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
+        let schema = self.schema.clone();
+        let projected = rows.map(move |batch| self.evaluate(&batch?));
+        Box::pin(RecordBatchStreamAdapter::new(schema, projected))
+    }
+
+    fn evaluate(&self, rows: &RecordBatch) -> DfResult<RecordBatch> {
+        let is_single = rows.num_rows() == 1;
+        let evaluate = |output: &Output| match output.sum.as_ref().filter(|_| is_single) {
+            Some(sum) if let Some(value) = sum.evaluate(rows) => Ok(value),
+            _ => output.expr.evaluate(rows)?.into_array(rows.num_rows()),
+        };
+        let columns = self.outputs.iter().map(evaluate).collect::<DfResult<Vec<_>>>()?;
+        let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
+        Ok(RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)?)
+    }
+}
+
+fn rows_of(context: &QueryContext, table: &Arc<Table>) -> Result<u64> {
+    Ok(context.snapshots(table)?.iter().map(|snapshot| snapshot.rows_estimate()).sum())
+}
+
+/// Whether a join of tables of one size is planned as one of those of the other.
+fn is_like(rows: u64, planned: u64) -> bool {
+    /// Below it any plan is quick.
+    const SMALL_ROWS: u64 = 1_000;
+    rows.max(planned) <= SMALL_ROWS
+        || (rows <= planned.saturating_mul(2) && planned <= rows.saturating_mul(2))
+}
+
+fn is_join(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    plan.is::<HashJoinExec>() || plan.is::<CrossJoinExec>() || plan.is::<NestedLoopJoinExec>()
+}
+
+/// Whether a plan can run twice once its state is reset, and what it scans.
+fn can_run_again(plan: &Arc<dyn ExecutionPlan>, scanned: &mut Vec<(Arc<Table>, bool)>) -> bool {
+    // Where a search is tried first, the sort that stands in for it is no reason to look for one.
+    let searches = |top: &OptimisticTopKExec| top.attempt.exists(|node| Ok(node.is::<VectorTopKExec>()));
+    let is_searched =
+        plan.exists(|node| Ok(node.downcast_ref().is_some_and(|top| searches(top).unwrap_or(false))));
+    can_all_run_again(plan, is_searched.unwrap_or(false), scanned)
+}
+
+fn can_all_run_again(
+    plan: &Arc<dyn ExecutionPlan>,
+    is_searched: bool,
+    scanned: &mut Vec<(Arc<Table>, bool)>,
+) -> bool {
+    if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
+        if scan.lookup.is_none() {
+            scanned.push((scan.table.clone(), scan.partitions() > 1));
+        }
+        return true;
+    }
+    if let Some(search) = plan.downcast_ref::<VectorTopKExec>() {
+        // A parameter's value says whether a partial index has the rows.
+        let children = search.children();
+        return search.layout().is_none_or(|layout| !has_partial_index(layout))
+            && children.into_iter().all(|child| can_all_run_again(child, is_searched, scanned));
+    }
+    let is_plain = plan.is::<ProjectionExec>()
+        || plan.is::<FilterExec>()
+        || plan.is::<GlobalLimitExec>()
+        || plan.is::<LocalLimitExec>()
+        || plan.is::<CoalescePartitionsExec>()
+        || plan.is::<CooperativeExec>()
+        || plan.is::<UnorderedExec>()
+        || plan.is::<UnionExec>()
+        || plan.is::<AppendExec>()
+        || plan.is::<OptimisticTopKExec>()
+        || plan.name() == APPLY
+        || plan.is::<SortPreservingMergeExec>()
+        || plan.is::<PlaceholderRowExec>()
+        || plan.is::<UnnestExec>()
+        || plan.is::<RecursionExec>()
+        || plan.is::<WorkTableExec>()
+        || inline::is_values(plan)
+        || plan.is::<EmptyExec>();
+    // These forget what they have when the plan is reset, before each run.
+    let is_reset = plan.is::<ScalarSubqueryExec>()
+        || plan.is::<AggregateExec>()
+        || plan.is::<SortExec>()
+        || plan.is::<RepartitionExec>()
+        || is_join(plan)
+        || plan.is::<WindowAggExec>()
+        || plan.is::<BoundedWindowAggExec>();
+    (is_plain || is_reset)
+        && (is_searched || !sorts_distances(plan))
+        && !asks_lists(plan)
+        && plan.children().into_iter().all(|child| can_all_run_again(child, is_searched, scanned))
+}
+
+/// Whether the nearest rows are sought by a sort alone: with the values of a run there may be a search for them.
+fn sorts_distances(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    let is_search = |node: &Arc<dyn ExecutionPlan>| {
+        node.is::<VectorTopKExec>() || node.downcast_ref().is_some_and(LateralApplyExec::searches)
+    };
+    let searches = || plan.exists(|node| Ok(is_search(node))).unwrap_or_default();
+    plan.downcast_ref::<SortExec>().is_some_and(|sort| sort.fetch().is_some())
+        && measures(plan)
+        && !searches()
+}
+
+/// Whether an operator compares rows with a list that a run gives: planned for the run, it makes a set of it once. Scans do so by themselves.
+fn asks_lists(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    let mut found = false;
+    let visited = plan.apply_expressions(&mut |expr| {
+        found |= expr
+            .exists(|expr| Ok(OneOf::of(expr).is_some_and(|(_, list)| collect_columns(list).is_empty())))?;
+        Ok(TreeNodeRecursion::Continue)
+    });
+    found || visited.is_err()
+}
+
+fn measures(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    // A search has been found there; a bound on a distance is no order.
+    if plan.is::<VectorTopKExec>() || plan.is::<CollectionScanExec>() {
+        return false;
+    }
+    let mut found = false;
+    let is_measure = |expr: &Arc<dyn PhysicalExpr>| {
+        let fun = expr.downcast_ref::<ScalarFunctionExpr>().map(|call| call.fun().inner());
+        Ok(fun.is_some_and(|fun| fun.is::<Distance>() || fun.is::<Measure>()))
+    };
+    let visited = plan.apply_expressions(&mut |expr| {
+        found |= expr.exists(is_measure)?;
+        Ok(TreeNodeRecursion::Continue)
+    });
+    found || visited.is_err() || plan.children().into_iter().any(measures)
+}
+
+fn has_partial_index(layout: &TableLayout) -> bool {
+    layout.vector_indexes.iter().any(|index| match &index.of {
+        Indexed::Column { rows, .. } => rows.as_ref().is_some_and(|rows| partial(rows.as_ref()).is_some()),
+        _ => computed(index).is_some_and(|computed| !computed.conjuncts.is_empty()),
+    })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests;

@@ -1,0 +1,102 @@
+//! The key under which the rows of a filter are cached. It contains everything on which those rows depend.
+
+use crate::context::Statement;
+use crate::expressions::lists::Listed;
+use crate::expressions::params::Param;
+use arrow::datatypes::Schema;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::error::Result;
+use datafusion::logical_expr::Volatility;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use quiver_base::ColumnId;
+use std::fmt::{self, Write};
+use std::sync::Arc;
+
+/// What functions of a predicate look at beside their arguments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Dependence {
+    Nothing,
+    /// Settings of the session, who asks, the day.
+    Session,
+    /// The moment, too: `now` may stand in a text that is read as a time.
+    Clock,
+}
+
+impl Dependence {
+    /// Of a predicate over columns of `schema`.
+    pub(super) fn of(predicate: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Dependence> {
+        let mut most = Dependence::Nothing;
+        predicate.apply(|expr| {
+            // A parameter is in the name with its value.
+            if let Some(call) =
+                expr.downcast_ref::<ScalarFunctionExpr>().filter(|_| Param::of(expr).is_none())
+            {
+                most = most.max(Dependence::of_call(call, schema)?);
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        Ok(most)
+    }
+
+    fn of_call(call: &ScalarFunctionExpr, schema: &Schema) -> Result<Dependence> {
+        // How bytes are written is a setting, and still their cast to text counts as immutable.
+        let is_cast = call.name() == "cast";
+        if !is_cast && call.fun().signature().volatility == Volatility::Immutable {
+            return Ok(Dependence::Nothing);
+        }
+        let reads_text = match call.args().first() {
+            Some(arg) => arg.data_type(schema)?.is_string(),
+            None => false,
+        };
+        let is_read = is_cast && reads_text && call.return_type().is_temporal();
+        Ok(if is_read { Dependence::Clock } else { Dependence::Session })
+    }
+
+    /// What is seen, as text; `None` if nothing is.
+    pub(super) fn text(self, statement: &dyn Statement) -> Option<String> {
+        (self != Dependence::Nothing).then(|| statement.session_inputs(self == Dependence::Clock))
+    }
+}
+
+/// Text that fails to become longer than a filter's name should be.
+struct Capped<'a>(&'a mut String);
+
+/// Longer filters are not worth to be remembered.
+const BYTES_MAX: usize = 64 << 10;
+
+impl Write for Capped<'_> {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        if self.0.len() + text.len() > BYTES_MAX {
+            return Err(fmt::Error);
+        }
+        self.0.push_str(text);
+        Ok(())
+    }
+}
+
+/// The predicate's text after the ids of its columns: a renamed column must not share a name with its old name's successor.
+/// Literals are printed with their types by `Debug`, long lists by a digest. `seen`: see [`Dependence::text`].
+pub(super) fn name(
+    predicate: &Arc<dyn PhysicalExpr>,
+    columns: &[ColumnId],
+    seen: Option<&str>,
+) -> Option<String> {
+    let mut name = String::new();
+    for column in columns {
+        write!(name, "{column} ").ok()?;
+    }
+    write!(Capped(&mut name), "{predicate:?}").ok()?;
+    let listed = predicate.apply(|expr| {
+        if let Some(list) = Listed::list_of(expr) {
+            name.push(' ');
+            name.push_str(list.digest()?);
+        }
+        Ok(TreeNodeRecursion::Continue)
+    });
+    listed.ok()?;
+    if let Some(seen) = seen {
+        name.push(' ');
+        name.push_str(seen);
+    }
+    Some(name)
+}

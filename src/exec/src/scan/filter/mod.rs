@@ -1,0 +1,405 @@
+//! Adapts a predicate to storage's `RowFilter`. DataFusion evaluates it, and prunes row groups by their statistics.
+
+mod cache_key;
+pub(crate) mod indexed_values;
+
+use crate::context::Statement;
+use crate::expressions::columns::{ScanColumn, same};
+use crate::expressions::implication::implies;
+use crate::expressions::lists::Listed;
+use crate::expressions::resolve::Unknowns;
+use crate::scan::index_conditions::{self, Constraints};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, BooleanBufferBuilder};
+use arrow::compute::filter_record_batch;
+use arrow::datatypes::{Field, Schema, SchemaRef};
+use arrow::record_batch::RecordBatch;
+use cache_key::Dependence;
+use datafusion::common::pruning::PruningStatistics;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column as ColumnName, ScalarValue, internal_err};
+use datafusion::error::Result as DfResult;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
+use datafusion::physical_optimizer::pruning::{PruningPredicate, PruningPredicateBuilder};
+use indexed_values::IndexedValues;
+use quiver_base::{ColumnId, Result};
+use quiver_cluster::{Index, IndexMethod, Table};
+use quiver_index::VectorIndexKind;
+use quiver_storage::{
+    Allowed, ColumnStats, ComputedColumn, ComputedValues, Constraint, LookupKind, RowFilter, TableLayout,
+};
+use std::any::Any;
+use std::collections::HashSet;
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// A predicate of a plan over a table provider's columns.
+#[derive(Debug)]
+pub(crate) struct Predicate {
+    expr: Arc<dyn PhysicalExpr>,
+    narrow: Narrow,
+    unknowns: Unknowns,
+    dependence: Dependence,
+    /// Made once, unless it has to wait for the value of a scalar subquery or a parameter.
+    prepared: Option<Arc<ExprFilter>>,
+}
+
+impl Predicate {
+    pub(crate) fn new(
+        expr: Arc<dyn PhysicalExpr>,
+        schema: &SchemaRef,
+        columns: &[ScanColumn],
+    ) -> DfResult<Arc<Predicate>> {
+        let narrow = Narrow::new(&expr, schema, &Self::ids(columns))?;
+        let unknowns = Unknowns::of(&expr)?;
+        let dependence = Dependence::of(&expr, schema)?;
+        let prepared = (!unknowns.any()).then(|| Arc::new(ExprFilter::of(narrow.clone(), None)));
+        Ok(Arc::new(Predicate { expr, narrow, unknowns, dependence, prepared }))
+    }
+
+    /// The ids of a scan's columns that storage has.
+    pub(crate) fn ids(columns: &[ScanColumn]) -> Vec<Option<ColumnId>> {
+        let id = |column: &ScanColumn| match column {
+            ScanColumn::Stored(id) => Some(*id),
+            ScanColumn::Shard | ScanColumn::Row => None,
+        };
+        columns.iter().map(id).collect()
+    }
+
+    pub(crate) fn expr(&self) -> &Arc<dyn PhysicalExpr> {
+        &self.expr
+    }
+
+    /// The filter, unless it waits for a value.
+    pub(crate) fn known(&self) -> Option<&dyn RowFilter> {
+        self.prepared.as_deref().map(|prepared| prepared as _)
+    }
+
+    /// The names of the table's indexes that rows may be found by; of none while a value is not known.
+    pub(crate) fn indexes<'a>(&self, table: &'a Table, layout: &TableLayout) -> Vec<&'a str> {
+        let Some(prepared) = &self.prepared else { return Vec::new() };
+        let on_value = |it: &ComputedColumn| prepared.constraints_on(it.of.as_ref(), it.def.id);
+        let on_values: Vec<Constraint> = layout.computed.iter().flat_map(on_value).collect();
+        let serves = |index: &&Index| {
+            let lookup = layout.lookups.iter().find(|def| def.id == index.id);
+            let order = layout.orders.iter().find(|order| order.id == index.id);
+            let alternatives = prepared.alternatives().iter().flatten();
+            prepared.constraints().iter().chain(&on_values).chain(alternatives).any(|it| {
+                match (lookup, &index.method, &it.allowed) {
+                    (Some(def), ..) => def.column == it.column && def.kind.serves(&it.allowed),
+                    (
+                        None,
+                        IndexMethod::Vector { metric, kind: VectorIndexKind::Hnsw(_) },
+                        Allowed::Near(near),
+                    ) => {
+                        let is_over = index.columns.first().is_some_and(|key| key.column == it.column);
+                        is_over && *metric == near.metric && index.predicate.is_none()
+                    }
+                    (None, _, allowed) => {
+                        order.is_some_and(|order| order.keys[0].column == it.column)
+                            && LookupKind::Values.serves(allowed)
+                    }
+                }
+            })
+        };
+        table.indexes.iter().filter(serves).map(|index| index.name.as_str()).collect()
+    }
+
+    /// What storage evaluates for a statement. Scalar subqueries must have run.
+    pub(crate) fn prepare(&self, statement: &dyn Statement) -> Result<Arc<dyn RowFilter>> {
+        let seen = self.dependence.text(statement);
+        match &self.prepared {
+            Some(prepared) if seen.is_none() => Ok(prepared.clone()),
+            Some(_) => Ok(Arc::new(ExprFilter::of(self.narrow.clone(), seen))),
+            None => {
+                let predicate = self.unknowns.resolve(&self.narrow.predicate, &self.narrow.schema);
+                let predicate = predicate.map_err(quiver_types::from_datafusion)?;
+                Ok(Arc::new(ExprFilter::of(Narrow { predicate, ..self.narrow.clone() }, seen)))
+            }
+        }
+    }
+}
+
+impl fmt::Display for Predicate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.expr.fmt(f)
+    }
+}
+
+/// A predicate over the columns that it reads and no others.
+#[derive(Clone, Debug)]
+struct Narrow {
+    columns: Arc<[ColumnId]>,
+    schema: SchemaRef,
+    /// Over `schema`.
+    predicate: Arc<dyn PhysicalExpr>,
+}
+
+impl Narrow {
+    /// `predicate` is over a table whose column `i` is `ids[i]`, described by `schema`.
+    fn new(predicate: &Arc<dyn PhysicalExpr>, schema: &Schema, ids: &[Option<ColumnId>]) -> DfResult<Narrow> {
+        let mut used: Vec<usize> = collect_columns(predicate).iter().map(Column::index).collect();
+        used.sort_unstable();
+        let schema: SchemaRef = Arc::new(schema.project(&used)?);
+        let Some(columns) = used.iter().map(|index| ids[*index]).collect::<Option<Arc<[ColumnId]>>>() else {
+            return internal_err!("a pushed filter names a row reference");
+        };
+        Ok(Narrow { columns, schema, predicate: renumber(predicate.clone(), &used)? })
+    }
+}
+
+/// A conjunction over a table's stored columns. What can be known of it is found out when it is asked for: a filter whose rows are
+/// remembered needs no more than its name.
+#[derive(Debug)]
+pub(crate) struct ExprFilter {
+    of: Narrow,
+    /// What its functions look at beside the rows.
+    seen: Option<String>,
+    volatile: bool,
+    pruning: OnceLock<Option<Arc<PruningPredicate>>>,
+    cache_key: OnceLock<Option<String>>,
+    constraints: OnceLock<Constraints>,
+    /// A condition has failed on a row that one before it might have left out.
+    in_turn: AtomicBool,
+}
+
+impl ExprFilter {
+    /// `predicate` is over a table whose column `i` is `ids[i]`, described by `schema`.
+    pub(crate) fn new(
+        predicate: &Arc<dyn PhysicalExpr>,
+        schema: &Schema,
+        ids: &[Option<ColumnId>],
+    ) -> DfResult<Arc<ExprFilter>> {
+        Ok(Arc::new(ExprFilter::of(Narrow::new(predicate, schema, ids)?, None)))
+    }
+
+    fn of(of: Narrow, seen: Option<String>) -> ExprFilter {
+        let volatile = datafusion::physical_expr_common::physical_expr::is_volatile(&of.predicate);
+        let (pruning, cache_key, constraints, in_turn) = Default::default();
+        ExprFilter { of, seen, volatile, pruning, cache_key, constraints, in_turn }
+    }
+
+    fn understood(&self) -> &Constraints {
+        // Without constraints all rows are looked at.
+        self.constraints.get_or_init(|| match self.volatile {
+            true => Constraints::default(),
+            false => {
+                index_conditions::of(&self.of.predicate, &self.of.schema, &self.of.columns).unwrap_or_default()
+            }
+        })
+    }
+
+    fn pruning(&self) -> Option<&PruningPredicate> {
+        let build = || {
+            let builder = PruningPredicateBuilder::new().with_file_schema(self.of.schema.clone());
+            builder.build(self.of.predicate.clone())
+        };
+        self.pruning.get_or_init(build).as_deref()
+    }
+}
+
+impl ExprFilter {
+    /// What is said of a value that an index has, read as if it was one more column. `None` if nothing is.
+    fn on_value(&self, value: &IndexedValues, id: ColumnId) -> Option<Vec<Constraint>> {
+        let wanted = value.over(|id| self.of.columns.iter().position(|other| *other == id))?;
+        let ty = wanted.data_type(&self.of.schema).ok()?;
+        let mut fields = self.of.schema.fields().to_vec();
+        let name = "indexed value";
+        fields.push(Arc::new(Field::new(name, ty, true)));
+        let (schema, at) = (Schema::new(fields), self.of.columns.len());
+        let mut found = false;
+        let replaced = self.of.predicate.clone().transform_down(|expr| {
+            if !same(&expr, &wanted) {
+                return Ok(Transformed::no(expr));
+            }
+            found = true;
+            let column: Arc<dyn PhysicalExpr> = Arc::new(Column::new(name, at));
+            Ok(Transformed::new(column, true, TreeNodeRecursion::Jump))
+        });
+        let predicate = replaced.ok().filter(|_| found)?.data;
+        let columns: Vec<ColumnId> = self.of.columns.iter().copied().chain([id]).collect();
+        let mut constraints = index_conditions::of(&predicate, &schema, &columns).ok()?.all;
+        constraints.retain(|constraint| constraint.column == id);
+        Some(constraints)
+    }
+}
+
+/// The column by which an index has the values of an expression, whose own column `i` is `ids[i]`.
+pub(crate) fn indexed_column(
+    expr: &Arc<dyn PhysicalExpr>,
+    layout: &TableLayout,
+    ids: &[Option<ColumnId>],
+) -> Option<ColumnId> {
+    let has_index = |id: &ColumnId| {
+        layout.lookups.iter().any(|def| def.column == *id && def.kind == LookupKind::Values)
+            || layout.orders.iter().flat_map(|order| &order.keys).any(|key| key.column == *id)
+    };
+    if let Some(column) = expr.downcast_ref::<Column>() {
+        return ids.get(column.index()).copied().flatten().filter(has_index);
+    }
+    let place = |id| ids.iter().position(|other| *other == Some(id));
+    let is_same = |computed: &&ComputedColumn| {
+        let value = (computed.of.as_ref() as &dyn Any).downcast_ref::<IndexedValues>();
+        value.and_then(|value| value.over(place)).is_some_and(|value| same(&value, expr))
+    };
+    layout.computed.iter().filter(is_same).map(|computed| computed.def.id).find(has_index)
+}
+
+/// The predicate with column `used[i]` as column `i`.
+pub(crate) fn renumber(predicate: Arc<dyn PhysicalExpr>, used: &[usize]) -> DfResult<Arc<dyn PhysicalExpr>> {
+    let renumbered = predicate.transform(|expr| {
+        let Some(column) = expr.downcast_ref::<Column>() else { return Ok(Transformed::no(expr)) };
+        let at = used.binary_search(&column.index()).unwrap_or_default();
+        Ok(Transformed::yes(Arc::new(Column::new(column.name(), at)) as Arc<dyn PhysicalExpr>))
+    })?;
+    Ok(renumbered.data)
+}
+
+impl RowFilter for ExprFilter {
+    fn columns(&self) -> &[ColumnId] {
+        &self.of.columns
+    }
+
+    fn evaluate(&self, batch: &RecordBatch) -> Result<BooleanArray> {
+        let rows = batch.num_rows();
+        let options = arrow::record_batch::RecordBatchOptions::new().with_row_count(Some(rows));
+        let batch =
+            RecordBatch::try_new_with_options(self.of.schema.clone(), batch.columns().to_vec(), &options)?;
+        if !self.in_turn.load(Ordering::Relaxed) {
+            match passes(&self.of.predicate, &batch) {
+                Err(_) if split_conjunction(&self.of.predicate).len() > 1 => {
+                    self.in_turn.store(true, Ordering::Relaxed);
+                }
+                passes => return passes.map_err(quiver_types::from_datafusion),
+            }
+        }
+        passes_in_turn(&self.of.predicate, batch).map_err(quiver_types::from_datafusion)
+    }
+
+    fn may_match(&self, stats: &dyn ColumnStats) -> Vec<bool> {
+        let named = Statistics { stats, schema: &self.of.schema, columns: &self.of.columns };
+        let pruned = self.pruning().and_then(|pruning| pruning.prune(&named).ok());
+        let mut may_match = pruned.unwrap_or_else(|| vec![true; stats.containers()]);
+        // DataFusion looks at short lists only.
+        for (value, members) in split_conjunction(&self.of.predicate).into_iter().filter_map(Listed::of) {
+            let column = value.downcast_ref::<Column>().and_then(|it| self.of.columns.get(it.index()));
+            let bounds = column.and_then(|column| stats.min(*column).zip(stats.max(*column)));
+            if let Some((least, greatest)) = bounds {
+                members.rule_out(&least, &greatest, &mut may_match);
+            }
+        }
+        may_match
+    }
+
+    fn constraints(&self) -> &[Constraint] {
+        &self.understood().all
+    }
+
+    fn is_exact(&self) -> bool {
+        self.understood().is_exact
+    }
+
+    fn alternatives(&self) -> &[Vec<Constraint>] {
+        &self.understood().alternatives
+    }
+
+    fn implies(&self, condition: &dyn ComputedValues) -> bool {
+        let place = |id| self.of.columns.iter().position(|other| *other == id);
+        let condition = (condition as &dyn Any).downcast_ref::<IndexedValues>();
+        let condition = condition.and_then(|it| it.moved(it.rows.as_ref()?, place));
+        let conjuncts = |expr| split_conjunction(expr).into_iter().cloned().collect::<Vec<_>>();
+        condition.as_ref().is_some_and(|it| implies(&conjuncts(&self.of.predicate), &conjuncts(it)))
+    }
+
+    fn constraints_on(&self, value: &dyn ComputedValues, column: ColumnId) -> Vec<Constraint> {
+        let value = (value as &dyn Any).downcast_ref::<IndexedValues>();
+        match value.filter(|_| !self.volatile) {
+            Some(value) => self.on_value(value, column).unwrap_or_default(),
+            None => Vec::new(),
+        }
+    }
+
+    fn cache_key(&self) -> Option<&str> {
+        let name = || match self.volatile {
+            true => None,
+            false => cache_key::name(&self.of.predicate, &self.of.columns, self.seen.as_deref()),
+        };
+        self.cache_key.get_or_init(name).as_deref()
+    }
+}
+
+/// Which rows of a batch satisfy a predicate. A bare NULL, which has no type, is none of them.
+pub(crate) fn passes(predicate: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) -> DfResult<BooleanArray> {
+    let rows = batch.num_rows();
+    let evaluated = predicate.evaluate(batch)?.into_array(rows)?;
+    match evaluated.as_boolean_opt() {
+        Some(passes) => Ok(passes.clone()),
+        None if evaluated.data_type().is_null() => Ok(BooleanArray::from(vec![false; rows])),
+        None => internal_err!("a predicate of type {}", evaluated.data_type()),
+    }
+}
+
+/// Which rows of a batch satisfy a predicate, evaluating each conjunct only for the rows that passed the preceding ones.
+fn passes_in_turn(predicate: &Arc<dyn PhysicalExpr>, mut batch: RecordBatch) -> DfResult<BooleanArray> {
+    let rows = batch.num_rows();
+    let mut left: Vec<usize> = (0..rows).collect();
+    for condition in split_conjunction(predicate) {
+        if left.is_empty() {
+            break;
+        }
+        let passes = passes(condition, &batch)?;
+        batch = filter_record_batch(&batch, &passes)?;
+        let mut at = 0..passes.len();
+        left.retain(|_| at.next().is_some_and(|at| passes.is_valid(at) && passes.value(at)));
+    }
+    let mut all = BooleanBufferBuilder::new(rows);
+    all.append_n(rows, false);
+    left.into_iter().for_each(|row| all.set_bit(row, true));
+    Ok(BooleanArray::new(all.finish(), None))
+}
+
+/// Storage's statistics, by name instead of by id.
+struct Statistics<'a> {
+    stats: &'a dyn ColumnStats,
+    schema: &'a Schema,
+    columns: &'a [ColumnId],
+}
+
+impl Statistics<'_> {
+    fn id(&self, column: &ColumnName) -> Option<ColumnId> {
+        let index = self.schema.index_of(&column.name).ok()?;
+        self.columns.get(index).copied()
+    }
+}
+
+impl PruningStatistics for Statistics<'_> {
+    fn min_values(&self, column: &ColumnName) -> Option<ArrayRef> {
+        self.stats.min(self.id(column)?)
+    }
+
+    fn max_values(&self, column: &ColumnName) -> Option<ArrayRef> {
+        self.stats.max(self.id(column)?)
+    }
+
+    fn num_containers(&self) -> usize {
+        self.stats.containers()
+    }
+
+    fn null_counts(&self, column: &ColumnName) -> Option<ArrayRef> {
+        self.stats.null_counts(self.id(column)?)
+    }
+
+    fn row_counts(&self) -> Option<ArrayRef> {
+        Some(self.stats.row_counts())
+    }
+
+    fn contained(&self, _column: &ColumnName, _values: &HashSet<ScalarValue>) -> Option<BooleanArray> {
+        None
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests;

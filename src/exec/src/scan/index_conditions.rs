@@ -1,0 +1,417 @@
+//! Extracts from a predicate the values and ranges to which it confines each column, for use by indexes. Conditions of other
+//! forms are left out.
+
+use crate::expressions::lists::Listed;
+use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::datatypes::{IntervalMonthDayNano, Schema};
+use datafusion::common::ScalarValue;
+use datafusion::error::Result;
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::expressions::{
+    BinaryExpr, CastExpr, Column, InListExpr, IsNotNullExpr, IsNullExpr, LikeExpr, Literal, NotExpr,
+};
+use datafusion::physical_expr::utils::split_conjunction;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use quiver_base::{ColumnId, SqlType};
+use quiver_functions::pgvector::Distance;
+use quiver_storage::{Allowed, Constraint, Near, Share};
+use quiver_types::vector::Vectors;
+use std::cmp::Ordering;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// More values than this are cheaper to find by a scan.
+const VALUES_MAX: usize = 1000;
+
+/// An OR with more sides says nothing.
+const ALTERNATIVES_MAX: usize = 64;
+
+/// What is understood of a predicate.
+#[derive(Debug, Default)]
+pub(crate) struct Constraints {
+    /// A row that passes meets each of these.
+    pub(crate) all: Vec<Constraint>,
+    /// It also meets those of one side of an OR.
+    pub(crate) alternatives: Vec<Vec<Constraint>>,
+    /// A row that meets `all` passes.
+    pub(crate) is_exact: bool,
+}
+
+/// Of a predicate over rows that `schema` describes, whose column `i` is `columns[i]`.
+pub(crate) fn of(
+    predicate: &Arc<dyn PhysicalExpr>,
+    schema: &Schema,
+    columns: &[ColumnId],
+) -> Result<Constraints> {
+    let mut ranges: Vec<(usize, Range)> = Vec::new();
+    let mut found = Constraints { is_exact: true, ..Constraints::default() };
+    for conjunct in split_conjunction(predicate) {
+        if let Some((column, range)) = range(conjunct, schema) {
+            match ranges.iter_mut().find(|(other, _)| *other == column) {
+                Some((_, all)) => all.narrow(range),
+                None => ranges.push((column, range)),
+            }
+            continue;
+        }
+        // Values of several types are no array.
+        let array =
+            |(column, values)| Some((column, Allowed::Values(ScalarValue::iter_to_array(values).ok()?)));
+        let said = values(conjunct, schema).and_then(array).or_else(|| items(conjunct));
+        let said = said.or_else(|| near(conjunct)).or_else(|| listed(conjunct));
+        let said =
+            said.and_then(|(column, allowed)| Some(Constraint { column: *columns.get(column)?, allowed }));
+        let said = said.or_else(|| null_or(conjunct, schema, columns));
+        let is_exact = matches!(said, Some(Constraint { allowed: Allowed::Values(_) | Allowed::Null, .. }));
+        found.is_exact &= is_exact;
+        found.all.extend(said);
+        if !is_exact && found.alternatives.is_empty() {
+            found.alternatives = alternatives(conjunct, schema, columns).unwrap_or_default();
+        }
+    }
+    for (column, range) in ranges {
+        let bound = |bound: Bound<ScalarValue>| match bound {
+            Bound::Included(value) => value.to_array().map(Bound::Included),
+            Bound::Excluded(value) => value.to_array().map(Bound::Excluded),
+            Bound::Unbounded => Ok(Bound::Unbounded),
+        };
+        found.is_exact &= range.is_exact;
+        let allowed = Allowed::Between(bound(range.low)?, bound(range.high)?);
+        found.all.push(Constraint { column: columns[column], allowed });
+    }
+    Ok(found)
+}
+
+/// What each side of an OR says, such as `a < 1 OR a = 1 AND b < 2`, which is `(a, b) < (1, 2)`. `None` if one says nothing.
+fn alternatives(
+    expr: &Arc<dyn PhysicalExpr>,
+    schema: &Schema,
+    columns: &[ColumnId],
+) -> Option<Vec<Vec<Constraint>>> {
+    let (mut found, mut sides) = (Vec::new(), Vec::from(either(expr)?));
+    while let Some(side) = sides.pop() {
+        match either(side) {
+            Some(more) => sides.extend(more),
+            None => match of(side, schema, columns).ok()? {
+                Constraints { all, alternatives, .. } if alternatives.is_empty() => found.push(all),
+                Constraints { all, alternatives, .. } => {
+                    found.extend(alternatives.iter().map(|inner| [&all[..], inner].concat()));
+                }
+            },
+        }
+        if found.len() + sides.len() > ALTERNATIVES_MAX || found.last().is_some_and(Vec::is_empty) {
+            return None;
+        }
+    }
+    Some(found)
+}
+
+fn either(expr: &Arc<dyn PhysicalExpr>) -> Option<[&Arc<dyn PhysicalExpr>; 2]> {
+    let either = expr.downcast_ref::<BinaryExpr>().filter(|expr| *expr.op() == Operator::Or)?;
+    Some([either.left(), either.right()])
+}
+
+/// Bounds of a column that is not NULL.
+struct Range {
+    low: Bound<ScalarValue>,
+    high: Bound<ScalarValue>,
+    /// All values between them pass.
+    is_exact: bool,
+}
+
+impl Range {
+    /// To what both allow.
+    fn narrow(&mut self, other: Range) {
+        self.is_exact &= other.is_exact;
+        for (own, new, nearer) in
+            [(&mut self.low, other.low, Ordering::Greater), (&mut self.high, other.high, Ordering::Less)]
+        {
+            let order = match (&new, &*own) {
+                (Bound::Unbounded, _) => continue,
+                (_, Bound::Unbounded) => Some(nearer),
+                (
+                    Bound::Included(new) | Bound::Excluded(new),
+                    Bound::Included(own) | Bound::Excluded(own),
+                ) => new.partial_cmp(own),
+            };
+            self.is_exact &= order.is_some();
+            if order == Some(nearer) || order == Some(Ordering::Equal) && matches!(new, Bound::Excluded(_)) {
+                *own = new;
+            }
+        }
+    }
+}
+
+/// The bounds of a column that is less or greater than a value; `None` for other operators.
+pub(crate) fn bounds<T>(op: Operator, value: T) -> Option<(Bound<T>, Bound<T>)> {
+    match op {
+        Operator::Lt => Some((Bound::Unbounded, Bound::Excluded(value))),
+        Operator::LtEq => Some((Bound::Unbounded, Bound::Included(value))),
+        Operator::Gt => Some((Bound::Excluded(value), Bound::Unbounded)),
+        Operator::GtEq => Some((Bound::Included(value), Bound::Unbounded)),
+        _ => None,
+    }
+}
+
+/// `c < 1`, `1 <= c`, `c IS NOT NULL`, `c LIKE 'a%'`; and `c = 'a'` of a `char(n)`, which is stored with blanks that the comparison leaves out.
+fn range(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Range)> {
+    if let Some(like) = expr.downcast_ref::<LikeExpr>() {
+        return prefix(like);
+    }
+    if let Some(known) = expr.downcast_ref::<IsNotNullExpr>() {
+        let column = known.arg().downcast_ref::<Column>()?.index();
+        return Some((column, Range { low: Bound::Unbounded, high: Bound::Unbounded, is_exact: true }));
+    }
+    match comparison(expr, schema)? {
+        (Operand::Padded(column), Operator::Eq, ScalarValue::Utf8(Some(text))) => {
+            // The character behind the blank.
+            let high = Bound::Excluded(format!("{text}!").into());
+            Some((column, Range { low: Bound::Included(text.into()), high, is_exact: false }))
+        }
+        (Operand::Plain(column), op, value) if !value.is_null() => {
+            let (low, high) = bounds(op, value)?;
+            Some((column, Range { low, high, is_exact: true }))
+        }
+        _ => None,
+    }
+}
+
+/// Text that begins with what stands before the first wildcard of a pattern.
+fn prefix(like: &LikeExpr) -> Option<(usize, Range)> {
+    let column = like.expr().downcast_ref::<Column>()?.index();
+    let Some(ScalarValue::Utf8(Some(pattern))) = literal(like.pattern()) else { return None };
+    let start = pattern.split(['%', '_', '\\']).next()?;
+    if like.negated() || like.case_insensitive() {
+        return None;
+    }
+    let (at, last) = start.char_indices().next_back()?;
+    let next = (last..=char::MAX).nth(1).map(|next| format!("{}{next}", &start[..at]).into());
+    let high = next.map_or(Bound::Unbounded, Bound::Excluded);
+    Some((column, Range { low: Bound::Included(start.into()), high, is_exact: false }))
+}
+
+/// `c = 1`, `c IN (1, 2)`, `c = 1 OR c = 2`.
+fn values(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Vec<ScalarValue>)> {
+    if let Some(list) = expr.downcast_ref::<InListExpr>() {
+        let column = list.expr().downcast_ref::<Column>()?.index();
+        let fits = !list.negated() && list.list().len() <= VALUES_MAX;
+        let values = list.list().iter().map(literal).collect::<Option<Vec<_>>>()?;
+        return fits.then_some((column, values)).filter(|(_, values)| !values.is_empty());
+    }
+    if let Some(either) = expr.downcast_ref::<BinaryExpr>().filter(|expr| *expr.op() == Operator::Or) {
+        let (column, mut all) = values(either.left(), schema)?;
+        let (other, more) = values(either.right(), schema)?;
+        all.extend(more);
+        return (column == other && all.len() <= VALUES_MAX).then_some((column, all));
+    }
+    // `c = true` is simplified to `c`.
+    let negated = expr.downcast_ref::<NotExpr>().map(NotExpr::arg);
+    if let Some(column) = negated.unwrap_or(expr).downcast_ref::<Column>() {
+        return Some((column.index(), vec![negated.is_none().into()]));
+    }
+    match comparison(expr, schema)? {
+        (Operand::Plain(column), Operator::Eq, value) => Some((column, vec![value])),
+        _ => None,
+    }
+}
+
+/// `c IS NULL`, `c IS NULL OR c < 1`.
+fn null_or(expr: &Arc<dyn PhysicalExpr>, schema: &Schema, columns: &[ColumnId]) -> Option<Constraint> {
+    let null = |expr: &Arc<dyn PhysicalExpr>| {
+        let tested = expr.downcast_ref::<IsNullExpr>()?.arg().downcast_ref::<Column>()?.index();
+        columns.get(tested).copied()
+    };
+    if let Some(column) = null(expr) {
+        return Some(Constraint { column, allowed: Allowed::Null });
+    }
+    let either = expr.downcast_ref::<BinaryExpr>().filter(|expr| *expr.op() == Operator::Or)?;
+    let (column, other) = match (null(either.left()), null(either.right())) {
+        (Some(column), _) => (column, either.right()),
+        (_, Some(column)) => (column, either.left()),
+        _ => return None,
+    };
+    let own = of(other, schema, columns).ok()?.all.into_iter().find(|other| other.column == column)?;
+    Some(Constraint { column, allowed: Allowed::NullOr(Box::new(own.allowed)) })
+}
+
+/// `c = ANY (list)`.
+fn listed(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Allowed)> {
+    let (value, members) = Listed::of(expr)?;
+    Some((value.downcast_ref::<Column>()?.index(), Allowed::Values(members.values().clone())))
+}
+
+/// `c @> ARRAY[1, 2]`, `c && ARRAY[1, 2]`, `1 = ANY(c)`; `c @> '{"a": 1}'`, `c ? 'a'`, `c ?| ARRAY['a']`, `c ?& ARRAY['a']`.
+fn items(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Allowed)> {
+    let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
+    let [left, right] = call.args() else { return None };
+    let column = |side: &Arc<dyn PhysicalExpr>| Some(side.downcast_ref::<Column>()?.index());
+    let list = |side| match literal(side)? {
+        ScalarValue::List(list) if list.is_valid(0) => Some(list.value(0)),
+        _ => None,
+    };
+    let text = |side| match literal(side)? {
+        ScalarValue::Utf8(text) => text,
+        _ => None,
+    };
+    // All of some items with a NULL among them are nowhere: there is nothing to be found by.
+    let known = |list: &ArrayRef| list.null_count() == 0;
+    let (column, allowed) = match call.name() {
+        "arraycontains" => (column(left)?, Allowed::Items(list(right).filter(known)?, Share::All)),
+        "arrayoverlap" => match column(left) {
+            Some(column) => (column, Allowed::Items(list(right)?, Share::Any)),
+            None => (column(right)?, Allowed::Items(list(left)?, Share::Any)),
+        },
+        "= any" => {
+            let value = literal(left).filter(|value| !value.is_null())?;
+            (column(right)?, Allowed::Items(value.to_array().ok()?, Share::All))
+        }
+        "jsonb_contains" => (column(left)?, Allowed::Document(text(right)?)),
+        "jsonb_exists" => (column(left)?, Allowed::Keys(vec![text(right)?], Share::All)),
+        "jsonb_exists_all" => (column(left)?, Allowed::Keys(texts(&list(right)?)?, Share::All)),
+        "jsonb_exists_any" => (column(left)?, Allowed::Keys(texts(&list(right)?)?, Share::Any)),
+        _ => return None,
+    };
+    Some((column, allowed))
+}
+
+/// The non-NULL strings of a list.
+fn texts(list: &ArrayRef) -> Option<Vec<String>> {
+    Some(list.as_string_opt::<i32>()?.iter().flatten().map(str::to_owned).collect())
+}
+
+/// `c <-> '[1,2]' < 3`.
+fn near(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Allowed)> {
+    let comparison = expr.downcast_ref::<BinaryExpr>()?;
+    let (measured, op, radius) = match (literal(comparison.left()), literal(comparison.right())) {
+        (None, Some(radius)) => (comparison.left(), *comparison.op(), radius),
+        (Some(radius), None) => (comparison.right(), comparison.op().swap()?, radius),
+        _ => return None,
+    };
+    let ScalarValue::Float64(Some(radius)) = radius else { return None };
+    let radius = match op {
+        Operator::Lt => Bound::Excluded(radius),
+        Operator::LtEq => Bound::Included(radius),
+        _ => return None,
+    };
+    let call = measured.downcast_ref::<ScalarFunctionExpr>()?;
+    let distance = call.fun().inner().downcast_ref::<Distance>().filter(|distance| !distance.is_negated())?;
+    let [left, right] = call.args() else { return None };
+    let (column, query) = match (literal(left), literal(right)) {
+        (None, Some(query)) => (left, query),
+        (Some(query), None) => (right, query),
+        _ => return None,
+    };
+    let column = column.downcast_ref::<Column>()?.index();
+    let query = query.to_array().ok()?;
+    let query = Vectors::from_array(&query).ok()?.row(0)?.to_vec();
+    Some((column, Allowed::Near(Near { metric: distance.metric(), query, radius })))
+}
+
+/// A column in a comparison.
+enum Operand {
+    /// The column's value, compared in its own sort order.
+    Plain(usize),
+    /// The column's text without trailing blanks.
+    Padded(usize),
+}
+
+/// A column compared with a value of its type, the column at the left.
+fn comparison(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(Operand, Operator, ScalarValue)> {
+    let binary = expr.downcast_ref::<BinaryExpr>()?;
+    let (operand, op, value) = match (literal(binary.left()), literal(binary.right())) {
+        (None, Some(value)) => (binary.left(), *binary.op(), value),
+        (Some(value), None) => (binary.right(), binary.op().swap()?, value),
+        _ => return None,
+    };
+    if let Some(column) = operand.downcast_ref::<Column>() {
+        return Some((Operand::Plain(column.index()), op, value));
+    }
+    let call = operand.downcast_ref::<ScalarFunctionExpr>()?;
+    let [argument] = call.args() else { return None };
+    let column = argument.downcast_ref::<Column>()?.index();
+    let (from, to) = (SqlType::of_field(schema.field(column)), call.return_field(schema).ok()?);
+    match (from?, SqlType::of_field(&to)?) {
+        (SqlType::Bpchar(_), SqlType::Text) if call.name() == "cast" => {
+            Some((Operand::Padded(column), op, value))
+        }
+        (SqlType::Interval(_), _) if call.name() == "interval_key" => {
+            Some((Operand::Plain(column), op, interval(&value)?))
+        }
+        _ => None,
+    }
+}
+
+/// An interval of so many nanoseconds; none if there is none.
+fn interval(nanos: &ScalarValue) -> Option<ScalarValue> {
+    const DAY: i128 = 86_400_000_000_000;
+    let ScalarValue::Decimal128(Some(nanos), _, 0) = nanos else { return None };
+    let days = i32::try_from(nanos / DAY).ok()?;
+    let rest = i64::try_from(nanos % DAY).ok()?;
+    Some(ScalarValue::IntervalMonthDayNano(Some(IntervalMonthDayNano::new(0, days, rest))))
+}
+
+/// A constant's value, a cast that the planner left on it included.
+fn literal(expr: &Arc<dyn PhysicalExpr>) -> Option<ScalarValue> {
+    if let Some(cast) = expr.downcast_ref::<CastExpr>() {
+        return literal(cast.expr())?.cast_to(cast.cast_type()).ok();
+    }
+    expr.downcast_ref::<Literal>().map(|literal| literal.value().clone())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use super::*;
+    use arrow::datatypes::{DataType, Field};
+    use datafusion::common::DFSchema;
+    use datafusion::execution::context::SessionContext;
+    use datafusion::logical_expr::{Expr, col, lit};
+
+    fn constraints(expr: Expr) -> Vec<String> {
+        let fields = vec![Field::new("n", DataType::Int32, true), Field::new("t", DataType::Utf8, true)];
+        let schema = DFSchema::try_from(Schema::new(fields)).unwrap();
+        let physical = SessionContext::new().state().create_physical_expr(expr, &schema).unwrap();
+        let shown = |array: &ArrayRef| {
+            let value = |row| ScalarValue::try_from_array(array, row).unwrap().to_string();
+            (0..array.len()).map(value).collect::<Vec<_>>().join(" ")
+        };
+        let end = |end: &Bound<ArrayRef>| match end {
+            Bound::Included(value) => shown(value),
+            Bound::Excluded(value) => format!("({})", shown(value)),
+            Bound::Unbounded => String::new(),
+        };
+        let allowed = |allowed: &Allowed| match allowed {
+            Allowed::Values(values) => shown(values),
+            Allowed::Between(low, high) => format!("{}..{}", end(low), end(high)),
+            other => format!("{other:?}"),
+        };
+        let text = |constraint: &Constraint| match &constraint.allowed {
+            Allowed::NullOr(other) => format!("{}: NULL or {}", constraint.column, allowed(other)),
+            other => format!("{}: {}", constraint.column, allowed(other)),
+        };
+        of(&physical, schema.as_arrow(), &[ColumnId(1), ColumnId(2)]).unwrap().all.iter().map(text).collect()
+    }
+
+    #[test]
+    fn conjuncts_confine_columns() {
+        assert_eq!(constraints(col("n").eq(lit(3)).and(col("t").not_eq(lit("x")))), ["1: 3"]);
+        assert_eq!(constraints(col("n").in_list(vec![lit(1), lit(2)], false)), ["1: 1 2"]);
+        assert_eq!(constraints(lit(5).gt(col("n")).and(col("n").gt_eq(lit(2)))), ["1: 2..(5)"]);
+        assert_eq!(constraints(col("n").gt(lit(2)).and(col("n").gt(lit(4)))), ["1: (4).."]);
+        assert_eq!(constraints(col("n").lt(lit(2)).and(col("n").lt(lit(4)))), ["1: ..(2)"]);
+        assert_eq!(constraints(col("t").like(lit("ab%c"))), ["2: ab..(ac)"]);
+        assert_eq!(constraints(col("t").is_null()), ["2: Null"]);
+        let late = col("n").is_null().or(col("n").gt(lit(3)));
+        assert_eq!(constraints(late.clone()), ["1: NULL or (3).."]);
+        assert_eq!(constraints(late.and(col("n").lt(lit(9)))), ["1: NULL or (3)..", "1: ..(9)"]);
+    }
+
+    #[test]
+    fn what_is_not_understood_confines_nothing() {
+        assert!(constraints(col("n").eq(lit(3)).or(col("t").eq(lit("x")))).is_empty());
+        assert!(constraints(col("n").is_null().or(col("t").eq(lit("x")))).is_empty());
+        assert!(constraints(col("n").in_list(vec![lit(1), lit(2)], true)).is_empty());
+        assert!(constraints(col("t").not_like(lit("ab%"))).is_empty());
+        assert!(constraints(col("t").like(lit("%ab"))).is_empty());
+        assert!(constraints(col("n").lt(lit(ScalarValue::Int32(None)))).is_empty());
+    }
+}

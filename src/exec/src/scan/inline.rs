@@ -1,0 +1,173 @@
+//! Scans that finish faster than a thread can be woken: a few keys, the first rows of a sort, or a few rows that an index finds.
+
+use super::CollectionScanExec;
+use super::in_order::Found;
+use super::read::{Flow, Out, Reader, joined};
+use crate::context::{BATCH_ROWS, Statement};
+use arrow::record_batch::RecordBatch;
+use quiver_base::{Result, ShardId};
+use quiver_storage::{RowFilter, ScanPart, ScanRequest, Snapshot, TableLayout};
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+/// Keys that are looked up without a thread of their own, if no read can wait for another machine.
+const KEYS_AT_ONCE_MAX: usize = 1_000;
+
+impl CollectionScanExec {
+    /// Whether it only looks up so few keys.
+    fn finds_few_keys(&self) -> bool {
+        self.lookup.as_ref().is_some_and(|lookup| lookup.rows() <= KEYS_AT_ONCE_MAX)
+    }
+
+    /// Reads on this thread, and keeps what it finds.
+    fn reader_inline(&self, query: Arc<dyn Statement>, snapshots: Option<Vec<Arc<Snapshot>>>) -> Reader<'_> {
+        Reader {
+            left: self.limit().unwrap_or(usize::MAX),
+            scan: Cow::Borrowed(self),
+            partition: 0,
+            query,
+            snapshots,
+            out: Out::Kept(Vec::new()),
+            measured: None,
+            room: usize::MAX,
+            is_full: false,
+        }
+    }
+
+    /// The rows of a look-up that is over in less time than it takes to set up a stream; nobody sees how it went. `None` if it may take longer.
+    fn look_up_inline(&self, query: Arc<dyn Statement>) -> Result<Option<Vec<RecordBatch>>> {
+        let Some(snapshots) = at_hand(self, query.as_ref())? else { return Ok(None) };
+        self.reader_inline(query, Some(snapshots)).run().map(Some)
+    }
+}
+
+/// Longer rows are left to operators that count their memory.
+const INLINE_BYTES_MAX: usize = 4 << 20;
+
+/// Conditions may take much longer for a row than to read it.
+const TIME_AT_ONCE_MAX: Duration = Duration::from_millis(10);
+/// From here on a scan counts as slow: after some runs that were, or a few that took very long.
+const SLOW: u32 = 8;
+
+/// Rows that indexes name which are read without a thread of their own.
+const FOUND_AT_ONCE_MAX: usize = 4_096;
+/// Runs that do not look for few rows after one has found many.
+const SKIPS_AFTER_MANY: u32 = 16;
+
+/// A snapshot of each shard.
+type Shards = Vec<(ShardId, Arc<Snapshot>)>;
+
+impl CollectionScanExec {
+    /// The rows that are needed, if they are few and quickly found; `None` otherwise.
+    pub(crate) fn rows_inline(&self, query: Arc<dyn Statement>) -> Result<Option<Vec<RecordBatch>>> {
+        if self.lookup.is_some() {
+            return self.look_up_inline(query);
+        }
+        let begun = Instant::now();
+        let Some(shards) = self.local_shards(query.as_ref())?.filter(|_| !self.is_slow()) else {
+            return Ok(None);
+        };
+        let layout = query.layout(&self.table);
+        let filter = self.predicate.as_ref().map(|it| it.prepare(query.as_ref())).transpose()?;
+        let rows = match self.find_first(&shards, &layout, filter.as_deref()) {
+            Some(found) => {
+                self.fetch_inline(query, &shards, &layout, &found, self.limit().unwrap_or(usize::MAX))
+            }
+            None => self.scan_inline(query, &shards, &layout, filter),
+        };
+        self.note_time(begun);
+        rows
+    }
+
+    /// What the scan reads, if no read can wait for another machine.
+    pub(super) fn local_shards(&self, query: &dyn Statement) -> Result<Option<Shards>> {
+        let snapshots = query.snapshots(&self.table)?;
+        let is_local = snapshots.iter().all(|snapshot| snapshot.is_local());
+        Ok(is_local.then(|| self.table.shards.iter().copied().zip(snapshots).collect()))
+    }
+
+    /// Up to `left` of the rows that an index has named; `None` if they are too long.
+    pub(super) fn fetch_inline(
+        &self,
+        query: Arc<dyn Statement>,
+        shards: &Shards,
+        layout: &TableLayout,
+        found: &Found,
+        left: usize,
+    ) -> Result<Option<Vec<RecordBatch>>> {
+        let mut reader = Reader { room: INLINE_BYTES_MAX, left, ..self.reader_inline(query, None) };
+        reader.send_first(shards, layout, found)?;
+        Ok((!reader.is_full).then(|| reader.found()))
+    }
+
+    /// The rows of a small table, or of a filter for which indexes name a few.
+    fn scan_inline(
+        &self,
+        query: Arc<dyn Statement>,
+        shards: &Shards,
+        layout: &TableLayout,
+        filter: Option<Arc<dyn RowFilter>>,
+    ) -> Result<Option<Vec<RecordBatch>>> {
+        // The time for a look would be lost again and again where there are always many rows.
+        let skips = self.skips.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        if skips.is_ok() {
+            return Ok(None);
+        }
+        let has_many = || {
+            self.skips.store(SKIPS_AFTER_MANY, Ordering::Relaxed);
+            Ok(None)
+        };
+        let mut reader = Reader { room: INLINE_BYTES_MAX, ..self.reader_inline(query, None) };
+        let limit = if filter.is_none() { reader.left } else { usize::MAX };
+        let request =
+            ScanRequest { columns: reader.stored_columns(), filter, batch_rows: BATCH_ROWS.min(reader.left) };
+        let (mut found, mut rows) = (Vec::new(), 0);
+        for (_, snapshot) in shards {
+            let (parts, index) = snapshot.scan_parts_by(layout, &request)?;
+            // Rows that were written lately have no index.
+            let count = |part: &ScanPart| part.candidates.as_ref().map_or(part.rows as usize, |it| it.len());
+            rows += parts.iter().map(count).sum::<usize>();
+            if rows.min(limit) > FOUND_AT_ONCE_MAX {
+                return has_many();
+            }
+            found.push((joined(parts), index));
+        }
+        reader.query.count_scan(&self.table, found.first().and_then(|(_, index)| *index));
+        'shards: for ((parts, _), (shard, snapshot)) in found.into_iter().zip(shards) {
+            for part in parts {
+                if reader.read_part(layout, &request, *shard, snapshot, &part)? == Flow::Stop {
+                    break 'shards;
+                }
+            }
+        }
+        if reader.is_full { has_many() } else { Ok(Some(reader.found())) }
+    }
+
+    /// Other sessions of the thread wait meanwhile, and nothing cancels what runs: what takes long again and again goes another way from then on.
+    /// The first run may only have read what was not in memory yet.
+    fn note_time(&self, begun: Instant) {
+        let steps = begun.elapsed().as_millis() / TIME_AT_ONCE_MAX.as_millis();
+        match u32::try_from(steps).unwrap_or(u32::MAX) {
+            0 => self.slowness.store(0, Ordering::Relaxed),
+            steps => drop(self.slowness.fetch_add(steps.min(SLOW) / 4 + 1, Ordering::Relaxed)),
+        }
+    }
+
+    fn is_slow(&self) -> bool {
+        self.slowness.load(Ordering::Relaxed) >= SLOW
+    }
+}
+
+/// What a look-up of a few keys reads, if no read can wait for another machine.
+pub(super) fn at_hand(
+    scan: &CollectionScanExec,
+    query: &dyn Statement,
+) -> Result<Option<Vec<Arc<Snapshot>>>> {
+    if !scan.finds_few_keys() {
+        return Ok(None);
+    }
+    let snapshots = query.snapshots(&scan.table)?;
+    Ok(snapshots.iter().all(|snapshot| snapshot.is_local()).then_some(snapshots))
+}

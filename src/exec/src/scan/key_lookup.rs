@@ -1,0 +1,314 @@
+//! Finds predicates that fix every column of a unique key, so that a scan can look the rows up.
+
+use crate::expressions::lists::{Listed, OneOf, distinct, widens};
+use crate::expressions::params::{Param, ParamReader};
+use crate::expressions::resolve::{narrowed, narrowed_all, without_rows};
+use arrow::array::{Array, ArrayRef, AsArray, UInt32Array, new_empty_array};
+use arrow::compute::{concat, filter, is_not_null, take};
+use arrow::datatypes::{DataType, Field, Schema};
+use datafusion::catalog::Session;
+use datafusion::common::{DFSchema, ScalarValue, internal_err};
+use datafusion::error::Result;
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use datafusion::physical_expr::PhysicalExpr;
+use quiver_base::IndexId;
+use quiver_cluster::Index;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// More keys than this are cheaper to find by a scan.
+const KEYS_MAX: usize = 10_000;
+
+/// Keys to look up. Unless they are [all](Self::is_all) that it says, the whole predicate is still checked on the rows found.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyLookup {
+    /// The key's index; `None`: the keys are row ids.
+    pub(crate) index: Option<IndexId>,
+    /// The key's name, for EXPLAIN.
+    pub(crate) name: String,
+    /// The values that each of the key's columns may have; a key is one of each.
+    allowed: Vec<Vec<KeyValue>>,
+    /// Of the key's columns.
+    types: Vec<DataType>,
+    /// Whether the rows that have the keys are all that the predicate lets through.
+    is_all: bool,
+}
+
+/// What a key column may be.
+#[derive(Clone, Debug)]
+enum KeyValue {
+    Constant(ScalarValue),
+    /// Any of these, which are of the column's type.
+    AnyOf(ArrayRef),
+    /// Known once the plan runs.
+    Param(ParamReader),
+    /// Worked out once the plan runs: parameters and no columns are in it.
+    Computed(Arc<dyn PhysicalExpr>),
+    /// Any item of the list that the other one is.
+    Items(Box<KeyValue>),
+}
+
+/// How many values a list is taken to have that is not known yet.
+const LISTED_GUESS: usize = 100;
+
+impl KeyValue {
+    fn known(&self) -> Result<ScalarValue> {
+        match self {
+            KeyValue::Constant(value) => Ok(value.clone()),
+            KeyValue::Param(reader) => Ok(reader.value()),
+            KeyValue::Computed(expr) => without_rows(expr),
+            KeyValue::AnyOf(_) | KeyValue::Items(_) => internal_err!("several values are no value"),
+        }
+    }
+
+    /// As values of a type; NULL is none.
+    fn values(&self, ty: &DataType) -> Result<ArrayRef> {
+        let values = match self {
+            KeyValue::AnyOf(values) => return Ok(values.clone()),
+            KeyValue::Constant(value) => value.to_array()?,
+            KeyValue::Items(list) => match list.known()? {
+                ScalarValue::List(list) if list.is_valid(0) => narrowed_all(&leaves(list.value(0), ty), ty)?,
+                _ => new_empty_array(ty),
+            },
+            value => narrowed(&value.known()?, ty)?.to_array()?,
+        };
+        match values.null_count() {
+            0 => Ok(values),
+            _ => Ok(filter(&values, &is_not_null(&values)?)?),
+        }
+    }
+
+    /// How many, or about how many.
+    fn count(&self) -> usize {
+        match self {
+            KeyValue::AnyOf(values) => values.len(),
+            KeyValue::Items(list) => match list.as_ref() {
+                KeyValue::Param(reader) => match reader.value() {
+                    ScalarValue::List(list) if list.is_valid(0) => list.value(0).len(),
+                    _ => LISTED_GUESS,
+                },
+                _ => LISTED_GUESS,
+            },
+            _ => 1,
+        }
+    }
+}
+
+/// The items of an array, of arrays of any depth.
+fn leaves(mut items: ArrayRef, ty: &DataType) -> ArrayRef {
+    while !ty.is_nested()
+        && let Some(lists) = items.as_list_opt::<i32>()
+    {
+        let (first, last) = (lists.value_offsets()[0], lists.value_offsets()[lists.len()]);
+        items = lists.values().slice(first as usize, (last - first) as usize);
+    }
+    items
+}
+
+impl KeyLookup {
+    /// Of a unique index over one column: rows with any of these values.
+    pub(crate) fn of_values(index: &Index, values: ArrayRef) -> KeyLookup {
+        KeyLookup {
+            index: Some(index.id),
+            name: index.name.clone(),
+            types: vec![values.data_type().clone()],
+            allowed: vec![vec![KeyValue::AnyOf(values)]],
+            is_all: false,
+        }
+    }
+
+    /// The row ids that a predicate lists for the column that has them.
+    pub(crate) fn of_row_ids(predicate: &Expr, column: &Field) -> Option<KeyLookup> {
+        let (allowed, types) =
+            (vec![allowed_values(predicate, column, None)?], vec![column.data_type().clone()]);
+        Some(KeyLookup { index: None, name: "row id".to_owned(), allowed, types, is_all: false })
+    }
+
+    /// How many keys.
+    pub(crate) fn rows(&self) -> usize {
+        keys_of(&self.allowed)
+    }
+
+    /// Whether there are more keys than are worth to be looked up: lists that were not known when it was planned may be long.
+    pub(crate) fn is_too_long(&self) -> bool {
+        self.rows() > KEYS_MAX
+    }
+
+    /// Whether the predicate says no more than the keys do: then rows that have them need not be looked at again.
+    pub(crate) fn is_all(&self) -> bool {
+        self.is_all
+    }
+
+    /// A copy of the lookup for a predicate that may have more conditions than the keys.
+    pub(crate) fn among_others(&self) -> KeyLookup {
+        KeyLookup { is_all: false, ..self.clone() }
+    }
+
+    /// The keys as storage wants them: an array a key column; each key once. `None` if there are none: NULL is no key.
+    pub(crate) fn arrays(&self) -> Result<Option<Vec<ArrayRef>>> {
+        let of_column = |(allowed, ty): (&Vec<KeyValue>, &DataType)| match allowed.as_slice() {
+            [one] => one.values(ty),
+            several => {
+                let values = several.iter().map(|value| value.values(ty)).collect::<Result<Vec<_>>>()?;
+                distinct(&concat(&values.iter().map(AsRef::as_ref).collect::<Vec<_>>())?)
+            }
+        };
+        let allowed = self.allowed.iter().zip(&self.types).map(of_column).collect::<Result<Vec<_>>>()?;
+        let keys = allowed.iter().map(|values| values.len()).fold(1, usize::saturating_mul);
+        if keys == 0 {
+            return Ok(None);
+        }
+        if allowed.len() == 1 || keys == 1 {
+            return Ok(Some(allowed));
+        }
+        let mut repeated = 1;
+        let of_keys = |values: ArrayRef| {
+            let (each, count) = (repeated, values.len());
+            repeated *= count;
+            let places = (0..keys).map(|key| u32::try_from(key / each % count).unwrap_or(u32::MAX));
+            Ok(take(&values, &UInt32Array::from_iter_values(places), None)?)
+        };
+        allowed.into_iter().map(of_keys).collect::<Result<_>>().map(Some)
+    }
+}
+
+/// How many keys are made of one value of each column.
+fn keys_of(allowed: &[Vec<KeyValue>]) -> usize {
+    let count = |values: &Vec<KeyValue>| values.iter().map(KeyValue::count).fold(0, usize::saturating_add);
+    allowed.iter().map(count).fold(1, usize::saturating_mul)
+}
+
+/// The keys of `index` that `filters`, a conjunction, allow. `fields` describe the key's columns.
+pub(crate) fn find(
+    index: &Index,
+    fields: &[&Field],
+    filters: &[Expr],
+    state: &dyn Session,
+) -> Option<KeyLookup> {
+    let conjuncts: Vec<&Expr> = filters.iter().flat_map(split_conjunction).collect();
+    // What is worked out may fail, and a condition without columns may be there to forbid it (`$1 <> 0 AND id = 10 / $1`).
+    let is_guarded = conjuncts.iter().any(|conjunct| !conjunct.any_column_refs());
+    let state = (!is_guarded).then_some(state);
+    let mut allowed = Vec::with_capacity(fields.len());
+    for field in fields {
+        allowed.push(conjuncts.iter().find_map(|conjunct| allowed_values(conjunct, field, state))?);
+        if keys_of(&allowed) > KEYS_MAX {
+            return None;
+        }
+    }
+    if fields.is_empty() || keys_of(&allowed) == 0 {
+        return None;
+    }
+    let types: Vec<DataType> = fields.iter().map(|field| field.data_type().clone()).collect();
+    // Of other types equal values may have different keys, or unequal ones be written alike.
+    let is_all = conjuncts.len() == fields.len() && types.iter().all(DataType::is_integer);
+    Some(KeyLookup { index: Some(index.id), name: index.name.clone(), allowed, types, is_all })
+}
+
+/// The constants that a predicate confines a column to: `c = 1`, `c IN (1, 2)`, `c = 1 OR c = 2`.
+fn allowed_values(predicate: &Expr, field: &Field, state: Option<&dyn Session>) -> Option<Vec<KeyValue>> {
+    let mut values = Vec::new();
+    collect_values(predicate, field, state, &mut values)?;
+    let mut seen = HashSet::new();
+    values.retain(|value| match value {
+        KeyValue::Constant(value) => seen.insert(value.clone()),
+        _ => true,
+    });
+    Some(values)
+}
+
+fn collect_values(
+    predicate: &Expr,
+    field: &Field,
+    state: Option<&dyn Session>,
+    values: &mut Vec<KeyValue>,
+) -> Option<()> {
+    match predicate {
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
+            collect_values(left, field, state, values)?;
+            collect_values(right, field, state, values)
+        }
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => {
+            let value = match (column_type(left, field), column_type(right, field)) {
+                (Some(ty), _) => constant(right, field, ty, state),
+                (_, Some(ty)) => constant(left, field, ty, state),
+                (None, None) => None,
+            };
+            values.push(value?);
+            Some(())
+        }
+        Expr::InList(list) if !list.negated => {
+            let ty = column_type(&list.expr, field)?;
+            for item in &list.list {
+                values.push(constant(item, field, ty, state)?);
+            }
+            Some(())
+        }
+        predicate => {
+            values.push(listed(predicate, field, state)?);
+            Some(())
+        }
+    }
+}
+
+/// `c = ANY (list)`.
+fn listed(predicate: &Expr, field: &Field, state: Option<&dyn Session>) -> Option<KeyValue> {
+    if let Some((value, members)) = Listed::of_call(predicate) {
+        let values = members.values();
+        let fits = column_type(value, field)? == values.data_type();
+        return fits.then(|| narrowed_all(values, field.data_type()).ok()).flatten().map(KeyValue::AnyOf);
+    }
+    let (value, list) = OneOf::of_call(predicate)?;
+    let ty = column_type(value, field)?;
+    let fits = |list: &DataType| matches!(list, DataType::List(item) if item.data_type() == ty);
+    let list = match Param::of_call(list) {
+        Some(param) => fits(param.data_type()).then(|| KeyValue::Param(param.reader()))?,
+        None => {
+            // Fails for what reads a column.
+            let list = state?.create_physical_expr(list.clone(), &DFSchema::empty()).ok()?;
+            fits(&list.data_type(&Schema::empty()).ok()?).then_some(KeyValue::Computed(list))?
+        }
+    };
+    Some(KeyValue::Items(Box::new(list)))
+}
+
+/// The type at which a predicate compares a column: its own, or a wider one of whole numbers. `None` if it is not that column.
+fn column_type<'a>(expr: &'a Expr, field: &'a Field) -> Option<&'a DataType> {
+    match expr {
+        Expr::Column(column) if column.name == *field.name() => Some(field.data_type()),
+        // Left on by the planner where the other side is a parameter.
+        Expr::Cast(cast) if widens(field.data_type(), cast.field.data_type()) => {
+            column_type(&cast.expr, field).map(|_| cast.field.data_type())
+        }
+        _ => None,
+    }
+}
+
+/// A value that a column is compared with at a type.
+fn constant(expr: &Expr, field: &Field, at: &DataType, state: Option<&dyn Session>) -> Option<KeyValue> {
+    if let Some(param) = Param::of_call(expr) {
+        return (param.data_type() == at).then(|| KeyValue::Param(param.reader()));
+    }
+    match expr {
+        Expr::Literal(value, _) if value.data_type() == *at => {
+            narrowed(value, field.data_type()).ok().map(KeyValue::Constant)
+        }
+        // The cast loses nothing, as it is DataFusion's own.
+        Expr::Cast(cast) if cast.field.data_type() == at => match cast.expr.as_ref() {
+            Expr::Literal(value, _) => narrowed(value, field.data_type()).ok().map(KeyValue::Constant),
+            inner => match Param::of_call(inner) {
+                Some(param) => Some(KeyValue::Param(param.reader())),
+                None => computed(expr, at, state),
+            },
+        },
+        _ => computed(expr, at, state),
+    }
+}
+
+/// What parameters make: `$1 + 1`, `lower($1)`. `None` if there is a column in it, or nothing is to be worked out.
+fn computed(expr: &Expr, at: &DataType, state: Option<&dyn Session>) -> Option<KeyValue> {
+    // Fails for what reads a column.
+    let expr = state?.create_physical_expr(expr.clone(), &DFSchema::empty()).ok()?;
+    (expr.data_type(&Schema::empty()).ok()? == *at).then_some(KeyValue::Computed(expr))
+}

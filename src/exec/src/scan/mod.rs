@@ -1,0 +1,461 @@
+//! The scan operator, which reads a table or looks rows up by key. Reading blocks, so it runs on blocking threads and passes
+//! batches through a bounded channel.
+
+pub(crate) mod filter;
+mod in_order;
+pub(crate) mod index_conditions;
+mod index_loop;
+pub(crate) mod indexed_expressions;
+mod inline;
+pub(crate) mod join_keys;
+pub(crate) mod key_lookup;
+mod ordered;
+mod read;
+pub(crate) mod sort_bound;
+pub(crate) mod table;
+
+use self::in_order::FirstFound;
+pub(crate) use self::index_loop::IndexLoop;
+pub(crate) use self::ordered::{ASCENDING, OrderedScanExec};
+use crate::expressions::columns::{ScanColumn, substitute};
+use crate::expressions::lists::{Listed, widens};
+use crate::expressions::resolve::narrowed_all;
+use crate::scan::filter::{Predicate, indexed_column};
+use crate::scan::join_keys::{JoinKeys, unique_key};
+use crate::scan::key_lookup::KeyLookup;
+use crate::scan::sort_bound::SortBound;
+use crate::{MergeJoins, SearchSettings};
+use arrow::array::ArrayRef;
+use arrow::datatypes::SchemaRef;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::stats::Precision;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::{Statistics, internal_err};
+use datafusion::error::Result;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::expressions::{Column, InListExpr};
+use datafusion::physical_expr::utils::{collect_columns, conjunction};
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, SchedulingType};
+use datafusion::physical_plan::filter_pushdown::{
+    ChildPushdownResult, FilterPushdownPhase, FilterPushdownPropagation, PushedDown,
+};
+use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
+use datafusion::physical_plan::statistics::StatisticsArgs;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, ReplaceChildrenOptions,
+};
+use futures::TryStreamExt;
+use futures::stream::once;
+use quiver_base::ColumnId;
+use quiver_cluster::Table;
+use quiver_storage::{FirstRows, TableLayout};
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+
+/// Fewer rows than this are scanned by one task: handing them to more costs more than it saves.
+pub(crate) const PARALLEL_SCAN_ROWS_MIN: u64 = 32_768;
+
+/// Reads a collection through the statement's snapshots.
+#[derive(Clone, Debug)]
+pub(crate) struct CollectionScanExec {
+    pub(crate) table: Arc<Table>,
+    /// All columns of the table provider.
+    pub(crate) table_schema: SchemaRef,
+    pub(crate) table_columns: Arc<[ScanColumn]>,
+    /// Output columns, by position in `table_schema`.
+    pub(crate) projection: Arc<[usize]>,
+    /// Over `table_schema`.
+    pub(crate) predicate: Option<Arc<Predicate>>,
+    pub(crate) lookup: Option<Arc<KeyLookup>>,
+    /// What a join lets through, once it runs.
+    pub(crate) join_keys: Option<JoinKeys>,
+    /// What a sort above has found so far.
+    pub(crate) sort_bound: Option<SortBound>,
+    /// The rows that the operators above need, if not all.
+    pub(crate) wanted: Option<Arc<FirstRows>>,
+    /// The rows that the operators above need among those with a join partner, for a run in which the join has passed down its keys.
+    wanted_partners: Option<Arc<FirstRows>>,
+    /// The rows that come first, by an index, once a partition has looked.
+    first: FirstFound,
+    /// Runs that are not to try to read its rows at once: an earlier one has found too many.
+    skips: Arc<AtomicU32>,
+    /// How long it has taken to read them, lately.
+    slowness: Arc<AtomicU32>,
+    limit: Option<usize>,
+    rows_estimate: Option<u64>,
+    passing_estimate: Option<u64>,
+    /// Search settings at planning time, which EXPLAIN shows.
+    pub(crate) settings: Option<SearchSettings>,
+    /// When the planning session wants merge joins.
+    pub(crate) merge_joins: MergeJoins,
+    /// The table at planning time, as storage wants it described: what indexes are over.
+    pub(crate) layout: Option<Arc<TableLayout>>,
+    properties: Arc<PlanProperties>,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+impl CollectionScanExec {
+    pub(crate) fn new(
+        table: Arc<Table>,
+        table_schema: SchemaRef,
+        table_columns: Vec<ScanColumn>,
+        projection: Vec<usize>,
+        partitions: usize,
+    ) -> Result<CollectionScanExec> {
+        let schema = Arc::new(table_schema.project(&projection)?);
+        let properties = PlanProperties::new(
+            EquivalenceProperties::new(schema),
+            Partitioning::UnknownPartitioning(partitions.max(1)),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        )
+        .with_scheduling_type(SchedulingType::Cooperative);
+        Ok(CollectionScanExec {
+            table,
+            table_schema,
+            table_columns: table_columns.into(),
+            projection: projection.into(),
+            predicate: None,
+            lookup: None,
+            join_keys: None,
+            sort_bound: None,
+            wanted: None,
+            wanted_partners: None,
+            first: FirstFound::default(),
+            skips: Arc::default(),
+            slowness: Arc::default(),
+            limit: None,
+            rows_estimate: None,
+            passing_estimate: None,
+            settings: None,
+            merge_joins: MergeJoins::default(),
+            layout: None,
+            properties: Arc::new(properties),
+            metrics: ExecutionPlanMetricsSet::new(),
+        })
+    }
+
+    /// If it is in place of another one, it may say more than keys to look up do.
+    pub(crate) fn with_predicate(mut self, predicate: Option<Arc<dyn PhysicalExpr>>) -> Result<Self> {
+        self.lookup = self.lookup.map(|lookup| Arc::new(lookup.among_others()));
+        self.predicate = match predicate {
+            Some(expr) => Some(Predicate::new(expr, &self.table_schema, &self.table_columns)?),
+            None => None,
+        };
+        Ok(self)
+    }
+
+    pub(crate) fn with_lookup(mut self, lookup: Option<KeyLookup>) -> Self {
+        self.lookup = lookup.map(Arc::new);
+        self
+    }
+
+    pub(crate) fn with_join_keys(mut self, keys: JoinKeys) -> Self {
+        self.join_keys = Some(keys);
+        self
+    }
+
+    /// `None` if the scan has few rows to read anyway, or cannot evaluate the bound. What is computed for the sort would be computed for the scan as
+    /// well: that pays if an index has it.
+    pub(crate) fn with_sort_bound(&self, bound: SortBound) -> Option<Self> {
+        if self.lookup.is_some() || self.join_keys.is_some() || self.limit.is_some() {
+            return None;
+        }
+        let filter = self.over_table(bound.filter)?;
+        let keys = filter.children();
+        if !keys.iter().all(|key| key.is::<Column>() || self.is_indexed(key)) || has_parts(&keys) {
+            return None;
+        }
+        let (sort_bound, first) = (Some(SortBound { filter, ..bound }), FirstFound::default());
+        Some(CollectionScanExec { sort_bound, first, ..self.clone() })
+    }
+
+    /// Whether there is an index over what an expression over the table computes.
+    pub(crate) fn is_indexed(&self, expr: &Arc<dyn PhysicalExpr>) -> bool {
+        let ids = Predicate::ids(&self.table_columns);
+        self.layout.as_ref().is_some_and(|layout| indexed_column(expr, layout, &ids).is_some())
+    }
+
+    pub(crate) fn with_limit(mut self, limit: Option<usize>) -> Self {
+        self.limit = limit;
+        self
+    }
+
+    pub(crate) fn with_settings(mut self, settings: Option<SearchSettings>) -> Self {
+        self.settings = settings;
+        self
+    }
+
+    pub(crate) fn with_merge_joins(mut self, merge_joins: MergeJoins) -> Self {
+        self.merge_joins = merge_joins;
+        self
+    }
+
+    pub(crate) fn with_layout(mut self, layout: Option<Arc<TableLayout>>) -> Self {
+        self.layout = layout;
+        self
+    }
+
+    /// The table's rows, and those that pass the predicate, as far as either is known.
+    pub(crate) fn with_rows_estimate(mut self, rows: Option<u64>, passing: Option<u64>) -> Self {
+        (self.rows_estimate, self.passing_estimate) = (rows, passing);
+        self
+    }
+
+    pub(crate) fn with_known_predicate(mut self, predicate: Option<Arc<Predicate>>) -> Self {
+        self.predicate = predicate;
+        self
+    }
+}
+
+/// Whether one key of a sort is part of another: DataFusion would put the columns of the one in their places, and not find the other any more.
+fn has_parts(keys: &[&Arc<dyn PhysicalExpr>]) -> bool {
+    let is_part = |key: &Arc<dyn PhysicalExpr>, of: &Arc<dyn PhysicalExpr>| {
+        key != of && of.exists(|part| Ok(part == key)).unwrap_or(true)
+    };
+    keys.iter().any(|key| keys.iter().any(|of| is_part(key, of)))
+}
+
+impl DisplayAs for CollectionScanExec {
+    fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let schema = self.schema();
+        let columns: Vec<&str> = schema.fields().iter().map(|field| field.name().as_str()).collect();
+        write!(f, "CollectionScan: {} columns=[{}]", self.table.name, columns.join(", "))?;
+        if let Some(lookup) = &self.lookup {
+            write!(f, ", key lookup={} ({} keys)", lookup.name, lookup.rows())?;
+        }
+        let named = |(id, backwards)| Some((self.table.indexes.iter().find(|it| it.id == id)?, backwards));
+        let in_order = self.order_index().and_then(named);
+        if let Some(predicate) = &self.predicate {
+            write!(f, ", filter={predicate}")?;
+            let layout = self.layout.as_deref();
+            let indexes = layout.map_or_else(Vec::new, |layout| predicate.indexes(&self.table, layout));
+            if self.lookup.is_none() && in_order.is_none() && !indexes.is_empty() {
+                write!(f, ", rows by=[{}]", indexes.join(", "))?;
+            }
+        }
+        if let Some(keys) = &self.join_keys {
+            match keys.of.downcast_ref::<Column>() {
+                Some(column) => write!(f, ", join keys={}", column.name())?,
+                None => write!(f, ", join keys={}", keys.of)?,
+            }
+        }
+        match in_order {
+            Some((index, backwards)) => {
+                write!(f, ", in order of={}{}", index.name, if backwards { " backward" } else { "" })?
+            }
+            None if self.sort_bound.is_some() => write!(f, ", bounded by the sort")?,
+            None => {}
+        }
+        if let Some(limit) = self.limit {
+            write!(f, ", limit={limit}")?;
+        }
+        Ok(())
+    }
+}
+
+impl ExecutionPlan for CollectionScanExec {
+    fn name(&self) -> &str {
+        "CollectionScanExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![]
+    }
+
+    fn replace_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+        _options: ReplaceChildrenOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        if children.is_empty() { Ok(self) } else { internal_err!("CollectionScanExec has no children") }
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        _children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    /// With metrics of its own: the same plan may run again.
+    fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
+        let (join_keys, sort_bound, first) = (None, None, FirstFound::default());
+        let metrics = ExecutionPlanMetricsSet::new();
+        Ok(Arc::new(CollectionScanExec { join_keys, sort_bound, first, metrics, ..self.as_ref().clone() }))
+    }
+
+    fn apply_expressions(
+        &self,
+        f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        // A join looks here for whoever wants its keys.
+        let keys = self.join_keys.as_ref().map(JoinKeys::filter);
+        let own = self.predicate.iter().map(|predicate| predicate.expr().clone());
+        for expr in own.chain(keys) {
+            if f(&expr)? == TreeNodeRecursion::Stop {
+                return Ok(TreeNodeRecursion::Stop);
+            }
+        }
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        if self.join_keys.is_none() {
+            return read::start(self, partition, &context, &self.metrics);
+        }
+        // The join reads this side once it knows the keys of the other one.
+        let scan = self.clone();
+        let rows = async move { read::start(&scan.by_join_keys()?, partition, &context, &scan.metrics) };
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), once(rows).try_flatten())))
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+
+    /// Never exact: a plan may outlive the snapshot that it was made under.
+    fn statistics_from_inputs(
+        &self,
+        _inputs: &[Arc<Statistics>],
+        args: &StatisticsArgs,
+    ) -> Result<Arc<Statistics>> {
+        let mut statistics = Statistics::new_unknown(&self.schema());
+        let rows = match (&self.lookup, self.rows_estimate) {
+            (Some(lookup), _) => Some(lookup.rows()),
+            (None, Some(rows)) => {
+                let passing = match (&self.predicate, self.passing_estimate) {
+                    (None, _) => rows,
+                    (Some(_), Some(passing)) => passing.max(1),
+                    (Some(_), None) => rows.div_ceil(5),
+                };
+                Some(passing.div_ceil(if args.partition().is_some() { self.partitions() as u64 } else { 1 })
+                    as usize)
+            }
+            (None, None) => None,
+        };
+        let first = self.wanted.as_ref().filter(|_| self.order_index().is_some());
+        let first = first.map_or(usize::MAX, |wanted| wanted.rows.saturating_mul(wanted.groups));
+        if let Some(rows) = rows {
+            statistics.num_rows = Precision::Inexact(rows.min(first).min(self.limit.unwrap_or(usize::MAX)));
+        }
+        Ok(Arc::new(statistics))
+    }
+
+    /// Takes filters that were not known when the table was asked, such as those on a scalar subquery's value.
+    fn handle_child_pushdown_result(
+        &self,
+        phase: FilterPushdownPhase,
+        pushed: ChildPushdownResult,
+        _config: &ConfigOptions,
+    ) -> Result<FilterPushdownPropagation<Arc<dyn ExecutionPlan>>> {
+        let filters: Vec<_> =
+            pushed.parent_filters.iter().map(|pushed| self.over_table(pushed.filter.clone())).collect();
+        let takes = phase == FilterPushdownPhase::Pre && self.limit.is_none() && !filters.is_empty();
+        if !takes || filters.iter().any(|filter| filter.is_none()) {
+            return Ok(FilterPushdownPropagation::if_all(pushed));
+        }
+        let own = self.predicate.iter().map(|predicate| predicate.expr().clone());
+        let all = conjunction(own.chain(filters.into_iter().flatten()));
+        let scan: Arc<dyn ExecutionPlan> = Arc::new(self.clone().with_predicate(Some(all))?);
+        let taken = vec![PushedDown::Yes; pushed.parent_filters.len()];
+        Ok(FilterPushdownPropagation::with_parent_pushdown_result(taken).with_updated_node(scan))
+    }
+
+    fn with_fetch(&self, limit: Option<usize>) -> Option<Arc<dyn ExecutionPlan>> {
+        Some(Arc::new(self.clone().with_limit(limit)))
+    }
+
+    fn fetch(&self) -> Option<usize> {
+        self.limit
+    }
+}
+
+impl CollectionScanExec {
+    pub(crate) fn partitions(&self) -> usize {
+        self.properties.partitioning.partition_count()
+    }
+
+    /// Whether it is expected to go through much of its table, and not to find a few rows by an index.
+    pub(crate) fn reads_many_rows(&self) -> bool {
+        let is_narrow = |(passing, all): (u64, u64)| passing < PARALLEL_SCAN_ROWS_MIN && passing < all / 2;
+        self.lookup.is_none()
+            && self.limit.is_none()
+            && (self.wanted_partners.is_none() || self.join_keys.is_none())
+            && self.order_index().is_none()
+            && !self.passing_estimate.zip(self.rows_estimate).is_some_and(is_narrow)
+    }
+
+    /// How many rows the scan returns, unless that would be a guess.
+    pub(crate) fn known_rows(&self) -> Option<u64> {
+        if self.predicate.is_some() { self.passing_estimate } else { self.rows_estimate }
+    }
+
+    /// The id of an output column, if storage has it.
+    pub(crate) fn stored_id(&self, column: &Column) -> Option<ColumnId> {
+        Predicate::ids(&self.table_columns)[self.projection[column.index()]]
+    }
+
+    /// A filter over the output as one over the table; `None` if storage cannot evaluate it.
+    pub(crate) fn over_table(&self, filter: Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>> {
+        let column = |index: &usize| {
+            let name = self.table_schema.field(*index).name();
+            (Arc::new(Column::new(name, *index)) as Arc<dyn PhysicalExpr>, name.clone())
+        };
+        let columns: Vec<_> = self.projection.iter().map(column).collect();
+        let stored = |column: &Column| {
+            matches!(self.table_columns[self.projection[column.index()]], ScanColumn::Stored(_))
+        };
+        let fits = !is_volatile(&filter) && collect_columns(&filter).iter().all(stored);
+        if fits { substitute(filter, &columns).ok() } else { None }
+    }
+
+    /// The scan with the keys that a join has said by now.
+    fn by_join_keys(&self) -> Result<CollectionScanExec> {
+        let values = self.join_keys.as_ref().and_then(JoinKeys::values);
+        let scan = values.map(|values| self.with_partners_of(values)).transpose()?;
+        Ok(scan.flatten().unwrap_or_else(|| self.clone()))
+    }
+
+    /// The scan for rows that a join can pair with these keys; `None` if it is not confined by keys of their type.
+    pub(crate) fn with_partners_of(&self, values: ArrayRef) -> Result<Option<CollectionScanExec>> {
+        let Some(keys) = &self.join_keys else { return Ok(None) };
+        let ty = keys.of.data_type(&self.table_schema)?;
+        if ty != *values.data_type() && !widens(&ty, values.data_type()) {
+            return Ok(None);
+        }
+        let values = narrowed_all(&values, &ty)?;
+        let wanted = self.wanted_partners.clone().or_else(|| self.wanted.clone());
+        let scan = CollectionScanExec { join_keys: None, wanted, ..self.clone() };
+        if let Some(column) = keys.of.downcast_ref::<Column>()
+            && let ScanColumn::Stored(id) = self.table_columns[column.index()]
+            && let Some(index) = unique_key(&self.table, id)
+        {
+            return Ok(Some(scan.with_lookup(Some(KeyLookup::of_values(index, values)))));
+        }
+        let is_one = match Listed::of_values(&keys.of, &values, &self.table_schema)? {
+            Some(listed) => listed,
+            None => {
+                Arc::new(InListExpr::try_new_from_array(keys.of.clone(), values, false, &self.table_schema)?)
+            }
+        };
+        let condition = self.predicate.as_ref().map(|predicate| predicate.expr().clone());
+        let all = conjunction(condition.iter().cloned().chain([is_one]));
+        scan.with_predicate(Some(all)).map(Some)
+    }
+
+    pub(crate) fn limit(&self) -> Option<usize> {
+        self.limit
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,228 @@
+//! The table provider through which DataFusion plans scans of a table.
+
+use crate::context::{Statement, statement};
+use crate::expressions::columns::ScanColumn;
+use crate::expressions::params::Expected;
+use crate::scan::filter::Predicate;
+use crate::scan::join_keys::unique_key;
+use crate::scan::key_lookup::{self, KeyLookup};
+use crate::scan::{CollectionScanExec, PARALLEL_SCAN_ROWS_MIN};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::datasource::source_as_provider;
+use datafusion::error::Result;
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableType};
+use datafusion::physical_plan::ExecutionPlan;
+use futures::future::{BoxFuture, ready};
+use quiver_base::{ColumnId, FIELD_ID_KEY};
+use quiver_cluster::Table;
+use quiver_types::to_datafusion;
+use std::sync::Arc;
+
+/// Hidden column (bigint): the row's shard. Only in tables made with `with_row_refs`.
+pub const SHARD_COLUMN: &str = "__quiver_shard";
+/// Hidden column (bigint): the row's id in its shard.
+pub const ROW_COLUMN: &str = "__quiver_row";
+
+/// A table provider over a catalog table. Holds no snapshot: a scan finds the statement's through the task context.
+#[derive(Debug)]
+pub struct CollectionTable {
+    /// The catalog's description at planning time.
+    pub table: Arc<Table>,
+    /// Whether the two hidden columns follow the live ones: for the target of UPDATE and DELETE.
+    pub with_row_refs: bool,
+    schema: SchemaRef,
+    columns: Vec<ScanColumn>,
+}
+
+impl CollectionTable {
+    /// A provider for `table`.
+    pub fn new(table: Arc<Table>, with_row_refs: bool) -> Arc<CollectionTable> {
+        let mut fields = Vec::new();
+        let mut columns = Vec::new();
+        for column in table.columns.iter().filter(|column| !column.dropped) {
+            // NOT NULL is not said here: DataFusion would keep it where an outer join or a scalar subquery without rows
+            // makes NULLs of the column.
+            fields.push(stored_field(column.ty.field(&column.name, true), column.id));
+            columns.push(ScanColumn::Stored(column.id));
+        }
+        if with_row_refs {
+            fields.push(Field::new(SHARD_COLUMN, DataType::Int64, false));
+            fields.push(Field::new(ROW_COLUMN, DataType::Int64, false));
+            columns.extend([ScanColumn::Shard, ScanColumn::Row]);
+        }
+        Arc::new(CollectionTable { table, with_row_refs, schema: Arc::new(Schema::new(fields)), columns })
+    }
+
+    fn row_lookup(&self, filter: &Expr) -> Option<KeyLookup> {
+        KeyLookup::of_row_ids(filter, self.schema.fields().last().filter(|_| self.with_row_refs)?)
+    }
+
+    fn key_lookup(&self, filters: &[Expr], state: &dyn Session) -> Option<KeyLookup> {
+        // Others have keys that no column has, or some rows alone.
+        let unique = self.table.indexes.iter().filter(|index| index.unique && index.is_plain());
+        let field_of = |id: ColumnId| {
+            let at = self.columns.iter().position(|column| *column == ScanColumn::Stored(id))?;
+            Some(self.schema.field(at))
+        };
+        unique
+            .filter_map(|index| {
+                let ids: Vec<ColumnId> = index.columns.iter().map(|column| column.column).collect();
+                let fields: Option<Vec<&Field>> = ids.iter().map(|id| field_of(*id)).collect();
+                key_lookup::find(index, &fields?, filters, state)
+            })
+            .min_by_key(KeyLookup::rows)
+    }
+}
+
+fn stored_field(field: Field, id: ColumnId) -> Field {
+    let mut metadata = field.metadata().clone();
+    metadata.insert(FIELD_ID_KEY.to_owned(), id.to_string());
+    field.with_metadata(metadata)
+}
+
+impl TableProvider for CollectionTable {
+    fn schema(&self) -> SchemaRef {
+        self.schema.clone()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        Ok(filters
+            .iter()
+            .map(|filter| match can_push(filter) {
+                true => TableProviderFilterPushDown::Exact,
+                false if self.row_lookup(filter).is_some() => TableProviderFilterPushDown::Inexact,
+                false => TableProviderFilterPushDown::Unsupported,
+            })
+            .collect())
+    }
+
+    // As `async_trait` writes it, but without a future that holds `filters`: to show that such a one can be sent, the compiler looks through all kinds of
+    // expressions and plans, again for each method (apache/datafusion#24325).
+    fn scan<'life0, 'life1, 'life2, 'life3, 'async_trait>(
+        &'life0 self,
+        state: &'life1 dyn Session,
+        projection: Option<&'life2 Vec<usize>>,
+        filters: &'life3 [Expr],
+        limit: Option<usize>,
+    ) -> BoxFuture<'async_trait, Result<Arc<dyn ExecutionPlan>>>
+    where
+        Self: 'async_trait,
+        'life0: 'async_trait,
+        'life1: 'async_trait,
+        'life2: 'async_trait,
+        'life3: 'async_trait,
+    {
+        Box::pin(ready(self.plan_scan(state, projection, filters, limit)))
+    }
+}
+
+impl CollectionTable {
+    /// About how many rows pass, if indexes know; what fails does so when the query runs.
+    fn passing_rows(&self, statement: &dyn Statement, predicate: &Predicate) -> Option<u64> {
+        let (filter, layout) = (predicate.prepare(statement).ok()?, statement.layout(&self.table));
+        let snapshots = statement.snapshots(&self.table).ok()?;
+        // A plan does not wait for another machine.
+        if !snapshots.iter().all(|snapshot| snapshot.is_local()) {
+            return None;
+        }
+        snapshots.iter().map(|snapshot| snapshot.passing_rows(&layout, filter.as_ref()).ok()?).sum()
+    }
+
+    /// A scan of some columns of all rows.
+    pub(crate) fn plain_scan(&self, projection: Vec<usize>, partitions: usize) -> Result<CollectionScanExec> {
+        CollectionScanExec::new(
+            self.table.clone(),
+            self.schema.clone(),
+            self.columns.clone(),
+            projection,
+            partitions,
+        )
+    }
+
+    /// Plans a scan.
+    fn plan_scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let lookup = filters
+            .iter()
+            .find_map(|filter| self.row_lookup(filter))
+            .or_else(|| self.key_lookup(filters, state));
+        let predicate =
+            match conjunction(filters.iter().filter(|filter| self.row_lookup(filter).is_none()).cloned()) {
+                Some(filter) => {
+                    let schema = DFSchema::try_from(self.schema.as_ref().clone())?;
+                    Some(state.create_physical_expr(filter, &schema)?)
+                }
+                None => None,
+            };
+        let statement = statement(state.config());
+        let rows_estimate = match &statement {
+            Some(statement) => {
+                let snapshots = statement.snapshots(&self.table).map_err(to_datafusion)?;
+                Some(snapshots.iter().map(|snapshot| snapshot.rows_estimate()).sum())
+            }
+            None => None,
+        };
+        let predicate = match predicate {
+            Some(expr) => Some(Predicate::new(expr, &self.schema, &self.columns)?),
+            None => None,
+        };
+        let passing = match (&statement, &predicate) {
+            (Some(statement), Some(predicate)) if lookup.is_none() => {
+                let count = || self.passing_rows(statement.as_ref(), predicate);
+                match state.config().get_extension::<Expected>() {
+                    Some(expected) => expected.with(count),
+                    None => count(),
+                }
+            }
+            _ => None,
+        };
+        let parallel = lookup.is_none() && rows_estimate.is_none_or(|rows| rows >= PARALLEL_SCAN_ROWS_MIN);
+        let scan = self.plain_scan(
+            projection.cloned().unwrap_or_else(|| (0..self.columns.len()).collect()),
+            if parallel { state.config().target_partitions() } else { 1 },
+        )?;
+        Ok(Arc::new(
+            scan.with_known_predicate(predicate)
+                .with_lookup(lookup)
+                .with_limit(limit)
+                .with_rows_estimate(rows_estimate, passing)
+                .with_layout(statement.as_ref().map(|statement| statement.layout(&self.table)))
+                .with_merge_joins(statement.as_ref().map(|it| it.merge_joins()).unwrap_or_default())
+                .with_settings(statement.map(|statement| statement.search())),
+        ))
+    }
+}
+
+/// Whether a column of a scanned table is NOT NULL, if it is a unique key by itself.
+pub(crate) fn unique_column(scan: &TableScan, name: &str) -> Option<bool> {
+    let provider = source_as_provider(&scan.source).ok()?;
+    let CollectionTable { table, .. } = provider.downcast_ref()?;
+    let column = table.columns.iter().find(|it| !it.dropped && it.name == name)?;
+    unique_key(table, column.id).map(|_| column.not_null)
+}
+
+/// Storage can evaluate what depends on one row only and gives one answer for it.
+fn can_push(filter: &Expr) -> bool {
+    let has_subquery = filter.exists(|expr| {
+        Ok(matches!(
+            expr,
+            Expr::ScalarSubquery(_) | Expr::InSubquery(_) | Expr::Exists(_) | Expr::OuterReferenceColumn(..)
+        ))
+    });
+    let names_row = |name: &str| name == SHARD_COLUMN || name == ROW_COLUMN;
+    let has_row_ref = filter.column_refs().iter().any(|column| names_row(&column.name));
+    !filter.is_volatile() && !has_subquery.unwrap_or(true) && !has_row_ref
+}

@@ -1,0 +1,276 @@
+//! What stands beside the first rows alone: ranks, and values of subqueries.
+//!
+//! Ranks of the first rows: `SELECT id, rank() OVER (ORDER BY distance) FROM docs ORDER BY distance LIMIT k`. A rank depends on the rows that come
+//! before alone, so that the k first ones are enough: they are found first, and ranked then.
+//!
+//! ```text
+//! Sort: distance fetch=k        Sort: distance fetch=k
+//!   Window: rank          =>      Window: rank
+//!     docs                          Sort: distance fetch=k
+//!                                     docs
+//! ```
+
+use arrow::datatypes::DataType;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::{Column, ScalarValue};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr::{Placeholder, WindowFunction};
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, FetchType, Filter, Limit, LogicalPlan, Operator, Projection, SkipType, Sort, SortExpr,
+    Window,
+};
+use datafusion::optimizer::optimizer::ApplyOrder;
+use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use std::sync::Arc;
+
+use super::joined::below;
+use crate::correlated::{Gives, applied};
+
+/// The rule.
+#[derive(Debug)]
+pub(crate) struct FirstBeforeRanks;
+
+impl OptimizerRule for FirstBeforeRanks {
+    fn name(&self) -> &str {
+        "first_before_ranks"
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        Some(ApplyOrder::TopDown)
+    }
+
+    fn supports_rewrite(&self) -> bool {
+        true
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, _config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        if let LogicalPlan::Limit(limit) = &plan {
+            let (skip, fetch) = (limit.get_skip_type()?, limit.get_fetch_type()?);
+            let (SkipType::Literal(skip), FetchType::Literal(Some(fetch))) = (skip, fetch) else {
+                return Ok(Transformed::no(plan));
+            };
+            let Some(input) = numbered(&limit.input, skip.saturating_add(fetch))? else {
+                return Ok(Transformed::no(plan));
+            };
+            return Ok(Transformed::yes(LogicalPlan::Limit(Limit {
+                input: Arc::new(input),
+                ..limit.clone()
+            })));
+        }
+        if let LogicalPlan::Filter(filter) = &plan {
+            return Ok(match first_numbers(filter)? {
+                Some(input) => Transformed::yes(LogicalPlan::Filter(Filter::try_new(
+                    filter.predicate.clone(),
+                    Arc::new(input),
+                )?)),
+                None => Transformed::no(plan),
+            });
+        }
+        let LogicalPlan::Sort(sort) = &plan else { return Ok(Transformed::no(plan)) };
+        let Some(k) = sort.fetch else { return Ok(Transformed::no(plan)) };
+        Ok(match before_ranks(&sort.input, sort.expr.clone(), k)? {
+            Some(input) => {
+                Transformed::yes(LogicalPlan::Sort(Sort { input: Arc::new(input), ..sort.clone() }))
+            }
+            None => Transformed::no(plan),
+        })
+    }
+}
+
+/// Whether a condition on the rows of a plan reads nothing but their `row_number()` or `rank()`, and so may be a limit.
+pub fn bounds_rank(condition: &Expr, rows: &LogicalPlan) -> bool {
+    let columns = condition.column_refs();
+    let rank =
+        columns.iter().next().filter(|_| columns.len() == 1).and_then(|column| computed_by(column, rows));
+    rank.is_some_and(|rank| matches!(rank.fun.name(), "row_number" | "rank"))
+}
+
+/// The window function whose values a column of a plan has.
+fn computed_by<'a>(column: &Column, plan: &'a LogicalPlan) -> Option<&'a WindowFunction> {
+    let at = plan.schema().maybe_index_of_column(column)?;
+    match plan {
+        LogicalPlan::Window(window) => {
+            function_of(window.window_expr.get(at.checked_sub(window.input.schema().fields().len())?)?)
+        }
+        LogicalPlan::Projection(projection) => {
+            computed_by(plain_column(&projection.expr[at])?, &projection.input)
+        }
+        LogicalPlan::SubqueryAlias(alias) => {
+            computed_by(&alias.input.schema().qualified_field(at).into(), &alias.input)
+        }
+        _ => None,
+    }
+}
+
+/// The column that an expression is, as whichever integer.
+pub(crate) fn plain_column(expr: &Expr) -> Option<&Column> {
+    match expr {
+        Expr::Column(column) => Some(column),
+        Expr::Alias(alias) => plain_column(&alias.expr),
+        Expr::Cast(cast) if cast.field.data_type().is_integer() => plain_column(&cast.expr),
+        _ => None,
+    }
+}
+
+/// The last number that `number op bound` lets through.
+pub(crate) fn last_number(op: Operator, bound: &ScalarValue) -> Option<usize> {
+    let bound = bound.data_type().is_integer().then(|| bound.cast_to(&DataType::UInt64).ok())??;
+    let ScalarValue::UInt64(Some(bound)) = bound else { return None };
+    match op {
+        Operator::Eq | Operator::LtEq => Some(bound as usize),
+        Operator::Lt => (bound as usize).checked_sub(1),
+        _ => None,
+    }
+}
+
+/// What a filter reads, with the first k rows alone in its window if it says `row_number() <= k`.
+fn first_numbers(filter: &Filter) -> Result<Option<LogicalPlan>> {
+    for condition in split_conjunction(&filter.predicate) {
+        if let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition
+            && let (Some(column), Expr::Literal(bound, _)) = (plain_column(left), right.as_ref())
+            && computed_by(column, &filter.input).is_some_and(|number| number.fun.name() == "row_number")
+            && let Some(k) = last_number(*op, bound).filter(|k| *k > 0)
+        {
+            return before_ranks(&filter.input, vec![Expr::Column(column.clone()).sort(true, false)], k);
+        }
+    }
+    Ok(None)
+}
+
+/// Sorted rows that are numbered as they come, of which only the first k are wanted; `None` if they are not of that kind, or no more.
+fn numbered(plan: &LogicalPlan, k: usize) -> Result<Option<LogicalPlan>> {
+    match plan {
+        LogicalPlan::Projection(projection) => {
+            let Some(input) = numbered(&projection.input, k)? else { return Ok(None) };
+            let schema = projection.schema.clone();
+            let changed = Projection::try_new_with_schema(projection.expr.clone(), Arc::new(input), schema)?;
+            Ok(Some(LogicalPlan::Projection(changed)))
+        }
+        LogicalPlan::Window(window) => {
+            // Without a sort above, rows come in the order of their window.
+            if let Some(ranked) = before_ranks(plan, Vec::new(), k)? {
+                return Ok(Some(ranked));
+            }
+            let is_number = |expr: &Expr| ranked_by(expr).is_some_and(<[SortExpr]>::is_empty);
+            let LogicalPlan::Sort(sort) = window.input.as_ref() else { return Ok(None) };
+            if sort.fetch.is_some() || !window.window_expr.iter().all(is_number) {
+                return Ok(None);
+            }
+            let input = Arc::new(LogicalPlan::Sort(Sort { fetch: Some(k), ..sort.clone() }));
+            Ok(Some(LogicalPlan::Window(Window { input, ..window.clone() })))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// What is sorted, with the first rows alone in its window; `None` if there is none.
+fn before_ranks(plan: &LogicalPlan, order: Vec<SortExpr>, k: usize) -> Result<Option<LogicalPlan>> {
+    match plan {
+        LogicalPlan::Projection(projection) => {
+            let order = order.into_iter().map(|key| below(key, projection)).collect::<Result<_>>()?;
+            let Some(input) = before_ranks(&projection.input, order, k)? else { return Ok(None) };
+            let schema = projection.schema.clone();
+            let changed = Projection::try_new_with_schema(projection.expr.clone(), Arc::new(input), schema)?;
+            Ok(Some(LogicalPlan::Projection(changed)))
+        }
+        LogicalPlan::Window(window) => {
+            let is_done = matches!(window.input.as_ref(), LogicalPlan::Sort(Sort { fetch: Some(rows), .. }) if *rows <= k);
+            let Some(order) = (if is_done { None } else { whole_order(window, order) }) else {
+                return Ok(None);
+            };
+            let first = Sort { expr: order, input: window.input.clone(), fetch: Some(k) };
+            let input = Arc::new(LogicalPlan::Sort(first));
+            Ok(Some(LogicalPlan::Window(Window { input, ..window.clone() })))
+        }
+        // A subquery need not run for rows that the limit cuts off.
+        LogicalPlan::Extension(_) => Ok(applied(plan)
+            .filter(|apply| apply.gives != Gives::Rows)
+            .and_then(|apply| apply.over_first(order, k))),
+        _ => Ok(None),
+    }
+}
+
+/// The order that ranks and the sort above them have in common; `None` if one of them needs rows that come later.
+fn whole_order(window: &Window, order: Vec<SortExpr>) -> Option<Vec<SortExpr>> {
+    let plain = |key: &SortExpr| SortExpr { expr: without_signs(&key.expr), ..key.clone() };
+    let plain = |order: &[SortExpr]| order.iter().map(plain).collect::<Vec<_>>();
+    let ranked = window.window_expr.iter().map(ranked_by).collect::<Option<Vec<_>>>()?;
+    let ranked: Vec<Vec<SortExpr>> =
+        ranked.into_iter().filter(|order| !order.is_empty()).map(plain).collect();
+    if ranked.len() < window.window_expr.len() {
+        return None;
+    }
+    let first_output = window.input.schema().fields().len();
+    // To sort by a rank is to sort by what it is of.
+    let mut longest = match order.as_slice() {
+        [SortExpr { expr: Expr::Column(column), asc: true, .. }]
+            if !window.input.schema().has_column(column) =>
+        {
+            let at = window.schema.index_of_column(column).ok()?.checked_sub(first_output)?;
+            ranked.get(at).filter(|_| function_of(&window.window_expr[at]).is_some_and(is_rank))?.clone()
+        }
+        _ => plain(&order),
+    };
+    for order in ranked {
+        let shared = order.len().min(longest.len());
+        if !order.iter().zip(&longest).take(shared).all(|(a, b)| is_same(a, b)) {
+            return None;
+        }
+        if order.len() > longest.len() {
+            longest = order;
+        }
+    }
+    let of_input = |column: &&Column| window.input.schema().has_column(column);
+    let reads_input = |key: &SortExpr| key.expr.column_refs().iter().all(of_input);
+    (!longest.is_empty() && longest.iter().all(reads_input)).then_some(longest)
+}
+
+/// Whether two keys sort alike, whatever else is known of their constants.
+fn is_same(a: &SortExpr, b: &SortExpr) -> bool {
+    let bare = |key: &SortExpr| {
+        let bare = key.expr.clone().transform_up(|part| {
+            Ok(match part {
+                Expr::Literal(value, Some(_)) => Transformed::yes(Expr::Literal(value, None)),
+                Expr::Placeholder(Placeholder { id, field: Some(_) }) => {
+                    Transformed::yes(Expr::Placeholder(Placeholder { id, field: None }))
+                }
+                other => Transformed::no(other),
+            })
+        });
+        bare.data().ok()
+    };
+    (a.asc, a.nulls_first) == (b.asc, b.nulls_first) && bare(a).is_some_and(|a| Some(a) == bare(b))
+}
+
+/// Ranks take both zeros for one value, and sort by a function that makes them so. A name is of no matter.
+fn without_signs(expr: &Expr) -> Expr {
+    match expr {
+        Expr::Alias(alias) => without_signs(&alias.expr),
+        Expr::ScalarFunction(call) if call.name() == "one_zero" && call.args.len() == 1 => {
+            call.args[0].clone()
+        }
+        other => other.clone(),
+    }
+}
+
+/// The order of a window over all rows whose values depend on no later row; empty if it takes rows as they come.
+fn ranked_by(expr: &Expr) -> Option<&[SortExpr]> {
+    let function = function_of(expr)?;
+    let params = &function.params;
+    let looks_back = is_rank(function) || function.fun.name() == "lag" && params.args.len() == 1;
+    let fits = looks_back && params.partition_by.is_empty() && params.filter.is_none();
+    fits.then_some(params.order_by.as_slice())
+}
+
+fn function_of(expr: &Expr) -> Option<&WindowFunction> {
+    match expr {
+        Expr::Alias(alias) => function_of(&alias.expr),
+        Expr::WindowFunction(function) => Some(function),
+        _ => None,
+    }
+}
+
+fn is_rank(function: &WindowFunction) -> bool {
+    matches!(function.fun.name(), "rank" | "dense_rank" | "row_number")
+}

@@ -1,0 +1,66 @@
+//! The settings of a session that change how its statements are planned and executed.
+
+/// Which rules plan a statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RuleSet {
+    /// The rules without which a plan is wrong, cannot run, or reads every pair of rows of a join.
+    Basic,
+    /// The optional rules as well.
+    All,
+}
+
+impl RuleSet {
+    /// Whether this set has the rules of another.
+    pub(crate) fn includes(self, other: RuleSet) -> bool {
+        self >= other
+    }
+
+    /// The rules of a table that are in this set.
+    pub(crate) fn choose<R>(self, rules: Vec<(RuleSet, R)>) -> Vec<R> {
+        rules.into_iter().filter(|(set, _)| self.includes(*set)).map(|(_, rule)| rule).collect()
+    }
+}
+
+/// The ways of planning and executing that a session allows. Each gives the same answers, so a user can turn one off to avoid a fault in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Methods {
+    /// The rules that plan the statement.
+    pub rules: RuleSet,
+    /// Whether short plans are executed inline, without streams and tasks.
+    pub inline_execution: bool,
+}
+
+impl Default for Methods {
+    fn default() -> Self {
+        Methods { rules: RuleSet::All, inline_execution: true }
+    }
+}
+
+/// Settings that change how a vector search runs.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct SearchSettings {
+    /// hnsw.ef_search.
+    pub ef_search: usize,
+    /// ivfflat.probes.
+    pub probes: usize,
+    /// enable_indexscan: off means exact.
+    pub use_index: bool,
+}
+
+impl Default for SearchSettings {
+    fn default() -> Self {
+        SearchSettings { ef_search: 40, probes: 1, use_index: true }
+    }
+}
+
+/// When the session wants merge joins, by `enable_hashjoin` and `enable_mergejoin`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MergeJoins {
+    /// Never.
+    Never,
+    /// Where a hash table would be too large.
+    #[default]
+    WhenLarge,
+    /// Wherever indexes allow one.
+    Always,
+}

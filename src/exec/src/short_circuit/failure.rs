@@ -1,0 +1,249 @@
+//! Decides from its operators and functions whether an expression can fail on a row. An unknown function is assumed to fail.
+
+use crate::expressions::params::Param;
+use arrow::datatypes::{DataType, FieldRef, SchemaRef};
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema, ExprSchema, plan_err};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator};
+use quiver_functions::pgvector::{Distance, Measure};
+
+/// How an expression fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Failure {
+    /// On no row.
+    Never,
+    /// On values beyond a type's range. No plan is made worse for it.
+    Rare,
+    /// On ordinary values: a text that is no number, a divisor of zero.
+    Common,
+}
+
+/// The worst of an expression's parts. `columns` has its columns.
+pub(crate) fn failure(expr: &Expr, columns: &dyn ExprSchema) -> Failure {
+    let mut worst = Failure::Never;
+    let visited = expr.apply(|part| {
+        worst = worst.max(of_part(part, columns));
+        Ok(if worst == Failure::Common { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    });
+    if visited.is_ok() { worst } else { Failure::Common }
+}
+
+/// The worst failure among an expression's per-row parts. Parts computed once for all rows, such as `$1 * 2`, do not count:
+/// PostgreSQL evaluates them before it reads any row.
+pub(crate) fn failure_on_row(expr: &Expr, columns: &dyn ExprSchema) -> Failure {
+    let mut worst = Failure::Never;
+    let visited = expr.apply(|part| {
+        if !reads_rows(part) {
+            return Ok(TreeNodeRecursion::Jump);
+        }
+        worst = worst.max(of_part(part, columns));
+        Ok(if worst == Failure::Common { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    });
+    if visited.is_ok() { worst } else { Failure::Common }
+}
+
+/// Whether an expression may differ from row to row.
+pub(super) fn reads_rows(expr: &Expr) -> bool {
+    let reads = |part: &Expr| {
+        matches!(
+            part,
+            Expr::Column(_)
+                | Expr::OuterReferenceColumn(..)
+                | Expr::ScalarSubquery(_)
+                | Expr::Exists(_)
+                | Expr::InSubquery(_)
+        )
+    };
+    expr.is_volatile() || expr.exists(|part| Ok(reads(part))).unwrap_or(true)
+}
+
+fn of_part(part: &Expr, columns: &dyn ExprSchema) -> Failure {
+    match part {
+        Expr::BinaryExpr(BinaryExpr { op, right, .. }) => match op {
+            Operator::Plus | Operator::Minus | Operator::Multiply => Failure::Rare,
+            Operator::Divide | Operator::Modulo => of_divisor(right),
+            Operator::RegexMatch
+            | Operator::RegexIMatch
+            | Operator::RegexNotMatch
+            | Operator::RegexNotIMatch => {
+                if matches!(**right, Expr::Literal(..)) {
+                    Failure::Never
+                } else {
+                    Failure::Common
+                }
+            }
+            _ => Failure::Never,
+        },
+        Expr::Negative(_) => Failure::Rare,
+        Expr::Cast(cast) => of_cast(&cast.expr, cast.field.data_type(), columns),
+        Expr::ScalarFunction(call) => of_call(part, call, columns),
+        Expr::HigherOrderFunction(_) | Expr::Unnest(_) => Failure::Common,
+        _ => Failure::Never,
+    }
+}
+
+fn of_divisor(divisor: &Expr) -> Failure {
+    match divisor {
+        Expr::Literal(value, _) if value.is_null() => Failure::Never,
+        Expr::Literal(value, _) => match value.cast_to(&DataType::Float64) {
+            Ok(value) if value != 0.0.into() => Failure::Rare,
+            _ => Failure::Common,
+        },
+        Expr::Cast(cast) => of_divisor(&cast.expr),
+        _ => Failure::Common,
+    }
+}
+
+fn of_cast(value: &Expr, to: &DataType, columns: &dyn ExprSchema) -> Failure {
+    let Ok(from) = value.get_type(columns) else { return Failure::Common };
+    let widens = |from: &DataType, to: &DataType| {
+        let bytes = |ty: &DataType| if ty.is_signed_integer() { ty.primitive_width() } else { None };
+        bytes(from).is_some() && (to.is_floating() || bytes(from) <= bytes(to))
+    };
+    match (&from, to) {
+        (DataType::Null, _) | (_, DataType::Utf8) => Failure::Never,
+        (from, to) if from == to || widens(from, to) => Failure::Never,
+        (DataType::Utf8 | DataType::Binary | DataType::List(_), _) => Failure::Common,
+        _ => Failure::Rare,
+    }
+}
+
+/// Functions that give a value or NULL for each row.
+const NEVER_FAIL: [&str; 61] = [
+    "array_length",
+    "array_or_empty",
+    "array_position",
+    "array_to_string",
+    "array_upper",
+    "arraycontains",
+    "arrayoverlap",
+    "ascii",
+    "bit_count",
+    "bit_length",
+    "btrim",
+    "cardinality",
+    "ceil",
+    "char_length",
+    "character_length",
+    "coalesce",
+    "concat",
+    "concat_ws",
+    "current_date",
+    "date_part",
+    "date_trunc",
+    "ends_with",
+    "floor",
+    "greatest",
+    "initcap",
+    "isfinite",
+    "json_get",
+    "json_get_text",
+    "json_path",
+    "json_path_text",
+    "jsonb_contains",
+    "jsonb_exists",
+    "jsonb_exists_all",
+    "jsonb_exists_any",
+    "label",
+    "least",
+    "left",
+    "length",
+    "lower",
+    "ltrim",
+    "md5",
+    "now",
+    "nullif",
+    "num_nonnulls",
+    "num_nulls",
+    "octet_length",
+    "one_zero",
+    "pg_typeof",
+    "position",
+    "quote_ident",
+    "quote_literal",
+    "replace",
+    "reverse",
+    "right",
+    "rtrim",
+    "sign",
+    "starts_with",
+    "strpos",
+    "timezone",
+    "translate",
+    "upper",
+];
+
+fn of_call(expr: &Expr, call: &ScalarFunction, columns: &dyn ExprSchema) -> Failure {
+    let (name, function) = (call.func.name(), call.func.inner());
+    let is_done = super::order_mark::is_mark(call) || super::lazy::is_lazy(expr);
+    if is_done || Param::of_call(expr).is_some() || NEVER_FAIL.binary_search(&name).is_ok() {
+        return Failure::Never;
+    }
+    if function.is::<Distance>() || function.is::<Measure>() {
+        return Failure::Rare;
+    }
+    match (name, call.args.as_slice()) {
+        ("cast", [value]) => match function.return_type(&[]) {
+            Ok(to) => of_cast(value, &to, columns),
+            Err(_) => Failure::Common,
+        },
+        (name, [_, divisor]) if name.ends_with("_/") || name.ends_with("_%") || name == "numeric_div" => {
+            of_divisor(divisor)
+        }
+        (name, [_, _]) if name.ends_with("_+") || name.ends_with("_-") || name.ends_with("_*") => {
+            Failure::Rare
+        }
+        ("date_mi" | "date_pli" | "date_mii" | "timestamp_mi" | "timestamptz_mi" | "abs" | "round", _) => {
+            Failure::Rare
+        }
+        // Types of values as they are, their keys, and comparisons with the items of arrays.
+        (name, _) if name.starts_with("as ") || name.ends_with("_key") => Failure::Never,
+        (name, _) if name.ends_with(" any") || name.ends_with(" all") => Failure::Never,
+        _ => Failure::Common,
+    }
+}
+
+/// The columns that a node's expressions read.
+#[derive(Debug)]
+pub(crate) struct Columns<'a> {
+    inputs: Vec<&'a DFSchema>,
+    /// Of a table that is scanned.
+    stored: Option<SchemaRef>,
+}
+
+impl Columns<'_> {
+    pub(crate) fn of(plan: &LogicalPlan) -> Columns<'_> {
+        let inputs = plan.inputs().into_iter().map(|input| input.schema().as_ref()).collect();
+        let stored = match plan {
+            LogicalPlan::TableScan(scan) => Some(scan.source.schema()),
+            _ => None,
+        };
+        Columns { inputs, stored }
+    }
+}
+
+impl ExprSchema for Columns<'_> {
+    fn field_from_column(&self, column: &Column) -> Result<&FieldRef> {
+        let of_input = |schema: &&'_ DFSchema| schema.has_column(column);
+        if let Some(schema) = self.inputs.iter().find(|schema| of_input(schema)) {
+            return ExprSchema::field_from_column(*schema, column);
+        }
+        let stored = self.stored.iter().flat_map(|schema| schema.fields());
+        match stored.into_iter().find(|field| *field.name() == column.name) {
+            Some(field) => Ok(field),
+            None => plan_err!("there is no column {column}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_sorted() {
+        assert!(NEVER_FAIL.is_sorted());
+    }
+}

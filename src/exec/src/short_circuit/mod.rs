@@ -1,0 +1,32 @@
+//! Short-circuit evaluation. `kind = 'num' AND val::int > 1` must not fail on a row of another kind.
+//!
+//! DataFusion evaluates both sides of AND and OR for all rows of a batch, reorders conditions by their cost, and pushes each
+//! condition of a filter down separately. This directory restores the written order for expressions that can fail (`failure.rs`).
+//! Scans evaluate their conditions in order by themselves.
+//!
+//! | files | job |
+//! |---|---|
+//! | `pushdown.rs`, `order_mark.rs` | A condition that is pushed down stays behind the conditions that precede it. |
+//! | `lower.rs`, `lazy.rs`, `in_order.rs` | In the finished plan, AND and OR evaluate their right side only for undecided rows. |
+//! | `projection.rs` | A computed column stays above the filters below it. |
+//! | `aggregate_filters.rs` | The FILTER of an aggregate is evaluated before its arguments. |
+
+mod aggregate_filters;
+mod failure;
+mod in_order;
+mod lazy;
+mod lower;
+mod order_mark;
+mod projection;
+mod pushdown;
+
+pub(crate) use aggregate_filters::FiltersBeforeArguments;
+pub(crate) use failure::{Columns, Failure, failure, failure_on_row};
+pub(crate) use in_order::InOrder;
+pub(crate) use lazy::inlined;
+pub(crate) use lower::{lowered, lowered_expr};
+pub(crate) use projection::ProjectionsAboveFilters;
+pub(crate) use pushdown::PushDownFiltersInOrder;
+
+#[cfg(test)]
+mod tests;

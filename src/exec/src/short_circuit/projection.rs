@@ -1,0 +1,50 @@
+//! Restricts DataFusion's pushdown of projections so that computed columns stay above filters. Otherwise they would be computed,
+//! and could fail, for rows that a filter rejects.
+
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::error::Result;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::projection::{ProjectionExec, all_columns, remove_unnecessary_projections};
+use std::sync::Arc;
+
+/// Wraps the rule.
+#[derive(Debug)]
+pub(crate) struct ProjectionsAboveFilters(pub(crate) Arc<dyn PhysicalOptimizerRule + Send + Sync>);
+
+impl PhysicalOptimizerRule for ProjectionsAboveFilters {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        config: &ConfigOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        // Operators between the two let projections through.
+        let filters = plan.exists(|node| Ok(node.is::<FilterExec>()))?;
+        if !filters || !plan.exists(|node| Ok(computes(node)))? {
+            return self.0.optimize(plan, config);
+        }
+        plan.transform_down(|node| match computes(&node) && is_over_filter(&node) {
+            true => Ok(Transformed::no(node)),
+            false => remove_unnecessary_projections(node),
+        })
+        .data()
+    }
+
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn schema_check(&self) -> bool {
+        self.0.schema_check()
+    }
+}
+
+fn computes(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    plan.downcast_ref::<ProjectionExec>().is_some_and(|projection| !all_columns(projection.expr()))
+}
+
+fn is_over_filter(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    plan.children().iter().any(|input| input.is::<FilterExec>())
+}

@@ -1,0 +1,257 @@
+//! Extends DataFusion's pushdown of filters to conditions that can fail. Each is marked with the columns of the conditions before
+//! it, so that it neither overtakes them nor moves where they cannot follow.
+
+use super::failure::{Columns, Failure, failure};
+use super::order_mark::{is_marked, marked};
+use crate::workarounds::merged_bounds::with_comparable_bounds;
+use datafusion::common::Column;
+use datafusion::common::tree_node::Transformed;
+use datafusion::error::Result;
+use datafusion::logical_expr::expr::Case;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{BinaryExpr, Expr, Filter, Join, JoinType, LogicalPlan, Operator, lit};
+use datafusion::optimizer::optimizer::ApplyOrder;
+use datafusion::optimizer::push_down_filter::PushDownFilter;
+use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use std::sync::Arc;
+
+/// The rule, in the place of DataFusion's.
+#[derive(Debug, Default)]
+pub(crate) struct PushDownFiltersInOrder(PushDownFilter);
+
+impl OptimizerRule for PushDownFiltersInOrder {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.0.apply_order()
+    }
+
+    fn supports_rewrite(&self) -> bool {
+        true
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        let plan = match plan {
+            LogicalPlan::Filter(filter)
+                if has_row_of_nothing(&filter.input) || has_volatile_keys(&filter.input) =>
+            {
+                return Ok(Transformed::no(LogicalPlan::Filter(filter)));
+            }
+            LogicalPlan::Filter(filter) => in_filter(filter)?,
+            LogicalPlan::Join(join) => in_join(join),
+            other => return self.0.rewrite(other, config),
+        };
+        if let LogicalPlan::Filter(filter) = &plan
+            && let Some((volatile, others)) = volatile_above(filter)?
+        {
+            let below = match others {
+                Some(others) => self.rewrite(others, config)?,
+                None => Transformed::no(filter.input.as_ref().clone()),
+            };
+            return below
+                .map_data(|below| Filter::try_new(volatile, Arc::new(below)).map(LogicalPlan::Filter));
+        }
+        let own = conditions_that_fail(&plan);
+        let pushed = self.0.rewrite(plan, config)?;
+        Ok(if own.is_empty() { pushed } else { pushed.update_data(|plan| without_inferred(plan, &own)) })
+    }
+}
+
+/// Whether an aggregate has a row where it had none to read: a condition on groups without a column of them (`HAVING $1 > 1`) would
+/// leave that row if it were moved below.
+fn has_row_of_nothing(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Aggregate(aggregate) => {
+            aggregate.group_expr.iter().all(|key| matches!(key, Expr::GroupingSet(_)))
+        }
+        _ => false,
+    }
+}
+
+fn in_filter(mut filter: Filter) -> Result<LogicalPlan> {
+    // The rule would put them together by itself, and then in its own order.
+    while let LogicalPlan::Filter(below) = filter.input.as_ref() {
+        let first = split_conjunction(&below.predicate);
+        let then = split_conjunction(&filter.predicate).into_iter().filter(|it| !first.contains(it));
+        let all = conjunction(first.iter().copied().chain(then).cloned());
+        let predicate = all.unwrap_or_else(|| filter.predicate.clone());
+        filter = Filter::try_new(predicate, below.input.clone())?;
+    }
+    // Of several bounds of a column the rule keeps the tightest, and takes NULL for the least value.
+    if split_conjunction(&filter.predicate).into_iter().any(is_bound_by_null) {
+        filter.predicate = lit(false);
+    }
+    filter.predicate = with_comparable_bounds(filter.predicate);
+    let plan = LogicalPlan::Filter(filter);
+    let LogicalPlan::Filter(filter) = &plan else { return Ok(plan) };
+    Ok(match in_turn(&filter.predicate, &Columns::of(&plan)) {
+        Some(predicate) => LogicalPlan::Filter(Filter::try_new(predicate, filter.input.clone())?),
+        None => plan,
+    })
+}
+
+/// Whether a condition compares something with NULL, as it does when a subquery's constant has just taken the place of a column.
+fn is_bound_by_null(condition: &Expr) -> bool {
+    use Operator::{Eq, Gt, GtEq, Lt, LtEq};
+    let Expr::BinaryExpr(BinaryExpr { left, op: Eq | Gt | GtEq | Lt | LtEq, right }) = condition else {
+        return false;
+    };
+    [left, right].iter().any(|side| side.as_literal().is_some_and(|value| value.is_null()))
+}
+
+fn in_join(join: Join) -> LogicalPlan {
+    let plan = LogicalPlan::Join(join);
+    let LogicalPlan::Join(join) = &plan else { return plan };
+    let columns = Columns::of(&plan);
+    let on = guarded_keys(join, &columns);
+    let filter = join.filter.as_ref().and_then(|filter| in_turn(filter, &columns));
+    if on.is_none() && filter.is_none() {
+        return plan;
+    }
+    let (on, filter) = (on.unwrap_or_else(|| join.on.clone()), filter.or_else(|| join.filter.clone()));
+    LogicalPlan::Join(Join { on, filter, ..join.clone() })
+}
+
+/// The conjunction with marks; `None` if it needs none.
+fn in_turn(conditions: &Expr, columns: &Columns<'_>) -> Option<Expr> {
+    let fails = |part: &Expr| !is_marked(part) && failure(part, columns) == Failure::Common;
+    if !split_conjunction(conditions).into_iter().any(fails) {
+        return None;
+    }
+    let mut guards: Vec<Column> = Vec::new();
+    let mut changed = Vec::new();
+    for part in split_conjunction_owned(conditions.clone()) {
+        if is_join_key(&part) {
+            // A mark would hide what rows are joined by.
+            changed.push(part);
+            continue;
+        }
+        let new = part.column_refs().into_iter().filter(|column| !guards.contains(column));
+        let new: Vec<Column> = new.cloned().collect();
+        changed.push(if fails(&part) { marked(part, &guards) } else { part });
+        guards.extend(new);
+    }
+    conjunction(changed)
+}
+
+/// Whether a condition says that a column of one relation equals one of another.
+fn is_join_key(condition: &Expr) -> bool {
+    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else { return false };
+    let (left, right) = (left.column_refs(), right.column_refs());
+    let apart = left.iter().all(|own| right.iter().all(|other| own.relation != other.relation));
+    !left.is_empty() && !right.is_empty() && apart
+}
+
+/// What an outer join compares, which it works out for all rows of both sides: `a.val::int = b.id` beside `a.kind = 'num'` is NULL, which equals
+/// nothing, for rows of another kind. `None` if nothing of it can fail there.
+fn guarded_keys(join: &Join, columns: &Columns<'_>) -> Option<Vec<(Expr, Expr)>> {
+    let filter = join.filter.as_ref().filter(|_| join.join_type != JoinType::Inner)?;
+    let mut changed = false;
+    let mut guarded = |key: &Expr, side: &LogicalPlan| {
+        let decides = |condition: &&Expr| {
+            let refs = condition.column_refs();
+            !refs.is_empty()
+                && refs.into_iter().all(|column| side.schema().has_column(column))
+                && failure(condition, columns) < Failure::Common
+        };
+        let when = match failure(key, columns) {
+            Failure::Common => conjunction(split_conjunction(filter).into_iter().filter(decides).cloned()),
+            _ => None,
+        };
+        // The rule is asked again and again.
+        let is_done = |when: &Expr| matches!(key, Expr::Case(case) if case.when_then_expr.iter().any(|(own, _)| **own == *when));
+        match when.filter(|when| !is_done(when)) {
+            Some(when) => {
+                changed = true;
+                Expr::Case(Case::new(None, vec![(Box::new(when), Box::new(key.clone()))], None))
+            }
+            None => key.clone(),
+        }
+    };
+    let on = join.on.iter().map(|(left, right)| (guarded(left, &join.left), guarded(right, &join.right)));
+    let on = on.collect();
+    changed.then_some(on)
+}
+
+/// The join that a filter is about to be pushed through.
+fn joined(plan: &LogicalPlan) -> Option<&Join> {
+    match plan {
+        LogicalPlan::Join(join) => Some(join),
+        LogicalPlan::Filter(filter) => match filter.input.as_ref() {
+            LogicalPlan::Join(join) => Some(join),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// The conditions at and below a join that can fail.
+fn conditions_that_fail(plan: &LogicalPlan) -> Vec<Expr> {
+    let Some(join) = joined(plan) else { return Vec::new() };
+    let above = match plan {
+        LogicalPlan::Filter(filter) => Some(&filter.predicate),
+        _ => None,
+    };
+    let below = [&join.left, &join.right].into_iter().filter_map(|side| match side.as_ref() {
+        LogicalPlan::Filter(filter) => Some(&filter.predicate),
+        _ => None,
+    });
+    let all = above.into_iter().chain(&join.filter).chain(below).flat_map(split_conjunction);
+    all.filter(|condition| is_marked(condition)).cloned().collect()
+}
+
+/// From `a.id = b.id` and a condition on `a.id` the rule infers the same one on `b.id`, which may fail on rows that are not joined.
+fn without_inferred(plan: LogicalPlan, own: &[Expr]) -> LogicalPlan {
+    match plan {
+        LogicalPlan::Filter(mut filter) => {
+            filter.input = Arc::new(without_inferred(Arc::unwrap_or_clone(filter.input), own));
+            LogicalPlan::Filter(filter)
+        }
+        LogicalPlan::Join(mut join) => {
+            join.left = own_conditions(join.left, own);
+            join.right = own_conditions(join.right, own);
+            LogicalPlan::Join(join)
+        }
+        other => other,
+    }
+}
+
+fn own_conditions(side: Arc<LogicalPlan>, own: &[Expr]) -> Arc<LogicalPlan> {
+    let LogicalPlan::Filter(filter) = side.as_ref() else { return side };
+    let inferred = |condition: &&Expr| is_marked(condition) && !own.contains(condition);
+    let all = split_conjunction(&filter.predicate);
+    if !all.iter().any(inferred) {
+        return side;
+    }
+    let mut kept = filter.clone();
+    match conjunction(all.into_iter().filter(|condition| !inferred(condition)).cloned()) {
+        Some(predicate) => {
+            kept.predicate = predicate;
+            Arc::new(LogicalPlan::Filter(kept))
+        }
+        None => kept.input,
+    }
+}
+
+/// Whether a condition on a group's key would compute that key a second time, with another result, if it were moved below.
+fn has_volatile_keys(plan: &LogicalPlan) -> bool {
+    matches!(plan, LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.iter().any(Expr::is_volatile))
+}
+
+/// The volatile conditions of a filter and a filter of the others, if the volatile ones would be evaluated for other rows below its
+/// input, or for both sides of a join.
+fn volatile_above(filter: &Filter) -> Result<Option<(Expr, Option<LogicalPlan>)>> {
+    use LogicalPlan::{Aggregate, Distinct, Extension, Join, Unnest, Window};
+    let changes_rows =
+        matches!(*filter.input, Aggregate(_) | Distinct(_) | Extension(_) | Join(_) | Unnest(_) | Window(_));
+    if !changes_rows || !filter.predicate.is_volatile() {
+        return Ok(None);
+    }
+    let (volatile, others): (Vec<Expr>, Vec<Expr>) =
+        split_conjunction_owned(filter.predicate.clone()).into_iter().partition(Expr::is_volatile);
+    let others =
+        conjunction(others).map(|others| Filter::try_new(others, filter.input.clone())).transpose()?;
+    Ok(conjunction(volatile).map(|volatile| (volatile, others.map(LogicalPlan::Filter))))
+}
