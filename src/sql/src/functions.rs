@@ -8,14 +8,15 @@ mod session;
 mod signal;
 mod stat_statements;
 
-pub(crate) use advisory::WAITING;
 pub(crate) use sequence::wait;
 pub(crate) use session::FunctionContext;
 
 use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::ScalarUDF;
+use datafusion::logical_expr::{Expr, ScalarUDF, Volatility};
+use quiver_base::Result;
 use quiver_functions::{SessionContext, by_name, fixed, session_function};
 use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// Every scalar function that a statement may call, found by name: the session's, ours, DataFusion's and the vector
@@ -26,18 +27,54 @@ pub(crate) struct FunctionSet {
     /// Made when the first name is asked for that is none of the others.
     session: OnceLock<HashMap<String, Arc<ScalarUDF>>>,
     engine: Arc<SessionState>,
+    /// Whether the statement is assumed not to change any setting while it runs.
+    has_fixed_settings: AtomicBool,
+    /// Whether a call was bound under that assumption.
+    relies_on_fixed_settings: AtomicBool,
 }
 
 impl FunctionSet {
     /// The functions of one statement.
     pub(crate) fn new(context: Arc<FunctionContext>, engine: Arc<SessionState>) -> FunctionSet {
-        FunctionSet { context, session: OnceLock::new(), engine }
+        let (has_fixed_settings, relies_on_fixed_settings) = Default::default();
+        FunctionSet {
+            context,
+            session: OnceLock::new(),
+            engine,
+            has_fixed_settings,
+            relies_on_fixed_settings,
+        }
+    }
+
+    /// Runs `bind` on the assumption that the statement changes no setting, so that `current_setting()` is stable and can be used by
+    /// indexes and cached plans. If the statement turns out to call `set_config()`, it is bound again without the assumption.
+    pub(crate) fn assuming_fixed_settings<T>(&self, bind: impl Fn() -> Result<T>) -> Result<T> {
+        self.has_fixed_settings.store(true, Ordering::Relaxed);
+        let bound = bind()?;
+        let was_right = self.has_fixed_settings.swap(false, Ordering::Relaxed);
+        if was_right || !self.relies_on_fixed_settings.load(Ordering::Relaxed) { Ok(bound) } else { bind() }
+    }
+
+    /// The stable form of a function for these arguments, if it has one. `current_setting()` stays volatile if each row can name
+    /// another setting, because the cache of filters cannot tell on which settings the result then depends.
+    pub(crate) fn stable_form(&self, function: &ScalarUDF, args: &[Expr]) -> Option<Arc<ScalarUDF>> {
+        let is_constant = |arg: &Expr| matches!(arg, Expr::Literal(..) | Expr::Placeholder(_));
+        let is_stable = function.name() == "current_setting"
+            && self.has_fixed_settings.load(Ordering::Relaxed)
+            && args.iter().all(is_constant);
+        is_stable.then(|| {
+            self.relies_on_fixed_settings.store(true, Ordering::Relaxed);
+            session::current_setting(&self.context, Volatility::Stable).udf()
+        })
     }
 
     /// A function by its name in lower case.
     pub(crate) fn get(&self, name: &str) -> Option<Arc<ScalarUDF>> {
         if let Some(function) = fixed().get(name) {
             return Some(function.clone());
+        }
+        if name == "set_config" {
+            self.has_fixed_settings.store(false, Ordering::Relaxed);
         }
         let context = &self.context;
         let (style, session) = (context.style.clone(), context.session.clone());

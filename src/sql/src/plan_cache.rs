@@ -2,14 +2,14 @@
 //! constants alone are one statement with parameters (`constants`); and an analysed query keeps the physical plan of its last run, with
 //! slots for the values of parameters (`kept_plan`).
 
+mod cacheable;
 mod constants;
 mod kept_plan;
 mod page;
-mod settled;
 mod statements;
 
+pub(crate) use cacheable::is_cacheable;
 pub(crate) use constants::{Lifted, lift};
 pub(crate) use kept_plan::KeptPlan;
 pub(crate) use page::Page;
-pub(crate) use settled::is_settled;
 pub(crate) use statements::{KnownStatements, TEXT_BYTES_MAX};

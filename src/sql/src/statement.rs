@@ -63,9 +63,9 @@ impl Analyzed {
     }
 
     /// Whether it is a statement that is planned and means the same whenever it is read, as long as catalog and settings stay.
-    pub(crate) fn is_settled(&self) -> bool {
+    pub(crate) fn is_cacheable(&self) -> bool {
         let Statement::Plannable(statement) = &self.parsed.statement else { return false };
-        self.plan.lock().as_ref().is_some_and(|plan| plan.is_settled()) && !reads_clock(statement)
+        self.plan.lock().as_ref().is_some_and(|plan| plan.is_cacheable()) && !reads_clock(statement)
     }
 
     /// Whether catalog and settings are those that it was analysed by.
@@ -204,7 +204,7 @@ impl Plan {
         if *known == definitions {
             return true;
         }
-        let holds = self.is_settled() && self.reads.hold(&self.database, &ctx.txn.database());
+        let holds = self.is_cacheable() && self.reads.hold(&self.database, &ctx.txn.database());
         if holds {
             *known = definitions;
         }
@@ -212,11 +212,11 @@ impl Plan {
     }
 
     /// Whether it means the same whenever it runs, as long as what it was bound by stays.
-    fn is_settled(&self) -> bool {
+    fn is_cacheable(&self) -> bool {
         match &self.bound {
-            Bound::Query(query) => query.is_settled(),
-            Bound::Change(change) => change.is_settled(),
-            Bound::Insert(insert) => insert.is_settled(),
+            Bound::Query(query) => query.is_cacheable(),
+            Bound::Change(change) => change.is_cacheable(),
+            Bound::Insert(insert) => insert.is_cacheable(),
             Bound::With(_) | Bound::Explain(..) => false,
         }
     }
@@ -301,7 +301,8 @@ fn bind_reading(
         return Ok((Bound::Explain(options, Box::new(bound)), params, reads));
     }
     let binder = Binder::new(ctx, declared).reading_literals(literals);
-    let bound = binder.or_with_untyped_columns(|binder| bind_by(binder, statement))?;
+    let bind_once = || binder.or_with_untyped_columns(|binder| bind_by(binder, statement));
+    let bound = binder.functions.assuming_fixed_settings(bind_once)?;
     if binder.params.settle_deferred() {
         return bind(ctx, statement, &binder.params.finish()?.into_iter().map(Some).collect::<Vec<_>>());
     }

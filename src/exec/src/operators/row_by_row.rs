@@ -17,12 +17,9 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions,
 };
 use futures::{StreamExt, TryStreamExt};
+use quiver_functions::{Effect, Properties};
 use std::fmt;
 use std::sync::Arc;
-
-/// Parts of the names of functions that change something, and of those that read what these have changed.
-const EFFECTS: [&str; 5] = ["nextval", "setval", "advisory", "set_config", "pg_sleep"];
-const READERS: [&str; 2] = ["currval", "lastval"];
 
 /// The rule. It comes after limits have reached the filters.
 #[derive(Debug)]
@@ -60,19 +57,20 @@ impl PhysicalOptimizerRule for EffectsRowByRow {
 
 fn wants_single_rows(node: &dyn ExecutionPlan) -> bool {
     if let Some(filter) = node.downcast_ref::<FilterExec>() {
-        return filter.fetch().is_some() && calls(filter.predicate(), &EFFECTS);
+        return filter.fetch().is_some() && calls(filter.predicate(), Effect::Changes);
     }
     node.downcast_ref::<ProjectionExec>().is_some_and(|projection| {
-        let any_calls = |names| projection.expr().iter().any(|output| calls(&output.expr, names));
-        any_calls(&READERS[..]) && any_calls(&EFFECTS[..])
+        let any_calls = |effect| projection.expr().iter().any(|output| calls(&output.expr, effect));
+        any_calls(Effect::Observes) && any_calls(Effect::Changes)
     })
 }
 
-/// Whether an expression calls one of some volatile functions. A lazy function is named by the text of what it computes.
-fn calls(expr: &Arc<dyn PhysicalExpr>, names: &[&str]) -> bool {
+/// Whether an expression calls a function with this effect. The name of a lazy function is the text of the expression that it computes.
+fn calls(expr: &Arc<dyn PhysicalExpr>, effect: Effect) -> bool {
     let is_one = |call: &ScalarFunctionExpr| {
+        let mut words = call.name().split(|c: char| !c.is_alphanumeric() && c != '_');
         call.fun().signature().volatility == Volatility::Volatile
-            && names.iter().any(|name| call.name().contains(name))
+            && words.any(|word| Properties::named(word).effect == effect)
     };
     expr.exists(|part| Ok(part.downcast_ref::<ScalarFunctionExpr>().is_some_and(is_one))).unwrap_or(false)
 }

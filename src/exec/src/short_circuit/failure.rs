@@ -1,5 +1,6 @@
 //! Decides from its operators and functions whether an expression can fail on a row. An unknown function is assumed to fail.
 
+use crate::expressions::lists::OneOf;
 use crate::expressions::params::Param;
 use arrow::datatypes::{DataType, FieldRef, SchemaRef};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -7,7 +8,7 @@ use datafusion::common::{Column, DFSchema, ExprSchema, plan_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator};
-use quiver_functions::pgvector::{Distance, Measure};
+use quiver_functions::{Fails, Properties};
 
 /// How an expression fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,98 +111,19 @@ fn of_cast(value: &Expr, to: &DataType, columns: &dyn ExprSchema) -> Failure {
     }
 }
 
-/// Functions that give a value or NULL for each row.
-const NEVER_FAIL: [&str; 61] = [
-    "array_length",
-    "array_or_empty",
-    "array_position",
-    "array_to_string",
-    "array_upper",
-    "arraycontains",
-    "arrayoverlap",
-    "ascii",
-    "bit_count",
-    "bit_length",
-    "btrim",
-    "cardinality",
-    "ceil",
-    "char_length",
-    "character_length",
-    "coalesce",
-    "concat",
-    "concat_ws",
-    "current_date",
-    "date_part",
-    "date_trunc",
-    "ends_with",
-    "floor",
-    "greatest",
-    "initcap",
-    "isfinite",
-    "json_get",
-    "json_get_text",
-    "json_path",
-    "json_path_text",
-    "jsonb_contains",
-    "jsonb_exists",
-    "jsonb_exists_all",
-    "jsonb_exists_any",
-    "label",
-    "least",
-    "left",
-    "length",
-    "lower",
-    "ltrim",
-    "md5",
-    "now",
-    "nullif",
-    "num_nonnulls",
-    "num_nulls",
-    "octet_length",
-    "one_zero",
-    "pg_typeof",
-    "position",
-    "quote_ident",
-    "quote_literal",
-    "replace",
-    "reverse",
-    "right",
-    "rtrim",
-    "sign",
-    "starts_with",
-    "strpos",
-    "timezone",
-    "translate",
-    "upper",
-];
-
 fn of_call(expr: &Expr, call: &ScalarFunction, columns: &dyn ExprSchema) -> Failure {
-    let (name, function) = (call.func.name(), call.func.inner());
-    let is_done = super::order_mark::is_mark(call) || super::lazy::is_lazy(expr);
-    if is_done || Param::of_call(expr).is_some() || NEVER_FAIL.binary_search(&name).is_ok() {
+    let is_guarded = super::order_mark::is_mark(call) || super::lazy::is_lazy(expr);
+    if is_guarded || Param::of_call(expr).is_some() || call.func.inner().is::<OneOf>() {
         return Failure::Never;
     }
-    if function.is::<Distance>() || function.is::<Measure>() {
-        return Failure::Rare;
+    if let ("cast", [value]) = (call.func.name(), call.args.as_slice()) {
+        return call.func.inner().return_type(&[]).map_or(Failure::Common, |to| of_cast(value, &to, columns));
     }
-    match (name, call.args.as_slice()) {
-        ("cast", [value]) => match function.return_type(&[]) {
-            Ok(to) => of_cast(value, &to, columns),
-            Err(_) => Failure::Common,
-        },
-        (name, [_, divisor]) if name.ends_with("_/") || name.ends_with("_%") || name == "numeric_div" => {
-            of_divisor(divisor)
-        }
-        (name, [_, _]) if name.ends_with("_+") || name.ends_with("_-") || name.ends_with("_*") => {
-            Failure::Rare
-        }
-        ("date_mi" | "date_pli" | "date_mii" | "timestamp_mi" | "timestamptz_mi" | "abs" | "round", _) => {
-            Failure::Rare
-        }
-        // Types of values as they are, their keys, and comparisons with the items of arrays.
-        (name, _) if name.starts_with("as ") || name.ends_with("_key") => Failure::Never,
-        (name, _) if name.ends_with(" any") || name.ends_with(" all") => Failure::Never,
-        _ => Failure::Common,
+    match (Properties::of(&call.func).fails, call.args.as_slice()) {
+        (Fails::Never, _) => Failure::Never,
+        (Fails::OutOfRange, _) => Failure::Rare,
+        (Fails::OnZeroDivisor, [_, divisor]) => of_divisor(divisor),
+        (Fails::OnZeroDivisor | Fails::Often, _) => Failure::Common,
     }
 }
 
@@ -235,15 +157,5 @@ impl ExprSchema for Columns<'_> {
             Some(field) => Ok(field),
             None => plan_err!("there is no column {column}"),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_are_sorted() {
-        assert!(NEVER_FAIL.is_sorted());
     }
 }

@@ -60,7 +60,7 @@ pub(crate) struct Binder {
     /// How the statement's literals are read, if the session's settings have changed since it was prepared.
     pub literal_style: Option<Arc<CastStyle>>,
     /// Session functions by name.
-    functions: Arc<FunctionSet>,
+    pub functions: Arc<FunctionSet>,
     system: Arc<CatalogContext>,
     /// The tables whose scans also give row references: the target of UPDATE and DELETE, those of FOR UPDATE.
     targets: Vec<TableId>,

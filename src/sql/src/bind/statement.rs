@@ -7,7 +7,6 @@ use super::queries::limits::check_counts;
 use super::types::casts::{can_assign, cast_expr, literal};
 use super::types::typing::fixed_size;
 use super::types::{modifiers, params};
-use crate::functions::WAITING;
 use crate::parser::first_parameter;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::DFSchema;
@@ -21,6 +20,7 @@ use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::Properties;
 use quiver_types::{CastContext, from_datafusion, to_datafusion, without_modifier};
 use std::sync::Arc;
 
@@ -226,7 +226,7 @@ impl Binder {
 /// Whether a query calls a function that waits inside: for a lock, or to sleep.
 fn may_wait(plan: &LogicalPlan) -> bool {
     let is_waiting =
-        |expr: &Expr| matches!(expr, Expr::ScalarFunction(call) if WAITING.contains(&call.func.name()));
+        |expr: &Expr| matches!(expr, Expr::ScalarFunction(call) if Properties::of(&call.func).waits);
     let mut found = false;
     let visited = plan.apply_with_subqueries(|node| {
         node.apply_expressions(|expr| {

@@ -18,7 +18,7 @@ use crate::dml::target::target;
 use crate::outcome::Outcome;
 use crate::parser::{bare_select, query_of};
 use crate::parser::{folded, parse_expression};
-use crate::plan_cache::{KeptPlan, is_settled};
+use crate::plan_cache::{KeptPlan, is_cacheable};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Int64Type, Schema};
 use datafusion::common::{Column, DFSchema, DFSchemaRef};
@@ -420,8 +420,8 @@ impl BoundChange {
     }
 
     /// Whether it means the same in every statement: checks and RETURNING call their functions anew each time.
-    pub(crate) fn is_settled(&self) -> bool {
-        is_settled(&self.plan)
+    pub(crate) fn is_cacheable(&self) -> bool {
+        is_cacheable(&self.plan)
     }
 
     /// The physical plan of that query.

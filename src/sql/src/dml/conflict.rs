@@ -115,7 +115,7 @@ fn both_rows(table: &Table, alias: &str) -> Result<DFSchemaRef> {
 
 impl BoundConflict {
     /// Whether it reads no other tables.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_cacheable(&self) -> bool {
         let exprs = self
             .update
             .iter()

@@ -53,13 +53,14 @@ enum Source {
 
 impl BoundInsert {
     /// Whether it means the same in every statement: what it evaluates is called anew each time, and reads no tables.
-    pub(crate) fn is_settled(&self) -> bool {
-        let is_settled = |cell: &Cell| match cell {
+    pub(crate) fn is_cacheable(&self) -> bool {
+        let is_cacheable = |cell: &Cell| match cell {
             Cell::Expression(expr) => !expr.has_subquery(),
             _ => true,
         };
         let Source::Values(rows) = &self.source else { return false };
-        rows.iter().flatten().all(is_settled) && self.conflict.as_ref().is_none_or(BoundConflict::is_settled)
+        rows.iter().flatten().all(is_cacheable)
+            && self.conflict.as_ref().is_none_or(BoundConflict::is_cacheable)
     }
 
     /// The query that rows come from, if they come from one.

@@ -8,7 +8,7 @@ use super::references::{hold_off_referrers, try_hold_off_referrers};
 use super::{ATTEMPTS_MAX, Held, outrun};
 use crate::bind::Binder;
 use crate::context::StatementContext;
-use crate::plan_cache::{KeptPlan, Page, is_settled};
+use crate::plan_cache::{KeptPlan, Page, is_cacheable};
 use arrow::array::{AsArray, BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Int64Type, SchemaRef};
@@ -130,7 +130,7 @@ impl BoundLocking {
                 Attempt::Changed => ctx.txn.begin_statement().await?,
                 // A volatile function is called for as few rows as can be.
                 Attempt::TooFew => {
-                    candidates = candidates.saturating_mul(if is_settled(&self.plan) { 8 } else { 2 })
+                    candidates = candidates.saturating_mul(if is_cacheable(&self.plan) { 8 } else { 2 })
                 }
             }
         }

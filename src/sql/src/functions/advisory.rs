@@ -8,15 +8,6 @@ use quiver_cluster::{AdvisoryKey, AdvisoryMode};
 use quiver_functions::{Args, Function};
 use std::sync::Arc;
 
-/// Functions that may wait for long.
-pub(crate) const WAITING: &[&str] = &[
-    "pg_sleep",
-    "pg_advisory_lock",
-    "pg_advisory_lock_shared",
-    "pg_advisory_xact_lock",
-    "pg_advisory_xact_lock_shared",
-];
-
 pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     let mut list = vec![unlock_all(context), blocking_pids(context)];
     for to_transaction_end in [false, true] {

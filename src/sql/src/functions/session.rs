@@ -99,7 +99,7 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
         }),
         current_schema(context),
         current_schemas(context),
-        current_setting(context),
+        current_setting(context, Volatility::Volatile),
         set_config(context),
         sleep(context),
         Function::new("pg_typeof", Volatility::Stable, SqlType::Regtype, |args| {
@@ -192,14 +192,14 @@ fn current_schemas(context: &Arc<FunctionContext>) -> Function {
     )
 }
 
-fn current_setting(context: &Arc<FunctionContext>) -> Function {
+pub(super) fn current_setting(context: &Arc<FunctionContext>, volatility: Volatility) -> Function {
     let context = context.clone();
     let show = move |name: &str| match name.eq_ignore_ascii_case("quiver.session_token") {
         // The statement reads a cut that covers all that its session has seen, and this node has applied that cut.
         true => Ok(context.cluster.seen_now(context.session.database_id).to_token()),
         false => context.settings.show(name),
     };
-    Function::new("current_setting", Volatility::Volatile, SqlType::Text, move |args| {
+    Function::new("current_setting", volatility, SqlType::Text, move |args| {
         let names = args.text(0)?;
         let missing_ok = if args.count() > 1 { Some(args.bool(1)?) } else { None };
         let mut out = StringBuilder::new();

@@ -1,8 +1,8 @@
 //! Plans that a prepared query keeps from one run to the next. The first run has a plan of its own, made for its parameters'
 //! values; from the second on there is one with slots for them, if a query of its kind can have one.
 
+use super::cacheable::{StableCall, is_cacheable, without_stable_calls};
 use super::page::{Page, rows_for, serves, sliced};
-use super::settled::{is_settled, placeholder, time_of, without_clocks};
 use crate::backends::PlanCounts;
 use crate::bind::{Binder, cast_scalar, cast_style, fixed_size, param_index};
 use crate::context::StatementContext;
@@ -13,7 +13,7 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
-use datafusion::logical_expr::{Expr, Limit, LogicalPlan, ScalarUDF, lit};
+use datafusion::logical_expr::{Expr, Limit, LogicalPlan, lit};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use parking_lot::Mutex;
@@ -68,8 +68,8 @@ struct Kept {
 enum SlotType {
     /// A parameter, as this type.
     Param(usize, Option<SqlType>),
-    /// What a clock says.
-    Clock(Arc<ScalarUDF>),
+    /// A call that is evaluated once for each execution.
+    Call(StableCall),
 }
 
 impl KeptPlan {
@@ -88,9 +88,9 @@ impl KeptPlan {
         let guard = PlanGuard { home: self.clone(), kept: Some(kept), refused: false };
         let Some(kept) = guard.kept.as_ref().filter(|kept| kept.is_for(ctx, values)) else { return Ok(None) };
         let page = kept.page.as_ref().map(|(page, _)| page.rows(values)).transpose()?;
+        let Some(values) = kept.values(ctx, values, types)? else { return Ok(None) };
         let rows = if kept.ready.reads_nothing() {
             self.kept.fetch_add(1, Ordering::Relaxed);
-            let values = kept.values(ctx, values, types)?;
             Rows::Batches(vec![kept.ready.row(values)?])
         } else {
             let context = Arc::new(Binder::query_context(ctx, ctx.txn.read_view()));
@@ -98,7 +98,6 @@ impl KeptPlan {
                 return Ok(None);
             }
             self.kept.fetch_add(1, Ordering::Relaxed);
-            let values = kept.values(ctx, values, types)?;
             match ctx.engine.run_generic(&kept.ready, context, values)? {
                 Rows::Stream(stream) => Rows::Stream(guard.until_end_of(stream)),
                 all => all,
@@ -230,13 +229,13 @@ impl Kept {
         self.limits.iter().all(|(param, value)| values.get(*param) == Some(value))
     }
 
-    /// A value a slot.
+    /// The value of each slot. `None` if a stable call fails.
     fn values(
         &self,
         ctx: &StatementContext<'_>,
         values: &[ScalarValue],
         types: &[SqlType],
-    ) -> Result<Vec<ScalarValue>> {
+    ) -> Result<Option<Vec<ScalarValue>>> {
         self.slots.iter().map(|slot| slot.value(ctx, values, types)).collect()
     }
 }
@@ -247,19 +246,20 @@ impl SlotType {
         ctx: &StatementContext<'_>,
         values: &[ScalarValue],
         types: &[SqlType],
-    ) -> Result<ScalarValue> {
+    ) -> Result<Option<ScalarValue>> {
         let (param, wanted) = match self {
             SlotType::Param(param, wanted) => (*param, wanted),
-            SlotType::Clock(clock) => return time_of(clock),
+            SlotType::Call(call) => return Ok(call.value()),
         };
         let (value, ty) = (&values[param], &types[param]);
-        match (ty, wanted) {
+        let value = match (ty, wanted) {
             (SqlType::Vector(_), Some(SqlType::Vector(Some(dim)))) => fixed_size(value.clone(), *dim),
             (ty, Some(wanted)) if without_modifier(ty) != without_modifier(wanted) => {
                 cast_scalar(value, ty, wanted, CastContext::Explicit, &cast_style(ctx))
             }
             _ => Ok(value.clone()),
-        }
+        };
+        value.map(Some)
     }
 }
 
@@ -271,7 +271,7 @@ async fn make(
     types: &[SqlType],
     limits_vary: bool,
 ) -> Option<Kept> {
-    if values.len() > PARAMS_MAX || !is_settled(plan) {
+    if values.len() > PARAMS_MAX || !is_cacheable(plan) {
         return None;
     }
     let binder = Binder::new(ctx, &[]);
@@ -282,10 +282,10 @@ async fn make(
     };
     let plan = with_one_for_equal(plan, &equal).ok()?;
     let (plan, limits) = with_limits(&binder, plan, values, types).ok()?;
-    let (plan, clocks) = without_clocks(plan).ok()?;
+    let (plan, calls) = without_stable_calls(plan).ok()?;
     let slot_type = |slot: &Slot| {
-        if let Some(clock) = clocks.iter().find(|clock| placeholder(clock) == slot.id) {
-            return Some(SlotType::Clock(clock.clone()));
+        if let Some(call) = calls.iter().find(|call| call.id == slot.id) {
+            return Some(SlotType::Call(call.clone()));
         }
         let param = param_index(&slot.id).filter(|param| *param < types.len())?;
         let wanted = SqlType::of_field(&slot.field);
@@ -296,7 +296,7 @@ async fn make(
         };
         (ty.arrow_type() == *slot.field.data_type()).then_some(SlotType::Param(param, wanted))
     };
-    let expected = |slot: &Slot| slot_type(slot)?.value(ctx, values, types).ok();
+    let expected = |slot: &Slot| slot_type(slot)?.value(ctx, values, types).ok()?;
     let (ready, slots) = ctx.engine.plan_generic(&binder.state, &plan, &expected).await.ok()??;
     let slots = slots.iter().map(slot_type).collect::<Option<Vec<_>>>()?;
     Some(Kept { ready, slots, limits, page, equal, rules: Binder::methods(ctx.settings).rules })

@@ -1,6 +1,8 @@
 //! Which statements a node that follows can answer by itself: those that read only what every node has. In doubt one is not among them: the leader
 //! answers everything, and a node that follows cannot write. So a look at the words will do.
 
+use quiver_functions::Properties;
+
 /// With these a statement begins that may be answered here.
 const BEGINNINGS: &[&str] = &[
     "abort",
@@ -26,37 +28,30 @@ const BEGINNINGS: &[&str] = &[
 const OF_SESSION: &[&str] =
     &["abort", "begin", "commit", "end", "release", "reset", "rollback", "savepoint", "set", "show", "start"];
 
-/// Statements with any of these write, lock, or ask for what the leader alone remembers.
+/// Statements with any of these keywords or names of relations write, lock, or read state that only the leader has.
 const OF_LEADER: &[&str] = &[
     "backups",
     "constraints",
-    "currval",
     "delete",
     "insert",
     "into",
     "is_called",
     "last_value",
-    "lastval",
     "merge",
-    "nextval",
-    "pg_blocking_pids",
-    "pg_cancel_backend",
     "pg_locks",
-    "pg_notify",
     "pg_prepared_statements",
-    "pg_reload_conf",
-    "pg_sequence_last_value",
     "pg_sequences",
-    "pg_terminate_backend",
     "prepared",
     "quiver",
-    "setval",
     "share",
     "truncate",
-    "txid_current",
     "update",
 ];
-const OF_LEADER_PREFIXES: &[&str] = &["pg_advisory", "pg_stat", "pg_try_advisory"];
+
+/// Whether a keyword, or the name of a view or a function, sends its statement to the leader.
+fn needs_leader(word: &str) -> bool {
+    OF_LEADER.contains(&word) || word.starts_with("pg_stat") || Properties::named(word).needs_leader
+}
 
 /// Where a query string may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,9 +93,7 @@ pub(super) fn placement(text: &str) -> Placement {
             word if word.ends_with("isolation") && OF_SESSION.contains(&known) => sets_isolation = true,
             // SET quiver.consistency and its kin.
             "quiver" if ["set", "show", "reset"].contains(&known) => {}
-            word if OF_LEADER.contains(&word) || OF_LEADER_PREFIXES.iter().any(|it| word.starts_with(it)) => {
-                return Placement::Leader;
-            }
+            word if needs_leader(word) => return Placement::Leader,
             _ => {}
         }
     }

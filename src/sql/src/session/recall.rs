@@ -26,7 +26,7 @@ impl Session {
 
     /// Keeps a statement for the next time, if it will mean the same.
     pub(super) fn remember(&mut self, text: &str, types: &[u64], analyzed: &Analyzed) {
-        if text.len() <= TEXT_BYTES_MAX && analyzed.is_settled() {
+        if text.len() <= TEXT_BYTES_MAX && analyzed.is_cacheable() {
             self.statements.known.lock().put((text.to_owned(), types.to_vec()), analyzed.clone());
         }
     }
@@ -124,7 +124,7 @@ impl Session {
             }
         }
         let mut places = analyzed.params.iter().zip(&lifted.constants);
-        let fits = places.all(|(ty, constant)| constant.is_like(ty)) && analyzed.is_settled();
+        let fits = places.all(|(ty, constant)| constant.is_like(ty)) && analyzed.is_cacheable();
         Ok(fits.then_some(analyzed))
     }
 }

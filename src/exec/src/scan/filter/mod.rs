@@ -185,9 +185,8 @@ impl ExprFilter {
         // Without constraints all rows are looked at.
         self.constraints.get_or_init(|| match self.volatile {
             true => Constraints::default(),
-            false => {
-                index_conditions::of(&self.of.predicate, &self.of.schema, &self.of.columns).unwrap_or_default()
-            }
+            false => index_conditions::of(&self.of.predicate, &self.of.schema, &self.of.columns)
+                .unwrap_or_default(),
         })
     }
 

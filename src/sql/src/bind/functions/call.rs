@@ -76,6 +76,7 @@ impl Typing<'_> {
             let types: Vec<SqlType> = self.all_of(&args)?.iter().map(without_modifier).collect();
             return Err(resolve::no_function(name, &types));
         };
+        let func = self.binder.functions.stable_form(&func, &args).unwrap_or(func);
         let (func, args) = exact_form(func, args, self)?;
         match func.name() {
             "nullif" => nullif(func, args, self),

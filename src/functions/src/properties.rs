@@ -1,0 +1,176 @@
+//! The properties of each scalar function that planning and routing depend on, as PostgreSQL records them in `pg_proc`.
+//!
+//! A function that is not named here gets the cautious defaults: it can fail, and its result is never reused in a later statement unless
+//! it is immutable. Volatility is part of a function's signature, and strictness comes from PostgreSQL's catalog.
+
+use crate::pgvector::{Distance, Measure};
+use crate::recipe::{Recipe, Symbol};
+use crate::{Function, PgCast};
+use datafusion::logical_expr::{ScalarUDF, Volatility};
+
+/// The properties of one function.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Properties {
+    /// For which arguments a call raises an error.
+    pub fails: Fails,
+    /// What the result depends on.
+    pub reads: Reads,
+    /// How a call affects other calls.
+    pub effect: Effect,
+    /// Whether a call can block for long, as for a lock.
+    pub waits: bool,
+    /// Whether a call writes, or reads state that only the leader has.
+    pub needs_leader: bool,
+}
+
+/// For which arguments a function raises an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fails {
+    /// It returns a value or NULL for all arguments.
+    Never,
+    /// Only if the result is beyond the range of its type.
+    OutOfRange,
+    /// As `OutOfRange`, and if its second argument is zero.
+    OnZeroDivisor,
+    /// On ordinary values, too.
+    Often,
+}
+
+/// What the result of a function depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reads {
+    /// Its arguments alone.
+    Arguments,
+    /// Also the session's time zone and output formats. A statement is analysed again when these change.
+    Style,
+    /// Also state that is fixed during a statement, such as the current user. The function reads that state when it is called, so a
+    /// cached plan can call it once for each execution.
+    Statement,
+    /// Anything else, such as the catalog by which the statement was analysed.
+    Anything,
+}
+
+/// How a call of a function affects other calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Not at all.
+    None,
+    /// It changes something, so the number and the order of calls matter.
+    Changes,
+    /// It reads what another call in the same row has changed.
+    Observes,
+}
+
+const DEFAULT: Properties = Properties {
+    fails: Fails::Often,
+    reads: Reads::Anything,
+    effect: Effect::None,
+    waits: false,
+    needs_leader: false,
+};
+const INFALLIBLE: Properties = Properties { fails: Fails::Never, ..DEFAULT };
+const ON_LEADER: Properties = Properties { needs_leader: true, ..DEFAULT };
+
+impl Properties {
+    /// The properties of a function in a plan.
+    pub fn of(function: &ScalarUDF) -> Properties {
+        let inner = function.inner();
+        let recipe = inner.downcast_ref::<Function>().and_then(|own| own.recipe.as_ref());
+        let properties = if let Some(of_family) = recipe.and_then(Properties::of_family) {
+            of_family
+        } else if inner.is::<Distance>() || inner.is::<Measure>() {
+            Properties { fails: Fails::OutOfRange, ..DEFAULT }
+        } else if inner.downcast_ref::<PgCast>().is_some_and(PgCast::is_by_style) {
+            Properties { reads: Reads::Style, ..DEFAULT }
+        } else {
+            Properties::named(function.name())
+        };
+        match function.signature().volatility {
+            Volatility::Immutable => Properties { reads: Reads::Arguments, ..properties },
+            Volatility::Volatile => Properties { reads: Reads::Anything, ..properties },
+            Volatility::Stable => properties,
+        }
+    }
+
+    /// The properties of the functions that the analyser makes for each type or operator.
+    fn of_family(recipe: &Recipe) -> Option<Properties> {
+        Some(match recipe {
+            Recipe::IntMath(Symbol("/" | "%"), _) | Recipe::NumericDivision => {
+                Properties { fails: Fails::OnZeroDivisor, ..DEFAULT }
+            }
+            Recipe::IntMath(..) | Recipe::DateMath(..) => Properties { fails: Fails::OutOfRange, ..DEFAULT },
+            Recipe::TypedAs(_) | Recipe::Key(_) | Recipe::CompareArray(..) => INFALLIBLE,
+            Recipe::Extract(..) | Recipe::IntervalMath(..) => Properties { reads: Reads::Style, ..DEFAULT },
+            _ => return None,
+        })
+    }
+
+    /// The properties of the function with this name, for callers that have only the text of a statement. Each name stands here once.
+    #[rustfmt::skip]
+    pub fn named(name: &str) -> Properties {
+        match name {
+            "array_key" | "array_length" | "array_or_empty" | "array_position" | "array_upper" | "arraycontains"
+            | "arrayoverlap" | "ascii" | "bit_count" | "bit_length" | "btrim" | "cardinality" | "ceil" | "char_length"
+            | "character_length" | "coalesce" | "ends_with" | "floor" | "greatest" | "initcap" | "interval_key" | "isfinite"
+            | "json_get" | "json_get_text" | "json_path" | "json_path_text" | "jsonb_contains" | "jsonb_exists"
+            | "jsonb_exists_all" | "jsonb_exists_any" | "jsonb_key" | "label" | "least" | "left" | "length" | "lower" | "ltrim"
+            | "md5" | "nullif" | "num_nonnulls" | "num_nulls" | "octet_length" | "one_zero" | "order_key" | "pg_typeof"
+            | "position" | "quote_ident" | "quote_literal" | "replace" | "reverse" | "right" | "rtrim" | "sign" | "starts_with"
+            | "strpos" | "translate" | "upper" => INFALLIBLE,
+
+            "abs" | "round" => Properties { fails: Fails::OutOfRange, ..DEFAULT },
+
+            "array_to_string" | "concat" | "concat_ws" | "date_part" | "date_trunc" | "timezone" => {
+                Properties { reads: Reads::Style, ..INFALLIBLE }
+            }
+            "array_to_json" | "format" | "generate_series_list" | "json_build_array" | "json_build_object" | "json_object"
+            | "jsonb_build_array" | "jsonb_build_object" | "jsonb_object" | "row_to_json" | "to_char" | "to_date" | "to_json"
+            | "to_jsonb" | "to_number" | "to_timestamp" => Properties { reads: Reads::Style, ..DEFAULT },
+
+            "current_catalog" | "current_database" | "current_date" | "current_role" | "current_timestamp" | "current_user"
+            | "localtimestamp" | "now" | "pg_backend_pid" | "session_user" | "statement_timestamp" | "transaction_timestamp"
+            | "user" | "version" => Properties { reads: Reads::Statement, ..INFALLIBLE },
+            "current_setting" => Properties { reads: Reads::Statement, ..DEFAULT },
+
+            "set_config" => Properties { effect: Effect::Changes, ..DEFAULT },
+            "pg_sleep" => Properties { effect: Effect::Changes, waits: true, ..DEFAULT },
+            "pg_advisory_lock" | "pg_advisory_lock_shared" | "pg_advisory_xact_lock" | "pg_advisory_xact_lock_shared" => {
+                Properties { effect: Effect::Changes, waits: true, ..ON_LEADER }
+            }
+            "nextval" | "pg_advisory_unlock" | "pg_advisory_unlock_all" | "pg_advisory_unlock_shared" | "pg_try_advisory_lock"
+            | "pg_try_advisory_lock_shared" | "pg_try_advisory_xact_lock" | "pg_try_advisory_xact_lock_shared" | "setval" => {
+                Properties { effect: Effect::Changes, ..ON_LEADER }
+            }
+            "currval" | "lastval" => Properties { effect: Effect::Observes, ..ON_LEADER },
+            "pg_blocking_pids" | "pg_cancel_backend" | "pg_notify" | "pg_reload_conf" | "pg_sequence_last_value"
+            | "pg_terminate_backend" | "txid_current" => ON_LEADER,
+
+            _ => DEFAULT,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{fixed, int_math};
+    use quiver_base::SqlType;
+
+    #[test]
+    fn an_operator_has_the_properties_of_its_family() {
+        let fails = |operator| Properties::of(&int_math(operator, &SqlType::Int4).udf()).fails;
+        assert_eq!([fails("+"), fails("%")], [Fails::OutOfRange, Fails::OnZeroDivisor]);
+    }
+
+    #[test]
+    fn the_ending_of_a_name_promises_nothing() {
+        let function =
+            Function::new("api_key", Volatility::Stable, SqlType::Text, |args| Ok(args.array(0).clone()));
+        assert_eq!(Properties::of(&function.udf()), DEFAULT);
+    }
+
+    #[test]
+    fn an_immutable_function_reads_only_its_arguments() {
+        assert_eq!(Properties::of(&fixed()["chr"]), Properties { reads: Reads::Arguments, ..DEFAULT });
+    }
+}

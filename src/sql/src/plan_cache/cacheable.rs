@@ -1,0 +1,121 @@
+//! Decides which plans mean the same in every execution, and so can be cached. A statement is analysed again when the session's time zone
+//! or formats change, so a cached plan may depend on these. A call such as `now()`, `current_user` or `current_setting('app.tenant')` is
+//! replaced with a parameter, whose value is computed once for each execution.
+
+use crate::bind::BoundQuery;
+use arrow::datatypes::FieldRef;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::datasource::source_as_provider;
+use datafusion::logical_expr::expr::Placeholder;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, ExprSchemable, LogicalPlan, ScalarFunctionArgs, ScalarUDF,
+};
+use quiver_base::Result;
+use quiver_exec::{CollectionTable, WorkTable};
+use quiver_functions::{Properties, Reads};
+use quiver_types::{from_datafusion, only_value};
+use std::sync::{Arc, LazyLock};
+
+impl BoundQuery {
+    /// Whether it means the same in every statement: see [`is_cacheable`].
+    pub(crate) fn is_cacheable(&self) -> bool {
+        is_cacheable(&self.plan)
+    }
+}
+
+/// Whether a plan means the same in every execution: it reads no system catalogs, and all its calls can be cached.
+pub(crate) fn is_cacheable(plan: &LogicalPlan) -> bool {
+    let mut settled = true;
+    let visited = plan.apply_with_subqueries(|node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            let provider = source_as_provider(&scan.source)?;
+            settled &= provider.is::<CollectionTable>() || provider.is::<WorkTable>();
+        }
+        node.apply_expressions(|expr| {
+            settled &= !expr.exists(|expr| Ok(!is_cacheable_call(expr)))?;
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        Ok(if settled { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
+    });
+    settled && visited.is_ok()
+}
+
+fn is_cacheable_call(expr: &Expr) -> bool {
+    match expr {
+        Expr::ScalarFunction(call) => match Properties::of(&call.func).reads {
+            Reads::Arguments | Reads::Style => true,
+            Reads::Statement => StableCall::of(expr).is_some(),
+            Reads::Anything => false,
+        },
+        Expr::Placeholder(placeholder) => placeholder.field.is_some(),
+        _ => true,
+    }
+}
+
+/// A call with constant arguments whose result is fixed during a statement.
+#[derive(Clone, Debug)]
+pub(super) struct StableCall {
+    /// The id of the placeholder that stands for the call in a plan.
+    pub id: String,
+    function: Arc<ScalarUDF>,
+    args: Vec<ScalarValue>,
+    arg_fields: Vec<FieldRef>,
+    return_field: FieldRef,
+}
+
+impl StableCall {
+    fn of(expr: &Expr) -> Option<StableCall> {
+        let Expr::ScalarFunction(call) = expr else { return None };
+        if Properties::of(&call.func).reads != Reads::Statement {
+            return None;
+        }
+        let args = call.args.iter().map(|arg| arg.as_literal().cloned()).collect::<Option<_>>()?;
+        let field = |expr: &Expr| Some(expr.to_field(&DFSchema::empty()).ok()?.1);
+        Some(StableCall {
+            id: format!("$call {expr}"),
+            function: call.func.clone(),
+            args,
+            arg_fields: call.args.iter().map(field).collect::<Option<_>>()?,
+            return_field: field(expr)?,
+        })
+    }
+
+    /// The result in the current statement. `None` if the call fails: the statement may never evaluate it, so it needs a custom plan.
+    pub(super) fn value(&self) -> Option<ScalarValue> {
+        static OPTIONS: LazyLock<Arc<ConfigOptions>> = LazyLock::new(Arc::default);
+        let args = ScalarFunctionArgs {
+            args: self.args.iter().cloned().map(ColumnarValue::Scalar).collect(),
+            arg_fields: self.arg_fields.clone(),
+            number_rows: 1,
+            return_field: self.return_field.clone(),
+            config_options: OPTIONS.clone(),
+        };
+        match self.function.invoke_with_args(args).ok()? {
+            ColumnarValue::Scalar(value) => Some(value),
+            ColumnarValue::Array(values) => only_value(&values).ok(),
+        }
+    }
+}
+
+/// Replaces the stable calls of a plan with placeholders, and returns the calls.
+pub(super) fn without_stable_calls(plan: LogicalPlan) -> Result<(LogicalPlan, Vec<StableCall>)> {
+    let mut calls = Vec::new();
+    let changed = plan.transform_up_with_subqueries(|node| {
+        let names = NamePreserver::new(&node);
+        node.map_expressions(|expr| {
+            let name = names.save(&expr);
+            let changed = expr.transform_up(|expr| {
+                let Some(call) = StableCall::of(&expr) else { return Ok(Transformed::no(expr)) };
+                let placeholder =
+                    Placeholder::new_with_field(call.id.clone(), Some(call.return_field.clone()));
+                calls.push(call);
+                Ok(Transformed::yes(Expr::Placeholder(placeholder)))
+            })?;
+            Ok(changed.update_data(|expr| name.restore(expr)))
+        })
+    });
+    Ok((changed.map_err(from_datafusion)?.data, calls))
+}
