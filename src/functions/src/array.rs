@@ -1,6 +1,6 @@
 //! Arrays: comparison with ANY and ALL, subscripts, and PostgreSQL's names for what DataFusion calls otherwise.
 
-use super::ordering::{lengths, unsigned_zeros};
+use super::ordering::{comparable, lengths, unsigned_zeros};
 use super::{Args, Function};
 use crate::recipe::{Recipe, Symbol};
 use arrow::array::*;
@@ -273,7 +273,14 @@ fn places<T>(
     };
     let wanted = args.cast(1, &item)?;
     let starts = if args.count() > 2 { Some(args.int8(2)?) } else { None };
-    let equal = make_comparator(list.values(), &wanted, SortOptions::default())?;
+    let (items, wanted) = match item {
+        // Equal values of these types can be stored in different forms.
+        SqlType::Interval(_) | SqlType::Jsonb | SqlType::Bpchar(_) | SqlType::Record(_) => {
+            (comparable(list.values().clone(), &item)?, comparable(wanted, &item)?)
+        }
+        _ => (unsigned_zeros(list.values()), unsigned_zeros(&wanted)),
+    };
+    let equal = make_comparator(&items, &wanted, SortOptions::default())?;
     let row = |row: usize| {
         if list.is_null(row) {
             return Ok(None);
@@ -316,6 +323,26 @@ fn remove(args: &Args<'_>) -> Result<ArrayRef> {
     let items = take(list.values(), &Int32Array::from(kept), None)?;
     let (field, _, _, nulls) = list.into_parts();
     Ok(Arc::new(ListArray::try_new(field, arrow::buffer::OffsetBuffer::from_lengths(lengths), items, nulls)?))
+}
+
+/// `array_replace`: the arrays with another value in place of the items that are not distinct from a value.
+fn replace(args: &Args<'_>) -> Result<ArrayRef> {
+    let Some(list) = list(args, 0)? else { return Ok(args.array(0).clone()) };
+    let item = item_type(args.ty(0));
+    if matches!(item, SqlType::Array(_)) {
+        return Err(Error::unsupported("replacing elements of multidimensional arrays"));
+    }
+    let replacements = arrow::compute::cast(&args.cast(2, &item)?, &list.value_type())?;
+    let mut sources: Vec<(usize, usize)> = (0..list.values().len()).map(|at| (0, at)).collect();
+    let search = Args { arrays: &args.arrays[..2], types: &args.types[..2], rows: args.rows() };
+    for (row, found) in places(&search, |places| Ok(places.collect::<Vec<i32>>()))?.into_iter().enumerate() {
+        for place in found.into_iter().flatten() {
+            sources[(list.value_offsets()[row] + place - 1) as usize] = (1, row);
+        }
+    }
+    let items = arrow::compute::interleave(&[list.values(), &replacements], &sources)?;
+    let (field, offsets, _, nulls) = list.into_parts();
+    Ok(Arc::new(ListArray::try_new(field, offsets, items, nulls)?))
 }
 
 /// `array[n]`.
@@ -410,6 +437,7 @@ pub(super) fn functions() -> Vec<Function> {
             integers(args, |_, dimensions| i64::try_from(dimensions.len()).ok().filter(|count| *count > 0))
         }),
         Function::typed("array_remove", Volatility::Immutable, |types| Ok(types[0].clone()), remove),
+        Function::typed("array_replace", Volatility::Immutable, |types| Ok(types[0].clone()), replace),
         Function::new("array_dims", Volatility::Immutable, SqlType::Text, array_dims),
         Function::new("array_position", Volatility::Immutable, SqlType::Int4, |args| {
             let found = places(args, |places| Ok(places.next()))?;

@@ -1,8 +1,9 @@
-//! Hides what is known about the order of an input from a join that would draw false conclusions from it.
+//! Hides what is known about the order of an input from a join or grouping sets that would draw false conclusions from it.
 //!
 //! DataFusion takes a column that is constant on the padded side of an outer join, such as the result of `max(x)`, for constant above
 //! the join, too. It also appends the order of a join's build side to that of its probe side, which holds only if the probe side has no
-//! ties. In both cases it then leaves out a sort that is needed.
+//! ties. And it takes two equal columns for equal above grouping sets, which pad only one of them. In each case it then
+//! leaves out a sort that is needed.
 
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{JoinType, internal_err};
@@ -61,7 +62,11 @@ fn with_hidden_orders(plan: Plan) -> Result<Transformed<Plan>> {
             None => true,
         };
         let has_constants = || !input.equivalence_properties().constants().is_empty();
-        Ok(match is_build_side && appends_order || is_padded && has_constants() {
+        let has_equalities = || !input.equivalence_properties().eq_group().is_empty();
+        let misleads = is_build_side && appends_order
+            || is_padded && has_constants()
+            || has_sets && (has_equalities() || may_be_sorted(&input));
+        Ok(match misleads {
             true => Transformed::yes(UnorderedExec::over(input, false)),
             false => Transformed::no(input),
         })

@@ -267,8 +267,6 @@ impl Binder {
 
     /// The function that returns one value and has this name.
     pub(super) fn function(&self, name: &str) -> Option<Arc<ScalarUDF>> {
-        // DataFusion's function of this name changes the first item only.
-        let name = if name == "array_replace" { "array_replace_all" } else { name };
         let of_catalog = catalog::function(name, &self.system);
         // These look for relations when they are called, in the catalog that they were bound by.
         if of_catalog.is_some() || matches!(name, "nextval" | "currval" | "setval") {

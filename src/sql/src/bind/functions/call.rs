@@ -119,8 +119,8 @@ fn resolved(name: &str, func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'
 /// labels, and lose the label of the result.
 fn over_plain_arrays(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
     let gives_array = match func.name() {
-        "array_append" | "array_prepend" | "array_concat" | "array_replace_all" | "array_remove" => true,
-        "array_position" | "array_positions" | "array_has_all" | "array_has_any" => false,
+        "array_append" | "array_prepend" | "array_concat" | "array_replace_all" => true,
+        "array_has_all" | "array_has_any" => false,
         _ => return Ok(called(func, args)),
     };
     let types: Vec<SqlType> = typing.all_of(&args)?.iter().map(without_modifier).collect();

@@ -224,6 +224,10 @@ impl Analyzer<'_> {
         else {
             return Ok(None);
         };
+        // A step of zero is left to our own function, which has PostgreSQL's error for it.
+        if bounds.get(2) == Some(&lit(0_i64)) {
+            return Ok(None);
+        }
         let rows = series
             .create_table_provider_with_args(TableFunctionArgs::new(&bounds, state))
             .map_err(from_datafusion)?;
