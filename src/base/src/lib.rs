@@ -8,6 +8,7 @@ mod enums;
 mod error;
 mod ids;
 mod interrupts;
+mod intervals;
 mod memory;
 mod message_text;
 mod records;
@@ -27,6 +28,7 @@ pub use ids::{
 pub use interrupts::{
     InterruptFlag, InterruptPace, Interruptible, check_interrupts, interrupt_flag, interruptible,
 };
+pub use intervals::{IntervalField, IntervalFields, IntervalModifier};
 pub use memory::{MemoryBudget, MemoryQuota, Reservation};
 pub use message_text::{bounded_field, without_debug_output};
 pub use records::RecordType;

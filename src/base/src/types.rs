@@ -2,6 +2,7 @@
 //! its SQL type as metadata; DataFusion keeps field metadata through plans.
 
 use crate::enums::EnumType;
+use crate::intervals::{IntervalFields, IntervalModifier};
 use crate::records::RecordType;
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 use serde::{Deserialize, Serialize};
@@ -39,7 +40,7 @@ pub enum SqlType {
     Time(#[serde(skip)] Option<u8>),
     Timestamp(#[serde(skip)] Option<u8>),
     Timestamptz(#[serde(skip)] Option<u8>),
-    Interval(#[serde(skip)] Option<u8>),
+    Interval(#[serde(skip)] Option<IntervalModifier>),
     Uuid,
     Json,
     Jsonb,
@@ -146,18 +147,27 @@ impl SqlType {
     /// The digits of its seconds that a type of times keeps, if it says so.
     pub fn precision(&self) -> Option<u8> {
         match self {
-            SqlType::Time(p) | SqlType::Timestamp(p) | SqlType::Timestamptz(p) | SqlType::Interval(p) => *p,
+            SqlType::Time(p) | SqlType::Timestamp(p) | SqlType::Timestamptz(p) => *p,
+            SqlType::Interval(Some(modifier)) => modifier.precision,
             _ => None,
         }
     }
 
-    /// A type of times with other digits of its seconds; whatever else as it is.
+    /// The fields of a type such as `interval day to hour`.
+    pub fn interval_fields(&self) -> Option<IntervalFields> {
+        match self {
+            SqlType::Interval(Some(modifier)) => modifier.fields,
+            _ => None,
+        }
+    }
+
+    /// A type of times with other digits of its seconds; whatever else as it is. An interval loses its fields.
     pub fn with_precision(self, precision: Option<u8>) -> SqlType {
         match self {
             SqlType::Time(_) => SqlType::Time(precision),
             SqlType::Timestamp(_) => SqlType::Timestamp(precision),
             SqlType::Timestamptz(_) => SqlType::Timestamptz(precision),
-            SqlType::Interval(_) => SqlType::Interval(precision),
+            SqlType::Interval(_) => SqlType::Interval(IntervalModifier::new(None, precision)),
             other => other,
         }
     }
@@ -273,7 +283,12 @@ impl SqlType {
             ("timestamp without time zone", None) => SqlType::Timestamp(None),
             ("timestamp with time zone", None) => SqlType::Timestamptz(None),
             ("interval", None) => SqlType::Interval(None),
-            ("interval", Some(p)) => SqlType::Interval(Some(p.parse().ok()?)),
+            ("interval", Some(p)) => SqlType::Interval(None).with_precision(Some(p.parse().ok()?)),
+            (name, precision) if name.starts_with("interval ") => {
+                let fields = IntervalFields::parse(name.strip_prefix("interval ")?)?;
+                let precision = precision.map(str::parse).transpose().ok()?;
+                SqlType::Interval(IntervalModifier::new(Some(fields), precision))
+            }
             ("uuid", None) => SqlType::Uuid,
             ("json", None) => SqlType::Json,
             ("jsonb", None) => SqlType::Jsonb,
@@ -309,13 +324,22 @@ impl SqlType {
 
 /// A type as catalogs keep it: the same as before there were digits of seconds, unless it has some.
 pub mod stored {
-    use super::SqlType;
+    use super::{IntervalModifier, SqlType};
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     #[derive(Serialize, Deserialize)]
     #[serde(untagged)]
     enum Stored {
-        Rounded { rounded: SqlType, precision: u8 },
+        /// Nodes that do not know the fields of intervals read this as `Rounded`, and ignore the fields as they always have.
+        WithFields {
+            rounded: SqlType,
+            precision: u8,
+            modifier: IntervalModifier,
+        },
+        Rounded {
+            rounded: SqlType,
+            precision: u8,
+        },
         Plain(SqlType),
     }
 
@@ -324,9 +348,16 @@ pub mod stored {
     /// # Errors
     /// What the serializer says.
     pub fn serialize<S: Serializer>(ty: &SqlType, serializer: S) -> Result<S::Ok, S::Error> {
-        let stored = match ty.precision() {
-            Some(precision) => Stored::Rounded { rounded: ty.clone(), precision },
-            None => Stored::Plain(ty.clone()),
+        let stored = match (ty, ty.precision()) {
+            (SqlType::Interval(Some(modifier)), precision) if modifier.fields.is_some() => {
+                Stored::WithFields {
+                    rounded: ty.clone(),
+                    precision: precision.unwrap_or(6),
+                    modifier: *modifier,
+                }
+            }
+            (_, Some(precision)) => Stored::Rounded { rounded: ty.clone(), precision },
+            (_, None) => Stored::Plain(ty.clone()),
         };
         stored.serialize(serializer)
     }
@@ -337,6 +368,7 @@ pub mod stored {
     /// What the deserializer says.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SqlType, D::Error> {
         Ok(match Stored::deserialize(deserializer)? {
+            Stored::WithFields { modifier, .. } => SqlType::Interval(Some(modifier)),
             Stored::Rounded { rounded, precision } => rounded.with_precision(Some(precision)),
             Stored::Plain(ty) => ty,
         })
@@ -377,7 +409,7 @@ impl fmt::Display for SqlType {
             SqlType::Timestamptz(None) => "timestamp with time zone",
             SqlType::Timestamptz(Some(p)) => return write!(f, "timestamp({p}) with time zone"),
             SqlType::Interval(None) => "interval",
-            SqlType::Interval(Some(p)) => return write!(f, "interval({p})"),
+            SqlType::Interval(Some(modifier)) => return write!(f, "interval{modifier}"),
             SqlType::Uuid => "uuid",
             SqlType::Json => "json",
             SqlType::Jsonb => "jsonb",
@@ -444,7 +476,9 @@ mod tests {
             SqlType::Time(Some(0)),
             SqlType::Timestamp(Some(3)),
             SqlType::Timestamptz(Some(6)),
-            SqlType::Interval(Some(2)),
+            SqlType::Interval(IntervalModifier::new(None, Some(2))),
+            SqlType::Interval(IntervalModifier::new(IntervalFields::parse("day"), None)),
+            SqlType::Interval(IntervalModifier::new(IntervalFields::parse("day to second"), Some(2))),
             SqlType::Uuid,
             SqlType::Json,
             SqlType::Jsonb,
@@ -496,5 +530,21 @@ mod tests {
             let bytes = rmp_serde::to_vec_named(&plain).unwrap_or_default();
             assert_eq!(read(&bytes), Some(Column(plain)));
         }
+    }
+
+    #[test]
+    fn older_nodes_can_read_an_interval_with_fields() {
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        struct Column(#[serde(with = "stored")] SqlType);
+        #[derive(Debug, PartialEq, Deserialize)]
+        struct Rounded {
+            rounded: SqlType,
+            precision: u8,
+        }
+        let column = Column(SqlType::Interval(IntervalModifier::new(IntervalFields::parse("day"), None)));
+        let bytes = rmp_serde::to_vec_named(&column).unwrap_or_default();
+        assert_eq!(rmp_serde::from_slice(&bytes).ok(), Some(column));
+        let older = Rounded { rounded: SqlType::Interval(None), precision: 6 };
+        assert_eq!(rmp_serde::from_slice(&bytes).ok(), Some(older));
     }
 }

@@ -4,11 +4,11 @@ use crate::Function;
 use arrow::array::{AsArray, IntervalMonthDayNanoArray};
 use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType};
 use datafusion::logical_expr::Volatility;
-use quiver_base::{Error, SqlState, SqlType};
+use quiver_base::{Error, IntervalField, SqlState, SqlType};
 use quiver_types::calendar::DAY_US;
+use quiver_types::decode::truncated_interval;
 use std::sync::Arc;
 
-const MINUTE_NS: i64 = 60_000_000_000;
 const DAY_NS: i64 = DAY_US * 1000;
 
 /// Months, days and nanoseconds, with room for carries.
@@ -20,12 +20,21 @@ pub(super) fn functions() -> Vec<Function> {
         each("justify_days", justify_days),
         each("justify_hours", justify_hours),
         each("justify_interval", |it| same_sign_time(justify_days(justify_hours(it)))),
-        each("interval_to_year", |[months, ..]| [months / 12 * 12, 0, 0]),
-        each("interval_to_month", |[months, ..]| [months, 0, 0]),
-        each("interval_to_day", |[months, days, _]| [months, days, 0]),
-        each("interval_to_hour", |[months, days, ns]| [months, days, ns - ns % (60 * MINUTE_NS)]),
-        each("interval_to_minute", |[months, days, ns]| [months, days, ns - ns % MINUTE_NS]),
+        truncating(IntervalField::Year),
+        truncating(IntervalField::Month),
+        truncating(IntervalField::Day),
+        truncating(IntervalField::Hour),
+        truncating(IntervalField::Minute),
     ]
+}
+
+fn truncating(last: IntervalField) -> Function {
+    let name = format!("interval_to_{}", last.name());
+    Function::new(&name, Volatility::Immutable, SqlType::Interval(None), move |args| {
+        let values = args.cast(0, &SqlType::Interval(None))?;
+        let values = values.as_primitive::<IntervalMonthDayNanoType>();
+        Ok(Arc::new(values.unary::<_, IntervalMonthDayNanoType>(|it| truncated_interval(it, last))))
+    })
 }
 
 fn each(name: &str, change: fn(Wide) -> Wide) -> Function {

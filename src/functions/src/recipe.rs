@@ -1,6 +1,6 @@
 //! How a function was made. Most functions here are closures; a recipe names the constructor and its arguments, for [`crate::PortableFunction`].
 
-use quiver_base::SqlType;
+use quiver_base::{IntervalFields, IntervalModifier, SqlType};
 use quiver_types::calendar::Zone;
 use quiver_types::decode::{DateOrder, InputStyle};
 use quiver_types::encode::OutputStyle;
@@ -39,21 +39,26 @@ pub(crate) enum Recipe {
     OneZero,
 }
 
-/// A type with the precision of its seconds, which its own serialised form leaves out.
+/// A type with the precision of its seconds and the fields of an interval, which its own serialised form leaves out.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Type(SqlType, Option<u8>);
+pub(crate) struct Type(
+    SqlType,
+    Option<u8>,
+    #[serde(default, skip_serializing_if = "Option::is_none")] Option<IntervalFields>,
+);
 
 impl Type {
     pub(crate) fn of(ty: &SqlType) -> Type {
         match ty {
-            SqlType::Array(item) => Type(ty.clone(), Type::of(item).1),
-            ty => Type(ty.clone(), ty.precision()),
+            SqlType::Array(item) => Type(ty.clone(), Type::of(item).1, None),
+            ty => Type(ty.clone(), ty.precision(), ty.interval_fields()),
         }
     }
 
     pub(crate) fn get(&self) -> SqlType {
         match &self.0 {
-            SqlType::Array(item) => SqlType::Array(Box::new(Type(item.as_ref().clone(), self.1).get())),
+            SqlType::Array(item) => SqlType::Array(Box::new(Type(item.as_ref().clone(), self.1, None).get())),
+            SqlType::Interval(_) => SqlType::Interval(IntervalModifier::new(self.2, self.1)),
             ty => ty.clone().with_precision(self.1),
         }
     }

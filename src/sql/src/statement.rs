@@ -68,6 +68,12 @@ impl Analyzed {
         self.plan.lock().as_ref().is_some_and(|plan| plan.is_cacheable()) && !reads_clock(statement)
     }
 
+    /// Whether it writes to a table with a column such as `interval day`, which reads a literal differently from a parameter.
+    pub(crate) fn writes_interval_fields(&self) -> bool {
+        let tables = self.plan.lock().as_ref().map(|plan| plan.bound.targets()).unwrap_or_default();
+        tables.iter().flat_map(|table| &table.columns).any(|column| column.ty.interval_fields().is_some())
+    }
+
     /// Whether catalog and settings are those that it was analysed by.
     pub(crate) fn is_current(&self, ctx: &StatementContext<'_>) -> bool {
         self.plan.lock().as_ref().is_some_and(|plan| plan.is_current(ctx) && !plan.has_older_literals)

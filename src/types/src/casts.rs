@@ -84,7 +84,12 @@ pub fn cast_array(
     context: CastContext,
     style: &CastStyle,
 ) -> Result<ArrayRef> {
-    if from.precision().is_some() || to.precision().is_some() {
+    // The fields of an interval type decide how a literal is read. A value of type text is read first and truncated afterwards.
+    if *from == SqlType::Unknown && to.interval_fields().is_some() && array.data_type().is_string() {
+        return from_text(array, to, style);
+    }
+    let is_restricted = |ty: &SqlType| ty.precision().is_some() || ty.interval_fields().is_some();
+    if is_restricted(from) || is_restricted(to) {
         let (from, all_digits) = (from.clone().with_precision(None), to.clone().with_precision(None));
         return Ok(rounded(cast_array(array, &from, &all_digits, context, style)?, to));
     }

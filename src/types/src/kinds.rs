@@ -59,6 +59,11 @@ pub fn without_modifier(ty: &SqlType) -> SqlType {
     }
 }
 
+/// The type as which an untyped literal is read before it is assigned. Only the fields of an interval change what a literal means.
+pub fn literal_type(ty: &SqlType) -> SqlType {
+    if ty.interval_fields().is_some() { ty.clone() } else { without_modifier(ty) }
+}
+
 /// A field that an untyped literal made.
 pub fn is_unknown_field(field: &Field) -> bool {
     field.data_type() == &DataType::Null

@@ -19,6 +19,6 @@ pub use casts::{
 };
 pub use errors::{from_datafusion, to_datafusion};
 pub use kinds::{
-    is_float, is_integer, is_number, is_oid, is_text, is_unknown_field, is_vector_like, only_value,
-    without_modifier,
+    is_float, is_integer, is_number, is_oid, is_text, is_unknown_field, is_vector_like, literal_type,
+    only_value, without_modifier,
 };

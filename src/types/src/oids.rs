@@ -125,9 +125,6 @@ pub fn type_len(ty: &SqlType) -> i16 {
     }
 }
 
-/// In the modifier of an interval: that it has every field.
-pub const EVERY_FIELD: i32 = 0x7fff_0000;
-
 /// atttypmod: vector(n), bit(n) and their like are n, varchar(n) and char(n) are n + 4, numeric(p, s) as PostgreSQL packs it, else -1.
 pub fn type_modifier(ty: &SqlType) -> i32 {
     match ty {
@@ -140,7 +137,7 @@ pub fn type_modifier(ty: &SqlType) -> i32 {
             ((i32::from(*precision) << 16) | (i32::from(*scale) & 0x7ff)) + 4
         }
         SqlType::Time(Some(p)) | SqlType::Timestamp(Some(p)) | SqlType::Timestamptz(Some(p)) => i32::from(*p),
-        SqlType::Interval(Some(p)) => EVERY_FIELD | i32::from(*p),
+        SqlType::Interval(Some(modifier)) => modifier.packed(),
         SqlType::Array(item) => type_modifier(item),
         _ => -1,
     }

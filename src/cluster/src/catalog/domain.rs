@@ -16,6 +16,7 @@ pub struct Domain {
     /// The owning role's oid.
     pub owner: u32,
     /// The type beneath, with its modifier.
+    #[serde(flatten, with = "base_type")]
     pub base: SqlType,
     /// NOT NULL.
     pub not_null: bool,
@@ -34,4 +35,28 @@ pub struct DomainCheck {
     pub name: String,
     /// SQL text over VALUE.
     pub sql: String,
+}
+
+/// Stores a domain's type. The serialised form of a type leaves out the precision of seconds and the fields of an interval, so a type that
+/// has them is also stored as text. Older nodes ignore that key, and with it the modifier, as they always have.
+mod base_type {
+    use quiver_base::SqlType;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    #[derive(Serialize, Deserialize)]
+    struct Keys {
+        base: SqlType,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        base_text: Option<String>,
+    }
+
+    pub(super) fn serialize<S: Serializer>(base: &SqlType, serializer: S) -> Result<S::Ok, S::Error> {
+        let has_modifier = base.precision().is_some() || base.interval_fields().is_some();
+        Keys { base: base.clone(), base_text: has_modifier.then(|| base.metadata()) }.serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SqlType, D::Error> {
+        let Keys { base, base_text } = Keys::deserialize(deserializer)?;
+        Ok(base_text.as_deref().and_then(SqlType::parse).unwrap_or(base))
+    }
 }

@@ -21,7 +21,7 @@ use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::Properties;
-use quiver_types::{CastContext, from_datafusion, to_datafusion, without_modifier};
+use quiver_types::{CastContext, from_datafusion, literal_type, to_datafusion, without_modifier};
 use std::sync::Arc;
 
 /// A query whose names and types are known.
@@ -85,7 +85,8 @@ impl Binder {
         let typing = self.typing(schema);
         let from = typing.of(&expr)?;
         if from == SqlType::Unknown {
-            let base = without_modifier(to);
+            let base =
+                if matches!(expr, Expr::Literal(..)) { literal_type(to) } else { without_modifier(to) };
             let expr = typing.adapt(expr, &base)?;
             let from = typing.of(&expr)?;
             return cast_expr(expr, &from, to, context, &self.style);

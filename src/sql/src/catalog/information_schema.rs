@@ -116,6 +116,7 @@ fn push_column(
         ("numeric_precision_radix", radix),
         ("numeric_scale", scale),
         ("datetime_precision", datetime),
+        ("interval_type", interval_type(&column.ty).into()),
         ("domain_catalog", domain.map(|_| context.database.name.clone()).into()),
         ("domain_schema", domain.map(|it| context.schema_name(it.schema)).into()),
         ("domain_name", domain.map(|it| it.name.clone()).into()),
@@ -138,6 +139,12 @@ fn push_column(
         ("generation_expression", generated.into()),
         ("is_updatable", yes_no(updatable).into()),
     ]);
+}
+
+/// The fields of an interval type with their precision, such as `DAY TO SECOND(2)`.
+fn interval_type(ty: &SqlType) -> Option<String> {
+    ty.interval_fields()?;
+    ty.to_string().strip_prefix("interval ").map(str::to_uppercase)
 }
 
 /// The most bytes of a string in UTF-8.

@@ -2,7 +2,7 @@
 
 use super::context::CatalogContext;
 use super::{enum_types, row_types};
-use quiver_base::{Error, INFORMATION_SCHEMA, IndexId, Result, SqlState, SqlType, TableId};
+use quiver_base::{Error, INFORMATION_SCHEMA, IndexId, IntervalModifier, Result, SqlState, SqlType, TableId};
 pub(super) use quiver_functions::quote_ident;
 use quiver_types::catalog::{PG_CATALOG, fixed};
 use quiver_types::oids;
@@ -182,10 +182,7 @@ pub(super) fn format_type(oid: u32, modifier: Option<i32>) -> String {
         // Without a length it is not what the bare word means, bit(1).
         "bit" if modifier.is_some() && length.is_none() => "\"bit\"",
         // A reserved word that is a type of its own accord.
-        "interval" => match length {
-            Some(packed) if packed & 0xffff <= 6 => return format!("interval({})", packed & 0xffff),
-            _ => "interval",
-        },
+        "interval" => return SqlType::Interval(length.and_then(IntervalModifier::unpacked)).to_string(),
         "bit" => return with_length("bit", length),
         "varbit" => return with_length("bit varying", length),
         "time" => return format!("{} without time zone", with_length("time", length)),

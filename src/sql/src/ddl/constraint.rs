@@ -24,7 +24,7 @@ use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId};
 use quiver_cluster::{
     CatalogEdit, Column, ColumnDefault, Constraint, ConstraintKind, Database, Identity, Table,
 };
-use quiver_types::{CastContext, from_datafusion, is_oid, without_modifier};
+use quiver_types::{CastContext, from_datafusion, is_oid, literal_type, without_modifier};
 use std::sync::Arc;
 
 /// A table under construction.
@@ -279,8 +279,8 @@ impl TableMaker {
         let schema = DFSchema::empty();
         let bound = binder.expression(expr, &schema, Clause::Default)?;
         let column = self.column_mut(id);
-        let base = without_modifier(&column.ty);
-        let value = is_string_of(expr, &base, &type_names(ctx))
+        let base = literal_type(&column.ty);
+        let value = is_string_of(expr, &without_modifier(&base), &type_names(ctx))
             .then(|| binder.assigned(bound.clone(), &schema, &base, &column.name, CastContext::Assignment));
         binder.assigned(bound, &schema, &column.ty, &column.name, CastContext::Assignment).map_err(
             |error| match error.state() {

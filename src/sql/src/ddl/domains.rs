@@ -19,7 +19,7 @@ use datafusion::sql::sqlparser::ast::{self, Ident, ObjectName};
 use futures::StreamExt;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_cluster::{CatalogEdit, Database, Domain, DomainCheck, Table, TableLock, View, enum_within};
-use quiver_types::{CastContext, from_datafusion, oids, without_modifier};
+use quiver_types::{CastContext, from_datafusion, literal_type, oids, without_modifier};
 use std::sync::Arc;
 
 /// Runs a statement about domains.
@@ -85,7 +85,7 @@ fn default_text(ctx: &StatementContext<'_>, expr: &ast::Expr, base: &SqlType) ->
     let (binder, schema) = (Binder::new(ctx, &[]), DFSchema::empty());
     let bound = binder.expression(expr, &schema, Clause::Default)?;
     let plain = without_modifier(base);
-    match binder.assigned(bound, &schema, &plain, "value", CastContext::Assignment)? {
+    match binder.assigned(bound, &schema, &literal_type(base), "value", CastContext::Assignment)? {
         Expr::Literal(value, _) if value.is_null() => Ok(None),
         Expr::Literal(value, _) if is_string_of(expr, &plain, &type_names(ctx)) => {
             Ok(text_of_constant(expr, &value, &plain)?.or_else(|| Some(own_text(ctx, expr, ""))))

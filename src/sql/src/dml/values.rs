@@ -73,7 +73,9 @@ fn simple(binder: &Binder, expr: &ast::Expr, ty: &SqlType) -> Option<Cell> {
             _ => None,
         },
         // '[1,2,3]'::vector, $1::vector and the like, where the cast is to the column's own type. A domain has more to say than its type.
-        ast::Expr::Cast { expr, data_type, .. } if !has_fields(data_type) => {
+        ast::Expr::Cast { expr, data_type, .. }
+            if !has_fields(data_type) && ty.interval_fields().is_none() =>
+        {
             let names = binder.type_names();
             if names.domain(data_type).is_some() || names.sql_type(data_type).ok()? != without_modifier(ty) {
                 return None;
@@ -94,7 +96,7 @@ fn simple(binder: &Binder, expr: &ast::Expr, ty: &SqlType) -> Option<Cell> {
     }
 }
 
-/// Whether a type is an interval with fields, which change how a literal is read and are no part of its SQL type.
+/// Whether a type is an interval with fields, which change how a literal is read.
 fn has_fields(ty: &ast::DataType) -> bool {
     matches!(ty, ast::DataType::Interval { fields: Some(_), .. })
 }

@@ -3,7 +3,7 @@
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, ObjectName, TimezoneInfo,
 };
-use quiver_base::{Error, Result, SqlState, SqlType, Subject};
+use quiver_base::{Error, IntervalFields, IntervalModifier, Result, SqlState, SqlType, Subject};
 use quiver_types::{is_oid, is_vector_like};
 
 /// The integer type under `smallserial`, `serial` and `bigserial`.
@@ -70,8 +70,10 @@ fn named_type(ty: &DataType, made: Made<'_>) -> Result<SqlType> {
         DataType::Timestamp(p, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone) => {
             SqlType::Timestamptz(second_digits(*p))
         }
-        DataType::Interval { fields: None, precision } => SqlType::Interval(second_digits(*precision)),
-        DataType::Interval { .. } => SqlType::Interval(None),
+        DataType::Interval { fields, precision } => {
+            let fields = fields.as_ref().and_then(|fields| IntervalFields::parse(&fields.to_string()));
+            SqlType::Interval(IntervalModifier::new(fields, second_digits(*precision)))
+        }
         DataType::Uuid => SqlType::Uuid,
         DataType::JSON => SqlType::Json,
         DataType::JSONB => SqlType::Jsonb,

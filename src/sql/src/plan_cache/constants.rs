@@ -109,6 +109,11 @@ impl<'a> Lifted<'a> {
         self.apart.push_str(&format!("${}", self.places.len()));
     }
 
+    /// Whether a quoted value of an INSERT is among the constants.
+    pub(crate) fn has_inserted_text(&self) -> bool {
+        self.constants.iter().any(|constant| matches!(constant, Constant::Value(_)))
+    }
+
     /// Whether a constant stands at two places, so that it may be of two types.
     pub(crate) fn is_shared(&self) -> bool {
         self.places.len() > self.constants.len()

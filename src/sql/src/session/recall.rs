@@ -123,6 +123,9 @@ impl Session {
                 return Ok(None);
             }
         }
+        if lifted.has_inserted_text() && analyzed.writes_interval_fields() {
+            return Ok(None);
+        }
         let mut places = analyzed.params.iter().zip(&lifted.constants);
         let fits = places.all(|(ty, constant)| constant.is_like(ty)) && analyzed.is_cacheable();
         Ok(fits.then_some(analyzed))

@@ -199,7 +199,14 @@ impl ColumnBuilder {
                 SqlType::Timestamptz(_) => datetime::parse_timestamptz(text, style)?,
                 _ => datetime::parse_timestamp(text, style)?,
             }),
-            Values::Interval(values) => values.append_value(interval::parse_interval(text)?),
+            Values::Interval(values) => values.append_value(match self.ty.interval_fields() {
+                Some(fields) => interval::parse_interval(&interval::with_units(
+                    text,
+                    fields.first.name(),
+                    fields.last.name(),
+                ))?,
+                None => interval::parse_interval(text)?,
+            }),
             Values::Sparse(values, dim) => values.append_value(parse_sparse(text, *dim)?),
             Values::Bits(values, length) => values.append_value(length.parse(text)?),
             Values::Dense(values) => values.append_text(text)?,

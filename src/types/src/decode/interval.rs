@@ -20,6 +20,24 @@ pub(super) fn parse_interval(text: &str) -> Result<IntervalMonthDayNano> {
     }
 }
 
+/// Adds the units that the fields `first` to `last` give to the bare numbers of a text: `1 2` becomes `1 day 2 hour` for `day to hour`.
+pub fn with_units(text: &str, first: &str, last: &str) -> String {
+    let mut words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
+    let is_number = |word: &String| word.parse::<f64>().is_ok();
+    match words.as_mut_slice() {
+        [.., days, hours] if last == "hour" && is_number(days) && is_number(hours) => {
+            days.push_str(" day");
+            hours.push_str(" hour");
+        }
+        [.., number] if is_number(number) => *number = format!("{number} {last}"),
+        [.., clock] if first == "minute" && last == "second" && clock.matches(':').count() == 1 => {
+            clock.insert_str(usize::from(clock.starts_with(['-', '+'])), "0:");
+        }
+        _ => return text.to_owned(),
+    }
+    words.join(" ")
+}
+
 fn out_of_range(text: &str) -> Error {
     Error::new(SqlState::INTERVAL_FIELD_OVERFLOW, format!("interval field value out of range: \"{text}\""))
 }

@@ -1,4 +1,5 @@
-//! Times rounded to the digits of their seconds that a type keeps: half away from zero, as PostgreSQL does.
+//! Times rounded to the digits of their seconds that a type keeps: half away from zero, as PostgreSQL does. Intervals also lose the
+//! fields that are smaller than their type's last field.
 
 use crate::calendar::{POSTGRES_EPOCH_US, is_instant};
 use arrow::array::{ArrayRef, AsArray};
@@ -6,11 +7,18 @@ use arrow::compute::kernels::arity::unary;
 use arrow::datatypes::{
     IntervalMonthDayNano, IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
 };
-use quiver_base::SqlType;
+use quiver_base::{IntervalField, SqlType};
 use std::sync::Arc;
 
 /// The values of a type of times as the type keeps them; those of a type that keeps all as they are.
 pub fn rounded(array: ArrayRef, ty: &SqlType) -> ArrayRef {
+    if let Some(fields) = ty.interval_fields().filter(|fields| fields.last != IntervalField::Second)
+        && let Some(lengths) = array.as_primitive_opt::<IntervalMonthDayNanoType>()
+    {
+        return Arc::new(unary::<_, _, IntervalMonthDayNanoType>(lengths, |length| {
+            truncated_interval(length, fields.last)
+        }));
+    }
     let Some(step) = ty.precision().and_then(step) else { return array };
     if let Some(times) = array.as_primitive_opt::<Time64MicrosecondType>() {
         return Arc::new(unary::<_, _, Time64MicrosecondType>(times, |us| round(us, step)));
@@ -32,6 +40,21 @@ pub fn rounded(array: ArrayRef, ty: &SqlType) -> ArrayRef {
         return Arc::new(unary::<_, _, IntervalMonthDayNanoType>(lengths, shorter));
     }
     array
+}
+
+/// An interval without the fields that are smaller than `last`.
+pub fn truncated_interval(length: IntervalMonthDayNano, last: IntervalField) -> IntervalMonthDayNano {
+    const MINUTE_NS: i64 = 60_000_000_000;
+    let IntervalMonthDayNano { months, days, nanoseconds } = length;
+    let whole = |unit: i64| IntervalMonthDayNano::new(months, days, nanoseconds - nanoseconds % unit);
+    match last {
+        IntervalField::Year => IntervalMonthDayNano::new(months / 12 * 12, 0, 0),
+        IntervalField::Month => IntervalMonthDayNano::new(months, 0, 0),
+        IntervalField::Day => IntervalMonthDayNano::new(months, days, 0),
+        IntervalField::Hour => whole(60 * MINUTE_NS),
+        IntervalField::Minute => whole(MINUTE_NS),
+        IntervalField::Second => length,
+    }
 }
 
 /// The least difference of two values, in microseconds; `None` if it is one.

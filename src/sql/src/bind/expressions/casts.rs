@@ -19,7 +19,7 @@ impl Analyzer<'_> {
         }
         let types = self.binder.type_names();
         let to = types.sql_type(written)?;
-        // The fields of an interval are no part of its SQL type, so each item of a constructor is cast as the type is written.
+        // An array type does not keep the fields of its intervals, so each item of a constructor is cast as the type is written.
         if let (DataType::Array(ArrayElemTypeDef::SquareBracket(item_type, _)), ast::Expr::Array(array)) =
             (written, bare(operand))
             && matches!(**item_type, DataType::Interval { fields: Some(_), .. })

@@ -11,7 +11,7 @@ use datafusion::common::{JoinType, NullEquality, ScalarValue};
 use datafusion::logical_expr::{Distinct, DistinctOn, Expr, Join, JoinConstraint, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{SetOperator, SetQuantifier};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_types::{from_datafusion, is_vector_like, without_modifier};
+use quiver_types::{from_datafusion, is_vector_like, literal_type, without_modifier};
 use std::sync::Arc;
 
 impl AnalyzedQuery {
@@ -52,7 +52,12 @@ impl AnalyzedQuery {
 
     /// Gives the columns that were left without a type those of the columns that they are stored in.
     pub(in crate::bind) fn stored_in(self, columns: &[SqlType], binder: &Binder) -> Result<LogicalPlan> {
-        let wanted = |(at, ty): (usize, &SqlType)| self.untyped_at(at).map(|_| without_modifier(ty));
+        let wanted = |(at, ty): (usize, &SqlType)| {
+            self.untyped_at(at).map(|value| match value {
+                Expr::Literal(..) => literal_type(ty),
+                _ => without_modifier(ty),
+            })
+        };
         let types: Vec<_> = columns.iter().enumerate().map(wanted).collect();
         self.typed_as(&types, binder)
     }

@@ -7,6 +7,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{DateTimeField, Interval, IntervalFields};
 use quiver_base::{Result, SqlType};
+use quiver_types::decode::with_units;
 
 /// The fields that a type of intervals has, in lower case.
 #[derive(Clone, Debug)]
@@ -36,22 +37,11 @@ impl Fields {
 
     /// Reads a text as an interval with these fields.
     pub(in crate::bind) fn literal(&self, text: &str, typing: &Typing<'_>) -> Result<Expr> {
-        let mut words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
-        let is_number = |word: &String| word.parse::<f64>().is_ok();
-        match words.as_mut_slice() {
-            [.., days, hours] if self.last == "hour" && is_number(days) && is_number(hours) => {
-                days.push_str(" day");
-                hours.push_str(" hour");
-            }
-            [.., last] if is_number(last) => *last = format!("{last} {}", self.last),
-            [.., clock]
-                if self.first == "minute" && self.last == "second" && clock.matches(':').count() == 1 =>
-            {
-                clock.insert_str(usize::from(clock.starts_with(['-', '+'])), "0:");
-            }
-            _ => words = vec![text.to_owned()],
-        }
-        self.cut(untyped(words.join(" ")), text.trim().parse::<i64>().is_ok(), typing)
+        self.cut(
+            untyped(with_units(text, &self.first, &self.last)),
+            text.trim().parse::<i64>().is_ok(),
+            typing,
+        )
     }
 
     /// Casts a value to an interval with these fields.
@@ -65,7 +55,7 @@ impl Fields {
     /// `is_whole`: the value is a whole number of the last field, and has nothing to drop.
     fn cut(&self, value: Expr, is_whole: bool, typing: &Typing<'_>) -> Result<Expr> {
         let digits = self.precision.filter(|_| !is_whole).map(|digits| digits.min(6) as u8);
-        let interval = typing.cast(value, &SqlType::Interval(digits))?;
+        let interval = typing.cast(value, &SqlType::Interval(None).with_precision(digits))?;
         match self.last.as_str() {
             "year" | "month" | "day" | "hour" | "minute" if !is_whole => {
                 typing.call(&format!("interval_to_{}", self.last), vec![interval])
