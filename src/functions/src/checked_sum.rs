@@ -1,12 +1,14 @@
-//! Sums of numerics and intervals that report an overflow. DataFusion's accumulators wrap around. The states here have the layout of
-//! DataFusion's: a sum, a count and a sum for a mean, or a list of the different values.
+//! Sums of numerics, intervals and doubles that report an overflow. DataFusion's accumulators wrap around or return infinity. The states
+//! here have the layout of DataFusion's: a sum, a count and a sum for a mean, or a list of the different values.
 
 use arrow::array::{
     Array, ArrayRef, ArrowNativeTypeOp, ArrowPrimitiveType, AsArray, BooleanArray, PrimitiveArray,
     UInt64Array,
 };
 use arrow::buffer::NullBuffer;
-use arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, IntervalMonthDayNanoType, UInt64Type};
+use arrow::datatypes::{
+    DataType, Decimal128Type, Decimal256Type, Float64Type, IntervalMonthDayNanoType, UInt64Type,
+};
 use datafusion::common::ScalarValue;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
@@ -33,6 +35,41 @@ pub(super) fn checked_sums(ty: &DataType, with_counts: bool) -> Option<Box<dyn C
     })
 }
 
+/// The accumulator for the sums of doubles in many groups, or for their means.
+pub(super) fn float_sums(is_mean: bool) -> Box<dyn GroupsAccumulator> {
+    Box::new(Sums::<Float64Type>::new(&DataType::Float64, is_mean))
+}
+
+/// A type whose values are added.
+trait Addend: ArrowPrimitiveType {
+    /// The sum of two values; `None` if it overflows.
+    fn added(sum: Self::Native, value: Self::Native) -> Option<Self::Native> {
+        sum.add_checked(value).ok()
+    }
+
+    /// The result for a mean. Exact types return their sums, which the caller divides.
+    fn of_mean(sums: &ArrayRef, _counts: &ArrayRef) -> DfResult<ArrayRef> {
+        Ok(sums.clone())
+    }
+}
+
+impl Addend for Decimal128Type {}
+
+impl Addend for Decimal256Type {}
+
+impl Addend for IntervalMonthDayNanoType {}
+
+impl Addend for Float64Type {
+    fn added(sum: f64, value: f64) -> Option<f64> {
+        let total = sum + value;
+        (!total.is_infinite() || sum.is_infinite() || value.is_infinite()).then_some(total)
+    }
+
+    fn of_mean(sums: &ArrayRef, counts: &ArrayRef) -> DfResult<ArrayRef> {
+        Ok(arrow::compute::kernels::numeric::div(sums, &arrow::compute::cast(counts, &DataType::Float64)?)?)
+    }
+}
+
 #[derive(Debug)]
 struct Sums<T: ArrowPrimitiveType> {
     ty: DataType,
@@ -43,6 +80,7 @@ struct Sums<T: ArrowPrimitiveType> {
 
 fn overflow(ty: &DataType) -> DataFusionError {
     to_datafusion(match ty {
+        DataType::Float64 => return super::float_sum::float_overflow(),
         DataType::Interval(_) => super::time::out_of_range(),
         _ => Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format"),
     })
@@ -55,7 +93,7 @@ fn counted(values: &dyn Array, filter: Option<&BooleanArray>) -> Option<NullBuff
     NullBuffer::union(values.nulls(), passed.as_ref())
 }
 
-impl<T: ArrowPrimitiveType> Sums<T> {
+impl<T: Addend> Sums<T> {
     fn new(ty: &DataType, with_counts: bool) -> Self {
         Sums { ty: ty.clone(), with_counts, sums: Vec::new(), counts: Vec::new() }
     }
@@ -74,7 +112,7 @@ impl<T: ArrowPrimitiveType> Sums<T> {
         let counted = counted(values, filter);
         for (row, (value, group)) in values.as_primitive::<T>().values().iter().zip(groups).enumerate() {
             if counted.as_ref().is_none_or(|counted| counted.is_valid(row)) {
-                self.sums[*group] = self.sums[*group].add_checked(*value).map_err(|_| overflow(&self.ty))?;
+                self.sums[*group] = T::added(self.sums[*group], *value).ok_or_else(|| overflow(&self.ty))?;
                 self.counts[*group] += count_of(row);
             }
         }
@@ -89,7 +127,7 @@ impl<T: ArrowPrimitiveType> Sums<T> {
     }
 }
 
-impl<T: ArrowPrimitiveType> GroupsAccumulator for Sums<T> {
+impl<T: Addend> GroupsAccumulator for Sums<T> {
     fn update_batch(
         &mut self,
         values: &[ArrayRef],
@@ -109,7 +147,8 @@ impl<T: ArrowPrimitiveType> GroupsAccumulator for Sums<T> {
     }
 
     fn evaluate(&mut self, emit_to: EmitTo) -> DfResult<ArrayRef> {
-        Ok(self.state(emit_to)?.swap_remove(usize::from(self.with_counts)))
+        let mut state = self.state(emit_to)?;
+        if self.with_counts { T::of_mean(&state[1], &state[0]) } else { Ok(state.swap_remove(0)) }
     }
 
     fn state(&mut self, emit_to: EmitTo) -> DfResult<Vec<ArrayRef>> {
@@ -134,7 +173,7 @@ impl<T: ArrowPrimitiveType> GroupsAccumulator for Sums<T> {
     }
 }
 
-impl<T: ArrowPrimitiveType + Debug> CheckedSums for Sums<T> {
+impl<T: Addend + Debug> CheckedSums for Sums<T> {
     fn retract(&mut self, values: &ArrayRef) -> DfResult<()> {
         for value in values.as_primitive::<T>().iter().flatten() {
             self.sums[0] = self.sums[0].sub_checked(value).map_err(|_| overflow(&self.ty))?;

@@ -7,6 +7,8 @@ use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
 
+const RADIANS_PER_DEGREE: f64 = std::f64::consts::PI / 180.0;
+
 pub(super) fn functions() -> Vec<Function> {
     let root = |x: f64| {
         if x < 0.0 {
@@ -31,6 +33,7 @@ pub(super) fn functions() -> Vec<Function> {
         of_number("sqrt", root, |_, _| Ok(0.0)),
         of_number("power", Ok, power),
         of_number("pow", Ok, power),
+        one("degrees", |x| in_range(x / RADIANS_PER_DEGREE, x.is_infinite(), true)),
         one("round_even", |x| Ok(x.round_ties_even())),
         Function::new("to_hex_int4", Volatility::Immutable, SqlType::Text, |args| {
             let values = args.int8(0)?;

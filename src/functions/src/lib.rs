@@ -24,6 +24,7 @@ mod enums;
 mod erf;
 mod exact;
 mod float_extreme;
+mod float_sum;
 mod framed;
 mod hypothetical;
 mod identifiers;

@@ -15,7 +15,7 @@ use quiver_types::calendar::{FIRST_DAY, LAST_DAY, is_day, is_instant};
 use quiver_types::out_of_range;
 use std::sync::Arc;
 
-/// `+ - * / %` of two operands of the type `ty`: an integer type, or double precision for `/`.
+/// `+ - * / %` of two operands of the type `ty`: an integer or floating-point type, or an interval for `+` and `-`.
 pub fn int_math(operator: &'static str, ty: &SqlType) -> Function {
     let result = ty.clone();
     let name = format!("{}_{operator}", ty.to_string().replace(' ', "_"));
@@ -34,6 +34,9 @@ pub fn int_math(operator: &'static str, ty: &SqlType) -> Function {
         };
         let computed = computed.map_err(|error| match error {
             ArrowError::DivideByZero => division_by_zero(),
+            ArrowError::ArithmeticOverflow(_) if matches!(result, SqlType::Interval(_)) => {
+                super::time::out_of_range()
+            }
             ArrowError::ArithmeticOverflow(_) => out_of_range(&result),
             other => other.into(),
         })?;
@@ -46,13 +49,16 @@ pub fn int_math(operator: &'static str, ty: &SqlType) -> Function {
     .made_by(Recipe::IntMath(Symbol(operator), Type::of(ty)))
 }
 
-/// 22003 where finite operands give infinity, or others than zero give zero.
+/// 22003 where finite operands give infinity, or a product or quotient of nonzero operands is zero.
 fn check_range(result: &ArrayRef, left: &ArrayRef, right: &ArrayRef, operator: &str) -> Result<()> {
     let floats = |array: &ArrayRef| -> Result<Float64Array> {
         Ok(arrow::compute::cast(array, &DataType::Float64)?.as_primitive().clone())
     };
     let values = floats(result)?;
-    if !values.values().iter().any(|value| value.is_infinite() || *value == 0.0) {
+    let may_underflow = matches!(operator, "*" | "/");
+    // The loop has no early exit, so that it is vectorised.
+    let is_suspect = |value: &f64| value.is_infinite() | (may_underflow & (*value == 0.0));
+    if !values.values().iter().fold(false, |found, value| found | is_suspect(value)) {
         return Ok(());
     }
     let (left, right) = (floats(left)?, floats(right)?);
@@ -60,7 +66,8 @@ fn check_range(result: &ArrayRef, left: &ArrayRef, right: &ArrayRef, operator: &
         let (left, right) = (left.value(row), right.value(row));
         let vanishes = match operator {
             "/" => left == 0.0 || right.is_infinite(),
-            _ => left == 0.0 || right == 0.0,
+            "*" => left == 0.0 || right == 0.0,
+            _ => true,
         };
         let unbounded = left.is_infinite() || right.is_infinite();
         super::exact::in_range(values.value(row), unbounded, vanishes)?;

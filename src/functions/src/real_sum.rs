@@ -1,5 +1,6 @@
 //! sum of reals, which is a real: added up as reals are.
 
+use super::float_sum::float_overflow;
 use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Field, FieldRef, Float32Type};
 use datafusion::common::ScalarValue;
@@ -57,7 +58,11 @@ impl Accumulator for Total {
         for value in values[0].as_primitive::<Float32Type>().iter().flatten() {
             let is_new = self.seen.as_mut().is_none_or(|seen| seen.insert(value.to_bits()));
             if is_new {
-                self.sum = Some(self.sum.map_or(value, |sum| sum + value));
+                let total = self.sum.map_or(value, |sum| sum + value);
+                if total.is_infinite() && value.is_finite() && self.sum.is_some_and(f32::is_finite) {
+                    return Err(float_overflow());
+                }
+                self.sum = Some(total);
             }
         }
         Ok(())

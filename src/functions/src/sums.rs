@@ -1,6 +1,7 @@
 //! sum and avg with the types PostgreSQL gives them: the sum of bigints and the mean of integers are numeric.
 
-use super::checked_sum::{CheckedDistinctSum, CheckedSum, CheckedSums, checked_sums};
+use super::checked_sum::{CheckedDistinctSum, CheckedSum, CheckedSums, checked_sums, float_sums};
+use super::float_sum::FloatSum;
 use super::interval_mean::{self, IntervalMean};
 use super::numeric_mean::{NumericMean, NumericMeans};
 use datafusion::arrow::datatypes::{
@@ -150,6 +151,9 @@ impl AggregateUDFImpl for Exact {
         if self.is_over_intervals(Some(args.return_type())) {
             return Ok(Box::new(IntervalMean::default()));
         }
+        if *args.return_type() == DataType::Float64 {
+            return Ok(Box::new(FloatSum::new(self.inner.accumulator(args)?)));
+        }
         match self.checked(&args) {
             Some(_) if args.is_distinct => {
                 let ty = args.return_type().clone();
@@ -185,6 +189,11 @@ impl AggregateUDFImpl for Exact {
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn GroupsAccumulator>> {
+        if *args.return_type() == DataType::Float64
+            && args.expr_fields.iter().all(|field| *field.data_type() == DataType::Float64)
+        {
+            return Ok(float_sums(self.mean));
+        }
         if let Some(sums) = self.checked(&args) {
             let sums: Box<dyn GroupsAccumulator> = sums;
             return Ok(if self.mean { Box::new(NumericMeans(sums)) } else { sums });

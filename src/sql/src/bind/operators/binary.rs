@@ -46,11 +46,11 @@ pub(in crate::bind) fn binary(op: &Op, left: Expr, right: Expr, typing: &Typing<
         Op::LtEq => compare(typing, left, Operator::LtEq, right),
         Op::Gt => compare(typing, left, Operator::Gt, right),
         Op::GtEq => compare(typing, left, Operator::GtEq, right),
-        Op::Plus => arithmetic(typing, left, "+", Operator::Plus, right),
-        Op::Minus => arithmetic(typing, left, "-", Operator::Minus, right),
-        Op::Multiply => arithmetic(typing, left, "*", Operator::Multiply, right),
-        Op::Divide => arithmetic(typing, left, "/", Operator::Divide, right),
-        Op::Modulo => arithmetic(typing, left, "%", Operator::Modulo, right),
+        Op::Plus => arithmetic(typing, left, "+", right),
+        Op::Minus => arithmetic(typing, left, "-", right),
+        Op::Multiply => arithmetic(typing, left, "*", right),
+        Op::Divide => arithmetic(typing, left, "/", right),
+        Op::Modulo => arithmetic(typing, left, "%", right),
         Op::StringConcat => concat(typing, left, right),
         Op::PGExp => {
             let (left, right) = powers(typing, left, right)?;
@@ -110,13 +110,7 @@ fn powers(typing: &Typing<'_>, left: Expr, right: Expr) -> Result<(Expr, Expr)> 
     Ok((typing.cast(left, &ty)?, typing.cast(right, &ty)?))
 }
 
-fn arithmetic(
-    typing: &Typing<'_>,
-    left: Expr,
-    symbol: &'static str,
-    op: Operator,
-    right: Expr,
-) -> Result<Expr> {
+fn arithmetic(typing: &Typing<'_>, left: Expr, symbol: &'static str, right: Expr) -> Result<Expr> {
     let (left, right) = (typing.settle(left), typing.settle(right));
     let (a, b) = (typing.of(&left)?, typing.of(&right)?);
     let (left, right, a, b) = match (&a, &b) {
@@ -147,7 +141,7 @@ fn arithmetic(
     if let Some(function) = quiver_functions::date_math(symbol, &a, &b) {
         return Ok(call(function, vec![left, right]));
     }
-    temporal(typing, (left, &a), (symbol, op), (right, &b))
+    temporal(typing, (left, &a), symbol, (right, &b))
 }
 
 /// A time an interval later or earlier.
@@ -159,7 +153,7 @@ fn moved(typing: &Typing<'_>, symbol: &str, ty: &SqlType, time: Expr, step: Expr
 fn temporal(
     typing: &Typing<'_>,
     (left, a): (Expr, &SqlType),
-    (symbol, op): (&str, Operator),
+    symbol: &'static str,
     (right, b): (Expr, &SqlType),
 ) -> Result<Expr> {
     use SqlType::*;
@@ -172,7 +166,9 @@ fn temporal(
         }
         (Interval(_), "+", Timestamp(_) | Timestamptz(_)) => Ok(moved(typing, symbol, b, right, left)),
         (Timestamp(_) | Timestamptz(_), "+" | "-", Interval(_)) => Ok(moved(typing, symbol, a, left, right)),
-        (Interval(_), "+" | "-", Interval(_)) => Ok(native(left, op, right)),
+        (Interval(_), "+" | "-", Interval(_)) => {
+            Ok(call(quiver_functions::int_math(symbol, &Interval(None)), vec![left, right]))
+        }
         (Int2 | Int4 | Int8, "+", Date) => {
             let function = quiver_functions::date_math("+", b, a).ok_or_else(|| no_operator(symbol, a, b))?;
             Ok(call(function, vec![right, left]))

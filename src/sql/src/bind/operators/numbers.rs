@@ -3,6 +3,7 @@
 use crate::bind::build::{call, native};
 use crate::bind::types::casts::cast_expr;
 use crate::bind::types::typing::Typing;
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator};
 use quiver_base::{Result, SqlType};
 use quiver_types::{CastContext, is_float, is_integer};
@@ -43,10 +44,11 @@ fn inexact(
         };
         let (left, right) = (typing.cast(left, &ty)?, typing.cast(right, &ty)?);
         return Ok(match op {
-            Operator::Divide | Operator::Multiply => {
-                call(quiver_functions::int_math(symbol, &ty), vec![left, right])
+            Operator::Plus | Operator::Minus if is_small(&left) || is_small(&right) => {
+                native(left, op, right)
             }
-            _ => native(left, op, right),
+            Operator::Modulo => native(left, op, right),
+            _ => call(quiver_functions::int_math(symbol, &ty), vec![left, right]),
         });
     }
     // numeric: exact, in the widest form where scales would grow without end.
@@ -66,4 +68,14 @@ fn inexact(
     let result = native(left, op, right);
     let ty = typing.of(&result)?;
     cast_expr(result, &ty, &number, CastContext::Explicit, typing.style)
+}
+
+/// Whether a float is a constant that cannot make a sum overflow, because it is less than half the gap between the two largest floats.
+/// `1 - distance` therefore needs no check.
+fn is_small(operand: &Expr) -> bool {
+    match operand.as_literal() {
+        Some(ScalarValue::Float64(Some(value))) => value.abs() < 1e290,
+        Some(ScalarValue::Float32(Some(value))) => value.abs() < 1e30,
+        _ => false,
+    }
 }
