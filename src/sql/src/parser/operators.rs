@@ -74,6 +74,9 @@ pub(super) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Opt
             return Some(right.map(|right| test(Box::new(left.clone()), Box::new(right))));
         }
     }
+    if let Some(negated) = in_before_two_parentheses(parser) {
+        return Some(in_list_or_query(parser, left, negated));
+    }
     if super::at_word(parser.peek_token_ref(), "isnull") {
         parser.advance_token();
         return Some(Ok(Expr::IsNull(Box::new(left.clone()))));
@@ -94,6 +97,31 @@ pub(super) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Opt
     }
     let symbol = parser.next_token().token.to_string();
     Some(quantified(parser, left, &symbol, precedence))
+}
+
+/// If `[NOT] IN ((` comes next, whether it is negated.
+fn in_before_two_parentheses(parser: &Parser<'_>) -> Option<bool> {
+    let negated = super::at_word(parser.peek_token_ref(), "not");
+    let ahead = |at: usize| parser.peek_nth_token_ref(at + usize::from(negated));
+    (super::at_word(ahead(0), "in") && ahead(1).token == Token::LParen && ahead(2).token == Token::LParen)
+        .then_some(negated)
+}
+
+/// Parses `[NOT] IN (…)`. sqlparser takes the first item of `IN ((SELECT 1), 2)` for the whole subquery and then fails at the comma.
+fn in_list_or_query(parser: &mut Parser<'_>, left: &Expr, negated: bool) -> Parse<Expr> {
+    (0..2 + usize::from(negated)).for_each(|_| parser.advance_token());
+    let expr = Box::new(left.clone());
+    let whole = parser.maybe_parse(|parser| {
+        let query = parser.parse_query()?;
+        parser.expect_token(&Token::RParen)?;
+        Ok(query)
+    })?;
+    if let Some(subquery) = whole {
+        return Ok(Expr::InSubquery { expr, subquery, negated });
+    }
+    let list = parser.parse_comma_separated(Parser::parse_expr)?;
+    parser.expect_token(&Token::RParen)?;
+    Ok(Expr::InList { expr, list, negated })
 }
 
 fn named_infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Parse<Expr> {
