@@ -363,10 +363,28 @@ fn comment(context: &CatalogContext, class: u32, object: u32, column: u32) -> Op
     Some(table.value(row, "description")?.to_owned())
 }
 
+/// The comment on the object with this oid, whichever catalog it is in. Comments on databases are not in `pg_description`.
+fn comment_of_any_class(context: &CatalogContext, object: u32) -> Option<String> {
+    let databases = names::relation_in(context, PG_CATALOG, "pg_database");
+    let is_wanted =
+        |&(class, oid, column): &(u32, u32, u32)| oid == object && column == 0 && Some(class) != databases;
+    if let Some((_, text)) = context.database.comments.iter().find(|(key, _)| is_wanted(key)) {
+        return Some(text.clone());
+    }
+    let (table, object) = (fixed().tables.get("pg_description")?, object.to_string());
+    let row = table.rows.iter().find(|row| {
+        table.value(row, "objoid") == Some(&object) && table.value(row, "objsubid") == Some("0")
+    })?;
+    Some(table.value(row, "description")?.to_owned())
+}
+
 fn obj_description(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
     let Some(object) = oid(args, 0) else { return Ok(Value::Null) };
+    if args.len() == 1 {
+        return Ok(comment_of_any_class(context, object).map_or(Value::Null, Value::Text));
+    }
     let class = match text(args, 1) {
-        None => PG_CLASS,
+        None => return Ok(Value::Null),
         Some("pg_constraint") => PG_CONSTRAINT,
         Some(name) => match names::relation_in(context, PG_CATALOG, name) {
             Some(oid) => oid,
