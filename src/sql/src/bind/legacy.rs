@@ -9,7 +9,8 @@ use super::types::typing::is_untyped;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, SetQuantifier};
-use quiver_base::{Result, SqlState};
+use quiver_base::{Result, SqlState, SqlType};
+use quiver_types::{is_float, is_integer, is_number, is_text};
 
 impl Binder {
     /// Runs `bind`. A subquery's column of bare NULLs or parameters is text; if that fails, its use gives it a type.
@@ -97,6 +98,23 @@ pub(super) fn recursive_term_by_name(
         && names.iter().all(is_once_in_term)
         && term.names.iter().all(|name| names.contains(name));
     Ok((plain, if has_same_names { with_columns(term, names)? } else { term }))
+}
+
+/// Whether a recursive term is cast to the type of the first term, where PostgreSQL demands the same type. A cast that would drop the
+/// fraction of every number or the end of a string is not made.
+pub(super) fn casts_recursive_term(from: &SqlType, to: &SqlType) -> bool {
+    match to {
+        _ if is_integer(to) => is_integer(from),
+        _ if is_float(to) => is_number(from),
+        SqlType::Numeric(_) => is_number(from),
+        SqlType::Varchar(None) => is_text(from),
+        SqlType::Date | SqlType::Timestamp(_) | SqlType::Timestamptz(_) => {
+            matches!(from, SqlType::Timestamp(_) | SqlType::Timestamptz(_))
+        }
+        SqlType::Interval(_) => matches!(from, SqlType::Interval(_)),
+        SqlType::Array(to) => matches!(from, SqlType::Array(from) if casts_recursive_term(from, to)),
+        _ => false,
+    }
 }
 
 /// The arms of `UNION BY NAME`, each with the columns of both in one order. A column that an arm lacks is NULL.

@@ -32,17 +32,40 @@ pub(crate) struct BoundLocking {
     /// OFFSET and LIMIT beside SKIP LOCKED, which count the rows that could be locked. The plan's limit is one more parameter then.
     page: Option<Page>,
     kept: Arc<KeptPlan>,
+    /// For an aggregate, which has no targets of its own: the query that locks the rows that it reads.
+    aggregated: Option<Box<BoundLocking>>,
 }
 
 /// Binds one for a statement with so many parameters.
 pub(crate) fn bind_locking(binder: &Binder, query: &Query, params: usize) -> Result<BoundLocking> {
+    match bind_rows(binder, query, params) {
+        // The query was bound without the places of its rows, which no aggregate has.
+        Err(error) if error.state() == SqlState::GROUPING_ERROR => bind_aggregate(binder, query, params),
+        bound => bound,
+    }
+}
+
+/// Binds `SELECT count(*) … FOR UPDATE`, which PostgreSQL refuses and released versions accept.
+fn bind_aggregate(binder: &Binder, query: &Query, params: usize) -> Result<BoundLocking> {
+    let rows = bind_rows(binder, &clauses::aggregated_rows(query), params)?;
+    if rows.targets.iter().any(Target::skips) {
+        return Err(clauses::refused(query, "aggregate functions"));
+    }
+    let bound = binder.bind(query)?;
+    Ok(BoundLocking {
+        schema: bound.schema,
+        plan: bound.plan,
+        targets: Vec::new(),
+        page: None,
+        kept: Arc::default(),
+        aggregated: Some(Box::new(rows)),
+    })
+}
+
+fn bind_rows(binder: &Binder, query: &Query, params: usize) -> Result<BoundLocking> {
     let (query, targets) = with_places(binder, query)?;
     let binder = targets.iter().fold(binder.clone(), |binder, target| binder.with_target(target.table.id));
-    let bound = binder.bind(&query).map_err(|error| match error.state() {
-        // The query was bound without the places of its rows, which no aggregate has.
-        SqlState::GROUPING_ERROR => clauses::refused(&query, "aggregate functions"),
-        _ => error,
-    })?;
+    let bound = binder.bind(&query)?;
     let own: Vec<usize> = (0..bound.schema.fields().len() - 2 * targets.len()).collect();
     let (plan, page) = match bound.plan {
         LogicalPlan::Limit(limit) if targets.iter().any(Target::skips) => {
@@ -62,6 +85,7 @@ pub(crate) fn bind_locking(binder: &Binder, query: &Query, params: usize) -> Res
         targets,
         page,
         kept: Arc::default(),
+        aggregated: None,
     })
 }
 
@@ -81,11 +105,24 @@ enum Attempt {
 impl BoundLocking {
     /// The tables whose rows it locks.
     pub(crate) fn tables(&self) -> impl Iterator<Item = Arc<Table>> {
-        self.targets.iter().map(|target| target.table.clone())
+        self.aggregated.as_deref().unwrap_or(self).targets.iter().map(|target| target.table.clone())
     }
 
     /// The query's rows, locked.
     pub(crate) async fn run(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        values: &[ScalarValue],
+        types: &[SqlType],
+    ) -> Result<Held> {
+        if let Some(rows) = &self.aggregated {
+            // The aggregate then reads the snapshot in which these rows were locked.
+            Box::pin(rows.locked_rows(ctx, values, types)).await?;
+        }
+        self.locked_rows(ctx, values, types).await
+    }
+
+    async fn locked_rows(
         &self,
         ctx: &mut StatementContext<'_>,
         values: &[ScalarValue],

@@ -5,7 +5,7 @@ use super::from::{renamed, scan};
 use super::set_operations::{common_types, keeps_duplicates};
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{call, columns, in_place_of, project};
-use crate::bind::legacy::recursive_term_by_name;
+use crate::bind::legacy::{casts_recursive_term, recursive_term_by_name};
 use crate::bind::names::scope::Cte;
 use crate::bind::types::keys;
 use crate::parser::{at_span, folded};
@@ -106,6 +106,7 @@ impl Analyzer<'_> {
             let own = first.type_at(at);
             if let Some(both) =
                 both.as_ref().filter(|both| **both != own && next.type_at(at) != SqlType::Unknown)
+                && !casts_recursive_term(&next.type_at(at), &own)
             {
                 let message = format!(
                     "recursive query \"{name}\" column {} has type {own} in non-recursive term but type {both} overall",
@@ -141,6 +142,7 @@ fn with_plain_fields(term: LogicalPlan, is_forced: bool) -> Result<LogicalPlan> 
 }
 
 /// Whether a term reads the work table of this name. 42P19 where PostgreSQL cannot say what the rows of one step are: each of them has to be used once, by itself.
+/// Released versions accept an outer join or an aggregate over these rows, so that stays valid where a step without rows can end the query.
 fn check_term(term: &LogicalPlan, name: &str, written: &str) -> DfResult<bool> {
     let refused = |what: &str| {
         let message = format!("recursive reference to query \"{written}\" must not appear {what}");
@@ -153,31 +155,42 @@ fn check_term(term: &LogicalPlan, name: &str, written: &str) -> DfResult<bool> {
     if all > 1 {
         return refused("more than once");
     }
+    let is_unfiltered = |side: &LogicalPlan| {
+        let filters_side = |node: &LogicalPlan| {
+            let LogicalPlan::Filter(filter) = node else { return Ok(false) };
+            Ok(filter.predicate.column_refs().into_iter().any(|column| side.schema().has_column(column)))
+        };
+        Ok::<_, DataFusionError>(references(side, name, false)? > 0 && !term.exists(filters_side)?)
+    };
     let may_lack = |node: &LogicalPlan| {
         let LogicalPlan::Join(join) = node else { return Ok(false) };
-        let on_left = || Ok::<_, DataFusionError>(references(&join.left, name, false)? > 0);
-        let on_right = || Ok::<_, DataFusionError>(references(&join.right, name, false)? > 0);
         match join.join_type {
-            JoinType::Left => on_right(),
-            JoinType::Right => on_left(),
-            JoinType::Full => Ok(on_left()? || on_right()?),
+            JoinType::Left => is_unfiltered(&join.right),
+            JoinType::Right => is_unfiltered(&join.left),
+            JoinType::Full => Ok(is_unfiltered(&join.left)? || is_unfiltered(&join.right)?),
             _ => Ok(false),
         }
     };
     if all > 0 && term.exists(may_lack)? {
         return refused("within an outer join");
     }
-    let mut own = term;
+    let (mut own, mut has_condition) = (term, false);
     while let LogicalPlan::Projection(Projection { input, .. })
     | LogicalPlan::Filter(Filter { input, .. })
     | LogicalPlan::Sort(Sort { input, .. })
     | LogicalPlan::Limit(Limit { input, .. })
     | LogicalPlan::Distinct(Distinct::All(input)) = own
     {
+        has_condition |= matches!(own, LogicalPlan::Filter(_));
         own = input;
     }
     match own {
-        LogicalPlan::Aggregate(aggregate) if all > 0 && !aggregate.aggr_expr.is_empty() => {
+        LogicalPlan::Aggregate(aggregate)
+            if all > 0
+                && !aggregate.aggr_expr.is_empty()
+                && aggregate.group_expr.is_empty()
+                && !has_condition =>
+        {
             let message = "aggregate functions are not allowed in a recursive query's recursive term";
             Err(to_datafusion(Error::new(SqlState::INVALID_RECURSION, message)))
         }

@@ -64,6 +64,15 @@ pub(super) fn with_places(binder: &Binder, query: &Query) -> Result<(Query, Vec<
     Ok((query, targets))
 }
 
+/// The query for the rows that an aggregate without GROUP BY reads.
+pub(super) fn aggregated_rows(query: &Query) -> Query {
+    let mut rows = Query { order_by: None, limit_clause: None, fetch: None, ..query.clone() };
+    if let SetExpr::Select(select) = rows.body.as_mut() {
+        select.projection.clear();
+    }
+    rows
+}
+
 /// What an item of FROM joins, within parentheses too.
 fn factors(item: &TableWithJoins) -> Vec<&TableFactor> {
     let mut found = Vec::new();
