@@ -21,6 +21,7 @@ mod command;
 mod cuts;
 mod data;
 mod folder;
+mod intercepted;
 mod keys;
 mod layout;
 mod leases;

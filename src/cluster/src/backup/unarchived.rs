@@ -5,9 +5,10 @@
 
 use super::archive::objects_of_entry;
 use super::piece::Positions;
+use crate::intercepted::intercept;
 use parking_lot::Mutex;
 use quiver_base::{Error, Result};
-use quiver_raft::{Entry, Leadership, SnapshotEncoder, StateMachine};
+use quiver_raft::{Entry, StateMachine};
 use quiver_storage::Objects;
 use std::sync::Arc;
 
@@ -33,7 +34,12 @@ impl Unarchived {
 
     /// Wraps the state machine of a data group.
     pub(super) fn leave_out_of(self: &Arc<Self>, machine: Box<dyn StateMachine>) -> Box<dyn StateMachine> {
-        Box::new(Filtered { machine, unarchived: self.clone() })
+        let unarchived = self.clone();
+        intercept(machine, move |machine, entry| match unarchived.lacks_objects_of(&entry) {
+            Ok(true) => {}
+            Ok(false) => machine.apply(entry),
+            Err(error) => *unarchived.failure.lock() = Some(error),
+        })
     }
 
     pub(super) fn check(&self) -> Result<()> {
@@ -46,36 +52,5 @@ impl Unarchived {
         }
         self.check()?;
         Ok(!self.archive.absent_among(&objects_of_entry(entry.data)?)?.is_empty())
-    }
-}
-
-struct Filtered {
-    machine: Box<dyn StateMachine>,
-    unarchived: Arc<Unarchived>,
-}
-
-impl StateMachine for Filtered {
-    fn apply(&mut self, entry: Entry<'_>) {
-        match self.unarchived.lacks_objects_of(&entry) {
-            Ok(true) => {}
-            Ok(false) => self.machine.apply(entry),
-            Err(error) => *self.unarchived.failure.lock() = Some(error),
-        }
-    }
-
-    fn is_intact(&self) -> bool {
-        self.machine.is_intact()
-    }
-
-    fn snapshot(&mut self) -> SnapshotEncoder {
-        self.machine.snapshot()
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<()> {
-        self.machine.restore(snapshot)
-    }
-
-    fn leadership(&mut self, event: Leadership) {
-        self.machine.leadership(event);
     }
 }
