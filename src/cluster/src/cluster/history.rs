@@ -119,6 +119,7 @@ impl DeletionGuard for Guard {
             Recorded::Written | Recorded::Unwritten(_) => {}
             Recorded::Overtaken(why) => return Err(cluster.overtaken(&why)),
         }
+        ledger.keep_if_incomplete(&cluster.leader()?)?;
         paths.retain(|path| !ledger.kept.contains(path));
         Ok(paths)
     }

@@ -55,6 +55,8 @@ pub(super) struct Ledger {
     receipt: Receipt,
     /// The last record that this process wrote.
     written: Option<Record>,
+    /// Whether `keep_if_incomplete` has compared the store with the manifests since another process last wrote a record.
+    is_surveyed: bool,
     /// Objects that must not be deleted, as of the last call of `record` that did not fail.
     pub(super) kept: BTreeSet<String>,
 }
@@ -63,7 +65,15 @@ impl Ledger {
     /// The ledger of the node with this data folder.
     pub(super) fn open(objects: Arc<Objects>, dir: &Path, cluster: u64, node: NodeId) -> Result<Ledger> {
         let receipt = Receipt::open(dir)?;
-        Ok(Ledger { objects, cluster, node, receipt, written: None, kept: BTreeSet::new() })
+        Ok(Ledger {
+            objects,
+            cluster,
+            node,
+            receipt,
+            written: None,
+            is_surveyed: false,
+            kept: BTreeSet::new(),
+        })
     }
 
     /// Checks that no later history has used the store, and records how far this one is.
@@ -95,6 +105,22 @@ impl Ledger {
             }
         }
         Err(contended())
+    }
+
+    /// Keeps the unknown objects of a store that lacks named ones, because they may be what a later history merged those into. Call it between
+    /// `record` and a deletion.
+    ///
+    /// The record of another node is compared by log positions alone, and older copies of a whole cluster can reach these through elections.
+    pub(super) fn keep_if_incomplete(&mut self, own: &dyn Standpoint) -> Result<()> {
+        if !self.is_surveyed {
+            let survey = self.survey(own)?;
+            if let Some(why) = survey.describe_missing() {
+                tracing::error!("{why}");
+                self.keep(survey.unknown)?;
+            }
+            self.is_surveyed = true;
+        }
+        Ok(())
     }
 
     /// Makes this history the store's newest one, whatever the records say. What another history may need is kept.
@@ -129,6 +155,7 @@ impl Ledger {
         let newest = Record::newest(&self.objects, self.written.as_ref())?;
         if newest.is_none() || newest != self.written {
             self.kept = kept::read(&self.objects)?;
+            self.is_surveyed = false;
         }
         Ok(newest)
     }

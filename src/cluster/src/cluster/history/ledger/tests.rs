@@ -223,3 +223,21 @@ fn another_node_is_accepted_once_it_has_applied_what_was_recorded() {
     follower.append();
     assert!(matches!(ledger.record(&follower), Ok(Recorded::Written)));
 }
+
+#[test]
+fn an_older_copy_that_reaches_the_record_of_another_node_keeps_a_merged_segment() {
+    let (mut world, mut leader) = World::new();
+    assert!(world.sweep(&leader));
+    leader.named.insert(world.new_object());
+    let mut older = world.copy(&leader);
+    let merged = world.new_object();
+    leader.named = HashSet::from([merged.clone()]);
+    leader.append();
+    assert!(world.sweep(&leader));
+    // An election adds an entry where the later history has its publish.
+    older.append();
+    let mut ledger = Ledger::open(world.objects.clone(), &older.dir, older.cluster, NodeId(2)).unwrap();
+    assert!(matches!(ledger.record(&older), Ok(Recorded::Written)));
+    ledger.keep_if_incomplete(&older).unwrap();
+    assert_eq!(ledger.kept, BTreeSet::from([merged]));
+}
