@@ -93,8 +93,11 @@ pub(crate) async fn restore(restore: &Restore, config: &Config) -> Result<()> {
         report.objects.0,
         report.objects.1 >> 20
     );
-    if until.is_some_and(|until| until > report.at && until != u64::MAX) {
-        println!("no later change is archived");
+    if until.is_some_and(|until| until > report.archived_until && until != u64::MAX) {
+        match report.next_backup {
+            Some(next) => println!("no later change is archived before backup {next}"),
+            None => println!("no later change is archived"),
+        }
     }
     Ok(())
 }

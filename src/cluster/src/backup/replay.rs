@@ -46,6 +46,10 @@ pub struct OpenedBackup {
     data: BTreeMap<GroupId, Arc<DataGroup>>,
     /// The moment that its state is of, in microseconds since 1970.
     pub at: u64,
+    /// The moment up to which the log behind the backup is archived. It is the backup's own moment if no log was wanted.
+    pub(crate) archived_until: u64,
+    /// The next backup in the place, if it was passed over because it is newer than the wanted moment.
+    pub(crate) next_backup: Option<String>,
 }
 
 impl OpenedBackup {
@@ -58,7 +62,7 @@ impl OpenedBackup {
         cache_bytes: u64,
         memory: Arc<MemoryBudget>,
     ) -> Result<OpenedBackup> {
-        let (place, backup) = find(place, wanted, scratch, cache_bytes)?;
+        let (place, backup, next_backup) = find(place, wanted, scratch, cache_bytes)?;
         let env = StorageEnv::new(place.objects.clone(), memory, StorageOptions::default());
         let oracle = Arc::new(Oracle::default());
         let meta = MetaGroup::new(oracle.clone());
@@ -76,7 +80,17 @@ impl OpenedBackup {
             groups.insert(*id, ReplayedGroup::open(*id, place.read(file)?, machine)?);
         }
         let at = backup.at;
-        let mut opened = OpenedBackup { place, backup, groups, meta, unarchived, data, at };
+        let mut opened = OpenedBackup {
+            place,
+            backup,
+            groups,
+            meta,
+            unarchived,
+            data,
+            at,
+            archived_until: at,
+            next_backup,
+        };
         if let Some(until) = wanted.until {
             opened.replay(until)?;
         }
@@ -89,6 +103,7 @@ impl OpenedBackup {
         let Some(log) = self.place.log_after(&self.backup)? else { return Ok(()) };
         let (chain, pieces) = (&log.chain, log.complete());
         let end = log.archived_until().unwrap_or(0).max(self.backup.at);
+        self.archived_until = end;
         if log.has_gap() && end < until {
             tracing::warn!(
                 after = show_moment(end),
@@ -250,8 +265,13 @@ fn read_ahead(
     }
 }
 
-/// The place's backup that is wanted.
-fn find(place: &str, wanted: &Wanted, scratch: &Path, cache_bytes: u64) -> Result<(BackupStore, Backup)> {
+/// The place's backup that is wanted, and the id of the next one if that is too new.
+fn find(
+    place: &str,
+    wanted: &Wanted,
+    scratch: &Path,
+    cache_bytes: u64,
+) -> Result<(BackupStore, Backup, Option<String>)> {
     let mut found = Vec::new();
     for part in BackupStore::all(place, scratch, cache_bytes)? {
         for id in part.ids()? {
@@ -280,13 +300,13 @@ fn find(place: &str, wanted: &Wanted, scratch: &Path, cache_bytes: u64) -> Resul
         });
     }
     // Ids rise with time.
-    let mut oldest = 0;
+    let (mut oldest, mut next) = (0, None);
     while let Some((part, id)) = found.pop() {
         let backup = part.backup(&id)?;
         if wanted.until.is_none_or(|until| backup.at <= until) {
-            return Ok((part, backup));
+            return Ok((part, backup, next));
         }
-        oldest = backup.at;
+        (oldest, next) = (backup.at, Some(id));
     }
     refuse(
         SqlState::INVALID_PARAMETER_VALUE,

@@ -22,6 +22,10 @@ pub struct RestoreReport {
     pub backup: String,
     /// The moment that the data is of, in microseconds since 1970.
     pub at: u64,
+    /// The moment up to which the log behind the backup is archived. It is later than `at` if later changes were left out.
+    pub archived_until: u64,
+    /// The next backup in the place, if it is newer than the wanted moment.
+    pub next_backup: Option<String>,
     /// Objects, and their bytes.
     pub objects: (u64, u64),
 }
@@ -106,6 +110,8 @@ fn write(
     let report = RestoreReport {
         backup: opened.backup.id.clone(),
         at: opened.at,
+        archived_until: opened.archived_until,
+        next_backup: opened.next_backup.clone(),
         objects: (named.len() as u64, total),
     };
     let (replica, groups) = (opened.backup.replica, opened.groups.len() as u64);
