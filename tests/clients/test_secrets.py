@@ -42,7 +42,7 @@ def test_an_error_about_an_expression_does_not_dump_it(visitor: psycopg.Connecti
         "SELECT pg_get_userbyid(oid), current_setting(rolname, true), oid::text::regrole FROM pg_authid",
         "SELECT sum(g) OVER (ORDER BY g), lag(now()) OVER (PARTITION BY g % 2) FROM generate_series(1, 3) g",
         "SELECT max(g) OVER () FROM generate_series(1, 3) g",
-        "SELECT (SELECT rolname FROM pg_roles WHERE oid > g ORDER BY 1 LIMIT g) FROM generate_series(1, 3) g",
+        "SELECT (SELECT rolname FROM pg_roles WHERE oid > g ORDER BY 1 OFFSET g LIMIT 1) FROM generate_series(1, 3) g",
         "SELECT g::text, count(*) FROM generate_series(1, 3) g WHERE g IN (1, 2, 5, 7) GROUP BY ROLLUP (1)",
     ],
 )
@@ -71,7 +71,7 @@ def test_a_session_gains_nothing_when_its_role_goes(
     admin: psycopg.Connection, visitor: psycopg.Connection, change: str
 ) -> None:
     verifiers = "SELECT (SELECT count(rolpassword) FROM pg_authid) + (SELECT count(passwd) FROM pg_shadow)"
-    admin.execute("CREATE ROLE bystander PASSWORD 'pencil'")
+    admin.execute("CREATE ROLE bystander LOGIN PASSWORD 'pencil'")
     try:
         assert admin.execute(verifiers).fetchone() >= (4,)
         assert visitor.execute(verifiers).fetchone() == (0,)
