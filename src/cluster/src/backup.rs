@@ -25,6 +25,7 @@
 mod archive;
 mod copier;
 mod destination;
+mod entry_checksum;
 mod monitor;
 mod piece;
 mod place;

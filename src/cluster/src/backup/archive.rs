@@ -3,6 +3,7 @@
 
 use super::copier::{Batch, ObjectCopier};
 use super::destination::{check_destination, url_of};
+use super::entry_checksum::EntryChecksum;
 use super::monitor::{ArchiveMonitor, ArchiveStatus};
 use super::now_micros;
 use super::piece::{LogPiece, Positions, Records, read_piece, write_piece};
@@ -177,7 +178,7 @@ async fn run(cluster: Weak<Cluster>, place: String) {
 }
 
 impl ArchivedLog {
-    /// Goes on where the archive ends, if the log still reaches back to there, or with a new backup.
+    /// Goes on where the archive ends, if that is part of this node's log and the log still reaches back to there, or with a new backup.
     async fn open(cluster: &Arc<Cluster>, place: &str) -> Result<ArchivedLog> {
         let (url, id, scratch) = (url_of(place)?, cluster.id(), cluster.backup_scratch().join("archive"));
         let (disk, data_dir) = (cluster.disk.clone(), cluster.config.data_dir.clone());
@@ -188,7 +189,8 @@ impl ArchivedLog {
             check_destination(&url, &data_dir)?;
             let place = BackupStore::open_archive(&url, id, &scratch, &disk)?;
             let end = find_end(&place)?;
-            Ok((place, end.filter(|end| reaches(&raft, &end.ends))))
+            let is_own = |end: &ArchiveEnd| end.last_entries.iter().all(|entry| entry.may_be_in(&raft));
+            Ok((place, end.filter(|end| reaches(&raft, &end.ends) && is_own(end))))
         })
         .await?;
         let end = match found {
@@ -340,6 +342,8 @@ struct ArchiveEnd {
     last_complete: Option<LogPiece>,
     ends: Positions,
     watermark: Positions,
+    /// The last entries of the newest backup and of the last piece.
+    last_entries: Vec<EntryChecksum>,
 }
 
 impl ArchiveEnd {
@@ -352,6 +356,7 @@ impl ArchiveEnd {
             number: 0,
             last_complete: None,
             watermark: ends.clone(),
+            last_entries: Vec::new(),
             ends,
         }
     }
@@ -387,7 +392,10 @@ fn end_behind(place: &BackupStore, id: &str) -> Result<Option<ArchiveEnd>> {
         return Ok(None);
     }
     let ends = backup.groups.iter().map(|(group, index, _)| (*group, *index)).collect();
-    let end = ArchiveEnd::of_backup(backup.id, ends, backup.objects);
+    let end = ArchiveEnd {
+        last_entries: backup.last_entries,
+        ..ArchiveEnd::of_backup(backup.id, ends, backup.objects)
+    };
     // Pieces that complete no moment count only in the backup's own log, where an append-only bucket would refuse their names a second time.
     let log = log.filter(|log| log.chain == id || !log.complete().is_empty());
     let Some((log, last)) = log.as_ref().and_then(|log| Some((log, log.pieces.last()?))) else {
@@ -395,12 +403,17 @@ fn end_behind(place: &BackupStore, id: &str) -> Result<Option<ArchiveEnd>> {
     };
     let content = read_piece(&place.read_log(&log.chain, last)?)?;
     let ends = content.ends();
+    let of_piece = content.groups.iter().filter_map(|(group, _, entries)| {
+        Some(EntryChecksum::new(*group, *ends.get(group)?, &entries.last()?.1))
+    });
+    let last_entries = of_piece.chain(end.last_entries.iter().copied()).collect();
     Ok(Some(ArchiveEnd {
         chain: log.chain.clone(),
         number: last.number,
         last_complete: log.complete().last().cloned(),
         watermark: if content.watermark.is_empty() { ends.clone() } else { content.watermark },
         ends,
+        last_entries,
         ..end
     }))
 }

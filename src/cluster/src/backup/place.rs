@@ -9,6 +9,7 @@
 //! ```
 
 use super::destination::url_of;
+use super::entry_checksum::EntryChecksum;
 use super::piece::{LogPiece, LogTail};
 use crate::state_bytes;
 use bytes::Bytes;
@@ -53,6 +54,9 @@ pub(crate) struct Backup {
     /// The last piece of the archived log before the backup, if the leader knew one. Earlier pieces need not be listed.
     #[serde(default)]
     pub(crate) log_start: Option<LogStart>,
+    /// The last entry of each group's state, as far as the log still had it. Backups of earlier releases have none.
+    #[serde(default)]
+    pub(super) last_entries: Vec<EntryChecksum>,
 }
 
 /// A piece of the archived log that completes a moment.

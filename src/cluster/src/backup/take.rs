@@ -1,6 +1,7 @@
 //! Makes a backup of the running cluster, on the node that leads it.
 
 use super::destination::{check_destination, url_of};
+use super::entry_checksum::EntryChecksum;
 use super::place::{Backup, BackupStore};
 use crate::Cluster;
 use crate::command::{Command, Kind};
@@ -139,9 +140,13 @@ impl Cluster {
         let node = self.proposer.raft()?.node();
         let status = self.proposer.raft()?.status(GroupId::META);
         let replica = status.map(|status| status.replica).unwrap_or_default();
-        let objects = self.objects();
+        let (objects, raft) = (self.objects(), self.proposer.raft()?);
         let data: Vec<Arc<DataGroup>> = self.data.values().cloned().collect();
         let taken = gently(&progress, move |progress| {
+            let last_entry =
+                |it: &FrozenGroup| EntryChecksum::read(&raft, it.group(), it.index()).transpose();
+            let last_entries = frozen.iter().filter_map(last_entry).collect::<Result<_>>()?;
+            drop(raft);
             let id = place.new_id(at)?;
             let groups = put_groups(&place, &id, frozen)?;
             let named: Vec<ObjectRef> = groups.iter().flat_map(|group| group.objects.clone()).collect();
@@ -164,6 +169,7 @@ impl Cluster {
                 groups: groups.iter().map(|it| (it.group, it.index, it.file.clone())).collect(),
                 objects: named,
                 log_start,
+                last_entries,
             };
             place.finish(&backup)?;
             let all = backup.objects.iter().chain(backup.groups.iter().map(|(_, _, file)| file));
