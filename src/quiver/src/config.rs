@@ -80,7 +80,7 @@ pub(crate) struct Options {
     /// Connections served at once [default: 1000]
     #[arg(long, env = "QUIVER_MAX_CONNECTIONS", value_name = "N")]
     max_connections: Option<usize>,
-    /// Threads for flushes, merges and index builds [default: the number of cores]
+    /// Threads for merges; index builds have half as many of their own [default: the number of cores]
     #[arg(long, env = "QUIVER_BACKGROUND_THREADS", value_name = "N")]
     background_threads: Option<usize>,
     /// Unflushed bytes of one shard past which it is written as a segment; less where rows come slowly and have a vector index [default: 64MB]
