@@ -8,9 +8,10 @@ use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::compute::kernels::cmp;
 use arrow::compute::kernels::comparison::{ilike, like, nilike, nlike};
 use arrow::compute::{SortOptions, and_kleene, not, or_kleene, take};
-use arrow::datatypes::{DataType, Int32Type};
+use arrow::datatypes::{DataType, Field, Int32Type};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_types::without_modifier;
 use std::sync::Arc;
 
 /// ANY or ALL.
@@ -193,7 +194,7 @@ fn check_subscriptable(ty: &SqlType) -> Result<()> {
     if !quiver_types::is_vector_like(ty) {
         return Ok(());
     }
-    let ty = quiver_types::without_modifier(ty);
+    let ty = without_modifier(ty);
     let message = format!("cannot subscript type {ty} because it does not support subscripting");
     Err(Error::new(SqlState::DATATYPE_MISMATCH, message))
 }
@@ -267,18 +268,17 @@ fn places<T>(
     of: impl Fn(&mut dyn Iterator<Item = i32>) -> Result<T>,
 ) -> Result<Vec<Option<T>>> {
     let Some(list) = list(args, 0)? else { return Ok((0..args.rows()).map(|_| None).collect()) };
-    let item = match args.ty(0) {
-        SqlType::Array(item) => (**item).clone(),
-        _ => SqlType::Text,
-    };
+    // The modifier of the array's type must not round or refuse the value that is searched for.
+    let item = without_modifier(&item_type(args.ty(0)));
     let wanted = args.cast(1, &item)?;
+    let items = arrow::compute::cast(list.values(), wanted.data_type())?;
     let starts = if args.count() > 2 { Some(args.int8(2)?) } else { None };
     let (items, wanted) = match item {
         // Equal values of these types can be stored in different forms.
         SqlType::Interval(_) | SqlType::Jsonb | SqlType::Bpchar(_) | SqlType::Record(_) => {
-            (comparable(list.values().clone(), &item)?, comparable(wanted, &item)?)
+            (comparable(items, &item)?, comparable(wanted, &item)?)
         }
-        _ => (unsigned_zeros(list.values()), unsigned_zeros(&wanted)),
+        _ => (unsigned_zeros(&items), unsigned_zeros(&wanted)),
     };
     let equal = make_comparator(&items, &wanted, SortOptions::default())?;
     let row = |row: usize| {
@@ -332,7 +332,8 @@ fn replace(args: &Args<'_>) -> Result<ArrayRef> {
     if matches!(item, SqlType::Array(_)) {
         return Err(Error::unsupported("replacing elements of multidimensional arrays"));
     }
-    let replacements = arrow::compute::cast(&args.cast(2, &item)?, &list.value_type())?;
+    let replacements = args.cast(2, &without_modifier(&item))?;
+    let items = arrow::compute::cast(list.values(), replacements.data_type())?;
     let mut sources: Vec<(usize, usize)> = (0..list.values().len()).map(|at| (0, at)).collect();
     let search = Args { arrays: &args.arrays[..2], types: &args.types[..2], rows: args.rows() };
     for (row, found) in places(&search, |places| Ok(places.collect::<Vec<i32>>()))?.into_iter().enumerate() {
@@ -340,8 +341,9 @@ fn replace(args: &Args<'_>) -> Result<ArrayRef> {
             sources[(list.value_offsets()[row] + place - 1) as usize] = (1, row);
         }
     }
-    let items = arrow::compute::interleave(&[list.values(), &replacements], &sources)?;
-    let (field, offsets, _, nulls) = list.into_parts();
+    let items = arrow::compute::interleave(&[&items, &replacements], &sources)?;
+    let field = Arc::new(Field::new_list_field(items.data_type().clone(), true));
+    let (_, offsets, _, nulls) = list.into_parts();
     Ok(Arc::new(ListArray::try_new(field, offsets, items, nulls)?))
 }
 
@@ -437,7 +439,12 @@ pub(super) fn functions() -> Vec<Function> {
             integers(args, |_, dimensions| i64::try_from(dimensions.len()).ok().filter(|count| *count > 0))
         }),
         Function::typed("array_remove", Volatility::Immutable, |types| Ok(types[0].clone()), remove),
-        Function::typed("array_replace", Volatility::Immutable, |types| Ok(types[0].clone()), replace),
+        Function::typed(
+            "array_replace",
+            Volatility::Immutable,
+            |types| Ok(without_modifier(&types[0])),
+            replace,
+        ),
         Function::new("array_dims", Volatility::Immutable, SqlType::Text, array_dims),
         Function::new("array_position", Volatility::Immutable, SqlType::Int4, |args| {
             let found = places(args, |places| Ok(places.next()))?;

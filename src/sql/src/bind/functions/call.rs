@@ -176,7 +176,10 @@ fn make_array(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Res
         Some(ty @ SqlType::Array(_)) => {
             labelled(call(matching_arrays(), vec![called(func, args)]), &array_of(&ty))
         }
-        Some(ty) if needs_label(&ty) => labelled(called(func, args), &array_of(&ty)),
+        // As an array of text, the items of type char(n) would compare with their padding.
+        Some(ty) if needs_label(&ty) || matches!(ty, SqlType::Bpchar(_)) => {
+            labelled(called(func, args), &array_of(&ty))
+        }
         _ => called(func, args),
     })
 }
