@@ -232,6 +232,18 @@ async fn a_write_that_waited_for_ddl_goes_by_the_new_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_from_before_set_not_null_cannot_read_its_nulls() {
+    let server = TestServer::start();
+    let (reader, ddl) = (server.connect().await, server.connect().await);
+    ddl.batch_execute("CREATE TABLE t (n int); INSERT INTO t VALUES (NULL)").await.expect("made");
+    reader.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await.expect("begun");
+    ddl.batch_execute("UPDATE t SET n = 1; ALTER TABLE t ALTER n SET NOT NULL").await.expect("altered");
+    assert_eq!(state(&reader.batch_execute("SELECT n FROM t").await.expect_err("a NULL")), "40001");
+    reader.batch_execute("ROLLBACK").await.expect("ended");
+    assert_eq!(value(&reader, "SELECT n FROM t").await, "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_update_waits_for_the_row_and_sees_what_became_of_it() {
     let server = TestServer::start();
     let (one, two) = (server.connect().await, server.connect().await);

@@ -6,7 +6,7 @@ use crate::scan::filter::{ExprFilter, passes};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array, new_null_array};
 use arrow::compute::{concat, filter_record_batch, take};
 use arrow::datatypes::{DataType, SchemaRef};
-use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use arrow::record_batch::RecordBatch;
 use datafusion::execution::session_state::SessionState;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::utils::conjunction;
@@ -15,7 +15,9 @@ use quiver_base::sparse::SparseRef;
 use quiver_base::{ColumnId, Error, Result, SqlType};
 use quiver_cluster::{Index, Table};
 use quiver_index::{Element, SparseVector};
-use quiver_storage::{ColumnStats, ComputedVectors, Indexed, RowFilter, TableLayout, VectorIndexDef};
+use quiver_storage::{
+    ColumnStats, ComputedVectors, Indexed, RowFilter, TableLayout, VectorIndexDef, batch_of,
+};
 use quiver_types::from_datafusion;
 use quiver_types::vector::{dense_column, to_vector};
 use std::any::Any;
@@ -157,9 +159,7 @@ impl ComputedVectors for IndexedExpr {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<ArrayRef> {
-        let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-        let batch =
-            RecordBatch::try_new_with_options(self.schema.clone(), batch.columns().to_vec(), &options)?;
+        let batch = batch_of(self.schema.clone(), batch.columns().to_vec(), batch.num_rows())?;
         match self.all(&batch) {
             Ok(vectors) => Ok(vectors),
             // A dead row may be one that the expression fails on.

@@ -5,12 +5,12 @@ use super::passes;
 use arrow::array::{Array, ArrayRef, BinaryBuilder, BooleanArray, new_null_array};
 use arrow::compute::{cast, concat, nullif};
 use arrow::datatypes::{DataType, SchemaRef};
-use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
 use quiver_base::{ColumnId, Error, Result};
-use quiver_storage::{ComputedValues, encode_key};
+use quiver_storage::{ComputedValues, batch_of, encode_key};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
@@ -34,9 +34,7 @@ impl ComputedValues for IndexedValues {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<ArrayRef> {
-        let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-        let batch =
-            RecordBatch::try_new_with_options(self.schema.clone(), batch.columns().to_vec(), &options)?;
+        let batch = batch_of(self.schema.clone(), batch.columns().to_vec(), batch.num_rows())?;
         match self.all(&batch) {
             Ok(values) => Ok(values),
             // A dead row may be one that the expression fails on, and so may one that is not in the index. Who writes a row has looked.

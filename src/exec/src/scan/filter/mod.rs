@@ -28,6 +28,7 @@ use quiver_cluster::{Index, IndexMethod, Table};
 use quiver_index::VectorIndexKind;
 use quiver_storage::{
     Allowed, ColumnStats, ComputedColumn, ComputedValues, Constraint, LookupKind, RowFilter, TableLayout,
+    batch_of,
 };
 use std::any::Any;
 use std::collections::HashSet;
@@ -263,9 +264,7 @@ impl RowFilter for ExprFilter {
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<BooleanArray> {
         let rows = batch.num_rows();
-        let options = arrow::record_batch::RecordBatchOptions::new().with_row_count(Some(rows));
-        let batch =
-            RecordBatch::try_new_with_options(self.of.schema.clone(), batch.columns().to_vec(), &options)?;
+        let batch = batch_of(self.of.schema.clone(), batch.columns().to_vec(), rows)?;
         if !self.in_turn.load(Ordering::Relaxed) {
             match passes(&self.of.predicate, &batch) {
                 Err(_) if split_conjunction(&self.of.predicate).len() > 1 => {
