@@ -13,6 +13,7 @@ use datafusion::common::ScalarValue;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
 use quiver_base::{Error, SqlState};
+use quiver_types::nan::with_canonical_nans;
 use quiver_types::to_datafusion;
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -148,7 +149,8 @@ impl<T: Addend> GroupsAccumulator for Sums<T> {
 
     fn evaluate(&mut self, emit_to: EmitTo) -> DfResult<ArrayRef> {
         let mut state = self.state(emit_to)?;
-        if self.with_counts { T::of_mean(&state[1], &state[0]) } else { Ok(state.swap_remove(0)) }
+        let results = if self.with_counts { T::of_mean(&state[1], &state[0])? } else { state.swap_remove(0) };
+        Ok(with_canonical_nans(results))
     }
 
     fn state(&mut self, emit_to: EmitTo) -> DfResult<Vec<ArrayRef>> {

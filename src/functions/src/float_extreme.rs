@@ -3,7 +3,7 @@
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array};
 use arrow::compute::cast;
-use arrow::datatypes::{DataType, Float32Type, Float64Type};
+use arrow::datatypes::{DataType, Float64Type};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::function::AccumulatorArgs;
@@ -12,6 +12,7 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, SetMonotonicity,
     Signature, StatisticsArgs,
 };
+use quiver_types::nan::{canonical_float8, with_canonical_nans};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
@@ -89,29 +90,17 @@ impl AggregateUDFImpl for Extreme {
     }
 }
 
-/// The NaN without a sign, which is the last of all by their bits. Arithmetic makes the other one: `inf - inf`.
-fn one_nan(value: f64) -> f64 {
-    if value.is_nan() { value.abs() } else { value }
-}
-
-fn with_one_nan(values: &ArrayRef) -> ArrayRef {
-    match values.as_primitive_opt::<Float32Type>() {
-        Some(reals) => Arc::new(reals.unary::<_, Float32Type>(|it| if it.is_nan() { it.abs() } else { it })),
-        None => Arc::new(values.as_primitive::<Float64Type>().unary::<_, Float64Type>(one_nan)),
-    }
-}
-
 /// DataFusion's accumulator of one group, which compares floats by their bits.
 #[derive(Debug)]
 struct OneNan(Box<dyn Accumulator>);
 
 impl Accumulator for OneNan {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        self.0.update_batch(&[with_one_nan(&values[0])])
+        self.0.update_batch(&[with_canonical_nans(values[0].clone())])
     }
 
     fn retract_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        self.0.retract_batch(&[with_one_nan(&values[0])])
+        self.0.retract_batch(&[with_canonical_nans(values[0].clone())])
     }
 
     fn supports_retract_batch(&self) -> bool {
@@ -157,7 +146,7 @@ impl GroupsAccumulator for Groups {
         self.best.resize(total, None);
         let values = cast(&values[0], &DataType::Float64)?;
         for (row, (value, group)) in values.as_primitive::<Float64Type>().iter().zip(groups).enumerate() {
-            let Some(value) = value.filter(|_| counts(filter, row)).map(one_nan) else { continue };
+            let Some(value) = value.filter(|_| counts(filter, row)).map(canonical_float8) else { continue };
             let best = &mut self.best[*group];
             if best.is_none_or(|best| value.total_cmp(&best) == self.better) {
                 *best = Some(value);

@@ -6,6 +6,7 @@ use datafusion::common::ScalarValue;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::Accumulator;
 use quiver_base::{Error, SqlState};
+use quiver_types::nan::canonical_float8;
 use quiver_types::to_datafusion;
 
 /// The error of a sum of finite floats that is infinite.
@@ -67,7 +68,10 @@ impl Accumulator for FloatSum {
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
         let result = self.inner.evaluate()?;
         self.check(&result)?;
-        Ok(result)
+        Ok(match result {
+            ScalarValue::Float64(sum) => ScalarValue::Float64(sum.map(canonical_float8)),
+            other => other,
+        })
     }
 
     fn size(&self) -> usize {

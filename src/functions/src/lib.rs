@@ -113,6 +113,7 @@ use datafusion::logical_expr::{
 };
 use pieces::Pace;
 use quiver_base::{Result, SqlType, check_interrupts};
+use quiver_types::nan::with_canonical_nans;
 use quiver_types::{CastContext, CastStyle, Clock, cast_array, is_unknown_field, only_value, to_datafusion};
 use recipe::{Recipe, Style, Type};
 use std::collections::HashMap;
@@ -295,7 +296,7 @@ impl ScalarUDFImpl for Function {
         let result = result.map_err(to_datafusion)?;
         // Items of lists carry their SQL type as metadata, which builders do not know.
         let promised = args.return_field.data_type();
-        let mut result = relabelled(result, promised)?;
+        let mut result = with_canonical_nans(relabelled(result, promised)?);
         if self.strict {
             result = null_where_any_is(result, &arrays)?;
         }

@@ -13,6 +13,7 @@ use arrow::row::{RowConverter, SortField};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, ScalarUDF, Volatility};
 use quiver_base::{Result, SqlType};
+use quiver_types::nan::{canonical_float4, canonical_float8};
 use quiver_types::{CastContext, CastStyle, cast_array};
 use std::sync::{Arc, LazyLock};
 
@@ -246,24 +247,20 @@ pub(crate) fn unsigned_zero() -> Function {
     Function::typed("one_zero", Volatility::Immutable, returns, body).made_by(Recipe::OneZero)
 }
 
-/// Floats whose zeros have no sign; anything else as it is.
+/// Floats whose zeros and NaNs have no sign; anything else as it is. Earlier releases stored NaNs of both signs.
 pub(super) fn unsigned_zeros(values: &ArrayRef) -> ArrayRef {
     if let Some(reals) = values.as_primitive_opt::<Float32Type>() {
-        return Arc::new(reals.unary::<_, Float32Type>(|value| value + 0.0));
+        return Arc::new(reals.unary::<_, Float32Type>(|value| canonical_float4(value + 0.0)));
     }
     match values.as_primitive_opt::<Float64Type>() {
-        Some(doubles) => Arc::new(doubles.unary::<_, Float64Type>(|value| value + 0.0)),
+        Some(doubles) => Arc::new(doubles.unary::<_, Float64Type>(one_form)),
         None => values.clone(),
     }
 }
 
 /// There is one zero and one NaN.
 fn one_form(value: f64) -> f64 {
-    match value {
-        0.0 => 0.0,
-        value if value.is_nan() => f64::NAN,
-        value => value,
-    }
+    canonical_float8(value + 0.0)
 }
 
 /// By what values compare here.

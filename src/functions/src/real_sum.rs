@@ -7,6 +7,7 @@ use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature, Volatility};
+use quiver_types::nan::canonical_float4;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -83,7 +84,7 @@ impl Accumulator for Total {
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
-        Ok(ScalarValue::Float32(self.sum))
+        Ok(ScalarValue::Float32(self.sum.map(canonical_float4)))
     }
 
     fn size(&self) -> usize {

@@ -12,6 +12,7 @@ use datafusion::logical_expr::{
     Volatility,
 };
 use quiver_base::{Error, SqlState};
+use quiver_types::nan::canonical_float8;
 use quiver_types::to_datafusion;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -52,6 +53,12 @@ pub(super) fn regression_aggregate(name: &str) -> Option<Arc<AggregateUDF>> {
 /// A function that takes no part in what aggregates are equal: their names say it.
 #[derive(Clone, Copy)]
 struct Shown(Figure);
+
+impl Shown {
+    fn of(&self, sums: &Sums) -> Option<f64> {
+        (self.0)(sums).map(canonical_float8)
+    }
+}
 
 impl std::fmt::Debug for Shown {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -259,7 +266,7 @@ impl Accumulator for One {
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
-        Ok(ScalarValue::Float64((self.figure.0)(&self.sums)))
+        Ok(ScalarValue::Float64(self.figure.of(&self.sums)))
     }
 
     fn size(&self) -> usize {
@@ -296,7 +303,7 @@ impl Accumulator for Different {
         self.values.dedup_by(|one, other| one.0 == other.0 && one.1 == other.1);
         let mut sums = Sums::default();
         self.values.iter().try_for_each(|(x, y)| sums.add(*x, *y, self.pairs))?;
-        Ok(ScalarValue::Float64((self.figure.0)(&sums)))
+        Ok(ScalarValue::Float64(self.figure.of(&sums)))
     }
 
     fn size(&self) -> usize {
@@ -349,7 +356,7 @@ impl Accumulator for Frame {
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
         let mut sums = Sums::default();
         self.rows.iter().flatten().try_for_each(|(x, y)| sums.add(*x, *y, self.pairs))?;
-        Ok(ScalarValue::Float64((self.figure.0)(&sums)))
+        Ok(ScalarValue::Float64(self.figure.of(&sums)))
     }
 
     fn size(&self) -> usize {
@@ -407,8 +414,7 @@ impl GroupsAccumulator for Groups {
     }
 
     fn evaluate(&mut self, emit_to: EmitTo) -> DfResult<ArrayRef> {
-        let figure = self.figure.0;
-        Ok(Arc::new(self.taken(emit_to).iter().map(figure).collect::<Float64Array>()))
+        Ok(Arc::new(self.taken(emit_to).iter().map(|sums| self.figure.of(sums)).collect::<Float64Array>()))
     }
 
     fn state(&mut self, emit_to: EmitTo) -> DfResult<Vec<ArrayRef>> {

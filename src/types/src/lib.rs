@@ -10,6 +10,7 @@ pub mod encoding;
 mod errors;
 mod json_casts;
 mod kinds;
+pub mod nan;
 pub mod oids;
 pub mod vector;
 

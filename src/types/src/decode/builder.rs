@@ -11,6 +11,7 @@ use crate::calendar::Zone;
 use crate::calendar::{
     DAY_US, FIRST_DAY, LAST_DAY, POSTGRES_EPOCH_DAYS, POSTGRES_EPOCH_US, is_day, is_instant,
 };
+use crate::nan::{canonical_float4, canonical_float8};
 use crate::vector::{BitLength, parse_sparse, read_sparse};
 use arrow::array::*;
 use arrow::datatypes::{DataType, Field, i256};
@@ -180,8 +181,8 @@ impl ColumnBuilder {
                 SqlType::Enum(it) => parse_label(it, text)?,
                 _ => parse_oid(text)?,
             }),
-            Values::Float4(values) => values.append_value(parse_float4(text)?),
-            Values::Float8(values) => values.append_value(parse_float8(text)?),
+            Values::Float4(values) => values.append_value(canonical_float4(parse_float4(text)?)),
+            Values::Float8(values) => values.append_value(canonical_float8(parse_float8(text)?)),
             Values::Decimal128(_) | Values::Decimal256(_) => self.append_decimal(&parse_decimal(text)?)?,
             Values::Text(values) => match self.ty {
                 SqlType::Json => {
@@ -232,8 +233,8 @@ impl ColumnBuilder {
                 SqlType::Enum(it) => parse_label(it, utf8(bytes)?)?,
                 _ => i64::from(u32::from_be_bytes(word(bytes)?)),
             }),
-            Values::Float4(values) => values.append_value(f32::from_be_bytes(word(bytes)?)),
-            Values::Float8(values) => values.append_value(f64::from_be_bytes(word(bytes)?)),
+            Values::Float4(values) => values.append_value(canonical_float4(f32::from_be_bytes(word(bytes)?))),
+            Values::Float8(values) => values.append_value(canonical_float8(f64::from_be_bytes(word(bytes)?))),
             Values::Decimal128(_) | Values::Decimal256(_) => self.append_decimal(&read_numeric(bytes)?)?,
             Values::Text(_) if self.ty == SqlType::Char && bytes == [0] => self.append_text_bytes(&[])?,
             Values::Text(_) => self.append_text_bytes(bytes)?,
