@@ -17,6 +17,7 @@ JOINS = [
     "SELECT l.id, r.id FROM l RIGHT JOIN r ON {on} AND l.id < r.id",
     "SELECT l.id, r.id FROM l FULL JOIN r ON {on}",
     "SELECT l.id, r.id FROM l FULL JOIN r ON {on} AND l.id + r.id > 700",
+    "SELECT l.id, r.id FROM l FULL JOIN (SELECT *, 400 AS bound FROM r) r ON {on} AND l.id > r.bound",
     "SELECT l.id, r.id FROM l JOIN r ON {on} WHERE l.note > 'n5' AND r.id %% 3 <> %(n)s",
     "SELECT l.id FROM l WHERE EXISTS (SELECT FROM r WHERE {on})",
     "SELECT l.id FROM l WHERE NOT EXISTS (SELECT FROM r WHERE {on} AND r.note <> l.note)",

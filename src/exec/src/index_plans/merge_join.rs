@@ -17,6 +17,7 @@ use datafusion::physical_expr::expressions::{CastExpr, Column};
 use datafusion::physical_expr::{Distribution, PhysicalExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
+use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::metrics::MetricsSet;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -83,13 +84,20 @@ impl ChooseMergeJoins {
                 order.keys.iter().position(|key| Some(key.column) == id)
             });
             let sides = (left.ordered(on.iter().map(|it| &it.0))?, right.ordered(on.iter().map(|it| &it.1))?);
-            let (options, filter) = (vec![ASCENDING; on.len()], join.filter().cloned());
+            let (options, filter) = (vec![ASCENDING; on.len()], join.filter().map(with_nullable_inputs));
             let (kind, nulls) = (*join.join_type(), join.null_equality());
             let merge =
                 SortMergeJoinExec::try_new(sides.0, sides.1, on, filter, kind, options, nulls).ok()?;
             Some(Arc::new(MergeJoinExec::new(Arc::new(merge), kind)) as Arc<dyn ExecutionPlan>)
         })
     }
+}
+
+/// DataFusion's merge join also evaluates its filter on the rows that an outer join has padded with NULL.
+fn with_nullable_inputs(filter: &JoinFilter) -> JoinFilter {
+    let fields = filter.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
+    let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+    JoinFilter::new(filter.expression().clone(), filter.column_indices().to_vec(), schema)
 }
 
 /// Bytes of a row, if each value of varying length has `varying` of them.

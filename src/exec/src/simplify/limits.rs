@@ -3,10 +3,10 @@
 use super::constants::value_of;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;
-use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use datafusion::logical_expr::{EmptyRelation, Expr, FetchType, LogicalPlan, lit};
 use quiver_base::{Error, SqlState};
 use quiver_types::to_datafusion;
 
@@ -27,7 +27,8 @@ pub(crate) fn with_evaluated_counts(
     plan: &LogicalPlan,
     props: &ExecutionProps,
 ) -> Result<Option<LogicalPlan>> {
-    if !has_count(plan, |count| !matches!(count, Expr::Literal(ScalarValue::Int64(None | Some(0..)), _)))? {
+    let is_number = |count: &Expr| matches!(count, Expr::Literal(ScalarValue::Int64(None | Some(0..)), _));
+    if !has_count(plan, |count| !is_number(count))? && !plan.exists(|node| Ok(is_limit_zero(node)))? {
         return Ok(None);
     }
     let evaluated = |count: Expr| match value_of(&count, props)? {
@@ -35,10 +36,24 @@ pub(crate) fn with_evaluated_counts(
         other => Ok(Transformed::yes(other)),
     };
     let changed = plan.clone().transform_up_with_subqueries(|node| match node {
-        LogicalPlan::Limit(_) => node.map_expressions(evaluated)?.map_data(with_checked_counts),
+        LogicalPlan::Limit(_) => node
+            .map_expressions(evaluated)?
+            .map_data(|node| with_checked_counts(node).map(without_limit_zero)),
         _ => Ok(Transformed::no(node)),
     })?;
     Ok(Some(changed.data))
+}
+
+fn is_limit_zero(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::Limit(limit) if matches!(limit.get_fetch_type(), Ok(FetchType::Literal(Some(0)))))
+}
+
+/// DataFusion's top-k sort panics if it is to keep no rows. Its logical rules remove `LIMIT 0`, but they have already run.
+fn without_limit_zero(node: LogicalPlan) -> LogicalPlan {
+    if !is_limit_zero(&node) {
+        return node;
+    }
+    LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: false, schema: node.schema().clone() })
 }
 
 /// Raises PostgreSQL's errors for a node with a negative count, and removes a LIMIT whose sum with its OFFSET would overflow in
