@@ -32,7 +32,8 @@ def main() -> int:
         if given := os.environ.get("QUIVER_REFERENCE_DSN"):
             reference = servers.at(given)
         else:
-            reference = stack.enter_context(servers.pgvector(fsync="off", autovacuum="off"))
+            # PostgreSQL 16 leaves out a sort key above grouping sets if the WHERE clause makes it constant.
+            reference = stack.enter_context(servers.pgvector("pginstall18", fsync="off", autovacuum="off"))
         if given := os.environ.get("QUIVER_TEST_DSN"):
             quiver = servers.at(given)
         elif binary := os.environ.get("QUIVER_BIN"):

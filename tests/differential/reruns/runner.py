@@ -68,6 +68,7 @@ class Runner:
         self.changes: list[Step] = []
         self.histories: defaultdict[Statement, list[Execution]] = defaultdict(list)
         self.dropped: set[Statement] = set()
+        self.settings: dict[str, str] = {}
         # The statements and protocols for which Quiver has answered.
         self.answered: set[tuple[Statement, str]] = set()
 
@@ -79,7 +80,7 @@ class Runner:
             if self.tally.executions >= min(executions, self.round.executions):
                 break
             if isinstance(step, Execution):
-                if step.statement not in self.dropped and not self.execute(step):
+                if self.is_comparable(step.statement) and not self.execute(step):
                     return
             elif not (isinstance(step, Setting) and step.name in missing) and not self.change(step):
                 return
@@ -89,12 +90,19 @@ class Runner:
                 self.changes.append(Command(query))
                 self.record(mismatch, [])
 
+    def is_comparable(self, statement: Statement) -> bool:
+        """Only a scan in index order stops before the rows that fail, and an optional rule chooses that scan."""
+        reads_all = self.settings.get("quiver.enable_optional_rules") == "off"
+        return statement not in self.dropped and not (statement.may_stop_early and reads_all)
+
     def record(self, mismatch: Mismatch, history: list[Execution]) -> None:
         self.differences.append(Difference(self.round.seed, mismatch, self.round.setup, list(self.changes), history))
 
     def change(self, step: Command | Setting) -> bool:
         """Runs a command, and returns whether the round can go on."""
         self.changes.append(step)
+        if isinstance(step, Setting):
+            self.settings[step.name] = step.value
         if mismatch := self.servers.command(step.command() if isinstance(step, Setting) else step):
             self.record(mismatch, [])
         return not mismatch
