@@ -35,7 +35,7 @@ QUIET_SECONDS = 3.0
 BUCKET_LATENCY, BUCKET_BANDWIDTH = 0.03, 100e6
 BUCKET_ROWS, BUCKET_DIMENSIONS = 250_000, 384
 # Rows a second, rows a transaction and seconds of the archive's two loads. The second is as fast as the server accepts.
-LOADS = [(1_500.0, 50, 20.0), (float("inf"), 2_000, 12.0)]
+LOADS = [(1_500.0, 50, 20.0), (float("inf"), 2_000, 45.0)]
 
 
 def fill(server: servers.Server) -> None:
