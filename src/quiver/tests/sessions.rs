@@ -232,15 +232,22 @@ async fn a_write_that_waited_for_ddl_goes_by_the_new_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_from_before_set_not_null_cannot_read_its_nulls() {
+async fn a_snapshot_from_before_set_not_null_still_has_nulls() {
     let server = TestServer::start();
     let (reader, ddl) = (server.connect().await, server.connect().await);
     ddl.batch_execute("CREATE TABLE t (n int); INSERT INTO t VALUES (NULL)").await.expect("made");
-    reader.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await.expect("begun");
-    ddl.batch_execute("UPDATE t SET n = 1; ALTER TABLE t ALTER n SET NOT NULL").await.expect("altered");
-    assert_eq!(state(&reader.batch_execute("SELECT n FROM t").await.expect_err("a NULL")), "40001");
-    reader.batch_execute("ROLLBACK").await.expect("ended");
-    assert_eq!(value(&reader, "SELECT n FROM t").await, "1");
+    let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1";
+    let writer = server.connect().await;
+    reader.batch_execute(begin).await.expect("begun");
+    writer.batch_execute(begin).await.expect("begun");
+    ddl.batch_execute("UPDATE t SET n = 1").await.expect("filled");
+    ddl.batch_execute("BEGIN; ALTER TABLE t ALTER n SET NOT NULL").await.expect("altered");
+    // A statement that has waited is analysed against the new table, so its plan relies on the constraint.
+    let mut wait = Box::pin(writer.batch_execute("INSERT INTO t SELECT n + 1 FROM t"));
+    assert!(waits(&mut wait).await);
+    ddl.batch_execute("COMMIT").await.expect("committed");
+    assert_eq!(state(&wait.await.expect_err("it reads a NULL")), "40001");
+    assert_eq!(value(&reader, "SELECT coalesce(n, 0) FROM t").await, "0");
 }
 
 #[tokio::test(flavor = "multi_thread")]
