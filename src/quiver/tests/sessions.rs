@@ -242,11 +242,11 @@ async fn a_snapshot_from_before_set_not_null_still_has_nulls() {
     writer.batch_execute(begin).await.expect("begun");
     ddl.batch_execute("UPDATE t SET n = 1").await.expect("filled");
     ddl.batch_execute("BEGIN; ALTER TABLE t ALTER n SET NOT NULL").await.expect("altered");
-    // A statement that has waited is analysed against the new table, so its plan relies on the constraint.
+    // The writer reads the NULL too, but must not store it.
     let mut wait = Box::pin(writer.batch_execute("INSERT INTO t SELECT n + 1 FROM t"));
     assert!(waits(&mut wait).await);
     ddl.batch_execute("COMMIT").await.expect("committed");
-    assert_eq!(state(&wait.await.expect_err("it reads a NULL")), "40001");
+    assert_eq!(state(&wait.await.expect_err("it writes a NULL")), "23502");
     assert_eq!(value(&reader, "SELECT coalesce(n, 0) FROM t").await, "0");
 }
 

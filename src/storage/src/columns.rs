@@ -63,15 +63,11 @@ pub(crate) fn schema_of(layout: &TableLayout, columns: &[ColumnId]) -> Result<Sc
     Ok(Arc::new(Schema::new(fields)))
 }
 
-/// Whether a column has a NULL although its field is not nullable.
-pub fn has_forbidden_nulls(schema: &Schema, columns: &[ArrayRef]) -> bool {
-    schema.fields().iter().zip(columns).any(|(field, column)| !field.is_nullable() && column.null_count() > 0)
-}
-
-/// A batch of stored rows, which may have no columns at all. `SET NOT NULL` checks only live rows, so a dead row can have a NULL
-/// where the schema forbids it. The fields of such a batch are nullable.
+/// A batch of stored rows, which may have no columns at all. `SET NOT NULL` checks only live rows, so a dead row or an older snapshot
+/// can have a NULL where the schema forbids it. The fields of such a batch are nullable.
 pub fn batch_of(mut schema: SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
-    if has_forbidden_nulls(&schema, &columns) {
+    let mut pairs = schema.fields().iter().zip(&columns);
+    if pairs.any(|(field, column)| !field.is_nullable() && column.null_count() > 0) {
         let nullable = |field: &FieldRef| field.as_ref().clone().with_nullable(true);
         schema = Arc::new(Schema::new(schema.fields().iter().map(nullable).collect::<Vec<_>>()));
     }

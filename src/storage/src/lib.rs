@@ -44,7 +44,7 @@ mod vectors;
 mod version;
 mod visibility;
 
-pub use columns::{batch_of, has_forbidden_nulls};
+pub use columns::batch_of;
 pub use env::{StorageEnv, StorageOptions};
 pub use filter::{ColumnStats, ComputedValues, ComputedVectors, RowFilter};
 pub use gc::DeletionGuard;

@@ -134,7 +134,7 @@ impl ShardReader {
         // Growing by steps keeps the first rows quick.
         self.fetch_rows = (self.fetch_bytes / row_bytes).clamp(1, looked_at * 8);
         let row_ids: Vec<RowId> = rows.iter().map(|(id, _)| *id).collect();
-        let batch = scan.output_batch(scan.output_columns(&fetched, self.shard, &row_ids), row_ids.len())?;
+        let batch = RecordBatch::try_new(scan.schema(), scan.output_columns(&fetched, self.shard, &row_ids))?;
         // The join counts a slice as large as the arrays that it is cut from, so pieces are copies.
         let piece = |start: usize| {
             let places: UInt32Array =

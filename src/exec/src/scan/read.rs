@@ -12,7 +12,7 @@ use crate::scan::sort_bound::without_nulls;
 use arrow::array::{ArrayRef, AsArray, Int64Array};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::Int64Type;
-use arrow::record_batch::RecordBatch;
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Literal;
@@ -23,10 +23,8 @@ use datafusion::physical_plan::metrics::{
 };
 use datafusion::physical_plan::stream::{RecordBatchReceiverStreamBuilder, RecordBatchStreamAdapter};
 use futures::{StreamExt, stream};
-use quiver_base::{ColumnId, Error, Result, RowId, ShardId, SqlState, batch_bytes};
-use quiver_storage::{
-    RowFilter, ScanPart, ScanRequest, Snapshot, TableLayout, batch_of, has_forbidden_nulls,
-};
+use quiver_base::{ColumnId, Error, Result, RowId, ShardId, batch_bytes};
+use quiver_storage::{RowFilter, ScanPart, ScanRequest, Snapshot, TableLayout};
 use quiver_types::{from_datafusion, to_datafusion};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -382,7 +380,8 @@ impl Reader<'_> {
             let (row_ids, locators): (Vec<RowId>, Vec<_>) = found.into_iter().unzip();
             let batch = snapshot.fetch(layout, &locators, &wanted)?;
             let columns = self.scan.output_columns(&batch, *shard, &row_ids);
-            let mut batch = self.scan.output_batch(columns, row_ids.len())?;
+            let options = RecordBatchOptions::new().with_row_count(Some(row_ids.len()));
+            let mut batch = RecordBatch::try_new_with_options(self.scan.schema(), columns, &options)?;
             if let Some(filter) = &filter {
                 let inputs = snapshot.fetch(layout, &locators, filter.columns())?;
                 batch = filter_record_batch(&batch, &filter.evaluate(&inputs)?)?;
@@ -396,7 +395,8 @@ impl Reader<'_> {
 
     /// Sends at most what the limit still allows.
     fn send(&mut self, columns: Vec<ArrayRef>, rows: usize) -> Result<Flow> {
-        Ok(self.send_batch(self.scan.output_batch(columns, rows)?))
+        let options = RecordBatchOptions::new().with_row_count(Some(rows));
+        Ok(self.send_batch(RecordBatch::try_new_with_options(self.scan.schema(), columns, &options)?))
     }
 
     fn send_batch(&mut self, mut batch: RecordBatch) -> Flow {
@@ -447,16 +447,6 @@ impl CollectionScanExec {
             ScanColumn::Shard | ScanColumn::Row => None,
         };
         self.outputs().filter_map(stored).collect()
-    }
-
-    /// A batch of output columns. The plan relies on `NOT NULL`, which does not hold in a snapshot from before the constraint.
-    pub(super) fn output_batch(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
-        let schema = self.schema();
-        if has_forbidden_nulls(&schema, &columns) {
-            let message = "could not serialize access due to a concurrent SET NOT NULL";
-            return Err(Error::new(SqlState::SERIALIZATION_FAILURE, message));
-        }
-        batch_of(schema, columns, rows)
     }
 
     /// Output columns from what storage gave and where the rows are.
