@@ -130,7 +130,7 @@ impl Properties {
             "current_catalog" | "current_database" | "current_date" | "current_role" | "current_timestamp" | "current_user"
             | "localtimestamp" | "now" | "pg_backend_pid" | "session_user" | "statement_timestamp" | "transaction_timestamp"
             | "user" | "version" => Properties { reads: Reads::Statement, ..INFALLIBLE },
-            "current_setting" => Properties { reads: Reads::Statement, ..DEFAULT },
+            "current_setting" => Properties { effect: Effect::Observes, reads: Reads::Statement, ..DEFAULT },
 
             "set_config" => Properties { effect: Effect::Changes, ..DEFAULT },
             "pg_sleep" => Properties { effect: Effect::Changes, waits: true, ..DEFAULT },

@@ -2,12 +2,12 @@
 //! pg_try_advisory_lock(id) LIMIT 1` takes one lock, and `SELECT nextval('s'), currval('s')` returns two equal numbers in every
 //! row.
 
+use crate::expressions::effects::calls;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::Volatility;
-use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::filter::FilterExec;
@@ -17,7 +17,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions,
 };
 use futures::{StreamExt, TryStreamExt};
-use quiver_functions::{Effect, Properties};
+use quiver_functions::Effect;
 use std::fmt;
 use std::sync::Arc;
 
@@ -63,16 +63,6 @@ fn wants_single_rows(node: &dyn ExecutionPlan) -> bool {
         let any_calls = |effect| projection.expr().iter().any(|output| calls(&output.expr, effect));
         any_calls(Effect::Observes) && any_calls(Effect::Changes)
     })
-}
-
-/// Whether an expression calls a function with this effect. The name of a lazy function is the text of the expression that it computes.
-fn calls(expr: &Arc<dyn PhysicalExpr>, effect: Effect) -> bool {
-    let is_one = |call: &ScalarFunctionExpr| {
-        let mut words = call.name().split(|c: char| !c.is_alphanumeric() && c != '_');
-        call.fun().signature().volatility == Volatility::Volatile
-            && words.any(|word| Properties::named(word).effect == effect)
-    };
-    expr.exists(|part| Ok(part.downcast_ref::<ScalarFunctionExpr>().is_some_and(is_one))).unwrap_or(false)
 }
 
 /// Passes on its input as batches of one row.

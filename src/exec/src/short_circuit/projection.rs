@@ -1,6 +1,8 @@
 //! Restricts DataFusion's pushdown of projections so that computed columns stay above filters. Otherwise they would be computed,
-//! and could fail, for rows that a filter rejects.
+//! and could fail, for rows that a filter rejects. It also keeps a call with a side effect apart from a call that observes the effect,
+//! because merging two projections can reverse the order of their calls.
 
+use crate::expressions::effects::calls;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
@@ -8,6 +10,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::{ProjectionExec, all_columns, remove_unnecessary_projections};
+use quiver_functions::Effect;
 use std::sync::Arc;
 
 /// Wraps the rule.
@@ -20,6 +23,9 @@ impl PhysicalOptimizerRule for ProjectionsAboveFilters {
         plan: Arc<dyn ExecutionPlan>,
         config: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        if has_call(&plan, Effect::Observes)? && has_call(&plan, Effect::Changes)? {
+            return Ok(plan);
+        }
         // Operators between the two let projections through.
         let filters = plan.exists(|node| Ok(node.is::<FilterExec>()))?;
         if !filters || !plan.exists(|node| Ok(computes(node)))? {
@@ -39,6 +45,12 @@ impl PhysicalOptimizerRule for ProjectionsAboveFilters {
     fn schema_check(&self) -> bool {
         self.0.schema_check()
     }
+}
+
+/// Whether a projection anywhere in the plan calls a function with this effect.
+fn has_call(plan: &Arc<dyn ExecutionPlan>, effect: Effect) -> Result<bool> {
+    let is_caller = |list: &ProjectionExec| list.expr().iter().any(|output| calls(&output.expr, effect));
+    plan.exists(|node| Ok(node.downcast_ref().is_some_and(is_caller)))
 }
 
 fn computes(plan: &Arc<dyn ExecutionPlan>) -> bool {
