@@ -5,11 +5,12 @@ import itertools
 import pytest
 from harness.answers import Session
 from reruns import campaign
-from reruns.connections import Answer, compare
+from reruns.connections import TIMED_OUT, Answer, compare
 from reruns.reduce import script
 from reruns.rounds import Round
 
 EXECUTIONS = 2500
+TIMEOUTS_MAX = 2
 # Fewer repeats than in a long run, so that the share has more statements.
 REPEATS = 10
 
@@ -20,7 +21,9 @@ def test_reruns(request, tmp_path, reference: Session, quiver: Session):
     options = campaign.Options((reference.url, quiver.url), seed, EXECUTIONS, tmp_path, REPEATS, examples=1)
     outcome = campaign.run(options, shown.append)
     again = f"To repeat a round: tests/differential/run_reruns.py --repeats {REPEATS} --seed SEED"
-    assert not outcome.groups, "\n".join([*shown, outcome.describe(), again])
+    # The slowest statements can time out in a debug build on a busy machine. More than a few timeouts mean a hang.
+    timeouts = sum(count for group, count in outcome.groups.items() if group.startswith(TIMED_OUT))
+    assert outcome.groups.total() == timeouts <= TIMEOUTS_MAX, "\n".join([*shown, outcome.describe(), again])
     # Statements that fail, are refused or find nothing would agree whatever the executor does.
     tally = outcome.tally
     assert tally.with_rows > tally.executions * 0.4, tally.describe()

@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
-from .connections import SESSION, Mismatch, Servers, written_rows
+from .connections import SESSION, TIMED_OUT, Mismatch, Servers, written_rows
 from .rounds import SWITCHES
 from .runner import Difference
 from .syntax import OPTIONAL, QUERY, Command, Execution, Node, Part, Setting, Statement, Step, descendants
@@ -173,10 +173,15 @@ def shrunk(servers: Servers, difference: Difference, changes: list[Step], note: 
     return report(replace(difference, mismatch=reducer.mismatch, history=reducer.history), changes, note)
 
 
+def is_shrinkable(difference: Difference) -> bool:
+    """A command has nothing to shrink, and each attempt to shrink a slow statement would wait for the timeout."""
+    return bool(difference.history) and difference.mismatch.actual.sqlstate != TIMED_OUT
+
+
 def reports(differences: list[Difference], urls: tuple[str, str]) -> Iterator[Report]:
     """Yields a report for each of the differences of one round."""
-    yield from (report(it, it.changes, "not shrunk") for it in differences if not it.history)
-    differences, remaining = [it for it in differences if it.history], []
+    yield from (report(it, it.changes, "not shrunk") for it in differences if not is_shrinkable(it))
+    differences, remaining = [it for it in differences if is_shrinkable(it)], []
     if not differences:
         return
     with Servers(*urls) as servers:
