@@ -37,6 +37,8 @@ pub struct DiskSpace {
     total: u64,
     reserve: u64,
     free: AtomicU64,
+    /// Bytes of rows that are in memory and in the log only. A flush or a checkpoint will write them again.
+    unflushed: AtomicU64,
     looked_at: Mutex<Option<Instant>>,
     held: Mutex<Held>,
     closing: AtomicBool,
@@ -79,6 +81,7 @@ impl DiskSpace {
             total,
             reserve,
             free: AtomicU64::new(u64::MAX),
+            unflushed: AtomicU64::new(0),
             looked_at: Mutex::default(),
             held: Mutex::new(held),
             closing: AtomicBool::new(false),
@@ -120,9 +123,19 @@ impl DiskSpace {
         self.total
     }
 
+    /// Records how many bytes of rows wait in memory for a flush.
+    pub fn set_unflushed(&self, bytes: u64) {
+        self.unflushed.store(bytes, Ordering::Relaxed);
+    }
+
+    /// The space that is kept for a checkpoint of the rows in memory. It is bounded, so that many small tables cannot claim a small disk.
+    fn checkpoint_bytes(&self) -> u64 {
+        self.unflushed.load(Ordering::Relaxed).min(self.reserve / 2)
+    }
+
     /// Whether writes are to be refused.
     pub fn is_short(&self) -> bool {
-        self.free() < self.reserve
+        self.shortage(0) > 0
     }
 
     /// Whether next to nothing would be free after so many bytes more, so that all but small entries of the log are to be refused.
@@ -137,11 +150,13 @@ impl DiskSpace {
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| Some(free.saturating_sub(bytes)));
     }
 
-    /// How much has to be freed before so many bytes more leave the reserve alone.
+    /// How much has to be freed before so many bytes more leave the reserve alone. The rows in memory count twice, because a flush and a
+    /// checkpoint may write them at the same time.
     pub fn shortage(&self, bytes: u64) -> u64 {
+        let needed = bytes.saturating_add(2 * self.checkpoint_bytes());
         match self.reserve {
             0 => 0,
-            reserve => reserve.saturating_add(bytes).saturating_sub(self.free()),
+            reserve => reserve.saturating_add(needed).saturating_sub(self.free()),
         }
     }
 
@@ -172,12 +187,12 @@ impl DiskSpace {
         bytes <= SMALL_BYTES && held.bytes >= held.bytes_max / 2
     }
 
-    /// Whether an object that has so many bytes may get some more. Merges and copies for other nodes leave a part of the reserve to the log and to small
+    /// Whether an object that has so many bytes may get some more. Merges and copies for other nodes leave space for the log, a checkpoint and small
     /// objects, so that a VACUUM of few rows works beside them. A small object may block for a few seconds.
     pub fn takes_object_bytes(&self, written: u64, more: u64) -> bool {
         let has_room = match written.saturating_add(more) <= SMALL_BYTES {
             true => self.reserve == 0 || self.wait_until_not_full(more),
-            false => self.has_room_for(more),
+            false => self.has_room_for(more.saturating_add(self.checkpoint_bytes())),
         };
         if has_room {
             self.count(more);
@@ -203,7 +218,7 @@ impl DiskSpace {
 
     /// Whether segments may be written anew, which takes so many bytes until the old ones can go. Checkpoints and flushes need what it leaves.
     pub fn has_room_for_merge(&self, bytes: u64) -> bool {
-        self.reserve == 0 || self.free() >= (self.reserve / 2).saturating_add(bytes)
+        self.reserve == 0 || self.free() >= (self.reserve / 2 + self.checkpoint_bytes()).saturating_add(bytes)
     }
 
     /// 53100 with what is free.
@@ -320,6 +335,21 @@ mod tests {
         assert_eq!((written, disk.free()), (2, 4 << 20));
         assert!(disk.takes_object_bytes(0, 1000) && !disk.takes_object_bytes(SMALL_BYTES, 1000));
         assert_eq!(disk.free(), (4 << 20) - 1000);
+    }
+
+    #[test]
+    fn rows_in_memory_keep_room_for_their_checkpoint() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = DiskSpace::open(dir.path(), None, Some(16 << 20)).unwrap();
+        *disk.looked_at.lock() = Some(Instant::now() + Duration::from_secs(600));
+        disk.free.store(20 << 20, Ordering::Relaxed);
+        assert!(!disk.is_short());
+        disk.set_unflushed(6 << 20);
+        assert_eq!(disk.shortage(0), 8 << 20);
+        let written = (0..).take_while(|written| disk.takes_object_bytes(written << 20, 1 << 20)).count();
+        assert_eq!((written, disk.free()), (10, 10 << 20));
+        disk.set_unflushed(u64::MAX);
+        assert_eq!(disk.shortage(0), 22 << 20);
     }
 
     #[test]

@@ -22,6 +22,7 @@ struct OtherDisks {
 impl Upkeep {
     /// Looks at the disks, and says so when rows begin or cease to be refused.
     pub(super) fn look_at_disks(&self, cluster: &Cluster) {
+        cluster.disk.set_unflushed(self.agenda.lock().unflushed.total());
         cluster.disk.tend();
         let others = cluster.other_disks();
         // With this node they have to be a majority. Without a short one it is not the disks that are in the way.
