@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// For each crate, the crates of the workspace it may name. `workspace-hack` holds no code.
-const ALLOWED: [(&str, &[&str]); 12] = [
+const ALLOWED: [(&str, &[&str]); 19] = [
     ("workspace-hack", &[]),
     ("base", &["workspace-hack"]),
     ("types", &["base"]),
@@ -15,14 +15,56 @@ const ALLOWED: [(&str, &[&str]); 12] = [
     ("cluster", &["base", "index", "raft", "rpc", "storage"]),
     ("functions", &["base", "index", "types"]),
     ("exec", &["base", "cluster", "functions", "index", "storage", "types"]),
-    ("sql", &["base", "cluster", "exec", "functions", "index", "rpc", "types"]),
+    ("wire", &["base", "cluster", "rpc", "types"]),
+    ("settings", &["base", "cluster", "types", "wire"]),
+    ("stat-statements", &["base", "cluster", "types"]),
+    ("parser", &["base", "cluster", "functions", "settings", "stat-statements", "types"]),
+    ("backends", &["base", "cluster", "exec", "functions", "settings", "stat-statements", "types", "wire"]),
+    (
+        "catalog",
+        &["backends", "base", "cluster", "exec", "functions", "index", "parser", "settings", "types", "wire"],
+    ),
+    (
+        "analyzer",
+        &[
+            "backends",
+            "base",
+            "catalog",
+            "cluster",
+            "exec",
+            "functions",
+            "parser",
+            "settings",
+            "types",
+            "wire",
+        ],
+    ),
+    (
+        "sql",
+        &[
+            "analyzer",
+            "backends",
+            "base",
+            "catalog",
+            "cluster",
+            "exec",
+            "functions",
+            "index",
+            "parser",
+            "rpc",
+            "settings",
+            "stat-statements",
+            "types",
+            "wire",
+        ],
+    ),
     ("quiver", &["base", "cluster", "exec", "sql", "storage"]),
 ];
 
 /// Crates from outside that only these may name.
 const OWNERS: [(&str, &[&str]); 8] = [
-    ("socket2", &["rpc", "sql"]),
-    ("datafusion", &["types", "functions", "exec", "sql"]),
+    ("socket2", &["rpc", "wire"]),
+    ("datafusion", &["types", "functions", "exec", "parser", "backends", "catalog", "analyzer", "sql"]),
     ("raft", &["raft"]),
     ("raft-engine", &["raft"]),
     ("object_store", &["storage"]),

@@ -6,12 +6,12 @@ mod membership;
 mod role;
 mod setting;
 
-use crate::context::StatementContext;
-use crate::notice::Notice;
 use crate::outcome::Outcome;
-use crate::parser::admin::{AdminCommand, RoleSpec};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{BOOTSTRAP_ROLE, CatalogEdit, Role};
+use quiver_parser::admin::{AdminCommand, RoleSpec};
+use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
 /// Runs a statement.
@@ -81,7 +81,7 @@ fn role_named(ctx: &StatementContext<'_>, name: &str) -> Result<Role> {
 /// The oid of a role, be it one of PostgreSQL's predefined ones.
 fn role_id(ctx: &StatementContext<'_>, name: &str) -> Result<u32> {
     let own = ctx.txn.catalog().role(name).map(|role| role.id);
-    own.or_else(|| crate::catalog::predefined_role(name)).ok_or_else(|| no_role(name))
+    own.or_else(|| quiver_catalog::predefined_role(name)).ok_or_else(|| no_role(name))
 }
 
 async fn put(ctx: &mut StatementContext<'_>, role: Role) -> Result<()> {

@@ -1,24 +1,23 @@
 //! BACKUP, SHOW BACKUPS and RESTORE TABLE: for superusers, as a backup has everybody's rows.
 
-use crate::bind::{find_table, relation_name};
-use crate::context::StatementContext;
 use crate::ddl;
-use crate::notice::Notice;
 use crate::outcome::{Outcome, Tag};
-use crate::parser::{BackupCommand, RestoreTable};
 use arrow::array::{
     Array, ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray, make_array,
 };
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::scalar::ScalarValue;
+use quiver_analyzer::bind::{find_table, relation_name};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_cluster::{
-    BackupInfo, BackupProgress, ConflictMode, OpenedBackup, Wanted, list_backups, redact_store_urls,
-    redact_url, redact_urls,
+    BackupInfo, BackupProgress, ConflictMode, OpenedBackup, Wanted, list_backups, redact_url,
 };
 use quiver_exec::Rows;
+use quiver_parser::{BackupCommand, RestoreTable};
 use quiver_types::Clock;
 use quiver_types::decode::{InputStyle, value_from_text};
+use quiver_wire::notice::Notice;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
@@ -54,15 +53,6 @@ pub(crate) fn columns(command: &BackupCommand) -> Option<SchemaRef> {
     };
     let fields: Vec<_> = columns.iter().map(|(name, ty)| ty.field(name, true)).collect();
     Some(Arc::new(Schema::new(fields)))
-}
-
-/// Hides the credentials of a backup destination in a syntax error, which quotes a part of the statement `sql`.
-pub(crate) fn without_credentials(sql: &str, error: Error) -> Error {
-    if redact_store_urls(sql) == sql {
-        return error;
-    }
-    let redacted = Error::new(error.state(), redact_urls(error.message()));
-    error.position().into_iter().fold(redacted, Error::with_position)
 }
 
 /// Runs a statement about backups.
@@ -234,7 +224,7 @@ fn moment(ctx: &StatementContext<'_>, text: Option<&str>) -> Result<Option<u64>>
 
 /// A time as PostgreSQL reads it in UTC, in microseconds since 1970; `latest` is after all others.
 pub fn parse_moment(text: &str) -> Result<u64> {
-    read_moment(text, &InputStyle { now_us: crate::backends::now_us(), ..InputStyle::default() })
+    read_moment(text, &InputStyle { now_us: quiver_backends::now_us(), ..InputStyle::default() })
 }
 
 fn read_moment(text: &str, style: &InputStyle) -> Result<u64> {

@@ -14,18 +14,18 @@ mod tests;
 
 pub(crate) use sink::CopyIn;
 
-use crate::bind::{Binder, relation_name};
-use crate::catalog::live_columns;
-use crate::context::StatementContext;
 use crate::dml::target_columns;
 use crate::outcome::Outcome;
-use crate::parser::{CopySource, CopyStatement, CopyTarget};
-use crate::parser::{bare_select, query_of, table_factor};
-use crate::wire::backend::CopyFormat;
 use datafusion::sql::sqlparser::ast::{self, Expr, Ident, SelectItem, TableWithJoins};
 use options::{Format, Options};
+use quiver_analyzer::bind::{Binder, relation_name};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
+use quiver_catalog::live_columns;
 use quiver_cluster::Table;
+use quiver_parser::{CopySource, CopyStatement, CopyTarget};
+use quiver_parser::{bare_select, query_of, table_factor};
+use quiver_wire::backend::CopyFormat;
 
 /// Starts a COPY.
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, copy: &CopyStatement) -> Result<Outcome> {

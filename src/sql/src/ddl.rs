@@ -32,12 +32,12 @@ mod view;
 pub(crate) use restored::create_restored;
 pub(crate) use sequence::alter_sequence;
 
-use crate::context::StatementContext;
 use crate::outcome::Outcome;
-use crate::parser::{AlterRelation, AlterWord};
 use datafusion::sql::sqlparser::ast::{ObjectName, ObjectType, Statement};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Table;
+use quiver_parser::{AlterRelation, AlterWord};
 use std::sync::Arc;
 
 pub(crate) use domains::domain_command;

@@ -1,15 +1,15 @@
 //! Makes of an index's expression and condition, which the catalog keeps as text, what storage evaluates.
 
-use crate::bind::{Binder, Clause};
-use crate::parser::{folded, parse_expression};
 use datafusion::common::{Column as ColumnName, DFSchema, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, DataType, visit_expressions_mut};
+use quiver_analyzer::bind::{Binder, Clause};
 use quiver_base::{Error, Result, SqlType};
 use quiver_cluster::{Cluster, Index, IndexCompiler, KeyColumn, KeyPart, Table, enum_within};
 use quiver_exec::{
     CollectionTable, ComputedValues, Engine, Indexed, IndexedType, compile_index, compile_key,
 };
+use quiver_parser::{folded, parse_expression};
 use quiver_types::from_datafusion;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};

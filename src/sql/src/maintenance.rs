@@ -1,12 +1,12 @@
 //! VACUUM, ANALYZE, CHECKPOINT and REINDEX: asks the cluster to do now what upkeep does by itself.
 
-use crate::bind::{find_table, relation_name};
-use crate::context::StatementContext;
 use crate::outcome::Outcome;
-use crate::parser::MaintenanceCommand;
 use datafusion::sql::sqlparser::ast::ObjectName;
+use quiver_analyzer::bind::{find_table, relation_name};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Table;
+use quiver_parser::MaintenanceCommand;
 use std::sync::Arc;
 
 /// Runs a maintenance statement.

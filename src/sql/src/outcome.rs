@@ -1,13 +1,13 @@
 //! What a statement gives back.
 
-use crate::context::StatementContext;
-use crate::wire::backend::CopyFormat;
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;
 use quiver_exec::Rows;
+use quiver_wire::backend::CopyFormat;
 
 /// What executing a statement gave.
 pub(crate) enum Outcome {

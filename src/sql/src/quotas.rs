@@ -3,11 +3,11 @@
 
 mod rate;
 
-use crate::settings::{Holder, QuotaLimits};
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, Error, MemoryBudget, MemoryQuota, Result, SqlState};
 use quiver_cluster::{Catalog, Cluster};
 use quiver_exec::Engine;
+use quiver_settings::{Holder, QuotaLimits};
 use rate::TokenBucket;
 use std::collections::HashMap;
 use std::sync::atomic::AtomicUsize;

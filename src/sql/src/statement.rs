@@ -9,28 +9,28 @@ mod modifying_cte;
 mod plan_line;
 mod with;
 
-use crate::backends::PlanCounts;
-use crate::bind::{Binder, BoundQuery, Reads, names_time};
 use crate::conform::{conform, conform_stream};
-use crate::context::{ParamValue, StatementContext};
 use crate::dml::{BoundChange, BoundInsert};
 use crate::outcome::{Outcome, Tag};
-use crate::parser::{BackupCommand, Parsed, Statement, writes};
-use crate::plan_cache::KeptPlan;
-use crate::settings::StyleMark;
+use crate::plan_cache::{KeptPlan, is_cacheable};
 use crate::statement::explain::ExplainOptions;
 use crate::statement::locked::BoundLocks;
 use crate::statement::modifying_cte::BoundWith;
-use crate::wire::backend::is_told;
 use crate::{admin, backup, copy, ddl, dml, maintenance};
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::sql::sqlparser::ast;
 use parking_lot::Mutex;
+use quiver_analyzer::bind::{Binder, BoundQuery, Reads, names_time};
+use quiver_analyzer::context::{ParamValue, StatementContext};
+use quiver_backends::PlanCounts;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_cluster::{Database, Definitions, Table};
 use quiver_exec::Rows;
+use quiver_parser::{BackupCommand, Parsed, Statement, writes};
+use quiver_settings::StyleMark;
 use quiver_types::Clock;
 use quiver_types::decode::InputStyle;
+use quiver_wire::backend::is_told;
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 
@@ -220,7 +220,7 @@ impl Plan {
     /// Whether it means the same whenever it runs, as long as what it was bound by stays.
     fn is_cacheable(&self) -> bool {
         match &self.bound {
-            Bound::Query(query) => query.is_cacheable(),
+            Bound::Query(query) => is_cacheable(&query.plan),
             Bound::Change(change) => change.is_cacheable(),
             Bound::Insert(insert) => insert.is_cacheable(),
             Bound::With(_) | Bound::Explain(..) => false,

@@ -1,11 +1,11 @@
 //! CREATE, ALTER and DROP DATABASE.
 
 use super::{actor, denied, limit, name_of, role_named, skipping};
-use crate::backends::ClosedDatabase;
-use crate::context::StatementContext;
-use crate::parser::admin::DatabaseOptions;
+use quiver_analyzer::context::StatementContext;
+use quiver_backends::ClosedDatabase;
 use quiver_base::{DatabaseId, Error, Result, SqlState};
 use quiver_cluster::{CatalogEdit, Database, DefaultSetting, Role};
+use quiver_parser::admin::DatabaseOptions;
 use std::sync::Arc;
 
 /// CREATE DATABASE.

@@ -1,11 +1,11 @@
 //! GRANT role TO role, and REVOKE.
 
 use super::{actor, denied, name_of, put, role_id, role_named};
-use crate::context::StatementContext;
-use crate::notice::Notice;
-use crate::parser::admin::{GrantOptions, RoleSpec};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{BOOTSTRAP_ROLE, Membership};
+use quiver_parser::admin::{GrantOptions, RoleSpec};
+use quiver_wire::notice::Notice;
 
 /// GRANT.
 pub(super) async fn grant(

@@ -2,15 +2,15 @@
 
 use super::membership::add;
 use super::{Actor, actor, denied, is_bootstrap, limit, name_of, put, role_named, skipping};
-use crate::context::StatementContext;
-use crate::notice::Notice;
-use crate::parser::admin::{GrantOptions, RoleOptions, RoleSpec};
-use crate::wire::scram::Verifier;
 use datafusion::scalar::ScalarValue;
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, Secret, SqlState, SqlType};
 use quiver_cluster::{CatalogEdit, Role};
+use quiver_parser::admin::{GrantOptions, RoleOptions, RoleSpec};
 use quiver_types::Clock;
 use quiver_types::decode::value_from_text;
+use quiver_wire::notice::Notice;
+use quiver_wire::scram::Verifier;
 
 /// CREATE ROLE.
 pub(super) async fn create(
@@ -63,7 +63,7 @@ pub(super) async fn alter(
     let actor = actor(ctx);
     let denied_here = "permission denied to alter role";
     let only_password = RoleOptions { password: options.password.clone(), ..RoleOptions::default() };
-    let own_password = role.id == actor.id && options.is_like(&only_password);
+    let own_password = role.id == actor.id && are_alike(options, &only_password);
     if role.superuser && !actor.superuser {
         return Err(denied(denied_here).with_detail(
             "Only roles with the SUPERUSER attribute may alter roles with the SUPERUSER attribute.",
@@ -305,21 +305,19 @@ fn timestamp(ctx: &StatementContext<'_>, text: &str) -> Result<i64> {
     }
 }
 
-impl RoleOptions {
-    /// Whether the same things are said, whatever the password.
-    fn is_like(&self, other: &RoleOptions) -> bool {
-        let said = |options: &RoleOptions| {
-            let flags = [
-                options.superuser,
-                options.inherit,
-                options.create_role,
-                options.create_database,
-                options.login,
-                options.replication,
-                options.bypass_rls,
-            ];
-            (flags, options.connection_limit, options.valid_until.clone(), options.members.clone())
-        };
-        said(self) == said(other)
-    }
+/// Whether the same things are said, whatever the password.
+fn are_alike(one: &RoleOptions, other: &RoleOptions) -> bool {
+    let said = |options: &RoleOptions| {
+        let flags = [
+            options.superuser,
+            options.inherit,
+            options.create_role,
+            options.create_database,
+            options.login,
+            options.replication,
+            options.bypass_rls,
+        ];
+        (flags, options.connection_limit, options.valid_until.clone(), options.members.clone())
+    };
+    said(one) == said(other)
 }

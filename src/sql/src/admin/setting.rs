@@ -2,11 +2,11 @@
 
 use super::database::database_named;
 use super::{actor, denied, name_of, put, role_named};
-use crate::context::StatementContext;
-use crate::parser::admin::{RoleSpec, SettingChange};
-use crate::settings::{Holder, SetScope, Settings, check_quota};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result};
 use quiver_cluster::{CatalogEdit, Database, DefaultSetting};
+use quiver_parser::admin::{RoleSpec, SettingChange};
+use quiver_settings::{Holder, SetScope, Settings, check_quota};
 use std::sync::Arc;
 
 /// ALTER ROLE.
@@ -70,7 +70,7 @@ fn apply(
         SettingChange::FromCurrent(name) => (name, Some(ctx.settings.show(name)?)),
         SettingChange::Reset(name) => (name, None),
     };
-    let known = crate::settings::definition(name).map_or(name.as_str(), |definition| definition.name);
+    let known = quiver_settings::definition(name).map_or(name.as_str(), |definition| definition.name);
     if let Some(of_quota) = Holder::of_setting(name) {
         if !is_superuser {
             return Err(denied(format!("permission denied to set parameter \"{known}\"")));

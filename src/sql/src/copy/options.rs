@@ -1,7 +1,7 @@
 //! COPY's options, checked as PostgreSQL checks them.
 
-use crate::parser::CopyOption;
 use quiver_base::{Error, Result, SqlState};
+use quiver_parser::CopyOption;
 use quiver_types::encoding::Encoding;
 
 /// The data format.

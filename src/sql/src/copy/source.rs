@@ -3,7 +3,6 @@
 use super::options::{Format, Header, Options};
 use super::{binary, csv, text};
 use crate::outcome::CopyChunk;
-use crate::wire::recode;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
@@ -14,6 +13,7 @@ use quiver_base::{Result, SqlType};
 use quiver_types::encode::{ColumnEncoder, OutputStyle};
 use quiver_types::encoding::Encoding;
 use quiver_types::from_datafusion;
+use quiver_wire::recode;
 use std::sync::Arc;
 
 /// The data of a query.

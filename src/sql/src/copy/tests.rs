@@ -4,7 +4,7 @@
 
 use super::lines::LineEnds;
 use super::*;
-use crate::parser::CopyOption;
+use quiver_parser::CopyOption;
 
 fn options(list: &[(&str, &str)]) -> Options {
     let list: Vec<CopyOption> = list

@@ -7,12 +7,8 @@ use super::foreign_key::{cascades, forget};
 use super::names::{cut, is_missing, is_taken, last_part, split, table};
 use super::retype::{Conversion, change_type, move_rows, rewrite};
 use super::view::{changed_readers, check_readers};
-use crate::bind::{Binder, Clause};
-use crate::catalog::live_columns;
-use crate::context::StatementContext;
 use crate::dml::{DefaultValues, Defaults, RowChecks, default_of, verify};
 use crate::outcome::Outcome;
-use crate::parser::{StorageChange, folded};
 use arrow::array::{Array, StringArray};
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::{
@@ -20,9 +16,13 @@ use datafusion::sql::sqlparser::ast::{
     TableConstraint,
 };
 use futures::StreamExt;
+use quiver_analyzer::bind::{Binder, Clause};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
+use quiver_catalog::live_columns;
 use quiver_cluster::{CatalogEdit, ConstraintKind, Referrer, Table, TableLock};
 use quiver_functions::quote_ident;
+use quiver_parser::{StorageChange, folded};
 use quiver_types::{CastContext, from_datafusion};
 use std::sync::Arc;
 
@@ -286,7 +286,7 @@ async fn add_missing(
     if let Some(default) = &column.default {
         let schema = DFSchema::empty();
         let expr =
-            binder.expression(&crate::parser::parse_expression(&default.sql)?, &schema, Clause::Default)?;
+            binder.expression(&quiver_parser::parse_expression(&default.sql)?, &schema, Clause::Default)?;
         if expr.is_volatile() {
             let value = binder.assigned(expr, &schema, &column.ty, &column.name, CastContext::Assignment)?;
             if has_rows {
@@ -336,7 +336,7 @@ fn has_rows(ctx: &StatementContext<'_>, table: &Table) -> Result<bool> {
 /// Conditions and indexed expressions are kept as text: a renamed column is renamed there too.
 fn rename_in_checks(maker: &mut TableMaker, old: &str, new: &str) -> Result<()> {
     for (sql, _) in maker.table.texts_mut() {
-        let mut expr = crate::parser::parse_expression(sql)?;
+        let mut expr = quiver_parser::parse_expression(sql)?;
         let _ = datafusion::sql::sqlparser::ast::visit_expressions_mut(&mut expr, |expr| {
             if let datafusion::sql::sqlparser::ast::Expr::Identifier(ident) = expr
                 && folded(ident) == old

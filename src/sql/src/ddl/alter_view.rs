@@ -5,15 +5,15 @@ use super::relation::{new_name, new_schema, refused, refused_action};
 use super::storage::refuse_values;
 use super::storage_parameters::unrecognized_namespace;
 use super::view::check_readers_of;
-use crate::bind::relation_name;
-use crate::context::StatementContext;
-use crate::parser::{RelationChange, Statement, StorageChange, folded, text_of};
 use datafusion::sql::sqlparser::ast::{
     self, AlterColumnOperation, AlterTableOperation as Op, Ident, ObjectName, Query, TableAlias, TableFactor,
     Visit, VisitMut, Visitor, VisitorMut,
 };
+use quiver_analyzer::bind::relation_name;
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, TableId};
 use quiver_cluster::{CatalogEdit, Database, View};
+use quiver_parser::{RelationChange, Statement, StorageChange, folded, text_of};
 use quiver_types::decode::bool_word;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -147,7 +147,7 @@ pub(super) fn renamed(
 
 /// A view's query, parsed again.
 pub(super) fn query_of(view: &View) -> Result<Query> {
-    let parsed = crate::parser::parse(&view.sql)?.into_iter().next().map(|parsed| parsed.statement);
+    let parsed = quiver_parser::parse(&view.sql)?.into_iter().next().map(|parsed| parsed.statement);
     match parsed {
         Some(Statement::Plannable(statement)) => match *statement {
             ast::Statement::Query(query) => Ok(*query),
@@ -194,9 +194,10 @@ impl VisitorMut for Renaming<'_> {
             Ok(said) => said,
             Err(error) => return ControlFlow::Break(error),
         };
-        let table = crate::bind::find_table(self.database, self.path, &said).map(|table| table.id);
-        let found =
-            table.or_else(|| crate::bind::find_view(self.database, self.path, &said).map(|view| view.id));
+        let table = quiver_analyzer::bind::find_table(self.database, self.path, &said).map(|table| table.id);
+        let found = table.or_else(|| {
+            quiver_analyzer::bind::find_view(self.database, self.path, &said).map(|view| view.id)
+        });
         if found != Some(self.id) {
             return ControlFlow::Continue(());
         }

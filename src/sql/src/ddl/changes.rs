@@ -1,7 +1,7 @@
 //! Tables that a statement changes besides the one it names. Each is put once, however often it was touched.
 
 use super::create::put;
-use crate::context::StatementContext;
+use quiver_analyzer::context::StatementContext;
 use quiver_base::TableId;
 use quiver_cluster::{CatalogEdit, Database, Table};
 use std::collections::BTreeMap;

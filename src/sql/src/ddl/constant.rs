@@ -1,9 +1,9 @@
 //! Constants of defaults as the catalog keeps them: values of their type, written as PostgreSQL shows them. Tools compare these texts.
 
-use crate::bind::TypeNames;
 use arrow::array::{Array, StringArray};
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{Expr, Value};
+use quiver_analyzer::bind::TypeNames;
 use quiver_base::{Result, SqlType};
 use quiver_cluster::enum_within;
 use quiver_types::{CastStyle, from_datafusion, is_oid, to_text_array, without_modifier};

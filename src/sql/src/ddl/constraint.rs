@@ -7,24 +7,24 @@ use super::index_key::{self};
 use super::names::{choose, cut, is_taken};
 use super::retype::Conversion;
 use super::sequence::{SequenceSpec, next_value};
-use crate::bind::{Binder, Clause, RelationName};
-use crate::catalog::live_columns;
-use crate::context::StatementContext;
 use crate::ddl::names::own_text;
 use crate::ddl::names::type_names;
-use crate::notice::Notice;
-use crate::parser::{folded, serial};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{
     self, ColumnDef, ColumnOption, Ident, NullsDistinctOption, TableConstraint,
 };
+use quiver_analyzer::bind::{Binder, Clause, RelationName};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId};
+use quiver_catalog::live_columns;
 use quiver_cluster::{
     CatalogEdit, Column, ColumnDefault, Constraint, ConstraintKind, Database, Identity, Table,
 };
+use quiver_parser::{folded, serial};
 use quiver_types::{CastContext, from_datafusion, is_oid, literal_type, without_modifier};
+use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
 /// A table under construction.
@@ -337,7 +337,7 @@ impl TableMaker {
                 );
                 return Err(Error::new(SqlState::SYNTAX_ERROR, message));
             }
-            let parsed = crate::parser::parse_expression(sql)?;
+            let parsed = quiver_parser::parse_expression(sql)?;
             let (expr, schema) = index_key::bound(ctx, &self.table, &parsed, Clause::Generation)?;
             let generated = |name: &str| self.column(name).is_some_and(|column| column.generated.is_some());
             let mut other = None;

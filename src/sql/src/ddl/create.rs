@@ -3,19 +3,19 @@
 use super::constraint::{TableMaker, skipping};
 use super::done;
 use super::names::{creation_schema, is_taken, split, table};
-use crate::bind::Binder;
-use crate::catalog::live_columns;
-use crate::context::StatementContext;
 use crate::ddl::names::check_row_type;
 use crate::outcome::Outcome;
-use crate::parser::folded;
-use crate::wire::backend::is_told;
 use arrow::datatypes::Field;
 use datafusion::sql::sqlparser::ast::{self, CreateTable, CreateTableLikeKind, CreateTableOptions};
 use futures::StreamExt;
+use quiver_analyzer::bind::Binder;
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
+use quiver_catalog::live_columns;
 use quiver_cluster::{CatalogEdit, Column, ConflictMode, ConstraintKind, Table};
+use quiver_parser::folded;
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
+use quiver_wire::backend::is_told;
 use std::sync::Arc;
 
 /// CREATE TABLE.
@@ -130,7 +130,7 @@ fn query_columns(
     maker: &mut TableMaker,
     query: &ast::Query,
     names: &[ast::ColumnDef],
-) -> Result<crate::bind::BoundQuery> {
+) -> Result<quiver_analyzer::bind::BoundQuery> {
     let bound = Binder::new(ctx, &[]).bind_alone(query)?;
     if names.len() > bound.schema.fields().len() {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "too many column names were specified"));
@@ -168,7 +168,7 @@ fn own_type(field: &Field) -> SqlType {
 async fn fill(
     ctx: &mut StatementContext<'_>,
     id: TableId,
-    bound: crate::bind::BoundQuery,
+    bound: quiver_analyzer::bind::BoundQuery,
 ) -> Result<Outcome> {
     let database = ctx.txn.database();
     let table = database

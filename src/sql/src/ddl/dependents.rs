@@ -5,12 +5,12 @@ use super::domains::full_name;
 use super::drop::{depends, drop_objects, drop_views};
 use super::foreign_key::cascades;
 use super::type_texts::{names_type, view_names_type};
-use crate::context::StatementContext;
-use crate::parser::Statement;
 use datafusion::sql::sqlparser::ast;
+use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;
 use quiver_cluster::{Column, ConstraintKind, Database, Domain, Table, UserType, View, enum_within};
 use quiver_functions::quote_ident;
+use quiver_parser::Statement;
 use std::sync::Arc;
 
 /// Whatever depends on a type.
@@ -93,7 +93,7 @@ impl Dependents {
         let said = ctx.notices.len();
         drop_views(ctx, &self.views).await?;
         for dependent in self.objects {
-            let parsed = crate::parser::parse(&dependent.dropped_by)?.pop().map(|parsed| parsed.statement);
+            let parsed = quiver_parser::parse(&dependent.dropped_by)?.pop().map(|parsed| parsed.statement);
             let Some(Statement::Ddl(statement)) = parsed else { continue };
             match &*statement {
                 ast::Statement::AlterTable(alter) => drop(alter_table(ctx, alter).await?),

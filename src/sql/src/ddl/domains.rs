@@ -8,17 +8,17 @@ use super::names::{creation_schema, cut, new_owner, own_text, schema, split, typ
 use super::type_texts::TypeTexts;
 use super::types::{check_free, spelled};
 use super::{alter::drop_comments, done};
-use crate::bind::{Binder, Clause, DomainChecks, find_domain};
-use crate::catalog::live_columns;
-use crate::context::StatementContext;
 use crate::outcome::Outcome;
-use crate::parser::{CreateDomain, DomainChange, DomainCommand, folded};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, Ident, ObjectName};
 use futures::StreamExt;
+use quiver_analyzer::bind::{Binder, Clause, DomainChecks, find_domain};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_catalog::live_columns;
 use quiver_cluster::{CatalogEdit, Database, Domain, DomainCheck, Table, TableLock, View, enum_within};
+use quiver_parser::{CreateDomain, DomainChange, DomainCommand, folded};
 use quiver_types::{CastContext, from_datafusion, literal_type, oids, without_modifier};
 use std::sync::Arc;
 

@@ -7,16 +7,16 @@ use super::create::put;
 use super::done;
 use super::foreign_key::{Going, cascades, drop_referrers, forget};
 use super::names::{index, is_missing, schema, sequence, split, table, view};
-use crate::bind::RelationName;
-use crate::context::StatementContext;
-use crate::notice::Notice;
 use crate::outcome::Outcome;
-use crate::parser::{folded, parse_expression};
 use datafusion::sql::sqlparser::ast::{
     CascadeOption, Expr, ObjectName, ObjectType, Truncate, TruncateIdentityOption, visit_expressions,
 };
+use quiver_analyzer::bind::RelationName;
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
 use quiver_cluster::{CatalogEdit, Column, ConstraintKind, ForeignKey, Sequence, Table, View};
+use quiver_parser::{folded, parse_expression};
+use quiver_wire::notice::Notice;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 

@@ -5,14 +5,14 @@ use super::done;
 use super::drop::drop_views;
 use super::names::schema;
 use super::view::create_view;
-use crate::catalog::{extension_views, is_of_extension};
-use crate::context::StatementContext;
 use crate::outcome::Outcome;
-use crate::parser::{Statement, folded};
 use datafusion::sql::sqlparser::ast::{self, CreateExtension, DropExtension, ReferentialAction};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_catalog::{extension_views, is_of_extension};
 use quiver_cluster::{CatalogEdit, Database, View};
 use quiver_functions::quote_ident;
+use quiver_parser::{Statement, folded};
 use std::sync::Arc;
 
 /// CREATE EXTENSION.
@@ -45,7 +45,7 @@ pub(super) async fn create_extension(
     ctx.txn.edit(vec![CatalogEdit::PutExtension(ctx.session.database_id, name, id)]).await?;
     for view in views {
         let sql = format!("CREATE VIEW {schema}.{view} AS SELECT * FROM {view}()");
-        let parsed = crate::parser::parse(&sql)?.pop().map(|parsed| parsed.statement);
+        let parsed = quiver_parser::parse(&sql)?.pop().map(|parsed| parsed.statement);
         let Some(Statement::Ddl(statement)) = parsed else { return Err(Error::internal(sql)) };
         if let ast::Statement::CreateView(view) = *statement {
             create_view(ctx, &view).await?;

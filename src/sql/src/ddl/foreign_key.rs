@@ -4,18 +4,18 @@ use super::changes::Changes;
 use super::constraint::TableMaker;
 use super::drop::depends;
 use super::names::{choose, cut, split, table};
-use crate::catalog::live_columns;
-use crate::context::StatementContext;
-use crate::notice::Notice;
-use crate::parser::folded;
 use datafusion::sql::sqlparser::ast::{
     self, ConstraintReferenceMatchKind, DeferrableInitial, ForeignKeyConstraint, Ident,
 };
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId};
+use quiver_catalog::live_columns;
 use quiver_cluster::{Constraint, ConstraintKind, ForeignKey, Index, ReferentialAction, Referrer, Table};
+use quiver_parser::folded;
 use quiver_types::catalog::{Reach, can_coerce};
 use quiver_types::oids::type_oid;
 use quiver_types::{is_text, without_modifier};
+use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
 impl TableMaker {

@@ -1,9 +1,9 @@
 //! Access methods of CREATE INDEX, the operator classes they have, and their options.
 
-use crate::parser::folded;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, ObjectName, Value};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_index::{HnswParams, IvfParams, Metric, Quantization, VectorIndexKind};
+use quiver_parser::folded;
 use quiver_types::{is_text, without_modifier};
 
 /// An access method.

@@ -1,16 +1,16 @@
 //! What CREATE INDEX is over: columns and expressions, and the condition of a partial index; named, typed and found fit to be kept.
 
-use crate::bind::{Binder, Clause};
-use crate::catalog::live_columns;
-use crate::context::StatementContext;
 use crate::ddl::names::own_text;
-use crate::parser::{column_name, folded};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
 use datafusion::logical_expr::{Expr, Volatility};
 use datafusion::sql::sqlparser::ast;
+use quiver_analyzer::bind::{Binder, Clause};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
+use quiver_catalog::live_columns;
 use quiver_cluster::{Column, IndexText, KeyColumn, Table};
+use quiver_parser::{column_name, folded};
 use quiver_types::{from_datafusion, without_modifier};
 use std::sync::Arc;
 

@@ -1,10 +1,10 @@
 //! What pgvector says of lists that are made over fewer rows than there are to be lists.
 
-use crate::context::StatementContext;
-use crate::notice::Notice;
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Result, SqlState};
 use quiver_cluster::{Index, IndexMethod, Table};
 use quiver_index::VectorIndexKind;
+use quiver_wire::notice::Notice;
 
 /// A notice if an index of lists is made over little data.
 pub(super) fn notice(ctx: &mut StatementContext<'_>, table: &Table, index: &Index) -> Result<()> {

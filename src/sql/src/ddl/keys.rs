@@ -2,12 +2,12 @@
 
 use super::constraint::TableMaker;
 use super::names::choose;
-use crate::catalog::REPLICA_IDENTITY;
-use crate::context::StatementContext;
-use crate::parser::folded;
 use datafusion::sql::sqlparser::ast::{ConstraintUsingIndex, Ident, ReplicaIdentity};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, IndexId, Result, SqlState, SqlType};
+use quiver_catalog::REPLICA_IDENTITY;
 use quiver_cluster::{Constraint, ConstraintKind, Index, IndexMethod, KeyColumn};
+use quiver_parser::folded;
 
 impl TableMaker {
     pub(super) fn add_key(

@@ -1,19 +1,19 @@
 //! Finding what a DDL statement names, and making up the names that PostgreSQL would.
 
-use crate::bind::TypeNames;
-use crate::bind::{RelationName, find_table, relation_name};
-use crate::context::StatementContext;
-use crate::parser::NAME_BYTES_MAX;
-use crate::parser::folded;
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Owner, visit_expressions_mut};
+use quiver_analyzer::bind::TypeNames;
+use quiver_analyzer::bind::{RelationName, find_table, relation_name};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{Database, Schema, Sequence, Table, View};
+use quiver_parser::NAME_BYTES_MAX;
+use quiver_parser::folded;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// As much of a name as counts.
 pub(super) fn cut(name: &str) -> String {
-    crate::parser::cut(name).to_owned()
+    quiver_parser::cut(name).to_owned()
 }
 
 /// Takes a name apart; 3F000 if it names a schema that is not there.

@@ -4,16 +4,16 @@ use super::constraint::skipping;
 use super::done;
 use super::names::{cut, index, new_owner, no_relation, schema, sequence, split, table, view};
 use super::{domains, types};
-use crate::bind::find_domain;
-use crate::bind::find_type;
-use crate::context::StatementContext;
 use crate::outcome::Outcome;
-use crate::parser::folded;
 use datafusion::sql::sqlparser::ast::{
     AlterSchema, AlterSchemaOperation, CommentObject, Ident, ObjectName, SchemaName,
 };
+use quiver_analyzer::bind::find_domain;
+use quiver_analyzer::bind::find_type;
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{CatalogEdit, Schema};
+use quiver_parser::folded;
 use std::sync::Arc;
 
 /// pg_class.

@@ -6,16 +6,16 @@ use super::names::{
     index, is_missing, is_taken, last_part, new_owner, no_relation, schema, sequence, split, table, view,
 };
 use super::{alter_view, done, index as index_ddl, sequence as sequence_ddl};
-use crate::bind::RelationName;
-use crate::context::StatementContext;
 use crate::outcome::Outcome;
-use crate::parser::{AlterRelation, AlterSequence, AlterWord, RelationChange, SequenceOption, StorageChange};
 use datafusion::sql::sqlparser::ast::{
     AlterColumnOperation, AlterIndexOperation, AlterTable, AlterTableOperation, Ident, ObjectName,
     RenameTableNameKind,
 };
+use quiver_analyzer::bind::RelationName;
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{CatalogEdit, Database, Table};
+use quiver_parser::{AlterRelation, AlterSequence, AlterWord, RelationChange, SequenceOption, StorageChange};
 use std::sync::Arc;
 
 /// ALTER VIEW, and ALTER TABLE of a kind that all relations know.
@@ -137,7 +137,7 @@ pub(super) fn refused_action(action: &str, name: &str, kind: &str) -> Error {
 
 /// The schema that a relation is moved to, where its name must be free; `None` if it is there already.
 pub(super) fn new_schema(database: &Database, from: u32, to: &Ident, names: &[&str]) -> Result<Option<u32>> {
-    let found = schema(database, &crate::parser::folded(to))?;
+    let found = schema(database, &quiver_parser::folded(to))?;
     if found.id == from {
         return Ok(None);
     }

@@ -1,8 +1,8 @@
 //! The table that RESTORE TABLE makes: as another one was, under a name of its own.
 
 use super::names::{choose, creation_schema, is_taken, split};
-use crate::context::StatementContext;
 use datafusion::sql::sqlparser::ast::ObjectName;
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, IndexId, Result, SqlState, TableId};
 use quiver_cluster::{CatalogEdit, ConstraintKind, Table, enum_within};
 use std::collections::BTreeMap;

@@ -8,11 +8,7 @@ use super::index::{check_dimensions, check_used};
 use super::index_class::{Method, key_class, vector_class};
 use super::index_key::{self};
 use super::sequence::retyped;
-use crate::bind::Clause;
-use crate::bind::{Binder, can_assign};
-use crate::catalog::live_columns;
 use crate::conform::conform;
-use crate::context::StatementContext;
 use crate::ddl::names::type_names;
 use crate::dml::row_schema;
 use arrow::array::{Array, RecordBatch};
@@ -20,7 +16,11 @@ use datafusion::common::{Column as ColumnName, DFSchema, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
 use datafusion::sql::sqlparser::ast::{self, DataType, Ident, ObjectName};
 use futures::StreamExt;
+use quiver_analyzer::bind::Clause;
+use quiver_analyzer::bind::{Binder, can_assign};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
+use quiver_catalog::live_columns;
 use quiver_cluster::{CatalogEdit, ConflictMode, ConstraintKind, Index, IndexMethod, Table};
 use quiver_types::{CastContext, from_datafusion, without_modifier};
 use std::sync::Arc;
@@ -169,7 +169,7 @@ fn check_default(ctx: &StatementContext<'_>, column: &quiver_cluster::Column, to
     let binder = Binder::new(ctx, &[]);
     let schema = DFSchema::empty();
     let expr =
-        binder.expression(&crate::parser::parse_expression(&default.sql)?, &schema, Clause::Default)?;
+        binder.expression(&quiver_parser::parse_expression(&default.sql)?, &schema, Clause::Default)?;
     let from = binder.type_of(&expr, &schema)?;
     // Its value had the column's type before it is cast.
     let old = if from == SqlType::Unknown { &column.ty } else { &from };
@@ -189,7 +189,7 @@ fn check_default(ctx: &StatementContext<'_>, column: &quiver_cluster::Column, to
 /// An index goes on over the new type if its operator class takes it.
 fn check_index(ctx: &StatementContext<'_>, table: &Table, index: &Index) -> Result<()> {
     for text in index.columns.iter().filter_map(|key| key.expression.as_ref()).chain(&index.predicate) {
-        let expr = crate::parser::parse_expression(&text.sql)?;
+        let expr = quiver_parser::parse_expression(&text.sql)?;
         let place = if Some(text) == index.predicate.as_ref() {
             Clause::IndexPredicate
         } else {

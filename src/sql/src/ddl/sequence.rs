@@ -4,13 +4,13 @@ use super::constraint::skipping;
 use super::create::put;
 use super::done;
 use super::names::{creation_schema, is_missing, is_taken, last_part, schema, sequence, split, table};
-use crate::context::StatementContext;
 use crate::outcome::Outcome;
-use crate::parser::{AlterSequence, SequenceOption, folded, sql_type};
 use datafusion::sql::sqlparser::ast::{DataType, Expr, ObjectName, SequenceOptions};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType, TableId};
 use quiver_cluster::{CatalogEdit, Sequence, Table};
 use quiver_functions::quote_ident;
+use quiver_parser::{AlterSequence, SequenceOption, folded, sql_type};
 use std::sync::Arc;
 
 /// The call that takes a sequence's next value, as defaults have it.

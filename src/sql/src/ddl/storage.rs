@@ -4,14 +4,14 @@
 use super::alter::column_id;
 use super::constraint::TableMaker;
 use super::storage_parameters::{SHARDS, check_of_column, check_of_table, is_of_column, shard_count};
-use crate::catalog::{COMPRESSION, STATISTICS, STORAGE, column_key, type_storage};
-use crate::context::StatementContext;
-use crate::notice::Notice;
-use crate::parser::{ColumnSetting, Parameter, ParameterChange, StorageChange, folded};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
+use quiver_catalog::{COMPRESSION, STATISTICS, STORAGE, column_key, type_storage};
 use quiver_cluster::Table;
+use quiver_parser::{ColumnSetting, Parameter, ParameterChange, StorageChange, folded};
 use quiver_types::decode::bool_word;
 use quiver_types::without_modifier;
+use quiver_wire::notice::Notice;
 
 /// A larger statistics target is lowered to this one.
 const STATISTICS_MAX: i32 = 10_000;

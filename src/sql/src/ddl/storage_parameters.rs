@@ -1,8 +1,8 @@
 //! The storage parameters that tables and columns accept, with PostgreSQL's bounds and error messages.
 
 use super::index_class::{bounded, unrecognized};
-use crate::parser::Parameter;
 use quiver_base::{Error, Result, SqlState};
+use quiver_parser::Parameter;
 use quiver_types::decode::bool_word;
 
 /// The number of shards: the only parameter that changes how Quiver stores a table.

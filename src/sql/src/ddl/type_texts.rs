@@ -2,17 +2,17 @@
 //! type or the label gets another name.
 
 use super::alter_view::query_of;
-use crate::bind::{Binder, relation_name};
-use crate::context::StatementContext;
 use crate::dml::row_condition;
-use crate::parser::{parse_expression, text_of};
 use arrow::array::{ArrayRef, StringArray};
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, ObjectNamePart, Value, ValueWithSpan, VisitMut,
     VisitorMut,
 };
+use quiver_analyzer::bind::{Binder, relation_name};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{EnumType, Error, Result, SqlState, SqlType};
 use quiver_cluster::{Database, Table, UserType, View};
+use quiver_parser::{parse_expression, text_of};
 use quiver_types::{CastStyle, from_text, to_text_array};
 use std::fmt::Display;
 use std::ops::ControlFlow;

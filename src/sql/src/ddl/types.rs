@@ -8,19 +8,19 @@ use super::domains::drop_domain;
 use super::done;
 use super::names::{creation_schema, cut, new_owner, schema, split};
 use super::type_texts::TypeTexts;
-use crate::bind::find_domain;
-use crate::bind::{RelationName, find_type};
-use crate::context::StatementContext;
 use crate::ddl::names::is_type;
 use crate::outcome::Outcome;
-use crate::parser::{AlterRelation, RelationChange, folded};
 use datafusion::sql::sqlparser::ast::{
     AlterTableOperation, AlterType, AlterTypeAddValue, AlterTypeAddValuePosition, AlterTypeOperation,
     AlterTypeRenameValue, Ident, ObjectName, UserDefinedTypeRepresentation,
 };
+use quiver_analyzer::bind::find_domain;
+use quiver_analyzer::bind::{RelationName, find_type};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{EnumType, Error, Result, SqlState};
 use quiver_cluster::{CatalogEdit, Database, Table, TableLock, UserType, View};
 use quiver_functions::quote_ident;
+use quiver_parser::{AlterRelation, RelationChange, folded};
 use quiver_types::oids;
 use std::sync::Arc;
 

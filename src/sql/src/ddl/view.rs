@@ -3,14 +3,14 @@
 use super::constraint::skipping;
 use super::done;
 use super::names::{creation_schema, is_taken, split, view};
-use crate::bind::{Binder, relation_name};
-use crate::context::StatementContext;
 use crate::ddl::names::check_row_type;
 use crate::outcome::Outcome;
-use crate::parser::{folded, text_of};
 use datafusion::sql::sqlparser::ast::{CreateView, Query, visit_relations};
+use quiver_analyzer::bind::{Binder, relation_name};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
 use quiver_cluster::{CatalogEdit, Database, Table, View};
+use quiver_parser::{folded, text_of};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ pub(super) async fn create_view(ctx: &mut StatementContext<'_>, create: &CreateV
         }
     }
     check_row_type(&ctx.txn.database(), schema.id, &name.name)?;
-    if crate::parser::writes(&create.query) {
+    if quiver_parser::writes(&create.query) {
         let message = "views must not contain data-modifying statements in WITH";
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
@@ -125,8 +125,9 @@ fn relations_of(ctx: &StatementContext<'_>, query: &Query) -> Result<Vec<TableId
     let mut reads = Vec::new();
     for name in names {
         let name = relation_name(&name, &ctx.session.database)?;
-        let table = crate::bind::find_table(&database, &path, &name).map(|table| table.id);
-        let found = table.or_else(|| crate::bind::find_view(&database, &path, &name).map(|view| view.id));
+        let table = quiver_analyzer::bind::find_table(&database, &path, &name).map(|table| table.id);
+        let found =
+            table.or_else(|| quiver_analyzer::bind::find_view(&database, &path, &name).map(|view| view.id));
         reads.extend(found.filter(|id| !reads.contains(id)));
     }
     Ok(reads)

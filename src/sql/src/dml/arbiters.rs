@@ -2,14 +2,14 @@
 //! condition allows.
 
 use super::target::{column_position, last_ident, qualified};
-use crate::bind::{Binder, Clause};
-use crate::catalog::live_columns;
-use crate::parser::{IndexTarget, folded, parse_expression};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::sql::sqlparser::ast::{self, ConflictTarget};
+use quiver_analyzer::bind::{Binder, Clause};
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
+use quiver_catalog::live_columns;
 use quiver_cluster::{ConstraintKind, Index, Table};
+use quiver_parser::{IndexTarget, folded, parse_expression};
 
 /// What a target asks for.
 #[derive(Default)]

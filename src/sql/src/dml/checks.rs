@@ -1,16 +1,16 @@
 //! NOT NULL and CHECK, over the rows about to be written.
 
 use super::target::{qualified, row_schema};
-use crate::bind::{Binder, Clause, DomainChecks};
-use crate::catalog::live_columns;
-use crate::parser::parse_expression;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray};
 use arrow::compute::{cast, filter_record_batch};
 use arrow::datatypes::SchemaRef;
 use datafusion::physical_plan::PhysicalExpr;
+use quiver_analyzer::bind::{Binder, Clause, DomainChecks};
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_catalog::live_columns;
 use quiver_cluster::{ConstraintKind, IndexText, Table};
 use quiver_exec::IndexChecks;
+use quiver_parser::parse_expression;
 use quiver_types::{CastContext, CastStyle, from_datafusion, to_text_array};
 use std::sync::Arc;
 

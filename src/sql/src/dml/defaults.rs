@@ -1,14 +1,14 @@
 //! Values of columns that a statement does not give.
 
-use crate::bind::{Binder, Clause};
-use crate::catalog::live_columns;
-use crate::parser::parse_expression;
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::datatypes::Schema;
 use datafusion::common::DFSchema;
 use datafusion::physical_plan::PhysicalExpr;
+use quiver_analyzer::bind::{Binder, Clause};
 use quiver_base::{Result, SqlType, TableId};
+use quiver_catalog::live_columns;
 use quiver_cluster::{Cluster, Column, Database, Table};
+use quiver_parser::parse_expression;
 use quiver_types::{CastContext, from_datafusion};
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ pub(crate) struct DefaultValues<'a> {
     /// The node.
     pub cluster: &'a Arc<Cluster>,
     /// Who is asking: remembers what nextval gave.
-    pub session: &'a crate::backends::SessionInfo,
+    pub session: &'a quiver_backends::SessionInfo,
 }
 
 impl DefaultValues<'_> {

@@ -1,7 +1,6 @@
 //! Values of expressions over rows in memory. One that holds a subquery is planned as a query over these rows, others are evaluated as they are,
 //! and made ready for that once if they hold no parameter.
 
-use crate::bind::{LateBinder, has_subquery};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion::catalog::MemTable;
@@ -13,6 +12,7 @@ use datafusion::physical_expr::expressions::lit;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::scalar::ScalarValue;
 use futures::TryStreamExt;
+use quiver_analyzer::bind::{LateBinder, has_subquery};
 use quiver_base::{Error, Result, SqlType};
 use quiver_types::from_datafusion;
 use std::sync::{Arc, OnceLock};

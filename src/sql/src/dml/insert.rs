@@ -8,21 +8,21 @@ use super::references::References;
 use super::returning::Returning;
 use super::target::{last_ident, qualified, row_schema, target_columns};
 use super::values::{Cell, Evaluation, bind_cell};
-use crate::bind::{Analyzer, Binder, BoundQuery, LateBinder, can_assign};
-use crate::catalog::live_columns;
-use crate::context::StatementContext;
 use crate::dml::Held;
 use crate::dml::target::target;
 use crate::outcome::{Outcome, Tag};
-use crate::parser::Overriding;
-use crate::parser::folded;
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, SetExpr};
 use futures::StreamExt;
+use quiver_analyzer::bind::{Analyzer, Binder, BoundQuery, LateBinder, can_assign};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_catalog::live_columns;
 use quiver_cluster::{ConflictMode, Table};
+use quiver_parser::Overriding;
+use quiver_parser::folded;
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
 use std::sync::Arc;
 
@@ -360,7 +360,7 @@ pub(super) fn rows_outcome(returning: &Returning, rows: Held, tag: String) -> Ou
 async fn values_batch(
     writer: &Writer<'_>,
     cluster: &Arc<quiver_cluster::Cluster>,
-    session: &Arc<crate::backends::SessionInfo>,
+    session: &Arc<quiver_backends::SessionInfo>,
     rows: &[Vec<Cell>],
 ) -> Result<RecordBatch> {
     let insert = writer.insert;
@@ -384,7 +384,7 @@ async fn values_batch(
 async fn query_batch(
     writer: &Writer<'_>,
     cluster: &Arc<quiver_cluster::Cluster>,
-    session: &Arc<crate::backends::SessionInfo>,
+    session: &Arc<quiver_backends::SessionInfo>,
     batch: &RecordBatch,
 ) -> Result<RecordBatch> {
     let insert = writer.insert;

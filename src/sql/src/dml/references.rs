@@ -7,13 +7,13 @@ mod settle;
 
 pub(crate) use settle::{settle, settle_transaction, verify};
 
-use crate::catalog::live_columns;
-use crate::constraints::{Change, Event};
-use crate::context::StatementContext;
 use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch};
 use arrow::compute::{filter, is_not_null};
 use keys::{converted, differing, in_order};
+use quiver_analyzer::constraints::{Change, Event};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
+use quiver_catalog::live_columns;
 use quiver_cluster::{Constraint, Database, ForeignKey, Referrer, RowLock, RowRef, Table};
 use std::sync::Arc;
 
@@ -252,7 +252,7 @@ impl OwnKey {
 
     /// The keys among `keys` that no row of the parent has. The others stay locked until the transaction ends.
     async fn missing(&self, ctx: &mut StatementContext<'_>, keys: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
-        let style = crate::bind::cast_style(ctx);
+        let style = quiver_analyzer::bind::cast_style(ctx);
         let wanted =
             converted(&self.table, &self.key.columns, keys, &self.parent, &self.key.referenced, &style)?;
         let wanted = in_order(&self.parent, &self.key, &wanted)?;

@@ -1,13 +1,13 @@
 //! RETURNING: expressions over the rows that were written.
 
 use super::evaluate::{RowExpr, Run};
-use crate::bind::{Analyzer, Clause, of_expression};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::DFSchemaRef;
 use datafusion::logical_expr::{Expr, ExprSchemable};
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast::SelectItem;
+use quiver_analyzer::bind::{Analyzer, Clause, of_expression};
 use quiver_base::{Result, SqlType};
 use quiver_types::from_datafusion;
 use std::sync::Arc;

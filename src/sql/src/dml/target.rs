@@ -1,13 +1,13 @@
 //! The table that a statement writes to: its columns in order, and which of them the statement names.
 
-use crate::bind::{Binder, RelationName, relation_name};
-use crate::catalog::live_columns;
-use crate::parser::folded;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
+use quiver_analyzer::bind::{Binder, RelationName, relation_name};
 use quiver_base::{Error, Result, SqlState};
+use quiver_catalog::live_columns;
 use quiver_cluster::Table;
+use quiver_parser::folded;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ pub(crate) fn target_columns(table: &Table, names: &[Ident]) -> Result<Vec<usize
 
 /// The position of a live column; 42703.
 pub(crate) fn column_position(table: &Table, name: &str) -> Result<usize> {
-    live_columns(table).iter().position(|column| crate::parser::cut(&column.name) == name).ok_or_else(|| {
+    live_columns(table).iter().position(|column| quiver_parser::cut(&column.name) == name).ok_or_else(|| {
         Error::new(
             SqlState::UNDEFINED_COLUMN,
             format!("column \"{name}\" of relation \"{}\" does not exist", table.name),

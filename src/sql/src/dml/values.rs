@@ -2,10 +2,10 @@
 
 use super::defaults::{DefaultValues, Defaults};
 use super::evaluate::{RowExpr, Run, evaluate_over};
-use crate::bind::{Binder, Clause, about_literal, cast_scalar};
 use arrow::array::{Array, ArrayRef, new_null_array};
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::{self, UnaryOperator, Value, ValueWithSpan};
+use quiver_analyzer::bind::{Binder, Clause, about_literal, cast_scalar};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::is_time;
 use quiver_types::decode::ColumnBuilder;

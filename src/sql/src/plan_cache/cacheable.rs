@@ -2,7 +2,6 @@
 //! or formats change, so a cached plan may depend on these. A call such as `now()`, `current_user` or `current_setting('app.tenant')` is
 //! replaced with a parameter, whose value is computed once for each execution.
 
-use crate::bind::BoundQuery;
 use arrow::datatypes::FieldRef;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -18,13 +17,6 @@ use quiver_exec::{CollectionTable, WorkTable};
 use quiver_functions::{Properties, Reads};
 use quiver_types::{from_datafusion, only_value};
 use std::sync::{Arc, LazyLock};
-
-impl BoundQuery {
-    /// Whether it means the same in every statement: see [`is_cacheable`].
-    pub(crate) fn is_cacheable(&self) -> bool {
-        is_cacheable(&self.plan)
-    }
-}
 
 /// Whether a plan means the same in every execution: it reads no system catalogs, and all its calls can be cached.
 pub(crate) fn is_cacheable(plan: &LogicalPlan) -> bool {

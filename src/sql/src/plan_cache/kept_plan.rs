@@ -3,9 +3,6 @@
 
 use super::cacheable::{StableCall, is_cacheable, without_stable_calls};
 use super::page::{Page, rows_for, serves, sliced};
-use crate::backends::PlanCounts;
-use crate::bind::{Binder, cast_scalar, cast_style, fixed_size, param_index};
-use crate::context::StatementContext;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result as DfResult;
@@ -17,6 +14,9 @@ use datafusion::logical_expr::{Expr, Limit, LogicalPlan, lit};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use parking_lot::Mutex;
+use quiver_analyzer::bind::{Binder, cast_scalar, cast_style, fixed_size, param_index};
+use quiver_analyzer::context::StatementContext;
+use quiver_backends::PlanCounts;
 use quiver_base::{Result, SqlType};
 use quiver_exec::{GenericPlan, Rows, RuleSet, Slot, bounds_rank, may_read_ahead};
 use quiver_types::{CastContext, from_datafusion, to_datafusion, without_modifier};

@@ -1,11 +1,11 @@
 //! OFFSET and LIMIT that are applied to the rows of a plan, so that one plan serves several pages.
 
-use crate::bind::param_index;
 use arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Limit};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt, TryStreamExt, future};
+use quiver_analyzer::bind::param_index;
 use quiver_base::{Error, Result, SqlState};
 use quiver_exec::Rows;
 use std::ops::Range;

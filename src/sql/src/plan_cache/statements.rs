@@ -1,8 +1,8 @@
 //! Statements that a session analysed lately, by their text: drivers send the same one again and again without preparing it. Only
 //! what means the same each time is kept, and only as long as it does.
 
-use crate::parser::{Parsed, Statement};
 use hashbrown::{HashMap, HashSet};
+use quiver_parser::{Parsed, Statement};
 use std::collections::VecDeque;
 use std::sync::Arc;
 

@@ -2,13 +2,13 @@
 
 use super::listener::Server;
 use super::startup::Startup;
-use crate::wire::connection::Connection;
-use crate::wire::frontend::{Body, Message, violation};
-use crate::wire::hba::{Candidate, Method};
-use crate::wire::scram::{Binding, Exchange, Verifier};
-use crate::wire::{backend, scram};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{Cluster, Database, Role};
+use quiver_wire::connection::Connection;
+use quiver_wire::frontend::{Body, Message, violation};
+use quiver_wire::hba::{Candidate, Method};
+use quiver_wire::scram::{Binding, Exchange, Verifier};
+use quiver_wire::{backend, scram};
 use std::sync::Arc;
 
 /// Lets a client in, or not. Gives its role; `None` for a name that is no role, which loopback lets in while there are no rules.
@@ -94,7 +94,7 @@ async fn authenticate(server: &Server, conn: &mut Connection, user: &str, role: 
 }
 
 fn is_expired(role: &Role) -> bool {
-    role.valid_until.is_some_and(|until| until < crate::backends::now_us())
+    role.valid_until.is_some_and(|until| until < quiver_backends::now_us())
 }
 
 async fn password_message(conn: &mut Connection) -> Result<bytes::Bytes> {

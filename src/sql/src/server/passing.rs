@@ -3,13 +3,13 @@
 
 use super::answers::Answers;
 use super::listener::Server;
-use crate::wire::backend;
-use crate::wire::connection::Connection;
-use crate::wire::keepalive::Limits;
 use bytes::Bytes;
 use quiver_base::{NodeId, Result};
 use quiver_cluster::Served;
 use quiver_rpc::Stream;
+use quiver_wire::backend;
+use quiver_wire::connection::Connection;
+use quiver_wire::keepalive::Limits;
 use std::os::fd::RawFd;
 use std::pin::Pin;
 use std::sync::Arc;

@@ -2,10 +2,10 @@
 
 use super::listener::{Server, ServerConfig};
 use super::startup::read_options;
-use crate::settings::Settings;
-use crate::wire::hba::{Hba, HbaSource};
 use quiver_base::{Error, Result, SqlState};
 use quiver_rpc::WATCH;
+use quiver_settings::Settings;
+use quiver_wire::hba::{Hba, HbaSource};
 use std::sync::Arc;
 
 /// Changes what can change.

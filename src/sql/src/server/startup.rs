@@ -3,16 +3,16 @@
 use super::listener::Server;
 use super::login::{admit, database_of};
 use super::passing::{Passed, pass_on};
-use crate::backends::{Identity, NO_ROLE};
 use crate::session::{Follower, Session};
-use crate::settings::{Holder, Settings};
-use crate::wire::backend;
-use crate::wire::client::Login;
-use crate::wire::connection::Connection;
-use crate::wire::frontend::{Body, violation};
 use bytes::Bytes;
+use quiver_backends::{Identity, NO_ROLE};
 use quiver_base::{Error, Result, Secret, SqlState};
 use quiver_cluster::{BOOTSTRAP_ROLE, Catalog, Database, Role};
+use quiver_settings::{Holder, Settings};
+use quiver_wire::backend;
+use quiver_wire::client::Login;
+use quiver_wire::connection::Connection;
+use quiver_wire::frontend::{Body, violation};
 use rand::Rng;
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 use super::Session;
 use super::guard::guarded;
 use super::placement::first_word;
-use crate::wire::connection::Connection;
 use quiver_base::{MemoryBudget, Result};
+use quiver_wire::connection::Connection;
 use std::sync::Arc;
 use std::time::Duration;
 

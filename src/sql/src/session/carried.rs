@@ -5,13 +5,13 @@
 
 use super::Session;
 use super::transaction::Block;
-use crate::parser::session_command::{TransactionModes, isolation_named};
 use crate::session::prepared::Announced;
-use crate::settings::CarriedSettings;
-use crate::wire::connection::Connection;
-use crate::wire::frontend::Message;
 use quiver_base::{Error, Result, Timestamp};
 use quiver_cluster::{Cut, Txn};
+use quiver_parser::session_command::{TransactionModes, isolation_named};
+use quiver_settings::CarriedSettings;
+use quiver_wire::connection::Connection;
+use quiver_wire::frontend::Message;
 use serde::{Deserialize, Serialize};
 
 /// The name under which a statement that only a portal still has is prepared for a moment. No client can send it.

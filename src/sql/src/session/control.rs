@@ -6,22 +6,22 @@ use super::portal::{Keep, Portal, PortalState, ScrollRows};
 use super::rows::RowSource;
 use super::run::{Executed, Step, tag_of};
 use super::transaction::Block;
-use crate::backends::{set_authorization, set_role};
-use crate::context::ParamValue;
 use crate::outcome::{Outcome, Tag};
-use crate::parser::Parsed;
-use crate::parser::session_command::{Direction, Discard, SessionCommand, isolation_named};
-use crate::settings::SetScope;
 use crate::statement::Analyzed;
-use crate::wire::backend;
-use crate::wire::connection::Connection;
 use arrow::array::{RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::scalar::ScalarValue;
+use quiver_analyzer::context::ParamValue;
+use quiver_backends::{set_authorization, set_role};
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_parser::Parsed;
+use quiver_parser::session_command::{Direction, Discard, SessionCommand, isolation_named};
+use quiver_settings::SetScope;
 use quiver_types::Clock;
 use quiver_types::decode::value_from_text;
 use quiver_types::encode::ColumnEncoder;
+use quiver_wire::backend;
+use quiver_wire::connection::Connection;
 use std::sync::Arc;
 
 /// What a command gave.
@@ -253,12 +253,12 @@ impl Session {
         &self,
         chain: bool,
         what: &str,
-    ) -> Result<Option<crate::parser::session_command::TransactionModes>> {
+    ) -> Result<Option<quiver_parser::session_command::TransactionModes>> {
         if !chain {
             return Ok(None);
         }
         self.require_block(what)?;
-        Ok(Some(crate::parser::session_command::TransactionModes {
+        Ok(Some(quiver_parser::session_command::TransactionModes {
             isolation: Some(self.settings.with("transaction_isolation", isolation_named)?),
             read_only: Some(self.settings.is_on("transaction_read_only")),
             deferrable: None,
@@ -267,7 +267,7 @@ impl Session {
 
     fn begin_chained(
         &mut self,
-        modes: Option<crate::parser::session_command::TransactionModes>,
+        modes: Option<quiver_parser::session_command::TransactionModes>,
     ) -> Result<()> {
         modes.map_or(Ok(()), |modes| self.begin(modes))
     }
@@ -281,7 +281,7 @@ impl Session {
 
     fn warn_outside(&mut self, what: &str) {
         if self.transaction.block == Block::None {
-            self.notices.push(crate::notice::Notice::warning(
+            self.notices.push(quiver_wire::notice::Notice::warning(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 format!("{what} can only be used in transaction blocks"),
             ));
@@ -295,7 +295,7 @@ impl Session {
     fn set(&mut self, name: &str, value: Option<String>, scope: SetScope) -> Result<()> {
         self.warn_local_outside(scope);
         self.ensure_transaction()?;
-        let mut modes = crate::parser::session_command::TransactionModes::default();
+        let mut modes = quiver_parser::session_command::TransactionModes::default();
         match (name.to_ascii_lowercase().as_str(), value) {
             ("transaction_isolation", Some(value)) => {
                 modes.isolation = Some(isolation_named(&value.to_ascii_lowercase())?);
@@ -392,7 +392,7 @@ impl Session {
     }
 
     async fn analyze_text(&mut self, conn: &mut Connection, sql: &str) -> Result<Analyzed> {
-        let parsed = crate::parser::parse(sql)?.pop().ok_or_else(|| Error::internal("nothing to analyse"))?;
+        let parsed = quiver_parser::parse(sql)?.pop().ok_or_else(|| Error::internal("nothing to analyse"))?;
         self.ensure_transaction()?;
         self.analyze_given(conn, Arc::new(parsed), &[]).await
     }
@@ -412,7 +412,7 @@ impl Session {
             return Err(Error::new(SqlState::SYNTAX_ERROR, message).with_detail(detail));
         }
         let params = self.evaluate(conn, arguments, types, step).await?;
-        if !matches!(prepared.analyzed.parsed.statement, crate::parser::Statement::Plannable(_)) {
+        if !matches!(prepared.analyzed.parsed.statement, quiver_parser::Statement::Plannable(_)) {
             return Err(Error::unsupported("EXECUTE of a statement of the session"));
         }
         self.ensure_transaction()?;
@@ -501,7 +501,7 @@ impl Session {
             formats: if cursor.binary { vec![1] } else { Vec::new() },
             depth: self.transaction.depth(),
             hold: cursor.hold,
-            created_us: crate::backends::now_us(),
+            created_us: quiver_backends::now_us(),
             query: step.query.clone(),
             statement: String::new(),
             run: None,
@@ -581,7 +581,7 @@ struct Cursor {
 }
 
 fn show_schema(name: &str) -> SchemaRef {
-    let name = crate::settings::definition(name).map_or(name, |definition| definition.name);
+    let name = quiver_settings::definition(name).map_or(name, |definition| definition.name);
     Arc::new(Schema::new(vec![Field::new(name, DataType::Utf8, true)]))
 }
 

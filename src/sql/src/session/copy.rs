@@ -3,10 +3,10 @@
 use super::Session;
 use super::guard::{Watch, guarded, waiting};
 use crate::outcome::CopySink;
-use crate::wire::connection::Connection;
-use crate::wire::frontend::Message;
-use crate::wire::{backend, frontend};
 use quiver_base::{Error, Result, SqlState};
+use quiver_wire::connection::Connection;
+use quiver_wire::frontend::Message;
+use quiver_wire::{backend, frontend};
 
 impl Session {
     /// Takes COPY data until the client says that it is all; gives the tag.

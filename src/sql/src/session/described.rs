@@ -2,10 +2,10 @@
 //! same ones again. Knows no statements.
 
 use super::rows::spread_formats;
-use crate::wire::{backend, recode};
 use arrow::datatypes::SchemaRef;
 use quiver_base::{Result, SqlType};
 use quiver_types::encoding::Encoding;
+use quiver_wire::{backend, recode};
 use std::sync::Arc;
 
 /// How many are kept, of the last few results.

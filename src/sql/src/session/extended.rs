@@ -6,24 +6,24 @@ use super::rows::{RowSource, spread_formats};
 use super::run::{Executed, Step, tag_of};
 use super::transaction::{Block, aborted};
 use super::{Session, in_query};
-use crate::bind::cast_scalar;
-use crate::context::ParamValue;
 use crate::outcome::Outcome;
-use crate::parser::session_command::SessionCommand;
-use crate::parser::{Parsed, Statement};
 use crate::session::prepared::Prepared;
 use crate::statement;
 use crate::statement::Analyzed;
-use crate::wire::backend;
-use crate::wire::connection::Connection;
-use crate::wire::frontend::{Bind, Target, violation};
-use crate::wire::recode;
 use arrow::datatypes::SchemaRef;
 use datafusion::scalar::ScalarValue;
+use quiver_analyzer::bind::cast_scalar;
+use quiver_analyzer::context::ParamValue;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_parser::session_command::SessionCommand;
+use quiver_parser::{Parsed, Statement};
 use quiver_types::decode::{InputStyle, utf8, value_from_binary, value_from_text};
 use quiver_types::encode::OutputStyle;
 use quiver_types::{CastContext, CastStyle, Clock, oids};
+use quiver_wire::backend;
+use quiver_wire::connection::Connection;
+use quiver_wire::frontend::{Bind, Target, violation};
+use quiver_wire::recode;
 use std::sync::Arc;
 
 impl Session {
@@ -37,7 +37,7 @@ impl Session {
     ) -> Result<()> {
         if query.as_bytes().contains(&b'\\') {
             let _reading = self.reserve_text(&query)?;
-            crate::string_literals::check_backslash_quote(&query, &self.settings)?;
+            quiver_parser::string_literals::check_backslash_quote(&query, &self.settings)?;
         }
         self.parse(conn, name, query, types).await
     }
@@ -67,14 +67,14 @@ impl Session {
                 _memory: Arc::new(self.reserve_prepared(&query)?),
                 query: query.into(),
                 from_sql: false,
-                prepared_us: crate::backends::now_us(),
+                prepared_us: quiver_backends::now_us(),
             };
             self.statements.put(name, prepared);
             backend::bare(&mut conn.output.buffer, b'1');
             return Ok(());
         }
         let _reading = self.reserve_text(&query)?;
-        let mut statements = crate::parser::parse(&query)?;
+        let mut statements = quiver_parser::parse(&query)?;
         let parsed = match (statements.pop(), statements.is_empty()) {
             (Some(parsed), true) => Arc::new(parsed),
             (Some(_), false) => {
@@ -127,7 +127,7 @@ impl Session {
                 self.analyze(conn, parsed.clone(), declared).await?
             }
         };
-        let prepared_us = crate::backends::now_us();
+        let prepared_us = quiver_backends::now_us();
         Ok(Prepared { analyzed, query: query.into(), from_sql, prepared_us, _memory: Arc::new(memory) })
     }
 
@@ -186,7 +186,7 @@ impl Session {
             depth: self.transaction.depth(),
             hold: false,
             // pg_cursors does not list the unnamed portal.
-            created_us: if bind.portal.is_empty() { 0 } else { crate::backends::now_us() },
+            created_us: if bind.portal.is_empty() { 0 } else { quiver_backends::now_us() },
             query: prepared.query.clone(),
             statement: bind.statement,
             run: None,

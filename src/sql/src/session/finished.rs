@@ -2,7 +2,7 @@
 
 use super::Session;
 use crate::metrics::StatementKind;
-use crate::settings::Settings;
+use quiver_settings::Settings;
 use rand::Rng;
 use std::fmt::{Display, Formatter};
 use std::time::{Duration, Instant};
@@ -127,7 +127,7 @@ fn kind_of(text: &str) -> Kinds {
 
 /// Texts of several lines as PostgreSQL's log has them.
 fn shown(text: &str) -> String {
-    let text = crate::string_literals::without_passwords(text);
+    let text = quiver_parser::string_literals::without_passwords(text);
     let end = text.floor_char_boundary(TEXT_BYTES_MAX);
     let more = if end < text.len() { "…" } else { "" };
     format!("{}{more}", text[..end].replace('\n', "\n\t"))

@@ -11,15 +11,15 @@ use super::prepared::Announced;
 use super::transaction::Block;
 use super::upstream::{Relayed, Upstream};
 use super::{Flow, Session};
-use crate::backends::SessionInfo;
-use crate::wire::backend;
-use crate::wire::client::{Client, Login};
-use crate::wire::connection::Connection;
-use crate::wire::frontend::{CARRIED, Message, Target};
 use bytes::Bytes;
+use quiver_backends::SessionInfo;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{Cluster, Leaderless};
 use quiver_types::Clock;
+use quiver_wire::backend;
+use quiver_wire::client::{Client, Login};
+use quiver_wire::connection::Connection;
+use quiver_wire::frontend::{CARRIED, Message, Target};
 use std::sync::Arc;
 
 /// What a session has on a node that follows.

@@ -1,9 +1,9 @@
 //! Runs a step of a statement so that cancel, timeouts, the client's leaving and panics end it and nothing else.
 
-use crate::backends::{Running, SessionInfo, Stop};
-use crate::wire::connection::Input;
 use futures::FutureExt;
+use quiver_backends::{Running, SessionInfo, Stop};
 use quiver_base::{Error, Interruptible, Result, SqlState};
+use quiver_wire::connection::Input;
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;

@@ -6,10 +6,10 @@
 
 use super::Session;
 use super::guard::{Watch, guarded};
-use crate::notice::Notice;
-use crate::wire::connection::Connection;
 use quiver_base::{DatabaseId, Error, IndexId, Result, SqlState};
 use quiver_cluster::{CatalogEdit, Cluster, ConstraintKind, Database, NewIndex, Table, Txn, TxnOptions};
+use quiver_wire::connection::Connection;
+use quiver_wire::notice::Notice;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! Measures statements for pg_stat_statements: those that the client sent, not what they run in turn.
 
 use super::Session;
-use crate::backends::current_role;
-use crate::parser::session_command::SessionCommand;
-use crate::parser::{Parsed, Statement};
-use crate::stat_statements::{Entry, Run};
+use quiver_backends::current_role;
+use quiver_parser::session_command::SessionCommand;
+use quiver_parser::{Parsed, Statement};
+use quiver_stat_statements::{Entry, Run};
 use std::sync::Arc;
 
 /// Who runs statements, and whether they are counted, as of one version of the settings.

@@ -3,18 +3,18 @@
 use super::Session;
 use super::guard::guarded;
 use super::rows::RowSource;
-use crate::backends::ListedCursor;
-use crate::context::ParamValue;
 use crate::outcome::Tag;
-use crate::parser::session_command::Direction;
 use crate::session::prepared::Prepared;
-use crate::stat_statements::Run;
-use crate::wire::connection::Connection;
 use arrow::array::{RecordBatch, UInt64Array};
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
+use quiver_analyzer::context::ParamValue;
+use quiver_backends::ListedCursor;
 use quiver_base::{Error, Reservation, Result, SqlState};
+use quiver_parser::session_command::Direction;
+use quiver_stat_statements::Run;
+use quiver_wire::connection::Connection;
 use std::collections::VecDeque;
 use std::sync::Arc;
 

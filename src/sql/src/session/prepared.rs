@@ -1,11 +1,11 @@
 //! Statements that a session keeps: those that were prepared, and those that it remembers by their text.
 
-use crate::backends::{ListedPlan, ListedStatement, ListsStatements, PlanCounts};
 use crate::plan_cache::KnownStatements;
 use crate::statement::Analyzed;
 use arrow::datatypes::FieldRef;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
+use quiver_backends::{ListedPlan, ListedStatement, ListsStatements, PlanCounts};
 use quiver_base::{Reservation, SqlType};
 use quiver_types::oids::{shows_name, type_of_oid, type_oid};
 use serde::{Deserialize, Serialize};

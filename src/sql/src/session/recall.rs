@@ -3,14 +3,14 @@
 use super::Session;
 use super::guard::{ends_session, guarded};
 use super::run::Step;
-use crate::context::ParamValue;
-use crate::parser::{Parsed, Statement};
 use crate::plan_cache::{Lifted, TEXT_BYTES_MAX, lift};
 use crate::statement::Analyzed;
-use crate::wire::connection::Connection;
+use quiver_analyzer::context::ParamValue;
 use quiver_base::{Result, SqlState, SqlType};
+use quiver_parser::{Parsed, Statement};
 use quiver_types::Clock;
 use quiver_types::decode::value_from_text;
+use quiver_wire::connection::Connection;
 use std::sync::Arc;
 
 impl Session {
@@ -19,7 +19,7 @@ impl Session {
         if let Some(parsed) = self.statements.known.lock().parsed(text) {
             return Ok(parsed);
         }
-        let parsed: Vec<_> = crate::parser::parse(text)?.into_iter().map(Arc::new).collect();
+        let parsed: Vec<_> = quiver_parser::parse(text)?.into_iter().map(Arc::new).collect();
         self.statements.known.lock().keep_parsed(text, &parsed);
         Ok(parsed)
     }
@@ -140,7 +140,7 @@ impl Session {
         text: &str,
         declared: &[Option<SqlType>],
     ) -> Result<Option<Analyzed>> {
-        let Ok(mut statements) = crate::parser::parse(text) else { return Ok(None) };
+        let Ok(mut statements) = quiver_parser::parse(text) else { return Ok(None) };
         let (Some(parsed), true) = (statements.pop(), statements.is_empty()) else { return Ok(None) };
         if !matches!(parsed.statement, Statement::Plannable(_)) {
             return Ok(None);

@@ -2,17 +2,17 @@
 
 use super::described::Shape;
 use super::guard::{Watch, guarded};
-use crate::backends::SessionInfo;
-use crate::wire::connection::{Connection, FLUSH_BYTES, Input};
-use crate::wire::recode;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use datafusion::execution::SendableRecordBatchStream;
 use futures::StreamExt;
+use quiver_backends::SessionInfo;
 use quiver_base::{Error, Result, SqlState};
 use quiver_exec::Rows;
 use quiver_types::encode::{ColumnEncoder, OutputStyle, put_sized};
 use quiver_types::encoding::Encoding;
+use quiver_wire::connection::{Connection, FLUSH_BYTES, Input};
+use quiver_wire::recode;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -223,7 +223,7 @@ pub(super) fn spread_formats(formats: &[i16], count: usize, has: &str, what: &st
         [] => Ok(vec![0; count]),
         [one] => Ok(vec![*one; count]),
         many if many.len() == count => Ok(many.to_vec()),
-        many => Err(crate::wire::frontend::violation(format!(
+        many => Err(quiver_wire::frontend::violation(format!(
             "bind message has {} {has} {count} {what}",
             many.len()
         ))),

@@ -4,20 +4,20 @@ use super::guard::{Watch, guarded};
 use super::rows::{RowFormat, RowSource};
 use super::transaction::{Block, aborted};
 use super::{Session, in_query};
-use crate::catalog::{CatalogContext, CatalogNames};
-use crate::context::{ParamValue, StatementContext};
 use crate::outcome::{CopyChunk, Outcome, Tag};
-use crate::parser::session_command::SessionCommand;
-use crate::parser::{MaintenanceCommand, Parsed, Statement, first_parameter, located, placed};
 use crate::statement;
 use crate::statement::Analyzed;
-use crate::wire::backend;
-use crate::wire::backend::CopyFormat;
-use crate::wire::connection::Connection;
 use arrow::datatypes::SchemaRef;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_catalog::{CatalogContext, CatalogNames};
+use quiver_parser::session_command::SessionCommand;
+use quiver_parser::{MaintenanceCommand, Parsed, Statement, first_parameter, located, placed};
+use quiver_wire::backend;
+use quiver_wire::backend::CopyFormat;
+use quiver_wire::connection::Connection;
 use std::sync::Arc;
 
 /// Where a statement stands in its query string.

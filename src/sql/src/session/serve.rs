@@ -3,10 +3,10 @@
 use super::guard::{ends_session, shut_down, stopped};
 use super::transaction::Block;
 use super::{Flow, Session};
-use crate::wire::connection::Connection;
-use crate::wire::frontend::{CARRIED, Message, Target};
-use crate::wire::{backend, frontend};
 use quiver_base::{Error, Result, SqlState, Turns, take_turns};
+use quiver_wire::connection::Connection;
+use quiver_wire::frontend::{CARRIED, Message, Target};
+use quiver_wire::{backend, frontend};
 use std::time::Instant;
 
 /// Between two looks at a socket: about a microsecond.

@@ -4,9 +4,9 @@ use super::finished::Asked;
 use super::run::Step;
 use super::transaction::Block;
 use super::{Flow, Session, in_query};
-use crate::wire::backend;
-use crate::wire::connection::Connection;
 use quiver_base::Result;
+use quiver_wire::backend;
+use quiver_wire::connection::Connection;
 use std::sync::Arc;
 
 use super::guard::ends_session;
@@ -45,7 +45,7 @@ impl Session {
             Box::pin(self.count_statement(query)).await?;
         }
         let _memory = self.reserve_text(query)?;
-        crate::string_literals::check_backslash_quote(query, &self.settings)?;
+        quiver_parser::string_literals::check_backslash_quote(query, &self.settings)?;
         let whole: Arc<str> = query.into();
         if let Some(analyzed) = self.recall(conn, query, &[]).await? {
             let step = Step { last: true, alone: true, query: whole };

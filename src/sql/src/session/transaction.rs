@@ -3,14 +3,14 @@
 
 use super::Session;
 use super::guard::guarded;
-use crate::backends::{SessionInfo, Stop, current_role, is_superuser};
-use crate::constraints::PendingChecks;
-use crate::notice::Notice;
-use crate::parser::session_command::{SessionCommand, TransactionModes, isolation_named};
-use crate::settings::{Holder, SetScope};
-use crate::wire::connection::Connection;
+use quiver_analyzer::constraints::PendingChecks;
+use quiver_backends::{SessionInfo, Stop, current_role, is_superuser};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{Catalog, Savepoint, Txn, TxnOptions};
+use quiver_parser::session_command::{SessionCommand, TransactionModes, isolation_named};
+use quiver_settings::{Holder, SetScope};
+use quiver_wire::connection::Connection;
+use quiver_wire::notice::Notice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

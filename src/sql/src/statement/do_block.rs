@@ -1,21 +1,21 @@
 //! Runs the block of a DO statement: each of its statements as one of its own, in the transaction that the block is in.
 
 use super::{analyze, execute};
-use crate::context::StatementContext;
-use crate::notice::{Notice, Severity};
 use crate::outcome::Outcome;
-use crate::parser::block::{Block, Raise, Step};
-use crate::parser::{Statement, parse, parse_expression};
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::compute::cast;
 use arrow::datatypes::DataType;
 use datafusion::sql::sqlparser::ast::{self, Expr, visit_expressions_mut};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_exec::Rows;
 use quiver_functions::quote_literal;
+use quiver_parser::block::{Block, Raise, Step};
+use quiver_parser::{Statement, parse, parse_expression};
 use quiver_types::from_datafusion;
+use quiver_wire::notice::{Notice, Severity};
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -146,7 +146,7 @@ async fn run_steps(ctx: &mut StatementContext<'_>, steps: &[Step], variables: &m
                     let message = "query string argument of EXECUTE is null";
                     Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, message)
                 })?;
-                crate::string_literals::check_backslash_quote(&sql, ctx.settings)?;
+                quiver_parser::string_literals::check_backslash_quote(&sql, ctx.settings)?;
                 run_sql(ctx, &sql, false, &Variables::default()).await?;
             }
             Step::If(branches, otherwise) => {
@@ -206,7 +206,7 @@ enum Done {
     Tag(String),
 }
 
-async fn run_parsed(ctx: &mut StatementContext<'_>, parsed: crate::parser::Parsed) -> Result<Done> {
+async fn run_parsed(ctx: &mut StatementContext<'_>, parsed: quiver_parser::Parsed) -> Result<Done> {
     if matches!(parsed.statement, Statement::Session(_) | Statement::Copy(_)) {
         let words: Vec<&str> = parsed.sql.split_whitespace().take(2).collect();
         return Err(Error::unsupported(format!("{} in a DO block", words.join(" "))));

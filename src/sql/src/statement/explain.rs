@@ -1,7 +1,5 @@
 //! EXPLAIN: the physical plan as PostgreSQL clients expect it, one column "QUERY PLAN" of lines or one JSON document.
 
-use crate::bind::Binder;
-use crate::context::{ParamValue, StatementContext};
 use crate::outcome::{Outcome, Tag};
 use crate::statement::Bound;
 use crate::statement::long_lists::without_long_lists;
@@ -18,6 +16,8 @@ use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{DisplayFormatType, ExecutionPlan};
 use datafusion::sql::sqlparser::ast::{self, UtilityOption};
 use futures::TryStreamExt;
+use quiver_analyzer::bind::Binder;
+use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_exec::{Rows, plan_for_each_row};
 use quiver_types::from_datafusion;

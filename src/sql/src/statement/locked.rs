@@ -3,21 +3,21 @@
 
 use super::with::select_all_of;
 use super::{Bound, bind_by, rows_of, run_bound};
-use crate::bind::{Binder, with_unique_names};
 use crate::conform::conform;
-use crate::context::StatementContext;
 use crate::dml::{BoundLocking, bind_locking};
 use crate::outcome::{Outcome, Tag};
-use crate::parser::folded;
 use crate::plan_cache::KeptPlan;
 use arrow::datatypes::SchemaRef;
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{
     ObjectName, Query, Statement, Visit, VisitMut, Visitor, VisitorMut, visit_relations,
 };
+use quiver_analyzer::bind::{Binder, with_unique_names};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Result, SqlType};
 use quiver_cluster::Table;
 use quiver_exec::WorkTable;
+use quiver_parser::folded;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 

@@ -1,14 +1,14 @@
 //! Runs a statement whose WITH has statements that write. All parts read what was there before any of them wrote, and each sees of
 //! the others only the rows that they return. What nothing reads runs last.
 
-use crate::context::ModifyingCte;
-use crate::context::{ParamValue, StatementContext};
 use crate::dml::Held;
 use crate::dml::{ATTEMPTS_MAX, outrun};
 use crate::outcome::Outcome;
 use crate::statement::{Bound, run_bound};
 use arrow::array::RecordBatch;
 use datafusion::catalog::MemTable;
+use quiver_analyzer::context::ModifyingCte;
+use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_base::{Result, SqlType};
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -2,14 +2,9 @@
 //! expressions; where one of them writes, a query takes its place that reads the rows it returned.
 
 use super::modifying_cte::{BoundWith, Part};
-use crate::bind::{Binder, INTERMEDIATE_SCHEMA, check_volatile_ctes, with_unique_names};
 use crate::dml::target_factor;
 use crate::dml::target_of;
 use crate::dml::{bind_delete, bind_insert, bind_update};
-use crate::parser::folded;
-use crate::parser::is_write;
-use crate::parser::refuse_writes;
-use crate::parser::{query_of, select_all, table_factor};
 use crate::statement::Bound;
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::MemTable;
@@ -18,13 +13,18 @@ use datafusion::sql::sqlparser::ast::{
     VisitMut, Visitor, VisitorMut, With,
 };
 use datafusion::sql::sqlparser::ast::{Delete, Insert, Update, Visit};
+use quiver_analyzer::bind::{Binder, INTERMEDIATE_SCHEMA, check_volatile_ctes, with_unique_names};
 use quiver_base::{Error, Result, SqlState};
+use quiver_parser::folded;
+use quiver_parser::is_write;
+use quiver_parser::refuse_writes;
+use quiver_parser::{query_of, select_all, table_factor};
 use quiver_types::from_datafusion;
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// Binds one that [`writes`](crate::parser::writes).
+/// Binds one that [`writes`](quiver_parser::writes).
 pub(crate) fn bind_with(binder: &Binder, query: &Query) -> Result<Bound> {
     check_volatile_ctes(query)?;
     let mut query = query.clone();

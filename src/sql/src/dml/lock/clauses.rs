@@ -1,13 +1,13 @@
 //! What the locking clauses of a query say: whose rows are locked, and how.
 
-use crate::bind::{Binder, find_table, relation_name};
-use crate::parser::folded;
 use datafusion::sql::sqlparser::ast::{
     self, Expr, Ident, LockType, NonBlock, Query, SelectItem, SetExpr, TableFactor, TableWithJoins,
 };
+use quiver_analyzer::bind::{Binder, find_table, relation_name};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{RowLock, Table};
 use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
+use quiver_parser::folded;
 use std::sync::Arc;
 
 /// A table of FROM whose rows are locked.

@@ -1,11 +1,11 @@
 //! Keys of foreign keys as arrays: in the types of either table, in the order of an index, as text, and rows by them.
 
-use crate::catalog::live_columns;
 use arrow::array::{Array, ArrayRef, BooleanArray, StringArray, new_null_array};
 use arrow::compute::kernels::cmp::distinct;
 use arrow::compute::{concat, nullif, or};
 use hashbrown::HashMap;
 use quiver_base::{ColumnId, Error, Result, SqlType};
+use quiver_catalog::live_columns;
 use quiver_cluster::{ForeignKey, Table};
 use quiver_exec::{KeyEncoder, one_key};
 use quiver_types::{CastContext, CastStyle, cast_array, is_text, to_text_array};

@@ -3,10 +3,6 @@
 
 use super::keys::{KeySet, assigned, converted, in_order, shown};
 use super::{OwnKey, References, find, none_null, places, push, some_of};
-use crate::bind::{Binder, equals_one_of};
-use crate::catalog::live_columns;
-use crate::constraints::{Change, Event};
-use crate::context::StatementContext;
 use crate::dml::change::{ATTEMPTS_MAX, outrun};
 use crate::dml::insert::{batch_of, take_rows};
 use crate::dml::{DefaultValues, Defaults, Held, RowChecks};
@@ -15,7 +11,11 @@ use arrow::compute::take;
 use arrow::datatypes::Int64Type;
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
 use futures::TryStreamExt;
+use quiver_analyzer::bind::{Binder, equals_one_of};
+use quiver_analyzer::constraints::{Change, Event};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, RowId, ShardId, SqlState};
+use quiver_catalog::live_columns;
 use quiver_cluster::{
     Constraint, ForeignKey, LockOutcome, ReferentialAction, Referrer, RowLock, RowRef, Table,
 };
@@ -148,7 +148,7 @@ impl Subject {
         let (own, places) = self.in_own_types(ctx, keys)?;
         let found = self.referring(ctx, &own).await?;
         let Some(key) = found.keys.first() else { return Ok(()) };
-        let style = crate::bind::cast_style(ctx);
+        let style = quiver_analyzer::bind::cast_style(ctx);
         let shown = shown(&self.parent, &self.key.referenced, keys, places[*key] as usize, &style);
         let message = format!(
             "update or delete on table \"{}\" violates foreign key constraint \"{}\" on table \"{}\"",
@@ -166,7 +166,7 @@ impl Subject {
         ctx: &StatementContext<'_>,
         keys: &[ArrayRef],
     ) -> Result<(Vec<ArrayRef>, Vec<u32>)> {
-        let style = crate::bind::cast_style(ctx);
+        let style = quiver_analyzer::bind::cast_style(ctx);
         let own =
             converted(&self.parent, &self.key.referenced, keys, &self.table, &self.key.columns, &style)?;
         let whole = none_null(&own)?;
@@ -236,7 +236,7 @@ impl Subject {
         let new = match (action, to) {
             (ReferentialAction::Cascade, None) => None,
             (ReferentialAction::Cascade, Some(to)) => {
-                let style = crate::bind::cast_style(ctx);
+                let style = quiver_analyzer::bind::cast_style(ctx);
                 let to =
                     assigned(&self.parent, &self.key.referenced, to, &self.table, &self.key.columns, &style)?;
                 let of = found.keys.iter().map(|key| places[*key]);
@@ -321,7 +321,7 @@ fn schema_name(ctx: &StatementContext<'_>, table: &Table) -> String {
 impl OwnKey {
     /// 23503 for one of the keys.
     fn not_present(&self, ctx: &StatementContext<'_>, keys: &[ArrayRef], row: usize) -> Error {
-        let style = crate::bind::cast_style(ctx);
+        let style = quiver_analyzer::bind::cast_style(ctx);
         let shown = shown(&self.table, &self.key.columns, keys, row, &style);
         self.violated()
             .with_detail(format!("Key {shown} is not present in table \"{}\".", self.parent.name))

@@ -1,0 +1,55 @@
+//! The analyser: from sqlparser's tree to a typed logical plan, in one walk.
+//!
+//! [`Analyzer`] does what PostgreSQL's `transformStmt` does. It goes through a statement once, clause by clause in
+//! PostgreSQL's order, so that the first error is the same. It keeps a scope for each query level. An expression comes back
+//! as a DataFusion expression whose names are resolved, whose operators and functions are chosen, and whose casts are written
+//! out. Only string literals, NULL and parameters may still lack a type: the construct that uses them gives them one. A query
+//! comes back as a logical plan with the names of its columns. DataFusion's own SQL planner is not involved.
+//!
+//! - `names`: scopes, and what a name means in them: relations, columns, types, views.
+//! - `expressions`: the walk over expressions: literals, casts, conditions, rows, calls, subqueries.
+//! - `queries`: the walk over queries: FROM, select lists, grouping, windows, ordering, set operations, WITH.
+//! - `types`, `operators`, `functions`: PostgreSQL's rules over operands that are analysed already. They know no syntax.
+//! - `context`, `statement`: what a statement is analysed against, and what becomes of its plan.
+//! - `legacy`: forms that only released versions accept, not PostgreSQL.
+//!
+//! Two facts about DataFusion shape the plans. It finds columns by name, so every relation of a statement and every column of
+//! a plan node gets a name of its own (`t`, `t_1`), and the names that clients see are kept beside the plan. And it knows
+//! Arrow types only, so a value whose SQL type is not told by its Arrow type is wrapped in a call that says it.
+//!
+//! Aggregates, window functions and set-returning functions stay inside their expressions until a SELECT has been read whole.
+//! `queries::grouping`, `queries::windows` and `queries::set_returning` then move them into plan nodes, in that order.
+
+mod analyzer;
+mod build;
+mod clause;
+mod context;
+mod expressions;
+mod functions;
+mod late;
+mod legacy;
+mod names;
+mod operators;
+mod queries;
+mod reads;
+mod statement;
+mod types;
+
+pub use analyzer::Analyzer;
+pub use build::{has_subquery, with_unique_names};
+pub use clause::Clause;
+pub use context::INTERMEDIATE_SCHEMA;
+pub use context::{Binder, cast_style};
+pub use expressions::rows::row_values;
+pub use late::LateBinder;
+pub use names::relations::{RelationName, find_table, find_view, relation_name};
+pub use names::types::{TypeNames, find_domain, find_type};
+pub use operators::quantified::equals_one_of;
+pub use queries::ctes::check_volatile_ctes;
+pub use reads::Reads;
+pub use statement::BoundQuery;
+pub use types::casts::{about_literal, can_assign, cast_scalar, names_time};
+pub use types::domains::DomainChecks;
+pub use types::modifiers::of_expression;
+pub use types::params::index as param_index;
+pub use types::typing::fixed_size;

@@ -1,0 +1,118 @@
+//! The state of the walk over one statement: a scope for each query level, and the WITH queries that can be read.
+
+use super::build::UniqueNames;
+use super::clause::Clause;
+use super::context::Binder;
+use super::names::scope::{Cte, Relation, Scope, Source, Visible};
+use super::types::typing::Typing;
+use arrow::datatypes::FieldRef;
+use datafusion::common::{DFSchema, TableReference};
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use quiver_base::Result;
+use quiver_cluster::Table;
+use std::sync::Arc;
+
+/// Analyses one statement, or one expression that stands alone.
+pub struct Analyzer<'a> {
+    /// The catalog and session against which the statement is analysed.
+    pub binder: &'a Binder,
+    /// The query level that is being read.
+    pub(super) scope: Scope,
+    /// The levels around it, the outermost first.
+    pub(super) outer: Vec<Scope>,
+    /// The WITH queries that can be read here, the latest last.
+    pub(super) ctes: Vec<Cte>,
+    /// The names that the plan has for relations.
+    pub(super) qualifiers: UniqueNames,
+}
+
+/// A query after analysis.
+#[derive(Clone, Debug)]
+pub(super) struct AnalyzedQuery {
+    pub(super) plan: LogicalPlan,
+    /// What the statement calls each column. The plan's names may differ, as they are unique.
+    pub(super) names: Vec<String>,
+    /// By position, the literals and parameters that were left without a type. The plan has a NULL in their place.
+    pub(super) untyped: Vec<(usize, Expr)>,
+}
+
+/// What becomes of an output column that is a literal or a parameter without a type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Untyped {
+    /// It is text.
+    AsText,
+    /// The set operation or the INSERT that reads it gives it a type.
+    Kept,
+}
+
+impl<'a> Analyzer<'a> {
+    /// An analyser with no columns in scope.
+    pub fn new(binder: &'a Binder) -> Analyzer<'a> {
+        let (scope, qualifiers) = (Scope::default(), UniqueNames::default());
+        Analyzer { binder, scope, outer: Vec::new(), ctes: Vec::new(), qualifiers }
+    }
+
+    /// An analyser with the columns of a schema in scope, each qualifier being a relation.
+    pub(crate) fn over(binder: &'a Binder, schema: &DFSchema) -> Analyzer<'a> {
+        let mut relations: Vec<(Option<&TableReference>, Vec<FieldRef>)> = Vec::new();
+        for (qualifier, field) in schema.iter() {
+            match relations.iter_mut().find(|(known, _)| *known == qualifier) {
+                Some((_, fields)) => fields.push(field.clone()),
+                None => relations.push((qualifier, vec![field.clone()])),
+            }
+        }
+        let mut analyzer = Analyzer::new(binder);
+        for (at, (qualifier, fields)) in relations.into_iter().enumerate() {
+            let name = qualifier.map(|qualifier| analyzer.qualifiers.claim(qualifier.table()));
+            analyzer.scope.relations.push(Relation::new(
+                name,
+                qualifier.cloned(),
+                fields.into(),
+                Source::Query,
+            ));
+            analyzer.scope.visible.append(Visible::of(at));
+        }
+        analyzer
+    }
+
+    /// An analyser with the columns of a schema in scope, of which one relation is a table under its own name.
+    pub fn over_table(binder: &'a Binder, table: &Arc<Table>, schema: &DFSchema) -> Analyzer<'a> {
+        let mut analyzer = Analyzer::over(binder, schema);
+        if let Some(own) =
+            analyzer.scope.relations.iter_mut().find(|it| it.name.as_ref() == Some(&table.name))
+        {
+            (own.source, own.has_alias) = (Source::Table(table.clone()), false);
+        }
+        analyzer
+    }
+
+    /// The rules of types over the columns of this level.
+    pub(super) fn typing(&self) -> Typing<'_> {
+        self.binder.typing(&self.scope)
+    }
+
+    /// Runs `read` in a new query level within this one.
+    pub(super) fn in_new_scope<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        self.outer.push(std::mem::take(&mut self.scope));
+        let result = read(self);
+        self.scope = self.outer.pop().unwrap_or_default();
+        result
+    }
+
+    /// Runs `read` as a part of a clause of this level.
+    pub(super) fn in_clause<T>(
+        &mut self,
+        clause: Clause,
+        read: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let around = std::mem::replace(&mut self.scope.clause, clause);
+        let result = read(self);
+        self.scope.clause = around;
+        result
+    }
+
+    /// A qualifier that no other relation of the statement has.
+    pub(super) fn qualifier(&mut self, name: &str) -> TableReference {
+        TableReference::bare(self.qualifiers.claim(name))
+    }
+}

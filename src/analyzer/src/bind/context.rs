@@ -1,0 +1,303 @@
+//! What one statement is analysed against: the catalog, the session's names and functions, and the types of its parameters.
+
+use crate::bind::names::relations::{RelationName, no_relation};
+use crate::bind::names::types::TypeNames;
+use crate::bind::reads::{Reads, Relation};
+use crate::bind::types::params::Params;
+use crate::context::StatementContext;
+use arrow::datatypes::Schema;
+use datafusion::catalog::TableProvider;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::ScalarUDF;
+use quiver_backends::SessionInfo;
+use quiver_backends::functions::{FunctionContext, FunctionSet};
+use quiver_base::{Error, Result, SqlType, TableId};
+use quiver_catalog::{CatalogContext, CatalogNames};
+use quiver_cluster::{Cluster, Database, ReadView, Table, View};
+use quiver_exec::{CollectionTable, Engine, Methods, QueryContext, RuleSet, SearchSettings};
+use quiver_parser::Extensions;
+use quiver_settings::Settings;
+use quiver_types::decode::InputStyle;
+use quiver_types::encode::OutputStyle;
+use quiver_types::{CastStyle, Clock};
+use std::sync::Arc;
+
+/// A relation that a statement can read by its name.
+pub(super) enum Stored {
+    Table(Arc<Table>, Arc<dyn TableProvider>),
+    View(Arc<View>),
+    System(Arc<dyn TableProvider>),
+    Intermediate(Intermediate),
+}
+
+/// The schema of the names that stand for `Intermediate` rows. No schema that begins with `pg_` can be created.
+pub const INTERMEDIATE_SCHEMA: &str = "pg_intermediate";
+
+/// Rows that one part of a statement makes for the rest: those that a WITH query returns, or that a subquery has locked.
+#[derive(Clone)]
+pub(super) struct Intermediate {
+    name: String,
+    pub rows: Arc<dyn TableProvider>,
+    /// The names of the columns, which need not differ.
+    pub columns: Vec<String>,
+}
+
+/// Plans one statement. Cheap to clone; clones share the types of parameters.
+#[derive(Clone)]
+pub struct Binder {
+    /// Plans and runs.
+    pub engine: Arc<Engine>,
+    /// DataFusion's side.
+    pub state: Arc<SessionState>,
+    /// The session's database.
+    pub database: Arc<Database>,
+    /// Schemas of unqualified names, in order.
+    pub search_path: Vec<String>,
+    /// Parameter types found so far.
+    pub params: Arc<Params>,
+    /// Text forms.
+    pub style: Arc<CastStyle>,
+    /// How the statement's literals are read, if the session's settings have changed since it was prepared.
+    pub literal_style: Option<Arc<CastStyle>>,
+    /// Session functions by name.
+    pub functions: Arc<FunctionSet>,
+    system: Arc<CatalogContext>,
+    /// The tables whose scans also give row references: the target of UPDATE and DELETE, those of FOR UPDATE.
+    targets: Vec<TableId>,
+    intermediates: Vec<Intermediate>,
+    /// The clauses of the statement that its tree has no node for.
+    pub extensions: Arc<Extensions>,
+    /// What was looked up.
+    pub reads: Arc<Reads>,
+    /// Whether a subquery's column of bare NULLs or parameters takes its type from its use.
+    pub(super) keeps_untyped_columns: bool,
+}
+
+impl Binder {
+    /// A binder over the statement's snapshot.
+    pub fn new(ctx: &StatementContext<'_>, declared: &[Option<SqlType>]) -> Binder {
+        Binder::of_view(ctx, Binder::view_of(ctx), declared)
+    }
+
+    /// This binder, reading literals as they were read when the statement was prepared.
+    pub fn reading_literals(self, prepared: Option<InputStyle>) -> Binder {
+        let literal_style = prepared.map(|input| Arc::new(CastStyle { input, ..(*self.style).clone() }));
+        Binder { literal_style, ..self }
+    }
+
+    /// What the statement sees.
+    pub(super) fn view_of(ctx: &StatementContext<'_>) -> ReadView {
+        let within = ctx.modifying_cte.as_ref().map(|modifying_cte| modifying_cte.view.clone());
+        within.unwrap_or_else(|| ctx.txn.read_view())
+    }
+
+    /// A binder over what is committed now, whatever the statement's snapshot: for who holds a lock against other writers and
+    /// must not miss a row.
+    pub fn of_newest(ctx: &StatementContext<'_>) -> Binder {
+        Binder::of_view(ctx, ctx.txn.newest_view(), &[])
+    }
+
+    fn of_view(ctx: &StatementContext<'_>, view: ReadView, declared: &[Option<SqlType>]) -> Binder {
+        let state = ctx.engine.state(Arc::new(Self::query_context(ctx, view)));
+        let (system, reads) = (catalog_context(ctx), Arc::new(Reads::default()));
+        let style = Arc::new(style_over(ctx, &system, &reads));
+        let binder = Binder::over(system, ctx.engine, state, style, declared);
+        Binder { reads, extensions: ctx.extensions.clone(), ..binder }
+    }
+
+    /// What running plans ask of the statement.
+    pub fn query_context(ctx: &StatementContext<'_>, view: ReadView) -> QueryContext {
+        QueryContext {
+            view,
+            search: SearchSettings {
+                ef_search: ctx.settings.ef_search(),
+                probes: ctx.settings.probes(),
+                use_index: ctx.settings.is_on("enable_indexscan"),
+            },
+            methods: Binder::methods(ctx.settings),
+            query_nodes: ctx.cluster.query_nodes(),
+            session_inputs: ctx.session.clone(),
+            cancel: ctx.cancel.clone(),
+            given: ctx.locked_rows.clone(),
+        }
+    }
+
+    /// The ways of planning and executing that a session's settings allow.
+    pub fn methods(settings: &Settings) -> Methods {
+        Methods {
+            rules: if settings.is_on("quiver.enable_optional_rules") { RuleSet::All } else { RuleSet::Basic },
+            inline_execution: settings.is_on("quiver.enable_inline_execution"),
+        }
+    }
+
+    /// A binder of nobody's statement, over no rows: for what the catalog keeps as text.
+    pub fn of_server(cluster: &Arc<Cluster>, engine: &Arc<Engine>) -> Result<Binder> {
+        let catalog = cluster.catalog();
+        let database = catalog.databases.values().next().cloned();
+        let database = database.ok_or_else(|| Error::internal("there is no database"))?;
+        let settings = Settings::new("postgres");
+        let system = Arc::new(CatalogContext {
+            cluster: cluster.clone(),
+            catalog,
+            settings: settings.clone(),
+            session: Arc::new(SessionInfo::of_server(cluster, &database)),
+            database,
+        });
+        let style = Arc::new(CastStyle {
+            input: settings.input_style(0),
+            output: settings.output_style(),
+            oids: Some(Arc::new(CatalogNames { system: system.clone(), is_used: Arc::default() })),
+            session: None,
+        });
+        Ok(Binder::over(system, engine, engine.bare_state(), style, &[]))
+    }
+
+    pub(super) fn over(
+        system: Arc<CatalogContext>,
+        engine: &Arc<Engine>,
+        state: SessionState,
+        style: Arc<CastStyle>,
+        declared: &[Option<SqlType>],
+    ) -> Binder {
+        let search_path = system.settings.search_path();
+        let context = Arc::new(FunctionContext {
+            cluster: system.cluster.clone(),
+            session: system.session.clone(),
+            settings: system.settings.clone(),
+            database: system.database.clone(),
+            search_path: search_path.clone(),
+            style: style.clone(),
+        });
+        let state = Arc::new(state);
+        let functions = Arc::new(FunctionSet::new(context, engine.functions().clone()));
+        let params = Arc::new(Params::new(declared));
+        Binder {
+            engine: engine.clone(),
+            state,
+            database: system.database.clone(),
+            search_path,
+            params,
+            style,
+            literal_style: None,
+            functions,
+            system,
+            targets: Vec::new(),
+            intermediates: Vec::new(),
+            extensions: Arc::default(),
+            reads: Arc::default(),
+            keeps_untyped_columns: false,
+        }
+    }
+
+    /// A binder over the same snapshot with names of its own: for a view's query.
+    pub(super) fn inside(&self, params: Params, search_path: Vec<String>) -> Binder {
+        Binder {
+            search_path,
+            params: Arc::new(params),
+            targets: Vec::new(),
+            intermediates: Vec::new(),
+            keeps_untyped_columns: false,
+            ..self.clone()
+        }
+    }
+
+    /// What names of types stand for.
+    pub fn type_names(&self) -> TypeNames {
+        TypeNames::new(self.database.clone(), self.search_path.clone())
+    }
+
+    /// Scans of this table also give where each row is.
+    pub fn with_target(mut self, table: TableId) -> Binder {
+        self.targets.push(table);
+        self
+    }
+
+    /// Lets a name in [`INTERMEDIATE_SCHEMA`] stand for rows, whose columns the statement knows by the names of `columns`.
+    pub fn add_intermediate(&mut self, name: String, rows: Arc<dyn TableProvider>, columns: &Schema) {
+        let columns = columns.fields().iter().map(|field| field.name().clone()).collect();
+        self.intermediates.push(Intermediate { name, rows, columns });
+    }
+
+    /// A table or a view by its name in a statement; 42P01.
+    fn relation(&self, name: &RelationName) -> Result<Relation> {
+        let found = Relation::find(&self.database, &self.search_path, name);
+        let found = found.ok_or_else(|| no_relation(&self.database, name))?;
+        self.reads.note(name, &self.search_path, &found);
+        Ok(found)
+    }
+
+    /// A table that is written to, by its name in a statement; 42P01.
+    pub fn table(&self, name: &RelationName) -> Result<Arc<Table>> {
+        match self.relation(name)? {
+            Relation::Table(table) => {
+                self.reads.note_linked(&self.database, &table);
+                Ok(table)
+            }
+            // What would go through a view to its table is not there.
+            Relation::View(view) => {
+                Err(Error::unsupported(format!("changing rows through view \"{}\"", view.name)))
+            }
+        }
+    }
+
+    /// The rows of a function that gives those of a system relation.
+    pub(super) fn system_function(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
+        quiver_catalog::table_function(name, &self.system).inspect(|_| self.reads.note_all()).transpose()
+    }
+
+    /// What a name in FROM stands for; 42P01.
+    pub(super) fn stored(&self, name: &RelationName) -> Result<Stored> {
+        if name.schema.as_deref() == Some(INTERMEDIATE_SCHEMA)
+            && let Some(found) = self.intermediates.iter().find(|rows| rows.name == name.name)
+        {
+            return Ok(Stored::Intermediate(found.clone()));
+        }
+        if let Some(system) = quiver_catalog::table(name.schema.as_deref(), &name.name, &self.system)? {
+            self.reads.note_all();
+            return Ok(Stored::System(system));
+        }
+        Ok(match self.relation(name)? {
+            Relation::Table(table) => {
+                let rows = CollectionTable::new(table.clone(), self.targets.contains(&table.id));
+                Stored::Table(table, rows)
+            }
+            Relation::View(view) => Stored::View(view),
+        })
+    }
+
+    /// The function that returns one value and has this name.
+    pub(super) fn function(&self, name: &str) -> Option<Arc<ScalarUDF>> {
+        let of_catalog = quiver_catalog::function(name, &self.system);
+        // These look for relations when they are called, in the catalog that they were bound by.
+        if of_catalog.is_some() || matches!(name, "nextval" | "currval" | "setval") {
+            self.reads.note_all();
+        }
+        of_catalog.or_else(|| self.functions.get(name))
+    }
+}
+
+/// What system relations and functions read.
+pub(super) fn catalog_context(ctx: &StatementContext<'_>) -> Arc<CatalogContext> {
+    Arc::new(CatalogContext {
+        cluster: ctx.cluster.clone(),
+        catalog: ctx.txn.catalog(),
+        database: ctx.txn.database(),
+        settings: ctx.settings.clone(),
+        session: ctx.session.clone(),
+    })
+}
+
+/// What text means in this session.
+pub fn cast_style(ctx: &StatementContext<'_>) -> CastStyle {
+    style_over(ctx, &catalog_context(ctx), &Arc::default())
+}
+
+fn style_over(ctx: &StatementContext<'_>, system: &Arc<CatalogContext>, reads: &Arc<Reads>) -> CastStyle {
+    let names = Arc::new(CatalogNames { system: system.clone(), is_used: reads.is_all.clone() });
+    CastStyle {
+        input: ctx.settings.input_style(ctx.session.transaction_start_us()),
+        output: OutputStyle { names: Some(names.clone()), ..ctx.settings.output_style() },
+        oids: Some(names),
+        session: Some(ctx.session.clone()),
+    }
+}

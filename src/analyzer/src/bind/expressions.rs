@@ -1,0 +1,170 @@
+//! The walk over an expression. Operands are analysed first, then the operator or function is chosen for their types.
+
+pub(super) mod aggregates;
+pub(super) mod calls;
+mod casts;
+mod conditions;
+pub(super) mod literals;
+pub(super) mod rows;
+pub(super) mod set_returning;
+mod subqueries;
+mod subquery_forms;
+mod windows;
+
+use super::analyzer::Analyzer;
+use super::build::{boxed, call};
+use super::clause::Clause;
+use super::operators::binary::binary;
+use super::operators::{records, unary};
+use datafusion::logical_expr::expr::Placeholder;
+use datafusion::logical_expr::{Expr, Operator, lit};
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator, CastKind, UnaryOperator};
+use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
+use quiver_parser::at_end_of;
+
+impl Analyzer<'_> {
+    /// Analyses an expression that stands in a clause.
+    pub fn expression(&mut self, expr: &ast::Expr, clause: Clause) -> Result<Expr> {
+        self.in_clause(clause, |this| this.expr(expr))
+    }
+
+    /// Analyses an expression of the clause that is being read.
+    pub(super) fn expr(&mut self, expr: &ast::Expr) -> Result<Expr> {
+        check_interrupts()?;
+        self.node(expr).map_err(|error| literals::placed(error, expr))
+    }
+
+    pub(super) fn exprs<'e>(&mut self, exprs: impl IntoIterator<Item = &'e ast::Expr>) -> Result<Vec<Expr>> {
+        exprs.into_iter().map(|expr| self.expr(expr)).collect()
+    }
+
+    fn node(&mut self, expr: &ast::Expr) -> Result<Expr> {
+        use ast::Expr as Ast;
+        match expr {
+            Ast::Identifier(ident) if calls::is_function_word(ident) => {
+                self.typing().call(&ident.value.to_ascii_lowercase(), Vec::new())
+            }
+            Ast::Identifier(ident) => self.column(std::slice::from_ref(ident)),
+            Ast::CompoundIdentifier(path) => self.column(path),
+            Ast::QualifiedWildcard(name, _) => self.row_named(name),
+            Ast::CompoundFieldAccess { root, access_chain } => self.accessed(root, access_chain),
+            Ast::Value(value) => self.literal(&value.value),
+            Ast::Interval(interval) => self.interval_literal(interval),
+            Ast::TypedString(typed) => self.typed_literal(typed),
+            Ast::Cast {
+                kind: CastKind::Cast | CastKind::DoubleColon,
+                expr,
+                data_type,
+                array: false,
+                format: None,
+            } => self.cast(expr, data_type),
+            Ast::Cast { kind: CastKind::TryCast, expr, data_type, .. } => self.try_cast(expr, data_type),
+            // There is one collation.
+            Ast::Nested(inner) | Ast::Collate { expr: inner, .. } => self.expr(inner),
+            Ast::Array(array) => self.array(&array.elem, None),
+            Ast::Tuple(items) => self.row(items.iter()),
+            Ast::UnaryOp { op, expr } => self.unary(*op, expr),
+            Ast::BinaryOp { left, op, right } => self.binary(left, op, right),
+            Ast::IsNull(operand) => self.null_test(operand, false),
+            Ast::IsNotNull(operand) => self.null_test(operand, true),
+            Ast::IsTrue(operand) => self.truth_test(operand, "IS TRUE", Expr::IsTrue),
+            Ast::IsNotTrue(operand) => self.truth_test(operand, "IS NOT TRUE", Expr::IsNotTrue),
+            Ast::IsFalse(operand) => self.truth_test(operand, "IS FALSE", Expr::IsFalse),
+            Ast::IsNotFalse(operand) => self.truth_test(operand, "IS NOT FALSE", Expr::IsNotFalse),
+            Ast::IsUnknown(operand) => self.truth_test(operand, "IS UNKNOWN", Expr::IsNull),
+            Ast::IsNotUnknown(operand) => self.truth_test(operand, "IS NOT UNKNOWN", Expr::IsNotNull),
+            Ast::IsDistinctFrom(left, right) => self.distinct_test(left, Operator::IsDistinctFrom, right),
+            Ast::IsNotDistinctFrom(left, right) => {
+                self.distinct_test(left, Operator::IsNotDistinctFrom, right)
+            }
+            Ast::Between { expr, negated, low, high } => self.between(expr, *negated, low, high),
+            Ast::InList { expr, list, negated } => self.in_list(expr, list, *negated),
+            Ast::Like { .. } | Ast::ILike { .. } | Ast::SimilarTo { .. } => self.pattern_match(expr),
+            Ast::AnyOp { left, compare_op, right, .. } => {
+                self.quantified(left, &compare_op.to_string(), false, right)
+            }
+            Ast::AllOp { left, compare_op, right } => {
+                self.quantified(left, &compare_op.to_string(), true, right)
+            }
+            Ast::Case { operand, conditions, else_result, .. } => {
+                self.case(operand.as_deref(), conditions, else_result.as_deref())
+            }
+            Ast::Subquery(query) => self.scalar_subquery(query),
+            Ast::Exists { subquery, negated } => self.exists(subquery, *negated),
+            Ast::InSubquery { expr, subquery, negated } => self.in_subquery(expr, subquery, *negated),
+            Ast::Function(function) => self.function(function),
+            Ast::Extract { field, expr, .. } => self.extract(field, expr),
+            other => self.special_form(other),
+        }
+    }
+
+    fn unary(&mut self, op: UnaryOperator, operand: &ast::Expr) -> Result<Expr> {
+        if op == UnaryOperator::Not {
+            return self.truth_test(operand, "NOT", Expr::Not);
+        }
+        // The sign belongs to the literal: the least integer is one, though its digits alone are too many.
+        if let (UnaryOperator::Minus, Some(digits)) = (op, literals::number_text(operand)) {
+            return self
+                .number(&digits.strip_prefix('-').map_or_else(|| format!("-{digits}"), str::to_owned));
+        }
+        let operand = self.expr(operand)?;
+        let typing = self.typing();
+        match op {
+            UnaryOperator::Minus => unary::negative(operand, &typing),
+            UnaryOperator::Plus => unary::positive(operand, &typing),
+            UnaryOperator::BitwiseNot => unary::bit_not(operand, &typing),
+            UnaryOperator::PGAbs => typing.call("abs", vec![operand]),
+            UnaryOperator::PGSquareRoot => typing.call("sqrt", vec![typing.cast(operand, &SqlType::Float8)?]),
+            UnaryOperator::PGCubeRoot => typing.call("cbrt", vec![operand]),
+            other => Err(Error::unsupported(format!("the operator {other}"))),
+        }
+    }
+
+    fn binary(&mut self, left: &ast::Expr, op: &BinaryOperator, right: &ast::Expr) -> Result<Expr> {
+        match op {
+            BinaryOperator::And => Ok(self.boolean(left, "AND")?.and(self.boolean(right, "AND")?)),
+            BinaryOperator::Or => Ok(self.boolean(left, "OR")?.or(self.boolean(right, "OR")?)),
+            _ if rows::items(left).is_some() => self.row_operator(left, op, right),
+            _ => {
+                let operands = (self.expr(left)?, self.expr(right)?);
+                // The tree has no place for an operator: it is the next one behind its left operand.
+                binary(op, operands.0, operands.1, &self.typing()).map_err(|error| match error.state() {
+                    SqlState::UNDEFINED_FUNCTION | SqlState::AMBIGUOUS_FUNCTION => at_end_of(error, left),
+                    _ => error,
+                })
+            }
+        }
+    }
+
+    fn null_test(&mut self, operand: &ast::Expr, negated: bool) -> Result<Expr> {
+        let operand = self.expr(operand)?;
+        let typing = self.typing();
+        if let Some(test) = records::null_test(&operand, negated, &typing)? {
+            return Ok(test);
+        }
+        if let Expr::Placeholder(Placeholder { id, field: None }) = &typing.settle(operand.clone()) {
+            // In `$1 IS NULL OR a = $1` a later use gives the type; the statement is analysed again with it.
+            self.binder.params.defer(id);
+            return Ok(lit(negated));
+        }
+        let operand = boxed(typing.adapt(operand, &SqlType::Text)?);
+        Ok(if negated { Expr::IsNotNull(operand) } else { Expr::IsNull(operand) })
+    }
+
+    fn extract(&mut self, field: &ast::DateTimeField, operand: &ast::Expr) -> Result<Expr> {
+        let function = quiver_functions::extract(
+            field.to_string().trim_matches('\''),
+            self.binder.style.input.time_zone,
+        );
+        let operand = self.expr(operand)?;
+        Ok(call(function, vec![self.typing().adapt(operand, &SqlType::Text)?]))
+    }
+}
+
+/// An expression without the parentheses around it.
+pub(super) fn bare(expr: &ast::Expr) -> &ast::Expr {
+    match expr {
+        ast::Expr::Nested(inner) => bare(inner),
+        other => other,
+    }
+}

@@ -1,0 +1,268 @@
+//! Calls of aggregates. Those that the engine lacks are written in terms of others: the JSON aggregates collect values that are JSON
+//! already, and most ordered-set aggregates read a sorted array.
+
+use super::calls::Call;
+use crate::bind::analyzer::Analyzer;
+use crate::bind::build::{boxed, collect, subquery_of, untyped};
+use crate::bind::clause::Clause;
+use crate::bind::functions::aggregates;
+use crate::bind::functions::resolve::no_function;
+use crate::bind::names::scope::{Reference, Source};
+use crate::bind::operators::binary::binary;
+use crate::bind::types::keys;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::expr::{AggregateFunctionParams, Sort};
+use datafusion::logical_expr::{AggregateUDF, Expr, lit};
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator, FunctionArg, FunctionArgExpr, OrderByExpr};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::array_agg;
+use quiver_parser::idents;
+use quiver_types::is_number;
+use std::sync::Arc;
+
+/// The name of the aggregate that collects JSON values for `json_agg` or one of its kin.
+fn json_collector(name: &str) -> Option<String> {
+    match name.split_once("_agg")? {
+        (kind @ ("json" | "jsonb"), rest @ ("" | "_strict"))
+        | (kind @ ("json_object" | "jsonb_object"), rest @ ("" | "_strict" | "_unique" | "_unique_strict")) => {
+            Some(format!("{kind}_collect{rest}"))
+        }
+        _ => None,
+    }
+}
+
+/// Whether a call is `rank(…) WITHIN GROUP (…)` or one of its relatives.
+fn is_hypothetical(call: &Call<'_>) -> bool {
+    matches!(call.name.as_str(), "rank" | "dense_rank" | "percent_rank" | "cume_dist")
+        && !call.node.within_group.is_empty()
+}
+
+/// A sort key with PostgreSQL's defaults: ascending, and NULL larger than any value.
+pub(in crate::bind) fn sort(expr: Expr, options: &ast::OrderByOptions) -> Sort {
+    let asc = options.asc.unwrap_or(true);
+    Sort { expr, asc, nulls_first: options.nulls_first.unwrap_or(!asc) }
+}
+
+/// Whether DataFusion's `percentile_cont` takes a fraction: it wants a literal from 0 to 1.
+fn is_constant_fraction(fraction: &Expr) -> bool {
+    let Expr::Literal(value, _) = fraction else { return false };
+    let value = value.cast_to(&SqlType::Float8.arrow_type());
+    matches!(value, Ok(ScalarValue::Float64(Some(0.0..=1.0))))
+}
+
+impl Analyzer<'_> {
+    pub(super) fn aggregate_named(&self, name: &str) -> Option<Arc<AggregateUDF>> {
+        quiver_functions::aggregate(
+            json_collector(name).as_deref().unwrap_or(name),
+            self.binder.engine.functions(),
+        )
+    }
+
+    pub(super) fn is_aggregate(&self, call: &Call<'_>) -> bool {
+        let name = call.name.as_str();
+        matches!(name, "mode" | "percentile_disc")
+            || is_hypothetical(call)
+            || self.aggregate_named(name).is_some()
+    }
+
+    pub(super) fn aggregate_call(&mut self, call: &Call<'_>) -> Result<Expr> {
+        let params = self.in_clause(Clause::AggregateArgument, |this| this.aggregate_params(call))?;
+        let read = || {
+            params
+                .args
+                .iter()
+                .chain(params.filter.as_deref())
+                .chain(params.order_by.iter().map(|key| &key.expr))
+        };
+        // PostgreSQL computes such an aggregate over the rows of the outer query.
+        let mut subqueries = Vec::new();
+        read().for_each(|expr| collect(expr, |part| subquery_of(part).is_some(), &mut subqueries));
+        let plans = subqueries.iter().filter_map(subquery_of);
+        let (own, outer): (Vec<_>, Vec<_>) = plans
+            .flat_map(|it| quiver_exec::outer_columns(&it.subquery))
+            .partition(|column| self.scope.owner(column).is_some());
+        let reads_own = !own.is_empty() || read().any(Expr::any_column_refs);
+        if !reads_own && (!outer.is_empty() || read().any(Expr::contains_outer)) {
+            return Err(Error::unsupported("an aggregate of columns of an outer query"));
+        }
+        let aggregate = match (&call.node.within_group[..], self.aggregate_named(&call.name)) {
+            ([], Some(function)) if call.name != "percentile_cont" || params.args.len() == 2 => {
+                aggregates::typed(function, params, &self.typing())?
+            }
+            _ if is_hypothetical(call) => self.hypothetical_set(&call.name, params)?,
+            (_, function) => self.ordered_set(call, function, params)?,
+        };
+        self.scope.clause.allow_aggregate()?;
+        self.scope.has.aggregates = true;
+        Ok(aggregate)
+    }
+
+    /// The arguments, the order and the filter of an aggregate or a window function.
+    pub(super) fn aggregate_params(&mut self, call: &Call<'_>) -> Result<AggregateFunctionParams> {
+        let mut args = match (call.name.as_str(), call.args) {
+            // PostgreSQL refuses `count()`. Released versions did not, and views that they stored may have it.
+            ("count", args) if args.is_empty() || call.has_star() => vec![lit(1_i64)],
+            ("count", [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(relation))])
+                if !call.distinct =>
+            {
+                vec![self.counted_row(relation)?]
+            }
+            (name, args) => self.arguments(name, args)?,
+        };
+        let mut order_by = self.sort_keys(call.order_by.iter().chain(&call.node.within_group))?;
+        let filter =
+            |condition| self.in_clause(Clause::Filter, |this| this.boolean(condition, "FILTER")).map(boxed);
+        let filter = call.node.filter.as_deref().map(filter).transpose()?;
+        let typing = self.typing();
+        let collector = json_collector(&call.name);
+        if call.distinct {
+            args.iter().try_for_each(|arg| keys::check_equality(&typing.of(arg)?))?;
+            let is_argument = |key: &Sort| {
+                args.iter().any(|arg| {
+                    *arg == key.expr || matches!(arg, Expr::Literal(..)) && !key.expr.any_column_refs()
+                })
+            };
+            if !order_by.iter().all(is_argument) {
+                let message =
+                    "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
+                return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+            }
+            // PostgreSQL finds equal values by sorting, and so gives them in order.
+            if order_by.is_empty() && (collector.is_some() || call.name == "string_agg") {
+                let keys = args.iter().filter(|arg| !matches!(arg, Expr::Literal(..) | Expr::Placeholder(_)));
+                order_by = keys.map(|arg| arg.clone().sort(true, false)).collect();
+            }
+        }
+        if let Some(collector) = collector {
+            if let [key, _] = args.as_mut_slice() {
+                *key = self.json_key(std::mem::take(key))?;
+            }
+            let to_json = if collector.starts_with("jsonb") { "to_jsonb" } else { "to_json" };
+            if let Some(value) = args.pop() {
+                args.push(typing.call(to_json, vec![value])?);
+            }
+        }
+        let null_treatment = call.node.null_treatment.map(Into::into);
+        Ok(AggregateFunctionParams { args, distinct: call.distinct, filter, order_by, null_treatment })
+    }
+
+    pub(super) fn sort_keys<'k>(
+        &mut self,
+        keys: impl IntoIterator<Item = &'k OrderByExpr>,
+    ) -> Result<Vec<Sort>> {
+        let key = |key: &OrderByExpr| {
+            let value = self.expr(&key.expr)?;
+            let typing = self.typing();
+            keys::check_order(&typing.of(&value)?)?;
+            Ok(sort(typing.adapt(value, &SqlType::Text)?, &key.options))
+        };
+        keys.into_iter().map(key).collect()
+    }
+
+    /// What `count(t.*)` counts: a value that is NULL only where an outer join has no row of the relation.
+    fn counted_row(&self, name: &ast::ObjectName) -> Result<Expr> {
+        let (distance, at) = self.relation(&idents(name))?;
+        let relation = &self.level(distance).relations[at];
+        if !relation.is_nullable {
+            return Ok(lit(1_i64));
+        }
+        let is_table = matches!(relation.source, Source::Table(_));
+        match relation.fields.iter().position(|field| is_table && !field.is_nullable()) {
+            Some(never_null) => self.value_of(distance, &Reference::Column(at, never_null)),
+            None => self.whole_row(distance, at),
+        }
+    }
+
+    /// The key of a JSON object is a value as JSON has it, without the quotes of a string.
+    fn json_key(&self, key: Expr) -> Result<Expr> {
+        let typing = self.typing();
+        match key {
+            Expr::Literal(..) | Expr::Placeholder(_) => typing.cast(key, &SqlType::Text),
+            key => binary(
+                &BinaryOperator::HashLongArrow,
+                typing.call("to_json", vec![key])?,
+                untyped("{}"),
+                &typing,
+            ),
+        }
+    }
+
+    /// `rank(a, b) WITHIN GROUP (ORDER BY x, y)`: a function of the hypothetical values and of an array of each key.
+    fn hypothetical_set(&self, name: &str, params: AggregateFunctionParams) -> Result<Expr> {
+        let typing = self.typing();
+        let AggregateFunctionParams { args: values, order_by, filter, .. } = params;
+        if values.len() != order_by.len() {
+            let all: Vec<Expr> = values.into_iter().chain(order_by.into_iter().map(|key| key.expr)).collect();
+            return Err(no_function(name, &typing.all_of(&all)?));
+        }
+        let mut args = Vec::new();
+        for (value, key) in values.into_iter().zip(order_by) {
+            let mut both = typing.unify(vec![key.expr, value], "WITHIN GROUP")?;
+            let value = both.pop().unwrap_or_default();
+            if matches!(typing.of(&value)?, SqlType::Array(_)) {
+                return Err(Error::unsupported(format!("{name} WITHIN GROUP of arrays")));
+            }
+            let (filter, order_by) = (filter.clone(), Vec::new());
+            let keys = AggregateFunctionParams {
+                args: both,
+                distinct: false,
+                filter,
+                order_by,
+                null_treatment: None,
+            };
+            args.extend([
+                aggregates::typed(array_agg(), keys, &typing)?,
+                value,
+                lit(!key.asc),
+                lit(key.nulls_first),
+            ]);
+        }
+        typing.call(&format!("{name}_of"), args)
+    }
+
+    /// `f(…) WITHIN GROUP (ORDER BY x)`.
+    fn ordered_set(
+        &self,
+        call: &Call<'_>,
+        function: Option<Arc<AggregateUDF>>,
+        mut params: AggregateFunctionParams,
+    ) -> Result<Expr> {
+        let (name, typing) = (call.name.as_str(), self.typing());
+        if call.node.within_group.is_empty() {
+            let message = format!("WITHIN GROUP is required for ordered-set aggregate {name}");
+            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        let [key] = params.order_by.as_mut_slice() else {
+            return Err(Error::unsupported("WITHIN GROUP with several keys"));
+        };
+        let of_array = match (name, params.args.as_slice()) {
+            ("mode", []) => "mode_of",
+            ("percentile_disc", [_]) => "percentile_disc_of",
+            ("percentile_cont", [fraction]) => {
+                let ty = typing.of(&key.expr)?;
+                if is_number(&ty) {
+                    key.expr = typing.cast(std::mem::take(&mut key.expr), &SqlType::Float8)?;
+                } else if !matches!(ty, SqlType::Interval(_)) {
+                    return Err(no_function(name, &[typing.of(fraction)?, ty]));
+                }
+                if is_number(&ty) && is_constant_fraction(fraction) { "" } else { "percentile_cont_of" }
+            }
+            _ => "",
+        };
+        let direct = std::mem::replace(&mut params.args, vec![key.expr.clone()]);
+        if !of_array.is_empty() {
+            let values = aggregates::typed(array_agg(), params, &typing)?;
+            let fractions = direct.into_iter().map(|fraction| typing.adapt(fraction, &SqlType::Float8));
+            return typing
+                .call(of_array, std::iter::once(Ok(values)).chain(fractions).collect::<Result<_>>()?);
+        }
+        let Some(function) = function.filter(|function| function.supports_within_group_clause()) else {
+            let message = format!("{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP");
+            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+        };
+        for arg in direct {
+            params.args.push(typing.adapt(arg, &SqlType::Float8)?);
+        }
+        aggregates::typed(function, params, &typing)
+    }
+}

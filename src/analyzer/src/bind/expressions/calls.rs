@@ -1,0 +1,321 @@
+//! Calls: which kind of function a name is, its arguments by position and by name, and the calls that have a grammar of their own.
+
+use super::{literals, set_returning};
+use crate::bind::analyzer::Analyzer;
+use crate::bind::functions::resolve::no_function;
+use crate::bind::operators::binary::binary;
+use crate::bind::operators::{choices, records};
+use datafusion::logical_expr::{Expr, lit};
+use datafusion::sql::sqlparser::ast::{
+    self, BinaryOperator, CeilFloorKind, DataType, DateTimeField, DuplicateTreatment, FunctionArg,
+    FunctionArgExpr, FunctionArgumentClause, FunctionArguments, Ident, OrderByExpr, TrimWhereField,
+};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::{exact, extension_function};
+use quiver_parser::{at_name, folded, idents};
+use quiver_types::catalog::operator_function;
+use quiver_types::oids::type_of_oid;
+
+/// Types whose names are called to cast: `date(at)`.
+const CALLED_TYPES: [&str; 16] = [
+    "bool",
+    "bpchar",
+    "date",
+    "float4",
+    "float8",
+    "int2",
+    "int4",
+    "int8",
+    "jsonb",
+    "numeric",
+    "text",
+    "time",
+    "timestamp",
+    "timestamptz",
+    "uuid",
+    "varchar",
+];
+
+/// Functions behind operators that the engine has by these names.
+const OF_ENGINE: [&str; 4] = ["starts_with", "array_append", "array_prepend", "array_cat"];
+
+/// A call as it is written.
+pub(super) struct Call<'t> {
+    /// Folded, and without a schema in which it is found anyway.
+    pub name: String,
+    pub args: &'t [FunctionArg],
+    pub distinct: bool,
+    pub order_by: &'t [OrderByExpr],
+    pub node: &'t ast::Function,
+}
+
+impl Call<'_> {
+    fn of(node: &ast::Function) -> Result<Call<'_>> {
+        let mut call =
+            Call { name: function_name(&node.name), args: &[], distinct: false, order_by: &[], node };
+        if let FunctionArguments::List(list) = &node.args {
+            call.args = &list.args;
+            call.distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
+            for clause in &list.clauses {
+                match clause {
+                    FunctionArgumentClause::OrderBy(keys) => call.order_by = keys,
+                    other => return Err(Error::unsupported(format!("{other} in a call"))),
+                }
+            }
+        }
+        Ok(call)
+    }
+
+    /// Whether it is written `f(*)`.
+    pub(super) fn has_star(&self) -> bool {
+        matches!(self.args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)])
+    }
+
+    /// 42809 for what only aggregates and window functions take.
+    fn check_plain(&self) -> Result<()> {
+        let name = &self.name;
+        let written = match self.node {
+            _ if self.has_star() => format!("{name}(*)"),
+            _ if self.distinct => "DISTINCT".to_owned(),
+            node if !node.within_group.is_empty() => "WITHIN GROUP".to_owned(),
+            _ if !self.order_by.is_empty() => "ORDER BY".to_owned(),
+            node if node.filter.is_some() => "FILTER".to_owned(),
+            node if node.over.is_some() => {
+                let message =
+                    format!("OVER specified, but {name} is not a window function nor an aggregate function");
+                return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            _ => return Ok(()),
+        };
+        let message = format!("{written} specified, but {name} is not an aggregate function");
+        Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message))
+    }
+}
+
+/// The name by which a function is looked up.
+pub(in crate::bind) fn function_name(name: &ast::ObjectName) -> String {
+    let parts: Vec<String> = idents(name).iter().map(folded).collect();
+    match parts.as_slice() {
+        [schema, name] if matches!(schema.as_str(), "pg_catalog" | "public") => name.clone(),
+        [schema, name] if schema == "information_schema" && name == "_pg_expandarray" => name.clone(),
+        _ => parts.join("."),
+    }
+}
+
+/// Whether a word is a call without parentheses.
+pub(super) fn is_function_word(ident: &Ident) -> bool {
+    const WORDS: [&str; 8] = [
+        "current_schema",
+        "current_role",
+        "current_user",
+        "session_user",
+        "user",
+        "current_catalog",
+        "localtime",
+        "localtimestamp",
+    ];
+    ident.quote_style.is_none() && WORDS.iter().any(|word| word.eq_ignore_ascii_case(&ident.value))
+}
+
+/// The arguments of what the parser takes for a call of `word`, such as `ROW(a, b)`.
+pub(super) fn arguments_of<'e>(expr: &'e ast::Expr, word: &str) -> Option<&'e [FunctionArg]> {
+    let ast::Expr::Function(ast::Function { name, args: FunctionArguments::List(list), .. }) = expr else {
+        return None;
+    };
+    let [only] = name.0.as_slice() else { return None };
+    only.as_ident().filter(|ident| ident.value.eq_ignore_ascii_case(word)).map(|_| list.args.as_slice())
+}
+
+pub(in crate::bind) fn plain_argument(arg: &FunctionArg) -> Option<&ast::Expr> {
+    match arg {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
+        _ => None,
+    }
+}
+
+/// The names of a function's parameters, and how many of them must be given. The others are 0.
+fn parameter_names(function: &str) -> Option<(&'static [&'static str], usize)> {
+    Some(match function {
+        "make_interval" => (&["years", "months", "weeks", "days", "hours", "mins", "secs"], 0),
+        "make_date" => (&["year", "month", "day"], 3),
+        "make_time" => (&["hour", "min", "sec"], 3),
+        "make_timestamp" => (&["year", "month", "mday", "hour", "min", "sec"], 6),
+        _ => return None,
+    })
+}
+
+impl Analyzer<'_> {
+    pub(super) fn function(&mut self, node: &ast::Function) -> Result<Expr> {
+        let call = Call::of(node)?;
+        let analyzed = match &node.args {
+            FunctionArguments::Subquery(query) => return self.array_subquery(query),
+            _ if node.over.is_some()
+                && let Some(function) = self.window_function(&call.name) =>
+            {
+                self.window_call(&call, function)
+            }
+            _ if self.is_aggregate(&call) => self.aggregate_call(&call),
+            _ => self.scalar_call(&call),
+        };
+        // Errors about operators, literals and clauses in the arguments have places of their own.
+        analyzed.map_err(|error| match error.state() {
+            SqlState::GROUPING_ERROR
+            | SqlState::WINDOWING_ERROR
+            | SqlState::UNDEFINED_FUNCTION
+            | SqlState::AMBIGUOUS_FUNCTION
+                if error.place().is_none() =>
+            {
+                at_name(error, &node.name)
+            }
+            _ => error,
+        })
+    }
+
+    fn scalar_call(&mut self, call: &Call<'_>) -> Result<Expr> {
+        let name = call.name.as_str();
+        if self.binder.engine.functions().window_functions().contains_key(name) {
+            let message = format!("window function {name} requires an OVER clause");
+            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        if let Err(error) = call.check_plain() {
+            let args = if call.has_star() { Vec::new() } else { self.arguments(name, call.args)? };
+            // A function that does not exist is the first fault.
+            return Err(self.typing().call(name, args).err().unwrap_or(error));
+        }
+        if let [FunctionArg::Unnamed(FunctionArgExpr::Expr(only))] = call.args
+            && let Some(value) = self.called_cast(name, only)?
+        {
+            return Ok(value);
+        }
+        let args = self.arguments(name, call.args)?;
+        if set_returning::returns_set(name) {
+            self.scope.clause.allow_set()?;
+            self.scope.has.sets = true;
+            return set_returning::value(name, args, &self.typing());
+        }
+        if self.scope.has.sets && name == "coalesce" {
+            args.iter().try_for_each(|arg| choices::refuse_sets(arg, "COALESCE"))?;
+        }
+        self.named_call(name, args)
+    }
+
+    /// A call of a function that returns one value, or of the operator behind its name.
+    pub(in crate::bind) fn named_call(&self, name: &str, args: Vec<Expr>) -> Result<Expr> {
+        let typing = self.typing();
+        if name == "row" {
+            return records::anonymous_row(args, &typing);
+        }
+        let is_own =
+            || exact(name).is_some() || extension_function(name).is_some() || OF_ENGINE.contains(&name);
+        match (operator_function(name), <[Expr; 2]>::try_from(args)) {
+            (Some(operator), Ok([left, right])) if !is_own() => {
+                let typed = |operand, oid: Option<u32>| match oid.and_then(type_of_oid) {
+                    Some(ty) => typing.adapt(operand, &ty),
+                    None => Ok(operand),
+                };
+                let op = BinaryOperator::PGCustomBinaryOperator(vec![operator.symbol.to_owned()]);
+                binary(&op, typed(left, operator.operands[0])?, typed(right, operator.operands[1])?, &typing)
+            }
+            (_, args) => typing.call(name, args.map_or_else(|args| args, Vec::from)),
+        }
+    }
+
+    /// `date(at)` and `current_timestamp(2)`, which are casts.
+    fn called_cast(&mut self, name: &str, argument: &ast::Expr) -> Result<Option<Expr>> {
+        if CALLED_TYPES.contains(&name) && exact(name).is_none() {
+            let ty = DataType::Custom(vec![Ident::with_quote('"', name)].into(), Vec::new());
+            return self.cast(argument, &ty).map(Some);
+        }
+        let clock = match name {
+            "current_timestamp" => SqlType::Timestamptz(None),
+            "localtimestamp" => SqlType::Timestamp(None),
+            "localtime" => SqlType::Time(None),
+            _ => return Ok(None),
+        };
+        let Some(digits) = literals::number_text(argument).and_then(|text| text.parse::<u8>().ok()) else {
+            return Ok(None);
+        };
+        let typing = self.typing();
+        typing.cast(typing.call(name, Vec::new())?, &clock.with_precision(Some(digits.min(6)))).map(Some)
+    }
+
+    /// The arguments of a call in the order of the function's parameters.
+    pub(in crate::bind) fn arguments(&mut self, function: &str, args: &[FunctionArg]) -> Result<Vec<Expr>> {
+        let (mut values, mut named) = (Vec::with_capacity(args.len()), Vec::new());
+        for arg in args {
+            match arg {
+                FunctionArg::Unnamed(_) if !named.is_empty() => {
+                    return Err(Error::new(
+                        SqlState::SYNTAX_ERROR,
+                        "positional argument cannot follow named argument",
+                    ));
+                }
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) => values.push(self.expr(value)?),
+                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(relation)) => match function {
+                    "row" => values.extend(self.values_named(relation)?),
+                    _ => values.push(self.row_named(relation)?),
+                },
+                FunctionArg::Named { name, arg: FunctionArgExpr::Expr(value), .. }
+                | FunctionArg::ExprNamed {
+                    name: ast::Expr::Identifier(name),
+                    arg: FunctionArgExpr::Expr(value),
+                    ..
+                } => {
+                    named.push((folded(name), self.expr(value)?));
+                }
+                _ => return Err(no_function(function, &[])),
+            }
+        }
+        if named.is_empty() {
+            return Ok(values);
+        }
+        let missing = || {
+            let message = format!("function {function} with these named arguments does not exist");
+            Error::new(SqlState::UNDEFINED_FUNCTION, message)
+        };
+        let (names, required) = parameter_names(function).ok_or_else(missing)?;
+        for (at, name) in names.iter().enumerate().skip(values.len()) {
+            values.push(match named.iter().position(|(given, _)| given == name) {
+                Some(given) => named.swap_remove(given).1,
+                None if at >= required => lit(0),
+                None => return Err(missing()),
+            });
+        }
+        if named.is_empty() { Ok(values) } else { Err(missing()) }
+    }
+
+    /// TRIM, OVERLAY, POSITION, SUBSTRING, AT TIME ZONE, CEIL and FLOOR: each is a plain call of a function.
+    pub(super) fn special_form(&mut self, node: &ast::Expr) -> Result<Expr> {
+        use ast::Expr as Ast;
+        const PLAIN: CeilFloorKind = CeilFloorKind::DateTimeField(DateTimeField::NoDateTime);
+        let first = Ast::value(ast::Value::Number("1".to_owned(), false));
+        let (name, args): (&str, Vec<Option<&Ast>>) = match node {
+            Ast::Trim { trim_where, trim_what, expr, trim_characters } => {
+                let name = match trim_where {
+                    Some(TrimWhereField::Leading) => "ltrim",
+                    Some(TrimWhereField::Trailing) => "rtrim",
+                    _ => "btrim",
+                };
+                let listed = trim_characters.iter().flatten().map(Some);
+                (name, [Some(&**expr), trim_what.as_deref()].into_iter().chain(listed).collect())
+            }
+            Ast::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
+                ("overlay", vec![Some(expr), Some(overlay_what), Some(overlay_from), overlay_for.as_deref()])
+            }
+            Ast::Position { expr, r#in } => ("position", vec![Some(r#in), Some(expr)]),
+            Ast::Substring { expr, substring_from, substring_for, shorthand, .. } => {
+                let from = substring_from.as_deref().or(substring_for.as_ref().map(|_| &first));
+                (
+                    if *shorthand { "substr" } else { "substring" },
+                    vec![Some(expr), from, substring_for.as_deref()],
+                )
+            }
+            Ast::AtTimeZone { timestamp, time_zone } => ("timezone", vec![Some(time_zone), Some(timestamp)]),
+            Ast::Ceil { expr, field } if *field == PLAIN => ("ceil", vec![Some(expr)]),
+            Ast::Floor { expr, field } if *field == PLAIN => ("floor", vec![Some(expr)]),
+            other => return Err(Error::unsupported(format!("the expression {other}"))),
+        };
+        let args = self.exprs(args.into_iter().flatten())?;
+        self.typing().call(name, args)
+    }
+}

@@ -1,0 +1,204 @@
+//! Row constructors, their comparisons, and access to fields and subscripts. Two constructors are compared item by item, so that
+//! an index can serve `(at, id) < ($1, $2)`.
+
+use super::{bare, calls};
+use crate::bind::analyzer::Analyzer;
+use crate::bind::operators::binary::binary;
+use crate::bind::operators::conditions::in_turns;
+use crate::bind::operators::{records, subscripts};
+use crate::bind::types::typing::Typing;
+use datafusion::logical_expr::utils::{conjunction, disjunction};
+use datafusion::logical_expr::{Expr, lit};
+use datafusion::sql::sqlparser::ast::{
+    self, AccessExpr, BinaryOperator, FunctionArg, FunctionArgExpr, Ident, Subscript,
+};
+use quiver_base::{Error, Result, SqlState};
+use quiver_parser::{folded, idents};
+
+/// The most items of a row, as in PostgreSQL.
+const ITEMS_MAX: usize = 1_664;
+
+/// The most items of rows that are compared by order: each adds a level to the expression.
+const ORDERED_ITEMS_MAX: usize = 100;
+
+/// An item of a row constructor.
+#[derive(Clone, Copy)]
+pub(super) enum Item<'e> {
+    Value(&'e ast::Expr),
+    /// `relation.*`.
+    Columns(&'e ast::ObjectName),
+}
+
+impl<'e> From<&'e ast::Expr> for Item<'e> {
+    fn from(expr: &'e ast::Expr) -> Item<'e> {
+        match expr {
+            ast::Expr::QualifiedWildcard(name, _) => Item::Columns(name),
+            value => Item::Value(value),
+        }
+    }
+}
+
+/// The items of `(a, b)` or `ROW(a, b)`; `None` of other expressions.
+pub(super) fn items<'e>(expr: &'e ast::Expr) -> Option<Vec<Item<'e>>> {
+    let item = |arg: &'e FunctionArg| match arg {
+        FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => Some(Item::Columns(name)),
+        arg => calls::plain_argument(arg).map(Item::from),
+    };
+    match bare(expr) {
+        ast::Expr::Tuple(items) => Some(items.iter().map(Item::from).collect()),
+        other => calls::arguments_of(other, "row")?.iter().map(item).collect(),
+    }
+}
+
+/// The values of a row constructor that has no `relation.*`.
+pub fn row_values(expr: &ast::Expr) -> Option<Vec<&ast::Expr>> {
+    let value = |item| match item {
+        Item::Value(value) => Some(value),
+        Item::Columns(_) => None,
+    };
+    items(expr)?.into_iter().map(value).collect()
+}
+
+/// The items of two rows side by side; 42601 if they are not as many.
+pub(super) fn paired(left: Vec<Expr>, right: Vec<Expr>) -> Result<Vec<(Expr, Expr)>> {
+    if left.len() != right.len() {
+        return Err(Error::new(SqlState::SYNTAX_ERROR, "unequal number of entries in row expressions"));
+    }
+    Ok(left.into_iter().zip(right).collect())
+}
+
+fn is_comparison(op: &BinaryOperator) -> bool {
+    use BinaryOperator::*;
+    matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq)
+}
+
+/// `(a, b) < (c, d)` and its kin.
+pub(super) fn compared(pairs: Vec<(Expr, Expr)>, op: &BinaryOperator, typing: &Typing<'_>) -> Result<Expr> {
+    let test =
+        |op: &BinaryOperator, (left, right): &(Expr, Expr)| binary(op, left.clone(), right.clone(), typing);
+    let none = || Error::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot compare rows of zero length");
+    let strict = match op {
+        BinaryOperator::Lt | BinaryOperator::LtEq => BinaryOperator::Lt,
+        BinaryOperator::Gt | BinaryOperator::GtEq => BinaryOperator::Gt,
+        _ => {
+            let tests = pairs.iter().map(|pair| test(op, pair)).collect::<Result<Vec<_>>>()?;
+            return in_turns(tests, if *op == BinaryOperator::Eq { conjunction } else { disjunction })
+                .ok_or_else(none);
+        }
+    };
+    if pairs.len() > ORDERED_ITEMS_MAX {
+        let message = format!("rows of more than {ORDERED_ITEMS_MAX} entries cannot be compared with {op}");
+        return Err(Error::new(SqlState::STATEMENT_TOO_COMPLEX, message));
+    }
+    let (last, others) = pairs.split_last().ok_or_else(none)?;
+    let decisions = others.iter().map(|pair| Ok((test(&strict, pair)?, test(&BinaryOperator::Eq, pair)?)));
+    let decisions = decisions.collect::<Result<Vec<_>>>()?;
+    Ok(decisions.into_iter().rfold(test(op, last)?, |rest, (decides, equal)| decides.or(equal.and(rest))))
+}
+
+impl Analyzer<'_> {
+    /// The values of a row constructor, with `t.*` spelled out.
+    pub(super) fn row_items<'e>(
+        &mut self,
+        items: impl IntoIterator<Item = impl Into<Item<'e>>>,
+    ) -> Result<Vec<Expr>> {
+        let mut values = Vec::new();
+        for item in items {
+            match item.into() {
+                Item::Columns(name) => values.extend(self.values_named(name)?),
+                Item::Value(item) => values.push(self.expr(item)?),
+            }
+            if values.len() > ITEMS_MAX {
+                let message = format!("ROW expressions can have at most {ITEMS_MAX} entries");
+                return Err(Error::new(SqlState::TOO_MANY_COLUMNS, message));
+            }
+        }
+        Ok(values)
+    }
+
+    /// The values that `relation.*` stands for.
+    pub(super) fn values_named(&self, relation: &ast::ObjectName) -> Result<Vec<Expr>> {
+        let (distance, relation) = self.relation(&idents(relation))?;
+        Ok(self.columns_of(distance, relation)?.into_iter().map(|(_, value)| value).collect())
+    }
+
+    /// `relation.*` as one value.
+    pub(super) fn row_named(&self, relation: &ast::ObjectName) -> Result<Expr> {
+        let (distance, relation) = self.relation(&idents(relation))?;
+        self.whole_row(distance, relation)
+    }
+
+    pub(super) fn row<'e>(&mut self, items: impl IntoIterator<Item = impl Into<Item<'e>>>) -> Result<Expr> {
+        let values = self.row_items(items)?;
+        records::anonymous_row(values, &self.typing())
+    }
+
+    /// An operator whose left operand is a row constructor.
+    pub(super) fn row_operator(
+        &mut self,
+        left: &ast::Expr,
+        op: &BinaryOperator,
+        right: &ast::Expr,
+    ) -> Result<Expr> {
+        let own = self.row_items(items(left).unwrap_or_default())?;
+        match (bare(right), items(right)) {
+            (_, Some(other)) if *op == BinaryOperator::Overlaps => {
+                let other = self.row_items(other)?;
+                if let Some((side, _)) =
+                    [("left", &own), ("right", &other)].iter().find(|(_, row)| row.len() != 2)
+                {
+                    let message = format!("wrong number of parameters on {side} side of OVERLAPS expression");
+                    return Err(Error::new(SqlState::SYNTAX_ERROR, message));
+                }
+                self.typing().call("overlaps", [own, other].concat())
+            }
+            (_, Some(other)) if is_comparison(op) => {
+                let pairs = paired(own, self.row_items(other)?)?;
+                compared(pairs, op, &self.typing())
+            }
+            (ast::Expr::Subquery(query), _) if is_comparison(op) => self.row_against_subquery(own, op, query),
+            _ => {
+                let right = self.expr(right)?;
+                let typing = self.typing();
+                binary(op, records::anonymous_row(own, &typing)?, right, &typing)
+            }
+        }
+    }
+
+    /// `t.a[1]`, `(x).a.b`.
+    pub(super) fn accessed(&mut self, root: &ast::Expr, mut steps: &[AccessExpr]) -> Result<Expr> {
+        let mut value = match root {
+            // The names before the first subscript are the path of a column.
+            ast::Expr::Identifier(first) => {
+                let mut path: Vec<Ident> = vec![first.clone()];
+                while let [AccessExpr::Dot(ast::Expr::Identifier(name)), rest @ ..] = steps {
+                    path.push(name.clone());
+                    steps = rest;
+                }
+                self.column(&path)?
+            }
+            ast::Expr::Array(_) => {
+                return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"[\""));
+            }
+            other => self.expr(other)?,
+        };
+        for step in steps {
+            value = match step {
+                AccessExpr::Dot(ast::Expr::Identifier(name)) => {
+                    records::field(value, &folded(name), &self.typing())?
+                }
+                AccessExpr::Subscript(Subscript::Index { index }) => {
+                    let index = self.expr(index)?;
+                    subscripts::item(value, index, &self.typing())?
+                }
+                AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None }) => {
+                    let lower = lower_bound.as_ref().map_or(Ok(lit(1)), |bound| self.expr(bound))?;
+                    let upper = upper_bound.as_ref().map_or(Ok(lit(i32::MAX)), |bound| self.expr(bound))?;
+                    subscripts::slice(value, lower, upper, &self.typing())?
+                }
+                other => return Err(Error::unsupported(format!("the access {other}"))),
+            };
+        }
+        Ok(value)
+    }
+}

@@ -1,0 +1,128 @@
+//! Aggregates whose arguments are analysed: the one that their types mean, in the form in which the engine gives PostgreSQL's answer.
+
+use super::vectors;
+use crate::bind::build::call;
+use crate::bind::types::casts::is_untold;
+use crate::bind::types::keys;
+use crate::bind::types::typing::Typing;
+use arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams, Sort};
+use datafusion::logical_expr::{AggregateUDF, Cast, Expr};
+use quiver_base::{Error, Result, SqlType};
+use quiver_functions::{
+    array_of_arrays, bit_aggregate, bytes_collected, called, finite, is_collected, keeping_item_labels,
+    labelled_aggregate, on_lines, typed_as,
+};
+use quiver_parser::needs_label;
+use quiver_types::{is_vector_like, without_modifier};
+use std::sync::Arc;
+
+/// The call of an aggregate; 42883 if PostgreSQL has none for these arguments.
+pub(in crate::bind) fn typed(
+    func: Arc<AggregateUDF>,
+    mut params: AggregateFunctionParams,
+    typing: &Typing<'_>,
+) -> Result<Expr> {
+    if matches!(func.name(), "bool_and" | "bool_or") {
+        params.args =
+            params.args.into_iter().map(|arg| typing.adapt(arg, &SqlType::Bool)).collect::<Result<_>>()?;
+    }
+    let mut func = overloaded(func, &mut params.args, typing)?;
+    let first = params.args.first().map(|arg| typing.of(arg)).transpose()?;
+    let is_array_agg = func.name() == "array_agg";
+    if is_any_order(called(func.name())) {
+        params.order_by.clear();
+    }
+    if params.distinct && is_array_agg && params.order_by.is_empty() {
+        params.order_by = sorted_items(&params.args, typing)?;
+    }
+    if !params.distinct || is_collected(func.name()) {
+        params.order_by = vectors::sort_keys(params.order_by, typing)?;
+    } else if let Some(ty) = vectors::badly_sorted(&params.order_by, typing)? {
+        // The keys of a DISTINCT must be its arguments themselves.
+        return Err(Error::unsupported(format!("an aggregate of DISTINCT values ordered by {ty}")));
+    }
+    if let (Some(ty), "sum" | "avg") = (&first, called(func.name())) {
+        params.args = params.args.into_iter().map(|arg| finite(arg, ty)).collect();
+    }
+    // The type of the result, where the engine's function does not say it.
+    let untold = match (func.name(), first.clone().filter(is_untold)) {
+        (_, None | Some(SqlType::Unknown)) => None,
+        ("array_agg", Some(ty)) if !matches!(ty, SqlType::Array(_)) => Some(SqlType::Array(Box::new(ty))),
+        // There is no minimum of names, only of text.
+        ("min" | "max", Some(SqlType::Name | SqlType::Varchar(_))) => Some(SqlType::Text),
+        ("min" | "max" | "any_value" | "first_value" | "last_value", ty) => ty,
+        _ => None,
+    };
+    let item = first.as_ref().filter(|ty| is_array_agg && !matches!(ty, SqlType::Array(_)));
+    if let Some(ty) = item.filter(|ty| needs_label(ty) || params.distinct) {
+        func = labelled_aggregate(func, SqlType::Array(Box::new(without_modifier(ty))), params.distinct);
+    }
+    let (name, types) = (called(func.name()).to_owned(), typing.all_of(&params.args)?);
+    let aggregate = keys::in_aggregate(AggregateFunction { func, params }, typing)?;
+    let aggregate = keeping_item_labels(aggregate, first.as_ref());
+    super::resolve::check_taken(&name, &aggregate, &types, typing)?;
+    Ok(match untold {
+        // DataFusion counts in unsigned integers, which would be numerics.
+        _ if matches!(name.as_str(), "regr_count" | "approx_distinct") => {
+            Expr::Cast(Cast::new(Box::new(aggregate), DataType::Int64))
+        }
+        Some(ty) if typing.of(&aggregate)? != ty => call(typed_as(&ty), vec![aggregate]),
+        _ => aggregate,
+    })
+}
+
+/// The aggregate for the types of its arguments, which lose their untyped parameters and NULLs.
+pub(super) fn overloaded(
+    func: Arc<AggregateUDF>,
+    args: &mut [Expr],
+    typing: &Typing<'_>,
+) -> Result<Arc<AggregateUDF>> {
+    vectors::check_aggregate(called(func.name()), args, typing)?;
+    vectors::check_signature(called(func.name()), args, typing)?;
+    let is_extreme = matches!(func.name(), "min" | "max");
+    for arg in args.iter_mut() {
+        if matches!(arg, Expr::Placeholder(_))
+            || is_extreme && matches!(arg, Expr::Literal(ScalarValue::Null, _))
+        {
+            *arg = typing.adapt(std::mem::take(arg), &SqlType::Text)?;
+        }
+    }
+    let special = match (func.name(), args.first().map(|arg| typing.of(arg)).transpose()?) {
+        (name, Some(ty)) if is_vector_like(&ty) => bit_aggregate(name),
+        ("array_agg", Some(ty @ SqlType::Array(_))) => Some(array_of_arrays(func.clone(), &ty)),
+        ("string_agg", Some(SqlType::Bytea)) => Some(bytes_collected()),
+        _ => None,
+    };
+    let func = special.unwrap_or(func);
+    Ok(if collects_structures(args, typing)? { on_lines(func) } else { func })
+}
+
+/// Whether an aggregate's argument is JSON made of an array or a row.
+fn collects_structures(args: &[Expr], typing: &Typing<'_>) -> Result<bool> {
+    Ok(match args {
+        [Expr::ScalarFunction(json)] if json.func.name() == "to_json" => match json.args.first() {
+            Some(value) => matches!(typing.of(value)?, SqlType::Array(_) | SqlType::Record(_)),
+            None => false,
+        },
+        _ => false,
+    })
+}
+
+/// PostgreSQL finds what is different by sorting, and so gives it in order.
+fn sorted_items(args: &[Expr], typing: &Typing<'_>) -> Result<Vec<Sort>> {
+    let [item] = args else { return Ok(Vec::new()) };
+    let ty = typing.of(item)?;
+    let has_order = matches!(ty, SqlType::Enum(_)) || !(needs_label(&ty) || matches!(ty, SqlType::Array(_)));
+    let by = Sort { expr: item.clone(), asc: true, nulls_first: false };
+    Ok(has_order.then_some(by).into_iter().collect())
+}
+
+/// Aggregates that give the same in whatever order the rows come.
+fn is_any_order(name: &str) -> bool {
+    matches!(
+        name,
+        "min" | "max" | "sum" | "avg" | "count" | "bool_and" | "bool_or" | "bit_and" | "bit_or" | "bit_xor"
+    )
+}

@@ -1,0 +1,231 @@
+//! Calls of functions whose arguments are analysed: the function that their types mean, with its arguments as it takes them.
+
+use super::{nesting, resolve, vectors};
+use crate::bind::build::{boxed, call, null};
+use crate::bind::operators::choices;
+use crate::bind::types::casts::{labelled, relabelled};
+use crate::bind::types::keys;
+use crate::bind::types::typing::{Typing, is_untyped};
+use arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Cast;
+use datafusion::logical_expr::expr::{Case, ScalarFunction};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ScalarUDF};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::{extreme, has_key, matching_arrays};
+use quiver_parser::{is_lost_in_choice, needs_label};
+use quiver_types::{is_number, is_vector_like, without_modifier};
+use std::sync::Arc;
+
+/// greatest or least of values that are compared by a function: the best so far against each that follows.
+fn extreme_of_vectors(name: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    let op = if name == "greatest" { Operator::Gt } else { Operator::Lt };
+    let ty = chosen_type(&args, typing)?;
+    let chosen = args.into_iter().map(Ok).reduce(|best, item| {
+        let (best, item): (Expr, Expr) = (best?, item?);
+        let is_null = |expr: &Expr| Expr::IsNull(boxed(expr.clone()));
+        let better = vectors::comparison(op, item.clone(), best.clone(), typing)?;
+        let case = Case {
+            expr: None,
+            when_then_expr: vec![
+                (boxed(is_null(&item)), boxed(best.clone())),
+                (boxed(is_null(&best)), boxed(item.clone())),
+                (boxed(better), boxed(item)),
+            ],
+            else_expr: Some(boxed(best)),
+        };
+        let case = Expr::Case(case);
+        Ok(match &ty {
+            Some(ty) => labelled(case, ty),
+            None => case,
+        })
+    });
+    chosen.unwrap_or_else(|| Err(Error::internal("a choice among nothing")))
+}
+
+/// The type of the value that is chosen among some, where the engine's own choice does not say it.
+fn chosen_type(args: &[Expr], typing: &Typing<'_>) -> Result<Option<SqlType>> {
+    let types = typing.all_of(args)?;
+    let Some(first) = types.first().filter(|ty| is_lost_in_choice(ty)) else { return Ok(None) };
+    Ok(Some(if types.iter().all(|ty| ty == first) { first.clone() } else { without_modifier(first) }))
+}
+
+/// The form of a function for the type of its argument, where the engine has one that gives something else.
+fn exact_form(
+    func: Arc<ScalarUDF>,
+    args: Vec<Expr>,
+    typing: &Typing<'_>,
+) -> Result<(Arc<ScalarUDF>, Vec<Expr>)> {
+    let [arg] = args.as_slice() else { return Ok((func, args)) };
+    let exact = match (func.name(), typing.of(arg)?) {
+        ("round", SqlType::Numeric(_)) => None,
+        ("round", ty) if is_number(&ty) || ty == SqlType::Unknown => Some("round_even"),
+        ("to_hex", SqlType::Int2 | SqlType::Int4) => Some("to_hex_int4"),
+        _ => None,
+    };
+    match exact.and_then(quiver_functions::exact) {
+        Some(func) => Ok((func, placeholders_as(args, typing, &SqlType::Float8)?)),
+        None => Ok((func, args)),
+    }
+}
+
+impl Typing<'_> {
+    /// A call of the function that a name means for these arguments; 42883 if there is none.
+    pub(in crate::bind) fn call(&self, name: &str, args: Vec<Expr>) -> Result<Expr> {
+        let Some(func) = self.binder.function(name) else {
+            let types: Vec<SqlType> = self.all_of(&args)?.iter().map(without_modifier).collect();
+            return Err(resolve::no_function(name, &types));
+        };
+        let func = self.binder.functions.stable_form(&func, &args).unwrap_or(func);
+        let (func, args) = exact_form(func, args, self)?;
+        match func.name() {
+            "nullif" => nullif(func, args, self),
+            "greatest" | "least" => greatest_or_least(func, args, self),
+            "coalesce" => coalesce(func, args, self),
+            "make_array" => make_array(func, args, self),
+            "pg_typeof" if args.first().is_some_and(is_untyped) => Ok(called(func, vec![null()])),
+            "timezone" if matches!(self.all_of(&args)?[..], [_, SqlType::Time(_)]) => {
+                Err(Error::unsupported("the type time with time zone"))
+            }
+            // The engine has one function for both, PostgreSQL has patterns for this name only.
+            _ if name == "substring" => resolved(name, func, args, self),
+            own => resolved(own, func.clone(), args, self),
+        }
+    }
+}
+
+fn called(func: Arc<ScalarUDF>, args: Vec<Expr>) -> Expr {
+    Expr::ScalarFunction(ScalarFunction { func, args })
+}
+
+/// A call with its arguments brought to the types that PostgreSQL's function of this name takes.
+fn resolved(name: &str, func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    let resolved = resolve::arguments(quiver_backends::functions::postgresql_name(name), args, typing)?;
+    if let Some(function) = resolved.function {
+        return resolve::strict(called(function, resolved.args), None, typing);
+    }
+    // A function that gives the rows of a set as a list has a type of its own.
+    let result = resolved.result.filter(|_| !name.ends_with("_list"));
+    let args = placeholders_as(resolved.args, typing, &SqlType::Text)?;
+    let func = resolve::of_bytes_or_pattern(name, &args, typing)?.unwrap_or(func);
+    let unchecked = result.is_none().then(|| typing.all_of(&args)).transpose()?;
+    let call = over_plain_arrays(func, args, typing)?;
+    unchecked.map_or(Ok(()), |types| resolve::check_taken(name, &call, &types, typing))?;
+    let call = declared(call, result.clone(), typing)?;
+    if resolved.strict { resolve::strict(call, result, typing) } else { Ok(call) }
+}
+
+/// A call of one of the engine's array functions. These know Arrow's types only: they fail where the items of two arrays have other
+/// labels, and lose the label of the result.
+fn over_plain_arrays(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    let gives_array = match func.name() {
+        "array_append" | "array_prepend" | "array_concat" | "array_replace_all" => true,
+        "array_has_all" | "array_has_any" => false,
+        _ => return Ok(called(func, args)),
+    };
+    let types: Vec<SqlType> = typing.all_of(&args)?.iter().map(without_modifier).collect();
+    let Some(array) = types.iter().find(|ty| matches!(ty, SqlType::Array(_)) && needs_label(ty)) else {
+        return Ok(called(func, args));
+    };
+    let plain = |(arg, ty): (Expr, &SqlType)| match ty.arrow_type() {
+        DataType::List(item) => {
+            let list = DataType::new_list(item.data_type().clone(), true);
+            Expr::Cast(Cast::new(boxed(arg), list))
+        }
+        _ => arg,
+    };
+    let call = called(func, args.into_iter().zip(&types).map(plain).collect());
+    Ok(if gives_array { relabelled(call, array, typing.style) } else { call })
+}
+
+/// A call that gives one of its arguments, with the type of these.
+fn choice(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    Ok(match chosen_type(&args, typing)? {
+        Some(ty) => labelled(called(func, args), &ty),
+        None => called(func, args),
+    })
+}
+
+fn greatest_or_least(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    let args = typing.unify(args, &func.name().to_uppercase())?;
+    let types = typing.all_of(&args)?;
+    types.iter().try_for_each(|ty| keys::check_comparable(ty, "a comparison function"))?;
+    if types.iter().any(is_vector_like) {
+        return extreme_of_vectors(func.name(), args, typing);
+    }
+    match types.first().filter(|ty| has_key(ty)) {
+        Some(ty) => Ok(call(extreme(func.name() == "greatest", ty), args)),
+        None => choice(func, args, typing),
+    }
+}
+
+fn coalesce(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    match choices::coalesced(args, typing)? {
+        (_, Some(constant)) => Ok(constant),
+        (args, None) if args.iter().rev().skip(1).any(Expr::is_volatile) => {
+            choice(quiver_exec::coalesce_once(), args, typing)
+        }
+        (args, None) => choice(func, nesting::flat_coalesce(args)?, typing),
+    }
+}
+
+fn make_array(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    let args = vectors::alike(typing.unify(args, "ARRAY")?, typing)?;
+    let array_of = |item: &SqlType| SqlType::Array(Box::new(without_modifier(item)));
+    Ok(match args.first().map(|arg| typing.of(arg)).transpose()? {
+        Some(ty @ SqlType::Array(_)) => {
+            labelled(call(matching_arrays(), vec![called(func, args)]), &array_of(&ty))
+        }
+        // As an array of text, the items of type char(n) would compare with their padding.
+        Some(ty) if needs_label(&ty) || matches!(ty, SqlType::Bpchar(_)) => {
+            labelled(called(func, args), &array_of(&ty))
+        }
+        _ => called(func, args),
+    })
+}
+
+/// NULL where the two are equal, else the first: DataFusion's own loses rows of outer joins.
+fn nullif(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    let Ok([value, other]) = <[Expr; 2]>::try_from(args) else {
+        return Err(Error::new(SqlState::SYNTAX_ERROR, "NULLIF takes two arguments"));
+    };
+    nesting::check_nullif(&value)?;
+    let own = typing.of(&value)?;
+    let (left, right, ty, _) = typing.pair(value.clone(), other, "=")?;
+    // The value is the result as it is, whatever it was turned into to be compared.
+    let (value, ty) = if own == SqlType::Unknown { (keys::bare(left.clone()), ty) } else { (value, own) };
+    // The choice has the value twice, and a volatile one must be computed once.
+    if value.is_volatile() && value == left {
+        return choice(func, vec![left, right], typing);
+    }
+    let equal = Expr::BinaryExpr(BinaryExpr::new(Box::new(left), Operator::Eq, Box::new(right)));
+    let null = typing.adapt(Expr::Literal(ScalarValue::Null, None), &ty)?;
+    let case = Expr::Case(Case {
+        expr: None,
+        when_then_expr: vec![(Box::new(Expr::IsTrue(Box::new(equal))), Box::new(null))],
+        else_expr: Some(Box::new(value)),
+    });
+    // A varchar is compared as text and is text then.
+    Ok(if keys::is_lost(&ty) { labelled(case, &ty) } else { case })
+}
+
+fn placeholders_as(args: Vec<Expr>, typing: &Typing<'_>, ty: &SqlType) -> Result<Vec<Expr>> {
+    args.into_iter()
+        .map(|arg| match arg {
+            Expr::Placeholder(_) => typing.adapt(arg, ty),
+            other => Ok(other),
+        })
+        .collect()
+}
+
+/// A call with the type that the catalog says its result has.
+fn declared(call: Expr, result: Option<SqlType>, typing: &Typing<'_>) -> Result<Expr> {
+    let Some(result) = result else { return Ok(call) };
+    let ty = typing.of(&call)?;
+    let numbers = |ty: &SqlType| match ty {
+        SqlType::Array(item) => is_number(item),
+        ty => is_number(ty),
+    };
+    let other_number = numbers(&ty) && numbers(&result) && without_modifier(&ty) != result;
+    if other_number { typing.cast(call, &result) } else { Ok(call) }
+}

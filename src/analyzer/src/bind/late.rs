@@ -1,0 +1,45 @@
+//! A binder for what a statement may have to plan while it runs. Most that run again have it all planned, and to make one takes longer than to
+//! write a row.
+
+use super::context::{Binder, cast_style, catalog_context};
+use crate::context::StatementContext;
+use quiver_catalog::CatalogContext;
+use quiver_exec::{Engine, QueryContext};
+use quiver_types::CastStyle;
+use std::sync::{Arc, OnceLock};
+
+/// A binder over what the statement saw when this was made.
+pub struct LateBinder {
+    system: Arc<CatalogContext>,
+    engine: Arc<Engine>,
+    context: Arc<QueryContext>,
+    style: Arc<CastStyle>,
+    made: OnceLock<Binder>,
+}
+
+impl LateBinder {
+    /// Over the statement's snapshot, as it is by now.
+    pub fn new(ctx: &StatementContext<'_>) -> LateBinder {
+        LateBinder {
+            system: catalog_context(ctx),
+            engine: ctx.engine.clone(),
+            context: Arc::new(Binder::query_context(ctx, Binder::view_of(ctx))),
+            style: Arc::new(cast_style(ctx)),
+            made: OnceLock::new(),
+        }
+    }
+
+    /// What text means in the session.
+    pub fn style(&self) -> &CastStyle {
+        &self.style
+    }
+
+    /// The binder.
+    pub fn get(&self) -> &Binder {
+        self.made.get_or_init(|| {
+            let state = self.engine.state(self.context.clone());
+            let (system, style) = (self.system.clone(), self.style.clone());
+            Binder::over(system, &self.engine, state, style, &[])
+        })
+    }
+}

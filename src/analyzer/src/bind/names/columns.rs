@@ -1,0 +1,203 @@
+//! References to columns and to whole rows: a name means what the innermost query level that has it says.
+
+use super::errors;
+use super::scope::{Item, Match, Reference, Relation, Scope, Source};
+use crate::bind::analyzer::Analyzer;
+use crate::bind::build::{replace, untyped};
+use crate::bind::clause::Clause;
+use crate::bind::operators::records;
+use datafusion::common::ExprSchema;
+use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast::Ident;
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::quote_ident;
+use quiver_parser::folded;
+use std::sync::Arc;
+
+/// The one system column that clients ask for: the relation's oid.
+const TABLEOID: &str = "tableoid";
+
+impl Analyzer<'_> {
+    /// The query levels from the innermost outwards. A level's position is its distance.
+    pub(in crate::bind) fn levels(&self) -> impl Iterator<Item = &Scope> + Clone {
+        std::iter::once(&self.scope).chain(self.outer.iter().rev())
+    }
+
+    pub(in crate::bind) fn level(&self, distance: usize) -> &Scope {
+        if distance == 0 { &self.scope } else { &self.outer[self.outer.len() - distance] }
+    }
+
+    /// The column that a path names: `column`, `relation.column`, with a schema and a database perhaps.
+    pub(in crate::bind) fn column(&self, path: &[Ident]) -> Result<Expr> {
+        if self.scope.clause == Clause::Default {
+            let message = "cannot use column reference in DEFAULT expression";
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        match path {
+            [] => Err(Error::internal("a column without a name")),
+            [ident] => self.bare_column(ident),
+            [qualifier @ .., column] => self.qualified_column(qualifier, column),
+        }
+    }
+
+    fn bare_column(&self, ident: &Ident) -> Result<Expr> {
+        let name = folded(ident);
+        for (distance, scope) in self.levels().enumerate() {
+            match scope.column(&name) {
+                Match::One(reference) => return self.permitted(distance, &reference, ident),
+                Match::Many => return Err(errors::ambiguous(ident, &name)),
+                Match::None if name == TABLEOID => {
+                    let visible = scope.visible.relations.iter().map(|at| &scope.relations[*at]);
+                    if let Match::One(name) = visible.filter_map(stored_name).collect() {
+                        return self.oid_of(name);
+                    }
+                }
+                Match::None => {}
+            }
+        }
+        // A name that is no column's may be a relation's.
+        match self.relation(std::slice::from_ref(ident)) {
+            Ok((distance, relation)) => self.whole_row(distance, relation),
+            Err(_) => Err(errors::no_column(self.levels(), None, &name, ident)),
+        }
+    }
+
+    fn qualified_column(&self, qualifier: &[Ident], column: &Ident) -> Result<Expr> {
+        let name = folded(column);
+        let (distance, at) = self.relation(qualifier)?;
+        let relation = &self.level(distance).relations[at];
+        match relation.find(&name).collect() {
+            Match::One(position) => self.permitted(distance, &Reference::Column(at, position), column),
+            Match::Many => Err(errors::ambiguous(column, &name)),
+            Match::None => match stored_name(relation) {
+                Some(stored) if name == TABLEOID => self.oid_of(stored),
+                _ => Err(errors::no_column(self.levels(), Some(relation.label()), &name, &qualifier[0])),
+            },
+        }
+    }
+
+    /// The relation that a path names: the distance of its level, and its position there.
+    pub(in crate::bind) fn relation(&self, path: &[Ident]) -> Result<(usize, usize)> {
+        let (schema, last) = match path {
+            [last] => (None, last),
+            [schema, last] => (Some(folded(schema)), last),
+            [database, schema, last] if folded(database) == self.binder.database.name => {
+                (Some(folded(schema)), last)
+            }
+            _ => return Err(errors::other_database(path)),
+        };
+        let name = folded(last);
+        for (distance, scope) in self.levels().enumerate() {
+            let is_meant = |at: &usize| {
+                let relation = &scope.relations[*at];
+                relation.name.as_ref() == Some(&name)
+                    && schema.as_ref().is_none_or(|schema| self.is_in_schema(relation, schema))
+            };
+            match scope.visible.relations.iter().copied().filter(is_meant).collect() {
+                Match::One(relation) => return Ok((distance, relation)),
+                Match::Many => return Err(errors::ambiguous_relation(last, &name)),
+                Match::None => {}
+            }
+        }
+        Err(errors::no_relation(self.levels(), &name, &path[0]))
+    }
+
+    /// Whether a relation may be named with this schema before it.
+    fn is_in_schema(&self, relation: &Relation, schema: &str) -> bool {
+        let id = match (&relation.source, &relation.stored) {
+            _ if relation.has_alias => return false,
+            (Source::Table(table), _) => table.schema,
+            (Source::View(view), _) => view.schema,
+            (_, stored) => {
+                return stored
+                    .as_ref()
+                    .is_some_and(|it| it.schema.as_deref().unwrap_or("pg_catalog") == schema);
+            }
+        };
+        self.binder.database.schemas.get(&id).is_some_and(|it| it.name == schema)
+    }
+
+    /// The value of a column, unless a RIGHT or FULL JOIN bars its relation.
+    fn permitted(&self, distance: usize, reference: &Reference, ident: &Ident) -> Result<Expr> {
+        let scope = self.level(distance);
+        match reference {
+            Reference::Column(at, _) if scope.barred.contains(at) => {
+                Err(errors::barred(scope.relations[*at].label(), ident))
+            }
+            _ => self.value_of(distance, reference),
+        }
+    }
+
+    /// A column of a level as an expression of the innermost one.
+    pub(in crate::bind) fn value_of(&self, distance: usize, reference: &Reference) -> Result<Expr> {
+        let scope = self.level(distance);
+        let value = match reference {
+            Reference::Column(relation, at) => {
+                let relation = &scope.relations[*relation];
+                let untyped = relation.untyped.iter().find(|(position, _)| position == at);
+                untyped.map_or_else(|| Expr::Column(relation.column(*at)), |(_, value)| value.clone())
+            }
+            Reference::Merged(merged) => merged.1.clone(),
+        };
+        if distance == 0 { Ok(value) } else { seen_from_within(value, scope) }
+    }
+
+    /// The names and values of the columns that `relation.*` stands for.
+    pub(in crate::bind) fn columns_of(
+        &self,
+        distance: usize,
+        relation: usize,
+    ) -> Result<Vec<(String, Expr)>> {
+        self.named_values(distance, &[Item::All(relation)])
+    }
+
+    /// The names and values of the columns that `*` stands for among some of a level.
+    pub(in crate::bind) fn named_values(
+        &self,
+        distance: usize,
+        items: &[Item],
+    ) -> Result<Vec<(String, Expr)>> {
+        let scope = self.level(distance);
+        let named =
+            |column: Reference| Ok((scope.name_of(&column).to_owned(), self.value_of(distance, &column)?));
+        scope.listed(items).into_iter().map(named).collect()
+    }
+
+    /// A relation's row as one value.
+    pub(in crate::bind) fn whole_row(&self, distance: usize, at: usize) -> Result<Expr> {
+        let relation = &self.level(distance).relations[at];
+        let id = match &relation.source {
+            Source::Value => return self.value_of(distance, &Reference::Column(at, 0)),
+            Source::Table(table) => Some(table.id),
+            Source::View(view) => Some(view.id),
+            Source::System | Source::Query => None,
+        };
+        let oid = id.map(|id| quiver_types::oids::row_type(id.0));
+        records::row(self.columns_of(distance, at)?, oid, relation.is_nullable, &self.typing())
+    }
+
+    fn oid_of(&self, name: String) -> Result<Expr> {
+        let typing = self.typing();
+        typing.cast(typing.cast(untyped(name), &SqlType::Regclass)?, &SqlType::Oid)
+    }
+}
+
+/// An expression over the columns of a level, as a subquery of that level reads it.
+pub(in crate::bind) fn seen_from_within(mut expr: Expr, level: &dyn ExprSchema) -> Result<Expr> {
+    replace(&mut expr, |part| {
+        let column = part.try_as_col()?;
+        // Outer joins and grouping sets above the relation may put NULL there.
+        let field = level.field_from_column(column).ok()?.as_ref().clone().with_nullable(true);
+        Some(Expr::OuterReferenceColumn(Arc::new(field), column.clone()))
+    })?;
+    Ok(expr)
+}
+
+/// The name of a table or a system relation as regclass reads it.
+fn stored_name(relation: &Relation) -> Option<String> {
+    let stored = relation.stored.as_ref().filter(|_| !matches!(relation.source, Source::View(_)))?;
+    Some(match &stored.schema {
+        Some(schema) => format!("{}.{}", quote_ident(schema), quote_ident(&stored.name)),
+        None => quote_ident(&stored.name),
+    })
+}

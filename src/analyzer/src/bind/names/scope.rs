@@ -1,0 +1,262 @@
+//! What names can mean at one query level: its relations with their columns, in the order of `*`.
+
+use super::relations::RelationName;
+use crate::bind::analyzer::AnalyzedQuery;
+use crate::bind::clause::Clause;
+use arrow::datatypes::{FieldRef, Fields};
+use datafusion::common::{Column, ExprSchema, TableReference, internal_datafusion_err};
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::sql::sqlparser::ast::{Query, WindowSpec};
+use quiver_cluster::{Table, View};
+use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
+use quiver_parser::cut;
+use std::sync::Arc;
+
+/// What a look-up finds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::bind) enum Match<T> {
+    None,
+    One(T),
+    Many,
+}
+
+impl<T> FromIterator<T> for Match<T> {
+    fn from_iter<I: IntoIterator<Item = T>>(found: I) -> Match<T> {
+        let mut found = found.into_iter();
+        match (found.next(), found.next()) {
+            (None, _) => Match::None,
+            (Some(one), None) => Match::One(one),
+            (Some(_), Some(_)) => Match::Many,
+        }
+    }
+}
+
+/// Where the rows of a relation come from.
+#[derive(Clone, Debug)]
+pub(in crate::bind) enum Source {
+    Table(Arc<Table>),
+    View(Arc<View>),
+    /// A system relation, or rows that another part of the statement has made.
+    System,
+    /// A subquery, a WITH query or functions.
+    Query,
+    /// A function of plain values: the relation's row is the value itself.
+    Value,
+}
+
+/// A relation of a FROM clause.
+#[derive(Debug)]
+pub(in crate::bind) struct Relation {
+    /// What the statement calls it. A subquery without an alias cannot be named.
+    pub name: Option<String>,
+    /// What the plan calls it.
+    pub qualifier: Option<TableReference>,
+    /// The relation's columns as the plan has them.
+    pub fields: Fields,
+    /// What the statement calls the first columns. The others are called as their fields.
+    pub names: Vec<String>,
+    pub source: Source,
+    /// The name that it is stored by, if it is a table, a view or a system relation.
+    pub stored: Option<RelationName>,
+    /// Whether the statement gave it an alias.
+    pub has_alias: bool,
+    /// Whether an outer join may have no row of it.
+    pub is_nullable: bool,
+    /// By position, the NULLs and parameters that stand for columns without a type.
+    pub untyped: Vec<(usize, Expr)>,
+}
+
+impl Relation {
+    pub(in crate::bind) fn new(
+        name: Option<String>,
+        qualifier: Option<TableReference>,
+        fields: Fields,
+        source: Source,
+    ) -> Relation {
+        Relation {
+            name,
+            qualifier,
+            fields,
+            names: Vec::new(),
+            source,
+            stored: None,
+            has_alias: true,
+            is_nullable: false,
+            untyped: Vec::new(),
+        }
+    }
+
+    /// The relation as errors name it.
+    pub(in crate::bind) fn label(&self) -> &str {
+        self.name.as_deref().unwrap_or("unnamed_subquery")
+    }
+
+    pub(in crate::bind) fn column_name(&self, at: usize) -> &str {
+        self.names.get(at).map_or_else(|| self.fields[at].name().as_str(), String::as_str)
+    }
+
+    /// A column as the plan has it.
+    pub(in crate::bind) fn column(&self, at: usize) -> Column {
+        Column::new(self.qualifier.clone(), self.fields[at].name())
+    }
+
+    /// The positions of the columns that `*` stands for: all but those that say where a row is stored.
+    pub(in crate::bind) fn listed(&self) -> impl Iterator<Item = usize> + '_ {
+        (0..self.fields.len()).filter(|at| !self.is_hidden(*at))
+    }
+
+    fn is_hidden(&self, at: usize) -> bool {
+        matches!(self.fields[at].name().as_str(), SHARD_COLUMN | ROW_COLUMN)
+    }
+
+    /// The positions of the columns that have a name.
+    pub(in crate::bind) fn find<'a>(&'a self, name: &'a str) -> impl Iterator<Item = usize> + 'a {
+        (0..self.fields.len()).filter(move |at| cut(self.column_name(*at)) == name)
+    }
+}
+
+/// One or more columns that a name without a relation can mean.
+#[derive(Clone, Debug)]
+pub(in crate::bind) enum Item {
+    /// All columns of a relation.
+    All(usize),
+    One(Reference),
+}
+
+/// One column of a scope.
+#[derive(Clone, Debug)]
+pub(in crate::bind) enum Reference {
+    /// A relation and a column of it, by their positions.
+    Column(usize, usize),
+    /// The name and the value of what USING has made of two columns.
+    Merged(Box<(String, Expr)>),
+}
+
+/// What a part of a statement sees of a FROM clause.
+#[derive(Clone, Debug, Default)]
+pub(in crate::bind) struct Visible {
+    /// Relations that may be named.
+    pub relations: Vec<usize>,
+    /// Columns that may be named without one, in the order of `*`.
+    pub columns: Vec<Item>,
+}
+
+impl Visible {
+    pub(in crate::bind) fn of(relation: usize) -> Visible {
+        Visible { relations: vec![relation], columns: vec![Item::All(relation)] }
+    }
+
+    pub(in crate::bind) fn append(&mut self, mut other: Visible) {
+        self.relations.append(&mut other.relations);
+        self.columns.append(&mut other.columns);
+    }
+}
+
+/// One query level.
+#[derive(Debug)]
+pub(in crate::bind) struct Scope {
+    /// All relations of its FROM clause that were read so far.
+    pub relations: Vec<Relation>,
+    /// What the part that is being read sees of them.
+    pub visible: Visible,
+    /// Relations that are visible but may not be used: the left side of a RIGHT or FULL JOIN, for its right side.
+    pub barred: Vec<usize>,
+    /// The clause that is being read.
+    pub clause: Clause,
+    /// The windows of its WINDOW clause, each with what it inherits.
+    pub windows: Vec<(String, WindowSpec)>,
+    /// Which kinds of calls its expressions have.
+    pub has: Calls,
+    /// The subqueries of its targets, as they are written and as they are planned.
+    pub subqueries: Vec<(Query, LogicalPlan)>,
+}
+
+/// Kinds of calls that need a plan node of their own.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::bind) struct Calls {
+    pub aggregates: bool,
+    pub windows: bool,
+    pub sets: bool,
+}
+
+impl Default for Scope {
+    fn default() -> Scope {
+        Scope {
+            relations: Vec::new(),
+            visible: Visible::default(),
+            barred: Vec::new(),
+            clause: Clause::Select,
+            windows: Vec::new(),
+            has: Calls::default(),
+            subqueries: Vec::new(),
+        }
+    }
+}
+
+impl Scope {
+    /// What a name without a relation means.
+    pub(in crate::bind) fn column(&self, name: &str) -> Match<Reference> {
+        self.matches(&self.visible.columns, name).map(|(_, reference)| reference).collect()
+    }
+
+    /// The columns of a name among some, each with the position of its item.
+    pub(in crate::bind) fn matches<'a>(
+        &'a self,
+        items: &'a [Item],
+        name: &'a str,
+    ) -> impl Iterator<Item = (usize, Reference)> + 'a {
+        items.iter().enumerate().flat_map(move |(index, item)| {
+            let (all, one) = match item {
+                Item::All(relation) => (Some(*relation), None),
+                Item::One(one) => (None, (self.name_of(one) == name).then(|| one.clone())),
+            };
+            let named =
+                move |of: usize| self.relations[of].find(name).map(move |at| Reference::Column(of, at));
+            all.into_iter().flat_map(named).chain(one).map(move |reference| (index, reference))
+        })
+    }
+
+    /// The columns that `*` stands for among some.
+    pub(in crate::bind) fn listed(&self, items: &[Item]) -> Vec<Reference> {
+        let mut all = Vec::new();
+        for item in items {
+            match item {
+                Item::All(of) => {
+                    all.extend(self.relations[*of].listed().map(|at| Reference::Column(*of, at)))
+                }
+                Item::One(Reference::Column(of, at)) if self.relations[*of].is_hidden(*at) => {}
+                Item::One(one) => all.push(one.clone()),
+            }
+        }
+        all
+    }
+
+    pub(in crate::bind) fn name_of<'a>(&'a self, reference: &'a Reference) -> &'a str {
+        match reference {
+            Reference::Column(relation, at) => self.relations[*relation].column_name(*at),
+            Reference::Merged(merged) => &merged.0,
+        }
+    }
+
+    /// The relation that has a column of the plan, and the column's position in it.
+    pub(in crate::bind) fn owner(&self, column: &Column) -> Option<(&Relation, usize)> {
+        let relation = self.relations.iter().find(|relation| relation.qualifier == column.relation)?;
+        Some((relation, relation.fields.iter().position(|field| *field.name() == column.name)?))
+    }
+}
+
+impl ExprSchema for Scope {
+    fn field_from_column(&self, column: &Column) -> DfResult<&FieldRef> {
+        let (relation, at) =
+            self.owner(column).ok_or_else(|| internal_datafusion_err!("{column} is not in scope"))?;
+        Ok(&relation.fields[at])
+    }
+}
+
+/// A WITH query that can be read.
+#[derive(Debug)]
+pub(in crate::bind) struct Cte {
+    pub name: String,
+    pub rows: AnalyzedQuery,
+}

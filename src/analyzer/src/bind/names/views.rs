@@ -1,0 +1,91 @@
+//! Views: their queries are kept as text with `*` spelled out, and analysed where they are used.
+
+use super::scope::Reference;
+use crate::bind::analyzer::{Analyzer, Untyped};
+use crate::bind::build::{columns, project};
+use crate::bind::context::Binder;
+use crate::bind::statement::shown_type;
+use crate::bind::types::params::Params;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::sql::sqlparser::ast::{self, Ident, SelectItem, SelectItemQualifiedWildcardKind, SetExpr};
+use quiver_base::{Error, Result, SqlType};
+use quiver_cluster::View;
+use quiver_parser::{Statement, idents};
+
+impl Analyzer<'_> {
+    /// The plan of a view's query, which sees nothing of the statement that uses it.
+    pub(in crate::bind) fn view(&mut self, view: &View) -> Result<LogicalPlan> {
+        let parsed = quiver_parser::parse(&view.sql)?;
+        let query = match parsed.first().map(|parsed| &parsed.statement) {
+            Some(Statement::Plannable(statement))
+                if let ast::Statement::Query(query) = statement.as_ref() =>
+            {
+                query
+            }
+            _ => return Err(Error::internal("a view is no query")),
+        };
+        let binder = self.binder.inside(Params::default(), view.search_path.clone());
+        let plan;
+        (plan, self.qualifiers) = binder.or_with_untyped_columns(|binder| {
+            let mut inside = Analyzer { qualifiers: self.qualifiers.clone(), ..Analyzer::new(binder) };
+            Ok((inside.query(query, Untyped::AsText)?.plan, inside.qualifiers))
+        })?;
+        match plan.schema().fields().len().cmp(&view.columns.len()) {
+            std::cmp::Ordering::Less => {
+                Err(Error::internal(format!("view \"{}\" has lost columns", view.name)))
+            }
+            std::cmp::Ordering::Equal => Ok(plan),
+            std::cmp::Ordering::Greater => {
+                let own = columns(&plan).into_iter().take(view.columns.len()).collect();
+                project(plan, own)
+            }
+        }
+    }
+}
+
+impl Binder {
+    /// The names of a view's columns, with the types that its query gives them.
+    pub fn view_columns(&self, view: &View) -> Result<Vec<(String, SqlType)>> {
+        let plan = Analyzer::new(self).view(view)?;
+        let names = view.columns.iter().map(|(name, _)| name.clone());
+        Ok(names.zip(plan.schema().fields().iter().map(|field| shown_type(field))).collect())
+    }
+
+    /// The query with each `*` of its select list replaced by the columns that it stands for. Nothing else is changed.
+    pub fn spelled_out(&self, query: &ast::Query) -> Result<ast::Query> {
+        let mut query = query.clone();
+        let SetExpr::Select(select) = query.body.as_mut() else { return Ok(query) };
+        let is_star =
+            |item: &SelectItem| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
+        if !select.projection.iter().any(is_star) {
+            return Ok(query);
+        }
+        let mut analyzer = Analyzer::new(self);
+        analyzer.rows_of(query.with.as_ref(), &select.from, None)?;
+        let scope = &analyzer.scope;
+        for item in std::mem::take(&mut select.projection) {
+            let all = match &item {
+                SelectItem::Wildcard(_) => scope.listed(&scope.visible.columns),
+                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
+                    let (_, relation) = analyzer.relation(&idents(name))?;
+                    scope.relations[relation].listed().map(|at| Reference::Column(relation, at)).collect()
+                }
+                _ => {
+                    select.projection.push(item);
+                    continue;
+                }
+            };
+            select.projection.extend(all.iter().map(|column| {
+                let quoted = |name: &str| Ident::with_quote('"', name);
+                let name = quoted(scope.name_of(column));
+                SelectItem::UnnamedExpr(match column {
+                    Reference::Column(at, _) if let Some(relation) = &scope.relations[*at].name => {
+                        ast::Expr::CompoundIdentifier(vec![quoted(relation), name])
+                    }
+                    _ => ast::Expr::Identifier(name),
+                })
+            }));
+        }
+        Ok(query)
+    }
+}

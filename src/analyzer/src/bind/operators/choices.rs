@@ -1,0 +1,230 @@
+//! Several values of one type, as CASE, COALESCE, VALUES and UNION want them. Where it is known which value is chosen, that one stands
+//! for the whole, with its own length.
+
+use crate::bind::build::{boxed, contains};
+use crate::bind::functions::vectors::alike;
+use crate::bind::types::casts::{labelled, literal, relabelled};
+use crate::bind::types::typing::Typing;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::expr::Case;
+use datafusion::logical_expr::{Expr, ExprSchemable};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_parser::{is_lost_in_choice, needs_label};
+use quiver_types::catalog::{Reach, can_coerce, common};
+use quiver_types::oids::{type_of_oid, type_oid};
+use quiver_types::{from_datafusion, is_vector_like, without_modifier};
+
+impl Typing<'_> {
+    /// Brings several expressions to one type, as CASE, COALESCE, VALUES and UNION do; 42804 in the name of `construct`.
+    pub(crate) fn unify(&self, exprs: Vec<Expr>, construct: &str) -> Result<Vec<Expr>> {
+        let exprs = exprs.into_iter().map(|expr| self.settle(expr)).collect::<Vec<_>>();
+        let types = self.all_of(&exprs)?;
+        let mut target = meeting(&types, construct)?;
+        // Strings of different lengths meet in one of any length.
+        let strings = |ty: &SqlType| matches!(ty, SqlType::Varchar(_) | SqlType::Bpchar(_));
+        let null = |expr: &Expr| matches!(expr, Expr::Literal(ScalarValue::Null, _));
+        let may_be_null = construct == "COALESCE";
+        let one_length =
+            exprs.iter().zip(&types).all(|(expr, ty)| *ty == target || (may_be_null && null(expr)));
+        if strings(&target) && !one_length {
+            target = without_modifier(&target);
+        }
+        // Numerics of different scales meet in the one that holds every scale.
+        let differs = |ty: &SqlType| *ty != target && *ty != SqlType::Unknown;
+        if matches!(target, SqlType::Numeric(Some(_))) && types.iter().any(differs) {
+            target = SqlType::Numeric(None);
+        }
+        let typed = exprs
+            .into_iter()
+            .map(|expr| {
+                let ty = self.of(&expr)?;
+                if ty == SqlType::Unknown {
+                    let as_it_is = matches!(target, SqlType::Numeric(_)) || (strings(&target) && null(&expr));
+                    let to = if as_it_is { target.clone() } else { without_modifier(&target) };
+                    return self.adapt(expr, &to);
+                }
+                let any_length = strings(&target) && without_modifier(&target) == target;
+                let open = (target == SqlType::Numeric(None) || any_length) && ty != target;
+                match open || without_modifier(&ty) != without_modifier(&target) {
+                    true => self.cast(expr, &without_modifier(&target)),
+                    false => Ok(expr),
+                }
+            })
+            .collect::<Result<Vec<_>>>()?;
+        if is_vector_like(&target) { alike(typed, self) } else { Ok(typed) }
+    }
+}
+
+/// The type in which values of these types meet, with the modifier of the first of it.
+pub(in crate::bind) fn meeting(types: &[SqlType], construct: &str) -> Result<SqlType> {
+    let oids: Vec<u32> = types.iter().map(type_oid).collect();
+    let named = |oid: u32| types[oids.iter().position(|it| *it == oid).unwrap_or(0)].clone();
+    let target = common(&oids).map_err(|(a, b)| {
+        let (a, b) = (without_modifier(&named(a)), without_modifier(&named(b)));
+        Error::new(SqlState::DATATYPE_MISMATCH, format!("{construct} types {a} and {b} cannot be matched"))
+    })?;
+    for (ty, oid) in types.iter().zip(&oids) {
+        if !can_coerce(*oid, target, Reach::Implicit) {
+            let (from, to) = (without_modifier(ty), without_modifier(&named(target)));
+            return Err(Error::new(
+                SqlState::CANNOT_COERCE,
+                format!("{construct} could not convert type {from} to {to}"),
+            ));
+        }
+    }
+    Ok(match oids.iter().position(|oid| *oid == target) {
+        Some(at) => types[at].clone(),
+        None => type_of_oid(target).unwrap_or(SqlType::Text),
+    })
+}
+
+pub(in crate::bind) fn is_null(expr: &Expr) -> bool {
+    matches!(expr, Expr::Literal(value, _) if value.is_null())
+}
+
+/// A value that is always chosen, as it was before it met the others if only its length differs.
+pub(in crate::bind) fn chosen(own: Expr, met: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    let same = without_modifier(&typing.of(&own)?) == without_modifier(&typing.of(&met)?);
+    Ok(if same { own } else { met })
+}
+
+/// A branch of a CASE.
+struct Branch {
+    when: Expr,
+    then: Expr,
+    /// The result before it was brought to the type of all.
+    own: Expr,
+}
+
+/// Branches without those that are never taken; the one if the first is taken always.
+fn reachable(branches: Vec<Branch>) -> std::result::Result<Vec<Branch>, Box<Branch>> {
+    let never = |when: &Expr| match when {
+        Expr::Literal(ScalarValue::Boolean(value), _) => !value.unwrap_or(false),
+        when => is_null(when),
+    };
+    let mut kept: Vec<Branch> = branches.into_iter().filter(|branch| !never(&branch.when)).collect();
+    match kept.first() {
+        Some(Branch { when: Expr::Literal(ScalarValue::Boolean(Some(true)), _), .. }) => {
+            Err(Box::new(kept.swap_remove(0)))
+        }
+        _ => Ok(kept),
+    }
+}
+
+/// The arguments of COALESCE brought to one type, and what it always gives, if that is a constant.
+pub(in crate::bind) fn coalesced(args: Vec<Expr>, typing: &Typing<'_>) -> Result<(Vec<Expr>, Option<Expr>)> {
+    let first = args.iter().position(|arg| !is_null(arg));
+    let own = first.map(|at| typing.settle(args[at].clone()));
+    let args = alike_arrays(typing.unify(args, "COALESCE")?, typing)?;
+    let met = first.and_then(|at| args.get(at)).filter(|met| matches!(met, Expr::Literal(..))).cloned();
+    let constant = own.zip(met).map(|(own, met)| chosen(own, met, typing)).transpose()?;
+    Ok((args, constant))
+}
+
+pub(in crate::bind) fn case(case: Case, typing: &Typing<'_>) -> Result<Expr> {
+    let Case { expr, mut when_then_expr, else_expr } = case;
+    let expr = match expr {
+        Some(operand) => compared_operand(*operand, &mut when_then_expr, typing)?.map(boxed),
+        None => None,
+    };
+    let mut whens = Vec::with_capacity(when_then_expr.len());
+    let mut results = Vec::with_capacity(when_then_expr.len() + 1);
+    for (when, then) in when_then_expr {
+        let when = match expr {
+            Some(_) => *when,
+            // NULL is not true, which DataFusion forgets of nested ones.
+            None => match typing.adapt(*when, &SqlType::Bool)? {
+                when @ (Expr::Case(_) | Expr::ScalarFunction(_)) => Expr::IsTrue(boxed(when)),
+                when => when,
+            },
+        };
+        whens.push(when);
+        results.push(*then);
+    }
+    // What stands last is the first to say the type.
+    let has_else = else_expr.is_some();
+    results.splice(..0, else_expr.map(|result| *result));
+    let mut own = results.iter().map(|it| typing.settle(it.clone())).collect::<Vec<_>>();
+    let mut results = alike_arrays(typing.unify(results, "CASE")?, typing)?;
+    let otherwise = if has_else { Some((own.remove(0), results.remove(0))) } else { None };
+    let branches = whens.into_iter().zip(results).zip(own);
+    let mut branches: Vec<Branch> = branches.map(|((when, then), own)| Branch { when, then, own }).collect();
+    if expr.is_none() {
+        let first = branches.first().map(|branch| branch.then.clone());
+        branches = match (reachable(branches), &otherwise) {
+            (Err(branch), _) => return chosen(branch.own, branch.then, typing),
+            (Ok(branches), Some((own, met))) if branches.is_empty() => {
+                return chosen(own.clone(), met.clone(), typing);
+            }
+            (Ok(branches), None) if branches.is_empty() => {
+                let ty = first.map_or(Ok(SqlType::Text), |then| typing.of(&then))?;
+                return typing.adapt(Expr::Literal(ScalarValue::Null, None), &ty);
+            }
+            (Ok(branches), _) => branches,
+        };
+    }
+    let when_then_expr = branches.into_iter().map(|it| (boxed(it.when), boxed(it.then))).collect();
+    let else_expr = otherwise.map(|(_, met)| boxed(met));
+    let case = Expr::Case(Case { expr, when_then_expr, else_expr });
+    let ty = typing.of(&case)?;
+    Ok(if is_lost_in_choice(&ty) { labelled(case, &ty) } else { case })
+}
+
+/// Makes the operand of a simple CASE comparable with the value of each branch, and returns it. Returns `None` if the branches had to
+/// become comparisons of their own.
+fn compared_operand(
+    operand: Expr,
+    branches: &mut [(Box<Expr>, Box<Expr>)],
+    typing: &Typing<'_>,
+) -> Result<Option<Expr>> {
+    let mut forms = Vec::with_capacity(branches.len());
+    for (when, _) in branches.iter_mut() {
+        let (form, value, ..) = typing.pair(operand.clone(), std::mem::take(when), "=")?;
+        **when = value;
+        forms.push(form);
+    }
+    // DataFusion looks constant branches up in a table, which has no keys of a fixed size.
+    let has_fixed_size = !operand.is_volatile() && typing.of(&operand)? == SqlType::Uuid;
+    if !has_fixed_size && forms.iter().all(|form| *form == forms[0]) {
+        return Ok(forms.pop());
+    }
+    for ((when, _), form) in branches.iter_mut().zip(forms) {
+        **when = form.eq(std::mem::take(when));
+    }
+    Ok(None)
+}
+
+/// Arrays whose items say what they are in some and not in others, all of one Arrow type.
+fn alike_arrays(exprs: Vec<Expr>, typing: &Typing<'_>) -> Result<Vec<Expr>> {
+    let types = exprs.iter().map(|expr| typing.of(expr)).collect::<Result<Vec<_>>>()?;
+    let Some(array) = types.iter().find(|ty| matches!(ty, SqlType::Array(_)) && needs_label(ty)) else {
+        return Ok(exprs);
+    };
+    let is_null = |expr: &Expr| matches!(expr, Expr::Literal(value, _) if value.is_null());
+    let arrow_type = |expr: &Expr| {
+        let field = expr.to_field(typing.schema).map(|(_, field)| field).map_err(from_datafusion)?;
+        Ok(field.data_type().clone())
+    };
+    let found = exprs.iter().filter(|expr| !is_null(expr)).map(arrow_type).collect::<Result<Vec<_>>>()?;
+    let one = found.first().filter(|first| found.iter().all(|ty| ty == *first));
+    let label = |(expr, ty): (Expr, &SqlType)| -> Result<Expr> {
+        match one {
+            Some(one) if is_null(&expr) => {
+                Ok(literal(ScalarValue::try_from(one).map_err(from_datafusion)?, array))
+            }
+            None if ty == array => Ok(relabelled(expr, array, typing.style)),
+            _ => Ok(expr),
+        }
+    };
+    exprs.into_iter().zip(&types).map(label).collect()
+}
+
+/// 0A000 for a set-returning function among the operands of a construct that evaluates only some of them.
+pub(in crate::bind) fn refuse_sets(operand: &Expr, construct: &str) -> Result<()> {
+    if !contains(operand, |part| matches!(part, Expr::Unnest(_))) {
+        return Ok(());
+    }
+    let message = format!("set-returning functions are not allowed in {construct}");
+    Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        .with_hint("You might be able to move the set-returning function into a LATERAL FROM item."))
+}

@@ -1,0 +1,185 @@
+//! ANY and ALL of an array.
+
+use super::conditions;
+use crate::bind::build::{boxed, call};
+use crate::bind::types::casts::literal;
+use crate::bind::types::typing::{Typing, operand_type};
+use arrow::array::{Array, ArrayRef, ListArray};
+use arrow::buffer::OffsetBuffer;
+use arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::expr::{Cast, InList, Placeholder, ScalarFunction};
+use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
+use datafusion::logical_expr::{Expr, ExprSchemable};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_exec::one_of;
+use quiver_functions::{Quantifier, compare_array, each_item};
+use quiver_types::{CastContext, cast_array, from_datafusion, is_vector_like, without_modifier};
+use std::sync::Arc;
+
+/// `ARRAY[…]` of so many constants and parameters is compared as IN of them; longer ones become one constant.
+const WRITTEN_MAX: usize = 20;
+
+/// `x = ANY (array)`: an array of constants is IN, which storage can look up; so is one that is the same for all rows, once it is known;
+/// anything else is computed.
+pub(in crate::bind) fn quantified(
+    left: Expr,
+    operator: &str,
+    quantifier: Quantifier,
+    right: Expr,
+    typing: &Typing<'_>,
+) -> Result<Expr> {
+    let left_type = typing.of(&left)?;
+    let right = match &left_type {
+        SqlType::Unknown => typing.adapt(right, &SqlType::Array(Box::new(SqlType::Text)))?,
+        ty => typing.adapt(right, &SqlType::Array(Box::new(without_modifier(&operand_type(ty)))))?,
+    };
+    let item = item_type(&typing.of(&right)?)?;
+    let name = ["=", "<>", "<", "<=", ">", ">=", "~~", "!~~", "~~*", "!~~*", "~", "!~", "~*", "!~*"]
+        .into_iter()
+        .find(|name| *name == operator || (*name == "<>" && operator == "!="));
+    let Some(name) = name else {
+        return Err(Error::unsupported(format!("{operator} with ANY or ALL")));
+    };
+    let is_pattern = name.contains('~');
+    let in_list = matches!((quantifier, name), (Quantifier::Any, "=") | (Quantifier::All, "<>"));
+    if in_list && let Some(list) = written(&right).filter(|_| !is_vector_like(&item)) {
+        return conditions::within(InList { expr: boxed(left), list, negated: name == "<>" }, typing);
+    }
+    if is_vector_like(&item) && !matches!(name, "=" | "<>") {
+        return Err(Error::unsupported(format!("{operator} with ANY or ALL of {item}")));
+    }
+    let (left, right) = match is_pattern {
+        true => (typing.adapt(left, &operand_type(&item))?, right),
+        false => comparable(left, right, &item, name, typing)?,
+    };
+    if matches!(typing.of(&left)?, SqlType::Array(_)) {
+        return Err(crate::bind::types::typing::no_operator(operator, &typing.of(&left)?, &item));
+    }
+    Ok(match in_list {
+        true => is_one_of(left, right, name == "<>"),
+        false => call(compare_array(name, quantifier), vec![left, right]),
+    })
+}
+
+/// `left = ANY (right)`, or `left <> ALL (right)` if negated; both are of matching types.
+fn is_one_of(left: Expr, right: Expr, negated: bool) -> Expr {
+    let (operator, quantifier) = if negated { ("<>", Quantifier::All) } else { ("=", Quantifier::Any) };
+    let func = one_of(compare_array(operator, quantifier).udf(), negated);
+    Expr::ScalarFunction(ScalarFunction { func, args: vec![left, right] })
+}
+
+/// Whether a column has one of so many values of its type.
+pub fn equals_one_of(column: Expr, values: &ArrayRef, ty: &SqlType) -> Result<Expr> {
+    // Numbers with a scale of their own are carried by another type than those without.
+    let any_length = without_modifier(ty);
+    let ty = if any_length.arrow_type() == *values.data_type() { any_length } else { ty.clone() };
+    let field = Arc::new(ty.field("item", true));
+    let array = ListArray::try_new(field, OffsetBuffer::from_lengths([values.len()]), values.clone(), None)?;
+    let list = SqlType::Array(Box::new(ty));
+    let list = literal(ScalarValue::List(Arc::new(array)), &list);
+    Ok(is_one_of(column, list, false))
+}
+
+/// IN of many constants, as one array. `None` if they are few, of several types, or not all constants.
+pub(in crate::bind) fn long_list(
+    expr: &Expr,
+    list: &[Expr],
+    negated: bool,
+    typing: &Typing<'_>,
+) -> Result<Option<Expr>> {
+    let [Expr::Literal(first, metadata), ..] = list else { return Ok(None) };
+    let is_like_first = |item: &Expr| match item {
+        Expr::Literal(value, other) => value.data_type() == first.data_type() && other == metadata,
+        _ => false,
+    };
+    if list.len() <= WRITTEN_MAX || !list.iter().all(is_like_first) {
+        return Ok(None);
+    }
+    let values = list.iter().filter_map(|item| match item {
+        Expr::Literal(value, _) => Some(value.clone()),
+        _ => None,
+    });
+    let values = ScalarValue::iter_to_array(values).map_err(from_datafusion)?;
+    let own = typing.of(expr)?;
+    let (values, item) = match typing.of(&list[0])? {
+        SqlType::Unknown => {
+            let item = without_modifier(&operand_type(&own));
+            // The usual way says which one is wrong.
+            let Ok(read) = cast_array(&values, &SqlType::Unknown, &item, CastContext::Explicit, typing.style)
+            else {
+                return Ok(None);
+            };
+            (read, item)
+        }
+        item => (values, item),
+    };
+    let field = Arc::new(item.field("item", true));
+    let offsets = OffsetBuffer::from_lengths([values.len()]);
+    let array = ListArray::try_new(field, offsets, values, None)?;
+    let array = literal(ScalarValue::List(Arc::new(array)), &SqlType::Array(Box::new(item.clone())));
+    let (left, right) = comparable(expr.clone(), array, &item, "=", typing)?;
+    Ok(Some(is_one_of(left, right, negated)))
+}
+
+/// What the items of an array are.
+fn item_type(array: &SqlType) -> Result<SqlType> {
+    Ok(match array {
+        // An array of arrays has the items of these.
+        SqlType::Array(item) => match item.as_ref() {
+            SqlType::Array(_) => item_type(item)?,
+            item => item.clone(),
+        },
+        SqlType::Int2Vector => SqlType::Int2,
+        SqlType::OidVector => SqlType::Oid,
+        ty => {
+            return Err(Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("op ANY/ALL (array) requires array on right side, not {ty}"),
+            ));
+        }
+    })
+}
+
+/// The operand and the array as a comparison of the operand with one item would have the two.
+fn comparable(
+    left: Expr,
+    right: Expr,
+    item: &SqlType,
+    operator: &str,
+    typing: &Typing<'_>,
+) -> Result<(Expr, Expr)> {
+    const ITEM: &str = "item";
+    let any = Expr::Placeholder(Placeholder::new_with_field(
+        ITEM.to_owned(),
+        Some(Arc::new(item.field(ITEM, true))),
+    ));
+    let (mut left, mut each, ..) = typing.pair(left, any.clone(), operator)?;
+    let carried = |expr: &Expr| expr.get_type(typing.schema).map_err(from_datafusion);
+    let (own, other) = (carried(&left)?, carried(&each)?);
+    // As the engine does for two operands.
+    if !is_vector_like(item)
+        && !own.equals_datatype(&other)
+        && let Some(both) = comparison_coercion(&own, &other)
+    {
+        let cast = |expr: Expr, from: DataType| {
+            if from == both { expr } else { Expr::Cast(Cast::new(boxed(expr), both.clone())) }
+        };
+        (left, each) = (cast(left, own), cast(each, other));
+    }
+    if each == any {
+        return Ok((left, right));
+    }
+    let made = typing.of(&each)?;
+    Ok((left, call(each_item(each, ITEM, item, made)?, vec![right])))
+}
+
+/// The items of an array that is written out, if they are few constants and parameters.
+fn written(array: &Expr) -> Option<Vec<Expr>> {
+    let Expr::ScalarFunction(function) = array else { return None };
+    let is_constant = |arg: &Expr| matches!(arg, Expr::Literal(..) | Expr::Placeholder(_));
+    let fits = function.func.name() == "make_array"
+        && (1..=WRITTEN_MAX).contains(&function.args.len())
+        && function.args.iter().all(is_constant);
+    fits.then(|| function.args.clone())
+}

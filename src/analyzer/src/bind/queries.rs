@@ -1,0 +1,124 @@
+//! The walk over a query: its WITH, its body, and the ORDER BY and LIMIT around that.
+
+pub(super) mod ctes;
+pub(super) mod from;
+mod from_functions;
+pub(super) mod grouping;
+mod input_order;
+mod joins;
+pub(super) mod limits;
+mod select;
+mod set_operations;
+pub(super) mod set_returning;
+mod sorting;
+mod targets;
+mod totals;
+mod values;
+mod windows;
+
+use super::analyzer::{AnalyzedQuery, Analyzer, Untyped};
+use super::build::filter;
+use super::clause::Clause;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::sql::sqlparser::ast::{
+    self, Ident, OrderByExpr, OrderByKind, Query, SetExpr, TableWithJoins,
+};
+use quiver_base::{Error, Result, check_interrupts};
+use quiver_parser::{select_all, table_factor};
+
+impl Analyzer<'_> {
+    /// Analyses a query, which may read the columns of the levels that are open.
+    pub(super) fn query(&mut self, query: &Query, untyped: Untyped) -> Result<AnalyzedQuery> {
+        self.query_with_order(query, &[], untyped)
+    }
+
+    /// `outer_order` is an ORDER BY behind the query's parentheses: `(SELECT …) ORDER BY …` is one query.
+    fn query_with_order(
+        &mut self,
+        query: &Query,
+        outer_order: &[OrderByExpr],
+        untyped: Untyped,
+    ) -> Result<AnalyzedQuery> {
+        check_interrupts()?;
+        quiver_parser::refuse_writes(query)?;
+        if query.for_clause.is_some() || query.settings.is_some() || query.format_clause.is_some() {
+            return Err(Error::unsupported("a clause of another SQL dialect"));
+        }
+        let order = match &query.order_by {
+            None => outer_order,
+            Some(ast::OrderBy { kind: OrderByKind::Expressions(keys), interpolate: None }) => keys,
+            Some(other) => return Err(Error::unsupported(other.to_string())),
+        };
+        let known = self.ctes.len();
+        if let Some(with) = &query.with {
+            ctes::check_volatile_ctes(query)?;
+            self.with(with)?;
+        }
+        let mut rows = self.body(&query.body, order, untyped)?;
+        rows.plan = self.limited(rows.plan, query)?;
+        self.ctes.truncate(known);
+        Ok(rows)
+    }
+
+    fn body(&mut self, body: &SetExpr, order: &[OrderByExpr], untyped: Untyped) -> Result<AnalyzedQuery> {
+        match body {
+            SetExpr::Select(select) => self.in_new_scope(|this| this.select(select, order, untyped)),
+            SetExpr::Query(query) if order.is_empty() || query.order_by.is_none() => {
+                self.query_with_order(query, order, untyped)
+            }
+            SetExpr::Query(query) => {
+                let rows = self.query(query, Untyped::AsText)?;
+                self.ordered_by_columns(rows, order)
+            }
+            SetExpr::SetOperation { op, set_quantifier, left, right } => {
+                let left = self.body(left, &[], Untyped::Kept)?;
+                let right = self.body(right, &[], Untyped::Kept)?;
+                let rows = self.set_operation(*op, *set_quantifier, left, right, untyped)?;
+                self.ordered_by_columns(rows, order)
+            }
+            SetExpr::Values(values) => {
+                let rows = self.in_new_scope(|this| {
+                    this.values(values, if order.is_empty() { untyped } else { Untyped::AsText })
+                })?;
+                if order.is_empty() {
+                    Ok(rows)
+                } else {
+                    self.in_new_scope(|this| this.sorted_rows(rows, order))
+                }
+            }
+            SetExpr::Table(table) => {
+                let path =
+                    table.schema_name.iter().chain(&table.table_name).map(Ident::new).collect::<Vec<_>>();
+                let select = select_all(vec![TableWithJoins {
+                    relation: table_factor(path.into()),
+                    joins: Vec::new(),
+                }]);
+                self.in_new_scope(|this| this.select(&select, order, untyped))
+            }
+            SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => {
+                Err(Error::unsupported("a statement that writes in the place of a query"))
+            }
+        }
+    }
+
+    /// The rows that an UPDATE or a DELETE finds, with all columns of all relations. These and the WITH queries stay in scope.
+    pub fn rows_of(
+        &mut self,
+        with: Option<&ast::With>,
+        from: &[TableWithJoins],
+        condition: Option<&ast::Expr>,
+    ) -> Result<LogicalPlan> {
+        if let Some(with) = with {
+            self.with(with)?;
+        }
+        let rows = self.relations_of(from)?;
+        self.filtered(rows, condition)
+    }
+
+    fn filtered(&mut self, rows: LogicalPlan, condition: Option<&ast::Expr>) -> Result<LogicalPlan> {
+        match condition {
+            Some(condition) => filter(rows, self.filter_condition(condition, Clause::Where)?),
+            None => Ok(rows),
+        }
+    }
+}

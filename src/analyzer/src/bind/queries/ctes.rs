@@ -1,0 +1,271 @@
+//! WITH queries. The plan of one is used wherever it is read. In a recursive query the first term decides the columns, and the second
+//! reads a work table that has them.
+
+use super::from::{renamed, scan};
+use super::set_operations::{common_types, keeps_duplicates};
+use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
+use crate::bind::build::{call, columns, in_place_of, project};
+use crate::bind::legacy::{casts_recursive_term, recursive_term_by_name};
+use crate::bind::names::scope::Cte;
+use crate::bind::types::keys;
+use arrow::datatypes::Schema;
+use datafusion::common::JoinType;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::datasource::source_as_provider;
+use datafusion::error::{DataFusionError, Result as DfResult};
+use datafusion::logical_expr::{
+    Distinct, Filter, Limit, LogicalPlan, Projection, RecursiveQuery, Sort, TableScan,
+};
+use datafusion::sql::sqlparser::ast::{
+    self, Expr, Function, Query, SetExpr, SetOperator, visit_expressions, visit_relations,
+};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_exec::WorkTable;
+use quiver_functions::typed_as;
+use quiver_parser::{at_span, folded};
+use quiver_types::{from_datafusion, to_datafusion};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+impl Analyzer<'_> {
+    /// Makes the queries of a WITH readable.
+    pub(super) fn with(&mut self, with: &ast::With) -> Result<()> {
+        let first = self.ctes.len();
+        for cte in &with.cte_tables {
+            let name = folded(&cte.alias.name);
+            if self.ctes[first..].iter().any(|known| known.name == name) {
+                let message = format!("WITH query name \"{name}\" specified more than once");
+                return Err(at_span(Error::new(SqlState::DUPLICATE_ALIAS, message), cte.alias.name.span));
+            }
+            let known = self.ctes.len();
+            let mut rows = match with.recursive {
+                true => self.recursive(cte, &name)?,
+                false => self.relation_query(&cte.query)?,
+            };
+            self.ctes.truncate(known);
+            let width = rows.names.len();
+            rows.names = renamed(rows.names, width, &cte.alias, "WITH query")?;
+            self.ctes.push(Cte { name, rows });
+        }
+        Ok(())
+    }
+
+    /// A query of WITH RECURSIVE, which may read itself.
+    fn recursive(&mut self, cte: &ast::Cte, name: &str) -> Result<AnalyzedQuery> {
+        let query = cte.query.as_ref();
+        let is_own = |relation: &ast::ObjectName| matches!(quiver_parser::idents(relation).as_slice(), [only] if folded(only) == name);
+        let names_itself = |relation: &ast::ObjectName| {
+            if is_own(relation) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        let (quantifier, left, right) = match query.body.as_ref() {
+            SetExpr::SetOperation { op: SetOperator::Union, set_quantifier, left, right }
+                if visit_relations(right, names_itself).is_break() =>
+            {
+                (*set_quantifier, left, right)
+            }
+            _ => return self.query(query, Untyped::AsText),
+        };
+        if let Some(with) = &query.with {
+            self.with(with)?;
+        }
+        let mut first = self.body(left, &[], Untyped::AsText)?;
+        let has_union = first.plan.exists(|node| Ok(matches!(node, LogicalPlan::Union(_)))).unwrap_or(true);
+        first.plan = with_plain_fields(first.plan, has_union)?;
+        // Later rounds may have NULL where the first has none.
+        let fields =
+            first.plan.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
+        let table = self.qualifier(name);
+        let own = table.table().to_owned();
+        let plan =
+            scan(table, Arc::new(WorkTable::new(&own, Arc::new(Schema::new(fields.collect::<Vec<_>>())))))?;
+        let names = renamed(first.names.clone(), first.names.len(), &cte.alias, "WITH query")?;
+        self.ctes
+            .push(Cte { name: name.to_owned(), rows: AnalyzedQuery { plan, names, untyped: Vec::new() } });
+        let next = self.body(right, &[], Untyped::Kept)?;
+        if !check_term(&next.plan, &own, name).map_err(from_datafusion)? {
+            // The name meant a WITH query further in.
+            let mut rows =
+                self.set_operation(SetOperator::Union, quantifier, first, next, Untyped::AsText)?;
+            let order = match &query.order_by {
+                Some(ast::OrderBy { kind: ast::OrderByKind::Expressions(keys), .. }) => keys.as_slice(),
+                _ => &[],
+            };
+            rows = self.ordered_by_columns(rows, order)?;
+            rows.plan = self.limited(rows.plan, query)?;
+            return Ok(rows);
+        }
+        if query.order_by.is_some() || query.limit_clause.is_some() || query.fetch.is_some() {
+            let clause = if query.order_by.is_some() { "ORDER BY" } else { "LIMIT" };
+            let message = format!("{clause} in a recursive query is not implemented");
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let (quantifier, next) = recursive_term_by_name(quantifier, &first.names, next)?;
+        let is_distinct = !keeps_duplicates(quantifier)?;
+        let mut types = common_types(SetOperator::Union, &first, &next)?;
+        for (at, both) in types.iter_mut().enumerate() {
+            let own = first.type_at(at);
+            if let Some(both) =
+                both.as_ref().filter(|both| **both != own && next.type_at(at) != SqlType::Unknown)
+                && !casts_recursive_term(&next.type_at(at), &own)
+            {
+                let message = format!(
+                    "recursive query \"{name}\" column {} has type {own} in non-recursive term but type {both} overall",
+                    at + 1
+                );
+                return Err(Error::new(SqlState::DATATYPE_MISMATCH, message)
+                    .with_hint("Cast the output of the non-recursive term to the correct type."));
+            }
+            if is_distinct {
+                keys::check_equality(&own)?;
+            }
+            *both = Some(own);
+        }
+        let next = with_plain_fields(next.typed_as(&types, self.binder)?, true)?;
+        let plan = RecursiveQuery::try_new(own, Arc::new(first.plan), Arc::new(next), is_distinct);
+        Ok(AnalyzedQuery { plan: LogicalPlan::RecursiveQuery(plan.map_err(from_datafusion)?), ..first })
+    }
+}
+
+/// The fields of both terms must be alike in all that they say: each says its SQL type and nothing more. A term that may have a
+/// union is forced to, as the union's operator keeps what its logical fields have dropped.
+fn with_plain_fields(term: LogicalPlan, is_forced: bool) -> Result<LogicalPlan> {
+    let (mut outputs, mut is_changed) = (columns(&term), false);
+    for (at, field) in term.schema().fields().iter().enumerate() {
+        let Some(ty) = SqlType::of_field(field) else { continue };
+        let plain = ty.field(field.name(), true);
+        if is_forced || plain.data_type() != field.data_type() || plain.metadata() != field.metadata() {
+            outputs[at] = in_place_of(call(typed_as(&ty), vec![outputs[at].clone()]), &term, at);
+            is_changed = true;
+        }
+    }
+    if is_changed { project(term, outputs) } else { Ok(term) }
+}
+
+/// Whether a term reads the work table of this name. 42P19 where PostgreSQL cannot say what the rows of one step are: each of them has to be used once, by itself.
+/// Released versions accept an outer join or an aggregate over these rows, so that stays valid where a step without rows can end the query.
+fn check_term(term: &LogicalPlan, name: &str, written: &str) -> DfResult<bool> {
+    let refused = |what: &str| {
+        let message = format!("recursive reference to query \"{written}\" must not appear {what}");
+        Err(to_datafusion(Error::new(SqlState::INVALID_RECURSION, message)))
+    };
+    let (outside, all) = (references(term, name, false)?, references(term, name, true)?);
+    if all > outside {
+        return refused("within a subquery");
+    }
+    if all > 1 {
+        return refused("more than once");
+    }
+    let is_unfiltered = |side: &LogicalPlan| {
+        let filters_side = |node: &LogicalPlan| {
+            let LogicalPlan::Filter(filter) = node else { return Ok(false) };
+            Ok(filter.predicate.column_refs().into_iter().any(|column| side.schema().has_column(column)))
+        };
+        Ok::<_, DataFusionError>(references(side, name, false)? > 0 && !term.exists(filters_side)?)
+    };
+    let may_lack = |node: &LogicalPlan| {
+        let LogicalPlan::Join(join) = node else { return Ok(false) };
+        match join.join_type {
+            JoinType::Left => is_unfiltered(&join.right),
+            JoinType::Right => is_unfiltered(&join.left),
+            JoinType::Full => Ok(is_unfiltered(&join.left)? || is_unfiltered(&join.right)?),
+            _ => Ok(false),
+        }
+    };
+    if all > 0 && term.exists(may_lack)? {
+        return refused("within an outer join");
+    }
+    let (mut own, mut has_condition) = (term, false);
+    while let LogicalPlan::Projection(Projection { input, .. })
+    | LogicalPlan::Filter(Filter { input, .. })
+    | LogicalPlan::Sort(Sort { input, .. })
+    | LogicalPlan::Limit(Limit { input, .. })
+    | LogicalPlan::Distinct(Distinct::All(input)) = own
+    {
+        has_condition |= matches!(own, LogicalPlan::Filter(_));
+        own = input;
+    }
+    match own {
+        LogicalPlan::Aggregate(aggregate)
+            if all > 0
+                && !aggregate.aggr_expr.is_empty()
+                && aggregate.group_expr.is_empty()
+                && !has_condition =>
+        {
+            let message = "aggregate functions are not allowed in a recursive query's recursive term";
+            Err(to_datafusion(Error::new(SqlState::INVALID_RECURSION, message)))
+        }
+        _ => Ok(all > 0),
+    }
+}
+
+/// How often a term reads the query's own rows.
+fn references(term: &LogicalPlan, name: &str, in_subqueries: bool) -> DfResult<usize> {
+    let mut found = 0;
+    let mut count = |node: &LogicalPlan| {
+        Ok(match node {
+            LogicalPlan::RecursiveQuery(inner) if inner.name == name => TreeNodeRecursion::Jump,
+            LogicalPlan::TableScan(scan) => {
+                found += usize::from(reads(scan, name));
+                TreeNodeRecursion::Continue
+            }
+            _ => TreeNodeRecursion::Continue,
+        })
+    };
+    match in_subqueries {
+        true => term.apply_with_subqueries(&mut count)?,
+        false => term.apply(&mut count)?,
+    };
+    Ok(found)
+}
+
+fn reads(scan: &TableScan, name: &str) -> bool {
+    source_as_provider(&scan.source)
+        .is_ok_and(|provider| provider.downcast_ref::<WorkTable>().is_some_and(|table| table.name() == name))
+}
+
+/// A WITH query that is read twice runs twice: 0A000 if it calls a volatile function.
+pub fn check_volatile_ctes(query: &Query) -> Result<()> {
+    let Some(with) = &query.with else { return Ok(()) };
+    // What writes runs once, however often its rows are read.
+    for cte in with.cte_tables.iter().filter(|cte| !quiver_parser::is_write(&cte.query)) {
+        let changing = visit_expressions(&cte.query, |expr| match expr {
+            Expr::Function(function) if is_volatile(function) => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        });
+        if changing.is_continue() {
+            continue;
+        }
+        let name = folded(&cte.alias.name);
+        let mut uses = 0;
+        let _ = visit_relations(query, |relation| {
+            if let [part] = relation.0.as_slice()
+                && part.as_ident().is_some_and(|ident| folded(ident) == name)
+            {
+                uses += 1;
+            }
+            ControlFlow::<()>::Continue(())
+        });
+        if uses > 1 {
+            return Err(Error::unsupported(format!(
+                "reading the WITH query \"{name}\", which calls a volatile function, more than once"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn is_volatile(function: &Function) -> bool {
+    const NAMES: [&str; 9] = [
+        "random",
+        "random_normal",
+        "gen_random_uuid",
+        "uuid_generate_v4",
+        "nextval",
+        "setval",
+        "clock_timestamp",
+        "timeofday",
+        "set_config",
+    ];
+    let name = function.name.0.last().map(|part| part.to_string().to_ascii_lowercase());
+    name.is_some_and(|name| NAMES.contains(&name.as_str()))
+}

@@ -1,0 +1,238 @@
+//! FROM clauses: which relations there are, by which names, and what each of them may refer to.
+
+use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
+use crate::bind::build::{alias, join, one_row, subquery};
+use crate::bind::context::Stored;
+use crate::bind::names::relations::relation_name;
+use crate::bind::names::scope::{Relation, Source, Visible};
+use datafusion::catalog::TableProvider;
+use datafusion::common::{JoinType, TableReference};
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
+use datafusion::sql::sqlparser::ast::{ObjectName, TableAlias, TableFactor, TableWithJoins};
+use quiver_base::{Error, Result, SqlState};
+use quiver_parser::{at_name, at_span, folded, select_all};
+use quiver_types::from_datafusion;
+use std::sync::Arc;
+
+/// A part of a FROM clause: its rows, and what the rest of the statement sees of it.
+pub(super) struct FromItem {
+    pub plan: LogicalPlan,
+    pub visible: Visible,
+}
+
+/// What stands before a relation in its FROM clause, the nearest first. A lateral relation may refer to it.
+struct Before<'a> {
+    visible: &'a Visible,
+    /// Whether a RIGHT or FULL JOIN forbids that.
+    is_barred: bool,
+    rest: Option<&'a Before<'a>>,
+}
+
+impl Before<'_> {
+    fn all(&self) -> impl Iterator<Item = &Self> {
+        std::iter::successors(Some(self), |before| before.rest)
+    }
+}
+
+/// A scan of all columns.
+pub(in crate::bind) fn scan(name: TableReference, rows: Arc<dyn TableProvider>) -> Result<LogicalPlan> {
+    LogicalPlanBuilder::scan(name, provider_as_source(rows), None)
+        .and_then(LogicalPlanBuilder::build)
+        .map_err(from_datafusion)
+}
+
+/// The names of a relation's columns once an alias has renamed the first of them; `what` is the kind of relation.
+pub(super) fn renamed(
+    mut names: Vec<String>,
+    available: usize,
+    alias: &TableAlias,
+    what: &str,
+) -> Result<Vec<String>> {
+    let given = alias.columns.len();
+    if given > available {
+        let name = folded(&alias.name);
+        let message =
+            format!("{what} \"{name}\" has {available} columns available but {given} columns specified");
+        return Err(at_span(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message), alias.name.span));
+    }
+    names.splice(..given.min(names.len()), alias.columns.iter().map(|column| folded(&column.name)));
+    Ok(names)
+}
+
+impl Analyzer<'_> {
+    /// Reads a FROM clause, and makes its relations visible.
+    pub(super) fn relations_of(&mut self, from: &[TableWithJoins]) -> Result<LogicalPlan> {
+        let (mut plan, mut visible) = (None, Visible::default());
+        for item in from {
+            let next = self.joined(item, &Before { visible: &visible, is_barred: false, rest: None })?;
+            self.check_names(&visible, &next.visible)?;
+            visible.append(next.visible);
+            plan = Some(match plan {
+                Some(left) => join(left, JoinType::Inner, next.plan, None)?,
+                None => next.plan,
+            });
+        }
+        self.scope.visible = visible;
+        Ok(plan.unwrap_or_else(one_row))
+    }
+
+    fn joined(&mut self, item: &TableWithJoins, before: &Before<'_>) -> Result<FromItem> {
+        let mut left = self.factor(&item.relation, before)?;
+        for next in &item.joins {
+            let (kind, constraint) = super::joins::kind_of(&next.join_operator)?;
+            let is_barred = matches!(kind, JoinType::Right | JoinType::Full);
+            let right = self
+                .factor(&next.relation, &Before { visible: &left.visible, is_barred, rest: Some(before) })?;
+            self.check_names(&left.visible, &right.visible)?;
+            left = self.join(left, kind, right, constraint)?;
+        }
+        Ok(left)
+    }
+
+    fn factor(&mut self, factor: &TableFactor, before: &Before<'_>) -> Result<FromItem> {
+        match factor {
+            TableFactor::Table { sample: Some(_), .. } => Err(Error::unsupported("TABLESAMPLE")),
+            TableFactor::Table { name, alias, args: None, .. } => self.stored(name, alias.as_ref()),
+            TableFactor::NestedJoin { table_with_joins, alias: None } => {
+                self.joined(table_with_joins, before)
+            }
+            TableFactor::NestedJoin { table_with_joins, alias } => {
+                let select = select_all(vec![(**table_with_joins).clone()]);
+                let rows = self.lateral(before, |this| {
+                    this.in_new_scope(|this| this.select(&select, &[], Untyped::AsText))
+                })?;
+                self.derived(
+                    rows,
+                    alias.as_ref().map(|alias| folded(&alias.name)),
+                    alias.as_ref(),
+                    Source::Query,
+                )
+            }
+            TableFactor::Derived { lateral, subquery, alias, .. } => {
+                let rows = match lateral {
+                    true => self.lateral(before, |this| this.relation_query(subquery))?,
+                    false => self.relation_query(subquery)?,
+                };
+                self.derived(
+                    rows,
+                    alias.as_ref().map(|alias| folded(&alias.name)),
+                    alias.as_ref(),
+                    Source::Query,
+                )
+            }
+            functions => {
+                let functions = super::from_functions::Functions::of(functions)?;
+                let rows =
+                    self.lateral(before, |this| this.in_new_scope(|this| this.function_rows(&functions)))?;
+                let source = if rows.names.len() == 1 && !functions.give_records() {
+                    Source::Value
+                } else {
+                    Source::Query
+                };
+                self.derived(rows, Some(functions.relation_name()), functions.alias, source)
+            }
+        }
+    }
+
+    /// Analyses rows that may refer to the relations before them.
+    fn lateral(
+        &mut self,
+        before: &Before<'_>,
+        read: impl FnOnce(&mut Self) -> Result<AnalyzedQuery>,
+    ) -> Result<AnalyzedQuery> {
+        for earlier in before.all().collect::<Vec<_>>().into_iter().rev() {
+            self.scope.visible.append(earlier.visible.clone());
+            if earlier.is_barred {
+                self.scope.barred.extend(&earlier.visible.relations);
+            }
+        }
+        let mut rows = read(self)?;
+        let has_left_side = !std::mem::take(&mut self.scope.visible).relations.is_empty();
+        self.scope.barred.clear();
+        // The engine knows the right side of a lateral join by this node.
+        if has_left_side && !before.is_barred && !rows.plan.all_out_ref_exprs().is_empty() {
+            rows.plan = LogicalPlan::Subquery(subquery(rows.plan));
+        }
+        Ok(rows)
+    }
+
+    /// A table, a view, a system relation or a WITH query.
+    fn stored(&mut self, name: &ObjectName, given: Option<&TableAlias>) -> Result<FromItem> {
+        let written = relation_name(name, &self.binder.database.name)?;
+        let called = given.map_or_else(|| written.name.clone(), |alias| folded(&alias.name));
+        if let Some(cte) =
+            self.ctes.iter().rev().find(|cte| written.schema.is_none() && cte.name == written.name)
+        {
+            return self.derived(cte.rows.clone(), Some(called), given, Source::Query);
+        }
+        let qualifier = self.qualifier(&called);
+        let (plan, source, names) = match self
+            .binder
+            .stored(&written)
+            .map_err(|error| at_name(error, name))?
+        {
+            Stored::Table(table, rows) => (scan(qualifier.clone(), rows)?, Source::Table(table), Vec::new()),
+            Stored::System(rows) => (scan(qualifier.clone(), rows)?, Source::System, Vec::new()),
+            Stored::Intermediate(made) => (scan(qualifier.clone(), made.rows)?, Source::System, made.columns),
+            Stored::View(view) => {
+                let names = view.columns.iter().map(|(name, _)| name.clone()).collect();
+                (alias(self.view(&view)?, qualifier.clone())?, Source::View(view), names)
+            }
+        };
+        let relation = Relation::new(Some(called), Some(qualifier), plan.schema().fields().clone(), source);
+        self.add_relation(
+            plan,
+            Relation { names, stored: Some(written), has_alias: given.is_some(), ..relation },
+            given,
+        )
+    }
+
+    /// Makes a relation of the rows of a query.
+    pub(super) fn derived(
+        &mut self,
+        rows: AnalyzedQuery,
+        name: Option<String>,
+        given: Option<&TableAlias>,
+        source: Source,
+    ) -> Result<FromItem> {
+        let qualifier = self.qualifier(name.as_deref().unwrap_or("unnamed_subquery"));
+        let plan = alias(rows.plan, qualifier.clone())?;
+        let relation = Relation::new(name, Some(qualifier), plan.schema().fields().clone(), source);
+        self.add_relation(plan, Relation { names: rows.names, untyped: rows.untyped, ..relation }, given)
+    }
+
+    fn add_relation(
+        &mut self,
+        plan: LogicalPlan,
+        mut relation: Relation,
+        given: Option<&TableAlias>,
+    ) -> Result<FromItem> {
+        if let Some(alias) = given.filter(|alias| !alias.columns.is_empty()) {
+            let available = relation.listed().count();
+            relation.names = renamed(relation.names, available, alias, "table")?;
+        }
+        self.scope.relations.push(relation);
+        Ok(FromItem { plan, visible: Visible::of(self.scope.relations.len() - 1) })
+    }
+
+    /// 42712: two relations of one FROM may not have one name, unless they are tables of two schemas.
+    fn check_names(&self, left: &Visible, right: &Visible) -> Result<()> {
+        for relation in right.relations.iter().map(|at| &self.scope.relations[*at]) {
+            let clashes = |other: &Relation| {
+                let differ = match (&other.source, &relation.source) {
+                    (Source::Table(one), Source::Table(other)) => one.id != other.id,
+                    (Source::View(one), Source::View(other)) => one.id != other.id,
+                    _ => other.stored != relation.stored,
+                };
+                let are_two_tables = !other.has_alias && !relation.has_alias && differ;
+                other.name.is_some() && other.name == relation.name && !are_two_tables
+            };
+            if left.relations.iter().any(|at| clashes(&self.scope.relations[*at])) {
+                let message = format!("table name \"{}\" specified more than once", relation.label());
+                return Err(Error::new(SqlState::DUPLICATE_ALIAS, message));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,301 @@
+//! Functions in FROM, with ROWS FROM and WITH ORDINALITY. Their rows are lists that are unnested side by side.
+
+use super::from::scan;
+use super::set_returning::lift_sets;
+use crate::bind::analyzer::{AnalyzedQuery, Analyzer};
+use crate::bind::build::{UniqueNames, boxed, column, one_row, project, untyped};
+use crate::bind::clause::Clause;
+use crate::bind::expressions::calls::{function_name, plain_argument};
+use crate::bind::expressions::set_returning::{lists, returns_set, unnested};
+use crate::bind::operators::choices;
+use crate::bind::types::casts::cast_expr;
+use datafusion::catalog::TableFunctionArgs;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::expr::Case;
+use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use datafusion::sql::sqlparser::ast::{
+    self, BinaryOperator, DataType, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName,
+    TableAlias, TableFactor,
+};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_parser::{ROWS_FROM, folded, idents};
+use quiver_types::{CastContext, from_datafusion};
+use std::borrow::Cow;
+
+/// The functions of one item of a FROM clause.
+pub(super) struct Functions<'t> {
+    calls: Vec<Call<'t>>,
+    ordinality: bool,
+    pub alias: Option<&'t TableAlias>,
+}
+
+struct Call<'t> {
+    /// The name by which it is looked up.
+    name: String,
+    /// The function's name without a schema.
+    label: String,
+    args: Cow<'t, [FunctionArg]>,
+    /// The columns of the records that it returns, if the query defines them.
+    definitions: Vec<(&'t Ident, &'t DataType)>,
+}
+
+/// The columns that a call gives.
+struct Outputs {
+    /// A column without a name of its own is called as the function.
+    columns: Vec<(Option<String>, Expr)>,
+    /// What they unnest; empty if the function returns one row.
+    lists: Vec<Expr>,
+}
+
+fn syntax_error<T>(message: impl Into<String>) -> Result<T> {
+    Err(Error::new(SqlState::SYNTAX_ERROR, message))
+}
+
+fn returns_records(function: &str) -> bool {
+    matches!(function, "json_to_recordset" | "jsonb_to_recordset" | "json_to_record" | "jsonb_to_record")
+}
+
+impl<'t> Call<'t> {
+    fn new(name: &ObjectName, args: Cow<'t, [FunctionArg]>) -> Call<'t> {
+        let label = idents(name).last().map(folded).unwrap_or_default();
+        Call { name: function_name(name), label, args, definitions: Vec::new() }
+    }
+
+    /// An item of ROWS FROM. The parser gives its column definitions as casts behind an operator AS.
+    fn of_item(item: &'t ast::Expr) -> Result<Call<'t>> {
+        let definition = |cast: &'t ast::Expr| match cast {
+            ast::Expr::Cast { expr, data_type, .. } if let ast::Expr::Identifier(name) = &**expr => {
+                Ok((name, data_type))
+            }
+            other => syntax_error(format!("syntax error at or near \"{other}\"")),
+        };
+        match item {
+            ast::Expr::Function(ast::Function {
+                name,
+                args: FunctionArguments::List(list),
+                over: None,
+                filter: None,
+                ..
+            }) => Ok(Call::new(name, Cow::Borrowed(&list.args))),
+            ast::Expr::BinaryOp { left, op: BinaryOperator::Custom(op), right } if op == "AS" => {
+                let definitions = match &**right {
+                    ast::Expr::Tuple(casts) => casts.iter().map(definition).collect::<Result<_>>()?,
+                    ast::Expr::Nested(cast) => vec![definition(cast)?],
+                    other => vec![definition(other)?],
+                };
+                Ok(Call { definitions, ..Call::of_item(left)? })
+            }
+            other => syntax_error(format!("syntax error at or near \"{other}\"")),
+        }
+    }
+}
+
+impl<'t> Functions<'t> {
+    /// Whether a single column is a field of a record, and not the function's value.
+    pub(super) fn give_records(&self) -> bool {
+        self.calls.iter().any(|call| returns_records(&call.name))
+    }
+
+    pub(super) fn of(factor: &'t TableFactor) -> Result<Functions<'t>> {
+        let (mut calls, alias, ordinality) = match factor {
+            TableFactor::Table {
+                name,
+                args: Some(ast::TableFunctionArgs { args, .. }),
+                alias,
+                with_ordinality,
+                ..
+            }
+            | TableFactor::Function { name, args, alias, with_ordinality, .. } => {
+                let calls = match function_name(name) == ROWS_FROM {
+                    true => {
+                        args.iter().filter_map(plain_argument).map(Call::of_item).collect::<Result<_>>()?
+                    }
+                    false => vec![Call::new(name, Cow::Borrowed(args))],
+                };
+                (calls, alias.as_ref(), *with_ordinality)
+            }
+            TableFactor::UNNEST { alias, array_exprs, with_ordinality, with_offset: false, .. } => {
+                let args = array_exprs
+                    .iter()
+                    .map(|array| FunctionArg::Unnamed(FunctionArgExpr::Expr(array.clone())));
+                (
+                    vec![Call::new(&vec![Ident::new("unnest")].into(), args.collect())],
+                    alias.as_ref(),
+                    *with_ordinality,
+                )
+            }
+            other => return Err(Error::unsupported(format!("{other} in FROM"))),
+        };
+        let given = alias.iter().flat_map(|alias| &alias.columns);
+        let definitions: Vec<_> =
+            given.filter_map(|column| Some((&column.name, column.data_type.as_ref()?))).collect();
+        match calls.as_mut_slice() {
+            [] => return syntax_error("syntax error at or near \")\""),
+            _ if definitions.is_empty() => {}
+            _ if ordinality => {
+                return syntax_error("WITH ORDINALITY cannot be used with a column definition list");
+            }
+            [call] if call.definitions.is_empty() => call.definitions = definitions,
+            [_] => {
+                return syntax_error(
+                    "multiple column definition lists are not allowed for the same function",
+                );
+            }
+            _ => {
+                return syntax_error(
+                    "ROWS FROM() with multiple functions cannot have a column definition list",
+                );
+            }
+        }
+        Ok(Functions { calls, ordinality, alias })
+    }
+
+    /// The alias, or else the name of the first function.
+    pub(super) fn relation_name(&self) -> String {
+        self.alias.map_or_else(|| self.calls[0].label.clone(), |alias| folded(&alias.name))
+    }
+}
+
+impl Analyzer<'_> {
+    /// The rows of functions. They have a scope of their own, so that the relations before them are an outer level.
+    pub(super) fn function_rows(&mut self, functions: &Functions<'_>) -> Result<AnalyzedQuery> {
+        self.scope.clause = Clause::FromFunction;
+        let is_alone = functions.calls.len() == 1;
+        let (mut names, mut values, mut all_lists) = (Vec::new(), Vec::new(), Vec::new());
+        for call in &functions.calls {
+            let args = self.arguments(&call.name, &call.args)?;
+            if is_alone
+                && call.definitions.is_empty()
+                && !functions.ordinality
+                && let Some(plan) = self.scanned_function(call, &args)?
+            {
+                let names = match plan.schema().fields().as_ref() {
+                    [_] if call.name == "generate_series" => vec![functions.relation_name()],
+                    fields => fields.iter().map(|field| field.name().clone()).collect(),
+                };
+                return Ok(AnalyzedQuery { plan, names, untyped: Vec::new() });
+            }
+            let Outputs { mut columns, mut lists } = self.outputs(call, args)?;
+            if lists.is_empty() {
+                let typing = self.typing();
+                lists.push(typing.call("make_array", vec![lit(true)])?);
+                // Beside other functions the one row of a plain function is the first, and NULL follows.
+                for (_, value) in columns.iter_mut().filter(|_| !is_alone) {
+                    let first = (boxed(unnested(lists[0].clone(), &typing)?), boxed(std::mem::take(value)));
+                    *value = choices::case(Case::new(None, vec![first], None), &typing)?;
+                }
+            }
+            let called =
+                if is_alone && columns.len() == 1 { functions.relation_name() } else { call.label.clone() };
+            for (name, value) in columns {
+                names.push(name.unwrap_or_else(|| called.clone()));
+                values.push(self.typing().adapt(value, &SqlType::Text)?);
+            }
+            all_lists.extend(lists);
+        }
+        if functions.ordinality {
+            let typing = self.typing();
+            names.push("ordinality".to_owned());
+            values.push(unnested(typing.call("ordinals_list", all_lists)?, &typing)?);
+        }
+        let input = lift_sets(one_row(), &mut values)?;
+        let mut taken = UniqueNames::beside(&input);
+        let values =
+            values.into_iter().zip(&names).map(|(value, name)| value.alias(taken.claim(name))).collect();
+        Ok(AnalyzedQuery { plan: project(input, values)?, names, untyped: Vec::new() })
+    }
+
+    /// The rows of a function that is read as a table: a system relation, or a series of integers, which is made as it is read.
+    fn scanned_function(&mut self, call: &Call<'_>, args: &[Expr]) -> Result<Option<LogicalPlan>> {
+        if let Some(rows) = self.binder.system_function(&call.label)? {
+            return scan(self.qualifier(&call.label), rows).map(Some);
+        }
+        let bound = |arg: &Expr| match arg {
+            Expr::Literal(ScalarValue::Int32(Some(value)), None) => Some(lit(i64::from(*value))),
+            Expr::Literal(ScalarValue::Int64(Some(_)), None) => Some(arg.clone()),
+            _ => None,
+        };
+        let state = self.binder.engine.functions().as_ref();
+        let series = state
+            .table_functions()
+            .get("generate_series")
+            .filter(|_| call.name == "generate_series" && args.len() > 1);
+        let (Some(series), Some(bounds)) = (series, args.iter().map(bound).collect::<Option<Vec<_>>>())
+        else {
+            return Ok(None);
+        };
+        // A step of zero is left to our own function, which has PostgreSQL's error for it.
+        if bounds.get(2) == Some(&lit(0_i64)) {
+            return Ok(None);
+        }
+        let rows = series
+            .create_table_provider_with_args(TableFunctionArgs::new(&bounds, state))
+            .map_err(from_datafusion)?;
+        let plan = scan(self.qualifier("series"), rows)?;
+        if self.typing().all_of(args)?.contains(&SqlType::Int8) {
+            return Ok(Some(plan));
+        }
+        let value = self.binder.typing(plan.schema().as_ref()).cast(column(&plan, 0), &SqlType::Int4)?;
+        project(plan, vec![value.alias("generate_series")]).map(Some)
+    }
+
+    fn outputs(&self, call: &Call<'_>, args: Vec<Expr>) -> Result<Outputs> {
+        let (name, typing) = (call.name.as_str(), self.typing());
+        if returns_records(name) {
+            return self.records(call, args);
+        }
+        if quiver_catalog::is_table_function(&call.label) {
+            return Err(Error::unsupported(format!("{name} in ROWS FROM or WITH ORDINALITY")));
+        }
+        let outputs = match returns_set(name) {
+            false => Outputs { columns: vec![(None, self.named_call(name, args)?)], lists: Vec::new() },
+            true => {
+                let lists = lists(name, args, &typing)?;
+                let column = |(name, list): &(Option<&str>, Expr)| {
+                    Ok((name.map(str::to_owned), unnested(list.clone(), &typing)?))
+                };
+                let columns = lists.iter().map(column).collect::<Result<_>>()?;
+                Outputs { columns, lists: lists.into_iter().map(|(_, list)| list).collect() }
+            }
+        };
+        match call.definitions.is_empty() {
+            true => Ok(outputs),
+            false => {
+                syntax_error("a column definition list is only allowed for functions returning \"record\"")
+            }
+        }
+    }
+
+    /// `json_to_recordset(x) AS t(a int)`: each column is a member of each item, cast.
+    fn records(&self, call: &Call<'_>, args: Vec<Expr>) -> Result<Outputs> {
+        let (name, typing) = (call.name.as_str(), self.typing());
+        let Ok([document]) = <[Expr; 1]>::try_from(args) else {
+            return Err(Error::unsupported(format!("{name} with other than one argument")));
+        };
+        if call.definitions.is_empty() {
+            return syntax_error("a column definition list is required for functions returning \"record\"");
+        }
+        let (kind, json) =
+            if name.starts_with("jsonb") { ("jsonb", SqlType::Jsonb) } else { ("json", SqlType::Json) };
+        let (mut item, mut lists) = (typing.cast(document, &json)?, Vec::new());
+        if name.ends_with("set") {
+            lists.push(typing.call(&format!("{kind}_array_elements_list"), vec![item])?);
+            item = unnested(lists[0].clone(), &typing)?;
+        }
+        let types = self.binder.type_names();
+        let column = |(name, ty): &(&Ident, &DataType)| {
+            let (name, ty) = (folded(name), types.sql_type(ty)?);
+            let function = match &ty {
+                SqlType::Json | SqlType::Jsonb => "record_json",
+                SqlType::Array(of) if matches!(**of, SqlType::Json | SqlType::Jsonb) => "record_json_array",
+                SqlType::Array(_) => "record_text_array",
+                _ => "record_text",
+            };
+            let member = typing.call(function, vec![item.clone(), untyped(name.clone())])?;
+            // A value that is too long for its column is an error, as it is in an INSERT.
+            let value = cast_expr(member, &SqlType::Text, &ty, CastContext::Assignment, typing.style)?;
+            Ok((Some(name), value))
+        };
+        Ok(Outputs { columns: call.definitions.iter().map(column).collect::<Result<_>>()?, lists })
+    }
+}

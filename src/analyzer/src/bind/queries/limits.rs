@@ -1,0 +1,104 @@
+//! LIMIT, OFFSET and FETCH FIRST.
+
+use crate::bind::analyzer::Analyzer;
+use crate::bind::build::{boxed, has_subquery};
+use crate::bind::clause::Clause;
+use crate::bind::types::casts::can_assign;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Expr, Limit, LogicalPlan, lit};
+use datafusion::sql::sqlparser::ast::{self, LimitClause};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_parser::{at_span, folded};
+use quiver_types::{is_integer, without_modifier};
+use std::sync::Arc;
+
+impl Analyzer<'_> {
+    /// The rows of a query that its LIMIT and OFFSET leave.
+    pub(super) fn limited(&mut self, input: LogicalPlan, query: &ast::Query) -> Result<LogicalPlan> {
+        let (limit, offset) = match &query.limit_clause {
+            None => (None, None),
+            Some(LimitClause::LimitOffset { limit, offset, limit_by }) if limit_by.is_empty() => {
+                (limit.as_ref(), offset.as_ref().map(|offset| &offset.value))
+            }
+            Some(_) => {
+                let error = Error::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported");
+                return Err(error.with_hint("Use separate LIMIT and OFFSET clauses."));
+            }
+        };
+        for (count, clause) in [(offset, Clause::Offset), (limit, Clause::Limit)] {
+            if let Some(ast::Expr::Identifier(name)) = count
+                && input.schema().has_column_with_unqualified_name(&folded(name))
+            {
+                let message = format!("argument of {} must not contain variables", clause.name());
+                return Err(at_span(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message), name.span));
+            }
+        }
+        let skip = offset.map(|offset| self.row_count(offset, Clause::Offset)).transpose()?;
+        let fetch = match &query.fetch {
+            None => limit.map(|limit| self.row_count(limit, Clause::Limit)).transpose()?,
+            Some(fetch) if fetch.with_ties || fetch.percent => {
+                return Err(Error::unsupported("FETCH FIRST … WITH TIES"));
+            }
+            Some(fetch) => Some(
+                fetch.quantity.as_ref().map_or(Ok(lit(1_i64)), |rows| self.row_count(rows, Clause::Limit))?,
+            ),
+        };
+        if skip.is_none() && fetch.is_none() {
+            return Ok(input);
+        }
+        let limit = Limit { skip: skip.map(boxed), fetch: fetch.map(boxed), input: Arc::new(input) };
+        check_counts(&limit)?;
+        Ok(LogicalPlan::Limit(limit))
+    }
+
+    /// A count of rows, as a bigint. It sees no column of the query's own.
+    fn row_count(&mut self, count: &ast::Expr, clause: Clause) -> Result<Expr> {
+        self.in_new_scope(|this| {
+            let count = this.expression(count, clause)?;
+            if has_subquery(&count) {
+                return Err(Error::unsupported(format!("a subquery in {}", clause.name())));
+            }
+            let typing = this.typing();
+            let count = typing.adapt(count, &SqlType::Int8)?;
+            let ty = typing.of(&count)?;
+            if !can_assign(&ty, &SqlType::Int8) {
+                let message = format!(
+                    "argument of {} must be type bigint, not type {}",
+                    clause.name(),
+                    without_modifier(&ty)
+                );
+                return Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
+            }
+            let is_computed = !matches!(count, Expr::Literal(..) | Expr::Placeholder(_));
+            if is_computed && is_integer(&ty) { Ok(count) } else { typing.cast(count, &SqlType::Int8) }
+        })
+    }
+}
+
+/// 2201W and 2201X for counts that are known to be negative.
+pub(in crate::bind) fn check_counts(limit: &Limit) -> Result<()> {
+    fn is_negative(count: &Expr) -> bool {
+        match count {
+            Expr::Cast(cast) => is_negative(&cast.expr),
+            Expr::Literal(value, _) => {
+                matches!(
+                    value,
+                    ScalarValue::Int16(Some(..0))
+                        | ScalarValue::Int32(Some(..0))
+                        | ScalarValue::Int64(Some(..0))
+                )
+            }
+            _ => false,
+        }
+    }
+    if limit.fetch.as_deref().is_some_and(is_negative) {
+        return Err(Error::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, "LIMIT must not be negative"));
+    }
+    if limit.skip.as_deref().is_some_and(is_negative) {
+        return Err(Error::new(
+            SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
+            "OFFSET must not be negative",
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,151 @@
+//! ORDER BY and DISTINCT ON, which sorts by its keys as PostgreSQL does.
+
+use super::targets::{Targets, output_named};
+use crate::bind::analyzer::{AnalyzedQuery, Analyzer};
+use crate::bind::build::{column, columns, null};
+use crate::bind::clause::Clause;
+use crate::bind::context::Binder;
+use crate::bind::expressions::aggregates::sort;
+use crate::bind::expressions::bare;
+use crate::bind::functions::vectors;
+use crate::bind::names::errors;
+use crate::bind::types::keys;
+use datafusion::logical_expr::expr::Sort;
+use datafusion::logical_expr::{Distinct, DistinctOn, Expr, LogicalPlan};
+use datafusion::sql::sqlparser::ast::{self, OrderByExpr};
+use quiver_base::{Error, Result, SqlState};
+use quiver_parser::folded;
+use quiver_types::from_datafusion;
+use std::sync::Arc;
+
+/// A target and the direction in which it is sorted.
+#[derive(Clone, Copy)]
+pub(super) struct SortKey {
+    pub target: usize,
+    asc: bool,
+    nulls_first: bool,
+}
+
+impl SortKey {
+    pub(super) fn ascending(target: usize) -> SortKey {
+        SortKey { target, asc: true, nulls_first: false }
+    }
+
+    pub(super) fn sort(self, expr: Expr) -> Sort {
+        expr.sort(self.asc, self.nulls_first)
+    }
+}
+
+impl Analyzer<'_> {
+    /// The keys of an ORDER BY. One that is repeated decides nothing and is left out.
+    pub(super) fn order_by(
+        &mut self,
+        written: &[OrderByExpr],
+        targets: &mut Targets,
+    ) -> Result<Vec<SortKey>> {
+        let mut order: Vec<SortKey> = Vec::with_capacity(written.len());
+        for key in written {
+            let target = self.target_of(&key.expr, targets, Clause::OrderBy)?;
+            keys::check_order(&self.typing().of(&targets.exprs[target])?)?;
+            if order.iter().all(|known| known.target != target) {
+                let Sort { asc, nulls_first, .. } = sort(null(), &key.options);
+                order.push(SortKey { target, asc, nulls_first });
+            }
+        }
+        Ok(order)
+    }
+
+    /// Makes the keys of DISTINCT ON the first of the order, and returns how many they are; 42P10 if another key comes before one.
+    pub(super) fn distinct_on_keys(
+        &mut self,
+        written: &[ast::Expr],
+        order: &mut Vec<SortKey>,
+        targets: &mut Targets,
+    ) -> Result<usize> {
+        let mut on = Vec::with_capacity(written.len());
+        for key in written {
+            let target = self.target_of(key, targets, Clause::DistinctOn)?;
+            keys::check_equality(&self.typing().of(&targets.exprs[target])?)?;
+            if !on.contains(&target) {
+                on.push(target);
+            }
+        }
+        if !order.iter().take(on.len()).all(|key| on.contains(&key.target)) {
+            let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
+            return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+        }
+        for target in &on {
+            if order.iter().all(|key| key.target != *target) {
+                order.push(SortKey::ascending(*target));
+            }
+        }
+        Ok(on.len())
+    }
+
+    /// The ORDER BY of a set operation, which can name output columns only.
+    pub(super) fn ordered_by_columns(
+        &self,
+        rows: AnalyzedQuery,
+        order: &[OrderByExpr],
+    ) -> Result<AnalyzedQuery> {
+        if order.is_empty() {
+            return Ok(rows);
+        }
+        let targets = Targets { exprs: columns(&rows.plan), names: rows.names };
+        let mut keys = Vec::with_capacity(order.len());
+        for key in order {
+            let Some(at) = output_named(&key.expr, &targets, Clause::OrderBy)? else {
+                if let ast::Expr::Identifier(name) = bare(&key.expr) {
+                    return Err(errors::no_column(std::iter::empty(), None, &folded(name), name));
+                }
+                return Err(Error::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "invalid UNION/INTERSECT/EXCEPT ORDER BY clause",
+                )
+                .with_detail("Only result column names can be used, not expressions or functions.")
+                .with_hint(
+                    "Add the expression/function to every SELECT, or move the UNION into a FROM clause.",
+                ));
+            };
+            keys::check_order(&self.binder.typing(rows.plan.schema().as_ref()).of(&targets.exprs[at])?)?;
+            keys.push(sort(column(&rows.plan, at), &key.options));
+        }
+        Ok(AnalyzedQuery {
+            plan: sorted(rows.plan, keys, self.binder)?,
+            names: targets.names,
+            untyped: rows.untyped,
+        })
+    }
+}
+
+/// A plan sorted as PostgreSQL sorts the values of these keys.
+pub(super) fn sorted(input: LogicalPlan, order: Vec<Sort>, binder: &Binder) -> Result<LogicalPlan> {
+    if order.is_empty() {
+        return Ok(input);
+    }
+    let typing = binder.typing(input.schema().as_ref());
+    let expr = keys::sorted(vectors::sort_keys(order, &typing)?, &typing)?;
+    Ok(LogicalPlan::Sort(datafusion::logical_expr::Sort { expr, input: Arc::new(input), fetch: None }))
+}
+
+/// Of the rows that are equal in the first `count` keys of an order, the first.
+pub(super) fn distinct_on(
+    input: LogicalPlan,
+    outputs: Vec<Expr>,
+    mut order: Vec<Sort>,
+    count: usize,
+    binder: &Binder,
+) -> Result<LogicalPlan> {
+    let typing = binder.typing(input.schema().as_ref());
+    // The keys of the groups stay as they are, unless equal values differ in their bytes. DataFusion wants them at the head of the order.
+    let choosing = keys::sorted(order.split_off(count), &typing)?;
+    for key in &mut order {
+        if let Some(grouped) = keys::grouping_key(&key.expr, &typing.of(&key.expr)?) {
+            key.expr = grouped;
+        }
+    }
+    let on = order.iter().map(|key| key.expr.clone()).collect();
+    order.extend(choosing);
+    let node = DistinctOn::try_new(on, outputs, Some(order), Arc::new(input)).map_err(from_datafusion)?;
+    Ok(LogicalPlan::Distinct(Distinct::On(node)))
+}

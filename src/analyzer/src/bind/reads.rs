@@ -1,0 +1,80 @@
+//! What binding has looked up in the catalog, so that a plan outlives changes of everything else.
+
+use super::names::relations::{RelationName, find_table, find_view};
+use parking_lot::Mutex;
+use quiver_base::TableId;
+use quiver_cluster::{Database, Table, View};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Shared by all binders of a statement.
+#[derive(Debug, Default)]
+pub struct Reads {
+    names: Mutex<Vec<(RelationName, Vec<String>, Relation)>>,
+    /// Tables that foreign keys lead to.
+    linked: Mutex<Vec<(TableId, Option<Arc<Table>>)>>,
+    /// A system relation was read, or something that may look for whatever it likes.
+    pub(super) is_all: Arc<AtomicBool>,
+}
+
+/// What a name stands for.
+#[derive(Clone, Debug)]
+pub(crate) enum Relation {
+    Table(Arc<Table>),
+    View(Arc<View>),
+}
+
+impl Relation {
+    /// By its name in a statement.
+    pub(super) fn find(database: &Database, path: &[String], name: &RelationName) -> Option<Relation> {
+        match find_table(database, path, name) {
+            Some(table) => Some(Relation::Table(table.clone())),
+            None => find_view(database, path, name).cloned().map(Relation::View),
+        }
+    }
+
+    fn is(&self, other: &Relation) -> bool {
+        match (self, other) {
+            (Relation::Table(one), Relation::Table(other)) => Arc::ptr_eq(one, other),
+            (Relation::View(one), Relation::View(other)) => Arc::ptr_eq(one, other),
+            _ => false,
+        }
+    }
+}
+
+impl Reads {
+    pub(super) fn note(&self, name: &RelationName, path: &[String], found: &Relation) {
+        let mut names = self.names.lock();
+        if !names.iter().any(|(known, along, _)| known == name && along == path) {
+            names.push((name.clone(), path.to_vec(), found.clone()));
+        }
+    }
+
+    /// For a table that is written to.
+    pub(super) fn note_linked(&self, database: &Database, table: &Table) {
+        let own = table.foreign_keys().map(|(_, key)| key.table);
+        let linked = own.chain(table.referrers.iter().map(|referrer| referrer.table));
+        self.linked.lock().extend(linked.map(|id| (id, database.tables.get(&id).cloned())));
+    }
+
+    pub(super) fn note_all(&self) {
+        self.is_all.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the same would be found in a database that has changed.
+    pub fn hold(&self, before: &Database, now: &Database) -> bool {
+        let is_same = |id: &TableId, linked: &Option<Arc<Table>>| match (linked, now.tables.get(id)) {
+            (Some(one), Some(other)) => Arc::ptr_eq(one, other),
+            (one, other) => one.is_none() && other.is_none(),
+        };
+        !self.is_all.load(Ordering::Relaxed)
+            && now.schemas.ptr_eq(&before.schemas)
+            && now.types.ptr_eq(&before.types)
+            && now.domains.ptr_eq(&before.domains)
+            && now.extensions.ptr_eq(&before.extensions)
+            && self.linked.lock().iter().all(|(id, linked)| is_same(id, linked))
+            && self.names.lock().iter().all(|(name, path, relation)| {
+                Relation::find(now, path, name).is_some_and(|found| found.is(relation))
+            })
+    }
+}

@@ -1,0 +1,253 @@
+//! What the rest of the server asks of a binder: a query or an expression analysed, its parameters filled in, its plan started.
+
+use super::analyzer::{Analyzer, Untyped};
+use super::clause::Clause;
+use super::context::Binder;
+use super::queries::limits::check_counts;
+use super::types::casts::{can_assign, cast_expr, literal};
+use super::types::typing::fixed_size;
+use super::types::{modifiers, params};
+use arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::logical_expr::expr::Placeholder;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
+use datafusion::scalar::ScalarValue;
+use datafusion::sql::sqlparser::ast;
+use futures::StreamExt;
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::Properties;
+use quiver_parser::first_parameter;
+use quiver_types::{CastContext, from_datafusion, literal_type, to_datafusion, without_modifier};
+use std::sync::Arc;
+
+/// A query whose names and types are known.
+#[derive(Clone, Debug)]
+pub struct BoundQuery {
+    /// Unoptimised, with parameters.
+    pub plan: LogicalPlan,
+    /// What a client is told about the columns.
+    pub schema: SchemaRef,
+}
+
+impl Binder {
+    /// Plans a query.
+    pub fn bind(&self, query: &ast::Query) -> Result<BoundQuery> {
+        self.bind_as(query, &[])
+    }
+
+    /// Plans a query that is given no parameters: 42P02 if it has one.
+    pub fn bind_alone(&self, query: &ast::Query) -> Result<BoundQuery> {
+        let bound = self.or_with_untyped_columns(|binder| binder.bind(query));
+        let may_have_one = match &bound {
+            Ok(_) => true,
+            Err(error) => error.state() == SqlState::INDETERMINATE_DATATYPE,
+        };
+        match may_have_one.then(|| first_parameter(&query.to_string(), 0)).flatten() {
+            Some(id) => Err(no_parameter(&id)),
+            None => bound,
+        }
+    }
+
+    /// Plans a query for columns of these types: constants and parameters without a type of their own have those of the columns.
+    pub fn bind_as(&self, query: &ast::Query, columns: &[SqlType]) -> Result<BoundQuery> {
+        let untyped = if columns.is_empty() { Untyped::AsText } else { Untyped::Kept };
+        let mut rows = Analyzer::new(self).query(query, untyped)?;
+        let names = std::mem::take(&mut rows.names);
+        let plan = rows.stored_in(columns, self)?;
+        let fields = plan
+            .schema()
+            .fields()
+            .iter()
+            .zip(&names)
+            .map(|(field, name)| shown_type(field).field(name, true));
+        let schema = modifiers::marked(Arc::new(Schema::new(fields.collect::<Vec<_>>())), &plan);
+        Ok(BoundQuery { plan, schema })
+    }
+
+    /// Analyses an expression that stands alone, over the columns of a schema.
+    pub fn expression(&self, expr: &ast::Expr, schema: &DFSchema, clause: Clause) -> Result<Expr> {
+        Analyzer::over(self, schema).expression(expr, clause)
+    }
+
+    /// A typed expression cast to the type of the column it is stored in; 42804 if PostgreSQL would not do that unasked.
+    pub fn assigned(
+        &self,
+        expr: Expr,
+        schema: &DFSchema,
+        to: &SqlType,
+        column: &str,
+        context: CastContext,
+    ) -> Result<Expr> {
+        let typing = self.typing(schema);
+        let from = typing.of(&expr)?;
+        if from == SqlType::Unknown {
+            let base =
+                if matches!(expr, Expr::Literal(..)) { literal_type(to) } else { without_modifier(to) };
+            let expr = typing.adapt(expr, &base)?;
+            let from = typing.of(&expr)?;
+            return cast_expr(expr, &from, to, context, &self.style);
+        }
+        if !can_assign(&from, to) {
+            return Err(Error::new(
+                SqlState::DATATYPE_MISMATCH,
+                format!(
+                    "column \"{column}\" is of type {} but expression is of type {}",
+                    without_modifier(to),
+                    without_modifier(&from)
+                ),
+            )
+            .with_hint("You will need to rewrite or cast the expression."));
+        }
+        cast_expr(expr, &from, to, context, &self.style)
+    }
+
+    /// 42804 unless the expression is a boolean.
+    pub fn boolean(&self, expr: Expr, schema: &DFSchema, clause: &str) -> Result<Expr> {
+        self.typing(schema).boolean(expr, clause)
+    }
+
+    /// The type of a bound expression.
+    pub fn type_of(&self, expr: &Expr, schema: &DFSchema) -> Result<SqlType> {
+        self.typing(schema).of(expr)
+    }
+
+    /// Types that a client is told, without modifiers.
+    pub fn param_types(&self) -> Result<Vec<SqlType>> {
+        Ok(self.params.finish()?.iter().map(without_modifier).collect())
+    }
+
+    /// Puts values in the place of parameters.
+    pub fn fill(&self, plan: LogicalPlan, values: &[ScalarValue], types: &[SqlType]) -> Result<LogicalPlan> {
+        if values.is_empty() {
+            return Ok(plan);
+        }
+        let filled = plan.transform_up_with_subqueries(|node| {
+            // What is above knows an expression by its name, which says the parameter.
+            let names = NamePreserver::new(&node);
+            let changed = node.map_expressions(|expr| {
+                let name = names.save(&expr);
+                let filled = expr.transform_up(|expr| {
+                    Ok(match self.fill_expr(expr, values, types).map_err(to_datafusion)? {
+                        (expr, true) => Transformed::yes(expr),
+                        (expr, false) => Transformed::no(expr),
+                    })
+                })?;
+                Ok(filled.update_data(|expr| name.restore(expr)))
+            })?;
+            if let LogicalPlan::Limit(limit) = &changed.data {
+                check_counts(limit).map_err(to_datafusion)?;
+            }
+            match changed.transformed {
+                true => changed.map_data(LogicalPlan::recompute_schema),
+                false => Ok(changed),
+            }
+        });
+        Ok(filled.map_err(from_datafusion)?.data)
+    }
+
+    /// A parameter's value as a literal; whatever else as it is.
+    pub fn fill_expr(&self, expr: Expr, values: &[ScalarValue], types: &[SqlType]) -> Result<(Expr, bool)> {
+        let Expr::Placeholder(Placeholder { id, field }) = &expr else { return Ok((expr, false)) };
+        let index = params::index(id).unwrap_or(usize::MAX);
+        let (Some(value), Some(ty)) = (values.get(index), types.get(index)) else {
+            return Err(no_parameter(id));
+        };
+        let wanted = field.as_ref().and_then(|field| SqlType::of_field(field));
+        let filled = match (ty, &wanted) {
+            (SqlType::Vector(_), Some(SqlType::Vector(Some(dim)))) => {
+                literal(fixed_size(value.clone(), *dim)?, &SqlType::Vector(Some(*dim)))
+            }
+            (ty, Some(wanted)) if without_modifier(ty) != without_modifier(wanted) => {
+                cast_expr(literal(value.clone(), ty), ty, wanted, CastContext::Explicit, &self.style)?
+            }
+            (ty, _) => literal(value.clone(), ty),
+        };
+        Ok((filled, true))
+    }
+
+    /// Puts values in the place of the parameters of an expression that stands alone.
+    pub fn fill_in(&self, expr: Expr, values: &[ScalarValue], types: &[SqlType]) -> Result<Expr> {
+        if values.is_empty() {
+            return Ok(expr);
+        }
+        let filled = expr.transform_up(|expr| {
+            if let Expr::ScalarSubquery(mut inner) = expr {
+                let plan = self.fill(Arc::unwrap_or_clone(inner.subquery), values, types);
+                inner.subquery = Arc::new(plan.map_err(to_datafusion)?);
+                return Ok(Transformed::yes(Expr::ScalarSubquery(inner)));
+            }
+            Ok(match self.fill_expr(expr, values, types).map_err(to_datafusion)? {
+                (expr, true) => Transformed::yes(expr),
+                (expr, false) => Transformed::no(expr),
+            })
+        });
+        Ok(filled.map_err(from_datafusion)?.data)
+    }
+
+    /// All rows of a table, its live columns in order.
+    pub fn scan(&self, table: &Arc<quiver_cluster::Table>) -> Result<LogicalPlan> {
+        let provider = quiver_exec::CollectionTable::new(table.clone(), false);
+        let source = datafusion::datasource::provider_as_source(provider);
+        LogicalPlanBuilder::scan(table.name.replace('"', ""), source, None)
+            .and_then(LogicalPlanBuilder::build)
+            .map_err(from_datafusion)
+    }
+
+    /// All rows of a table with where each is stored, in two columns at the end.
+    pub fn scan_with_places(&self, table: &Arc<quiver_cluster::Table>) -> Result<LogicalPlan> {
+        let provider = quiver_exec::CollectionTable::new(table.clone(), true);
+        let source = datafusion::datasource::provider_as_source(provider);
+        LogicalPlanBuilder::scan("rows", source, None)
+            .and_then(LogicalPlanBuilder::build)
+            .map_err(from_datafusion)
+    }
+
+    /// Optimises, plans and starts a query whose parameters are filled in.
+    pub async fn start(&self, plan: &LogicalPlan) -> Result<SendableRecordBatchStream> {
+        let physical = self.engine.plan(&self.state, plan).await?;
+        let stream = self.engine.run(&self.state, self.engine.spread(&self.state, physical)?)?;
+        Ok(if may_wait(plan) { in_task_of_its_own(stream) } else { stream })
+    }
+}
+
+/// Whether a query calls a function that waits inside: for a lock, or to sleep.
+fn may_wait(plan: &LogicalPlan) -> bool {
+    let is_waiting =
+        |expr: &Expr| matches!(expr, Expr::ScalarFunction(call) if Properties::of(&call.func).waits);
+    let mut found = false;
+    let visited = plan.apply_with_subqueries(|node| {
+        node.apply_expressions(|expr| {
+            found |= expr.exists(|expr| Ok(is_waiting(expr)))?;
+            Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+        })
+    });
+    found || visited.is_err()
+}
+
+/// Reads a stream in another task, so that who waits for its rows can also wait for a cancel, a timeout or the client's leaving.
+fn in_task_of_its_own(mut stream: SendableRecordBatchStream) -> SendableRecordBatchStream {
+    let mut builder = RecordBatchReceiverStreamBuilder::new(stream.schema(), 1);
+    let sender = builder.tx();
+    builder.spawn(async move {
+        while let Some(batch) = stream.next().await {
+            if sender.send(batch).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
+    });
+    builder.build()
+}
+
+/// The type that a client is told for a column of a plan.
+pub(super) fn shown_type(field: &Field) -> SqlType {
+    SqlType::of_field(field).filter(|ty| *ty != SqlType::Unknown).unwrap_or(SqlType::Text)
+}
+
+fn no_parameter(id: &str) -> Error {
+    Error::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {id}"))
+}

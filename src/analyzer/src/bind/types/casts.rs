@@ -1,0 +1,145 @@
+//! Casts as expressions: folded for literals, DataFusion's own where it means the same, a function with PostgreSQL's rules
+//! otherwise.
+
+use datafusion::common::ScalarValue;
+use datafusion::common::metadata::FieldMetadata;
+use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::expr::{Cast, ScalarFunction};
+use quiver_base::{Error, Result, SqlState, SqlType, Subject};
+use quiver_functions::{PgCast, is_time, label};
+use quiver_types::catalog::{Reach, can_coerce};
+use quiver_types::oids::type_oid;
+use quiver_types::{
+    CastContext, CastStyle, can_cast, cast_array, from_datafusion, is_integer, without_modifier,
+};
+use std::sync::Arc;
+
+/// A literal that knows its SQL type even where Arrow's type does not say it, and that is not taken for an untyped one.
+pub(crate) fn literal(value: ScalarValue, ty: &SqlType) -> Expr {
+    let mut field = ty.field("", true);
+    // Digits have a precision of their own: what was cast to one says so.
+    if matches!(ty, SqlType::Text | SqlType::Numeric(Some(_))) {
+        field = field.with_metadata([(quiver_base::SQL_TYPE_KEY.to_owned(), ty.metadata())].into());
+    }
+    let metadata = (!field.metadata().is_empty()).then(|| FieldMetadata::from(&field));
+    Expr::Literal(value, metadata)
+}
+
+/// A literal of one type as one of another.
+pub fn cast_scalar(
+    value: &ScalarValue,
+    from: &SqlType,
+    to: &SqlType,
+    context: CastContext,
+    style: &CastStyle,
+) -> Result<ScalarValue> {
+    let array = value.to_array().map_err(from_datafusion)?;
+    let result = cast_array(&array, from, to, context, style)?;
+    quiver_types::only_value(&result).map_err(from_datafusion)
+}
+
+/// The expression cast from one type to another; the expression itself if nothing is to do.
+pub(crate) fn cast_expr(
+    expr: Expr,
+    from: &SqlType,
+    to: &SqlType,
+    context: CastContext,
+    style: &Arc<CastStyle>,
+) -> Result<Expr> {
+    if from == to {
+        return Ok(match expr {
+            // It may say how many digits of its seconds are kept.
+            Expr::Literal(value, Some(_)) if is_time(to) => literal(value, to),
+            expr => expr,
+        });
+    }
+    if !can_cast(from, to) {
+        return Err(cannot_cast(from, to));
+    }
+    // Of an untyped literal `now` is the time at which it is read; of a text, at which that is cast.
+    let reads_clock = |value: &ScalarValue| {
+        let text = value.try_as_str().flatten();
+        *from != SqlType::Unknown && is_time(to) && text.is_some_and(names_time)
+    };
+    if let Expr::Literal(value, _) = &expr
+        && !reads_clock(value)
+    {
+        let cast = cast_scalar(value, from, to, context, style).map_err(|error| match value {
+            ScalarValue::Utf8(Some(text)) if *from == SqlType::Unknown => {
+                about_literal(error, text, to, style)
+            }
+            _ => error,
+        })?;
+        return Ok(literal(cast, to));
+    }
+    // The same strings. Comparisons and calls look through a label, so that an index of the column serves `name::text = 'a'`.
+    if matches!((&expr, from, to), (Expr::Column(_), SqlType::Varchar(_), SqlType::Text)) {
+        return Ok(labelled(expr, to));
+    }
+    if is_lossless(from, to) {
+        return Ok(Expr::Cast(Cast::new(Box::new(expr), to.arrow_type())));
+    }
+    Ok(Expr::ScalarFunction(ScalarFunction::new_udf(PgCast::udf(from, to, context, style), vec![expr])))
+}
+
+/// The error of a literal that is no value of a type: it is about the literal, unless that only does not fit the type's modifier.
+pub fn about_literal(error: Error, text: &str, to: &SqlType, style: &CastStyle) -> Error {
+    let (base, value) = (without_modifier(to), ScalarValue::Utf8(Some(text.to_owned())));
+    let fits = || cast_scalar(&value, &SqlType::Unknown, &base, CastContext::Explicit, style).is_ok();
+    if base != *to && fits() { error } else { error.about(Subject::Literal(text.to_owned())) }
+}
+
+/// Whether a text may hold a word for the time at which it is read.
+pub fn names_time(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    ["now", "today", "tomorrow", "yesterday"].iter().any(|word| text.contains(word))
+}
+
+/// An array whose items say what they are, whatever made it.
+pub(in crate::bind) fn relabelled(expr: Expr, ty: &SqlType, style: &Arc<CastStyle>) -> Expr {
+    Expr::ScalarFunction(ScalarFunction::new_udf(PgCast::relabelling(ty, style), vec![expr]))
+}
+
+/// An expression of the engine's own, with the SQL type that its field does not say.
+pub(in crate::bind) fn labelled(expr: Expr, ty: &SqlType) -> Expr {
+    Expr::ScalarFunction(ScalarFunction::new_udf(label(ty), vec![expr]))
+}
+
+/// A varchar column without its cast to text, where it is used as text anyway; anything else as it is.
+pub(in crate::bind) fn without_text_label(expr: Expr) -> Expr {
+    match expr {
+        Expr::ScalarFunction(mut call)
+            if matches!(call.args[..], [Expr::Column(_)]) && call.func == label(&SqlType::Text) =>
+        {
+            call.args.swap_remove(0)
+        }
+        other => other,
+    }
+}
+
+/// Whether Arrow's type alone does not tell this one, so that DataFusion's own nodes and functions lose it.
+pub(in crate::bind) fn is_untold(ty: &SqlType) -> bool {
+    SqlType::from_arrow(&ty.arrow_type()).as_ref() != Some(ty)
+}
+
+/// 42846.
+pub(crate) fn cannot_cast(from: &SqlType, to: &SqlType) -> Error {
+    let (from, to) = (without_modifier(from), without_modifier(to));
+    Error::new(SqlState::CANNOT_COERCE, format!("cannot cast type {from} to {to}"))
+}
+
+/// DataFusion's cast gives the same values, so that it may push it around and compare through it.
+fn is_lossless(from: &SqlType, to: &SqlType) -> bool {
+    use SqlType::*;
+    match (from, to) {
+        (Int2, Int4 | Int8 | Float4 | Float8) | (Int4, Int8 | Float8) => true,
+        (Int8, Float8) | (Int8 | Int4, Float4) | (Float4, Float8) => true,
+        (from, Numeric(Some((p, s)))) if is_integer(from) => i32::from(*p) - i32::from(*s) >= 19,
+        _ => false,
+    }
+}
+
+/// Whether a value of one type may stand where the other is stored, without being asked to.
+pub fn can_assign(from: &SqlType, to: &SqlType) -> bool {
+    from == to || can_coerce(type_oid(from), type_oid(to), Reach::Assignment)
+}

@@ -1,0 +1,72 @@
+//! Domains: what a value has to fulfil to be of one. It is asked of the rows that are written, and of casts.
+
+use crate::bind::clause::Clause;
+use crate::bind::context::Binder;
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
+use arrow::datatypes::{Schema, SchemaRef};
+use datafusion::common::DFSchema;
+use datafusion::logical_expr::Volatility;
+use datafusion::physical_plan::PhysicalExpr;
+use quiver_base::{Error, Result, SqlState};
+use quiver_cluster::Domain;
+use quiver_functions::Function;
+use quiver_parser::parse_expression;
+use quiver_types::from_datafusion;
+use std::sync::Arc;
+
+/// A domain's conditions, ready to evaluate.
+#[derive(Debug)]
+pub struct DomainChecks {
+    domain: Arc<Domain>,
+    /// Of one column, which conditions call VALUE.
+    schema: SchemaRef,
+    checks: Vec<(String, Arc<dyn PhysicalExpr>)>,
+}
+
+impl DomainChecks {
+    /// Compiles the conditions.
+    pub fn new(binder: &Binder, domain: &Arc<Domain>) -> Result<DomainChecks> {
+        let schema: SchemaRef = Arc::new(Schema::new(vec![domain.base.field("value", true)]));
+        let named = DFSchema::try_from(schema.as_ref().clone()).map_err(from_datafusion)?;
+        let compiled = |sql: &str| {
+            let expr = binder.expression(&parse_expression(sql)?, &named, Clause::Check)?;
+            binder.engine.bind_expr(&binder.state, binder.boolean(expr, &named, "CHECK")?, &named)
+        };
+        let checks = domain.checks.iter().map(|it| Ok((it.name.clone(), compiled(&it.sql)?)));
+        let mut checks = checks.collect::<Result<Vec<_>>>()?;
+        // PostgreSQL checks them in the order of their names.
+        checks.sort_by(|a, b| a.0.cmp(&b.0));
+        Ok(DomainChecks { domain: domain.clone(), schema, checks })
+    }
+
+    /// 23502 and 23514 for values that are not of the domain.
+    pub fn check(&self, values: &ArrayRef) -> Result<()> {
+        let name = &self.domain.name;
+        if self.domain.not_null && values.null_count() > 0 {
+            let message = format!("domain {name} does not allow null values");
+            return Err(Error::new(SqlState::NOT_NULL_VIOLATION, message));
+        }
+        if self.checks.is_empty() {
+            return Ok(());
+        }
+        let batch = RecordBatch::try_new(self.schema.clone(), vec![values.clone()])?;
+        for (constraint, check) in &self.checks {
+            let passes = check.evaluate(&batch).and_then(|it| it.into_array(values.len()));
+            if passes.map_err(from_datafusion)?.as_boolean().iter().any(|passes| passes == Some(false)) {
+                let message = format!("value for domain {name} violates check constraint \"{constraint}\"");
+                return Err(Error::new(SqlState::CHECK_VIOLATION, message).with_constraint(constraint));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The function that checks the values of a cast to a domain, and passes them on.
+pub(in crate::bind) fn checking_function(binder: &Binder, domain: &Arc<Domain>) -> Result<Function> {
+    let checks = DomainChecks::new(binder, domain)?;
+    let name = format!("domain {} {}", domain.name, domain.oid);
+    Ok(Function::new(&name, Volatility::Immutable, domain.base.clone(), move |args| {
+        let values = args.array(0).clone();
+        checks.check(&values).map(|()| values)
+    }))
+}

@@ -1,0 +1,224 @@
+//! Where values are compared, sorted or grouped whose stored form does not say which are equal (intervals, JSON): by their
+//! keys, or not at all.
+
+use super::typing::Typing;
+use crate::bind::functions::vectors;
+use datafusion::functions_aggregate::first_last::last_value_udaf;
+use datafusion::functions_aggregate::sum::sum_udaf;
+use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, Sort, WindowFunction};
+use datafusion::logical_expr::{AggregateUDF, Expr, WindowFunctionDefinition};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::{
+    called, frame_key, has_key, has_several_forms, interval_extreme_aggregate, is_collected, is_key, key,
+    labelled_aggregate, one_zero, real_sum, windowed,
+};
+use quiver_parser::needs_label;
+use quiver_types::{is_vector_like, without_modifier};
+use std::sync::Arc;
+
+/// The value under its key; whatever else as it is.
+pub(in crate::bind) fn bare(expr: Expr) -> Expr {
+    match (is_key(&expr), expr) {
+        (true, Expr::ScalarFunction(mut function)) if function.args.len() == 1 => {
+            function.args.pop().unwrap_or_else(|| Expr::ScalarFunction(function))
+        }
+        (_, expr) => expr,
+    }
+}
+
+/// Two operands of a comparison as their keys.
+pub(in crate::bind) fn both(
+    left: &Expr,
+    right: &Expr,
+    operator: &str,
+    types: (&SqlType, &SqlType),
+) -> Option<(Expr, Expr)> {
+    let (a, b) = types;
+    let numbers = |ty: &SqlType| matches!(ty, SqlType::Array(item) if matches!(**item, SqlType::Numeric(_)));
+    let rows = |ty: &SqlType| matches!(ty, SqlType::Record(_));
+    let alike = without_modifier(a) == without_modifier(b) || numbers(a) && numbers(b) || rows(a) && rows(b);
+    // Where equal values are stored alike, what is stored is compared: keys and joins can be looked up then.
+    let equality = matches!(operator, "=" | "<>" | "!=") && !has_several_forms(a);
+    if !alike || equality {
+        return None;
+    }
+    Some((key(a, left.clone())?, key(b, right.clone())?))
+}
+
+fn keyed(expr: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    if is_key(&expr) {
+        return Ok(expr);
+    }
+    let ty = typing.of(&expr)?;
+    Ok(if has_key(&ty) { key(&ty, expr.clone()).unwrap_or(expr) } else { expr })
+}
+
+/// What rows are sorted by.
+pub(in crate::bind) fn sorted(order_by: Vec<Sort>, typing: &Typing<'_>) -> Result<Vec<Sort>> {
+    order_by.into_iter().map(|sort| Ok(Sort { expr: keyed(sort.expr, typing)?, ..sort })).collect()
+}
+
+fn refused(what: &str) -> Error {
+    Error::unsupported(format!("{what} of intervals"))
+}
+
+fn is_interval(expr: &Expr, typing: &Typing<'_>) -> Result<bool> {
+    // Columns of tables first: a type is not known of every expression.
+    match expr {
+        Expr::GroupingSet(_) | Expr::Literal(..) => Ok(false),
+        expr => Ok(matches!(typing.of(expr), Ok(SqlType::Interval(_)))),
+    }
+}
+
+/// The sum of integers smaller than bigint, which is a bigint, and of reals, which is a real: once DataFusion has widened them,
+/// only the function itself can say so.
+fn own_sum(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Arc<AggregateUDF>>> {
+    Ok(match (name, args) {
+        ("sum", [argument]) => match typing.of(argument)? {
+            SqlType::Int2 | SqlType::Int4 => Some(sum_udaf()),
+            SqlType::Float4 => Some(real_sum()),
+            _ => None,
+        },
+        _ => None,
+    })
+}
+
+/// min and max of intervals are the last by their keys; counts of different ones count keys.
+pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Typing<'_>) -> Result<Expr> {
+    // The keys of a DISTINCT must be its arguments themselves, where it is the engine that finds what is different.
+    if !function.params.distinct || is_collected(function.func.name()) {
+        function.params.order_by = sorted(function.params.order_by, typing)?;
+    }
+    if let Some(sum) = own_sum(called(function.func.name()), &function.params.args, typing)? {
+        function.func = sum;
+    }
+    let first = function.params.args.first().cloned();
+    let Some((argument, ty)) = first.and_then(|it| typing.of(&it).ok().map(|ty| (it, ty))) else {
+        return Ok(Expr::AggregateFunction(function));
+    };
+    match function.func.name() {
+        "min" | "max" if has_key(&ty) => {
+            let asc = function.func.name() == "max";
+            let by = Sort { expr: keyed(argument, typing)?, asc, nulls_first: true };
+            function.params.order_by = vec![by];
+            function.params.distinct = false;
+            function.params.null_treatment = Some(NullTreatment::IgnoreNulls);
+            function.func = last_value_udaf();
+            if needs_label(&ty) {
+                function.func = labelled_aggregate(function.func, ty, false);
+            }
+        }
+        "count" if function.params.distinct && has_several_forms(&ty) => {
+            function.params.args = vec![keyed(argument, typing)?];
+        }
+        // Of each different vector the engine counts the memory of all that came with it.
+        "count" if function.params.distinct && is_vector_like(&ty) => {
+            function.params.args = vec![vectors::sort_key(argument, typing)?];
+        }
+        "count" if function.params.distinct => {
+            function.params.args = vec![typing.in_one_form(argument)?];
+        }
+        name if function.params.distinct
+            && ["regr_", "corr", "covar_"].iter().any(|it| name.starts_with(it)) =>
+        {
+            return Err(Error::unsupported("DISTINCT in an aggregate of two arguments"));
+        }
+        _ if function.params.distinct && ty == SqlType::Interval(None) => {
+            return Err(refused("an aggregate of different values"));
+        }
+        _ => {}
+    }
+    Ok(Expr::AggregateFunction(function))
+}
+
+/// A window function whose keys, and whose min and max of intervals, go by what is equal.
+pub(in crate::bind) fn in_window(
+    mut function: WindowFunction,
+    typing: &Typing<'_>,
+) -> Result<WindowFunction> {
+    let of_interval = match function.params.args.first() {
+        Some(argument) => is_interval(argument, typing)?,
+        None => false,
+    };
+    if let Some(sum) = own_sum(called(function.fun.name()), &function.params.args, typing)? {
+        function.fun = WindowFunctionDefinition::AggregateUDF(sum);
+    }
+    if let WindowFunctionDefinition::AggregateUDF(aggregate) = function.fun {
+        let name = aggregate.name();
+        let aggregate = match of_interval && matches!(name, "min" | "max") {
+            true => interval_extreme_aggregate(name == "max"),
+            false => aggregate,
+        };
+        let ty = match (aggregate.name(), function.params.args.first()) {
+            ("min" | "max", Some(argument)) => Some(typing.of(argument)?).filter(is_lost),
+            _ => None,
+        };
+        function.fun = WindowFunctionDefinition::AggregateUDF(windowed(aggregate, ty));
+    }
+    function.params.order_by = sorted(function.params.order_by, typing)?;
+    for sort in &mut function.params.order_by {
+        sort.expr = frame_key(with_one_zero(sort.expr.clone(), typing)?);
+    }
+    let key = |expr| with_one_zero(keyed(expr, typing)?, typing);
+    function.params.partition_by =
+        function.params.partition_by.into_iter().map(key).collect::<Result<_>>()?;
+    Ok(function)
+}
+
+/// Windows take a float's two zeros for different ones.
+fn with_one_zero(expr: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    Ok(match typing.of(&expr) {
+        Ok(SqlType::Float4 | SqlType::Float8) => Expr::ScalarFunction(one_zero(expr)),
+        _ => expr,
+    })
+}
+
+/// Whether the engine loses what a value's type is: blanks at the end and the like are none of its business.
+pub(in crate::bind) fn is_lost(ty: &SqlType) -> bool {
+    matches!(ty, SqlType::Bpchar(_)) || needs_label(ty)
+}
+
+/// 42883 in PostgreSQL's words, for json, which has no order and no equality.
+pub(in crate::bind) fn check_comparable(ty: &SqlType, operator: &str) -> Result<()> {
+    match ty {
+        SqlType::Json => {
+            let message = format!("could not identify {operator} for type json");
+            Err(Error::new(SqlState::UNDEFINED_FUNCTION, message))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// 42883 unless values of a type can be sorted.
+pub(in crate::bind) fn check_order(ty: &SqlType) -> Result<()> {
+    let hint = "Use an explicit ordering operator or modify the query.";
+    check_comparable(ty, "an ordering operator").map_err(|error| error.with_hint(hint))
+}
+
+/// 42883 unless values of a type can be equal.
+pub(in crate::bind) fn check_equality(ty: &SqlType) -> Result<()> {
+    check_comparable(ty, "an equality operator")
+}
+
+/// The key by which an interval, or an array of intervals, is grouped: `1 day` equals `24:00:00`, and DataFusion finds equal values by
+/// their bytes. Returns `None` for values of other types.
+pub(in crate::bind) fn grouping_key(value: &Expr, ty: &SqlType) -> Option<Expr> {
+    if has_intervals(ty) { key(ty, value.clone()) } else { None }
+}
+
+/// Whether a type is interval, or an array of intervals.
+pub(in crate::bind) fn has_intervals(ty: &SqlType) -> bool {
+    match ty {
+        SqlType::Array(item) => has_intervals(item),
+        ty => matches!(ty, SqlType::Interval(_)),
+    }
+}
+
+/// Whether the engine has groups by values of a type.
+pub(in crate::bind) fn can_group(ty: &SqlType) -> bool {
+    match ty {
+        SqlType::Json | SqlType::Interval(_) => false,
+        SqlType::Array(item) => can_group(item),
+        _ => true,
+    }
+}

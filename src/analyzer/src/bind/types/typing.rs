@@ -1,0 +1,341 @@
+//! What an expression's SQL type is, and how untyped literals and parameters get one.
+
+use super::casts::{cast_expr, literal};
+use super::params::Params;
+use crate::bind::context::Binder;
+use datafusion::common::{ExprSchema, ScalarValue};
+use datafusion::logical_expr::expr::{Alias, Cast, Placeholder, ScalarFunction};
+use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::fixed_type;
+use quiver_parser::{is_lost_in_choice, needs_label};
+use quiver_types::catalog::{Choice, chosen_operator};
+use quiver_types::decode::value_from_text;
+use quiver_types::oids::{shows_name, type_oid};
+use quiver_types::{CastContext, CastStyle, from_datafusion, is_number, is_oid, is_text, without_modifier};
+use std::sync::Arc;
+
+/// Whether an expression is a literal or a parameter that has no type yet.
+pub(in crate::bind) fn is_untyped(expr: &Expr) -> bool {
+    match expr {
+        Expr::Literal(ScalarValue::Null | ScalarValue::Utf8(_), None) => true,
+        Expr::Placeholder(placeholder) => placeholder.field.is_none(),
+        _ => false,
+    }
+}
+
+/// Types expressions over one schema.
+pub(crate) struct Typing<'a> {
+    /// Columns in scope.
+    pub schema: &'a dyn ExprSchema,
+    /// The statement's parameters.
+    pub params: &'a Params,
+    /// Text forms.
+    pub style: &'a Arc<CastStyle>,
+    /// Finds functions.
+    pub binder: &'a Binder,
+}
+
+impl Binder {
+    /// The rules of types over some columns.
+    pub(in crate::bind) fn typing<'a>(&'a self, schema: &'a dyn ExprSchema) -> Typing<'a> {
+        Typing { schema, params: &self.params, style: &self.style, binder: self }
+    }
+}
+
+impl Typing<'_> {
+    /// The SQL type; `Unknown` for untyped strings, NULL and parameters. Operators and functions take types of times without the
+    /// digits that they keep.
+    pub(crate) fn of(&self, expr: &Expr) -> Result<SqlType> {
+        Ok(self.carried(expr)?.with_precision(None))
+    }
+
+    fn carried(&self, expr: &Expr) -> Result<SqlType> {
+        match expr {
+            Expr::Alias(Alias { expr, .. }) => self.of(expr),
+            Expr::Literal(ScalarValue::Utf8(_), None) | Expr::Literal(ScalarValue::Null, _) => {
+                Ok(SqlType::Unknown)
+            }
+            Expr::Placeholder(Placeholder { field: Some(field), .. }) => {
+                Ok(SqlType::of_field(field).unwrap_or(SqlType::Unknown))
+            }
+            Expr::Placeholder(Placeholder { id, field: None }) => {
+                Ok(self.params.get(id).unwrap_or(SqlType::Unknown))
+            }
+            Expr::Not(_)
+            | Expr::IsNull(_)
+            | Expr::IsNotNull(_)
+            | Expr::Like(_)
+            | Expr::InList(_)
+            | Expr::Between(_)
+            | Expr::Exists(_)
+            | Expr::InSubquery(_) => Ok(SqlType::Bool),
+            Expr::Cast(Cast { field, .. }) => Ok(SqlType::of_field(field).unwrap_or(SqlType::Unknown)),
+            // Short cuts: DataFusion's way goes down the whole tree and prints it at each level.
+            Expr::ScalarFunction(call) => match fixed_type(&call.func) {
+                Some(ty) => Ok(ty.clone()),
+                None if call.func.name() == "coalesce" => self.of_choice(expr, self.all_of(&call.args)?),
+                None if call.func.name() == "make_array" => self.of_items(expr, &call.args),
+                None if matches!(call.func.name(), "nullif" | "array_element") => {
+                    match self.of_first(call)? {
+                        Some(ty) => Ok(ty),
+                        None => self.of_field(expr),
+                    }
+                }
+                None => self.of_field(expr),
+            },
+            Expr::BinaryExpr(binary) => match binary.op {
+                Operator::And
+                | Operator::Or
+                | Operator::Eq
+                | Operator::NotEq
+                | Operator::Lt
+                | Operator::LtEq
+                | Operator::Gt
+                | Operator::GtEq => Ok(SqlType::Bool),
+                Operator::StringConcat => Ok(SqlType::Text),
+                _ => self.of_field(expr),
+            },
+            // DataFusion's CASE does not say what its Arrow type stands for.
+            Expr::Case(case) => {
+                let results = case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr);
+                let types = results.map(|result| self.of(result)).collect::<Result<Vec<_>>>()?;
+                match types.iter().find(|ty| **ty != SqlType::Unknown) {
+                    Some(ty) if is_lost_in_choice(ty) => Ok(ty.clone()),
+                    _ => self.of_choice(expr, types),
+                }
+            }
+            _ => self.of_field(expr),
+        }
+    }
+
+    /// Of one of several values. Before they are brought to one type the engine says that of the first.
+    fn of_choice(&self, expr: &Expr, types: Vec<SqlType>) -> Result<SqlType> {
+        let is_untyped = |ty: &SqlType| *ty == SqlType::Unknown;
+        let numbers = types.iter().all(|ty| is_number(ty) || is_untyped(ty));
+        let differ = types.iter().any(|ty| *ty != types[0]);
+        if numbers && differ && !types.iter().all(is_untyped) {
+            return Ok(types.into_iter().fold(SqlType::Unknown, wider));
+        }
+        // An untyped literal takes the type of the others, and the engine has one for it.
+        match types.iter().find(|ty| !is_untyped(ty)) {
+            Some(known) if types.iter().any(is_untyped) => Ok(known.clone()),
+            // Nor does it say of these what they are.
+            Some(known) if is_lost_in_choice(known) && types.iter().all(|ty| ty == known) => {
+                Ok(known.clone())
+            }
+            _ => self.of_field(expr),
+        }
+    }
+
+    /// Of a call that gives its first argument, or an item of it, if the engine does not say what that is.
+    fn of_first(&self, call: &ScalarFunction) -> Result<Option<SqlType>> {
+        let Some(first) = call.args.first() else { return Ok(None) };
+        let ty = match (call.func.name(), self.of(first)?) {
+            ("nullif", ty) => ty,
+            ("array_element", SqlType::Array(item)) => *item,
+            _ => return Ok(None),
+        };
+        Ok(Some(ty).filter(is_lost_in_choice))
+    }
+
+    /// Of an array of these. The engine says only what carries them.
+    fn of_items(&self, expr: &Expr, items: &[Expr]) -> Result<SqlType> {
+        let types = self.all_of(items)?;
+        match types.into_iter().find(|ty| *ty != SqlType::Unknown) {
+            Some(ty) if needs_label(&ty) => Ok(SqlType::Array(Box::new(without_modifier(&ty)))),
+            _ => self.of_field(expr),
+        }
+    }
+
+    fn of_field(&self, expr: &Expr) -> Result<SqlType> {
+        let (_, field) = expr.to_field(self.schema).map_err(from_datafusion)?;
+        SqlType::of_field(&field)
+            .ok_or_else(|| Error::internal(format!("no SQL type is carried by {}", field.data_type())))
+    }
+
+    /// Gives an untyped operand a type; others stay as they are.
+    pub(crate) fn adapt(&self, expr: Expr, to: &SqlType) -> Result<Expr> {
+        match expr {
+            Expr::Literal(ScalarValue::Utf8(Some(text)), None) => self
+                .literal(&text, to)
+                .map_err(|error| super::casts::about_literal(error, &text, to, self.style)),
+            Expr::Literal(ScalarValue::Null | ScalarValue::Utf8(None), None) => {
+                Ok(literal(ScalarValue::try_from(&to.arrow_type()).map_err(from_datafusion)?, to))
+            }
+            Expr::Placeholder(Placeholder { id, field: None }) => {
+                let ty = self.params.infer(&id, to);
+                let field = Arc::new(ty.field(&id, true));
+                Ok(Expr::Placeholder(Placeholder::new_with_field(id, Some(field))))
+            }
+            Expr::Alias(alias) => {
+                let inner = self.adapt(*alias.expr, to)?;
+                Ok(Expr::Alias(Alias { expr: Box::new(inner), ..alias }))
+            }
+            other => Ok(other),
+        }
+    }
+
+    fn literal(&self, text: &str, to: &SqlType) -> Result<Expr> {
+        if is_oid(to) || is_text(to) || shows_name(to) {
+            let value = ScalarValue::Utf8(Some(text.to_owned()));
+            return cast_expr(
+                Expr::Literal(value, None),
+                &SqlType::Unknown,
+                &without_modifier(to),
+                CastContext::Explicit,
+                self.style,
+            );
+        }
+        Ok(match to {
+            SqlType::Numeric(_) => numeric_literal(text, to, self.style)?,
+            _ => literal(value_from_text(to, text, &self.literal_style().input)?, to),
+        })
+    }
+
+    fn literal_style(&self) -> &Arc<CastStyle> {
+        self.binder.literal_style.as_ref().unwrap_or(self.style)
+    }
+
+    /// Casts to a type as an implicit or explicit cast would.
+    pub(crate) fn cast(&self, expr: Expr, to: &SqlType) -> Result<Expr> {
+        if let Expr::Placeholder(Placeholder { id, field: None }) = &expr {
+            let had = self.params.get(id);
+            let ty = self.params.infer(id, &without_modifier(to));
+            let field = Arc::new(ty.field(id, true));
+            let expr = Expr::Placeholder(Placeholder::new_with_field(id.clone(), Some(field)));
+            if had.is_none() && ty == *to {
+                return Ok(expr);
+            }
+            return cast_expr(expr, &ty, to, CastContext::Explicit, self.style);
+        }
+        let from = self.of(&expr)?;
+        if from == SqlType::Unknown && matches!(&expr, Expr::Literal(ScalarValue::Null, _)) {
+            return self.adapt(expr, to);
+        }
+        let style = if is_untyped(&expr) { self.literal_style() } else { self.style };
+        cast_expr(expr, &from, to, CastContext::Explicit, style)
+    }
+
+    /// A parameter with the type that another use has given it meanwhile; any other expression as it is.
+    pub(crate) fn settle(&self, expr: Expr) -> Expr {
+        match expr {
+            Expr::Placeholder(Placeholder { id, field: None }) => {
+                let field = self.params.get(&id).map(|ty| Arc::new(ty.field(&id, true)));
+                Expr::Placeholder(Placeholder::new_with_field(id, field))
+            }
+            other => other,
+        }
+    }
+
+    /// The types of several expressions.
+    pub(crate) fn all_of(&self, exprs: &[Expr]) -> Result<Vec<SqlType>> {
+        exprs.iter().map(|expr| self.of(expr)).collect()
+    }
+
+    /// An operand that `construct` wants to be a boolean; 42804.
+    pub(crate) fn boolean(&self, expr: Expr, construct: &str) -> Result<Expr> {
+        let expr = self.adapt(expr, &SqlType::Bool)?;
+        match without_modifier(&self.of(&expr)?) {
+            SqlType::Bool => Ok(expr),
+            ty => {
+                let message = format!("argument of {construct} must be type boolean, not type {ty}");
+                Err(Error::new(SqlState::DATATYPE_MISMATCH, message))
+            }
+        }
+    }
+
+    /// Blanks at the end of a `char(n)` mean nothing to operators: it becomes text, which has none.
+    pub(crate) fn without_padding(&self, expr: Expr, ty: SqlType) -> Result<(Expr, SqlType)> {
+        match ty {
+            SqlType::Bpchar(_) => Ok((self.cast(expr, &SqlType::Text)?, SqlType::Text)),
+            ty => Ok((expr, ty)),
+        }
+    }
+
+    /// `char` of any length without its blanks, for rows to be told apart by: of different lengths equal ones differ in nothing else.
+    pub(crate) fn in_one_form(&self, expr: Expr) -> Result<Expr> {
+        match self.of(&expr) {
+            Ok(ty @ SqlType::Bpchar(None)) => self.cast(self.cast(expr, &SqlType::Text)?, &ty),
+            _ => Ok(expr),
+        }
+    }
+}
+
+/// What an untyped operand becomes beside an operand of type `ty`.
+pub(crate) fn operand_type(ty: &SqlType) -> SqlType {
+    match ty {
+        SqlType::Varchar(_) | SqlType::Char => SqlType::Text,
+        SqlType::Numeric(_) => ty.clone(),
+        other => without_modifier(other),
+    }
+}
+
+/// The type of the two that holds the other's values.
+pub(crate) fn wider(a: SqlType, b: SqlType) -> SqlType {
+    let rank = |ty: &SqlType| match ty {
+        SqlType::Int2 => 1,
+        SqlType::Int4 => 2,
+        SqlType::Int8 => 3,
+        SqlType::Numeric(_) => 4,
+        SqlType::Float4 => 5,
+        SqlType::Float8 => 6,
+        SqlType::Timestamp(_) => 1,
+        SqlType::Timestamptz(_) => 2,
+        _ => 0,
+    };
+    if rank(&b) > rank(&a) { b } else { a }
+}
+
+/// Reads a number exactly: in the other operand's type if it fits there, so that columns need no cast.
+fn numeric_literal(text: &str, to: &SqlType, style: &Arc<CastStyle>) -> Result<Expr> {
+    let wide = value_from_text(&SqlType::Numeric(None), text, &style.input)?;
+    if let (SqlType::Numeric(Some(_)), Ok(value)) = (to, value_from_text(to, text, &style.input)) {
+        let back =
+            super::casts::cast_scalar(&value, to, &SqlType::Numeric(None), CastContext::Explicit, style)?;
+        if back == wide {
+            return Ok(literal(value, to));
+        }
+    }
+    Ok(literal(wide, &SqlType::Numeric(None)))
+}
+
+/// A vector value of a column's dimension.
+pub fn fixed_size(value: ScalarValue, dim: u16) -> Result<ScalarValue> {
+    let array = value.to_array().map_err(from_datafusion)?;
+    let found = match &value {
+        ScalarValue::List(list) => usize::try_from(list.value_length(0)).unwrap_or(0),
+        ScalarValue::FixedSizeList(list) => usize::try_from(list.value_length()).unwrap_or(0),
+        _ => usize::from(dim),
+    };
+    if value.is_null() {
+        return ScalarValue::try_from(&SqlType::Vector(Some(dim)).arrow_type()).map_err(from_datafusion);
+    }
+    if found != usize::from(dim) {
+        return Err(Error::new(
+            SqlState::DATA_EXCEPTION,
+            format!("different vector dimensions {dim} and {found}"),
+        ));
+    }
+    let array = arrow::compute::cast(&array, &SqlType::Vector(Some(dim)).arrow_type())?;
+    quiver_types::only_value(&array).map_err(from_datafusion)
+}
+
+/// Whether PostgreSQL has such an operator for two types.
+pub(in crate::bind) fn comparable(operator: &str, a: &SqlType, b: &SqlType) -> bool {
+    let (a, b) = (without_modifier(a), without_modifier(b));
+    // What reads system catalogs may compare a list of theirs with an array.
+    let list = |ty: &SqlType| matches!(ty, SqlType::Int2Vector | SqlType::OidVector);
+    if list(&a) || list(&b) {
+        return true;
+    }
+    matches!(chosen_operator(operator, &[type_oid(&a), type_oid(&b)]), None | Some(Choice::One(_)))
+}
+
+/// 42883 with PostgreSQL's hint.
+pub(crate) fn no_operator(operator: &str, a: &SqlType, b: &SqlType) -> Error {
+    let (a, b) = (without_modifier(a), without_modifier(b));
+    Error::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {a} {operator} {b}")).with_hint(
+        "No operator matches the given name and argument types. You might need to add explicit type casts.",
+    )
+}

@@ -1,0 +1,121 @@
+//! Checks of foreign keys that wait for the end of their statement or transaction, and what SET CONSTRAINTS says of them. Does not know how
+//! they are done.
+
+use arrow::array::ArrayRef;
+use hashbrown::HashMap;
+use imbl::Vector;
+use quiver_base::{Reservation, TableId};
+use quiver_cluster::{ForeignKey, Referrer};
+use std::sync::Arc;
+
+/// What is left to be done for foreign keys. A savepoint keeps a copy: what was checked after it is due again once it is rolled back.
+#[derive(Clone, Debug, Default)]
+pub struct PendingChecks {
+    /// At the end of the statement.
+    statement: Vec<Event>,
+    /// At the end of the transaction.
+    transaction: Vector<Event>,
+    modes: Modes,
+}
+
+/// What happened, with the memory that it takes until it has been dealt with.
+#[derive(Clone, Debug)]
+pub struct Event {
+    /// The foreign key.
+    pub referrer: Referrer,
+    /// What happened.
+    pub change: Change,
+    /// For the keys.
+    pub _memory: Arc<Reservation>,
+}
+
+/// What may have left rows without what they refer to. Keys are one array a column of the foreign key, in its order, without NULLs.
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// Rows refer to keys that were not there when they were written.
+    Missing(Vec<ArrayRef>),
+    /// Keys have gone.
+    Gone(Vec<ArrayRef>),
+    /// Keys have gone, or have become others, and rows may be left that refer to them.
+    Left(Vec<ArrayRef>),
+    /// Keys have become others.
+    Moved {
+        /// What they were.
+        from: Vec<ArrayRef>,
+        /// What they are; may be NULL.
+        to: Vec<ArrayRef>,
+    },
+}
+
+/// Which constraints wait for the end of the transaction, as far as SET CONSTRAINTS has said so.
+#[derive(Clone, Debug, Default)]
+pub struct Modes {
+    all: Option<bool>,
+    each: HashMap<u32, bool>,
+}
+
+impl Modes {
+    /// SET CONSTRAINTS ALL.
+    pub fn set_all(&mut self, deferred: bool) {
+        *self = Modes { all: Some(deferred), each: HashMap::new() };
+    }
+
+    /// SET CONSTRAINTS of one, by its oid.
+    pub fn set(&mut self, constraint: u32, deferred: bool) {
+        self.each.insert(constraint, deferred);
+    }
+
+    /// Whether checks of a foreign key wait.
+    pub fn is_deferred(&self, constraint: u32, key: &ForeignKey) -> bool {
+        key.deferrable && self.each.get(&constraint).copied().or(self.all).unwrap_or(key.deferred)
+    }
+}
+
+impl PendingChecks {
+    /// Leaves something for the end of the statement, or of the transaction.
+    pub fn push(&mut self, event: Event, deferred: bool) {
+        match deferred {
+            true => self.transaction.push_back(event),
+            false => self.statement.push(event),
+        }
+    }
+
+    /// What the statement still has to do, in order.
+    pub fn take_statement(&mut self) -> Vec<Event> {
+        std::mem::take(&mut self.statement)
+    }
+
+    /// Makes what waits for the end of the transaction due now: of the constraints that do not wait any more, or all of it.
+    pub fn call_in(&mut self, is_due: impl Fn(&Referrer) -> bool) {
+        let (due, waiting): (Vec<Event>, Vec<Event>) =
+            std::mem::take(&mut self.transaction).into_iter().partition(|event| is_due(&event.referrer));
+        self.transaction = waiting.into();
+        self.statement.extend(due);
+    }
+
+    /// Whether anything waits for the end of the transaction.
+    pub fn has_deferred(&self) -> bool {
+        !self.transaction.is_empty()
+    }
+
+    /// Whether a table has checks to come: it cannot be altered or truncated meanwhile. `parent`: the table that a foreign key refers to,
+    /// whose checks they are if its keys have gone.
+    pub fn concerns(&self, table: TableId, parent: impl Fn(&Referrer) -> Option<TableId>) -> bool {
+        self.transaction.iter().any(|event| match event.change {
+            Change::Missing(_) => event.referrer.table == table,
+            Change::Gone(_) | Change::Left(_) | Change::Moved { .. } => {
+                parent(&event.referrer) == Some(table)
+            }
+        })
+    }
+
+    /// What SET CONSTRAINTS has said.
+    pub fn modes(&mut self) -> &mut Modes {
+        &mut self.modes
+    }
+
+    /// Whether checks of a foreign key wait for the end of the transaction.
+    pub fn is_deferred(&self, constraint: u32, key: &ForeignKey) -> bool {
+        self.modes.is_deferred(constraint, key)
+    }
+}

@@ -1,0 +1,70 @@
+//! What a statement can reach while it is analysed and executed.
+
+use crate::constraints::PendingChecks;
+use arrow::array::RecordBatch;
+use datafusion::scalar::ScalarValue;
+use quiver_backends::SessionInfo;
+use quiver_base::{MemoryBudget, Reservation};
+use quiver_cluster::{Cluster, ReadView, RowRef, Txn};
+use quiver_exec::Engine;
+use quiver_parser::Extensions;
+use quiver_settings::Settings;
+use quiver_wire::notice::Notice;
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+/// What a statement can reach while it is analysed and executed. The session has begun the statement: the snapshot is
+/// taken, the clock for `statement_timeout` runs.
+pub struct StatementContext<'a> {
+    /// The node.
+    pub cluster: &'a Arc<Cluster>,
+    /// The planner and executor.
+    pub engine: &'a Arc<Engine>,
+    /// What it reserves memory from, within its session's quotas.
+    pub memory: &'a Arc<MemoryBudget>,
+    /// The session's transaction, or the statement's own.
+    pub txn: &'a mut Txn,
+    /// Shared with the session: set_config writes here too.
+    pub settings: &'a Settings,
+    /// Who is asking.
+    pub session: &'a Arc<SessionInfo>,
+    /// Set on cancel, timeout and disconnect.
+    pub cancel: Arc<AtomicBool>,
+    /// Inside BEGIN, or one of several statements of a string: CREATE DATABASE and its kin are refused then.
+    pub in_block: bool,
+    /// The clauses of the statement at hand that its tree has no node for.
+    pub extensions: Arc<Extensions>,
+    /// While several parts of one statement write: what they have in common.
+    pub modifying_cte: Option<ModifyingCte>,
+    /// The rows of each subquery and WITH query that locks them, while the statement around these runs.
+    pub locked_rows: Vec<Vec<RecordBatch>>,
+    /// Foreign keys that wait for the end of the statement or of the transaction.
+    pub pending: &'a mut PendingChecks,
+    /// Sent before the statement's result.
+    pub notices: &'a mut Vec<Notice>,
+}
+
+impl StatementContext<'_> {
+    /// The oid of the role that the session acts as: the owner of what it makes.
+    pub fn current_role(&self) -> u32 {
+        quiver_backends::current_role(&self.txn.catalog(), self.settings)
+    }
+}
+
+/// A parameter's value, carried by the Arrow type of its SQL type. NULL is the typed null.
+pub type ParamValue = ScalarValue;
+
+/// What the parts of one statement have in common.
+pub struct ModifyingCte {
+    /// What all of them see.
+    pub view: ReadView,
+    /// Rows that a part has ended: the others leave them alone.
+    pub ended: HashSet<RowRef>,
+    /// Rows that a part has written.
+    pub made: HashSet<RowRef>,
+    /// A row in the view has been changed by another transaction meanwhile: everything has to start over.
+    pub is_outdated: bool,
+    /// For the rows that parts have returned.
+    pub memory: Vec<Reservation>,
+}

@@ -1,0 +1,117 @@
+//! Every function that a statement may call, by its name. Those that read the session, the cluster or its catalog are here; the
+//! others are in the crate `functions`.
+
+mod advisory;
+mod nodes;
+mod sequence;
+mod session;
+mod signal;
+mod stat_statements;
+
+pub use sequence::wait;
+pub use session::FunctionContext;
+
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::{Expr, ScalarUDF, Volatility};
+use quiver_base::Result;
+use quiver_functions::{SessionContext, by_name, fixed, session_function};
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// Every scalar function that a statement may call, found by name: the session's, ours, DataFusion's and the vector
+/// extension's.
+#[derive(Debug)]
+pub struct FunctionSet {
+    context: Arc<FunctionContext>,
+    /// Made when the first name is asked for that is none of the others.
+    session: OnceLock<HashMap<String, Arc<ScalarUDF>>>,
+    engine: Arc<SessionState>,
+    /// Whether the statement is assumed not to change any setting while it runs.
+    has_fixed_settings: AtomicBool,
+    /// Whether a call was bound under that assumption.
+    relies_on_fixed_settings: AtomicBool,
+}
+
+impl FunctionSet {
+    /// The functions of one statement.
+    pub fn new(context: Arc<FunctionContext>, engine: Arc<SessionState>) -> FunctionSet {
+        let (has_fixed_settings, relies_on_fixed_settings) = Default::default();
+        FunctionSet {
+            context,
+            session: OnceLock::new(),
+            engine,
+            has_fixed_settings,
+            relies_on_fixed_settings,
+        }
+    }
+
+    /// Runs `bind` on the assumption that the statement changes no setting, so that `current_setting()` is stable and can be used by
+    /// indexes and cached plans. If the statement turns out to call `set_config()`, it is bound again without the assumption.
+    pub fn assuming_fixed_settings<T>(&self, bind: impl Fn() -> Result<T>) -> Result<T> {
+        self.has_fixed_settings.store(true, Ordering::Relaxed);
+        let bound = bind()?;
+        let was_right = self.has_fixed_settings.swap(false, Ordering::Relaxed);
+        if was_right || !self.relies_on_fixed_settings.load(Ordering::Relaxed) { Ok(bound) } else { bind() }
+    }
+
+    /// The stable form of a function for these arguments, if it has one. `current_setting()` stays volatile if each row can name
+    /// another setting, because the cache of filters cannot tell on which settings the result then depends.
+    pub fn stable_form(&self, function: &ScalarUDF, args: &[Expr]) -> Option<Arc<ScalarUDF>> {
+        let is_constant = |arg: &Expr| matches!(arg, Expr::Literal(..) | Expr::Placeholder(_));
+        let is_stable = function.name() == "current_setting"
+            && self.has_fixed_settings.load(Ordering::Relaxed)
+            && args.iter().all(is_constant);
+        is_stable.then(|| {
+            self.relies_on_fixed_settings.store(true, Ordering::Relaxed);
+            session::current_setting(&self.context, Volatility::Stable).udf()
+        })
+    }
+
+    /// A function by its name in lower case.
+    pub fn get(&self, name: &str) -> Option<Arc<ScalarUDF>> {
+        if let Some(function) = fixed().get(name) {
+            return Some(function.clone());
+        }
+        if name == "set_config" {
+            self.has_fixed_settings.store(false, Ordering::Relaxed);
+        }
+        let context = &self.context;
+        let (style, session) = (context.style.clone(), context.session.clone());
+        let started_us = session.backends.upgrade().map_or(session.started_us, |server| server.started_us);
+        if let Some(function) =
+            session_function(&Arc::new(SessionContext { style, session, started_us }), name)
+        {
+            return Some(function.udf());
+        }
+        // The names are the same in every session, and making the functions takes longer than analysing a statement.
+        static NAMES: OnceLock<HashSet<String>> = OnceLock::new();
+        let session = || self.session.get_or_init(|| session_functions(&self.context));
+        match NAMES.get_or_init(|| session().keys().cloned().collect()).contains(name) {
+            true => session().get(name).cloned(),
+            false => self.engine.scalar_functions().get(name).cloned(),
+        }
+    }
+}
+
+fn session_functions(context: &Arc<FunctionContext>) -> HashMap<String, Arc<ScalarUDF>> {
+    let lists = [
+        session::functions(context),
+        signal::functions(context),
+        advisory::functions(context),
+        sequence::functions(context),
+        nodes::functions(context),
+        stat_statements::functions(context),
+    ];
+    by_name(lists.into_iter().flatten())
+}
+
+/// The name that PostgreSQL has for what the engine calls otherwise. A function that returns rows is planned as one that returns
+/// a list.
+pub fn postgresql_name(planned: &str) -> &str {
+    match planned {
+        "array_replace_all" => "array_replace",
+        "array_concat" => "array_cat",
+        planned => planned.strip_suffix("_list").unwrap_or(planned),
+    }
+}

@@ -1,0 +1,229 @@
+//! All sessions of the server by pid: what pg_stat_activity lists and where a cancel request finds its statement.
+//! `functions` has the SQL functions that read or signal sessions.
+
+mod counts;
+pub mod functions;
+mod info;
+mod remote;
+mod roles;
+mod watchdog;
+
+use counts::DatabaseCounts;
+pub use info::{
+    Identity, ListedCursor, ListedPlan, ListedStatement, ListsStatements, PlanCounts, Running, SessionInfo,
+    Stop, now_us,
+};
+pub use remote::{LocalSessions, Status, is_remote, remote_statuses, statements_of_all_nodes};
+pub(crate) use remote::{reset_statements_everywhere, stop_anywhere};
+pub use roles::{NO_ROLE, current_role, is_superuser, set_authorization, set_role};
+
+use parking_lot::{Mutex, RwLock};
+use quiver_base::{DatabaseId, Error, Reservation, Result, SqlState};
+use quiver_cluster::Cluster;
+use quiver_stat_statements::StatStatements;
+use quiver_wire::hba::Hba;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The sessions.
+#[derive(Debug)]
+pub struct Backends {
+    connections_max: usize,
+    /// Who may connect; without rules the address decides.
+    hba: RwLock<Option<Arc<Hba>>>,
+    sessions: Mutex<Sessions>,
+    /// What they run, for pg_stat_statements.
+    pub statements: StatStatements,
+    /// When the server started, in microseconds since 1970.
+    pub started_us: i64,
+}
+
+#[derive(Debug, Default)]
+struct Sessions {
+    by_pid: BTreeMap<i32, Arc<SessionInfo>>,
+    last_pid: i32,
+    /// By database, those that are gone included.
+    counts: HashMap<DatabaseId, Arc<DatabaseCounts>>,
+    /// Databases that are being dropped or renamed: nobody gets in.
+    closed: Vec<DatabaseId>,
+}
+
+impl Backends {
+    /// None yet, and at most so many. `memory` grows with what is known of their statements.
+    pub fn new(connections_max: usize, hba: Option<Arc<Hba>>, memory: Reservation) -> Arc<Backends> {
+        let (hba, sessions, statements) = (RwLock::new(hba), Mutex::default(), StatStatements::new(memory));
+        let backends =
+            Arc::new(Backends { connections_max, hba, sessions, statements, started_us: now_us() });
+        watchdog::start(&backends);
+        backends
+    }
+
+    /// The rules that count now.
+    pub fn hba(&self) -> Option<Arc<Hba>> {
+        self.hba.read().clone()
+    }
+
+    /// Replaces the rules for host-based authentication.
+    pub fn set_hba(&self, hba: Option<Arc<Hba>>) {
+        *self.hba.write() = hba;
+    }
+
+    /// Adds a session; 53300 if there are too many.
+    pub fn add(
+        self: &Arc<Self>,
+        identity: Identity,
+        own_pid: Option<i32>,
+        cluster: &Cluster,
+    ) -> Result<Registered> {
+        let mut sessions = self.sessions.lock();
+        sessions.refuse_too_many(&identity, self.connections_max)?;
+        if sessions.closed.contains(&identity.database_id) {
+            let message = format!("database \"{}\" does not exist", identity.database);
+            return Err(Error::new(SqlState::INVALID_CATALOG_NAME, message)
+                .with_detail("It seems to have just been dropped or renamed."));
+        }
+        let pid = match own_pid.filter(|pid| !sessions.by_pid.contains_key(pid)) {
+            Some(pid) => pid,
+            None => sessions.new_pid(cluster.own_number()),
+        };
+        let advisory = cluster.advisory_locks(pid.unsigned_abs().into());
+        let counts = sessions.counts.entry(identity.database_id).or_default().clone();
+        counts.connected();
+        let info = Arc::new(SessionInfo::new(identity, pid, Arc::downgrade(self), advisory, counts));
+        sessions.by_pid.insert(pid, info.clone());
+        Ok(Registered { info, backends: self.clone() })
+    }
+
+    /// Lets nobody into a database until the result is dropped. `own` is the session that asks. Tells how many others are in it.
+    pub fn close_database(self: &Arc<Self>, database: DatabaseId, own: i32) -> (ClosedDatabase, usize) {
+        let mut sessions = self.sessions.lock();
+        sessions.closed.push(database);
+        let others = sessions.others_in(database, own).count();
+        (ClosedDatabase { backends: self.clone(), database }, others)
+    }
+
+    /// Ends the other sessions of a database; false if some are still there after a while.
+    pub async fn end_others_in(&self, cluster: &Cluster, database: DatabaseId, own: i32) -> bool {
+        let others: Vec<_> = self.sessions.lock().others_in(database, own).cloned().collect();
+        futures::future::join_all(others.iter().map(|info| stop_anywhere(cluster, info, Stop::Terminate)))
+            .await;
+        // As long as PostgreSQL waits.
+        for _ in 0..50 {
+            if self.sessions.lock().others_in(database, own).next().is_none() {
+                return true;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        false
+    }
+
+    /// All of them.
+    pub fn list(&self) -> Vec<Arc<SessionInfo>> {
+        self.sessions.lock().by_pid.values().cloned().collect()
+    }
+
+    /// What sessions have done in a database.
+    pub fn counts(&self, database: DatabaseId) -> Arc<DatabaseCounts> {
+        self.sessions.lock().counts.get(&database).cloned().unwrap_or_default()
+    }
+
+    /// A cancel request of the protocol: silent if it does not know the secret.
+    pub fn cancel_by_secret(&self, pid: i32, secret: &[u8]) {
+        if let Some(info) = self.find(pid)
+            && equal(info.secret.expose(), secret)
+        {
+            info.interrupt.request(Stop::Cancel);
+        }
+    }
+
+    /// A session by its number.
+    pub fn find(&self, pid: i32) -> Option<Arc<SessionInfo>> {
+        self.sessions.lock().by_pid.get(&pid).cloned()
+    }
+}
+
+/// Each node has so many numbers for its sessions, and there are so many nodes before numbers come again.
+const PIDS: i32 = 1 << 20;
+const NUMBERED_NODES: u64 = 2_047;
+
+fn first_pid(node: u64) -> i32 {
+    i32::try_from(node % NUMBERED_NODES).unwrap_or(0) * PIDS
+}
+
+impl Sessions {
+    /// One that no session of the cluster has.
+    fn new_pid(&mut self, node: u64) -> i32 {
+        let first = first_pid(node);
+        loop {
+            self.last_pid = self.last_pid % (PIDS - 1) + 1;
+            if !self.by_pid.contains_key(&(first + self.last_pid)) {
+                return first + self.last_pid;
+            }
+        }
+    }
+
+    fn others_in(&self, database: DatabaseId, own: i32) -> impl Iterator<Item = &Arc<SessionInfo>> {
+        self.by_pid.values().filter(move |info| info.database_id == database && info.pid != own)
+    }
+
+    fn refuse_too_many(&self, identity: &Identity, connections_max: usize) -> Result<()> {
+        let too_many = |message: String| Err(Error::new(SqlState::TOO_MANY_CONNECTIONS, message));
+        if self.by_pid.len() >= connections_max {
+            return too_many("sorry, too many clients already".to_owned());
+        }
+        let reaches = |limit: i32, count: usize| usize::try_from(limit).is_ok_and(|limit| count >= limit);
+        if reaches(
+            identity.role_limit,
+            self.by_pid.values().filter(|info| info.role == identity.role).count(),
+        ) {
+            return too_many(format!("too many connections for role \"{}\"", identity.user));
+        }
+        if reaches(identity.database_limit, self.others_in(identity.database_id, 0).count()) {
+            return too_many(format!("too many connections for database \"{}\"", identity.database));
+        }
+        Ok(())
+    }
+}
+
+/// Compares without telling by time where the difference is.
+fn equal(one: &[u8], other: &[u8]) -> bool {
+    one.len() == other.len()
+        && one.iter().zip(other).fold(0, |difference, (one, other)| difference | (one ^ other)) == 0
+}
+
+/// A database that nobody gets into until this is dropped.
+#[derive(Debug)]
+pub struct ClosedDatabase {
+    backends: Arc<Backends>,
+    database: DatabaseId,
+}
+
+impl Drop for ClosedDatabase {
+    fn drop(&mut self) {
+        let closed = &mut self.backends.sessions.lock().closed;
+        if let Some(at) = closed.iter().position(|id| *id == self.database) {
+            closed.swap_remove(at);
+        }
+    }
+}
+
+/// A session that is on the list until this is dropped.
+#[derive(Debug)]
+pub struct Registered {
+    /// The session.
+    pub info: Arc<SessionInfo>,
+    backends: Arc<Backends>,
+}
+
+impl Drop for Registered {
+    fn drop(&mut self) {
+        self.info.interrupt.set_socket(None);
+        // Others may still look at the session for a moment; nobody waits for what it had locked.
+        if let Ok(mut advisory) = self.info.advisory.try_lock() {
+            advisory.back_to(0);
+            advisory.unlock_all();
+        }
+        self.backends.sessions.lock().by_pid.remove(&self.info.pid);
+    }
+}

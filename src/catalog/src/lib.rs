@@ -1,0 +1,50 @@
+//! The system catalogs: pg_catalog and information_schema as tables that any query may join, and the functions that read
+//! them. Fixed rows (types, functions, operators) are PostgreSQL 16's and pgvector's own; the rest is made from the
+//! catalog that the statement sees. Knows no plans and no protocol.
+
+use quiver_cluster::{Column, Table};
+
+mod checks;
+mod context;
+mod deparse;
+mod describe;
+mod domains;
+mod enum_types;
+mod functions;
+mod index_properties;
+mod index_text;
+mod information_schema;
+mod keywords;
+mod names;
+mod nodes;
+mod objects;
+mod oid_names;
+mod plans;
+mod references;
+mod relations;
+mod routines;
+mod row_types;
+mod rows;
+mod sessions;
+mod settings;
+mod shared;
+mod sizes;
+mod stat_statements;
+mod statistics;
+mod table;
+mod table_options;
+mod views;
+
+pub use context::CatalogContext;
+pub use functions::function;
+pub use objects::{extension_views, is_of_extension};
+pub use oid_names::CatalogNames;
+pub(crate) use references::{object_name, object_oid};
+pub use shared::predefined_role;
+pub use table::{is_table_function, table, table_function};
+pub use table_options::{COMPRESSION, REPLICA_IDENTITY, STATISTICS, STORAGE, column_key, type_storage};
+
+/// Columns that exist, in order: what rows of the table consist of.
+pub fn live_columns(table: &Table) -> Vec<&Column> {
+    table.columns.iter().filter(|column| !column.dropped).collect()
+}

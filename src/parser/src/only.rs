@@ -1,0 +1,151 @@
+//! `ONLY` before a table's name and `*` after it say whether tables that inherit from it are meant, too. None do here: both are
+//! taken out.
+
+use super::at_word;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+
+/// What is between two parentheses, or the whole statement.
+#[derive(Clone, Copy, Default)]
+struct Level {
+    /// It is a statement: FROM is followed by tables there, not by what a function is called with.
+    is_statement: bool,
+    /// A comma is followed by another table.
+    in_list: bool,
+}
+
+/// Takes both out.
+pub(super) fn take_out(tokens: &mut Vec<TokenWithSpan>) {
+    let may_be = |two: &[TokenWithSpan]| match two {
+        [_, star] if star.token == Token::Mul => !matches!(two[0].token, Token::Number(..)),
+        [word, _] => at_word(word, "only"),
+        _ => false,
+    };
+    if !tokens.windows(2).any(may_be) {
+        return;
+    }
+    let solid: Vec<usize> =
+        (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
+    let is = |at: usize, token: &Token| solid.get(at).is_some_and(|place| tokens[*place].token == *token);
+    let word = |at: usize, expected: &str| solid.get(at).is_some_and(|it| at_word(&tokens[*it], expected));
+    let any = |at: Option<usize>, words: &[&str]| at.is_some_and(|at| words.iter().any(|it| word(at, it)));
+    let is_name = |at: usize| solid.get(at).is_some_and(|it| matches!(tokens[*it].token, Token::Word(_)));
+    let mut taken = Vec::new();
+    let mut levels = vec![Level { is_statement: true, in_list: false }];
+    let (mut at, mut table_next, mut is_only) = (0, false, false);
+    while at < solid.len() {
+        let before = at.checked_sub(1);
+        if word(at, "only") && !any(before, &["row", "rows", "read", "as"]) && (table_next || is_name(at + 1))
+        {
+            taken.push(at);
+            // The name may stand in parentheses of its own.
+            let end = (at + 2..solid.len()).find(|at| is(*at, &Token::RParen));
+            if let (true, Some(end)) = (is(at + 1, &Token::LParen), end) {
+                taken.extend([at + 1, end]);
+                (at, table_next) = (end + 1, false);
+                continue;
+            }
+            (at, table_next, is_only) = (at + 1, true, true);
+            continue;
+        }
+        if table_next && is_name(at) {
+            while is(at + 1, &Token::Period) && is_name(at + 2) {
+                at += 2;
+            }
+            // Both at once are a mistake.
+            if is(at + 1, &Token::Mul) && !is_only {
+                taken.push(at + 1);
+                at += 1;
+            }
+            (at, table_next, is_only) = (at + 1, word(at, "table"), false);
+            continue;
+        }
+        let Some(level) = levels.last_mut() else { break };
+        if is(at, &Token::LParen) {
+            let begins = ["select", "values", "with", "insert", "update", "delete", "table"];
+            let is_statement = any(Some(at + 1), &begins);
+            levels.push(Level { is_statement, in_list: table_next && !is_statement });
+            table_next &= !is_statement;
+        } else if is(at, &Token::RParen) {
+            levels.pop();
+            table_next = false;
+        } else if is(at, &Token::Comma) {
+            table_next = level.in_list;
+        } else if any(Some(at), &["from", "join", "update", "table", "truncate"]) {
+            let is_comparison =
+                word(at, "from") && any(before, &["distinct"]) && any(at.checked_sub(2), &["is", "not"]);
+            let is_action = word(at, "update") && any(before, &["for", "do", "on", "key"]);
+            table_next = (level.is_statement || word(at, "join")) && !is_comparison && !is_action;
+            level.in_list = table_next && (level.in_list || any(Some(at), &["from", "truncate"]));
+        } else {
+            let ends = [
+                "select",
+                "where",
+                "group",
+                "having",
+                "order",
+                "limit",
+                "offset",
+                "returning",
+                "set",
+                "values",
+                "union",
+            ];
+            level.in_list &= !any(Some(at), &ends);
+            table_next = false;
+        }
+        at += 1;
+    }
+    taken.sort_unstable();
+    for at in taken.into_iter().rev() {
+        tokens.remove(solid[at]);
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use super::super::parse;
+    use crate::Statement;
+
+    fn read(sql: &str) -> String {
+        match parse(sql).unwrap().remove(0).statement {
+            Statement::Plannable(statement) | Statement::Ddl(statement) => statement.to_string(),
+            other => format!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn only_and_the_star_of_a_table_mean_nothing() {
+        for (said, meant) in [
+            ("SELECT a FROM ONLY t", "SELECT a FROM t"),
+            (
+                "SELECT a * 2 FROM ONLY (s.t) AS x, u * WHERE b * 2 = 4",
+                "SELECT a * 2 FROM s.t AS x, u WHERE b * 2 = 4",
+            ),
+            (
+                "SELECT 1 FROM t * JOIN ONLY u USING (a) LEFT JOIN w* ON true",
+                "SELECT 1 FROM t JOIN u USING (a) LEFT JOIN w ON true",
+            ),
+            ("UPDATE ONLY t SET a = a * 2 FROM ONLY u", "UPDATE t SET a = a * 2 FROM u"),
+            ("DELETE FROM t *", "DELETE FROM t"),
+            ("SELECT (SELECT count(*) FROM ONLY t)", "SELECT (SELECT count(*) FROM t)"),
+            ("TRUNCATE ONLY t, u *", "TRUNCATE t, u"),
+            ("TRUNCATE TABLE t *, ONLY u", "TRUNCATE TABLE t, u"),
+            ("ALTER TABLE ONLY t ADD PRIMARY KEY (a)", "ALTER TABLE t ADD PRIMARY KEY (a)"),
+            ("CREATE INDEX ON ONLY t (a)", "CREATE INDEX ON t(a)"),
+            ("TABLE ONLY t", "TABLE t"),
+            ("SELECT a FROM (SELECT * FROM t *) AS u", "SELECT a FROM (SELECT * FROM t) AS u"),
+        ] {
+            assert_eq!(read(said), read(meant), "{said}");
+        }
+        for sql in [
+            "SELECT extract(epoch FROM t * 2), a IS DISTINCT FROM b * 2, substring(a FROM b * 2) FROM t",
+            "SELECT 1 FROM t, generate_series(1, 2) ORDER BY a * 2 FETCH FIRST 2 ROWS ONLY",
+            "SELECT a FROM t, u INTERSECT SELECT b, t.a * 2 FROM t",
+            "SELECT (SELECT max(x) FROM (VALUES (t.a), (t.a * -1)) AS v (x)) FROM t",
+            "INSERT INTO t VALUES (1) ON CONFLICT (a) DO UPDATE SET a = t.a * 2",
+        ] {
+            assert_eq!(read(sql).matches('*').count(), sql.matches('*').count(), "{sql}");
+        }
+    }
+}

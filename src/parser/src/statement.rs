@@ -1,0 +1,102 @@
+//! A parsed statement, sorted by who handles it, and whether it writes.
+
+use super::admin::AdminCommand;
+use super::block::Block;
+use super::session_command::SessionCommand;
+use super::{
+    AlterRelation, AlterSequence, BackupCommand, CopyStatement, DomainCommand, Extensions, MaintenanceCommand,
+};
+use datafusion::sql::sqlparser::ast::{self, Query, SetExpr};
+use quiver_base::{Error, Result, SqlState};
+use quiver_stat_statements::Mark;
+use std::sync::Arc;
+
+/// One statement of a query string.
+#[derive(Clone, Debug)]
+pub struct Parsed {
+    /// What it is.
+    pub statement: Statement,
+    /// The clauses that the tree has no node for.
+    pub extensions: Arc<Extensions>,
+    /// The statement's own text, for pg_prepared_statements, logs and error positions.
+    pub sql: String,
+    /// The byte offset of `sql` in the query string it came from.
+    pub offset: usize,
+    /// The line and the column there: places in the tree count from the start of the query string.
+    pub start: (u64, u64),
+    /// Where pg_stat_statements counts it.
+    pub mark: Mark,
+}
+
+impl Parsed {
+    /// A statement that has not run yet.
+    pub fn new(statement: Statement, sql: &str, offset: usize, start: (u64, u64)) -> Parsed {
+        Parsed {
+            statement,
+            extensions: Arc::default(),
+            sql: sql.to_owned(),
+            offset,
+            start,
+            mark: Mark::default(),
+        }
+    }
+
+    /// Whether it is a query whose WITH writes.
+    pub fn writes_in_with(&self) -> bool {
+        let Statement::Plannable(statement) = &self.statement else { return false };
+        matches!(statement.as_ref(), ast::Statement::Query(query) if writes(query))
+    }
+}
+
+/// Sorted by who handles it.
+#[derive(Clone, Debug)]
+pub enum Statement {
+    /// Nothing between two semicolons.
+    Empty,
+    /// SELECT, VALUES, TABLE, WITH … SELECT, INSERT, UPDATE, DELETE, EXPLAIN: planned, may take parameters.
+    Plannable(Box<ast::Statement>),
+    /// CREATE, ALTER, DROP, TRUNCATE, COMMENT.
+    Ddl(Box<ast::Statement>),
+    /// COPY.
+    Copy(Box<CopyStatement>),
+    /// ALTER SEQUENCE.
+    AlterSequence(Box<AlterSequence>),
+    /// ALTER VIEW, and what ALTER TABLE says of any relation.
+    AlterRelation(Box<AlterRelation>),
+    /// CREATE, ALTER and DROP DOMAIN.
+    Domain(Box<DomainCommand>),
+    /// BEGIN, COMMIT, SET, SHOW, PREPARE, DECLARE, DISCARD …: of the session itself. The parser gives each statement's
+    /// text to `parse_command` first, which takes those it knows by their first words.
+    Session(Box<SessionCommand>),
+    /// CREATE ROLE, CREATE DATABASE, GRANT role …
+    Admin(Box<AdminCommand>),
+    /// VACUUM, ANALYZE, CHECKPOINT, REINDEX.
+    Maintenance(MaintenanceCommand),
+    /// BACKUP, SHOW BACKUPS, RESTORE TABLE.
+    Backup(BackupCommand),
+    /// DO.
+    Do(Box<Block>),
+}
+
+/// Whether a query is a statement that writes, perhaps with a WITH in front.
+pub fn is_write(query: &Query) -> bool {
+    matches!(query.body.as_ref(), SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_))
+}
+
+/// Whether it or a part of its WITH writes.
+pub fn writes(query: &Query) -> bool {
+    is_write(query) || parts_that_write(query)
+}
+
+fn parts_that_write(query: &Query) -> bool {
+    query.with.iter().flat_map(|with| &with.cte_tables).any(|cte| is_write(&cte.query))
+}
+
+/// 0A000 for a query inside another one whose WITH writes.
+pub fn refuse_writes(query: &Query) -> Result<()> {
+    if !parts_that_write(query) {
+        return Ok(());
+    }
+    let message = "WITH clause containing a data-modifying statement must be at the top level";
+    Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+}

@@ -1,0 +1,103 @@
+//! Small parts of sqlparser's tree: those that statements build for themselves, and the places of names in the text.
+
+use datafusion::sql::sqlparser::ast::{
+    Expr, GroupByExpr, Ident, ObjectName, Query, Select, SelectFlavor, SelectItem, SetExpr, Spanned,
+    TableFactor, TableWithJoins, WildcardAdditionalOptions, helpers,
+};
+use datafusion::sql::sqlparser::tokenizer::Span;
+use quiver_base::Error;
+
+/// The parts of a name.
+pub fn idents(name: &ObjectName) -> Vec<Ident> {
+    name.0.iter().filter_map(|part| part.as_ident().cloned()).collect()
+}
+
+/// The error at a place of the text. What a statement has built for itself has none.
+pub fn at_span(error: Error, span: Span) -> Error {
+    if span.start.line == 0 { error } else { error.with_place(span.start.line, span.start.column) }
+}
+
+/// The error at the place where an expression ends.
+pub fn at_end_of(error: Error, expr: &Expr) -> Error {
+    let end = expr.span().end;
+    at_span(error, Span::new(end, end))
+}
+
+/// The error at the place of a name.
+pub fn at_name(error: Error, name: &ObjectName) -> Error {
+    match name.0.first().and_then(|part| part.as_ident()) {
+        Some(ident) => at_span(error, ident.span),
+        None => error,
+    }
+}
+
+/// A relation in FROM, by its name.
+pub fn table_factor(name: ObjectName) -> TableFactor {
+    TableFactor::Table {
+        name,
+        alias: None,
+        args: None,
+        with_hints: Vec::new(),
+        version: None,
+        with_ordinality: false,
+        partitions: Vec::new(),
+        json_path: None,
+        sample: None,
+        index_hints: Vec::new(),
+    }
+}
+
+/// `SELECT * FROM …`.
+pub fn select_all(from: Vec<TableWithJoins>) -> Select {
+    Select {
+        projection: vec![SelectItem::Wildcard(WildcardAdditionalOptions::default())],
+        from,
+        ..bare_select()
+    }
+}
+
+/// A SELECT with nothing in it.
+pub fn bare_select() -> Select {
+    Select {
+        select_token: helpers::attached_token::AttachedToken::empty(),
+        optimizer_hints: Vec::new(),
+        distinct: None,
+        select_modifiers: None,
+        top: None,
+        top_before_distinct: false,
+        projection: Vec::new(),
+        exclude: None,
+        into: None,
+        from: Vec::new(),
+        lateral_views: Vec::new(),
+        prewhere: None,
+        selection: None,
+        connect_by: Vec::new(),
+        group_by: GroupByExpr::Expressions(Vec::new(), Vec::new()),
+        cluster_by: Vec::new(),
+        distribute_by: Vec::new(),
+        sort_by: Vec::new(),
+        having: None,
+        named_window: Vec::new(),
+        qualify: None,
+        window_before_qualify: false,
+        value_table_mode: None,
+        flavor: SelectFlavor::Standard,
+    }
+}
+
+/// A query of one SELECT.
+pub fn query_of(select: Select) -> Query {
+    Query {
+        with: None,
+        body: Box::new(SetExpr::Select(Box::new(select))),
+        order_by: None,
+        limit_clause: None,
+        fetch: None,
+        locks: Vec::new(),
+        for_clause: None,
+        settings: None,
+        format_clause: None,
+        pipe_operators: Vec::new(),
+    }
+}

@@ -1,0 +1,282 @@
+//! SQL type names to [`SqlType`], with the errors that PostgreSQL gives for bad names and modifiers.
+
+use datafusion::sql::sqlparser::ast::{
+    ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, ObjectName, TimezoneInfo,
+};
+use quiver_base::{Error, IntervalFields, IntervalModifier, Result, SqlState, SqlType, Subject};
+use quiver_types::{is_oid, is_vector_like};
+
+/// The integer type under `smallserial`, `serial` and `bigserial`.
+pub fn serial(ty: &DataType) -> Option<SqlType> {
+    let DataType::Custom(name, _) = ty else { return None };
+    match last_part(name)?.as_str() {
+        "smallserial" | "serial2" => Some(SqlType::Int2),
+        "serial" | "serial4" => Some(SqlType::Int4),
+        "bigserial" | "serial8" => Some(SqlType::Int8),
+        _ => None,
+    }
+}
+
+/// Finds the types that statements made.
+type Made<'a> = &'a dyn Fn(&ObjectName) -> Option<SqlType>;
+
+/// The type that a name stands for in any database; 42704 if there is none.
+pub fn sql_type(ty: &DataType) -> Result<SqlType> {
+    sql_type_or(ty, &|_| None)
+}
+
+/// The type that a name stands for: a built-in one, or a user-defined one that `made` finds; 42704 if there is none.
+pub fn sql_type_or(ty: &DataType, made: Made<'_>) -> Result<SqlType> {
+    named_type(ty, made).map_err(|error| match error.state() {
+        SqlState::UNDEFINED_OBJECT => error,
+        _ => {
+            let text = ty.to_string().to_lowercase();
+            let name = text.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default();
+            error.about(Subject::Modifier(name.to_owned()))
+        }
+    })
+}
+
+fn named_type(ty: &DataType, made: Made<'_>) -> Result<SqlType> {
+    Ok(match ty {
+        DataType::Boolean | DataType::Bool => SqlType::Bool,
+        DataType::SmallInt(_) | DataType::Int2(_) => SqlType::Int2,
+        DataType::Int(_) | DataType::Integer(_) | DataType::Int4(_) => SqlType::Int4,
+        DataType::BigInt(_) | DataType::Int8(_) => SqlType::Int8,
+        DataType::Real | DataType::Float4 => SqlType::Float4,
+        DataType::DoublePrecision | DataType::Float8 | DataType::Double(ExactNumberInfo::None) => {
+            SqlType::Float8
+        }
+        DataType::Float(ExactNumberInfo::Precision(bits)) if *bits <= 24 => SqlType::Float4,
+        DataType::Float(_) => SqlType::Float8,
+        DataType::Numeric(info) | DataType::Decimal(info) | DataType::Dec(info) => numeric(info)?,
+        DataType::Text => SqlType::Text,
+        DataType::Varchar(n) | DataType::CharacterVarying(n) | DataType::CharVarying(n) => {
+            SqlType::Varchar(length("varchar", n.as_ref())?)
+        }
+        DataType::Char(n) | DataType::Character(n) => {
+            SqlType::Bpchar(Some(length("char", n.as_ref())?.unwrap_or(1)))
+        }
+        DataType::Bit(n) => SqlType::Bit(Some(bit_length("bit", *n)?.unwrap_or(1))),
+        DataType::BitVarying(n) | DataType::VarBit(n) => SqlType::Varbit(bit_length("varbit", *n)?),
+        DataType::Bytea => SqlType::Bytea,
+        DataType::Date => SqlType::Date,
+        DataType::Time(p, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
+            SqlType::Time(second_digits(*p))
+        }
+        DataType::Timestamp(p, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
+            SqlType::Timestamp(second_digits(*p))
+        }
+        DataType::Timestamp(p, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone) => {
+            SqlType::Timestamptz(second_digits(*p))
+        }
+        DataType::Interval { fields, precision } => {
+            let fields = fields.as_ref().and_then(|fields| IntervalFields::parse(&fields.to_string()));
+            SqlType::Interval(IntervalModifier::new(fields, second_digits(*precision)))
+        }
+        DataType::Uuid => SqlType::Uuid,
+        DataType::JSON => SqlType::Json,
+        DataType::JSONB => SqlType::Jsonb,
+        DataType::Regclass => SqlType::Regclass,
+        DataType::Array(
+            ArrayElemTypeDef::SquareBracket(item, _)
+            | ArrayElemTypeDef::AngleBracket(item)
+            | ArrayElemTypeDef::Parenthesis(item),
+        ) => match sql_type_or(item, made)? {
+            // PostgreSQL does not tell arrays of arrays from arrays.
+            array @ SqlType::Array(_) => array,
+            // Items of arrays keep all digits of their seconds.
+            item => SqlType::Array(Box::new(item.with_precision(None))),
+        },
+        DataType::Custom(name, modifiers) => return custom(name, modifiers, made),
+        other => return Err(unknown(&other.to_string().to_lowercase())),
+    })
+}
+
+/// The digits of seconds that a type keeps: six at most.
+fn second_digits(precision: Option<u64>) -> Option<u8> {
+    precision.map(|precision| u8::try_from(precision).unwrap_or(u8::MAX).min(6))
+}
+
+fn custom(name: &ObjectName, modifiers: &[String], made: Made<'_>) -> Result<SqlType> {
+    let quoted = name.0.last().and_then(|part| part.as_ident()).is_some_and(|i| i.quote_style.is_some());
+    let last = last_part(name).unwrap_or_default();
+    if let Some(ty) = with_modifiers(&last, modifiers) {
+        return ty;
+    }
+    Ok(match last.as_str() {
+        "vector" => SqlType::Vector(short_dimensions("vector", modifiers)?),
+        "halfvec" => SqlType::Halfvec(short_dimensions("halfvec", modifiers)?),
+        "sparsevec" => SqlType::Sparsevec(dimensions("sparsevec", modifiers, SqlType::SPARSEVEC_DIM_MAX)?),
+        // Only the bare word is short for bit(1).
+        "bit" => SqlType::Bit(None),
+        "varbit" => SqlType::Varbit(None),
+        "char" if quoted => SqlType::Char,
+        "name" => SqlType::Name,
+        "oid" | "xid" | "cid" => SqlType::Oid,
+        "bpchar" => SqlType::Bpchar(None),
+        "bool" => SqlType::Bool,
+        "int2" => SqlType::Int2,
+        "int4" => SqlType::Int4,
+        "int8" => SqlType::Int8,
+        "float4" => SqlType::Float4,
+        "float8" => SqlType::Float8,
+        "text" => SqlType::Text,
+        "varchar" => SqlType::Varchar(None),
+        "numeric" => SqlType::Numeric(None),
+        "bytea" => SqlType::Bytea,
+        "date" => SqlType::Date,
+        "time" => SqlType::Time(None),
+        "timestamp" => SqlType::Timestamp(None),
+        "timestamptz" => SqlType::Timestamptz(None),
+        "interval" => SqlType::Interval(None),
+        "uuid" => SqlType::Uuid,
+        "json" => SqlType::Json,
+        "jsonb" => SqlType::Jsonb,
+        "regclass" => SqlType::Regclass,
+        "regtype" => SqlType::Regtype,
+        "regproc" => SqlType::Regproc,
+        "regprocedure" => SqlType::Regprocedure,
+        "regoper" => SqlType::Regoper,
+        "regoperator" => SqlType::Regoperator,
+        "regnamespace" => SqlType::Regnamespace,
+        "regrole" => SqlType::Regrole,
+        "int2vector" => SqlType::Int2Vector,
+        "oidvector" => SqlType::OidVector,
+        "unknown" => SqlType::Unknown,
+        "smallserial" | "serial2" | "serial" | "serial4" | "bigserial" | "serial8" => {
+            return Err(unknown(&last));
+        }
+        _ => {
+            let parts = name.0.iter().filter_map(|part| part.as_ident()).map(crate::folded);
+            return made(name).ok_or_else(|| unknown(&parts.collect::<Vec<_>>().join(".")));
+        }
+    })
+}
+
+/// A built-in type that has modifiers and is named as in pg_type, such as `bpchar(3)` or `pg_catalog.numeric(8, 2)`.
+fn with_modifiers(name: &str, modifiers: &[String]) -> Option<Result<SqlType>> {
+    let numbers =
+        modifiers.iter().map(|it| it.trim_matches('\'').parse().ok()).collect::<Option<Vec<u64>>>()?;
+    let characters = |length| Some(CharacterLength::IntegerLength { length, unit: None });
+    let keyword = match (name, numbers.as_slice()) {
+        ("bpchar", &[length]) => DataType::Char(characters(length)),
+        ("varchar", &[length]) => DataType::Varchar(characters(length)),
+        ("bit", &[length]) => DataType::Bit(Some(length)),
+        ("varbit", &[length]) => DataType::VarBit(Some(length)),
+        ("numeric", &[precision]) => DataType::Numeric(ExactNumberInfo::Precision(precision)),
+        ("numeric", &[precision, scale]) => {
+            DataType::Numeric(ExactNumberInfo::PrecisionAndScale(precision, scale.try_into().ok()?))
+        }
+        ("time", &[digits]) => DataType::Time(Some(digits), TimezoneInfo::None),
+        ("timestamp", &[digits]) => DataType::Timestamp(Some(digits), TimezoneInfo::None),
+        ("timestamptz", &[digits]) => DataType::Timestamp(Some(digits), TimezoneInfo::Tz),
+        _ => return None,
+    };
+    Some(named_type(&keyword, &|_| None))
+}
+
+fn unknown(name: &str) -> Error {
+    Error::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
+}
+
+fn last_part(name: &ObjectName) -> Option<String> {
+    let ident = name.0.last()?.as_ident()?;
+    Some(match ident.quote_style {
+        Some(_) => ident.value.clone(),
+        None => ident.value.to_lowercase(),
+    })
+}
+
+fn short_dimensions(name: &str, modifiers: &[String]) -> Result<Option<u16>> {
+    let dim = dimensions(name, modifiers, SqlType::VECTOR_DIM_MAX.into())?;
+    Ok(dim.and_then(|dim| u16::try_from(dim).ok()))
+}
+
+fn dimensions(name: &str, modifiers: &[String], max: u32) -> Result<Option<u32>> {
+    let invalid = |message: String| Error::new(SqlState::INVALID_PARAMETER_VALUE, message);
+    match modifiers {
+        [] => Ok(None),
+        [one] => {
+            let dim = quiver_types::decode::parse_int(
+                one.trim_matches('\''),
+                "integer",
+                i32::MIN.into(),
+                i32::MAX.into(),
+            )?;
+            match u32::try_from(dim) {
+                Ok(0) | Err(_) => Err(invalid(format!("dimensions for type {name} must be at least 1"))),
+                Ok(dim) if dim > max => {
+                    Err(invalid(format!("dimensions for type {name} cannot exceed {max}")))
+                }
+                Ok(dim) => Ok(Some(dim)),
+            }
+        }
+        _ => Err(invalid("invalid type modifier".to_owned())),
+    }
+}
+
+fn bit_length(name: &str, length: Option<u64>) -> Result<Option<u32>> {
+    let invalid = |message: String| Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    match length.map(u32::try_from) {
+        None => Ok(None),
+        Some(Ok(0)) => invalid(format!("length for type {name} must be at least 1")),
+        Some(Ok(n)) if n <= SqlType::BIT_LENGTH_MAX => Ok(Some(n)),
+        Some(_) => invalid(format!("length for type {name} cannot exceed {}", SqlType::BIT_LENGTH_MAX)),
+    }
+}
+
+fn length(name: &str, length: Option<&CharacterLength>) -> Result<Option<u32>> {
+    let Some(CharacterLength::IntegerLength { length, .. }) = length else { return Ok(None) };
+    match u32::try_from(*length) {
+        Ok(0) => Err(Error::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("length for type {name} must be at least 1"),
+        )),
+        Ok(n) if n <= 10_485_760 => Ok(Some(n)),
+        _ => Err(Error::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("length for type {name} cannot exceed 10485760"),
+        )),
+    }
+}
+
+fn numeric(info: &ExactNumberInfo) -> Result<SqlType> {
+    let (precision, scale) = match info {
+        ExactNumberInfo::None => return Ok(SqlType::Numeric(None)),
+        ExactNumberInfo::Precision(precision) => (*precision, 0),
+        ExactNumberInfo::PrecisionAndScale(precision, scale) => (*precision, *scale),
+    };
+    if !(1..=1000).contains(&precision) {
+        return Err(Error::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("NUMERIC precision {precision} must be between 1 and 1000"),
+        ));
+    }
+    let max = u64::from(SqlType::NUMERIC_PRECISION_MAX);
+    match (u8::try_from(precision), i8::try_from(scale)) {
+        (Ok(p), Ok(s)) if precision <= max && i64::from(s) <= i64::from(p) && s >= 0 => {
+            Ok(SqlType::Numeric(Some((p, s))))
+        }
+        _ => Err(Error::unsupported(format!(
+            "numeric({precision},{scale}) (at most {max} digits, scale within them)"
+        ))),
+    }
+}
+
+/// Whether DataFusion's own expressions lose what a value is, since its Arrow type carries something else as well.
+pub fn needs_label(ty: &SqlType) -> bool {
+    match ty {
+        SqlType::Array(item) => needs_label(item),
+        ty => {
+            is_oid(ty)
+                || is_vector_like(ty)
+                || matches!(ty, SqlType::Json | SqlType::Jsonb | SqlType::Enum(_))
+        }
+    }
+}
+
+/// Whether an expression that chooses among values of the type is to say what it is: strings of other types than text too.
+pub fn is_lost_in_choice(ty: &SqlType) -> bool {
+    needs_label(ty) || matches!(ty, SqlType::Varchar(_) | SqlType::Bpchar(_))
+}

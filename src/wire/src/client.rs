@@ -1,0 +1,95 @@
+//! What one node of a cluster tells another about a client whose session it passes on.
+
+use super::connection::Encryption;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quiver_base::{Error, Result, Secret};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+
+/// What only the node that a client has reached can know.
+#[derive(Clone, Debug)]
+pub struct Client {
+    /// The client's address.
+    pub peer: SocketAddr,
+    /// The parameters of TLS, if the connection uses it.
+    pub encryption: Option<Encryption>,
+    /// The hash of the certificate that the client has seen.
+    pub end_point: Option<Vec<u8>>,
+    /// Who it is, if it has logged in there already.
+    pub login: Option<Login>,
+}
+
+/// A client that another node has let in.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Login {
+    /// The name of the role that logged in.
+    pub user: String,
+    /// The session's database.
+    pub database: String,
+    /// What it cancels with.
+    pub pid: i32,
+    /// The key of cancel requests.
+    pub secret: Secret<Vec<u8>>,
+    /// The oid of its role. Nodes of version 0.1.0 do not send it.
+    #[serde(default)]
+    pub role: Option<u32>,
+}
+
+impl Client {
+    /// For the other node.
+    pub fn encode(&self) -> Vec<u8> {
+        let encryption = self.encryption.as_ref().map(|it| json!([it.version, it.cipher]));
+        let end_point = self.end_point.as_ref().map(|hash| STANDARD.encode(hash));
+        json!({"peer": self.peer, "encryption": encryption, "end_point": end_point, "login": self.login})
+            .to_string()
+            .into_bytes()
+    }
+
+    /// Reads what another node has written.
+    pub fn decode(head: &[u8]) -> Result<Client> {
+        let parse = || {
+            let value: Value = serde_json::from_slice(head).ok()?;
+            let text = |value: &Value| value.as_str().map(str::to_owned);
+            let encryption = match &value["encryption"] {
+                Value::Null => None,
+                parts => Some(Encryption { version: text(&parts[0])?, cipher: text(&parts[1])? }),
+            };
+            let end_point = match &value["end_point"] {
+                Value::Null => None,
+                hash => Some(STANDARD.decode(hash.as_str()?).ok()?),
+            };
+            // Nodes of version 0.1.0 say nothing of it.
+            let login = serde_json::from_value(value["login"].clone()).ok()?;
+            Some(Client { peer: value["peer"].as_str()?.parse().ok()?, encryption, end_point, login })
+        };
+        parse().ok_or_else(|| Error::internal("what another node tells of a client cannot be read"))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_known_of_a_client_comes_along() {
+        let encryption = Encryption { version: "TLSv1.3".to_owned(), cipher: "TLS_AES".to_owned() };
+        for (encryption, end_point) in [(None, None), (Some(encryption), Some(vec![0, 255]))] {
+            let login = Login {
+                user: "a\"b".to_owned(),
+                database: "é".to_owned(),
+                pid: 5,
+                secret: Secret::new(vec![0, 200]),
+                role: Some(10),
+            };
+            let client =
+                Client { peer: "[::1]:5".parse().unwrap(), encryption, end_point, login: Some(login) };
+            let decoded = Client::decode(&client.encode()).unwrap();
+            assert_eq!(format!("{decoded:?}"), format!("{client:?}"));
+            assert_eq!(decoded.login.unwrap().secret.expose(), &[0, 200]);
+        }
+        assert!(Client::decode(b"{}").is_err());
+    }
+}

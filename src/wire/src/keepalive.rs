@@ -1,0 +1,101 @@
+//! How long the system waits for a client that has vanished: PostgreSQL's settings tcp_keepalives_* and tcp_user_timeout, on a socket.
+
+use std::os::fd::RawFd;
+use std::sync::LazyLock;
+
+/// The settings, in the order of [`Limits`].
+pub const NAMES: [&str; 4] =
+    ["tcp_keepalives_idle", "tcp_keepalives_interval", "tcp_keepalives_count", "tcp_user_timeout"];
+
+/// Their options of a socket, and the most that Linux takes for each; it refuses more.
+const OPTIONS: [(libc::c_int, u32); 4] = [
+    (libc::TCP_KEEPIDLE, 32_767),
+    (libc::TCP_KEEPINTVL, 32_767),
+    (libc::TCP_KEEPCNT, 127),
+    (libc::TCP_USER_TIMEOUT, i32::MAX as u32),
+];
+
+/// What counts for a socket: seconds, seconds, a number, milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits(pub [u32; 4]);
+
+impl Default for Limits {
+    /// The system's own.
+    fn default() -> Limits {
+        static SYSTEM: LazyLock<Limits> = LazyLock::new(|| {
+            let read = |name: &str, usual: u32| {
+                let text = std::fs::read_to_string(format!("/proc/sys/net/ipv4/tcp_keepalive_{name}"));
+                text.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(usual)
+            };
+            Limits([read("time", 7_200), read("intvl", 75), read("probes", 9), 0])
+        });
+        *SYSTEM
+    }
+}
+
+impl Limits {
+    /// After settings were given these values: 0 is the system's own, and what the system would refuse changes nothing, as in PostgreSQL.
+    pub fn with(self, settings: [u32; 4]) -> Limits {
+        let system = Limits::default();
+        Limits(std::array::from_fn(|place| match settings[place] {
+            0 => system.0[place],
+            value if value > OPTIONS[place].1 => self.0[place],
+            value => value,
+        }))
+    }
+
+    /// Takes what a ParameterStatus says, if it is one of these settings.
+    pub fn learn(&mut self, status: &[u8]) -> bool {
+        let mut texts = status.split(|byte| *byte == 0).map(std::str::from_utf8);
+        let (Some(Ok(name)), Some(Ok(value))) = (texts.next(), texts.next()) else { return false };
+        let place = NAMES.iter().position(|known| *known == name);
+        let Some((place, value)) = place.zip(value.parse().ok()) else { return false };
+        self.0[place] = value;
+        true
+    }
+
+    /// Tells the system, as far as something is new.
+    pub fn apply(self, before: Limits, socket: RawFd) {
+        for (place, (option, _)) in OPTIONS.iter().enumerate() {
+            if self.0[place] != before.0[place] {
+                set(socket, libc::IPPROTO_TCP, *option, self.0[place]);
+            }
+        }
+    }
+}
+
+/// Has the system ask a silent client's machine whether it is still there.
+pub(crate) fn enable(socket: RawFd) {
+    set(socket, libc::SOL_SOCKET, libc::SO_KEEPALIVE, 1);
+}
+
+fn set(socket: RawFd, level: libc::c_int, option: libc::c_int, value: u32) {
+    // SAFETY: the option's value is read from a number that outlives the call; a descriptor that is no socket is an error.
+    let result = unsafe {
+        libc::setsockopt(
+            socket,
+            level,
+            option,
+            (&raw const value).cast(),
+            size_of_val(&value) as libc::socklen_t,
+        )
+    };
+    if result != 0 {
+        let error = std::io::Error::last_os_error();
+        tracing::warn!(%error, option, value, "a client's socket keeps its option");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zero_is_the_systems_own_and_too_much_changes_nothing() {
+        let system = Limits::default();
+        let set = system.with([60, 10, 3, 5_000]);
+        assert_eq!(set, Limits([60, 10, 3, 5_000]));
+        assert_eq!(set.with([100_000, 10, 200, 5_000]), set);
+        assert_eq!(set.with([0; 4]), system);
+    }
+}

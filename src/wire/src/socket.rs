@@ -1,0 +1,91 @@
+//! A socket's two directions, encrypted or not: what a connection reads from and writes to.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf, ReadHalf, WriteHalf};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio_rustls::TlsStream;
+
+/// The direction from the client.
+#[derive(Debug)]
+pub enum Reader {
+    /// Without encryption.
+    Plain(OwnedReadHalf),
+    /// Encrypted with TLS.
+    Tls(ReadHalf<TlsStream<TcpStream>>),
+    /// Handed over to a handshake that has not ended well.
+    Gone,
+}
+
+/// The direction to the client.
+#[derive(Debug)]
+pub enum Writer {
+    /// Without encryption.
+    Plain(OwnedWriteHalf),
+    /// Encrypted with TLS.
+    Tls(WriteHalf<TlsStream<TcpStream>>),
+    /// Handed over to a handshake that has not ended well.
+    Gone,
+}
+
+/// Both directions of a plain socket.
+pub(crate) fn plain(stream: TcpStream) -> (Reader, Writer) {
+    let (read, write) = stream.into_split();
+    (Reader::Plain(read), Writer::Plain(write))
+}
+
+/// Both directions of an encrypted one.
+pub(crate) fn encrypted(stream: TlsStream<TcpStream>) -> (Reader, Writer) {
+    let (read, write) = tokio::io::split(stream);
+    (Reader::Tls(read), Writer::Tls(write))
+}
+
+/// The plain socket that two directions came from; `None` if they are encrypted or gone.
+pub(crate) fn reunite(reader: Reader, writer: Writer) -> Option<TcpStream> {
+    match (reader, writer) {
+        (Reader::Plain(read), Writer::Plain(write)) => read.reunite(write).ok(),
+        _ => None,
+    }
+}
+
+impl AsyncRead for Reader {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<std::io::Result<()>> {
+        match self.get_mut() {
+            Reader::Plain(half) => Pin::new(half).poll_read(cx, buf),
+            Reader::Tls(half) => Pin::new(half).poll_read(cx, buf),
+            // As at the end of a connection.
+            Reader::Gone => Poll::Ready(Ok(())),
+        }
+    }
+}
+
+impl AsyncWrite for Writer {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<std::io::Result<usize>> {
+        match self.get_mut() {
+            Writer::Plain(half) => Pin::new(half).poll_write(cx, buf),
+            Writer::Tls(half) => Pin::new(half).poll_write(cx, buf),
+            Writer::Gone => Poll::Ready(Err(std::io::ErrorKind::NotConnected.into())),
+        }
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+        match self.get_mut() {
+            Writer::Plain(half) => Pin::new(half).poll_flush(cx),
+            Writer::Tls(half) => Pin::new(half).poll_flush(cx),
+            Writer::Gone => Poll::Ready(Ok(())),
+        }
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+        match self.get_mut() {
+            Writer::Plain(half) => Pin::new(half).poll_shutdown(cx),
+            Writer::Tls(half) => Pin::new(half).poll_shutdown(cx),
+            Writer::Gone => Poll::Ready(Ok(())),
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! TLS: the server's certificate and key, and what SCRAM binds a login to (tls-server-end-point, RFC 5929).
+
+use quiver_base::Result;
+use quiver_rpc::Renewed;
+use quiver_rpc::pem::{certificates, der_item, private_key, refused, version_1_public_key};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use sha2::{Digest, Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
+use std::path::PathBuf;
+use std::sync::Arc;
+use tokio_rustls::TlsAcceptor;
+
+/// Where certificate and key are.
+#[derive(Clone, Debug)]
+pub struct TlsFiles {
+    /// The certificate and those that lead to its authority, as PEM.
+    pub cert: PathBuf,
+    /// The certificate's private key, as PEM.
+    pub key: PathBuf,
+}
+
+/// What encrypts connections.
+pub struct Tls {
+    pub(crate) acceptor: TlsAcceptor,
+    /// The hash of the certificate that clients bind a login to; `None` for signatures for which nobody has defined one.
+    pub end_point: Option<Vec<u8>>,
+}
+
+impl std::fmt::Debug for Tls {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Tls").field("end_point", &self.end_point.is_some()).finish_non_exhaustive()
+    }
+}
+
+/// What a client that begins with its handshake must ask for by ALPN, and others may.
+const PROTOCOL: &[u8] = b"postgresql";
+
+impl Tls {
+    /// Of the files as they are, and again whenever they change.
+    pub fn renewed(files: &TlsFiles) -> Result<Renewed<Tls>> {
+        let files = files.clone();
+        Renewed::new(vec![files.cert.clone(), files.key.clone()], move || Tls::load(&files))
+    }
+
+    /// Reads both files and checks that they belong together.
+    fn load(files: &TlsFiles) -> Result<Tls> {
+        let chain = certificates(&files.cert)?;
+        let end_point = chain.first().and_then(|certificate| end_point(certificate));
+        let key = private_key(&files.key)?;
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let mismatch = |cause: &dyn std::fmt::Display| {
+            let what = format!(
+                "certificate \"{}\" and private key \"{}\" cannot be used together",
+                files.cert.display(),
+                files.key.display()
+            );
+            refused(&what, cause)
+        };
+        // rustls cannot parse a version 1 certificate to compare its key. PostgreSQL serves one, and libpq accepts it.
+        let certified = match chain.first().and_then(|certificate| version_1_public_key(certificate)) {
+            None => CertifiedKey::from_der(chain, key, &provider).map_err(|cause| mismatch(&cause))?,
+            Some(public_key) => {
+                let key = provider.key_provider.load_private_key(key).map_err(|cause| mismatch(&cause))?;
+                if key.public_key().is_some_and(|own| own.as_ref() != public_key) {
+                    return Err(mismatch(&"the certificate is for another key"));
+                }
+                let certificate = files.cert.display();
+                tracing::warn!(%certificate, "some clients refuse an X.509 version 1 certificate; one with a subjectAltName has version 3");
+                CertifiedKey::new(chain, key)
+            }
+        };
+        let mut config = rustls::ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(|cause| refused("could not set up TLS", &cause))?
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
+        config.alpn_protocols = vec![PROTOCOL.to_vec()];
+        Ok(Tls { acceptor: TlsAcceptor::from(Arc::new(config)), end_point })
+    }
+}
+
+/// The certificate's hash, by the hash function of its signature; SHA-256 in place of MD5 and SHA-1 (RFC 5929). `None` where the signature has
+/// none of its own, as Ed25519: clients that can do without are then not asked to bind, which they could not.
+pub fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
+    let (_, certificate_fields, _) = der_item(certificate)?;
+    let (_, _, after_body) = der_item(certificate_fields)?;
+    let (_, algorithm, _) = der_item(after_body)?;
+    Some(match signature_hash(algorithm)? {
+        Hash::Md5 | Hash::Sha1 | Hash::Sha256 => Sha256::digest(certificate).to_vec(),
+        Hash::Sha224 => Sha224::digest(certificate).to_vec(),
+        Hash::Sha384 => Sha384::digest(certificate).to_vec(),
+        Hash::Sha512 => Sha512::digest(certificate).to_vec(),
+        Hash::Sha512To224 => Sha512_224::digest(certificate).to_vec(),
+        Hash::Sha512To256 => Sha512_256::digest(certificate).to_vec(),
+    })
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Hash {
+    Md5,
+    Sha1,
+    Sha224,
+    Sha256,
+    Sha384,
+    Sha512,
+    Sha512To224,
+    Sha512To256,
+}
+
+/// The hash function of a signature, given its AlgorithmIdentifier (RFC 5280) without tag and length.
+fn signature_hash(algorithm: &[u8]) -> Option<Hash> {
+    const RSA: [u8; 8] = [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01];
+    const ECDSA: [u8; 6] = [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04];
+    let (_, oid, parameters) = der_item(algorithm)?;
+    if let Some(scheme) = oid.strip_prefix(&RSA) {
+        return match scheme {
+            [4] => Some(Hash::Md5),
+            [5] => Some(Hash::Sha1),
+            [10] => pss_hash(parameters),
+            [11] => Some(Hash::Sha256),
+            [12] => Some(Hash::Sha384),
+            [13] => Some(Hash::Sha512),
+            [14] => Some(Hash::Sha224),
+            [15] => Some(Hash::Sha512To224),
+            [16] => Some(Hash::Sha512To256),
+            _ => None,
+        };
+    }
+    match oid.strip_prefix(&ECDSA)? {
+        [1] => Some(Hash::Sha1),
+        [3, 1] => Some(Hash::Sha224),
+        [3, 2] => Some(Hash::Sha256),
+        [3, 3] => Some(Hash::Sha384),
+        [3, 4] => Some(Hash::Sha512),
+        _ => None,
+    }
+}
+
+/// The hash function among the parameters of RSASSA-PSS (RFC 4055): the first of them, SHA-1 if it is left out.
+fn pss_hash(parameters: &[u8]) -> Option<Hash> {
+    const HASH_ALGORITHM: u8 = 0xa0;
+    const SHA1: [u8; 5] = [0x2b, 0x0e, 0x03, 0x02, 0x1a];
+    const SHA2: [u8; 8] = [0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x02];
+    if parameters.is_empty() {
+        return Some(Hash::Sha1);
+    }
+    let (_, parameters, _) = der_item(parameters)?;
+    if parameters.first() != Some(&HASH_ALGORITHM) {
+        return Some(Hash::Sha1);
+    }
+    let (_, tagged, _) = der_item(parameters)?;
+    let (_, algorithm, _) = der_item(tagged)?;
+    let (_, oid, _) = der_item(algorithm)?;
+    if oid == SHA1 {
+        return Some(Hash::Sha1);
+    }
+    match oid.strip_prefix(&SHA2)? {
+        [1] => Some(Hash::Sha256),
+        [2] => Some(Hash::Sha384),
+        [3] => Some(Hash::Sha512),
+        [4] => Some(Hash::Sha224),
+        [5] => Some(Hash::Sha512To224),
+        [6] => Some(Hash::Sha512To256),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use super::*;
+
+    fn item(tag: u8, content: &[u8]) -> Vec<u8> {
+        [&[tag, content.len() as u8], content].concat()
+    }
+
+    /// A certificate as far as `end_point` looks: a body, then a signature algorithm.
+    fn certificate(oid: &[u8], parameters: &[u8]) -> Vec<u8> {
+        let algorithm = item(0x30, &[&item(6, oid), parameters].concat());
+        item(0x30, &[item(0x30, b"body"), algorithm, item(3, b"signature")].concat())
+    }
+
+    fn rsa(last: u8, parameters: &[u8]) -> Vec<u8> {
+        certificate(&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, last], parameters)
+    }
+
+    #[test]
+    fn the_hash_is_that_of_the_signature() {
+        let length = |certificate: Vec<u8>| end_point(&certificate).map(|hash| hash.len());
+        let null = item(5, &[]);
+        for (last, bytes) in [(4, 32), (5, 32), (11, 32), (12, 48), (13, 64), (14, 28), (15, 28), (16, 32)] {
+            assert_eq!(length(rsa(last, &null)), Some(bytes), "{last}");
+        }
+        let ecdsa = |rest: &[u8]| certificate(&[&[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04], rest].concat(), &[]);
+        for (rest, bytes) in [(&[1][..], 32), (&[3, 1], 28), (&[3, 2], 32), (&[3, 3], 48), (&[3, 4], 64)] {
+            assert_eq!(length(ecdsa(rest)), Some(bytes), "{rest:?}");
+        }
+        assert_eq!(length(certificate(&[0x2b, 0x65, 0x70], &[])), None, "Ed25519 names none");
+        assert_eq!(length(rsa(7, &null)), None);
+    }
+
+    #[test]
+    fn rsa_pss_names_its_hash_among_its_parameters() {
+        let hash = |oid: &[u8]| item(0xa0, &item(0x30, &[item(6, oid), item(5, &[])].concat()));
+        let sha2 = |last: u8| hash(&[0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x02, last]);
+        let salt = item(0xa2, &item(2, &[32]));
+        let length = |first: &[u8]| {
+            let parameters = item(0x30, &[first, &salt].concat());
+            end_point(&rsa(10, &parameters)).map(|hash| hash.len())
+        };
+        for (last, bytes) in [(1, 32), (2, 48), (3, 64), (4, 28), (5, 28), (6, 32)] {
+            assert_eq!(length(&sha2(last)), Some(bytes), "{last}");
+        }
+        assert_eq!(length(&sha2(8)), None, "SHA-3");
+        // SHA-1, named or not, gives way to SHA-256.
+        assert_eq!(length(&hash(&[0x2b, 0x0e, 0x03, 0x02, 0x1a])), Some(32));
+        assert_eq!(length(&[]), Some(32));
+        assert_eq!(end_point(&rsa(10, &item(0x30, &[]))).unwrap().len(), 32);
+        assert_eq!(end_point(&rsa(10, &[])).unwrap().len(), 32);
+    }
+
+    #[test]
+    fn garbage_has_no_end_point() {
+        let whole = rsa(11, &[]);
+        for length in 0..whole.len() - 1 {
+            assert_eq!(end_point(&whole[..length]), None, "{length}");
+        }
+        assert_eq!(end_point(&[0x30, 0x89, 1, 1, 1, 1, 1, 1, 1, 1, 1]), None);
+    }
+}
