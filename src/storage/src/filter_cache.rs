@@ -4,8 +4,11 @@ use parking_lot::Mutex;
 use quiver_base::{MemoryBudget, Reservation};
 use quiver_index::RowSet;
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
 
 const ENTRIES_MAX: usize = 32;
+/// Predicates without a bitmap whose cost is remembered.
+const CHARGES_MAX: usize = 128;
 
 /// The last few predicates of one segment.
 #[derive(Debug)]
@@ -13,6 +16,8 @@ pub(crate) struct FilterCache {
     memory: Arc<MemoryBudget>,
     /// Least recently used first.
     entries: Mutex<Vec<Entry>>,
+    /// The hash of each predicate that searches have tested row by row, and what that has cost. Least recently used first.
+    charges: Mutex<Vec<(u64, u64)>>,
 }
 
 #[derive(Debug)]
@@ -25,7 +30,7 @@ struct Entry {
 impl FilterCache {
     /// Keeps what fits `memory`.
     pub(crate) fn new(memory: &Arc<MemoryBudget>) -> Arc<FilterCache> {
-        Arc::new(FilterCache { memory: memory.clone(), entries: Mutex::default() })
+        Arc::new(FilterCache { memory: memory.clone(), entries: Mutex::default(), charges: Mutex::default() })
     }
 
     /// The rows that pass, if known.
@@ -49,6 +54,22 @@ impl FilterCache {
         }
         entries.push(Entry { key: key.to_owned(), rows, _memory: memory });
     }
+
+    /// Adds to the cost of a predicate, and returns whether the sum is within `limit`. A larger sum is forgotten.
+    pub(crate) fn charge(&self, key: &str, cost: u64, limit: u64) -> bool {
+        let hash = xxh3_64(key.as_bytes());
+        let mut charges = self.charges.lock();
+        let before = charges.iter().position(|(other, _)| *other == hash).map(|at| charges.remove(at).1);
+        let sum = cost.saturating_add(before.unwrap_or(0));
+        if sum > limit {
+            return false;
+        }
+        if charges.len() == CHARGES_MAX {
+            charges.remove(0);
+        }
+        charges.push((hash, sum));
+        true
+    }
 }
 
 #[cfg(test)]
@@ -66,5 +87,17 @@ mod tests {
         cache.put("new", Arc::new(RowSet::full(1)));
         assert!(cache.get("0").is_some() && cache.get("1").is_none());
         assert_eq!(cache.get("new").unwrap().len(), 1);
+    }
+
+    #[test]
+    fn the_costs_of_a_predicate_add_up_to_the_limit_and_then_start_again() {
+        let cache = FilterCache::new(&MemoryBudget::unlimited());
+        assert!(cache.charge("a", 4, 10) && cache.charge("b", 9, 10) && cache.charge("a", 6, 10));
+        assert!(!cache.charge("a", 1, 10));
+        assert!(cache.charge("a", 10, 10));
+        for number in 0..CHARGES_MAX {
+            assert!(cache.charge(&number.to_string(), 1, 10));
+        }
+        assert!(cache.charge("b", 9, 10), "the oldest predicate has been forgotten");
     }
 }

@@ -2,6 +2,7 @@
 //! after all others, as PostgreSQL sorts them.
 
 mod cold;
+mod filter_cost;
 mod memory;
 mod memtable_index;
 mod parallel;
@@ -352,11 +353,7 @@ impl<'a> Search<'a> {
         if alive.len() == 0 {
             return Ok(alive.clone());
         }
-        let cache = match container {
-            Part::Memory(rows) => rows.chunk.filters(),
-            Part::Segment(sealed) => Some(&*sealed.filters),
-        };
-        let mut passes = match cache {
+        let mut passes = match container.filters() {
             None => self.passing(container, filter, Some(alive))?.0,
             Some(cache) => self.passing_cached(container, cache, filter, alive)?,
         };
@@ -376,8 +373,7 @@ impl<'a> Search<'a> {
         filter: &dyn RowFilter,
         alive: &Alive,
     ) -> Result<Arc<RowSet>> {
-        // Column ids are part of it: a name may come to mean another column.
-        let key = filter.cache_key().map(|key| format!("{:?} {key}", filter.columns()));
+        let key = filter_key(filter);
         if let Some(rows) = key.as_ref().and_then(|key| cache.get(key)) {
             self.stats.cache_hits += 1;
             return Ok(rows);
@@ -449,6 +445,21 @@ impl<'a> Search<'a> {
         (self.stats.remote_reads, self.stats.remote_bytes) = (requests, bytes);
         SearchResult { hits: self.hits, stats: self.stats }
     }
+}
+
+impl Part {
+    /// The cached bitmaps of the part. Small chunks in memory have none.
+    fn filters(&self) -> Option<&FilterCache> {
+        match self {
+            Part::Memory(rows) => rows.chunk.filters(),
+            Part::Segment(sealed) => Some(&*sealed.filters),
+        }
+    }
+}
+
+/// The key under which a filter's bitmaps are cached. Column ids are part of it: a name may come to mean another column.
+fn filter_key(filter: &dyn RowFilter) -> Option<String> {
+    filter.cache_key().map(|key| format!("{:?} {key}", filter.columns()))
 }
 
 /// Segments before rows in memory, large ones before small: what is found in one tells what is too far in the next.
