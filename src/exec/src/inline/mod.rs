@@ -15,7 +15,7 @@ use crate::operators::apply::LateralApplyExec;
 use crate::operators::work_table::WorkTableExec;
 use crate::scan::CollectionScanExec;
 use crate::scan::filter::passes;
-use crate::search::VectorTopKExec;
+use crate::search::{SearchRoundsExec, VectorTopKExec};
 use crate::workarounds::join_input_order::UnorderedExec;
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::compute::{concat_batches, filter_record_batch};
@@ -70,7 +70,10 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
         return scan.rows_inline(context.clone()).map_err(to_datafusion);
     }
     if let Some(search) = plan.downcast_ref::<VectorTopKExec>() {
-        return Ok(search.search_inline(context.as_ref(), run.memory)?.map(|rows| vec![rows]));
+        return search.rows_inline(run);
+    }
+    if let Some(rounds) = plan.downcast_ref::<SearchRoundsExec>() {
+        return rounds.rows_inline(run);
     }
     if let Some(sort) = plan.downcast_ref::<SortExec>() {
         return sorted(sort.input(), sort.expr(), sort.fetch(), run);

@@ -89,6 +89,11 @@ impl LateralApplyExec {
         LateralApplyExec { outer, inner, bindings, gives, when, schema, properties, metrics }
     }
 
+    /// Whether the inner query may give other rows, or have effects, when it runs again.
+    pub(crate) fn is_volatile(&self) -> bool {
+        crate::correlated::is_volatile(self.inner.for_one())
+    }
+
     /// Whether the inner query gives the nearest rows.
     pub(crate) fn searches(&self) -> bool {
         let is_search =

@@ -6,4 +6,5 @@ pub(crate) mod interruptible;
 pub(crate) mod physical_passes;
 pub(crate) mod query_planner;
 pub(crate) mod rules;
+pub(crate) mod top_k_pushdown;
 pub(crate) mod volatile_after_sort;

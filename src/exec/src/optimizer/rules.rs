@@ -7,14 +7,15 @@ use crate::correlated::{CorrelatedToJoins, FiltersBeforeSubqueries};
 use crate::index_plans::lookup_joins::JoinsByIndex;
 use crate::index_plans::merge_join::ChooseMergeJoins;
 use crate::index_plans::min_max::ExtremesByOrder;
-use crate::index_plans::optimistic::{NoSlowAttempts, SearchesNeedNoAttempt};
+use crate::index_plans::optimistic::NoSlowAttempts;
 use crate::operators::append::UnionsInOrder;
 use crate::operators::cancel::Stops;
 use crate::operators::row_by_row::EffectsRowByRow;
 use crate::optimizer::constant_row::ConstantsBesideRows;
+use crate::optimizer::top_k_pushdown::PushDownTopK;
 use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
 use crate::recursion::Recursions;
-use crate::search::{FirstBeforeRanks, SearchBeforeJoin, VectorTopK};
+use crate::search::VectorTopK;
 use crate::settings::RuleSet;
 use crate::short_circuit::{FiltersBeforeArguments, ProjectionsAboveFilters, PushDownFiltersInOrder};
 use crate::simplify::SimplifyExpressions;
@@ -106,10 +107,9 @@ pub(crate) fn logical(set: RuleSet) -> Vec<Logical> {
         (All, Arc::new(CommonSubexprEliminate::new())),
         (All, Arc::new(PlainWindowKeys)),
         (Basic, without_dependencies(Arc::new(OptimizeProjections::new()))),
-        // These four look for limits that have reached their sorts.
+        // These three look for limits that have reached their sorts.
         (All, Arc::new(ConstantsBesideRows)),
-        (All, Arc::new(SearchBeforeJoin)),
-        (All, Arc::new(FirstBeforeRanks)),
+        (All, Arc::new(PushDownTopK)),
         (All, Arc::new(ExtremesByOrder)),
         (Basic, Arc::new(UnlabelledJoinKeys)),
         (Basic, Arc::new(KeepItemLabels)),
@@ -127,7 +127,6 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         // The query's own order is recorded as a requirement before any sort is removed.
         (Basic, Arc::new(OutputRequirements::new_add_mode())),
         (Basic, Arc::new(VectorTopK)),
-        (All, Arc::new(SearchesNeedNoAttempt)),
         (All, Arc::new(ChooseMergeJoins { memory_limit_bytes })),
         (All, Arc::new(AggregateStatistics::new())),
         (Basic, Arc::new(JoinSelection::new())),

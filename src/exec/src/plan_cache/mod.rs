@@ -30,7 +30,7 @@ use crate::recursion::{RecursionExec, short_recursion};
 use crate::scan::CollectionScanExec;
 use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::scan::indexed_expressions::{computed, partial};
-use crate::search::VectorTopKExec;
+use crate::search::{SearchRoundsExec, VectorTopKExec};
 use crate::workarounds::join_input_order::UnorderedExec;
 use crate::{Engine, MergeJoins, QueryContext};
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
@@ -315,18 +315,6 @@ fn is_join(plan: &Arc<dyn ExecutionPlan>) -> bool {
 
 /// Whether a plan can run twice once its state is reset, and what it scans.
 fn can_run_again(plan: &Arc<dyn ExecutionPlan>, scanned: &mut Vec<(Arc<Table>, bool)>) -> bool {
-    // Where a search is tried first, the sort that stands in for it is no reason to look for one.
-    let searches = |top: &OptimisticTopKExec| top.attempt.exists(|node| Ok(node.is::<VectorTopKExec>()));
-    let is_searched =
-        plan.exists(|node| Ok(node.downcast_ref().is_some_and(|top| searches(top).unwrap_or(false))));
-    can_all_run_again(plan, is_searched.unwrap_or(false), scanned)
-}
-
-fn can_all_run_again(
-    plan: &Arc<dyn ExecutionPlan>,
-    is_searched: bool,
-    scanned: &mut Vec<(Arc<Table>, bool)>,
-) -> bool {
     if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
         if scan.lookup.is_none() {
             scanned.push((scan.table.clone(), scan.partitions() > 1));
@@ -337,7 +325,7 @@ fn can_all_run_again(
         // A parameter's value says whether a partial index has the rows.
         let children = search.children();
         return search.layout().is_none_or(|layout| !has_partial_index(layout))
-            && children.into_iter().all(|child| can_all_run_again(child, is_searched, scanned));
+            && children.into_iter().all(|child| can_run_again(child, scanned));
     }
     let is_plain = plan.is::<ProjectionExec>()
         || plan.is::<FilterExec>()
@@ -349,6 +337,7 @@ fn can_all_run_again(
         || plan.is::<UnionExec>()
         || plan.is::<AppendExec>()
         || plan.is::<OptimisticTopKExec>()
+        || plan.is::<SearchRoundsExec>()
         || plan.name() == APPLY
         || plan.is::<SortPreservingMergeExec>()
         || plan.is::<PlaceholderRowExec>()
@@ -366,9 +355,9 @@ fn can_all_run_again(
         || plan.is::<WindowAggExec>()
         || plan.is::<BoundedWindowAggExec>();
     (is_plain || is_reset)
-        && (is_searched || !sorts_distances(plan))
+        && !sorts_distances(plan)
         && !asks_lists(plan)
-        && plan.children().into_iter().all(|child| can_all_run_again(child, is_searched, scanned))
+        && plan.children().into_iter().all(|child| can_run_again(child, scanned))
 }
 
 /// Whether the nearest rows are sought by a sort alone: with the values of a run there may be a search for them.

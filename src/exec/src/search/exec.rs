@@ -1,39 +1,41 @@
 //! The search operator, with its output expressions and its plan properties.
 
-use super::SearchMetrics;
+use super::candidates::candidates_for;
 use super::cpu_time::{Moment, Pace};
+use super::metrics::SearchMetrics;
 use super::output::Outputs;
 use super::run::Search;
-use super::semi_join::{Members, expected_rows};
 use crate::SearchSettings;
-use crate::context::{BATCH_ROWS, Statement, running_statement};
+use crate::context::{BATCH_ROWS, running_statement};
 use crate::expressions::columns::{Output, substitute};
+use crate::inline::{self, Run};
+use crate::scan::CollectionScanExec;
 use crate::search::shards::Values;
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
+use datafusion::common::runtime::SpawnedTask;
 use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Statistics, internal_err};
 use datafusion::error::{DataFusionError, Result};
-use datafusion::execution::memory_pool::MemoryPool;
+use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::{Distribution, EquivalenceProperties, LexOrdering, PhysicalExpr};
+use datafusion::physical_expr::{EquivalenceProperties, LexOrdering, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, SchedulingType};
 use datafusion::physical_plan::metrics::{MetricsSet, RecordOutput};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::statistics::StatisticsArgs;
-use datafusion::physical_plan::stream::{RecordBatchReceiverStreamBuilder, RecordBatchStreamAdapter};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
-    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements,
-    Partitioning, PlanProperties, ReplaceChildrenOptions,
+    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
+    ReplaceChildrenOptions, execute_stream,
 };
-use futures::stream;
+use futures::{Stream, TryStreamExt, stream};
 use quiver_index::{Metric, VectorIndexKind};
 use quiver_storage::TableLayout;
 use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::Arc;
-use tokio::task::spawn_blocking;
 
 /// The k nearest rows that pass a filter, nearest first.
 #[derive(Clone, Debug)]
@@ -45,45 +47,27 @@ pub(crate) struct VectorTopKExec {
     properties: Arc<PlanProperties>,
     metrics: SearchMetrics,
     layout: Option<Arc<TableLayout>>,
-    members: Option<Members>,
     pace: Pace,
 }
 
 impl VectorTopKExec {
-    /// `outputs` are over the table's columns; `schema` and `ordering` are those of the sort that it stands for.
+    /// `outputs` are over the columns of the table that `scan` reads, and make the columns of `schema`.
     pub(super) fn new(
         search: Search,
         outputs: Vec<Output>,
         schema: SchemaRef,
-        ordering: Option<LexOrdering>,
-        settings: Option<SearchSettings>,
+        scan: &CollectionScanExec,
     ) -> Result<VectorTopKExec> {
-        let properties = properties(EquivalenceProperties::new_with_orderings(schema, ordering));
+        let properties = properties(EquivalenceProperties::new(schema));
         let outputs = Outputs::new(outputs, search.within.clone(), &search.source.table_schema)?;
-        let metrics = SearchMetrics::default();
-        let pace = Pace::default();
-        Ok(VectorTopKExec {
-            search,
-            outputs,
-            settings,
-            properties,
-            metrics,
-            layout: None,
-            members: None,
-            pace,
-        })
+        let (settings, layout, (metrics, pace)) = (scan.settings, scan.layout.clone(), Default::default());
+        Ok(VectorTopKExec { search, outputs, settings, properties, metrics, layout, pace })
     }
 
-    /// Remembers what the indexes of the table were over.
-    pub(super) fn with_layout(mut self, layout: Option<Arc<TableLayout>>) -> VectorTopKExec {
-        self.layout = layout;
-        self
-    }
-
-    /// Only rows that a semi-join lets through.
-    pub(super) fn with_members(mut self, members: Option<Members>) -> VectorTopKExec {
-        self.members = members;
-        self
+    /// The search in place of a sort in this order.
+    pub(super) fn in_order(&self, order: LexOrdering) -> VectorTopKExec {
+        let properties = properties(EquivalenceProperties::new_with_orderings(self.schema(), [order]));
+        VectorTopKExec { properties, ..self.clone() }
     }
 
     /// The table at planning time, as storage wants it described.
@@ -91,50 +75,95 @@ impl VectorTopKExec {
         self.layout.as_deref()
     }
 
-    /// Whether a search is expected to be over soon.
-    pub(crate) fn is_quick(&self) -> bool {
-        self.members.is_none() && self.pace.is_quick()
+    pub(super) fn has_index(&self) -> bool {
+        self.search.source.index.is_some()
     }
 
-    /// How many rows it finds.
-    pub(crate) fn k(&self) -> usize {
-        self.search.wanted.k
+    /// The search for the candidates of a first round.
+    pub(super) fn for_first_round(&self) -> VectorTopKExec {
+        VectorTopKExec { pace: Pace::default(), ..self.with_k(candidates_for(self.search.wanted.k, 1, 1)) }
     }
 
-    /// The search for another number of rows.
-    pub(crate) fn with_k(&self, k: usize) -> VectorTopKExec {
-        let mut other = self.clone();
+    /// The search for the candidates of a later round; `None` unless this is the search of a first round.
+    pub(super) fn for_round(&self, candidates: usize) -> Option<VectorTopKExec> {
+        self.is_for_rounds().then(|| self.with_k(candidates))
+    }
+
+    fn is_for_rounds(&self) -> bool {
+        self.search.wanted.k > self.search.wanted.results
+    }
+
+    fn with_k(&self, k: usize) -> VectorTopKExec {
+        let mut other = VectorTopKExec { metrics: SearchMetrics::default(), ..self.clone() };
         other.search.wanted.k = k;
         other
     }
 
-    /// How many values its semi-join is expected to have; 0 if it has none, or nothing is known.
-    pub(crate) fn members_expected(&self) -> usize {
-        self.members.as_ref().and_then(|members| expected_rows(members.plan.as_ref())).unwrap_or(0)
-    }
-
-    pub(crate) fn has_index(&self) -> bool {
-        self.search.source.index.is_some()
-    }
-
-    /// The rows of a search that is expected to be quick, without a stream; nobody sees how it went. `None` if it may take longer.
-    pub(crate) fn search_inline(
-        &self,
-        statement: &dyn Statement,
-        memory: &Arc<dyn MemoryPool>,
-    ) -> Result<Option<RecordBatch>> {
-        if !self.is_quick() || !self.search.is_local(statement).map_err(to_datafusion)? {
+    /// The rows of a search that is expected to be quick, without a stream or metrics. `None` if it may take longer.
+    pub(crate) fn rows_inline(&self, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
+        let statement = run.context.as_ref();
+        if !self.pace.is_quick() || !self.search.is_local(statement).map_err(to_datafusion)? {
             return Ok(None);
         }
         let began = Moment::now();
-        let rows = self.search.rows(statement, memory, None, self.outputs.fetched())?;
+        let find = |search: &Search| search.rows(statement, run.memory, None, self.outputs.fetched());
+        let rows = match &self.search.members {
+            None => find(&self.search)?,
+            Some((members, _)) => {
+                let Some(batches) = inline::rows(&members.plan, run)? else { return Ok(None) };
+                let memory = MemoryConsumer::new("VectorTopK members").register(run.memory);
+                let values = batches.iter().map(|batch| members.values(batch, &memory));
+                find(&self.search.clone().among(&values.collect::<Result<Vec<_>>>()?)?)?
+            }
+        };
         let rows = self.outputs.evaluate(&rows, &self.schema())?;
         self.pace.note(began.elapsed());
-        Ok(Some(rows))
+        Ok(Some(vec![rows]))
+    }
+
+    /// Runs the subquery, if there is one, and then the search. A search that may take long gets a blocking thread.
+    async fn batches(
+        self,
+        partition: usize,
+        task: Arc<TaskContext>,
+    ) -> Result<impl Stream<Item = Result<RecordBatch>>> {
+        let (statement, counters) = (running_statement(&task)?, self.metrics.start(partition));
+        let memory = MemoryConsumer::new("VectorTopK members").register(task.memory_pool());
+        let mut values = Vec::new();
+        if let Some((members, _)) = &self.search.members {
+            let mut batches = execute_stream(members.plan.clone(), task.clone())?;
+            while let Some(batch) = batches.try_next().await? {
+                values.push(members.values(&batch, &memory)?);
+            }
+        }
+        let is_quick =
+            self.pace.is_quick() && self.search.is_local(statement.as_ref()).map_err(to_datafusion)?;
+        let find = move || -> Result<RecordBatch> {
+            let (began, _timer) = (Moment::now(), counters.baseline.elapsed_compute().timer());
+            let (schema, search) = (self.schema(), self.search.among(&values)?);
+            let rows = search.rows(
+                statement.as_ref(),
+                task.memory_pool(),
+                Some(&counters),
+                self.outputs.fetched(),
+            )?;
+            let rows = self.outputs.evaluate(&rows, &schema)?.record_output(&counters.baseline);
+            self.pace.note(began.elapsed());
+            Ok(rows)
+        };
+        let rows = match is_quick {
+            true => find()?,
+            false => {
+                let found = SpawnedTask::spawn_blocking(find).join_unwind().await;
+                found.map_err(|cause| DataFusionError::ExecutionJoin(Box::new(cause)))??
+            }
+        };
+        let starts = (0..rows.num_rows()).step_by(BATCH_ROWS);
+        Ok(stream::iter(starts.map(move |at| Ok(rows.slice(at, BATCH_ROWS.min(rows.num_rows() - at))))))
     }
 }
 
-fn properties(equivalences: EquivalenceProperties) -> Arc<PlanProperties> {
+pub(super) fn properties(equivalences: EquivalenceProperties) -> Arc<PlanProperties> {
     let partitioning = Partitioning::UnknownPartitioning(1);
     let properties =
         PlanProperties::new(equivalences, partitioning, EmissionType::Final, Boundedness::Bounded);
@@ -172,17 +201,14 @@ impl DisplayAs for VectorTopKExec {
                 write!(f, ", rows by=[{}]", indexes.join(", "))?;
             }
         }
-        if let Some(members) = &self.members {
-            write!(f, ", members=[{members}]")?;
+        if let Some((_, waiting)) = &search.members {
+            write!(f, ", members=[{waiting}]")?;
         }
         if let Some(within) = &search.within {
             write!(f, ", within={within}")?;
         }
         write!(f, ", output=[{}]", self.outputs.names().collect::<Vec<_>>().join(", "))?;
-        if let Some(strategies) = self.metrics.strategies() {
-            write!(f, ", searched=[{strategies}]")?;
-        }
-        self.metrics.nodes().iter().try_for_each(|node| write!(f, ", query node {node}"))
+        write!(f, "{}", self.metrics)
     }
 }
 
@@ -196,15 +222,7 @@ impl ExecutionPlan for VectorTopKExec {
     }
 
     fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        self.members.iter().map(|members| &members.plan).collect()
-    }
-
-    fn input_distribution_requirements(&self) -> InputDistributionRequirements {
-        InputDistributionRequirements::new(vec![Distribution::SinglePartition; self.children().len()])
-    }
-
-    fn maintains_input_order(&self) -> Vec<bool> {
-        vec![false; self.children().len()]
+        self.search.members.iter().map(|(members, _)| &members.plan).collect()
     }
 
     fn replace_children(
@@ -212,11 +230,12 @@ impl ExecutionPlan for VectorTopKExec {
         mut children: Vec<Arc<dyn ExecutionPlan>>,
         _options: ReplaceChildrenOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        match (&self.members, children.pop()) {
+        let mut other = self.as_ref().clone();
+        match (&mut other.search.members, children.pop()) {
             (None, None) => Ok(self),
-            (Some(members), Some(plan)) if children.is_empty() => {
-                let members = Some(Members { plan, ..members.clone() });
-                Ok(Arc::new(VectorTopKExec { members, ..self.as_ref().clone() }))
+            (Some((members, _)), Some(plan)) if children.is_empty() => {
+                members.plan = plan;
+                Ok(Arc::new(other))
             }
             _ => internal_err!("VectorTopKExec has a child for each subquery"),
         }
@@ -239,7 +258,7 @@ impl ExecutionPlan for VectorTopKExec {
         f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
     ) -> Result<TreeNodeRecursion> {
         let filter = self.search.predicate.iter().map(|predicate| predicate.expr());
-        let key = self.members.iter().map(|members| &members.key);
+        let key = self.search.members.iter().flat_map(|(members, waiting)| [&members.key, waiting]);
         for expr in [&self.search.query].into_iter().chain(filter).chain(key).chain(self.outputs.exprs()) {
             if f(expr)? == TreeNodeRecursion::Stop {
                 return Ok(TreeNodeRecursion::Stop);
@@ -249,52 +268,8 @@ impl ExecutionPlan for VectorTopKExec {
     }
 
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let statement = running_statement(&task)?;
-        let counters = self.metrics.start(partition);
-        let (search, outputs, schema, pace) =
-            (self.search.clone(), self.outputs.clone(), self.schema(), self.pace.clone());
-        let is_local = search.is_local(statement.as_ref()).map_err(to_datafusion)?;
-        // Blocking.
-        let find = move |search: &Search, task: &TaskContext| {
-            let began = Moment::now();
-            let elapsed = counters.baseline.elapsed_compute().clone();
-            let timer = elapsed.timer();
-            let memory = task.memory_pool();
-            let rows = search.rows(statement.as_ref(), memory, Some(&counters), outputs.fetched())?;
-            let rows = outputs.evaluate(&rows, &schema)?.record_output(&counters.baseline);
-            timer.done();
-            pace.note(began.elapsed());
-            Ok(rows)
-        };
-        if self.members.is_none() && is_local && self.pace.is_quick() {
-            let found = async move { find(&search, &task) };
-            return Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::once(found))));
-        }
-        let mut builder = RecordBatchReceiverStreamBuilder::new(self.schema(), 1);
-        let out = builder.tx();
-        let run = move |search: &Search, task: &TaskContext| {
-            let rows = find(search, task)?;
-            for start in (0..rows.num_rows()).step_by(BATCH_ROWS) {
-                let piece = rows.slice(start, BATCH_ROWS.min(rows.num_rows() - start));
-                if out.blocking_send(Ok(piece)).is_err() {
-                    break;
-                }
-            }
-            Ok(())
-        };
-        match self.members.clone() {
-            None => builder.spawn_blocking(move || run(&search, &task)),
-            Some(members) => builder.spawn(async move {
-                let Some((filter, _memory)) = members.filter(&task, &search.source.table_schema).await?
-                else {
-                    return Ok(());
-                };
-                let search = search.among(filter)?;
-                let found = spawn_blocking(move || run(&search, &task)).await;
-                found.map_err(|cause| DataFusionError::ExecutionJoin(Box::new(cause)))?
-            }),
-        }
-        Ok(builder.build())
+        let rows = stream::once(self.clone().batches(partition, task)).try_flatten();
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {
@@ -312,17 +287,11 @@ impl ExecutionPlan for VectorTopKExec {
     }
 
     fn fetch(&self) -> Option<usize> {
-        (!self.search.wanted.ties).then_some(self.search.wanted.k)
+        (!self.search.wanted.ties && !self.is_for_rounds()).then_some(self.search.wanted.k)
     }
 
     fn with_fetch(&self, limit: Option<usize>) -> Option<Arc<dyn ExecutionPlan>> {
-        if self.search.wanted.ties {
-            return None;
-        }
-        let mut fewer = self.clone();
-        fewer.search.wanted.k = limit?.min(self.search.wanted.k);
-        fewer.metrics = SearchMetrics::default();
-        Some(Arc::new(fewer))
+        Some(Arc::new(self.with_k(limit?.min(self.fetch()?))))
     }
 
     /// Takes a projection in, so that columns it drops are not fetched: above all the vector, when it only served to sort.

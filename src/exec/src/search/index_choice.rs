@@ -56,8 +56,8 @@ pub(super) fn choose(
         };
         let rank = (is_partial, matches!(kind, VectorIndexKind::Hnsw(_)));
         if fits && best.as_ref().is_none_or(|(other, _)| rank > *other) {
-            best =
-                Some((rank, ChosenIndex { id: index.id, name: index.name.clone(), kind, computed: holds }));
+            let name = index.name.clone();
+            best = Some((rank, ChosenIndex { id: index.id, name, kind, is_partial, computed: holds }));
         }
     }
     best.map(|(_, index)| index)

@@ -1,12 +1,13 @@
 //! The metrics of a search that EXPLAIN ANALYZE shows.
 
-use crate::search::shards::Spread;
+use crate::search::shards::Nearest;
 use datafusion::physical_plan::metrics::{
     BaselineMetrics, Count, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet,
 };
 use parking_lot::Mutex;
-use quiver_storage::{SearchStats, Strategies};
+use quiver_storage::Strategies;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 /// Shared by a plan node and its runs.
@@ -21,6 +22,8 @@ pub(crate) struct SearchMetrics {
 struct Runs {
     /// How the latest run searched.
     strategies: Strategies,
+    /// How the latest run applied its filter.
+    filtering: Vec<String>,
     /// By address: the segments that a query node has searched, and how many of them it had cached.
     nodes: BTreeMap<String, (usize, usize)>,
 }
@@ -29,7 +32,7 @@ struct Runs {
 #[derive(Debug)]
 pub(crate) struct Counters {
     pub(crate) baseline: BaselineMetrics,
-    runs: Arc<Mutex<Runs>>,
+    metrics: SearchMetrics,
     asked_again: Count,
     segments: Count,
     segments_pruned: Count,
@@ -49,7 +52,7 @@ impl SearchMetrics {
         let counter = |name: &'static str| MetricBuilder::new(&self.set).counter(name, partition);
         Counters {
             baseline: BaselineMetrics::new(&self.set, partition),
-            runs: self.runs.clone(),
+            metrics: self.clone(),
             asked_again: counter("segments_asked_again"),
             segments: counter("segments"),
             segments_pruned: counter("segments_pruned"),
@@ -69,31 +72,33 @@ impl SearchMetrics {
         self.set.clone_inner()
     }
 
-    /// How the latest run searched; `None` if it searched no segment.
-    pub(crate) fn strategies(&self) -> Option<Strategies> {
-        Some(self.runs.lock().strategies).filter(|strategies| !strategies.is_empty())
+    /// Records the candidates of each round, and the strategy that has followed if they were not enough or not tried.
+    pub(crate) fn record_filtering(&self, rounds: &[usize], fallback: Option<&str>) {
+        let rounds = rounds.iter().map(|rows| format!("{rows} candidates"));
+        self.runs.lock().filtering = rounds.chain(fallback.map(str::to_owned)).collect();
     }
+}
 
-    /// Describes the share of each query node that has answered.
-    pub(crate) fn nodes(&self) -> Vec<String> {
-        let describe = |(address, (segments, cached)): (_, &_)| {
-            format!("{address}: segments={segments} cached={cached}")
-        };
-        self.runs.lock().nodes.iter().map(describe).collect()
+/// The end of an operator's line: how the latest run searched, and the share of each query node that has answered.
+impl fmt::Display for SearchMetrics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let runs = self.runs.lock();
+        let segments = (!runs.strategies.is_empty()).then(|| runs.strategies.to_string());
+        let filter =
+            (!runs.filtering.is_empty()).then(|| format!("filter: {}", runs.filtering.join(", then ")));
+        let parts: Vec<String> = segments.into_iter().chain(filter).collect();
+        if !parts.is_empty() {
+            write!(f, ", searched=[{}]", parts.join("; "))?;
+        }
+        runs.nodes.iter().try_for_each(|(address, (segments, cached))| {
+            write!(f, ", query node {address}: segments={segments} cached={cached}")
+        })
     }
 }
 
 impl Counters {
-    pub(crate) fn record_spread(&self, spread: &Spread) {
-        self.asked_again.add(spread.asked_again);
-        let nodes = &mut self.runs.lock().nodes;
-        for share in &spread.nodes {
-            let (segments, cached) = nodes.entry(share.address.clone()).or_default();
-            (*segments, *cached) = (*segments + share.segments, *cached + share.cached);
-        }
-    }
-
-    pub(crate) fn record(&self, stats: &SearchStats) {
+    pub(crate) fn record(&self, nearest: &Nearest) {
+        let stats = &nearest.stats;
         self.segments.add(stats.segments as usize);
         self.segments_pruned.add(stats.segments_pruned as usize);
         self.memtable_rows.add(stats.memtable_rows as usize);
@@ -105,8 +110,16 @@ impl Counters {
         self.cache_misses.add(stats.cache_misses as usize);
         self.remote_reads.add(stats.remote_reads as usize);
         self.remote_bytes.add(stats.remote_bytes as usize);
+        self.metrics.record_filtering(&nearest.rounds, nearest.by_bitmap.then_some("bitmap"));
+        let mut runs = self.metrics.runs.lock();
         if !stats.strategies.is_empty() {
-            self.runs.lock().strategies = stats.strategies;
+            runs.strategies = stats.strategies;
+        }
+        let Some(spread) = &nearest.spread else { return };
+        self.asked_again.add(spread.asked_again);
+        for share in &spread.nodes {
+            let (segments, cached) = runs.nodes.entry(share.address.clone()).or_default();
+            (*segments, *cached) = (*segments + share.segments, *cached + share.cached);
         }
     }
 }

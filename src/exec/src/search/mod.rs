@@ -6,44 +6,51 @@
 //!     CollectionScanExec: filter
 //! ```
 //!
-//! A semi-join with a subquery (`IN (SELECT …)`, EXISTS) over the scan becomes a filter as well, whose values are found first.
-//! What is measured may be an expression, if there is an index over it. Filters become part of the search, projections are computed for the winners only. A bound on the same distance needs no filter:
-//! the nearest rows are the ones within it. With more sort keys after the distance the sort stays, over the k nearest and all that are
-//! as far as the last of them.
+//! Filters become part of the search, and projections are computed for the result rows only. The measured value may be an
+//! expression if there is an index over it. A bound on the same distance needs no filter, because the nearest rows are the ones
+//! within it. If more sort keys follow the distance, the sort stays, over the k nearest rows and all that tie with the last.
+//!
+//! | file | job |
+//! |---|---|
+//! | `branches.rs` | finds the tables to search below joins and UNION ALL |
+//! | `pattern.rs`, `index_choice.rs`, `members.rs` | describe the search of one table |
+//! | `exec.rs`, `run.rs`, `shards.rs` | run that search |
+//! | `candidates.rs` | tests its filter on candidates, unless a bitmap is cheaper |
+//! | `rounds.rs` | does the same for joins and subqueries above it |
 
+mod branches;
+mod candidates;
 mod cpu_time;
 mod exec;
 mod index_choice;
-mod joined;
+mod members;
 mod metrics;
 mod output;
 mod pattern;
-mod ranked;
+mod rounds;
 mod run;
-mod semi_join;
-pub(crate) mod shards;
+mod shards;
 
 pub(crate) use exec::VectorTopKExec;
-pub(crate) use joined::{SearchBeforeJoin, below, is_distance, is_table};
-pub(crate) use metrics::SearchMetrics;
-pub(crate) use pattern::Pipeline;
-pub use ranked::bounds_rank;
-pub(crate) use ranked::{FirstBeforeRanks, last_number, plain_column};
+pub(crate) use pattern::{Pipeline, is_distance};
+pub(crate) use rounds::SearchRoundsExec;
 
 use crate::expressions::columns::ScanColumn;
 use crate::scan::filter::Predicate;
 use crate::search::shards::{Values, VectorSource, Wanted};
-use arrow::datatypes::DataType;
+use arrow::compute::SortOptions;
+use arrow::datatypes::{DataType, SchemaRef};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::{Column, IsNullExpr};
-use datafusion::physical_expr::utils::conjunction;
+use datafusion::physical_expr::expressions::{CastExpr, Column, IsNullExpr};
+use datafusion::physical_expr::utils::conjunction_opt;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use index_choice::choose;
+use members::{expected_rows, reads_test};
 use pattern::NearestOrder;
 use run::Search;
 use std::sync::Arc;
@@ -80,79 +87,97 @@ fn rewrite(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan
     if sort.preserve_partitioning() {
         return Ok(None);
     }
-    let Some(mut pipeline) = Pipeline::below(sort.input())? else { return Ok(None) };
-    if let Some(members) = &pipeline.members
-        && members.outnumber(&pipeline.scan)
-    {
-        return Ok(None);
-    }
-    let first = &sort.expr()[0];
-    let key = pipeline.over_table(first.expr.clone())?;
-    let Some(order) = NearestOrder::of(&key, first.options.descending) else { return Ok(None) };
-    let scan = &pipeline.scan;
-    let column = order.measured.downcast_ref::<Column>().map(Column::index);
-    let stored = column.and_then(|column| match scan.table_columns[column] {
-        ScanColumn::Stored(id) => Some(id),
-        ScanColumn::Shard | ScanColumn::Row => None,
-    });
-    let layout = scan.layout.as_ref();
-    let index = layout.and_then(|layout| choose(&scan.table, layout, &order, stored, &pipeline.filters));
-    let computed = index.as_ref().and_then(|index| index.computed);
-    let dim = match (computed, column) {
-        (Some(of), _) => of.dim() as usize,
-        (None, Some(column)) => match scan.table_schema.field(column).data_type() {
-            DataType::FixedSizeList(item, dim) if *item.data_type() == DataType::Float32 => *dim as usize,
-            _ => return Ok(None),
-        },
-        (None, None) => return Ok(None),
-    };
-    let column = column.filter(|_| computed.is_none());
-    let nulls_first = first.options.nulls_first;
-    let source = VectorSource {
-        table: scan.table.clone(),
-        table_schema: scan.table_schema.clone(),
-        table_columns: scan.table_columns.clone(),
-        column,
-        index,
-        metric: order.metric,
-        dim,
-        values: Values::of(computed, &order.measured.data_type(&scan.table_schema)?),
-    };
-    let ties = sort.expr().len() > 1;
-    let (within, filters): (Vec<_>, Vec<_>) =
-        std::mem::take(&mut pipeline.filters).into_iter().partition(|filter| order.is_bounded_by(filter));
-    // NULLs are within no bound.
-    let nulls_first = nulls_first && within.is_empty();
-    let null_filters = nulls_first.then(|| {
-        let is_null = Arc::new(IsNullExpr::new(order.measured.clone()));
-        filters.iter().cloned().chain([is_null as Arc<dyn PhysicalExpr>]).collect()
-    });
-    let predicate = |filters: Vec<Arc<dyn PhysicalExpr>>| {
-        if filters.is_empty() {
+    let (first, ties) = (sort.expr().first(), sort.expr().len() > 1);
+    let goal = Goal { options: first.options, wanted: Wanted { k, ties, results: k } };
+    let Some(input) = branches::searched(sort.input(), &first.expr, goal)? else { return Ok(None) };
+    Ok(Some(match input.downcast_ref::<VectorTopKExec>().filter(|_| !ties) {
+        Some(search) => Arc::new(search.in_order(sort.expr().clone())),
+        None => replace_children_if_necessary(plan.clone(), vec![input])?,
+    }))
+}
+
+/// The rows that a sort with a limit asks for.
+#[derive(Clone, Copy, Debug)]
+struct Goal {
+    /// Those of the first sort key.
+    options: SortOptions,
+    wanted: Wanted,
+}
+
+impl Goal {
+    /// The search for the first rows of a pipeline with the output columns `schema`; `None` if `key` is no distance.
+    fn search(
+        self,
+        pipeline: Pipeline,
+        key: &Arc<dyn PhysicalExpr>,
+        schema: SchemaRef,
+    ) -> Result<Option<VectorTopKExec>> {
+        let key = pipeline.over_table(key.clone())?;
+        let Pipeline { scan, outputs, mut filters, members } = pipeline;
+        let table = &scan.table_schema;
+        let Some(mut order) = NearestOrder::of(&key, self.options.descending) else { return Ok(None) };
+        // A join sees each value once, which is quicker than building a set of more values than there are rows to search.
+        let has_too_many =
+            members.as_ref().zip(expected_rows(&scan)).is_some_and(|(it, rows)| it.expected() > rows);
+        if has_too_many || outputs.iter().map(|(expr, _)| expr).chain([&key]).any(|it| reads_test(it, table))
+        {
             return Ok(None);
         }
-        Predicate::new(conjunction(filters), &source.table_schema, &source.table_columns).map(Some)
-    };
-    let search = Search {
-        query: order.query,
-        wanted: Wanted { k, ties },
-        predicate: predicate(filters)?,
-        null_predicate: null_filters.map(predicate).transpose()?.flatten(),
-        within: (!within.is_empty()).then(|| conjunction(within)),
-        source: source.clone(),
-    };
-    let members = pipeline.members;
-    // Whose NULLs are searched for by themselves.
-    if members.is_some() && search.null_predicate.is_some() {
-        return Ok(None);
+        // A union casts a column that is nullable in only some of its branches.
+        while let Some(cast) = order.measured.downcast_ref::<CastExpr>()
+            && cast.expr().data_type(table)? == *cast.cast_type()
+        {
+            order.measured = cast.expr().clone();
+        }
+        // Conditions keep their order, so those from the subquery's test on wait for its values.
+        let own = filters.iter().position(|filter| reads_test(filter, table)).unwrap_or(filters.len());
+        let waiting = filters.split_off(own);
+        let column = order.measured.downcast_ref::<Column>().map(Column::index);
+        let stored = column.and_then(|column| match scan.table_columns[column] {
+            ScanColumn::Stored(id) => Some(id),
+            ScanColumn::Shard | ScanColumn::Row => None,
+        });
+        let index =
+            scan.layout.as_ref().and_then(|layout| choose(&scan.table, layout, &order, stored, &filters));
+        let computed = index.as_ref().and_then(|index| index.computed);
+        let dim = match (computed, column.map(|column| table.field(column).data_type())) {
+            (Some(of), _) => of.dim() as usize,
+            (None, Some(DataType::FixedSizeList(item, dim))) if *item.data_type() == DataType::Float32 => {
+                *dim as usize
+            }
+            (None, _) => return Ok(None),
+        };
+        let source = VectorSource {
+            table: scan.table.clone(),
+            table_schema: table.clone(),
+            table_columns: scan.table_columns.clone(),
+            column: column.filter(|_| computed.is_none()),
+            index,
+            metric: order.metric,
+            dim,
+            values: Values::of(computed, &order.measured.data_type(table)?),
+        };
+        let (within, filters): (Vec<_>, Vec<_>) = filters.into_iter().partition(|it| order.is_bounded_by(it));
+        let predicate = |filters: Vec<Arc<dyn PhysicalExpr>>| {
+            let all = conjunction_opt(filters);
+            all.map(|all| Predicate::new(all, table, &scan.table_columns)).transpose()
+        };
+        // NULLs are within no bound.
+        let null_filters = (self.options.nulls_first && within.is_empty()).then(|| {
+            let is_null = Arc::new(IsNullExpr::new(order.measured.clone()));
+            filters.iter().cloned().chain([is_null as Arc<dyn PhysicalExpr>]).collect()
+        });
+        let search = Search {
+            query: order.query,
+            wanted: self.wanted,
+            predicate: predicate(filters)?,
+            null_predicate: null_filters.map(predicate).transpose()?.flatten(),
+            within: conjunction_opt(within),
+            members: members.zip(conjunction_opt(waiting)),
+            source,
+        };
+        VectorTopKExec::new(search, outputs, schema, &scan).map(Some)
     }
-    let ordering = (!ties).then(|| sort.expr().clone());
-    let settings = scan.settings;
-    let layout = scan.layout.clone();
-    let search = VectorTopKExec::new(search, pipeline.outputs, sort.schema(), ordering, settings)?;
-    let search = search.with_layout(layout).with_members(members);
-    let search: Arc<dyn ExecutionPlan> = Arc::new(search);
-    Ok(Some(if ties { replace_children_if_necessary(plan.clone(), vec![search])? } else { search }))
 }
 
 #[cfg(test)]

@@ -1,14 +1,17 @@
 //! Recognises what may lie between a sort and a scan, and sort keys that order rows as a distance does.
 
-use super::semi_join::Members;
+use super::members::Members;
 use crate::expressions::columns::{Output, same, substitute};
 use crate::expressions::params::Param;
 use crate::scan::CollectionScanExec;
 use arrow::datatypes::DataType;
-use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::common::{JoinType, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::Operator;
-use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal, NegativeExpr};
+use datafusion::logical_expr::{Expr, Operator};
+use datafusion::physical_expr::expressions::{
+    BinaryExpr, CastExpr, Column, Literal, NegativeExpr, is_not_null, is_null, not,
+};
 use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
@@ -29,12 +32,12 @@ pub(crate) struct Pipeline {
     pub(crate) outputs: Vec<Output>,
     /// What a row must pass, the scan's own predicate included.
     pub(crate) filters: Vec<Arc<dyn PhysicalExpr>>,
-    /// A semi-join that it must pass as well.
+    /// A subquery whose test `filters` and `outputs` may read.
     pub(crate) members: Option<Members>,
 }
 
 impl Pipeline {
-    /// `None` if there is anything else than a scan, filters, projections and one semi-join.
+    /// `None` if there is anything else than a scan, filters, projections and one join with a subquery.
     pub(crate) fn below(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Pipeline>> {
         if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
             return Ok(Self::of_scan(scan));
@@ -67,15 +70,32 @@ impl Pipeline {
     }
 
     fn of_join(join: &HashJoinExec) -> Result<Option<Pipeline>> {
-        let Some(members) = Members::of(join) else { return Ok(None) };
-        let Some(mut below) = Self::below(join.left())?.filter(|below| below.members.is_none()) else {
+        let kind = *join.join_type();
+        let tests = matches!(kind, JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark);
+        let Some(members) = Members::of(join, 0).filter(|_| tests && !join.contains_projection()) else {
             return Ok(None);
         };
-        below.members = Some(Members { key: below.over_table(members.key.clone())?, ..members });
-        if let Some(kept) = &join.projection {
-            below.outputs = kept.iter().map(|index| below.outputs[*index].clone()).collect();
+        Ok(Self::below(join.left())?.map(|below| below.joined(members, kind)).transpose()?.flatten())
+    }
+
+    /// The pipeline below a semi-join, an anti-join or a mark join. `None` if it has such a join already.
+    pub(super) fn joined(mut self, mut members: Members, kind: JoinType) -> Result<Option<Pipeline>> {
+        if self.members.is_some() {
+            return Ok(None);
         }
-        Ok(Some(below))
+        members.key = self.over_table(members.key)?;
+        let (key, test) = (members.key.clone(), members.column(&self.scan.table_schema));
+        let both = |left, op, right| Arc::new(BinaryExpr::new(left, op, right)) as Arc<dyn PhysicalExpr>;
+        // The test is NULL for a NULL key, as IN is. EXISTS is false for it.
+        match kind {
+            JoinType::LeftAnti if members.null_aware => self.filters.push(not(test)?),
+            JoinType::LeftAnti => self.filters.push(both(is_null(key)?, Operator::Or, not(test)?)),
+            JoinType::LeftMark => {
+                self.outputs.push((both(is_not_null(key)?, Operator::And, test), "mark".into()))
+            }
+            _ => self.filters.push(test),
+        }
+        Ok(Some(Pipeline { members: Some(members), ..self }))
     }
 
     fn of_scan(scan: &CollectionScanExec) -> Option<Pipeline> {
@@ -186,6 +206,15 @@ impl NearestOrder {
             query: query.clone(),
         })
     }
+}
+
+/// Whether a logical expression computes a distance.
+pub(crate) fn is_distance(expr: &Expr) -> bool {
+    let distance = |expr: &Expr| match expr {
+        Expr::ScalarFunction(call) => call.func.inner().downcast_ref::<Distance>().is_some(),
+        _ => false,
+    };
+    expr.exists(|expr| Ok(distance(expr))).unwrap_or(false)
 }
 
 fn is_constant(expr: &Arc<dyn PhysicalExpr>) -> bool {

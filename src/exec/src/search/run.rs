@@ -1,12 +1,13 @@
 //! Runs a search, from the evaluation of its query vector to its rows. It blocks.
 
+use super::members::Members;
 use super::metrics::Counters;
 use crate::context::Statement;
 use crate::expressions::resolve::without_rows;
 use crate::scan::filter::Predicate;
 use crate::scan::indexed_expressions::{sparse_vector, zeros_and_ones};
-use crate::search::shards::{self, Nearest, QueryVector, TableView, Values, VectorSource, Wanted};
-use arrow::array::{Array, AsArray, UInt32Array};
+use crate::search::shards::{Nearest, QueryVector, TableView, Values, VectorSource, Wanted};
+use arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::Schema;
 use arrow::record_batch::RecordBatch;
@@ -35,6 +36,8 @@ pub(super) struct Search {
     pub(super) null_predicate: Option<Arc<Predicate>>,
     /// A bound on the distance, over the table's columns. The rows within it are the nearest ones, so it can wait until they are known.
     pub(super) within: Option<Arc<dyn PhysicalExpr>>,
+    /// A subquery, and the rest of the filter, which waits for its values.
+    pub(super) members: Option<(Members, Arc<dyn PhysicalExpr>)>,
 }
 
 impl Search {
@@ -45,12 +48,18 @@ impl Search {
         Ok(!is_spread && snapshots.iter().all(|snapshot| snapshot.is_local()))
     }
 
-    /// This search restricted to rows that pass one more filter over the table's columns.
-    pub(super) fn among(self, filter: Arc<dyn PhysicalExpr>) -> Result<Search> {
-        let own = self.predicate.iter().map(|predicate| predicate.expr().clone());
-        let all = conjunction(own.chain([filter]));
-        let predicate = Predicate::new(all, &self.source.table_schema, &self.source.table_columns)?;
-        Ok(Search { predicate: Some(predicate), ..self })
+    /// This search with the `values` of its subquery as a part of its filters.
+    pub(super) fn among(mut self, values: &[ArrayRef]) -> Result<Search> {
+        let Some((members, waiting)) = self.members.take() else { return Ok(self) };
+        let VectorSource { table_schema, table_columns, .. } = &self.source;
+        let rest = members.resolve(&waiting, values, table_schema)?;
+        let whole = |own: Option<&Arc<Predicate>>| {
+            let all = own.map(|own| own.expr().clone()).into_iter().chain([rest.clone()]);
+            Predicate::new(conjunction(all), table_schema, table_columns)
+        };
+        let predicate = Some(whole(self.predicate.as_ref())?);
+        let null_predicate = self.null_predicate.as_ref().map(|nulls| whole(Some(nulls))).transpose()?;
+        Ok(Search { predicate, null_predicate, ..self })
     }
 
     /// Columns `fetched` of the rows found, in order.
@@ -80,17 +89,19 @@ impl Search {
             return Ok(nulls.unwrap_or_else(|| RecordBatch::new_empty(Arc::new(Schema::empty()))));
         }
         wanted.k -= null_rows;
-        let filter = shards::prepare(self.predicate.as_ref(), statement).map_err(to_datafusion)?;
-        let Nearest { mut hits, stats, spread } =
-            self.source.nearest(&view, statement, query, wanted, filter, fetched).map_err(to_datafusion)?;
+        let predicate = self.predicate.as_deref();
+        let nearest = self
+            .source
+            .nearest(&view, statement, query, wanted, predicate, fetched)
+            .map_err(to_datafusion)?;
+        if let Some(counters) = counters {
+            counters.record(&nearest);
+        }
+        let Nearest { mut hits, stats, spread, .. } = nearest;
         let index = self.source.index.as_ref().filter(|_| statement.search().use_index);
         statement.count_scan(&self.source.table, index.map(|index| index.id));
         if stats.filtered_by.is_some() {
             statement.count_scan(&self.source.table, stats.filtered_by);
-        }
-        if let Some(counters) = counters {
-            counters.record(&stats);
-            spread.iter().for_each(|spread| counters.record_spread(spread));
         }
         if nulls.is_some() {
             hits.retain(|hit| hit.hit.distance.is_some());
@@ -112,7 +123,7 @@ impl Search {
         fetched: &[usize],
     ) -> Result<RecordBatch> {
         let limit = if self.wanted.ties { usize::MAX } else { self.wanted.k };
-        let filter = shards::prepare(predicate, statement).map_err(to_datafusion)?;
+        let filter = predicate.map(|it| it.prepare(statement)).transpose().map_err(to_datafusion)?;
         self.source.any_rows(view, fetched, limit, filter).map_err(to_datafusion)
     }
 

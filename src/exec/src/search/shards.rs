@@ -1,6 +1,7 @@
 //! Runs one nearest-neighbour search over all shards of a table, and reads the columns of the result rows. It blocks, so callers
 //! run it on blocking threads.
 
+use super::candidates::{FilteredSearch, widened};
 use crate::context::Statement;
 use crate::expressions::columns::ScanColumn;
 use crate::scan::filter::Predicate;
@@ -27,6 +28,8 @@ pub(crate) struct ChosenIndex {
     pub(crate) id: IndexId,
     pub(crate) name: String,
     pub(crate) kind: VectorIndexKind,
+    /// Whether it holds only the rows that meet a condition.
+    pub(crate) is_partial: bool,
     /// What it holds, if that is computed.
     pub(crate) computed: Option<IndexedType>,
 }
@@ -127,6 +130,29 @@ impl TableView {
     pub(crate) fn row_count(&self) -> u64 {
         self.shards.iter().map(|(_, snapshot)| snapshot.row_count()).sum()
     }
+
+    /// Stored columns of hits, in the hits' order.
+    pub(super) fn fetch(&self, hits: &[ShardHit], columns: &[ColumnId]) -> Result<RecordBatch> {
+        let (mut batches, mut places, mut fetched) = (vec![], vec![0; hits.len()], 0);
+        for (at, (_, snapshot)) in self.shards.iter().enumerate() {
+            let mut locators = vec![];
+            for (place, hit) in hits.iter().enumerate().filter(|(_, hit)| hit.shard == at) {
+                places[place] = fetched + locators.len() as u32;
+                locators.push(hit.hit.locator);
+            }
+            if !locators.is_empty() && !columns.is_empty() {
+                batches.push(snapshot.fetch(&self.layout, &locators, columns)?);
+            }
+            fetched += locators.len() as u32;
+        }
+        Ok(match batches.as_slice() {
+            [] => RecordBatch::new_empty(Arc::new(Schema::empty())),
+            [one] => one.clone(),
+            [first, ..] => {
+                take_record_batch(&concat_batches(&first.schema(), &batches)?, &UInt32Array::from(places))?
+            }
+        })
+    }
 }
 
 /// The nearest rows of all shards, nearest first, NULL and NaN distances last.
@@ -136,6 +162,10 @@ pub(crate) struct Nearest {
     pub(crate) stats: SearchStats,
     /// Set if query nodes have shared the search.
     pub(crate) spread: Option<Spread>,
+    /// The number of candidates in each round that has tested the filter on them.
+    pub(crate) rounds: Vec<usize>,
+    /// Whether the hits were found with a bitmap of the filter.
+    pub(crate) by_bitmap: bool,
 }
 
 /// What a search that was spread over query nodes has beside its hits.
@@ -153,6 +183,8 @@ pub(crate) struct Wanted {
     pub(crate) k: usize,
     /// Also all rows as far as the k-th.
     pub(crate) ties: bool,
+    /// The statement's own limit. It is below k if the rows are candidates that operators above the search may reject.
+    pub(crate) results: usize,
 }
 
 impl VectorSource {
@@ -170,9 +202,10 @@ impl VectorSource {
         statement: &dyn Statement,
         query: &QueryVector,
         wanted: Wanted,
-        filter: Option<Arc<dyn RowFilter>>,
+        predicate: Option<&Predicate>,
         projection: &[usize],
     ) -> Result<Nearest> {
+        let filter = predicate.map(|predicate| predicate.prepare(statement)).transpose()?;
         let (rows, settings) = (view.row_count() as usize, statement.search());
         if rows == 0 {
             return Ok(Nearest::default());
@@ -182,27 +215,42 @@ impl VectorSource {
             QueryVector::Dense(values) => (values.clone(), None),
             QueryVector::Sparse(vector) => (Vec::new(), Some(vector.clone())),
         };
+        let (k, results) = (wanted.k.min(rows), wanted.results.min(wanted.k).min(rows));
         let mut query = VectorQuery {
             column: self.column_id().unwrap_or_default(),
             index: self.index.as_ref().map(|index| index.id),
             metric: self.metric,
             query: dense,
             sparse,
-            k: wanted.k.min(rows),
-            effort: Effort::new(settings.ef_search.max(wanted.k.min(rows)), settings.probes),
+            k,
+            effort: widened(Effort::new(settings.ef_search.max(results), settings.probes), results, k),
             exact: !settings.use_index,
             filter,
         };
-        let search = |query: &VectorQuery| match self.spread(view, statement, query, projection)? {
-            Some(nearest) => Ok(nearest),
-            None => search_shards(view, query),
+        // Candidates from query nodes come with the columns that the filter reads.
+        let tested = query.filter.clone();
+        let all_shards = |query: &VectorQuery| {
+            statement.check_cancel()?;
+            let tested = tested.as_ref().filter(|_| query.filter.is_none()).map(|filter| filter.columns());
+            let spread = self.spread(view, statement, query, projection, tested.unwrap_or_default())?;
+            let nearest = spread.map_or_else(|| search_shards(view, query), Ok)?;
+            Ok(Nearest { by_bitmap: query.filter.is_some(), ..nearest })
+        };
+        // An exact search compares fewer vectors with a bitmap, and a partial index may only be searched with one.
+        let has_candidates = settings.use_index && self.index.as_ref().is_some_and(|index| !index.is_partial);
+        let search = |query: &VectorQuery| match predicate.zip(query.filter.as_deref()) {
+            Some((predicate, filter)) if has_candidates => {
+                let predicate = (predicate, self.table_schema.as_ref());
+                FilteredSearch { view, predicate, query, search: &all_shards }.run(filter)
+            }
+            _ => all_shards(query),
         };
         if !wanted.ties {
             return search(&query);
         }
         query.k = wanted.k.saturating_add(TIES_GUESS).min(rows);
         loop {
-            query.effort.ef = settings.ef_search.max(query.k);
+            query.effort.ef = query.effort.ef.max(query.k);
             let nearest = search(&query)?;
             let hits = &nearest.hits;
             let complete = hits.len() < query.k || query.k == rows;
@@ -224,10 +272,13 @@ impl VectorSource {
         statement: &dyn Statement,
         query: &VectorQuery,
         projection: &[usize],
+        tested: &[ColumnId],
     ) -> Result<Option<Nearest>> {
         let Some((nodes, mode)) = statement.query_nodes() else { return Ok(None) };
         let snapshots: &[_] = &view.shards.iter().map(|(_, snapshot)| snapshot).collect::<Vec<_>>();
-        let (table, layout, fetched) = (&self.table, &view.layout, &self.stored(projection));
+        let stored = self.stored(projection);
+        let fetched = stored.iter().chain(tested.iter().filter(|column| !stored.contains(column)));
+        let (table, layout, fetched) = (&self.table, &view.layout, &fetched.copied().collect::<Vec<_>>());
         let Some((found, stats)) =
             nodes.search(SpreadSearch { table, layout, snapshots, query, fetched, mode })?
         else {
@@ -246,7 +297,7 @@ impl VectorSource {
         hits.truncate(query.k);
         let view = TableView { shards, layout: layout.clone() };
         let spread = Some(Spread { view, nodes: stats.nodes, asked_again: stats.asked_again });
-        Ok(Some(Nearest { hits, stats: stats.search, spread }))
+        Ok(Some(Nearest { hits, stats: stats.search, spread, ..Nearest::default() }))
     }
 
     /// Some `limit` rows that pass: what a search with a NULL query vector finds, all distances being NULL.
@@ -292,26 +343,7 @@ impl VectorSource {
         if hits.is_empty() {
             return Ok(RecordBatch::new_empty(schema));
         }
-        let stored = self.stored(projection);
-        let (mut batches, mut places, mut fetched) = (vec![], vec![0; hits.len()], 0);
-        for (at, (_, snapshot)) in view.shards.iter().enumerate() {
-            let mut locators = vec![];
-            for (place, hit) in hits.iter().enumerate().filter(|(_, hit)| hit.shard == at) {
-                places[place] = fetched + locators.len() as u32;
-                locators.push(hit.hit.locator);
-            }
-            if !locators.is_empty() && !stored.is_empty() {
-                batches.push(snapshot.fetch(&view.layout, &locators, &stored)?);
-            }
-            fetched += locators.len() as u32;
-        }
-        let rows = match batches.as_slice() {
-            [] => RecordBatch::new_empty(Arc::new(Schema::empty())),
-            [one] => one.clone(),
-            [first, ..] => {
-                take_record_batch(&concat_batches(&first.schema(), &batches)?, &UInt32Array::from(places))?
-            }
-        };
+        let rows = view.fetch(hits, &self.stored(projection))?;
         let ids = hits.iter().map(|hit| (view.shards[hit.shard].0, hit.hit.row_id.0));
         self.assemble(&schema, projection, &rows, ids)
     }
@@ -349,19 +381,11 @@ impl VectorSource {
     }
 }
 
-/// The filter of a search as storage wants it.
-pub(crate) fn prepare(
-    predicate: Option<&Arc<Predicate>>,
-    statement: &dyn Statement,
-) -> Result<Option<Arc<dyn RowFilter>>> {
-    predicate.map(|predicate| predicate.prepare(statement)).transpose()
-}
-
 fn search_shards(view: &TableView, query: &VectorQuery) -> Result<Nearest> {
     if let [(_, snapshot)] = view.shards.as_slice() {
         let found = snapshot.search(&view.layout, query)?;
         let hits = found.hits.into_iter().map(|hit| ShardHit { shard: 0, hit }).collect();
-        return Ok(Nearest { hits, stats: found.stats, spread: None });
+        return Ok(Nearest { hits, stats: found.stats, ..Nearest::default() });
     }
     let snapshots: Vec<&Snapshot> = view.shards.iter().map(|(_, snapshot)| snapshot.as_ref()).collect();
     let found = search_each(&snapshots, &view.layout, query)?;
@@ -372,7 +396,7 @@ fn search_shards(view: &TableView, query: &VectorQuery) -> Result<Nearest> {
     }
     hits.sort_by(|a, b| compare_distances(a.hit.distance, b.hit.distance));
     hits.truncate(query.k);
-    Ok(Nearest { hits, stats, spread: None })
+    Ok(Nearest { hits, stats, ..Nearest::default() })
 }
 
 /// Ascending; NaN after numbers and NULL after all, as in PostgreSQL.

@@ -1,7 +1,7 @@
 //! The rows that windows need: a value that depends on no later row is the same over the first rows of its partition.
 
 use super::Needed;
-use crate::search::last_number;
+use crate::optimizer::top_k_pushdown::last_number;
 use datafusion::logical_expr::WindowFrameBound;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
 use datafusion::physical_expr::utils::split_conjunction;

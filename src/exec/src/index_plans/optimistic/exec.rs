@@ -5,7 +5,6 @@ use crate::index_plans::first_rows::with_first_rows;
 use crate::index_plans::lookup_joins::with_join_keys;
 use crate::scan::CollectionScanExec;
 use crate::scan::join_keys::JOIN_KEYS_MAX;
-use crate::search::VectorTopKExec;
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::config::ConfigOptions;
@@ -19,7 +18,6 @@ use datafusion::physical_expr::{
 };
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, reset_plan_states};
-use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -115,19 +113,16 @@ impl OptimisticTopKExec {
         let growth = first.checked_div(found).unwrap_or(GROWTH_MAX).min(GROWTH_MAX);
         let rows = last.rows.saturating_mul(growth).min(JOIN_KEYS_MAX);
         // The attempt's limit is told by its number, which the query itself must not have.
-        let is_ambiguous = self.complete.exists(|node| Ok(limit_of(node) == Some(first)))?;
+        let is_ambiguous = self.complete.exists(|node| Ok(node.fetch() == Some(first)))?;
         if rows <= last.rows || last.found_before == Some(found) || is_ambiguous {
             return Ok(None);
         }
         let mut is_widened = true;
         let wider = self.attempt.clone().transform_up(|node| {
-            if limit_of(&node) != Some(first) {
+            if node.fetch() != Some(first) {
                 return Ok(Transformed::no(node));
             }
-            let wider = match node.downcast_ref::<VectorTopKExec>() {
-                Some(search) => Some(Arc::new(search.with_k(rows)) as _),
-                None => node.with_fetch(Some(rows)),
-            };
+            let wider = node.with_fetch(Some(rows));
             is_widened &= wider.is_some();
             Ok(Transformed::yes(wider.unwrap_or(node)))
         });
@@ -155,51 +150,11 @@ fn count(rows: &[RecordBatch]) -> usize {
     rows.iter().map(RecordBatch::num_rows).sum()
 }
 
-fn limit_of(plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
-    plan.downcast_ref().map(VectorTopKExec::k).or_else(|| plan.fetch())
-}
-
 fn ordering(plan: &Arc<dyn ExecutionPlan>) -> Option<LexOrdering> {
     plan.properties().output_ordering().cloned()
 }
 
-/// A search reads so many values of a semi-join sooner than it tries the join with its first rows.
-const MEMBERS_MAX: usize = 500;
-
-/// Whether a plan is a search that takes the condition of its semi-join, as it does unless the other table is the larger one.
-fn is_search_among(plan: &Arc<dyn ExecutionPlan>, values: impl Fn(usize) -> bool) -> Result<bool> {
-    let is_such = |search: &VectorTopKExec| values(search.members_expected());
-    Ok(plan.exists(|node| Ok(node.downcast_ref().is_some_and(is_such)))?
-        && !plan.exists(|node| Ok(node.is::<HashJoinExec>()))?)
-}
-
-/// Takes attempts away from a search among few values.
-#[derive(Debug)]
-pub(crate) struct SearchesNeedNoAttempt;
-
-impl PhysicalOptimizerRule for SearchesNeedNoAttempt {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        let without = |node: Arc<dyn ExecutionPlan>| {
-            let Some(top) = node.downcast_ref::<OptimisticTopKExec>() else {
-                return Ok(Transformed::no(node));
-            };
-            let is_search = is_search_among(&top.complete, |values| values <= MEMBERS_MAX)?;
-            Ok(if is_search { Transformed::yes(top.complete.clone()) } else { Transformed::no(node) })
-        };
-        plan.transform_up(without).data()
-    }
-
-    fn name(&self) -> &str {
-        "searches_need_no_attempt"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
-}
-
-/// Takes attempts away that would read a whole table: for its first rows, or for their partners where a search reads these once. Once scans know
-/// which rows are needed.
+/// Takes attempts away that would read a whole table for its first rows. Once scans know which rows are needed.
 #[derive(Debug)]
 pub(crate) struct NoSlowAttempts;
 
@@ -220,10 +175,7 @@ impl PhysicalOptimizerRule for NoSlowAttempts {
 fn without_slow_attempts(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let without = |node: Arc<dyn ExecutionPlan>| {
         let Some(top) = node.downcast_ref::<OptimisticTopKExec>() else { return Ok(Transformed::no(node)) };
-        let looks_up = |scan: &CollectionScanExec| scan.join_keys.is_some();
-        let pays = top.attempt.exists(|node| Ok(finds_first(node)))?
-            && (top.attempt.exists(|node| Ok(node.downcast_ref().is_some_and(looks_up)))?
-                || !is_search_among(&top.complete, |_| true)?);
+        let pays = top.attempt.exists(|node| Ok(finds_first(node)))?;
         Ok(if pays { Transformed::no(node) } else { Transformed::yes(top.complete.clone()) })
     };
     plan.transform_up(without).data()
@@ -232,7 +184,7 @@ fn without_slow_attempts(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Executi
 /// Whether it has an index that knows the first rows, or takes any.
 fn finds_first(plan: &Arc<dyn ExecutionPlan>) -> bool {
     let in_order = |scan: &CollectionScanExec| scan.limit().is_some() || scan.order_index().is_some();
-    plan.downcast_ref().is_some_and(in_order) || plan.downcast_ref().is_some_and(VectorTopKExec::has_index)
+    plan.downcast_ref().is_some_and(in_order)
 }
 
 impl DisplayAs for OptimisticTopKExec {

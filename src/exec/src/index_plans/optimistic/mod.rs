@@ -11,7 +11,7 @@
 //!                                       Sort: events.at fetch=20
 //!                                         Join: events, accounts
 //! ```
-//! That pays where the first rows are found without reading the others: by an index in that order, by one of vectors, or because the limit has no
+//! That pays where the first rows are found without reading the others: by an index in that order, or because the limit has no
 //! order.
 
 mod exec;
@@ -19,8 +19,9 @@ mod exec;
 use crate::correlated::{applied, is_volatile};
 use crate::index_plans::min_max::is_indexed;
 use crate::operators::work_table::is_recursive_step;
+use crate::optimizer::top_k_pushdown::{below, is_table, plain_column};
 use crate::scan::table::unique_column;
-use crate::search::{below, is_distance, is_table, plain_column};
+use crate::search::is_distance;
 use async_trait::async_trait;
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
@@ -33,7 +34,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
-pub(crate) use exec::{NoSlowAttempts, OptimisticTopKExec, SearchesNeedNoAttempt};
+pub(crate) use exec::{NoSlowAttempts, OptimisticTopKExec};
 use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::fmt;
@@ -79,7 +80,9 @@ fn first_wanted(plan: &LogicalPlan) -> Option<(&LogicalPlan, &[SortExpr], usize)
         },
         _ => return None,
     };
-    (fetch > 0 && !is_table(input)).then_some((input, order, fetch))
+    // A search has rounds of its own.
+    let is_search = order.first().is_some_and(|key| is_distance(&key.expr));
+    (fetch > 0 && !is_table(input) && !is_search).then_some((input, order, fetch))
 }
 
 fn attempt(limited: &LogicalPlan) -> Result<Option<LogicalPlan>> {
@@ -182,16 +185,6 @@ fn in_join(join: &Join, order: Vec<SortExpr>, rows: usize) -> Result<Option<Logi
     let reads = |side: &LogicalPlan| {
         order.iter().all(|key| key.expr.column_refs().iter().all(|column| side.schema().has_column(column)))
     };
-    // A search takes other conditions itself.
-    let is_searched = order.iter().any(|key| is_distance(&key.expr));
-    let is_tried = match join.join_type {
-        JoinType::Inner | JoinType::Left | JoinType::Right => true,
-        JoinType::LeftSemi | JoinType::LeftAnti => !join.null_aware,
-        _ => false,
-    };
-    if is_searched && !is_tried {
-        return Ok(None);
-    }
     // Each row of the result has one of that side.
     let keeps_left = matches!(
         join.join_type,
@@ -204,10 +197,7 @@ fn in_join(join: &Join, order: Vec<SortExpr>, rows: usize) -> Result<Option<Logi
         return Ok(None);
     }
     let (sorted, other) = if is_left { (&join.left, &join.right) } else { (&join.right, &join.left) };
-    let table = match sorted.as_ref() {
-        LogicalPlan::Sort(first) if first.expr == order => searched(first, join, is_left, other),
-        plan => is_table(plan).then_some(sorted),
-    };
+    let table = is_table(sorted).then_some(sorted);
     let first = match table {
         // Each attempt reads the other side anew, which is quick if it is a table.
         _ if order.is_empty() && (!is_table(other) || join.on.is_empty()) => None,
@@ -225,37 +215,11 @@ fn in_join(join: &Join, order: Vec<SortExpr>, rows: usize) -> Result<Option<Logi
     Ok(Some(LogicalPlan::Join(Join { left, right, ..join.clone() })))
 }
 
-/// The table below a search that `SearchBeforeJoin` has put into a join: it looks for rows that have a partner, by the same condition as the join.
-fn searched<'a>(
-    search: &'a Sort,
-    join: &Join,
-    is_left: bool,
-    other: &LogicalPlan,
-) -> Option<&'a Arc<LogicalPlan>> {
-    let LogicalPlan::Join(semi) = search.input.as_ref() else { return None };
-    let on = semi.on.iter().cloned().map(|(own, other)| if is_left { (own, other) } else { (other, own) });
-    let is_same = semi.join_type == JoinType::LeftSemi
-        && semi.filter.is_none()
-        && on.eq(join.on.iter().cloned())
-        && rows_of(&semi.right).is_some_and(|rows| rows_of(other) == Some(rows));
-    (is_same && is_table(&semi.left)).then_some(&semi.left)
-}
-
-/// Which rows a plan has, whatever columns of them: those of a table that pass some conditions.
-fn rows_of(plan: &LogicalPlan) -> Option<(&datafusion::common::TableReference, &[Expr])> {
-    match plan {
-        LogicalPlan::TableScan(scan) => scan.fetch.is_none().then_some((&scan.table_name, &scan.filters)),
-        LogicalPlan::Projection(projection) => rows_of(&projection.input),
-        LogicalPlan::SubqueryAlias(alias) => rows_of(&alias.input),
-        _ => None,
-    }
-}
-
 /// Whether a table may have an index that knows its first rows.
 fn finds_first(table: &LogicalPlan, order: &[SortExpr]) -> bool {
     order.iter().any(|key| match &key.expr {
         Expr::Column(column) => is_indexed(table, column),
-        expr => is_distance(expr),
+        _ => false,
     })
 }
 

@@ -1,7 +1,9 @@
-//! What stands beside the first rows alone: ranks, and values of subqueries.
+//! Moves a sort with a limit below the operators that need only its first rows, so that a search or an index can find them.
 //!
-//! Ranks of the first rows: `SELECT id, rank() OVER (ORDER BY distance) FROM docs ORDER BY distance LIMIT k`. A rank depends on the rows that come
-//! before alone, so that the k first ones are enough: they are found first, and ranked then.
+//! - A rank depends only on the rows before it, so the first k rows are found first and ranked then.
+//! - An outer join and a subquery in the select list return each row of their input at least once.
+//! - A distance from the single row of another relation, as in `FROM docs, (SELECT v FROM docs WHERE id = 7) q ORDER BY docs.v <-> q.v`,
+//!   is searched for that row as in a lateral join.
 //!
 //! ```text
 //! Sort: distance fetch=k        Sort: distance fetch=k
@@ -10,30 +12,31 @@
 //!                                     docs
 //! ```
 
+use crate::correlated::{Gives, applied, first_for_each};
+use crate::scan::table::unique_column;
+use crate::search::is_distance;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
-use datafusion::common::{Column, ScalarValue};
+use datafusion::common::{Column, JoinType, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Placeholder, WindowFunction};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, FetchType, Filter, Limit, LogicalPlan, Operator, Projection, SkipType, Sort, SortExpr,
-    Window,
+    BinaryExpr, Expr, FetchType, Filter, Join, Limit, LogicalPlan, Operator, Projection, SkipType, Sort,
+    SortExpr, Window,
 };
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use std::collections::HashMap;
 use std::sync::Arc;
-
-use super::joined::below;
-use crate::correlated::{Gives, applied};
 
 /// The rule.
 #[derive(Debug)]
-pub(crate) struct FirstBeforeRanks;
+pub(crate) struct PushDownTopK;
 
-impl OptimizerRule for FirstBeforeRanks {
+impl OptimizerRule for PushDownTopK {
     fn name(&self) -> &str {
-        "first_before_ranks"
+        "push_down_top_k"
     }
 
     fn apply_order(&self) -> Option<ApplyOrder> {
@@ -69,7 +72,7 @@ impl OptimizerRule for FirstBeforeRanks {
         }
         let LogicalPlan::Sort(sort) = &plan else { return Ok(Transformed::no(plan)) };
         let Some(k) = sort.fetch else { return Ok(Transformed::no(plan)) };
-        Ok(match before_ranks(&sort.input, sort.expr.clone(), k)? {
+        Ok(match over_first_rows(&sort.input, sort.expr.clone(), k)? {
             Some(input) => {
                 Transformed::yes(LogicalPlan::Sort(Sort { input: Arc::new(input), ..sort.clone() }))
             }
@@ -132,7 +135,7 @@ fn first_numbers(filter: &Filter) -> Result<Option<LogicalPlan>> {
             && computed_by(column, &filter.input).is_some_and(|number| number.fun.name() == "row_number")
             && let Some(k) = last_number(*op, bound).filter(|k| *k > 0)
         {
-            return before_ranks(&filter.input, vec![Expr::Column(column.clone()).sort(true, false)], k);
+            return over_first_rows(&filter.input, vec![Expr::Column(column.clone()).sort(true, false)], k);
         }
     }
     Ok(None)
@@ -149,7 +152,7 @@ fn numbered(plan: &LogicalPlan, k: usize) -> Result<Option<LogicalPlan>> {
         }
         LogicalPlan::Window(window) => {
             // Without a sort above, rows come in the order of their window.
-            if let Some(ranked) = before_ranks(plan, Vec::new(), k)? {
+            if let Some(ranked) = over_first_rows(plan, Vec::new(), k)? {
                 return Ok(Some(ranked));
             }
             let is_number = |expr: &Expr| ranked_by(expr).is_some_and(<[SortExpr]>::is_empty);
@@ -164,12 +167,12 @@ fn numbered(plan: &LogicalPlan, k: usize) -> Result<Option<LogicalPlan>> {
     }
 }
 
-/// What is sorted, with the first rows alone in its window; `None` if there is none.
-fn before_ranks(plan: &LogicalPlan, order: Vec<SortExpr>, k: usize) -> Result<Option<LogicalPlan>> {
+/// A plan that computes only its first k rows in an order, or a few more; `None` if no operator of it can be spared the others.
+fn over_first_rows(plan: &LogicalPlan, order: Vec<SortExpr>, k: usize) -> Result<Option<LogicalPlan>> {
     match plan {
         LogicalPlan::Projection(projection) => {
             let order = order.into_iter().map(|key| below(key, projection)).collect::<Result<_>>()?;
-            let Some(input) = before_ranks(&projection.input, order, k)? else { return Ok(None) };
+            let Some(input) = over_first_rows(&projection.input, order, k)? else { return Ok(None) };
             let schema = projection.schema.clone();
             let changed = Projection::try_new_with_schema(projection.expr.clone(), Arc::new(input), schema)?;
             Ok(Some(LogicalPlan::Projection(changed)))
@@ -183,11 +186,90 @@ fn before_ranks(plan: &LogicalPlan, order: Vec<SortExpr>, k: usize) -> Result<Op
             let input = Arc::new(LogicalPlan::Sort(first));
             Ok(Some(LogicalPlan::Window(Window { input, ..window.clone() })))
         }
+        LogicalPlan::Join(join) if !order.iter().any(|key| key.expr.is_volatile()) => in_join(join, order, k),
         // A subquery need not run for rows that the limit cuts off.
         LogicalPlan::Extension(_) => Ok(applied(plan)
             .filter(|apply| apply.gives != Gives::Rows)
             .and_then(|apply| apply.over_first(order, k))),
         _ => Ok(None),
+    }
+}
+
+/// A sort key over what a projection puts out as one over its input.
+pub(crate) fn below(key: SortExpr, projection: &Projection) -> Result<SortExpr> {
+    let outputs = projection.schema.iter().map(Column::from).zip(&projection.expr);
+    let outputs: HashMap<Column, &Expr> = outputs.collect();
+    let replace = |expr: Expr| match &expr {
+        Expr::Column(column) => Ok(match outputs.get(column) {
+            Some(output) => Transformed::yes((*output).clone().unalias()),
+            None => Transformed::no(expr),
+        }),
+        _ => Ok(Transformed::no(expr)),
+    };
+    Ok(SortExpr { expr: key.expr.transform_up(replace).data()?, ..key })
+}
+
+fn in_join(join: &Join, order: Vec<SortExpr>, k: usize) -> Result<Option<LogicalPlan>> {
+    let reads = |side: &LogicalPlan| {
+        order.iter().all(|key| key.expr.column_refs().iter().all(|column| side.schema().has_column(column)))
+    };
+    let is_left = reads(&join.left);
+    if !is_left && !reads(&join.right) {
+        let is_search = order.first().is_some_and(|key| is_distance(&key.expr));
+        let mut sides = [(&join.left, &join.right), (&join.right, &join.left)].into_iter();
+        return match sides.find(|(one, searched)| is_one_row(one) && are_tables(searched)) {
+            Some((one, searched)) if is_search && join.join_type == JoinType::Inner => {
+                first_for_each(join, one, searched, order, k)
+            }
+            _ => Ok(None),
+        };
+    }
+    let (searched, other) = if is_left { (&join.left, &join.right) } else { (&join.right, &join.left) };
+    if join.join_type != if is_left { JoinType::Left } else { JoinType::Right } {
+        return Ok(None);
+    }
+    let nearest = match is_table(searched) {
+        true => Some(LogicalPlan::Sort(Sort { expr: order, input: searched.clone(), fetch: Some(k) })),
+        false => over_first_rows(searched, order, k)?,
+    };
+    let Some(nearest) = nearest.map(Arc::new) else { return Ok(None) };
+    let (left, right) = if is_left { (nearest, other.clone()) } else { (other.clone(), nearest) };
+    Ok(Some(LogicalPlan::Join(Join { left, right, ..join.clone() })))
+}
+
+/// Whether a plan has one row at most: by a limit, as an aggregate, or by the value of a unique key.
+fn is_one_row(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Projection(Projection { input, .. }) => is_one_row(input),
+        LogicalPlan::SubqueryAlias(alias) => is_one_row(&alias.input),
+        LogicalPlan::TableScan(scan) => scan.filters.iter().any(|filter| match filter {
+            Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) if !right.any_column_refs() => {
+                matches!(left.as_ref(), Expr::Column(column) if unique_column(scan, &column.name).is_some())
+            }
+            _ => false,
+        }),
+        other => other.max_rows() == Some(1),
+    }
+}
+
+/// Whether these are rows of one table, or of a union of tables.
+fn are_tables(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Union(_) | LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) => {
+            plan.inputs().into_iter().all(are_tables)
+        }
+        other => is_table(other),
+    }
+}
+
+/// Whether these are rows of one table, which a search can find.
+pub(crate) fn is_table(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::TableScan(scan) => scan.fetch.is_none(),
+        LogicalPlan::Projection(Projection { input, .. }) => is_table(input),
+        LogicalPlan::Filter(filter) => is_table(&filter.input),
+        LogicalPlan::SubqueryAlias(alias) => is_table(&alias.input),
+        _ => false,
     }
 }
 

@@ -1,0 +1,235 @@
+//! Plans the searches below a sort by distance. The sort key is traced down through projections, filters, joins and UNION ALL to
+//! the tables that it measures. Each of these tables begins a branch, which the operators above it are repeated for.
+//!
+//! ```text
+//! Sort: distance fetch=k          Sort: distance fetch=k
+//!   Join                     =>     Union
+//!     Union                           SearchRounds
+//!       docs                            Join: VectorTopK of docs, tenants
+//!       archive                         Join: docs, tenants
+//!     tenants                         SearchRounds, likewise for archive
+//! ```
+
+use super::candidates::CANDIDATES_MAX;
+use super::members::{Members, expected_rows};
+use super::{Goal, Pipeline, SearchRoundsExec, VectorTopKExec};
+use crate::expressions::columns::{Output, substitute};
+use crate::operators::apply::LateralApplyExec;
+use crate::recursion::RecursionExec;
+use datafusion::common::JoinType;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::error::Result;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::{CastExpr, Column};
+use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr_common::physical_expr::is_volatile;
+use datafusion::physical_plan::execution_plan::reset_plan_states;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
+use std::sync::Arc;
+
+type Plan = Arc<dyn ExecutionPlan>;
+type Expr = Arc<dyn PhysicalExpr>;
+
+/// A search reads this many values of a subquery in less time than it takes to join its candidates with the subquery.
+const MEMBERS_MAX: usize = 500;
+/// A join above a union is repeated for at most this many branches.
+const JOINED_BRANCHES_MAX: usize = 32;
+/// Joining one candidate takes about as long as reading this many rows of a table or values of a subquery.
+const ROWS_PER_CANDIDATE: usize = 16;
+/// Rounds of up to this many candidates are tried, however cheap the alternative seems.
+const CANDIDATES_MIN: usize = 256;
+
+/// The rows of a plan that stem from one table, in up to three forms.
+struct Branch {
+    /// All rows.
+    all: Plan,
+    /// A search whose rows include the first k.
+    first: Option<Plan>,
+    /// The rows that stem from the nearest rows of the table, which may be fewer than k.
+    candidates: Option<Plan>,
+    /// The number of rows that are read if the candidates are not enough, where an operator above the search rejects rows.
+    fallback_rows: Option<usize>,
+}
+
+/// A plan whose rows include the first k of `plan` by `key`; `None` if no search can find them.
+pub(super) fn searched(plan: &Plan, key: &Expr, goal: Goal) -> Result<Option<Plan>> {
+    let Some(branches) = branches(plan, key, goal)? else { return Ok(None) };
+    let k = goal.wanted.k;
+    let best = |Branch { all, first, candidates, fallback_rows }| {
+        let complete = first.unwrap_or(all);
+        let rounds = Option::zip(candidates, fallback_rows).filter(|(plan, _)| !has_volatile(plan));
+        let plan = match rounds {
+            Some((candidates, rows)) => {
+                let limit = (rows / ROWS_PER_CANDIDATE).max(CANDIDATES_MIN).max(k.saturating_mul(16));
+                Arc::new(SearchRoundsExec::new([candidates, complete], k, limit.min(CANDIDATES_MAX)))
+            }
+            None if complete.is::<VectorTopKExec>() => return Ok(complete),
+            None => complete,
+        };
+        // The copies of an operator must not share its state.
+        reset_plan_states(plan)
+    };
+    UnionExec::try_new(branches.into_iter().map(best).collect::<Result<_>>()?).map(Some)
+}
+
+/// `None` if no branch has a search.
+fn branches(plan: &Plan, key: &Expr, goal: Goal) -> Result<Option<Vec<Branch>>> {
+    let branch = |first| Branch { all: plan.clone(), first, candidates: None, fallback_rows: None };
+    if plan.is::<UnionExec>() {
+        let (mut all, mut is_searched) = (Vec::new(), false);
+        for input in plan.children() {
+            let found = branches(input, key, goal)?;
+            is_searched |= found.is_some();
+            all.extend(found.unwrap_or_else(|| vec![Branch { all: input.clone(), ..branch(None) }]));
+        }
+        return Ok(is_searched.then_some(all));
+    }
+    let pipeline = Pipeline::below(plan)?;
+    let members = pipeline.as_ref().and_then(|pipeline| pipeline.members.clone());
+    let search = pipeline.map(|it| goal.search(it, key, plan.schema())).transpose()?.flatten();
+    let values = members.as_ref().map(Members::expected);
+    let reads_members = members.is_none_or(|it| it.expected() <= MEMBERS_MAX || !finds_by_index(&it));
+    let first = search.clone().map(|search| Arc::new(search) as Plan);
+    if let Some(search) = search.filter(|_| reads_members) {
+        let candidates = search.has_index().then(|| Arc::new(search.for_first_round()) as Plan);
+        return Ok(Some(vec![Branch { candidates, ..branch(first) }]));
+    }
+    let below = match Step::of(plan, key)? {
+        Some(step) => step.branches(goal)?,
+        None => None,
+    };
+    Ok(match (below, first) {
+        (below, None) => below,
+        // The subquery has many values, so it becomes a filter only if the candidates are not enough.
+        (below, first) => {
+            let candidates = below.and_then(|mut below| below.pop()?.candidates);
+            Some(vec![Branch { candidates, fallback_rows: values, ..branch(first) }])
+        }
+    })
+}
+
+/// An operator each of whose rows stems from one row of the input that the sort key reads.
+struct Step<'a> {
+    plan: &'a Plan,
+    /// The number of that input.
+    side: usize,
+    /// The sort key over that input.
+    key: Expr,
+    /// Whether every row of that input is in the result.
+    keeps_rows: bool,
+}
+
+impl<'a> Step<'a> {
+    fn of(plan: &'a Plan, key: &Expr) -> Result<Option<Step<'a>>> {
+        if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
+            let outputs: Vec<Output> = projection.expr().iter().cloned().map(Into::into).collect();
+            return Ok(Some(Step {
+                plan,
+                side: 0,
+                key: substitute(key.clone(), &outputs)?,
+                keeps_rows: true,
+            }));
+        }
+        // Filters and joins get projections of their own only from a later rule.
+        let kind = if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
+            (!join.contains_projection()).then(|| *join.join_type())
+        } else if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
+            (!join.contains_projection()).then(|| *join.join_type())
+        } else if let Some(filter) = plan.downcast_ref::<FilterExec>() {
+            filter.projection().is_none().then_some(JoinType::LeftSemi)
+        } else if plan.is::<LateralApplyExec>() {
+            Some(JoinType::LeftSemi)
+        } else {
+            plan.is::<CrossJoinExec>().then_some(JoinType::Inner)
+        };
+        let Some(kind) = kind.filter(|_| plan.fetch().is_none()) else { return Ok(None) };
+        let (left, columns) = (plan.children()[0].schema().fields().len(), collect_columns(key));
+        let side = usize::from(columns.iter().any(|column| column.index() >= left));
+        let keeps_rows = match (kind, side) {
+            (_, 1) if columns.iter().any(|column| column.index() < left) => return Ok(None),
+            (JoinType::Left | JoinType::LeftMark, 0) | (JoinType::Right, 1) => true,
+            (JoinType::Inner, _) | (JoinType::LeftSemi | JoinType::LeftAnti, 0) => false,
+            _ => return Ok(None),
+        };
+        let schema = plan.schema();
+        let moved = schema.fields().iter().enumerate().map(|(at, field)| {
+            let column = Column::new(field.name(), at.saturating_sub(side * left));
+            (Arc::new(column) as Expr, field.name().clone())
+        });
+        let key = substitute(key.clone(), &moved.collect::<Vec<_>>())?;
+        Ok(Some(Step { plan, side, key, keeps_rows }))
+    }
+
+    fn branches(&self, goal: Goal) -> Result<Option<Vec<Branch>>> {
+        let inputs = self.plan.children();
+        let Some(below) = branches(inputs[self.side], &self.key, goal)? else { return Ok(None) };
+        // The copies of a recursion would share its work table while they run at the same time.
+        let may_copy = inputs.get(1 - self.side).is_none_or(|other| {
+            let recurses = other.exists(|node| Ok(node.is::<RecursionExec>())).unwrap_or(true);
+            !recurses && !has_volatile(other) && below.len() <= JOINED_BRANCHES_MAX
+        });
+        if below.len() > 1 && !may_copy {
+            return Ok(None);
+        }
+        let above = below.into_iter().map(|branch| self.above(branch, goal, may_copy));
+        let above = above.collect::<Result<Vec<_>>>()?;
+        Ok(above.iter().any(|branch| branch.first.is_some() || branch.candidates.is_some()).then_some(above))
+    }
+
+    /// A branch of the input with this operator on top.
+    fn above(&self, mut branch: Branch, goal: Goal, may_copy: bool) -> Result<Branch> {
+        if !self.keeps_rows {
+            let (rows, own) = (expected_rows(branch.all.as_ref()), branch.fallback_rows);
+            (branch.first, branch.fallback_rows) = (None, own.max(rows).or(Some(usize::MAX)));
+            if may_copy && let Some((search, members)) = self.among_partners(&branch.all, goal)? {
+                branch.candidates = branch.candidates.filter(|_| finds_by_index(&members));
+                (branch.first, branch.fallback_rows) = (Some(search), Some(members.expected()));
+            }
+        }
+        let over = |input: Plan| {
+            let mut inputs: Vec<Plan> = self.plan.children().into_iter().cloned().collect();
+            inputs[self.side] = input;
+            replace_children_if_necessary(self.plan.clone(), inputs)
+        };
+        let (first, candidates) =
+            (branch.first.map(over).transpose()?, branch.candidates.map(over).transpose()?);
+        Ok(Branch { all: over(branch.all)?, first, candidates, fallback_rows: branch.fallback_rows })
+    }
+
+    /// A search among the rows of `input` that have a partner in an inner join. Each of them is in the result at least once.
+    fn among_partners(&self, input: &Plan, goal: Goal) -> Result<Option<(Plan, Members)>> {
+        let join = self.plan.downcast_ref::<HashJoinExec>().filter(|it| *it.join_type() == JoinType::Inner);
+        let Some(members) = join.and_then(|join| Members::of(join, self.side)) else { return Ok(None) };
+        let Some(pipeline) = Pipeline::below(input)? else { return Ok(None) };
+        let Some(pipeline) = pipeline.joined(members.clone(), JoinType::LeftSemi)? else { return Ok(None) };
+        Ok(goal
+            .search(pipeline, &self.key, input.schema())?
+            .map(|search| (Arc::new(search) as Plan, members)))
+    }
+}
+
+/// Whether a join may find the partners of a few candidates without reading a whole table in each round.
+fn finds_by_index(members: &Members) -> bool {
+    let Ok(Some(table)) = Pipeline::below(&members.plan) else { return true };
+    table.over_table(members.value.clone()).is_ok_and(|value| {
+        let uncast = value.downcast_ref::<CastExpr>().map(CastExpr::expr);
+        table.scan.is_indexed(&value) || uncast.is_some_and(|value| table.scan.is_indexed(value))
+    })
+}
+
+/// Whether a plan may give other rows, or have effects, when it runs again.
+fn has_volatile(plan: &Plan) -> bool {
+    let calls = |node: &Plan| {
+        let mut found = node.downcast_ref().is_some_and(LateralApplyExec::is_volatile);
+        node.apply_expressions(&mut |expr| {
+            found |= is_volatile(expr);
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        Ok(found)
+    };
+    plan.exists(calls).unwrap_or(true)
+}

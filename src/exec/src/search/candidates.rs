@@ -1,0 +1,146 @@
+//! Chooses how a search applies its filter. The search either tests the filter on the nearest rows, in growing rounds, or has
+//! storage turn the filter into a bitmap of the whole table first. Testing is chosen while it costs less than the bitmap would.
+
+use super::shards::{Nearest, TableView};
+use crate::scan::filter::Predicate;
+use arrow::array::Array;
+use arrow::datatypes::Schema;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::physical_expr::expressions::{Column, LikeExpr};
+use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
+use quiver_base::Result;
+use quiver_index::Effort;
+use quiver_storage::{RowFilter, SearchStats, VectorQuery};
+use std::sync::Arc;
+
+/// The estimated time to evaluate a simple filter for one row of a bitmap, in nanoseconds.
+const ROW_NANOS: u64 = 10;
+/// The time that each call on a text, an array or a JSON document adds to that.
+const CALL_NANOS: u64 = 100;
+/// The time to find one more candidate in an index and to read its columns.
+const CANDIDATE_NANOS: u64 = 3_000;
+/// The charge for a round apart from its candidates. It is generous, so that a repeated filter soon gets its bitmap.
+const ROUND_NANOS: u64 = 200_000;
+/// A bitmap that takes longer than this is worth a second, larger sample.
+const LARGE_SAMPLE_NANOS: u64 = 20_000_000;
+/// The most candidates of one round.
+pub(super) const CANDIDATES_MAX: usize = 8_192;
+/// Candidates are tested in batches of this size, until enough have passed.
+const TESTED_ROWS: usize = 256;
+/// A round in which no candidate passes is followed by one with this many times its candidates.
+const GROWTH_MAX: usize = 12;
+
+/// The number of candidates among which `k` are likely to pass, if `passed` of `tested` rows did.
+pub(super) fn candidates_for(k: usize, passed: usize, tested: usize) -> usize {
+    k.saturating_add(k / 2 + 2).saturating_mul(tested) / passed
+}
+
+/// The number of candidates for the round after one in which only `passed` of `tested` candidates passed.
+pub(super) fn next_round(k: usize, passed: usize, tested: usize) -> usize {
+    match passed {
+        0 => tested.saturating_mul(GROWTH_MAX),
+        _ => candidates_for(k, passed, tested).max(tested.saturating_mul(2)),
+    }
+}
+
+/// The effort with which a search for `candidates` rows finds them as reliably as `effort` finds `k` rows.
+pub(super) fn widened(effort: Effort, k: usize, candidates: usize) -> Effort {
+    // The constant damps the factor for a small k, for which the default effort is ample.
+    let factor = (candidates as f64 + 4.0) / (k as f64 + 4.0);
+    let scaled = |value: usize, factor: f64| (value as f64 * factor).ceil() as usize;
+    Effort::new(scaled(effort.ef, factor).max(candidates), scaled(effort.probes, factor.sqrt()))
+}
+
+/// A search with a filter that an index over all rows serves.
+pub(super) struct FilteredSearch<'a> {
+    pub(super) view: &'a TableView,
+    /// The predicate from which the query's filter was prepared, and the columns that it is over.
+    pub(super) predicate: (&'a Predicate, &'a Schema),
+    pub(super) query: &'a VectorQuery,
+    /// Searches all shards.
+    pub(super) search: &'a dyn Fn(&VectorQuery) -> Result<Nearest>,
+}
+
+impl FilteredSearch<'_> {
+    /// The nearest rows that pass `filter`, which is the query's own.
+    pub(super) fn run(&self, filter: &dyn RowFilter) -> Result<Nearest> {
+        let (k, shards) = (self.query.k, &self.view.shards);
+        let Some((mut wanted, budget)) = self.first_round(filter) else { return (self.search)(self.query) };
+        let (mut stats, mut rounds) = (SearchStats::default(), Vec::new());
+        // The first shard keeps the account of the whole table.
+        let is_cheaper = |wanted: usize| {
+            shards[0].1.charge_filter(filter, ROUND_NANOS + wanted as u64 * CANDIDATE_NANOS, budget)
+        };
+        let mut found = None;
+        while found.is_none() && wanted <= CANDIDATES_MAX && is_cheaper(wanted) {
+            let effort = widened(self.query.effort, k, wanted);
+            let query = VectorQuery { k: wanted, effort, filter: None, ..self.query.clone() };
+            let mut nearest = (self.search)(&query)?;
+            let is_all = nearest.hits.len() < wanted;
+            rounds.push(wanted);
+            // An index may rule out the row on which the filter has failed, so the bitmap decides whether that is an error.
+            if self.keep_passing(&mut nearest, filter).is_err() {
+                break;
+            }
+            if nearest.hits.len() == k || is_all {
+                found = Some(Nearest { by_bitmap: false, ..nearest });
+            } else {
+                stats.add(&nearest.stats);
+                wanted = next_round(k, nearest.hits.len(), wanted);
+            }
+        }
+        let mut nearest = found.map_or_else(|| (self.search)(self.query), Ok)?;
+        nearest.stats.add(&stats);
+        Ok(Nearest { rounds, ..nearest })
+    }
+
+    /// The candidates of the first round and the estimated cost of the bitmap. `None` if the bitmap is cached or cheap, or if the
+    /// filter is too selective for a sample to tell how many candidates it needs.
+    fn first_round(&self, filter: &dyn RowFilter) -> Option<(usize, u64)> {
+        let (layout, snapshots) = (&self.view.layout, || self.view.shards.iter().map(|(_, it)| it));
+        let rows: u64 = snapshots().map(|snapshot| snapshot.rows_without_bitmap(filter)).sum();
+        if rows == 0 || filter.columns().is_empty() || is_volatile(self.predicate.0.expr()) {
+            return None;
+        }
+        let row_nanos = row_nanos(self.predicate.0.expr(), self.predicate.1);
+        let pays = |rows: &u64| rows * row_nanos > ROUND_NANOS;
+        let by_index = || snapshots().map(|it| it.passing_rows(layout, filter).ok()?).sum::<Option<u64>>();
+        let rows = Some(rows).filter(pays).map(|rows| by_index().map_or(rows, |found| found.min(rows)));
+        let budget = rows.filter(pays)? * row_nanos;
+        let sample =
+            |run| snapshots().next()?.sample(layout, filter, run).ok().filter(|(passed, _)| *passed > 1);
+        let (passed, tested) = sample(2).or_else(|| (budget > LARGE_SAMPLE_NANOS).then(|| sample(32))?)?;
+        Some((candidates_for(self.query.k, passed, tested), budget))
+    }
+
+    /// Keeps the first k hits that pass.
+    fn keep_passing(&self, nearest: &mut Nearest, filter: &dyn RowFilter) -> Result<()> {
+        let view = nearest.spread.as_ref().map_or(self.view, |spread| &spread.view);
+        let mut kept = Vec::new();
+        for hits in nearest.hits.chunks(TESTED_ROWS) {
+            let passes = filter.evaluate(&view.fetch(hits, filter.columns())?)?;
+            let passing = (0..hits.len()).filter(|at| passes.is_valid(*at) && passes.value(*at));
+            kept.extend(passing.map(|at| hits[at]).take(self.query.k - kept.len()));
+            if kept.len() == self.query.k {
+                break;
+            }
+        }
+        nearest.hits = kept;
+        Ok(())
+    }
+}
+
+/// The estimated time to evaluate a predicate for one row.
+fn row_nanos(predicate: &Arc<dyn PhysicalExpr>, table: &Schema) -> u64 {
+    let is_long = |column: &Column| table.field(column.index()).data_type().primitive_width().is_none();
+    let mut nanos = ROW_NANOS;
+    // The closure never fails.
+    let _ = predicate.apply(|expr| {
+        let is_call = expr.is::<ScalarFunctionExpr>() || expr.is::<LikeExpr>();
+        nanos += if is_call && collect_columns(expr).iter().any(is_long) { CALL_NANOS } else { 0 };
+        Ok(TreeNodeRecursion::Continue)
+    });
+    nanos
+}
