@@ -252,12 +252,13 @@ fn is_one_row(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Whether these are rows of one table, or of a union of tables.
+/// Whether these are rows of one table, or of unions and joins of tables.
 fn are_tables(plan: &LogicalPlan) -> bool {
     match plan {
-        LogicalPlan::Union(_) | LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) => {
-            plan.inputs().into_iter().all(are_tables)
-        }
+        LogicalPlan::Union(_)
+        | LogicalPlan::Join(_)
+        | LogicalPlan::Projection(_)
+        | LogicalPlan::SubqueryAlias(_) => plan.inputs().into_iter().all(are_tables),
         other => is_table(other),
     }
 }

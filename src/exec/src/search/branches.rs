@@ -12,7 +12,7 @@
 
 use super::candidates::CANDIDATES_MAX;
 use super::members::{Members, expected_rows};
-use super::{Goal, Pipeline, SearchRoundsExec, VectorTopKExec};
+use super::{Goal, Pipeline, SearchRoundsExec};
 use crate::expressions::columns::{Output, substitute};
 use crate::operators::apply::LateralApplyExec;
 use crate::recursion::RecursionExec;
@@ -55,10 +55,36 @@ struct Branch {
     fallback_rows: Option<usize>,
 }
 
+impl Branch {
+    fn of(all: &Plan) -> Branch {
+        Branch { all: all.clone(), first: None, candidates: None, fallback_rows: None }
+    }
+
+    /// Makes all operators of the branch a part of one search, if they are filters, projections and a join with a subquery.
+    fn searched(self, key: &Expr, goal: Goal) -> Result<Branch> {
+        let Some(pipeline) = Pipeline::below(&self.all)? else { return Ok(self) };
+        // A subquery with many values becomes a filter only if the candidates are not enough.
+        let large = pipeline.members.as_ref().filter(|it| it.expected() > MEMBERS_MAX && finds_by_index(it));
+        let fallback_rows = large.map(Members::expected);
+        let Some(search) = goal.search(pipeline, key, self.all.schema())? else { return Ok(self) };
+        let candidates = match fallback_rows {
+            Some(_) => self.candidates,
+            None => search.has_index().then(|| Arc::new(search.for_first_round()) as Plan),
+        };
+        Ok(Branch { all: self.all, first: Some(Arc::new(search)), candidates, fallback_rows })
+    }
+
+    fn has_search(&self) -> bool {
+        self.first.is_some() || self.candidates.is_some()
+    }
+}
+
 /// A plan whose rows include the first k of `plan` by `key`; `None` if no search can find them.
 pub(super) fn searched(plan: &Plan, key: &Expr, goal: Goal) -> Result<Option<Plan>> {
-    let Some(branches) = branches(plan, key, goal)? else { return Ok(None) };
-    let k = goal.wanted.k;
+    let (branches, k) = (branches(plan, key, goal)?, goal.wanted.k);
+    if !branches.iter().any(Branch::has_search) {
+        return Ok(None);
+    }
     let best = |Branch { all, first, candidates, fallback_rows }| {
         let complete = first.unwrap_or(all);
         let rounds = Option::zip(candidates, fallback_rows).filter(|(plan, _)| !has_volatile(plan));
@@ -67,7 +93,6 @@ pub(super) fn searched(plan: &Plan, key: &Expr, goal: Goal) -> Result<Option<Pla
                 let limit = (rows / ROWS_PER_CANDIDATE).max(CANDIDATES_MIN).max(k.saturating_mul(16));
                 Arc::new(SearchRoundsExec::new([candidates, complete], k, limit.min(CANDIDATES_MAX)))
             }
-            None if complete.is::<VectorTopKExec>() => return Ok(complete),
             None => complete,
         };
         // The copies of an operator must not share its state.
@@ -76,40 +101,29 @@ pub(super) fn searched(plan: &Plan, key: &Expr, goal: Goal) -> Result<Option<Pla
     UnionExec::try_new(branches.into_iter().map(best).collect::<Result<_>>()?).map(Some)
 }
 
-/// `None` if no branch has a search.
-fn branches(plan: &Plan, key: &Expr, goal: Goal) -> Result<Option<Vec<Branch>>> {
-    let branch = |first| Branch { all: plan.clone(), first, candidates: None, fallback_rows: None };
+/// Divides a plan into branches, which together have its rows.
+fn branches(plan: &Plan, key: &Expr, goal: Goal) -> Result<Vec<Branch>> {
     if plan.is::<UnionExec>() {
-        let (mut all, mut is_searched) = (Vec::new(), false);
-        for input in plan.children() {
-            let found = branches(input, key, goal)?;
-            is_searched |= found.is_some();
-            all.extend(found.unwrap_or_else(|| vec![Branch { all: input.clone(), ..branch(None) }]));
-        }
-        return Ok(is_searched.then_some(all));
+        let inputs = plan.children().into_iter().map(|input| branches(input, key, goal));
+        return Ok(inputs.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect());
     }
-    let pipeline = Pipeline::below(plan)?;
-    let members = pipeline.as_ref().and_then(|pipeline| pipeline.members.clone());
-    let search = pipeline.map(|it| goal.search(it, key, plan.schema())).transpose()?.flatten();
-    let values = members.as_ref().map(Members::expected);
-    let reads_members = members.is_none_or(|it| it.expected() <= MEMBERS_MAX || !finds_by_index(&it));
-    let first = search.clone().map(|search| Arc::new(search) as Plan);
-    if let Some(search) = search.filter(|_| reads_members) {
-        let candidates = search.has_index().then(|| Arc::new(search.for_first_round()) as Plan);
-        return Ok(Some(vec![Branch { candidates, ..branch(first) }]));
+    let whole = Branch::of(plan).searched(key, goal)?;
+    let is_done = whole.first.is_some() && whole.fallback_rows.is_none();
+    let Some(step) = Step::of(plan, key)?.filter(|_| !is_done) else { return Ok(vec![whole]) };
+    let inputs = plan.children();
+    let below = branches(inputs[step.side], &step.key, goal)?;
+    if !below.iter().any(Branch::has_search) {
+        return Ok(vec![whole]);
     }
-    let below = match Step::of(plan, key)? {
-        Some(step) => step.branches(goal)?,
-        None => None,
-    };
-    Ok(match (below, first) {
-        (below, None) => below,
-        // The subquery has many values, so it becomes a filter only if the candidates are not enough.
-        (below, first) => {
-            let candidates = below.and_then(|mut below| below.pop()?.candidates);
-            Some(vec![Branch { candidates, fallback_rows: values, ..branch(first) }])
-        }
-    })
+    // The copies of a recursion would share its work table while they run at the same time.
+    let may_copy = inputs.get(1 - step.side).is_none_or(|other| {
+        let recurses = other.exists(|node| Ok(node.is::<RecursionExec>())).unwrap_or(true);
+        !recurses && !has_volatile(other) && below.len() <= JOINED_BRANCHES_MAX
+    });
+    if below.len() > 1 && !may_copy {
+        return Ok(vec![whole]);
+    }
+    below.into_iter().map(|branch| step.above(branch, goal, may_copy)?.searched(key, goal)).collect()
 }
 
 /// An operator each of whose rows stems from one row of the input that the sort key reads.
@@ -127,12 +141,8 @@ impl<'a> Step<'a> {
     fn of(plan: &'a Plan, key: &Expr) -> Result<Option<Step<'a>>> {
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             let outputs: Vec<Output> = projection.expr().iter().cloned().map(Into::into).collect();
-            return Ok(Some(Step {
-                plan,
-                side: 0,
-                key: substitute(key.clone(), &outputs)?,
-                keeps_rows: true,
-            }));
+            let key = substitute(key.clone(), &outputs)?;
+            return Ok(Some(Step { plan, side: 0, key, keeps_rows: true }));
         }
         // Filters and joins get projections of their own only from a later rule.
         let kind = if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
@@ -162,22 +172,6 @@ impl<'a> Step<'a> {
         });
         let key = substitute(key.clone(), &moved.collect::<Vec<_>>())?;
         Ok(Some(Step { plan, side, key, keeps_rows }))
-    }
-
-    fn branches(&self, goal: Goal) -> Result<Option<Vec<Branch>>> {
-        let inputs = self.plan.children();
-        let Some(below) = branches(inputs[self.side], &self.key, goal)? else { return Ok(None) };
-        // The copies of a recursion would share its work table while they run at the same time.
-        let may_copy = inputs.get(1 - self.side).is_none_or(|other| {
-            let recurses = other.exists(|node| Ok(node.is::<RecursionExec>())).unwrap_or(true);
-            !recurses && !has_volatile(other) && below.len() <= JOINED_BRANCHES_MAX
-        });
-        if below.len() > 1 && !may_copy {
-            return Ok(None);
-        }
-        let above = below.into_iter().map(|branch| self.above(branch, goal, may_copy));
-        let above = above.collect::<Result<Vec<_>>>()?;
-        Ok(above.iter().any(|branch| branch.first.is_some() || branch.candidates.is_some()).then_some(above))
     }
 
     /// A branch of the input with this operator on top.

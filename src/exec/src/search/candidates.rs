@@ -6,7 +6,7 @@ use crate::scan::filter::Predicate;
 use arrow::array::Array;
 use arrow::datatypes::Schema;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::physical_expr::expressions::{Column, LikeExpr};
+use datafusion::physical_expr::expressions::{Column, InListExpr, LikeExpr};
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
@@ -17,11 +17,14 @@ use std::sync::Arc;
 
 /// The estimated time to evaluate a simple filter for one row of a bitmap, in nanoseconds.
 const ROW_NANOS: u64 = 10;
-/// The time that each call on a text, an array or a JSON document adds to that.
-const CALL_NANOS: u64 = 100;
+/// The time that each function call or look-up in a set adds to that.
+const CALL_NANOS: u64 = 15;
+/// The same for a call on a text, an array or a JSON document.
+const LONG_CALL_NANOS: u64 = 100;
 /// The time to find one more candidate in an index and to read its columns.
-const CANDIDATE_NANOS: u64 = 3_000;
-/// The charge for a round apart from its candidates. It is generous, so that a repeated filter soon gets its bitmap.
+const CANDIDATE_NANOS: u64 = 2_000;
+/// A bitmap that takes less than this is always built. Each round is charged as much beside its candidates, so that a repeated
+/// filter soon gets its bitmap.
 const ROUND_NANOS: u64 = 200_000;
 /// A bitmap that takes longer than this is worth a second, larger sample.
 const LARGE_SAMPLE_NANOS: u64 = 20_000_000;
@@ -71,7 +74,8 @@ impl FilteredSearch<'_> {
         let (mut stats, mut rounds) = (SearchStats::default(), Vec::new());
         // The first shard keeps the account of the whole table.
         let is_cheaper = |wanted: usize| {
-            shards[0].1.charge_filter(filter, ROUND_NANOS + wanted as u64 * CANDIDATE_NANOS, budget)
+            let cost = ROUND_NANOS + wanted as u64 * CANDIDATE_NANOS;
+            shards[0].1.charge_filter(filter, cost, ROUND_NANOS + budget)
         };
         let mut found = None;
         while found.is_none() && wanted <= CANDIDATES_MAX && is_cheaper(wanted) {
@@ -134,12 +138,16 @@ impl FilteredSearch<'_> {
 
 /// The estimated time to evaluate a predicate for one row.
 fn row_nanos(predicate: &Arc<dyn PhysicalExpr>, table: &Schema) -> u64 {
-    let is_long = |column: &Column| table.field(column.index()).data_type().primitive_width().is_none();
+    let call_nanos = |column: &Column| match table.field(column.index()).data_type().is_primitive() {
+        true => CALL_NANOS,
+        false => LONG_CALL_NANOS,
+    };
     let mut nanos = ROW_NANOS;
     // The closure never fails.
     let _ = predicate.apply(|expr| {
-        let is_call = expr.is::<ScalarFunctionExpr>() || expr.is::<LikeExpr>();
-        nanos += if is_call && collect_columns(expr).iter().any(is_long) { CALL_NANOS } else { 0 };
+        if expr.is::<ScalarFunctionExpr>() || expr.is::<LikeExpr>() || expr.is::<InListExpr>() {
+            nanos += collect_columns(expr).iter().map(call_nanos).max().unwrap_or(0);
+        }
         Ok(TreeNodeRecursion::Continue)
     });
     nanos

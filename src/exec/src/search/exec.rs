@@ -122,12 +122,8 @@ impl VectorTopKExec {
     }
 
     /// Runs the subquery, if there is one, and then the search. A search that may take long gets a blocking thread.
-    async fn batches(
-        self,
-        partition: usize,
-        task: Arc<TaskContext>,
-    ) -> Result<impl Stream<Item = Result<RecordBatch>>> {
-        let (statement, counters) = (running_statement(&task)?, self.metrics.start(partition));
+    async fn batches(self, task: Arc<TaskContext>) -> Result<impl Stream<Item = Result<RecordBatch>>> {
+        let (statement, baseline) = (running_statement(&task)?, self.metrics.baseline());
         let memory = MemoryConsumer::new("VectorTopK members").register(task.memory_pool());
         let mut values = Vec::new();
         if let Some((members, _)) = &self.search.members {
@@ -139,15 +135,15 @@ impl VectorTopKExec {
         let is_quick =
             self.pace.is_quick() && self.search.is_local(statement.as_ref()).map_err(to_datafusion)?;
         let find = move || -> Result<RecordBatch> {
-            let (began, _timer) = (Moment::now(), counters.baseline.elapsed_compute().timer());
+            let (began, _timer) = (Moment::now(), baseline.elapsed_compute().timer());
             let (schema, search) = (self.schema(), self.search.among(&values)?);
             let rows = search.rows(
                 statement.as_ref(),
                 task.memory_pool(),
-                Some(&counters),
+                Some(&self.metrics),
                 self.outputs.fetched(),
             )?;
-            let rows = self.outputs.evaluate(&rows, &schema)?.record_output(&counters.baseline);
+            let rows = self.outputs.evaluate(&rows, &schema)?.record_output(&baseline);
             self.pace.note(began.elapsed());
             Ok(rows)
         };
@@ -267,8 +263,8 @@ impl ExecutionPlan for VectorTopKExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let rows = stream::once(self.clone().batches(partition, task)).try_flatten();
+    fn execute(&self, _partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let rows = stream::once(self.clone().batches(task)).try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }
 

@@ -2,7 +2,7 @@
 
 use crate::search::shards::Nearest;
 use datafusion::physical_plan::metrics::{
-    BaselineMetrics, Count, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet,
+    BaselineMetrics, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet,
 };
 use parking_lot::Mutex;
 use quiver_storage::Strategies;
@@ -28,43 +28,37 @@ struct Runs {
     nodes: BTreeMap<String, (usize, usize)>,
 }
 
-/// One run's counters.
-#[derive(Debug)]
-pub(crate) struct Counters {
-    pub(crate) baseline: BaselineMetrics,
-    metrics: SearchMetrics,
-    asked_again: Count,
-    segments: Count,
-    segments_pruned: Count,
-    memtable_rows: Count,
-    rows_visited: Count,
-    rows_passed: Count,
-    walk_expected: Count,
-    exact_expected: Count,
-    cache_hits: Count,
-    cache_misses: Count,
-    remote_reads: Count,
-    remote_bytes: Count,
-}
-
 impl SearchMetrics {
-    pub(crate) fn start(&self, partition: usize) -> Counters {
-        let counter = |name: &'static str| MetricBuilder::new(&self.set).counter(name, partition);
-        Counters {
-            baseline: BaselineMetrics::new(&self.set, partition),
-            metrics: self.clone(),
-            asked_again: counter("segments_asked_again"),
-            segments: counter("segments"),
-            segments_pruned: counter("segments_pruned"),
-            memtable_rows: counter("memtable_rows"),
-            rows_visited: counter("rows_visited"),
-            rows_passed: counter("rows_passed"),
-            walk_expected: counter("walk_expected"),
-            exact_expected: counter("exact_expected"),
-            cache_hits: counter("cache_hits"),
-            cache_misses: counter("cache_misses"),
-            remote_reads: counter("remote_reads"),
-            remote_bytes: counter("remote_bytes"),
+    pub(crate) fn baseline(&self) -> BaselineMetrics {
+        BaselineMetrics::new(&self.set, 0)
+    }
+
+    pub(crate) fn record(&self, nearest: &Nearest) {
+        let Nearest { stats, spread, .. } = nearest;
+        for (name, count) in [
+            ("segments_asked_again", spread.as_ref().map_or(0, |spread| spread.asked_again as u64)),
+            ("segments", stats.segments),
+            ("segments_pruned", stats.segments_pruned),
+            ("memtable_rows", stats.memtable_rows),
+            ("rows_visited", stats.rows_visited),
+            ("rows_passed", stats.rows_passed),
+            ("walk_expected", stats.walk_expected),
+            ("exact_expected", stats.exact_expected),
+            ("cache_hits", stats.cache_hits),
+            ("cache_misses", stats.cache_misses),
+            ("remote_reads", stats.remote_reads),
+            ("remote_bytes", stats.remote_bytes),
+        ] {
+            MetricBuilder::new(&self.set).counter(name, 0).add(count as usize);
+        }
+        self.record_filtering(&nearest.rounds, nearest.by_bitmap.then_some("bitmap"));
+        let mut runs = self.runs.lock();
+        if !stats.strategies.is_empty() {
+            runs.strategies = stats.strategies;
+        }
+        for share in spread.iter().flat_map(|spread| &spread.nodes) {
+            let (segments, cached) = runs.nodes.entry(share.address.clone()).or_default();
+            (*segments, *cached) = (*segments + share.segments, *cached + share.cached);
         }
     }
 
@@ -93,33 +87,5 @@ impl fmt::Display for SearchMetrics {
         runs.nodes.iter().try_for_each(|(address, (segments, cached))| {
             write!(f, ", query node {address}: segments={segments} cached={cached}")
         })
-    }
-}
-
-impl Counters {
-    pub(crate) fn record(&self, nearest: &Nearest) {
-        let stats = &nearest.stats;
-        self.segments.add(stats.segments as usize);
-        self.segments_pruned.add(stats.segments_pruned as usize);
-        self.memtable_rows.add(stats.memtable_rows as usize);
-        self.rows_visited.add(stats.rows_visited as usize);
-        self.rows_passed.add(stats.rows_passed as usize);
-        self.walk_expected.add(stats.walk_expected as usize);
-        self.exact_expected.add(stats.exact_expected as usize);
-        self.cache_hits.add(stats.cache_hits as usize);
-        self.cache_misses.add(stats.cache_misses as usize);
-        self.remote_reads.add(stats.remote_reads as usize);
-        self.remote_bytes.add(stats.remote_bytes as usize);
-        self.metrics.record_filtering(&nearest.rounds, nearest.by_bitmap.then_some("bitmap"));
-        let mut runs = self.metrics.runs.lock();
-        if !stats.strategies.is_empty() {
-            runs.strategies = stats.strategies;
-        }
-        let Some(spread) = &nearest.spread else { return };
-        self.asked_again.add(spread.asked_again);
-        for share in &spread.nodes {
-            let (segments, cached) = runs.nodes.entry(share.address.clone()).or_default();
-            (*segments, *cached) = (*segments + share.segments, *cached + share.cached);
-        }
     }
 }

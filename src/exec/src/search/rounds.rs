@@ -5,7 +5,6 @@
 use super::VectorTopKExec;
 use super::candidates::{candidates_for, next_round};
 use super::metrics::SearchMetrics;
-use crate::index_plans::lookup_joins::with_join_keys;
 use crate::inline::{self, Run};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::stats::Precision;
@@ -100,7 +99,7 @@ impl SearchRoundsExec {
                 }
             }
             let Some((plan, candidates)) = self.next(found, candidates)? else { break };
-            round = Some((with_join_keys(reset_plan_states(plan)?)?, candidates));
+            round = Some((reset_plan_states(plan)?, candidates));
         }
         self.metrics.record_filtering(&rounds, Some("complete plan"));
         Ok(execute_stream(self.complete, task)?.boxed())

@@ -1,7 +1,7 @@
 //! Runs a search, from the evaluation of its query vector to its rows. It blocks.
 
 use super::members::Members;
-use super::metrics::Counters;
+use super::metrics::SearchMetrics;
 use crate::context::Statement;
 use crate::expressions::resolve::without_rows;
 use crate::scan::filter::Predicate;
@@ -67,7 +67,7 @@ impl Search {
         &self,
         statement: &dyn Statement,
         memory: &Arc<dyn MemoryPool>,
-        counters: Option<&Counters>,
+        metrics: Option<&SearchMetrics>,
         fetched: &[usize],
     ) -> Result<RecordBatch> {
         statement.check_cancel().map_err(to_datafusion)?;
@@ -94,8 +94,8 @@ impl Search {
             .source
             .nearest(&view, statement, query, wanted, predicate, fetched)
             .map_err(to_datafusion)?;
-        if let Some(counters) = counters {
-            counters.record(&nearest);
+        if let Some(metrics) = metrics {
+            metrics.record(&nearest);
         }
         let Nearest { mut hits, stats, spread, .. } = nearest;
         let index = self.source.index.as_ref().filter(|_| statement.search().use_index);

@@ -341,32 +341,3 @@ async fn an_optimised_plan_takes_parameters_later() {
         assert_eq!(found, docs.nearest(Metric::L2, &query, |row| docs.langs[row] == "de")[..5]);
     }
 }
-
-/// Not a test of anything but a clock: `cargo test -p quiver-exec planning_time -- --ignored --nocapture`.
-#[tokio::test]
-#[ignore = "prints times"]
-async fn planning_time() {
-    let (fixture, _) = docs(1);
-    let sql = format!(
-        "SELECT id, l2_distance(embedding, '{0}') AS d FROM docs WHERE lang = 'en' ORDER BY d LIMIT 5",
-        format(&query(1))
-    );
-    let state = fixture.context.state();
-    for _ in 0..3 {
-        let mut last = std::time::Instant::now();
-        let mut lap = |what: &str| {
-            println!("{what}: {:?}", last.elapsed());
-            last = std::time::Instant::now();
-        };
-        let state = state.clone();
-        lap("state");
-        let plan = state.create_logical_plan(&sql).await.unwrap();
-        lap("parse and bind");
-        let plan = state.optimize(&plan).unwrap();
-        lap("optimise");
-        let plan = state.query_planner().create_physical_plan(&plan, &state).await.unwrap();
-        lap("plan");
-        datafusion::physical_plan::collect(plan, state.task_ctx()).await.unwrap();
-        lap("run");
-    }
-}
