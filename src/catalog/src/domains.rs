@@ -2,6 +2,7 @@
 
 use super::checks::condition_of_value;
 use super::context::CatalogContext;
+use super::fixed_rows::rows_with;
 use super::rows::Rows;
 use quiver_cluster::{Domain, DomainCheck};
 use quiver_types::catalog::fixed;
@@ -13,9 +14,9 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
     const INPUT: u32 = 2597;
     const RECEIVE: u32 = 2598;
     let Some(types) = fixed().tables.get("pg_type") else { return };
-    for it in context.database.domains.values() {
+    for it in rows.selection().domains(context) {
         let base = type_oid(&it.base).to_string();
-        let row = types.rows.iter().find(|row| types.value(row, "oid") == Some(&base));
+        let row = rows_with("pg_type", "oid", &base).next();
         let of_base = |column| row.and_then(|row| types.value(row, column)).unwrap_or_default();
         let number = |column| of_base(column).parse::<i64>().unwrap_or(-1);
         rows.push([
@@ -46,7 +47,7 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// Their part of pg_constraint.
 pub(super) fn pg_constraint(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for it in context.database.domains.values() {
+    for it in rows.selection().domains(context) {
         for check in &it.checks {
             rows.push([
                 ("oid", check.id.into()),

@@ -46,7 +46,7 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
     const ARRAY: [u32; 4] = [750, 751, 2400, 2401];
     const SUBSCRIPT: u32 = 6179;
     const ANALYZE: u32 = 3816;
-    for it in context.database.types.values() {
+    for it in rows.selection().types(context) {
         let mut push = |name: &str, is_array: bool| {
             let [input, output, receive, send] = if is_array { ARRAY } else { ENUM };
             let only = |wanted: bool, oid: u32| if is_array == wanted { oid } else { 0 };
@@ -81,7 +81,7 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// pg_enum. A label's oid is made from the type's and its place, as nothing else refers to it.
 pub(super) fn pg_enum(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for it in context.database.types.values() {
+    for it in rows.selection().types(context) {
         for label in &it.ty.labels {
             let oid = 0x4000_0000 + (i64::from(it.ty.oid) << 8 ^ label.value >> 20).rem_euclid(0x3fff_ffff);
             rows.push([

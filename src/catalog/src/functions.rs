@@ -3,8 +3,10 @@
 
 use super::context::CatalogContext;
 use super::deparse::{constraint_definition, index_column_definition, index_definition};
+use super::fixed_rows::rows_with;
 use super::names;
 use super::relations::{PG_CLASS, PG_CONSTRAINT};
+use super::selection::Selection;
 use arrow::array::ArrayRef;
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::{DataFusionError, Result as DataFusionResult, ScalarValue};
@@ -16,6 +18,7 @@ use quiver_base::{ColumnId, DatabaseId, Error, IndexId, Result, SqlState, SqlTyp
 use quiver_cluster::{Constraint, Index, Table};
 use quiver_types::catalog::{PG_CATALOG, fixed};
 use quiver_types::encoding::Encoding;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The catalog function with this name, for one statement.
@@ -138,7 +141,7 @@ const FUNCTIONS: &[(&str, Returns, Body)] = &[
             (None, Some(name)) => names::regclass(context, name)?,
             (None, None) => None,
         };
-        let view = oid.and_then(|oid| context.database.views.values().find(|view| view.id.0 == oid));
+        let view = oid.and_then(|oid| context.database.views.get(&TableId(oid)));
         Ok(view.map_or(Value::Null, |view| Value::Text(super::views::definition(view))))
     }),
     ("pg_get_ruledef", Returns::Text, pg_get_ruledef),
@@ -246,10 +249,8 @@ fn pg_get_indexdef(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
 }
 
 fn find_constraint(context: &CatalogContext, oid: u32) -> Option<(&Table, &Constraint)> {
-    context.tables().find_map(|table| {
-        let constraint = table.constraints.iter().find(|it| it.id == oid)?;
-        Some((table.as_ref(), constraint))
-    })
+    let table = context.database.table_with_part(oid)?;
+    Some((table.as_ref(), table.constraints.iter().find(|it| it.id == oid)?))
 }
 
 fn pg_get_constraintdef(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
@@ -275,7 +276,7 @@ pub(super) fn is_visible(args: Arguments<'_>, catalog: &str, schema_column: &str
         return Ok(Value::Null);
     };
     let oid = oid.to_string();
-    let row = table.rows.iter().find(|row| table.value(row, "oid") == Some(&oid));
+    let row = rows_with(catalog, "oid", &oid).next();
     let hidden = quiver_base::INFORMATION_SCHEMA.to_string();
     Ok(row.map_or(Value::Null, |row| Value::Bool(table.value(row, schema_column) != Some(&hidden))))
 }
@@ -283,7 +284,7 @@ pub(super) fn is_visible(args: Arguments<'_>, catalog: &str, schema_column: &str
 fn procedure(oid: u32, column: &str) -> Option<String> {
     let table = fixed().tables.get("pg_proc")?;
     let oid = oid.to_string();
-    let row = table.rows.iter().find(|row| table.value(row, "oid") == Some(&oid))?;
+    let row = rows_with("pg_proc", "oid", &oid).next()?;
     Some(table.value(row, column)?.to_owned())
 }
 
@@ -342,7 +343,7 @@ fn pg_get_serial_sequence(context: &CatalogContext, args: Arguments<'_>) -> Resu
             Error::new(SqlState::UNDEFINED_COLUMN, message)
         },
     )?;
-    let owned = context.database.sequences.values().find(|it| it.owned_by == Some((table.id, id)));
+    let owned = context.database.sequences_owned_by(table.id).find(|it| it.owned_by == Some((table.id, id)));
     Ok(owned.map_or(Value::Null, |sequence| {
         let schema = names::quote_ident(&context.schema_name(sequence.schema));
         Value::Text(format!("{schema}.{}", names::quote_ident(&sequence.name)))
@@ -355,10 +356,8 @@ fn comment(context: &CatalogContext, class: u32, object: u32, column: u32) -> Op
     }
     let table = fixed().tables.get("pg_description")?;
     let (class, object, column) = (class.to_string(), object.to_string(), column.to_string());
-    let row = table.rows.iter().find(|row| {
-        table.value(row, "objoid") == Some(&object)
-            && table.value(row, "classoid") == Some(&class)
-            && table.value(row, "objsubid") == Some(&column)
+    let row = rows_with("pg_description", "objoid", &object).find(|row| {
+        table.value(row, "classoid") == Some(&class) && table.value(row, "objsubid") == Some(&column)
     })?;
     Some(table.value(row, "description")?.to_owned())
 }
@@ -366,15 +365,14 @@ fn comment(context: &CatalogContext, class: u32, object: u32, column: u32) -> Op
 /// The comment on the object with this oid, whichever catalog it is in. Comments on databases are not in `pg_description`.
 fn comment_of_any_class(context: &CatalogContext, object: u32) -> Option<String> {
     let databases = names::relation_in(context, PG_CATALOG, "pg_database");
-    let is_wanted =
-        |&(class, oid, column): &(u32, u32, u32)| oid == object && column == 0 && Some(class) != databases;
-    if let Some((_, text)) = context.database.comments.iter().find(|(key, _)| is_wanted(key)) {
+    let is_wanted = |&(class, _, column): &(u32, u32, u32)| column == 0 && Some(class) != databases;
+    let comments = Selection { objects: Some(&BTreeSet::from([object])), names: None }.comments(context);
+    if let Some((_, text)) = comments.into_iter().find(|(key, _)| is_wanted(key)) {
         return Some(text.clone());
     }
     let (table, object) = (fixed().tables.get("pg_description")?, object.to_string());
-    let row = table.rows.iter().find(|row| {
-        table.value(row, "objoid") == Some(&object) && table.value(row, "objsubid") == Some("0")
-    })?;
+    let row = rows_with("pg_description", "objoid", &object)
+        .find(|row| table.value(row, "objsubid") == Some("0"))?;
     Some(table.value(row, "description")?.to_owned())
 }
 
@@ -406,7 +404,7 @@ fn shobj_description(context: &CatalogContext, args: Arguments<'_>) -> Result<Va
 
 /// The only rules are those of views, and each has the oid of its view.
 fn pg_get_ruledef(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
-    let view = oid(args, 0).and_then(|oid| context.database.views.values().find(|view| view.id.0 == oid));
+    let view = oid(args, 0).and_then(|oid| context.database.views.get(&TableId(oid)));
     Ok(view.map_or(Value::Null, |view| {
         let (schema, name) =
             (names::quote_ident(&context.schema_name(view.schema)), names::quote_ident(&view.name));

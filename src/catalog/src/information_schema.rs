@@ -8,10 +8,11 @@ use crate::index_text::expression_text;
 use quiver_base::{ColumnId, IndexId, SqlType};
 use quiver_cluster::{Column, Constraint, ConstraintKind, ReferentialAction, Table};
 use quiver_types::oids;
+use std::sync::Arc;
 
 /// information_schema.schemata.
 pub(super) fn schemata(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for schema in context.database.schemas.values() {
+    for schema in rows.selection().schemas(context) {
         rows.push([
             ("catalog_name", context.database.name.as_str().into()),
             ("schema_name", schema.name.as_str().into()),
@@ -22,6 +23,7 @@ pub(super) fn schemata(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// information_schema.tables: user tables, and the system's as PostgreSQL lists them.
 pub(super) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) {
+    let selection = rows.selection();
     let mut push = |schema: String, name: &str, kind: &str, insertable: bool| {
         rows.push([
             ("table_catalog", context.database.name.as_str().into()),
@@ -32,27 +34,29 @@ pub(super) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("is_typed", "NO".into()),
         ]);
     };
-    for (schema, name) in quiver_types::catalog::fixed().relations.keys() {
+    for (schema, name) in
+        quiver_types::catalog::fixed().relations.keys().filter(|(_, name)| selection.contains_name(name))
+    {
         let schema =
             if *schema == quiver_types::catalog::PG_CATALOG { "pg_catalog" } else { "information_schema" };
         push(schema.to_owned(), name, "VIEW", false);
     }
-    for table in context.tables() {
+    for table in selection.tables(context) {
         push(context.schema_name(table.schema), &table.name, "BASE TABLE", true);
     }
-    for view in context.database.views.values() {
+    for view in selection.views(context) {
         push(context.schema_name(view.schema), &view.name, "VIEW", false);
     }
 }
 
 /// information_schema.columns, of user tables and views.
 pub(super) fn columns(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in context.tables() {
+    for table in rows.selection().tables(context) {
         for column in table.columns.iter().filter(|it| !it.dropped) {
             push_column(context, rows, (table.schema, &table.name, true), column);
         }
     }
-    for view in context.database.views.values() {
+    for view in rows.selection().views(context) {
         for (position, (name, ty)) in view.columns.iter().enumerate() {
             let column = Column {
                 id: ColumnId(u16::try_from(position + 1).unwrap_or(u16::MAX)),
@@ -193,7 +197,7 @@ fn numeric_limits(ty: &SqlType) -> (Cell, Cell, Cell) {
 
 /// information_schema.table_constraints.
 pub(super) fn table_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in context.tables() {
+    for table in rows.selection().tables(context) {
         for constraint in &table.constraints {
             let kind = match constraint.kind {
                 ConstraintKind::PrimaryKey { .. } => "PRIMARY KEY",
@@ -240,6 +244,7 @@ pub(super) fn table_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// information_schema.key_column_usage.
 pub(super) fn key_column_usage(context: &CatalogContext, rows: &mut Rows<'_>) {
+    let selection = rows.selection();
     let mut push = |table: &Table, name: &str, position: usize, column: &str, of_key: Option<usize>| {
         rows.push([
             ("constraint_catalog", context.database.name.as_str().into()),
@@ -253,8 +258,10 @@ pub(super) fn key_column_usage(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("position_in_unique_constraint", of_key.into()),
         ]);
     };
-    for_each_key_column(context, |table, name, position, column| push(table, name, position, column, None));
-    for table in context.tables() {
+    for_each_key_column(&selection.tables(context), |table, name, position, column| {
+        push(table, name, position, column, None)
+    });
+    for table in selection.tables(context) {
         for (constraint, key) in table.foreign_keys() {
             let index = context.database.tables.get(&key.table);
             let index = index.and_then(|parent| parent.indexes.iter().find(|index| index.id == key.index));
@@ -276,7 +283,7 @@ pub(super) fn referential_constraints(context: &CatalogContext, rows: &mut Rows<
         ReferentialAction::SetNull => "SET NULL",
         ReferentialAction::SetDefault => "SET DEFAULT",
     };
-    for table in context.tables() {
+    for table in rows.selection().tables(context) {
         for (constraint, key) in table.foreign_keys() {
             let parent = context.database.tables.get(&key.table);
             let is_index = |constraint: &&Constraint| matches!(constraint.kind, ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } if index == key.index);
@@ -303,6 +310,7 @@ pub(super) fn referential_constraints(context: &CatalogContext, rows: &mut Rows<
 
 /// information_schema.constraint_column_usage: columns of keys and of checks, and those that foreign keys refer to.
 pub(super) fn constraint_column_usage(context: &CatalogContext, rows: &mut Rows<'_>) {
+    let selection = rows.selection();
     let mut push = |table: &Table, name: &str, column: &str| {
         rows.push([
             ("table_catalog", context.database.name.as_str().into()),
@@ -314,8 +322,8 @@ pub(super) fn constraint_column_usage(context: &CatalogContext, rows: &mut Rows<
             ("constraint_name", name.into()),
         ]);
     };
-    for_each_key_column(context, |table, name, _, column| push(table, name, column));
-    for table in context.tables() {
+    for_each_key_column(&selection.tables(context), |table, name, _, column| push(table, name, column));
+    for table in selection.tables(context) {
         for constraint in &table.constraints {
             match &constraint.kind {
                 ConstraintKind::Check { columns, .. } => columns
@@ -333,8 +341,8 @@ pub(super) fn constraint_column_usage(context: &CatalogContext, rows: &mut Rows<
     }
 }
 
-fn for_each_key_column(context: &CatalogContext, mut visit: impl FnMut(&Table, &str, usize, &str)) {
-    for table in context.tables() {
+fn for_each_key_column(tables: &[&Arc<Table>], mut visit: impl FnMut(&Table, &str, usize, &str)) {
+    for table in tables {
         for constraint in &table.constraints {
             if let ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } = constraint.kind {
                 for (position, column) in key_columns(table, index).enumerate() {
@@ -352,7 +360,7 @@ fn key_columns(table: &Table, index: IndexId) -> impl Iterator<Item = &str> {
 
 /// information_schema.sequences: those that belong to no identity column, as in PostgreSQL.
 pub(super) fn sequences(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for sequence in context.database.sequences.values() {
+    for sequence in rows.selection().sequences(context) {
         let bits = match sequence.ty {
             SqlType::Int2 => 16,
             SqlType::Int4 => 32,

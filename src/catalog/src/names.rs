@@ -253,7 +253,7 @@ pub(super) fn regtype(context: &CatalogContext, text: &str) -> Result<Option<u32
         // Types of the extension are known wherever the search path leads.
         1 => context.search_path().into_iter().find_map(in_schema).or_else(|| fixed_type(name)),
         count => {
-            let schema = context.database.schemas.values().find(|it| it.name == parts[count - 2]);
+            let schema = context.database.schema_named(&parts[count - 2]);
             schema.and_then(|schema| in_schema(schema.id))
         }
     })

@@ -3,14 +3,13 @@
 use super::context::CatalogContext;
 use super::relations::PG_CLASS;
 use super::rows::Rows;
-use quiver_base::Result;
 use quiver_cluster::{Database, View};
 use quiver_types::catalog::fixed;
 use std::sync::Arc;
 
 /// pg_namespace.
 pub(super) fn pg_namespace(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for schema in context.database.schemas.values() {
+    for schema in rows.selection().schemas(context) {
         rows.push([
             ("oid", schema.id.into()),
             ("nspname", schema.name.as_str().into()),
@@ -26,7 +25,7 @@ fn public_owner(owner: u32, name: &str) -> u32 {
 }
 
 /// The oid of the extension pg_stat_statements, below those of what is in the packed catalog.
-const STAT_STATEMENTS: i64 = 14_999;
+pub(super) const STAT_STATEMENTS: i64 = 14_999;
 /// The views of pg_stat_statements, over functions of the same names.
 const STAT_STATEMENTS_VIEWS: [&str; 2] = ["pg_stat_statements", "pg_stat_statements_info"];
 /// The name, version and comment of pg_stat_statements in PostgreSQL 16.
@@ -47,7 +46,7 @@ pub fn is_of_extension(database: &Database, view: &View, extension: &str) -> boo
 /// What pg_depend says of such views: dumps leave them out.
 pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     let is_own = |view: &&Arc<View>| is_of_extension(&context.database, view, STAT_STATEMENTS_TEXTS[0]);
-    for view in context.database.views.values().filter(is_own) {
+    for view in rows.selection().views(context).into_iter().filter(is_own) {
         rows.push([
             ("classid", PG_CLASS.into()),
             ("objid", view.id.0.into()),
@@ -113,10 +112,7 @@ pub(super) fn pg_available_extensions(context: &CatalogContext, rows: &mut Rows<
 }
 
 /// pg_description.
-pub(super) fn pg_description(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<()> {
-    if let Some(table) = fixed().tables.get("pg_description") {
-        rows.push_fixed(table)?;
-    }
+pub(super) fn pg_description(context: &CatalogContext, rows: &mut Rows<'_>) {
     let [name, _, comment] = STAT_STATEMENTS_TEXTS;
     if context.database.extensions.contains_key(name) {
         rows.push([
@@ -125,7 +121,7 @@ pub(super) fn pg_description(context: &CatalogContext, rows: &mut Rows<'_>) -> R
             ("description", comment.into()),
         ]);
     }
-    for ((class, object, column), text) in &context.database.comments {
+    for ((class, object, column), text) in rows.selection().comments(context) {
         rows.push([
             ("objoid", (*object).into()),
             ("classoid", (*class).into()),
@@ -133,5 +129,4 @@ pub(super) fn pg_description(context: &CatalogContext, rows: &mut Rows<'_>) -> R
             ("description", text.as_str().into()),
         ]);
     }
-    Ok(())
 }

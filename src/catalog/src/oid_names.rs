@@ -18,14 +18,18 @@ pub struct CatalogNames {
 
 impl OidLookup for CatalogNames {
     fn oid(&self, ty: &SqlType, name: &str) -> Result<i64> {
-        self.is_used.store(true, Ordering::Relaxed);
+        self.note_use();
         object_oid(&self.system, ty, name)
+    }
+
+    fn note_use(&self) {
+        self.is_used.store(true, Ordering::Relaxed);
     }
 }
 
 impl ObjectNames for CatalogNames {
     fn name(&self, ty: &SqlType, oid: i64) -> Option<String> {
-        self.is_used.store(true, Ordering::Relaxed);
+        self.note_use();
         object_name(&self.system, ty, oid)
     }
 }

@@ -50,7 +50,7 @@ pub(super) fn find(context: &CatalogContext, ty: &SqlType, name: &str) -> Result
         SqlType::Regtype => regtype(context, name),
         SqlType::Regnamespace => {
             let parts = split_name(name)?;
-            let found = context.database.schemas.values().find(|it| parts.last() == Some(&it.name));
+            let found = parts.last().and_then(|name| context.database.schema_named(name));
             Ok(found.map(|schema| schema.id))
         }
         SqlType::Regrole => {

@@ -2,13 +2,14 @@
 
 use super::context::CatalogContext;
 use super::deparse::{constraint_definition, index_key_text, index_predicate_text};
+use super::fixed_rows::rows_with;
 use super::index_text::default_text;
 use super::row_types;
 use super::rows::{Cell, Rows};
 use super::sizes::{index_pages, table_pages};
 use super::table_options::{self, ColumnSettings};
 use crate::index_text::expression_text;
-use quiver_base::{ColumnId, INFORMATION_SCHEMA, Result, SqlType};
+use quiver_base::{ColumnId, INFORMATION_SCHEMA, SqlType};
 use quiver_cluster::{
     Column, Constraint, ConstraintKind, ForeignKey, Index, IndexMethod, KeyColumn, ReferentialAction,
     Sequence, Table, View,
@@ -38,23 +39,19 @@ const IVFFLAT: u32 = 15_063;
 const DEFAULT_COLLATION: u32 = 100;
 
 /// pg_class.
-pub(super) fn pg_class(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<()> {
-    if let Some(table) = fixed().tables.get("pg_class") {
-        rows.push_fixed(table)?;
-    }
-    for table in context.tables() {
+pub(super) fn pg_class(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for table in rows.selection().tables(context) {
         push_table(context, rows, table);
         for index in &table.indexes {
             push_index(context, rows, table, index);
         }
     }
-    for sequence in context.database.sequences.values() {
+    for sequence in rows.selection().sequences(context) {
         push_sequence(rows, sequence);
     }
-    for view in context.database.views.values() {
+    for view in rows.selection().views(context) {
         push_view(rows, view);
     }
-    Ok(())
 }
 
 fn push_view(rows: &mut Rows<'_>, view: &View) {
@@ -91,8 +88,8 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
         ("relowner", table.owner.into()),
         ("relam", HEAP.into()),
         ("relfilenode", table.id.0.into()),
-        ("relpages", table_pages(&context.cluster, table).into()),
-        ("reltuples", Cell::Float(live_rows(context, table) as f64)),
+        rows.if_wanted("relpages", || table_pages(&context.cluster, table)),
+        rows.if_wanted("reltuples", || Cell::Float(live_rows(context, table) as f64)),
         ("relhasindex", (!table.indexes.is_empty()).into()),
         ("relhastriggers", has_references.into()),
         ("relpersistence", "p".into()),
@@ -107,7 +104,7 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
 
 fn push_index(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table, index: &Index) {
     // Of how many rows an index over some has is not counted.
-    let entries = if index.predicate.is_none() { live_rows(context, table) as f64 } else { -1.0 };
+    let entries = || if index.predicate.is_none() { live_rows(context, table) as f64 } else { -1.0 };
     rows.push([
         ("oid", index.id.0.into()),
         ("relname", index.name.as_str().into()),
@@ -115,8 +112,8 @@ fn push_index(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table, inde
         ("relowner", table.owner.into()),
         ("relam", access_method_oid(index).into()),
         ("relfilenode", index.id.0.into()),
-        ("relpages", index_pages(&context.cluster, table, index).into()),
-        ("reltuples", Cell::Float(entries)),
+        rows.if_wanted("relpages", || index_pages(&context.cluster, table, index)),
+        rows.if_wanted("reltuples", || Cell::Float(entries())),
         ("relpersistence", "p".into()),
         ("relkind", "i".into()),
         ("relnatts", index.columns.len().into()),
@@ -144,11 +141,8 @@ fn push_sequence(rows: &mut Rows<'_>, sequence: &Sequence) {
 }
 
 /// pg_attribute.
-pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<()> {
-    if let Some(table) = fixed().tables.get("pg_attribute") {
-        rows.push_fixed(table)?;
-    }
-    for table in context.tables() {
+pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for table in rows.selection().tables(context) {
         for column in &table.columns {
             push_column(rows, table.id.0, column.id.0.into(), column, &ColumnSettings::of(table, column.id));
         }
@@ -160,7 +154,7 @@ pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) -> Res
             }
         }
     }
-    for view in context.database.views.values() {
+    for view in rows.selection().views(context) {
         for (position, (name, ty)) in view.columns.iter().enumerate() {
             let column = Column {
                 id: ColumnId(u16::try_from(position + 1).unwrap_or(u16::MAX)),
@@ -177,7 +171,6 @@ pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) -> Res
             push_column(rows, view.id.0, position as i64 + 1, &column, &ColumnSettings::default());
         }
     }
-    Ok(())
 }
 
 /// A key of an index as a column of it.
@@ -262,7 +255,7 @@ pub(super) fn default_oid(table: u32, column: u16) -> i64 {
 
 /// pg_attrdef: adbin holds the expression's text, which pg_get_expr gives back.
 pub(super) fn pg_attrdef(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in context.tables() {
+    for table in rows.selection().tables(context) {
         for column in table.columns.iter().filter(|it| !it.dropped) {
             let generated = column.generated.as_ref().map(|sql| expression_text(table, sql, false));
             if let Some(text) = generated.or_else(|| column.default.as_ref().map(|it| default_text(&it.sql)))
@@ -309,13 +302,17 @@ fn operator_class_oid(index: &Index, key: &KeyColumn, ty: &SqlType) -> i64 {
                 }
             }
     };
-    let found = classes.rows.iter().find(fits).and_then(|row| classes.value(row, "oid")?.parse().ok());
+    let mut candidates = match name {
+        Some(name) => rows_with("pg_opclass", "opcname", name),
+        None => rows_with("pg_opclass", "opcintype", &ty.to_string()),
+    };
+    let found = candidates.find(fits).and_then(|row| classes.value(row, "oid")?.parse().ok());
     found.unwrap_or(0)
 }
 
 /// pg_index.
 pub(super) fn pg_index(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in context.tables() {
+    for table in rows.selection().tables(context) {
         for index in &table.indexes {
             let keys: Vec<i64> = index.columns.iter().map(|key| i64::from(key.column.0)).collect();
             let types = index.columns.iter().map(|key| {
@@ -339,7 +336,7 @@ pub(super) fn pg_index(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("indisready", true.into()),
                 ("indislive", true.into()),
                 ("indcollation", vec![0; keys.len()].into()),
-                ("indclass", types.collect::<Vec<_>>().into()),
+                rows.if_wanted("indclass", || types.collect::<Vec<_>>()),
                 ("indoption", flags.collect::<Vec<_>>().into()),
                 ("indkey", keys.into_iter().chain(numbers(&index.include)).collect::<Vec<_>>().into()),
                 ("indexprs", expressions.into()),
@@ -351,7 +348,7 @@ pub(super) fn pg_index(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// pg_constraint.
 pub(super) fn pg_constraint(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in context.tables() {
+    for table in rows.selection().tables(context) {
         for constraint in &table.constraints {
             push_constraint(context, rows, table, constraint);
         }
@@ -366,7 +363,7 @@ fn push_constraint(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table,
         ConstraintKind::Check { columns, .. } => ("c", 0, numbers(columns)),
         ConstraintKind::ForeignKey(key) => ("f", key.index.0, numbers(&key.columns)),
     };
-    let expression = match &constraint.kind {
+    let expression = || match &constraint.kind {
         ConstraintKind::Check { .. } => Some(constraint_definition(context, table, constraint, false)),
         _ => None,
     };
@@ -387,7 +384,7 @@ fn push_constraint(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table,
         ("conislocal", true.into()),
         ("connoinherit", (kind != "c").into()),
         ("conkey", keys.into()),
-        ("conbin", expression.into()),
+        rows.if_wanted("conbin", expression),
     ]);
 }
 
@@ -432,9 +429,9 @@ fn push_foreign_key(
         ("connoinherit", true.into()),
         ("conkey", numbers(&key.columns).into()),
         ("confkey", numbers(&key.referenced).into()),
-        ("conpfeqop", operators([other, own]).into()),
-        ("conppeqop", operators([other, other]).into()),
-        ("conffeqop", operators([own, own]).into()),
+        rows.if_wanted("conpfeqop", || operators([other, own])),
+        rows.if_wanted("conppeqop", || operators([other, other])),
+        rows.if_wanted("conffeqop", || operators([own, own])),
         ("confdelsetcols", set.into()),
     ]);
 }
@@ -457,11 +454,12 @@ fn equality(one: u32, other: u32) -> u32 {
         table.value(row, column).and_then(|text| text.parse::<u32>().ok())
     };
     let is_it = |row: &&Vec<Option<String>>| {
-        table.value(row, "oprname") == Some("=")
-            && number(row, "oprleft") == Some(one)
-            && number(row, "oprright") == Some(other)
+        table.value(row, "oprname") == Some("=") && number(row, "oprright") == Some(other)
     };
-    table.rows.iter().find(is_it).and_then(|row| number(row, "oid")).unwrap_or(0)
+    rows_with("pg_operator", "oprleft", &one.to_string())
+        .find(is_it)
+        .and_then(|row| number(row, "oid"))
+        .unwrap_or(0)
 }
 
 fn index_keys(table: &Table, index: u32) -> Vec<i64> {
@@ -471,7 +469,7 @@ fn index_keys(table: &Table, index: u32) -> Vec<i64> {
 
 /// pg_sequence.
 pub(super) fn pg_sequence(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for sequence in context.database.sequences.values() {
+    for sequence in rows.selection().sequences(context) {
         rows.push([
             ("seqrelid", sequence.id.0.into()),
             ("seqtypid", oids::type_oid(&sequence.ty).into()),
@@ -486,13 +484,10 @@ pub(super) fn pg_sequence(context: &CatalogContext, rows: &mut Rows<'_>) {
 }
 
 /// pg_depend: extension members, sequences owned by columns, defaults that take from sequences.
-pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<()> {
-    if let Some(table) = fixed().tables.get("pg_depend") {
-        rows.push_fixed(table)?;
-    }
+pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     row_types::pg_depend(context, rows);
     super::objects::pg_depend(context, rows);
-    for sequence in context.database.sequences.values() {
+    for sequence in rows.selection().sequences(context) {
         if let Some((table, column)) = sequence.owned_by {
             let is_identity =
                 context.database.tables.get(&table).is_some_and(|table| {
@@ -508,7 +503,7 @@ pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) -> Result
             ]);
         }
     }
-    for table in context.tables() {
+    for table in rows.selection().tables(context) {
         for column in table.columns.iter().filter(|it| !it.dropped) {
             if let Some(sequence) = column.default.as_ref().and_then(|it| it.sequence) {
                 rows.push([
@@ -521,18 +516,17 @@ pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) -> Result
             }
         }
     }
-    Ok(())
 }
 
 /// pg_indexes.
 pub(super) fn pg_indexes(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in context.tables() {
+    for table in rows.selection().tables(context) {
         for index in &table.indexes {
             rows.push([
                 ("schemaname", context.schema_name(table.schema).into()),
                 ("tablename", table.name.as_str().into()),
                 ("indexname", index.name.as_str().into()),
-                ("indexdef", super::deparse::index_definition(context, table, index, false).into()),
+                rows.if_wanted("indexdef", || super::deparse::index_definition(context, table, index, false)),
             ]);
         }
     }
@@ -542,7 +536,8 @@ pub(super) fn pg_indexes(context: &CatalogContext, rows: &mut Rows<'_>) {
 pub(super) fn pg_tables(context: &CatalogContext, rows: &mut Rows<'_>) {
     let owner = context.role_name(10);
     for (schema, name) in fixed().relations.keys() {
-        let is_table = name.starts_with("pg_") && is_fixed_table(*schema, name);
+        let is_table =
+            name.starts_with("pg_") && rows.selection().contains_name(name) && is_fixed_table(*schema, name);
         if is_table {
             rows.push([
                 ("schemaname", "pg_catalog".into()),
@@ -552,7 +547,7 @@ pub(super) fn pg_tables(context: &CatalogContext, rows: &mut Rows<'_>) {
             ]);
         }
     }
-    for table in context.tables() {
+    for table in rows.selection().tables(context) {
         rows.push([
             ("schemaname", context.schema_name(table.schema).into()),
             ("tablename", table.name.as_str().into()),
@@ -565,7 +560,5 @@ pub(super) fn pg_tables(context: &CatalogContext, rows: &mut Rows<'_>) {
 fn is_fixed_table(schema: u32, name: &str) -> bool {
     let Some(classes) = fixed().tables.get("pg_class") else { return false };
     schema != INFORMATION_SCHEMA
-        && classes.rows.iter().any(|row| {
-            classes.value(row, "relname") == Some(name) && classes.value(row, "relkind") == Some("r")
-        })
+        && rows_with("pg_class", "relname", name).any(|row| classes.value(row, "relkind") == Some("r"))
 }

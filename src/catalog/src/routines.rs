@@ -128,7 +128,7 @@ fn type_names(oid: u32) -> (String, &'static str, String) {
 
 /// information_schema.check_constraints: checks, and the NOT NULLs that the standard takes for checks.
 pub(super) fn check_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in context.tables() {
+    for table in rows.selection().tables(context) {
         let schema = context.schema_name(table.schema);
         let mut push = |name: String, clause: String| {
             rows.push([
@@ -190,7 +190,7 @@ const COLUMN_PRIVILEGES: [&str; 4] = ["INSERT", "SELECT", "UPDATE", "REFERENCES"
 
 /// information_schema.table_privileges and role_table_grants: the owner's, as nothing else is granted.
 pub(super) fn table_privileges(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in context.tables() {
+    for table in rows.selection().tables(context) {
         let owner = context.role_name(table.owner);
         for privilege in TABLE_PRIVILEGES {
             rows.push([
@@ -209,7 +209,7 @@ pub(super) fn table_privileges(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// information_schema.column_privileges and role_column_grants.
 pub(super) fn column_privileges(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in context.tables() {
+    for table in rows.selection().tables(context) {
         let owner = context.role_name(table.owner);
         for column in table.columns.iter().filter(|column| !column.dropped) {
             for privilege in COLUMN_PRIVILEGES {

@@ -4,8 +4,7 @@ use super::context::CatalogContext;
 use super::enum_types;
 use super::relations::PG_CLASS;
 use super::rows::Rows;
-use quiver_base::Result;
-use quiver_types::catalog::fixed;
+use super::selection::{CUT_NAME_BYTES_MIN, Selection, relations_with_type_name};
 use quiver_types::oids::{relation_of_row_type, row_array_type, row_type};
 use std::collections::HashSet;
 
@@ -20,14 +19,17 @@ struct Relation<'a> {
     owner: u32,
 }
 
-fn relations(context: &CatalogContext) -> impl Iterator<Item = Relation<'_>> {
-    let tables = context.tables().map(|it| Relation {
+fn relations<'a>(
+    context: &'a CatalogContext,
+    selection: Selection<'_>,
+) -> impl Iterator<Item = Relation<'a>> + use<'a> {
+    let tables = selection.tables(context).into_iter().map(|it| Relation {
         oid: it.id.0,
         schema: it.schema,
         name: &it.name,
         owner: it.owner,
     });
-    let views = context.database.views.values().map(|it| Relation {
+    let views = selection.views(context).into_iter().map(|it| Relation {
         oid: it.id.0,
         schema: it.schema,
         name: &it.name,
@@ -48,24 +50,47 @@ pub(super) fn relation_of(context: &CatalogContext, ty: u32) -> Option<(u32, Str
 
 /// The type with a name in a schema.
 pub(super) fn named(context: &CatalogContext, schema: u32, name: &str) -> Option<u32> {
-    let own = relations(context).find(|it| it.schema == schema && it.name == name);
-    if let Some(relation) = own {
-        return Some(row_type(relation.oid));
+    if let Some(relation) = relation_named(context, schema, name) {
+        return Some(row_type(relation));
     }
     if !name.starts_with('_') {
         return None;
     }
-    let arrays = named_arrays(context);
+    let candidates = relations_with_type_name(&context.database, name);
+    let arrays = named_arrays(context, Selection { objects: candidates.as_ref(), names: None });
     let found = arrays.into_iter().find(|(it, array)| it.schema == schema && array == name);
     found.map(|(relation, _)| row_array_type(relation.oid))
 }
 
+/// The table or view with a name in a schema.
+fn relation_named(context: &CatalogContext, schema: u32, name: &str) -> Option<u32> {
+    let table = context.database.table_named(schema, name).map(|table| table.id.0);
+    table.or_else(|| context.database.view_named(schema, name).map(|view| view.id.0))
+}
+
+/// The selected relations, each with the name of its array type. All relations are visited only if one of these names may collide with another.
+fn named_arrays<'a>(context: &'a CatalogContext, selection: Selection<'_>) -> Vec<(Relation<'a>, String)> {
+    let without_collision = |relation: Relation<'a>| {
+        let name = format!("_{}", relation.name);
+        let is_free = !relation.name.starts_with('_')
+            && name.len() < CUT_NAME_BYTES_MIN
+            && relation_named(context, relation.schema, &name).is_none();
+        is_free.then_some((relation, name))
+    };
+    relations(context, selection).map(without_collision).collect::<Option<_>>().unwrap_or_else(|| {
+        all_named_arrays(context)
+            .into_iter()
+            .filter(|(relation, _)| selection.contains(relation.oid))
+            .collect()
+    })
+}
+
 /// Every relation with the name of the type of arrays of its rows: an underscore before its own, and more where that is taken.
-fn named_arrays(context: &CatalogContext) -> Vec<(Relation<'_>, String)> {
+fn all_named_arrays(context: &CatalogContext) -> Vec<(Relation<'_>, String)> {
     let mut taken: HashSet<(u32, String)> =
-        relations(context).map(|it| (it.schema, it.name.to_owned())).collect();
+        relations(context, Selection::default()).map(|it| (it.schema, it.name.to_owned())).collect();
     let mut named = Vec::new();
-    for relation in relations(context) {
+    for relation in relations(context, Selection::default()) {
         let mut name = relation.name.to_owned();
         loop {
             name.insert(0, '_');
@@ -81,19 +106,16 @@ fn named_arrays(context: &CatalogContext) -> Vec<(Relation<'_>, String)> {
     named
 }
 
-/// pg_type: PostgreSQL's and the extension's, and those of relations.
-pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<()> {
+/// The generated rows of pg_type: enums, domains, and the types of relations.
+pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
     // Functions of records and arrays by their oids.
     const RECORD: [u32; 4] = [2290, 2291, 2402, 2403];
     const ARRAY: [u32; 4] = [750, 751, 2400, 2401];
     const SUBSCRIPT: u32 = 6179;
     const ANALYZE: u32 = 3816;
-    if let Some(table) = fixed().tables.get("pg_type") {
-        rows.push_fixed(table)?;
-    }
     enum_types::pg_type(context, rows);
     super::domains::pg_type(context, rows);
-    for (relation, array) in named_arrays(context) {
+    for (relation, array) in named_arrays(context, rows.selection()) {
         let mut push = |name: &str, is_array: bool| {
             let (of_rows, of_arrays) = (row_type(relation.oid), row_array_type(relation.oid));
             let [input, output, receive, send] = if is_array { ARRAY } else { RECORD };
@@ -125,13 +147,12 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<(
         push(relation.name, false);
         push(&array, true);
     }
-    Ok(())
 }
 
 /// pg_depend: a row type goes with its relation, the type of arrays with the row type.
 pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     const PG_TYPE: u32 = 1247;
-    for relation in relations(context) {
+    for relation in relations(context, rows.selection()) {
         let (of_rows, of_arrays) = (row_type(relation.oid), row_array_type(relation.oid));
         for (object, class, on) in [(of_rows, PG_CLASS, relation.oid), (of_arrays, PG_TYPE, of_rows)] {
             rows.push([

@@ -1,5 +1,6 @@
 //! Builds record batches of system relations, cell by named cell.
 
+use super::selection::Selection;
 use arrow::array::{
     ArrayRef, BooleanBuilder, Float32Builder, Float64Builder, Int16Builder, Int32Builder, Int64Builder,
     IntervalMonthDayNanoBuilder, ListBuilder, StringBuilder, TimestampMicrosecondBuilder, new_null_array,
@@ -82,7 +83,10 @@ impl<T: Into<Cell>> From<Option<T>> for Cell {
 #[derive(Debug)]
 pub(super) struct Rows<'a> {
     columns: &'a [FixedColumn],
-    cells: Vec<Vec<Cell>>,
+    /// The position and the values of each column that is wanted.
+    cells: Vec<(usize, Vec<Cell>)>,
+    count: usize,
+    selection: Selection<'a>,
     /// What is not said is NULL, whatever the type: so in information_schema.
     nulls: bool,
 }
@@ -90,7 +94,32 @@ pub(super) struct Rows<'a> {
 impl<'a> Rows<'a> {
     /// No rows yet.
     pub(super) fn new(columns: &'a [FixedColumn]) -> Self {
-        Rows { columns, cells: vec![Vec::new(); columns.len()], nulls: false }
+        Rows::of_selection(columns, &Vec::from_iter(0..columns.len()), Selection::default())
+    }
+
+    /// No rows yet. Only the columns at the positions `wanted` are kept.
+    pub(super) fn of_selection(
+        columns: &'a [FixedColumn],
+        wanted: &[usize],
+        selection: Selection<'a>,
+    ) -> Self {
+        let cells = wanted.iter().map(|position| (*position, Vec::new())).collect();
+        Rows { columns, cells, count: 0, selection, nulls: false }
+    }
+
+    /// The objects whose rows are needed.
+    pub(super) fn selection(&self) -> Selection<'a> {
+        self.selection
+    }
+
+    /// A cell that is expensive to compute, or NULL if its column is not wanted.
+    pub(super) fn if_wanted<T: Into<Cell>>(
+        &self,
+        name: &'static str,
+        value: impl FnOnce() -> T,
+    ) -> (&'static str, Cell) {
+        let is_wanted = self.cells.iter().any(|(position, _)| self.columns[*position].name == name);
+        (name, is_wanted.then(value).into())
     }
 
     /// No rows yet, of a relation of information_schema.
@@ -112,22 +141,28 @@ impl<'a> Rows<'a> {
     /// Adds a row like `push`, from any number of values.
     pub(super) fn push_all<'v>(&mut self, values: impl IntoIterator<Item = (&'v str, Cell)>) {
         let mut values: Vec<Option<(&str, Cell)>> = values.into_iter().map(Some).collect();
-        for (column, cells) in self.columns.iter().zip(&mut self.cells) {
+        debug_assert!(
+            values.iter().flatten().all(|(name, _)| self.columns.iter().any(|column| column.name == *name)),
+            "no such column: {values:?}"
+        );
+        for (position, cells) in &mut self.cells {
+            let column = &self.columns[*position];
             let given =
                 values.iter_mut().find(|it| it.as_ref().is_some_and(|(name, _)| *name == column.name));
             let cell = given.and_then(Option::take).map(|(_, cell)| cell);
             cells.push(cell.unwrap_or_else(|| if self.nulls { Cell::Null } else { plain(&column.ty) }));
         }
-        debug_assert!(values.iter().all(Option::is_none), "no such column: {values:?}");
+        self.count += 1;
     }
 
     /// Adds all fixed rows of a relation with the same columns.
     pub(super) fn push_fixed(&mut self, table: &FixedTable) -> Result<()> {
         for row in &table.rows {
-            for ((column, cells), value) in self.columns.iter().zip(&mut self.cells).zip(row) {
-                cells.push(parse(&column.ty, value.as_deref())?);
+            for (position, cells) in &mut self.cells {
+                cells.push(parse(&self.columns[*position].ty, row[*position].as_deref())?);
             }
         }
+        self.count += table.rows.len();
         Ok(())
     }
 
@@ -136,16 +171,16 @@ impl<'a> Rows<'a> {
         Arc::new(Schema::new(columns.iter().map(|it| it.ty.field(&it.name, true)).collect::<Vec<_>>()))
     }
 
-    /// The batch.
+    /// The arrays of the wanted columns, and the number of rows.
+    pub(super) fn into_arrays(self) -> Result<(Vec<ArrayRef>, usize)> {
+        let arrays = self.cells.into_iter().map(|(position, cells)| array(&self.columns[position].ty, cells));
+        Ok((arrays.collect::<Result<_>>()?, self.count))
+    }
+
+    /// The batch, if all columns are wanted.
     pub(super) fn finish(self) -> Result<RecordBatch> {
         let schema = Self::schema(self.columns);
-        let rows = self.cells.first().map_or(0, Vec::len);
-        let arrays = self
-            .columns
-            .iter()
-            .zip(self.cells)
-            .map(|(column, cells)| array(&column.ty, cells))
-            .collect::<Result<_>>()?;
+        let (arrays, rows) = self.into_arrays()?;
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         Ok(RecordBatch::try_new_with_options(schema, arrays, &options)?)
     }
@@ -215,31 +250,35 @@ macro_rules! collect {
 
 fn array(ty: &SqlType, cells: Vec<Cell>) -> Result<ArrayRef> {
     Ok(match ty {
-        SqlType::Bool => collect!(BooleanBuilder::new(), cells, Cell::Bool(it) => it),
+        SqlType::Bool => collect!(BooleanBuilder::with_capacity(cells.len()), cells, Cell::Bool(it) => it),
         SqlType::Int2 => {
-            collect!(Int16Builder::new(), cells, Cell::Int(it) => i16::try_from(it).unwrap_or(0))
+            collect!(Int16Builder::with_capacity(cells.len()), cells, Cell::Int(it) => i16::try_from(it).unwrap_or(0))
         }
         SqlType::Int4 => {
-            collect!(Int32Builder::new(), cells, Cell::Int(it) => i32::try_from(it).unwrap_or(0))
+            collect!(Int32Builder::with_capacity(cells.len()), cells, Cell::Int(it) => i32::try_from(it).unwrap_or(0))
         }
         SqlType::Int8
         | SqlType::Oid
         | SqlType::Regproc
         | SqlType::Regtype
         | SqlType::Regclass
-        | SqlType::Regnamespace => collect!(Int64Builder::new(), cells, Cell::Int(it) => it),
-        SqlType::Float4 => collect!(Float32Builder::new(), cells, Cell::Float(it) => it as f32),
-        SqlType::Float8 => collect!(Float64Builder::new(), cells, Cell::Float(it) => it),
-        SqlType::Timestamptz(_) => {
-            collect!(TimestampMicrosecondBuilder::new().with_timezone("+00:00"), cells, Cell::Int(it) => it)
+        | SqlType::Regnamespace => {
+            collect!(Int64Builder::with_capacity(cells.len()), cells, Cell::Int(it) => it)
         }
-        SqlType::Interval(_) => collect!(IntervalMonthDayNanoBuilder::new(), cells,
+        SqlType::Float4 => {
+            collect!(Float32Builder::with_capacity(cells.len()), cells, Cell::Float(it) => it as f32)
+        }
+        SqlType::Float8 => collect!(Float64Builder::with_capacity(cells.len()), cells, Cell::Float(it) => it),
+        SqlType::Timestamptz(_) => {
+            collect!(TimestampMicrosecondBuilder::with_capacity(cells.len()).with_timezone("+00:00"), cells, Cell::Int(it) => it)
+        }
+        SqlType::Interval(_) => collect!(IntervalMonthDayNanoBuilder::with_capacity(cells.len()), cells,
             Cell::Interval(us) => IntervalMonthDayNano::new(0, 0, us.saturating_mul(1000))),
         SqlType::Int2Vector => lists(&SqlType::Int2, cells)?,
         SqlType::OidVector => lists(&SqlType::Oid, cells)?,
         SqlType::Array(item) => lists(item, cells)?,
         SqlType::Text | SqlType::Name | SqlType::Char | SqlType::Varchar(_) => {
-            collect!(StringBuilder::new(), cells, Cell::Text(it) => it)
+            collect!(StringBuilder::with_capacity(cells.len(), 0), cells, Cell::Text(it) => it)
         }
         other => new_null_array(&other.arrow_type(), cells.len()),
     })
@@ -249,7 +288,8 @@ fn lists(item: &SqlType, cells: Vec<Cell>) -> Result<ArrayRef> {
     let field = Arc::new(item.field("item", true));
     macro_rules! ints {
         ($builder:ident, $ty:ty) => {{
-            let mut lists = ListBuilder::new($builder::new()).with_field(field);
+            let mut lists = ListBuilder::with_capacity($builder::with_capacity(cells.len()), cells.len())
+                .with_field(field);
             for cell in cells {
                 match cell {
                     Cell::Ints(values) => {
@@ -270,7 +310,8 @@ fn lists(item: &SqlType, cells: Vec<Cell>) -> Result<ArrayRef> {
             new_null_array(&SqlType::Array(Box::new(other.clone())).arrow_type(), cells.len())
         }
         _ => {
-            let mut lists = ListBuilder::new(StringBuilder::new()).with_field(field);
+            let mut lists =
+                ListBuilder::with_capacity(StringBuilder::with_capacity(0, 0), cells.len()).with_field(field);
             for cell in cells {
                 match cell {
                     Cell::Texts(values) => lists.append_value(values.into_iter().map(Some)),

@@ -1,6 +1,8 @@
 //! System relations as tables: which there are, what makes their rows.
 
 use super::context::CatalogContext;
+use super::fixed_rows::FixedRows;
+use super::indexed::{IndexedRelation, keys_of};
 use super::rows::Rows;
 use super::{
     information_schema as standard, nodes, objects, plans, relations, routines, row_types, sessions,
@@ -15,6 +17,7 @@ use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
 use quiver_base::{Error, Result};
+use quiver_exec::WorkTable;
 use quiver_types::catalog::{FixedColumn, PG_CATALOG, fixed};
 use std::sync::{Arc, LazyLock};
 
@@ -45,14 +48,27 @@ pub fn table(
     let Some(source) = source(*schema == PG_CATALOG, name) else {
         return Err(Error::unsupported(format!("system view \"{name}\"")));
     };
-    Ok(Some(Arc::new(SystemTable {
-        columns,
-        schema: Rows::schema(columns),
-        source,
-        standard: *schema != PG_CATALOG,
-        is_leaders: name.starts_with("pg_stat_") || name == "pg_locks",
-        context: context.clone(),
-    })))
+    let (is_standard, is_leaders) =
+        (*schema != PG_CATALOG, name.starts_with("pg_stat_") || name == "pg_locks");
+    let (schema, context) = (Rows::schema(columns), context.clone());
+    let (fixed, generated) = match (source, keys_of(!is_standard, name)) {
+        (Source::Empty, _) if !is_leaders => (None, None),
+        (Source::Fixed, _) => (FixedRows::of(name), None),
+        (Source::Extended(fill), keys) => (FixedRows::of(name), Some((fill, keys.unwrap_or_default()))),
+        (Source::Made(fill), Some(keys)) => (None, Some((fill, keys))),
+        _ => {
+            return Ok(Some(Arc::new(SystemTable {
+                columns,
+                schema,
+                source,
+                standard: is_standard,
+                is_leaders,
+                context,
+            })));
+        }
+    };
+    let relation = IndexedRelation { name, columns, schema, fixed, generated, is_standard, context };
+    Ok(Some(Arc::new(WorkTable::system(Arc::new(relation)))))
 }
 
 /// Functions that return what a system view of pg_catalog shows.
@@ -117,7 +133,9 @@ pub fn table_function(name: &str, context: &Arc<CatalogContext>) -> Option<Resul
 #[derive(Clone, Copy)]
 enum Source {
     /// Always as PostgreSQL has it.
-    Fixed(&'static str),
+    Fixed,
+    /// PostgreSQL's rows, followed by those that are made.
+    Extended(Fill),
     /// Nothing of this kind can exist here.
     Empty,
     Made(Fill),
@@ -131,16 +149,16 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         return standard_source(name);
     }
     Some(match name {
-        "pg_class" => Source::Tried(relations::pg_class),
-        "pg_attribute" => Source::Tried(relations::pg_attribute),
+        "pg_class" => Source::Extended(relations::pg_class),
+        "pg_attribute" => Source::Extended(relations::pg_attribute),
         "pg_attrdef" => Source::Made(relations::pg_attrdef),
         "pg_index" => Source::Made(relations::pg_index),
         "pg_constraint" => Source::Made(relations::pg_constraint),
         "pg_sequence" => Source::Made(relations::pg_sequence),
-        "pg_depend" => Source::Tried(relations::pg_depend),
+        "pg_depend" => Source::Extended(relations::pg_depend),
         "pg_indexes" => Source::Made(relations::pg_indexes),
         "pg_tables" => Source::Made(relations::pg_tables),
-        "pg_type" => Source::Tried(row_types::pg_type),
+        "pg_type" => Source::Extended(row_types::pg_type),
         "pg_enum" => Source::Made(enum_types::pg_enum),
         "pg_namespace" => Source::Made(objects::pg_namespace),
         "pg_database" => Source::Made(shared::pg_database),
@@ -154,7 +172,7 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_hba_file_rules" => Source::Made(shared::pg_hba_file_rules),
         "pg_extension" => Source::Made(objects::pg_extension),
         "pg_available_extensions" => Source::Made(objects::pg_available_extensions),
-        "pg_description" => Source::Tried(objects::pg_description),
+        "pg_description" => Source::Extended(objects::pg_description),
         "pg_settings" => Source::Made(settings::pg_settings),
         "pg_stat_progress_basebackup" => Source::Made(statistics::progress_basebackup),
         "pg_stat_progress_create_index" => Source::Made(statistics::progress_create_index),
@@ -177,9 +195,7 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_timezone_names" => Source::Made(views::time_zones),
         "pg_proc" | "pg_operator" | "pg_cast" | "pg_am" | "pg_opclass" | "pg_opfamily"
         | "pg_amop" | "pg_amproc" | "pg_collation" | "pg_language" | "pg_aggregate" | "pg_range"
-        | "pg_tablespace" | "pg_conversion" | "pg_ts_config" => {
-            Source::Fixed(fixed().tables.get_key_value(name).map(|(name, _)| name.as_str())?)
-        }
+        | "pg_tablespace" | "pg_conversion" | "pg_ts_config" => FixedRows::of(name).map(|_| Source::Fixed)?,
         // Things that cannot be made here, or of which there are none.
         "pg_inherits"
         | "pg_trigger"
@@ -279,7 +295,7 @@ fn standard_source(name: &str) -> Option<Source> {
     })
 }
 
-/// A relation whose rows are made when it is scanned.
+/// A relation that describes the state of the server. All its rows are made when a scan is planned, so the plan is never cached.
 struct SystemTable {
     columns: &'static [FixedColumn],
     schema: SchemaRef,
@@ -305,10 +321,8 @@ impl SystemTable {
         let mut rows = if self.standard { Rows::with_nulls(self.columns) } else { Rows::new(self.columns) };
         match self.source {
             Source::Empty => {}
-            Source::Fixed(name) => {
-                if let Some(table) = fixed().tables.get(name) {
-                    rows.push_fixed(table)?;
-                }
+            Source::Fixed | Source::Extended(_) => {
+                return Err(Error::internal("fixed rows without their indexes"));
             }
             Source::Made(fill) => fill(&self.context, &mut rows),
             Source::Tried(fill) => fill(&self.context, &mut rows)?,

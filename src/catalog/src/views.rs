@@ -65,7 +65,7 @@ pub(super) fn definition(view: &View) -> String {
 
 /// pg_views.
 pub(super) fn views(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for view in context.database.views.values() {
+    for view in rows.selection().views(context) {
         rows.push([
             ("schemaname", context.schema_name(view.schema).into()),
             ("viewname", view.name.as_str().into()),
@@ -77,7 +77,7 @@ pub(super) fn views(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// information_schema.views.
 pub(super) fn standard_views(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for view in context.database.views.values() {
+    for view in rows.selection().views(context) {
         rows.push([
             ("table_catalog", context.database.name.as_str().into()),
             ("table_schema", context.schema_name(view.schema).into()),
@@ -95,7 +95,7 @@ pub(super) fn standard_views(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// pg_rewrite: the rule that each view is.
 pub(super) fn rules(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for view in context.database.views.values() {
+    for view in rows.selection().views(context) {
         rows.push([
             // A rule is nobody's to name: it shares the number of its view.
             ("oid", view.id.0.into()),

@@ -11,6 +11,7 @@
 //! | `index_plans` | Rules that let joins, sorts and limits use indexes |
 //! | `operators` | General physical operators that DataFusion lacks |
 //! | `search` | Vector searches |
+//! | `system` | Scans of system relations, with lookups by oid and name |
 //! | `correlated` | Lateral joins and correlated subqueries |
 //! | `scan` | Table scans, key look-ups and index scans |
 //! | `simplify` | The expression simplifier |
@@ -37,6 +38,7 @@ mod search;
 mod settings;
 mod short_circuit;
 mod simplify;
+mod system;
 #[cfg(test)]
 mod testing;
 mod workarounds;
@@ -56,4 +58,5 @@ pub use scan::filter::indexed_values::one_key;
 pub use scan::indexed_expressions::{IndexChecks, IndexedType};
 pub use scan::table::{CollectionTable, ROW_COLUMN, SHARD_COLUMN};
 pub use settings::{MergeJoins, Methods, RuleSet, SearchSettings};
+pub use system::{KeySet, Lookup, SystemRelation};
 pub use workarounds::volatile_coalesce::coalesce_once;

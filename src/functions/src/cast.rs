@@ -10,6 +10,7 @@ use datafusion::logical_expr::{
 };
 use quiver_base::SqlType;
 use quiver_types::calendar::DAY_US;
+use quiver_types::oids::shows_name;
 use quiver_types::{CastContext, CastStyle, cast_array, is_oid, to_datafusion};
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
@@ -82,6 +83,9 @@ impl ScalarUDFImpl for PgCast {
 impl PgCast {
     /// The cast as a function.
     pub fn udf(from: &SqlType, to: &SqlType, context: CastContext, style: &Arc<CastStyle>) -> Arc<ScalarUDF> {
+        if let Some(names) = style.oids.as_ref().filter(|_| shows_name(from) || shows_name(to)) {
+            names.note_use();
+        }
         let volatility = if from == to { Volatility::Immutable } else { volatility(from, to) };
         let (from, to, style, signature) =
             (from.clone(), to.clone(), style.clone(), Signature::any(1, volatility));
@@ -98,11 +102,14 @@ impl PgCast {
         Recipe::Cast(Type::of(&self.from), Type::of(&self.to), is_explicit, Style(self.style.clone()))
     }
 
-    /// Whether it depends on its argument and on the session's time zone and style alone: a time as another kind of time, or as text. What reads text may
-    /// find the word for the time, and names behind oids and labels change.
+    /// Whether it depends only on its argument and on what the statement was analysed by. This holds for a time as another kind of time or as text,
+    /// and for oids and their names. A text may contain the word for the current time, and the labels of enums change.
     pub fn is_by_style(&self) -> bool {
         let is_one_time = |ty: &SqlType| is_time(ty) && !matches!(ty, SqlType::Array(_));
-        is_one_time(&self.from) && (is_one_time(&self.to) || self.to.arrow_type().is_string())
+        let has_oids = |ty: &SqlType| is_oid(if let SqlType::Array(item) = ty { item } else { ty });
+        has_oids(&self.from)
+            || has_oids(&self.to)
+            || is_one_time(&self.from) && (is_one_time(&self.to) || self.to.arrow_type().is_string())
     }
 }
 

@@ -41,12 +41,13 @@ pub enum Fails {
 pub enum Reads {
     /// Its arguments alone.
     Arguments,
-    /// Also the session's time zone and output formats. A statement is analysed again when these change.
+    /// Also the session's time zone, output formats and search path, or the definitions in the catalog. A statement
+    /// is analysed again when these change.
     Style,
     /// Also state that is fixed during a statement, such as the current user. The function reads that state when it is called, so a
     /// cached plan can call it once for each execution.
     Statement,
-    /// Anything else, such as the catalog by which the statement was analysed.
+    /// Anything else, such as the size of a table.
     Anything,
 }
 
@@ -126,6 +127,21 @@ impl Properties {
             "array_to_json" | "format" | "generate_series_list" | "json_build_array" | "json_build_object" | "json_object"
             | "jsonb_build_array" | "jsonb_build_object" | "jsonb_object" | "row_to_json" | "to_char" | "to_date" | "to_json"
             | "to_jsonb" | "to_number" | "to_timestamp" => Properties { reads: Reads::Style, ..DEFAULT },
+
+            // The tests of privileges depend on no role while every role may do everything.
+            "col_description" | "current_schema" | "current_schemas" | "format_type" | "has_any_column_privilege"
+            | "has_column_privilege" | "has_database_privilege" | "has_function_privilege" | "has_schema_privilege"
+            | "has_sequence_privilege" | "has_table_privilege" | "has_type_privilege" | "obj_description"
+            | "pg_collation_is_visible" | "pg_encoding_to_char" | "pg_function_is_visible" | "pg_get_constraintdef"
+            | "pg_get_expr" | "pg_get_function_arguments" | "pg_get_function_identity_arguments" | "pg_get_function_result"
+            | "pg_get_indexdef" | "pg_get_partkeydef" | "pg_get_ruledef" | "pg_get_serial_sequence"
+            | "pg_get_statisticsobjdef_columns" | "pg_get_triggerdef" | "pg_get_userbyid" | "pg_get_viewdef" | "pg_has_role"
+            | "pg_index_column_has_property" | "pg_index_has_property" | "pg_indexam_has_property" | "pg_is_other_temp_schema"
+            | "pg_my_temp_schema" | "pg_opclass_is_visible" | "pg_operator_is_visible" | "pg_partition_ancestors_list"
+            | "pg_relation_is_publishable" | "pg_table_is_visible" | "pg_type_is_visible" | "shobj_description" | "to_regclass"
+            | "to_regnamespace" | "to_regproc" | "to_regprocedure" | "to_regrole" | "to_regtype" => {
+                Properties { reads: Reads::Style, ..DEFAULT }
+            }
 
             "current_catalog" | "current_database" | "current_date" | "current_role" | "current_timestamp" | "current_user"
             | "localtimestamp" | "now" | "pg_backend_pid" | "session_user" | "statement_timestamp" | "transaction_timestamp"

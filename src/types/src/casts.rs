@@ -24,6 +24,8 @@ use std::sync::Arc;
 pub trait OidLookup: fmt::Debug + Send + Sync {
     /// 42P01, 42704 or 42883 if there is none.
     fn oid(&self, ty: &SqlType, name: &str) -> Result<i64>;
+    /// Notes that a plan will look names up when it runs, so that it is not reused after the catalog has changed.
+    fn note_use(&self);
 }
 
 /// When a session's statements began, in microseconds since 1970.

@@ -1,4 +1,5 @@
-//! Indexes over the catalog: objects by name, indexes by oid, and tables by shard. They are derived from the objects, kept up to date by
+//! Indexes over the catalog: objects by name, indexes and constraints by oid, sequences by their table, and tables by shard.
+//! They are derived from the objects, kept up to date by
 //! edits, and never stored, so a catalog that was decoded has to build them first.
 
 use super::{Catalog, CatalogObject, Database, Schema, Sequence, Table, View};
@@ -9,9 +10,10 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Pairs of a key's hash and the oid of an object that has this key. Several objects may share a hash, and within one change of the catalog even
-/// a name, so a look-up compares the objects that it finds.
+/// a name, so a look-up compares the objects that it finds. The second set has the name of each relation and constraint, whatever its schema,
+/// with the oid of its table, view or sequence.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Keys(OrdSet<(u64, u32)>);
+pub(crate) struct Keys(OrdSet<(u64, u32)>, OrdSet<(Arc<str>, u32)>);
 
 /// The tables that name each shard.
 #[derive(Clone, Debug, Default)]
@@ -22,8 +24,14 @@ fn name_key(schema: u32, name: &str) -> u64 {
     xxh3_64_with_seed(name.as_bytes(), schema.into())
 }
 
-fn index_key(index: IndexId) -> u64 {
-    index.0.into()
+/// The key of the oid of an index or a constraint.
+fn part_key(oid: u32) -> u64 {
+    oid.into()
+}
+
+/// The key of the sequences that belong to a table.
+fn owner_key(table: TableId) -> u64 {
+    (1 << 32) | u64::from(table.0)
 }
 
 impl Database {
@@ -60,7 +68,7 @@ impl Database {
 
     /// An index by oid: its table, and its position among that table's indexes.
     pub fn index(&self, id: IndexId) -> Option<(&Arc<Table>, usize)> {
-        let mut tables = self.candidates(index_key(id)).filter_map(|id| self.tables.get(&id));
+        let mut tables = self.candidates(part_key(id.0)).filter_map(|id| self.tables.get(&id));
         tables.find_map(|table| Some((table, table.indexes.iter().position(|index| index.id == id)?)))
     }
 
@@ -73,6 +81,45 @@ impl Database {
             .or_else(|| self.view_named(schema, name).map(|view| view.id.0))
     }
 
+    /// The table that has an index or a constraint with this oid.
+    pub fn table_with_part(&self, oid: u32) -> Option<&Arc<Table>> {
+        let mut tables = self.candidates(part_key(oid)).filter_map(|id| self.tables.get(&id));
+        tables.find(|table| {
+            table.indexes.iter().any(|it| it.id.0 == oid) || table.constraints.iter().any(|it| it.id == oid)
+        })
+    }
+
+    /// The sequences that belong to the columns of a table.
+    pub fn sequences_owned_by(&self, table: TableId) -> impl Iterator<Item = &Arc<Sequence>> {
+        let sequences = self.candidates(owner_key(table)).filter_map(|id| self.sequences.get(&id));
+        sequences.filter(move |sequence| sequence.owned_by.is_some_and(|(owner, _)| owner == table))
+    }
+
+    /// The tables, views and sequences of all schemas that have this name, and the tables that have an index or a constraint with this name.
+    pub fn relations_using_name(&self, name: &str) -> impl Iterator<Item = TableId> + use<'_> {
+        let name = Arc::<str>::from(name);
+        self.keys.1.range((name.clone(), 0)..=(name, u32::MAX)).map(|(_, oid)| TableId(*oid))
+    }
+
+    /// The names of relations and constraints in all schemas that begin with `prefix`.
+    pub fn names_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+        let names = self.keys.1.range((Arc::<str>::from(prefix), 0)..).map(|(name, _)| &**name);
+        names.take_while(move |name| name.starts_with(prefix))
+    }
+
+    /// The entries of the relation with this oid in the set of names.
+    fn name_entries(&self, oid: u32) -> Vec<(Arc<str>, u32)> {
+        let id = TableId(oid);
+        let mut names = Vec::from_iter(self.sequences.get(&id).map(|it| &it.name));
+        names.extend(self.views.get(&id).map(|it| &it.name));
+        if let Some(table) = self.tables.get(&id) {
+            names.push(&table.name);
+            names.extend(table.indexes.iter().map(|it| &it.name));
+            names.extend(table.constraints.iter().map(|it| &it.name));
+        }
+        names.into_iter().map(|name| (name.as_str().into(), oid)).collect()
+    }
+
     fn candidates(&self, key: u64) -> impl Iterator<Item = TableId> + use<'_> {
         self.keys.0.range((key, 0)..=(key, u32::MAX)).map(|(_, oid)| TableId(*oid))
     }
@@ -82,19 +129,24 @@ impl Database {
         let id = TableId(oid);
         let mut keys = Vec::from_iter(self.schemas.get(&oid).map(|it| name_key(0, &it.name)));
         keys.extend(self.sequences.get(&id).map(|it| name_key(it.schema, &it.name)));
+        keys.extend(self.sequences.get(&id).and_then(|it| it.owned_by).map(|(table, _)| owner_key(table)));
         keys.extend(self.views.get(&id).map(|it| name_key(it.schema, &it.name)));
         if let Some(table) = self.tables.get(&id) {
             keys.push(name_key(table.schema, &table.name));
             let indexes = table.indexes.iter();
-            keys.extend(indexes.flat_map(|index| [name_key(table.schema, &index.name), index_key(index.id)]));
+            keys.extend(
+                indexes.flat_map(|index| [name_key(table.schema, &index.name), part_key(index.id.0)]),
+            );
+            keys.extend(table.constraints.iter().map(|constraint| part_key(constraint.id)));
         }
         keys.into_iter().map(|key| (key, oid)).collect()
     }
 
     pub(super) fn build_keys(&mut self) {
         let relations = self.tables.keys().chain(self.sequences.keys()).chain(self.views.keys());
-        let oids = relations.map(|id| id.0).chain(self.schemas.keys().copied());
-        self.keys = Keys(oids.flat_map(|oid| self.entries(oid)).collect());
+        let oids: Vec<u32> = relations.map(|id| id.0).chain(self.schemas.keys().copied()).collect();
+        let names = oids.iter().flat_map(|oid| self.name_entries(*oid)).collect();
+        self.keys = Keys(oids.iter().flat_map(|oid| self.entries(*oid)).collect(), names);
     }
 
     fn shard_entries<'a>(
@@ -148,6 +200,9 @@ impl Catalog {
         for entry in database.entries(oid) {
             database.keys.0.remove(&entry);
         }
+        for entry in database.name_entries(oid) {
+            database.keys.1.remove(&entry);
+        }
         for entry in database.tables.get(&TableId(oid)).into_iter().flat_map(|it| database.shard_entries(it))
         {
             self.shard_owners.0.remove(&entry);
@@ -160,6 +215,8 @@ impl Catalog {
         let Some(database) = self.databases.get_mut(&id).map(Arc::make_mut) else { return };
         let entries = database.entries(oid);
         database.keys.0.extend(entries);
+        let names = database.name_entries(oid);
+        database.keys.1.extend(names);
         let table = database.tables.get(&TableId(oid));
         self.shard_owners.0.extend(table.into_iter().flat_map(|table| database.shard_entries(table)));
     }
@@ -242,6 +299,9 @@ mod tests {
             rmp_serde::from_slice(&rmp_serde::to_vec_named(&changed).unwrap()).unwrap();
         decoded.build_indexes();
         assert_eq!(decoded.databases[&DATABASE].keys.0, database.keys.0);
+        assert_eq!(decoded.databases[&DATABASE].keys.1, database.keys.1);
+        assert_eq!(Vec::from_iter(database.relations_using_name("b_idx")), [TableId(20_000)]);
+        assert_eq!(Vec::from_iter(database.names_with_prefix("a")), ["a", "a_idx"]);
         assert_eq!(decoded.shard_owners.0, changed.shard_owners.0);
         let without = changed.with_edits(&[CatalogEdit::DropDatabase(DATABASE)]);
         assert_eq!(without.shards_after(ShardId(0)).count(), 0);

@@ -16,6 +16,7 @@ use crate::operators::work_table::WorkTableExec;
 use crate::scan::CollectionScanExec;
 use crate::scan::filter::passes;
 use crate::search::{SearchRoundsExec, VectorTopKExec};
+use crate::system::SystemScanExec;
 use crate::workarounds::join_input_order::UnorderedExec;
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::compute::{concat_batches, filter_record_batch};
@@ -123,6 +124,9 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
     }
     if let Some(top) = plan.downcast_ref::<OptimisticTopKExec>() {
         return top.rows_inline(|plan| rows(plan, run));
+    }
+    if let Some(scan) = plan.downcast_ref::<SystemScanExec>() {
+        return scan.rows_inline(context);
     }
     if let Some(work_table) = plan.downcast_ref::<WorkTableExec>() {
         return work_table.read(Some(context)).map(Some);

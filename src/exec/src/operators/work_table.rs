@@ -1,7 +1,8 @@
-//! A table whose rows are supplied anew for each execution: the previous step of a recursive query, or the rows that a subquery
-//! has locked.
+//! A table whose rows are supplied anew for each execution: the previous step of a recursive query, the rows that a subquery
+//! has locked, or a system relation.
 
 use crate::context::{BATCH_ROWS, QueryContext};
+use crate::system::{SystemRelation, whole_scan};
 use arrow::array::ArrayRef;
 use arrow::compute::concat_batches;
 use arrow::datatypes::SchemaRef;
@@ -14,7 +15,7 @@ use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::logical_expr::{Expr, TableType};
+use datafusion::logical_expr::{Expr, TableScan, TableType};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::statistics::StatisticsArgs;
@@ -40,17 +41,28 @@ pub struct WorkTable {
     name: String,
     schema: SchemaRef,
     given: Option<usize>,
+    system: Option<Arc<dyn SystemRelation>>,
 }
 
 impl WorkTable {
     /// A recursive query's own name, where its recursive term reads it.
     pub fn new(name: &str, schema: SchemaRef) -> WorkTable {
-        WorkTable { name: name.to_owned(), schema, given: None }
+        WorkTable { name: name.to_owned(), schema, given: None, system: None }
     }
 
     /// The rows at a place of [`QueryContext::given`].
     pub fn given(place: usize, schema: SchemaRef) -> WorkTable {
-        WorkTable { name: String::new(), schema, given: Some(place) }
+        WorkTable { name: String::new(), schema, given: Some(place), system: None }
+    }
+
+    /// The rows that a system relation generates.
+    pub fn system(relation: Arc<dyn SystemRelation>) -> WorkTable {
+        WorkTable { name: String::new(), schema: relation.schema(), given: None, system: Some(relation) }
+    }
+
+    /// The system relation that a scan reads.
+    pub(crate) fn system_relation(scan: &TableScan) -> Option<Arc<dyn SystemRelation>> {
+        source_as_provider(&scan.source).ok()?.downcast_ref::<WorkTable>()?.system.clone()
     }
 
     /// The query's name.
@@ -84,6 +96,9 @@ impl TableProvider for WorkTable {
         'life3: 'async_trait,
     {
         let columns = projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+        if let Some(relation) = &self.system {
+            return Box::pin(ready(whole_scan(relation.clone(), columns)));
+        }
         let exec = WorkTableExec::new(self, columns);
         Box::pin(ready(exec.map(|exec| Arc::new(exec) as Arc<dyn ExecutionPlan>)))
     }
@@ -124,8 +139,8 @@ pub(crate) struct WorkTableExec {
 /// Whether a node scans the rows of the previous step of a recursive query.
 pub(crate) fn is_recursive_step(node: &LogicalPlan) -> bool {
     let LogicalPlan::TableScan(scan) = node else { return false };
-    source_as_provider(&scan.source)
-        .is_ok_and(|provider| provider.downcast_ref::<WorkTable>().is_some_and(|table| table.given.is_none()))
+    let is_step = |table: &WorkTable| table.given.is_none() && table.system.is_none();
+    source_as_provider(&scan.source).is_ok_and(|provider| provider.downcast_ref().is_some_and(is_step))
 }
 
 impl WorkTableExec {

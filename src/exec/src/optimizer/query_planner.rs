@@ -4,10 +4,12 @@
 use crate::correlated::LateralApply;
 use crate::index_plans::optimistic::{OptimisticPlanner, with_attempts};
 use crate::operators::apply::LateralApplyExec;
+use crate::operators::work_table::WorkTable;
 use crate::plan_cache::inner_query::Template;
 use crate::settings::RuleSet;
 use crate::short_circuit::lowered;
 use crate::simplify::with_evaluated_counts;
+use crate::system::with_lookups;
 use async_trait::async_trait;
 use datafusion::catalog::Session;
 use datafusion::error::Result;
@@ -36,6 +38,9 @@ impl QueryPlanner for EngineQueryPlanner {
         let ours: Vec<Arc<dyn ExtensionPlanner + Send + Sync>> =
             vec![Arc::new(LateralPlanner), Arc::new(OptimisticPlanner)];
         let planner = DefaultPhysicalPlanner::with_extension_planners(ours);
+        let reduced =
+            with_lookups(logical_plan, WorkTable::system_relation, self.0, session.execution_props())?;
+        let logical_plan = reduced.as_ref().unwrap_or(logical_plan);
         let lowered = lowered(logical_plan, session.execution_props())?;
         let plan = lowered.as_ref().unwrap_or(logical_plan);
         let counted = with_evaluated_counts(plan, session.execution_props())?;

@@ -31,6 +31,7 @@ use crate::scan::CollectionScanExec;
 use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::scan::indexed_expressions::{computed, partial};
 use crate::search::{SearchRoundsExec, VectorTopKExec};
+use crate::system::SystemScanExec;
 use crate::workarounds::join_input_order::UnorderedExec;
 use crate::{Engine, MergeJoins, QueryContext};
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
@@ -344,6 +345,7 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>, scanned: &mut Vec<(Arc<Table>, b
         || plan.is::<UnnestExec>()
         || plan.is::<RecursionExec>()
         || plan.is::<WorkTableExec>()
+        || plan.is::<SystemScanExec>()
         || inline::is_values(plan)
         || plan.is::<EmptyExec>();
     // These forget what they have when the plan is reset, before each run.

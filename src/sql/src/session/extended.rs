@@ -200,7 +200,7 @@ impl Session {
     }
 
     /// A regclass or one of its kin from a name, or from digits.
-    fn named_value(&self, ty: &SqlType, text: &str, input: &InputStyle) -> Result<ParamValue> {
+    pub(super) fn named_value(&self, ty: &SqlType, text: &str, input: &InputStyle) -> Result<ParamValue> {
         let style = CastStyle {
             input: *input,
             output: OutputStyle::default(),

@@ -10,6 +10,7 @@ use quiver_base::{Result, SqlState, SqlType};
 use quiver_parser::{Parsed, Statement};
 use quiver_types::Clock;
 use quiver_types::decode::value_from_text;
+use quiver_types::oids::shows_name;
 use quiver_wire::connection::Connection;
 use std::sync::Arc;
 
@@ -90,7 +91,10 @@ impl Session {
         };
         let style = self.settings.input_style(self.info.transaction_start_us());
         let values = analyzed.params.iter().zip(&lifted.constants);
-        let values = values.map(|(ty, constant)| value_from_text(ty, constant.text(), &style));
+        let values = values.map(|(ty, constant)| match shows_name(ty) {
+            true => self.named_value(ty, constant.text(), &style),
+            false => value_from_text(ty, constant.text(), &style),
+        });
         // The usual way says what is wrong with one, and where.
         let Ok(values) = values.collect::<Result<Vec<ParamValue>>>() else { return Ok(false) };
         let step = Step { last: true, alone: true, query: query.into() };
@@ -127,7 +131,9 @@ impl Session {
             return Ok(None);
         }
         let mut places = analyzed.params.iter().zip(&lifted.constants);
-        let fits = places.all(|(ty, constant)| constant.is_like(ty)) && analyzed.is_cacheable();
+        // The name in `'t'::regclass` is looked up for each execution.
+        let fits =
+            places.all(|(ty, constant)| constant.is_like(ty) || shows_name(ty)) && analyzed.is_cacheable();
         Ok(fits.then_some(analyzed))
     }
 }
