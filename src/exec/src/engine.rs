@@ -8,7 +8,6 @@ use crate::optimizer::interruptible::Interruptible;
 use crate::optimizer::physical_passes::PhysicalRules;
 use crate::optimizer::query_planner::EngineQueryPlanner;
 use crate::optimizer::rules;
-use crate::scan::join_keys::JOIN_KEYS_MAX;
 use crate::settings::RuleSet;
 use crate::short_circuit::lowered_expr;
 use crate::simplify::Simplifier;
@@ -224,8 +223,8 @@ fn config() -> SessionConfig {
     options.optimizer.enable_round_robin_repartition = false;
     // Branches of a union name their columns by different ids, of which its logical and its physical schema keep different ones.
     options.execution.skip_physical_aggregate_schema_check = true;
-    // A side of a join with more keys is looked through by the other side's index no quicker than it is read.
-    options.optimizer.hash_join_inlist_pushdown_max_distinct_values = JOIN_KEYS_MAX;
+    // Joins pass their keys to scans by themselves (`joins/index_join`).
+    options.optimizer.enable_join_dynamic_filter_pushdown = false;
     // An interleaved union has no order of its branches.
     options.optimizer.prefer_existing_union = true;
     config

@@ -8,7 +8,8 @@
 //! | `plan_cache` | Generic plans, which run repeatedly with new parameters |
 //! | `distributed` | Plan fragments that run on query nodes |
 //! | `inline` | The executor for plans that are too short to be worth a task |
-//! | `index_plans` | Rules that let joins, sorts and limits use indexes |
+//! | `index_plans` | Rules that let sorts, limits and aggregates use indexes |
+//! | `joins` | The order, the sides and the methods of joins |
 //! | `operators` | General physical operators that DataFusion lacks |
 //! | `search` | Vector searches |
 //! | `system` | Scans of system relations, with lookups by oid and name |
@@ -27,11 +28,13 @@ mod engine;
 mod expressions;
 mod index_plans;
 mod inline;
+mod joins;
 mod logical_passes;
 mod memory;
 mod operators;
 mod optimizer;
 mod plan_cache;
+mod plan_nodes;
 mod recursion;
 mod scan;
 mod search;

@@ -3,7 +3,6 @@
 
 use crate::QueryContext;
 use crate::context::running_statement;
-use crate::index_plans::lookup_joins::with_join_keys;
 use crate::index_plans::sort_bounds::with_sort_bounds;
 use crate::inline::{Run, named, rows};
 use crate::operators::work_table::{StepRows, WorkTableExec};
@@ -27,7 +26,7 @@ use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, InputDistributionRequirements, Partitioning,
-    PlanProperties, ReplaceChildrenOptions, execute_stream,
+    PlanProperties, execute_stream,
 };
 use futures::{StreamExt, stream};
 use quiver_base::batch_bytes;
@@ -151,22 +150,30 @@ impl RecursionExec {
 
     /// Runs the term over the rows of the last step.
     fn step(&self, task: &Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let context = task.session_config().get_extension::<QueryContext>();
-        if let Some(context) = context {
-            let run = Run {
-                others: short_recursion,
-                context: &context,
-                memory: task.memory_pool(),
-                task: &|| task.clone(),
-            };
-            if let Some(found) = rows(&self.next, &run)? {
-                let found = stream::iter(found.into_iter().map(Ok));
-                return Ok(Box::pin(RecordBatchStreamAdapter::new(self.next.schema(), found)));
-            }
+        if let Some(found) = rows_in_task(&self.next, task)? {
+            let found = stream::iter(found.into_iter().map(Ok));
+            return Ok(Box::pin(RecordBatchStreamAdapter::new(self.next.schema(), found)));
         }
-        let plan = with_sort_bounds(with_join_keys(reset_plan_states(self.next.clone())?)?)?;
+        let plan = with_sort_bounds(reset_plan_states(self.next.clone())?)?;
         execute_stream(plan, task.clone())
     }
+}
+
+/// All rows of a plan that an operator runs repeatedly, if the inline executor finds them.
+pub(crate) fn rows_in_task(
+    plan: &Arc<dyn ExecutionPlan>,
+    task: &Arc<TaskContext>,
+) -> Result<Option<Vec<RecordBatch>>> {
+    let Some(context) = task.session_config().get_extension::<QueryContext>() else { return Ok(None) };
+    rows(
+        plan,
+        &Run {
+            others: short_recursion,
+            context: &context,
+            memory: task.memory_pool(),
+            task: &|| task.clone(),
+        },
+    )
 }
 
 /// All rows of a plan that is a short recursion; see [`Run::others`].
@@ -289,25 +296,15 @@ impl ExecutionPlan for RecursionExec {
         vec![false; 2]
     }
 
-    fn replace_children(
+    fn with_new_children(
         self: Arc<Self>,
         children: Vec<Arc<dyn ExecutionPlan>>,
-        _options: ReplaceChildrenOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let Ok([first, next]) = <[_; 2]>::try_from(children) else {
             return internal_err!("RecursionExec has two children");
         };
         let metrics = ExecutionPlanMetricsSet::new();
         Ok(Arc::new(RecursionExec { first, next, metrics, ..self.as_ref().clone() }))
-    }
-
-    fn with_new_children(
-        self: Arc<Self>,
-        children: Vec<Arc<dyn ExecutionPlan>>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let options =
-            ReplaceChildrenOptions::new(datafusion::physical_plan::ChildrenPropertiesMode::Recompute);
-        self.replace_children(children, options)
     }
 
     fn apply_expressions(

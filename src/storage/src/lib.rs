@@ -70,5 +70,6 @@ pub use segment::{
 };
 pub use shard::{Shard, ShardStats};
 pub use snapshot::{
-    IndexPosition, IndexReader, Locator, OwnRows, PartRows, ScanBatch, ScanPart, ScanRequest, Snapshot,
+    IndexPosition, IndexProbe, IndexReader, Locator, Matches, OwnRows, PartRows, ScanBatch, ScanPart,
+    ScanRequest, Snapshot,
 };

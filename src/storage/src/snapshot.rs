@@ -5,10 +5,12 @@ mod in_order;
 mod narrowed;
 pub(crate) mod part;
 mod point;
+mod probe;
 mod scan;
 
 pub use in_order::{IndexPosition, IndexReader};
 pub(crate) use point::interleave_batches;
+pub use probe::{IndexProbe, Matches};
 pub use scan::PartRows;
 pub(crate) use scan::passing;
 
@@ -198,6 +200,32 @@ impl Snapshot {
         };
         let hidden = self.hidden.iter().map(|set| set.len() as u64).max().unwrap_or(0);
         self.parts.iter().map(rows).sum::<u64>().saturating_sub(hidden)
+    }
+
+    /// The visible rows among some runs of adjacent rows that are spread over the snapshot, for estimates.
+    pub fn sample_runs(&self, runs: usize, run_rows: usize) -> Result<Vec<Locator>> {
+        let stride =
+            self.parts.iter().map(|part| part.rows() as usize).sum::<usize>().div_ceil(runs).max(run_rows);
+        // The runs begin at irregular places, because values often repeat with a regular period.
+        let start = |run: usize| {
+            run * stride
+                + ((run as f64 * std::f64::consts::SQRT_2).fract() * (stride - run_rows) as f64) as usize
+        };
+        let (mut places, mut rows, mut first) =
+            ((0..runs).flat_map(|run| (start(run)..).take(run_rows)).peekable(), Vec::new(), 0);
+        for (part, container) in (0..).zip(&self.parts) {
+            let end = first + container.rows() as usize;
+            while let Some(place) = places.next_if(|place| *place < end) {
+                let at = Locator { part, row: (place - first) as u32 };
+                if let Some(id) = container.row_id(at.row)
+                    && self.is_visible(id, at)?
+                {
+                    rows.push(at);
+                }
+            }
+            first = end;
+        }
+        Ok(rows)
     }
 
     /// Whether everything is in memory or in files of this machine: no read waits for another one.

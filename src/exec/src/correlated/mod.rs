@@ -47,9 +47,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering as AtomicOrdering};
 
-/// The name of the operator that runs it.
-pub(crate) const APPLY: &str = "LateralApplyExec";
-
 /// Runs `inner` for each row of `outer`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LateralApply {

@@ -4,7 +4,7 @@ use super::Plan;
 use super::fragment::{BuildSide, Fragment, Pipeline};
 use super::ipc;
 use crate::context::Statement;
-use crate::scan::join_keys::JOIN_KEYS_MAX;
+use crate::joins::index_join::FEW_KEYS;
 use crate::{Engine, QueryContext};
 use bytes::Bytes;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -20,7 +20,7 @@ use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::stream::{EmptyRecordBatchStream, RecordBatchStreamAdapter};
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties,
-    ReplaceChildrenOptions, execute_stream,
+    execute_stream,
 };
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
@@ -97,7 +97,7 @@ impl SpreadExec {
         let rows = |(_, batches): &BuildSide| batches.iter().map(|batch| batch.num_rows()).sum::<usize>();
         // An index finds the partners of a few keys without a scan, and no keys need none.
         let looks_up =
-            pipeline.scan.join_keys.is_some() && builds.first().is_some_and(|it| rows(it) <= JOIN_KEYS_MAX);
+            pipeline.scan.join_keys.is_some() && builds.first().is_some_and(|it| rows(it) <= FEW_KEYS);
         let bytes_max = BROADCAST_BYTES_MAX.min(engine.memory().least_limit_bytes() / BROADCAST_SHARE);
         let is_sent = !looks_up && builds.iter().all(|it| rows(it) > 0) && memory.bytes() <= bytes_max;
         let message = is_sent.then(|| fragment.encode(&builds).map(Bytes::from)).transpose()?;
@@ -234,14 +234,6 @@ impl ExecutionPlan for SpreadExec {
 
     fn children(&self) -> Vec<&Plan> {
         vec![&self.root]
-    }
-
-    fn replace_children(
-        self: Arc<Self>,
-        _children: Vec<Plan>,
-        _options: ReplaceChildrenOptions,
-    ) -> Result<Plan> {
-        internal_err!("a plan is not changed once it has been spread")
     }
 
     fn with_new_children(self: Arc<Self>, _children: Vec<Plan>) -> Result<Plan> {

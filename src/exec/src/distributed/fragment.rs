@@ -4,9 +4,10 @@ use super::Plan;
 use super::expr::{Decoder, Encoder, Expr};
 use super::ipc::{self, Constants};
 use crate::expressions::columns::ScanColumn;
-use crate::index_plans::lookup_joins::with_join_keys;
 use crate::index_plans::sort_bounds::with_sort_bounds;
+use crate::joins::index_join::{IndexJoinExec, IndexJoins};
 use crate::operators::cancel::Stops;
+use crate::plan_nodes::{Role, is_transparent, role};
 use crate::scan::CollectionScanExec;
 use crate::workarounds::one_group_aggregates::AggregatesForEachGroup;
 use crate::{CollectionTable, Engine};
@@ -22,13 +23,10 @@ use datafusion::physical_expr::aggregate::AggregateExprBuilder;
 use datafusion::physical_expr::{LexOrdering, PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
-use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
 use datafusion::physical_plan::joins::utils::{ColumnIndex, JoinFilter};
 use datafusion::physical_plan::joins::{HashJoinExec, HashJoinExecBuilder, PartitionMode};
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
@@ -63,13 +61,9 @@ impl<'a> Pipeline<'a> {
         }
         while !node.is::<CollectionScanExec>() {
             let splits = |join: &HashJoinExec| JOIN_TYPES.contains(join.join_type()) && !join.null_aware;
-            let computes = node.is::<ProjectionExec>()
-                || node.is::<FilterExec>()
-                || node.downcast_ref().is_some_and(splits);
-            let moves = node.is::<CooperativeExec>()
-                || node.is::<RepartitionExec>()
-                || node.is::<CoalescePartitionsExec>();
-            if node.fetch().is_some() || !(computes || moves) {
+            let computes =
+                matches!(role(node), Role::Projects | Role::Filters) || hash_join(node).is_some_and(splits);
+            if node.fetch().is_some() || !(computes || is_transparent(node)) {
                 return None;
             }
             steps.extend(computes.then_some(node));
@@ -86,13 +80,18 @@ impl<'a> Pipeline<'a> {
 
     /// The build sides of its joins, from the scan upwards.
     pub(super) fn build_sides(&self) -> impl Iterator<Item = &'a Plan> {
-        self.steps.iter().filter_map(|step| step.downcast_ref().map(HashJoinExec::left))
+        self.steps.iter().filter_map(|step| hash_join(step).map(HashJoinExec::left))
     }
 
     /// Whether it does more than to return a table's rows.
     pub(super) fn filters_or_joins(&self) -> bool {
         self.scan.predicate.is_some() || self.steps.iter().any(|step| !step.is::<ProjectionExec>())
     }
+}
+
+/// The hash join that an operator is or stands in for.
+pub(super) fn hash_join(plan: &Plan) -> Option<&HashJoinExec> {
+    plan.downcast_ref::<IndexJoinExec>().map_or(plan, |it| &it.join).downcast_ref()
 }
 
 /// A pipeline as it is sent.
@@ -210,9 +209,8 @@ impl Fragment {
         for step in &self.steps {
             plan = decoder.step(step, plan, &mut builds)?;
         }
-        let plan = AggregatesForEachGroup
-            .optimize(with_sort_bounds(with_join_keys(plan)?)?, state.config_options())?;
-        Stops.optimize(plan, state.config_options())
+        let plan = AggregatesForEachGroup.optimize(with_sort_bounds(plan)?, state.config_options())?;
+        IndexJoins.optimize(Stops.optimize(plan, state.config_options())?, state.config_options())
     }
 }
 
@@ -225,7 +223,7 @@ impl Encoder<'_> {
         } else if let Some(projection) = step.downcast_ref::<ProjectionExec>() {
             let outputs = projection.expr().iter().map(|it| (it.expr.clone(), it.alias.clone()));
             Ok(Step::Project(self.named(&outputs.collect::<Vec<_>>(), &input)?))
-        } else if let Some(join) = step.downcast_ref::<HashJoinExec>() {
+        } else if let Some(join) = hash_join(step) {
             self.join(join).map(Step::Join)
         } else if let Some(aggregate) = step.downcast_ref::<AggregateExec>() {
             self.aggregate(aggregate, &input).map(Step::Aggregate)

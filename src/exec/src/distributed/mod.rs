@@ -21,7 +21,7 @@ mod ipc;
 mod run;
 
 use crate::context::Statement;
-use crate::operators::append::AppendExec;
+use crate::plan_nodes::{Node, Plan};
 use crate::{Engine, QueryContext};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
@@ -29,28 +29,17 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::UnKnownColumn;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
-use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
-use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
-use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
-use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
-use datafusion::physical_plan::union::UnionExec;
-use datafusion::physical_plan::unnest::UnnestExec;
-use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Partitioning};
 use exec::SpreadExec;
-use fragment::{Fragment, Pipeline};
+use fragment::{Fragment, Pipeline, hash_join};
 use quiver_cluster::{QueryNodes, SpreadMode};
 use quiver_types::to_datafusion;
 use std::sync::Arc;
-
-type Plan = Arc<dyn ExecutionPlan>;
 
 /// A join whose build side is expected to have more rows stays on the gateway.
 const BUILD_ROWS_MAX: usize = 2_000_000;
@@ -77,10 +66,10 @@ impl Divider<'_> {
         if let Some(spread) = self.spread(&plan, is_build_side)? {
             return partitioned_like(&plan, spread);
         }
-        if !runs_children_once(&plan) {
+        if !Node::of(&plan).runs_inputs_once {
             return Ok(plan);
         }
-        let is_join = plan.is::<HashJoinExec>();
+        let is_join = hash_join(&plan).is_some();
         let visit = |(at, child): (usize, &Plan)| self.visit(child.clone(), is_join && at == 0);
         let children = plan.children().into_iter().enumerate().map(visit).collect::<Result<_>>()?;
         replace_children_if_necessary(plan, children)
@@ -176,27 +165,4 @@ fn partitioned_like(original: &Plan, plan: Plan) -> Result<Plan> {
 
 fn is_unknown(key: &Arc<dyn PhysicalExpr>) -> bool {
     key.exists(|part| Ok(part.is::<UnKnownColumn>())).unwrap_or(true)
-}
-
-/// Whether an operator runs each of its children once, and as it is. Others run theirs for each row or round, or look inside them.
-fn runs_children_once(plan: &Plan) -> bool {
-    plan.is::<ProjectionExec>()
-        || plan.is::<FilterExec>()
-        || plan.is::<GlobalLimitExec>()
-        || plan.is::<LocalLimitExec>()
-        || plan.is::<CoalescePartitionsExec>()
-        || plan.is::<CooperativeExec>()
-        || plan.is::<RepartitionExec>()
-        || plan.is::<SortExec>()
-        || plan.is::<SortPreservingMergeExec>()
-        || plan.is::<AggregateExec>()
-        || plan.is::<HashJoinExec>()
-        || plan.is::<CrossJoinExec>()
-        || plan.is::<NestedLoopJoinExec>()
-        || plan.is::<UnionExec>()
-        || plan.is::<AppendExec>()
-        || plan.is::<UnnestExec>()
-        || plan.is::<WindowAggExec>()
-        || plan.is::<BoundedWindowAggExec>()
-        || plan.is::<ScalarSubqueryExec>()
 }

@@ -36,6 +36,24 @@ pub(crate) fn substitute(expr: Arc<dyn PhysicalExpr>, outputs: &[Output]) -> Res
     Ok(substituted.data)
 }
 
+/// The expression with each column moved to another position.
+pub(crate) fn shifted(
+    expr: &Arc<dyn PhysicalExpr>,
+    place: impl Fn(usize) -> usize,
+) -> Result<Arc<dyn PhysicalExpr>> {
+    let shifted = expr.clone().transform_up(|expr| {
+        let moved =
+            expr.downcast_ref::<Column>().map(|column| Column::new(column.name(), place(column.index())));
+        Ok(moved.map_or(Transformed::no(expr), |column| Transformed::yes(Arc::new(column) as _)))
+    })?;
+    Ok(shifted.data)
+}
+
+/// The columns that a projection computes.
+pub(crate) fn outputs_of(projection: &ProjectionExec) -> Vec<Output> {
+    projection.expr().iter().map(|output| (output.expr.clone(), output.alias.clone())).collect()
+}
+
 /// What a projection makes of some rows.
 pub(crate) fn projected(projection: &ProjectionExec, rows: &RecordBatch) -> Result<RecordBatch> {
     let values =

@@ -62,11 +62,6 @@ impl Param {
         Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(ScalarUDF::new_from_impl(param)), vec![]))
     }
 
-    /// A call of this parameter that reads another slot.
-    pub(crate) fn moved_to(&self, place: usize, slots: Arc<Slots>) -> Expr {
-        Param::call(self.id.clone(), place, self.field.clone(), slots)
-    }
-
     /// `$1`.
     pub(crate) fn id(&self) -> &str {
         &self.id
@@ -99,9 +94,9 @@ impl Param {
         Ok(Arc::new(Literal::new_with_metadata(self.value()?, self.metadata())))
     }
 
-    /// What it stands for in this run, for a logical plan.
-    pub(crate) fn logical_literal(&self) -> DfResult<Expr> {
-        Ok(Expr::Literal(self.value()?, self.metadata()))
+    /// The type that its place wants.
+    pub(crate) fn field(&self) -> &FieldRef {
+        &self.field
     }
 
     fn metadata(&self) -> Option<FieldMetadata> {

@@ -1,8 +1,6 @@
-//! Rules that let joins, sorts, limits and aggregates read a few rows through an index instead of a whole table.
+//! Rules that let sorts, limits and aggregates read a few rows through an index instead of a whole table.
 
 pub(crate) mod first_rows;
-pub(crate) mod lookup_joins;
-pub(crate) mod merge_join;
 pub(crate) mod min_max;
 pub(crate) mod optimistic;
 pub(crate) mod sort_bounds;

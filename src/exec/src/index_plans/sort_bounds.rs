@@ -1,24 +1,17 @@
 //! `ORDER BY … LIMIT`: connects a top-k sort to the scan below it, so that statistics and indexes can skip rows beyond its
 //! current bound.
 
-use crate::expressions::columns::substitute;
+use crate::expressions::columns::{outputs_of, substitute};
+use crate::plan_nodes::{Role, is_transparent, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::sort_bound::SortBound;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use std::sync::Arc;
-
-/// Whether a plan has a sort with a limit.
-pub(crate) fn has_bounded_sort(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
-    plan.exists(|node| Ok(node.downcast_ref::<SortExec>().is_some_and(|sort| sort.fetch().is_some())))
-}
 
 /// The plan with scans that know of the sorts above them. A plan that is to run again has new ones.
 pub(crate) fn with_sort_bounds(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
@@ -44,18 +37,10 @@ fn bounded(plan: &Arc<dyn ExecutionPlan>, bound: SortBound) -> Result<Option<Arc
         return Ok(scan.map(|scan| Arc::new(scan) as Arc<dyn ExecutionPlan>));
     }
     let bound = match plan.downcast_ref::<ProjectionExec>() {
-        Some(projection) => {
-            let columns: Vec<_> =
-                projection.expr().iter().map(|output| (output.expr.clone(), output.alias.clone())).collect();
-            SortBound { filter: substitute(bound.filter, &columns)?, ..bound }
-        }
+        Some(projection) => SortBound { filter: substitute(bound.filter, &outputs_of(projection))?, ..bound },
         None => bound,
     };
-    // Operators that hand each row on by itself.
-    let passes = plan.is::<ProjectionExec>()
-        || plan.is::<RepartitionExec>()
-        || plan.is::<CooperativeExec>()
-        || plan.is::<CoalescePartitionsExec>();
+    let passes = role(plan) == Role::Projects || is_transparent(plan);
     match plan.children().as_slice() {
         [input] if passes => match bounded(input, bound)? {
             Some(input) => replace_children_if_necessary(plan.clone(), vec![input]).map(Some),

@@ -1,47 +1,37 @@
 //! The inline executor, for plans that finish faster than streams, metrics and a task can be set up: key look-ups, a few rows
 //! found by an index, quick searches, and joins of these. It collects no metrics.
 
-mod found_rows;
 mod joins;
 
-use self::found_rows::in_memory;
-use self::joins::{joined, joined_by_loop};
+use self::joins::joined;
 use crate::QueryContext;
 use crate::expressions::columns::projected;
 use crate::index_plans::first_rows::windows_of;
 use crate::index_plans::optimistic::OptimisticTopKExec;
-use crate::operators::append::AppendExec;
 use crate::operators::apply::LateralApplyExec;
+use crate::operators::found_rows::in_memory;
 use crate::operators::work_table::WorkTableExec;
+use crate::plan_nodes::{Role, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::filter::passes;
 use crate::search::{SearchRoundsExec, VectorTopKExec};
 use crate::system::SystemScanExec;
-use crate::workarounds::join_input_order::UnorderedExec;
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
-use datafusion::datasource::memory::{DataSourceExec, MemorySourceConfig};
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::physical_expr::LexOrdering;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
-use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::coop::CooperativeExec;
-use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
-use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
-use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
+use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::{SortExec, sort_batch};
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
-use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, replace_children_if_necessary};
 use futures::{FutureExt, StreamExt};
@@ -69,6 +59,10 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
     check_interrupts().map_err(to_datafusion)?;
     if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
         return scan.rows_inline(context.clone()).map_err(to_datafusion);
+    }
+    let role = role(plan);
+    if role == Role::Joins {
+        return joined(plan, run);
     }
     if let Some(search) = plan.downcast_ref::<VectorTopKExec>() {
         return search.rows_inline(run);
@@ -101,7 +95,7 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
         let Some(found) = rows(unnest.input(), run)? else { return Ok(None) };
         return over(found, plan, run);
     }
-    if plan.is::<PlaceholderRowExec>() || plan.is::<EmptyExec>() || is_values(plan) {
+    if role == Role::Constant {
         return if plan.output_partitioning().partition_count() == 1 {
             polled(plan.as_ref(), run)
         } else {
@@ -116,12 +110,6 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
         let found = rows(limit.input(), run)?;
         return Ok(found.map(|rows| limited(rows, limit.skip(), limit.fetch())));
     }
-    if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
-        return joined(join, run);
-    }
-    if plan.is::<NestedLoopJoinExec>() || plan.is::<CrossJoinExec>() {
-        return joined_by_loop(plan, run);
-    }
     if let Some(top) = plan.downcast_ref::<OptimisticTopKExec>() {
         return top.rows_inline(|plan| rows(plan, run));
     }
@@ -134,7 +122,7 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
     if let Some(filter) = plan.downcast_ref::<FilterExec>() {
         return filtered(filter, run);
     }
-    if plan.is::<UnionExec>() {
+    if role == Role::Unites {
         let branches = plan.children().into_iter().map(|branch| rows(branch, run));
         let branches = branches.collect::<Result<Option<Vec<_>>>>()?;
         let named = |batch| named(batch, plan.schema());
@@ -153,13 +141,15 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
         return sorted(merge.input(), merge.expr(), merge.fetch(), run);
     }
     // They hand on what the first partition has: all of it, where rows are found at once.
-    let hands_on = plan.is::<SortPreservingMergeExec>()
-        || plan.is::<CoalescePartitionsExec>()
-        || plan.is::<AppendExec>()
-        || plan.is::<CooperativeExec>()
-        || plan.is::<UnorderedExec>()
-        || plan.is::<RepartitionExec>() && plan.output_ordering().is_none()
-        || plan.is::<LocalLimitExec>() && plan.output_partitioning().partition_count() == 1;
+    let hands_on = match role {
+        Role::Passes | Role::Sorts => true,
+        Role::Moves => {
+            plan.output_ordering().is_none()
+                || plan.children()[0].output_partitioning().partition_count() == 1
+        }
+        Role::Limits => plan.output_partitioning().partition_count() == 1,
+        _ => false,
+    };
     if hands_on && let [input] = plan.children().as_slice() {
         return Ok(rows(input, run)?.map(|rows| limited(rows, 0, plan.fetch())));
     }
@@ -175,16 +165,10 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
     rows(with_values.input(), run)
 }
 
-/// Whether a plan is a list of constant rows.
-pub(crate) fn is_values(plan: &Arc<dyn ExecutionPlan>) -> bool {
-    plan.downcast_ref::<DataSourceExec>()
-        .is_some_and(|source| source.data_source().is::<MemorySourceConfig>())
-}
-
 /// Whether a merge has the rows of one sort, and not of branches that are sorted by themselves.
 fn sorts(merge: &Arc<dyn ExecutionPlan>) -> bool {
     let mut input = merge.children()[0];
-    while input.is::<ProjectionExec>() || input.is::<CooperativeExec>() {
+    while matches!(role(input), Role::Projects | Role::Passes) {
         input = input.children()[0];
     }
     input.is::<SortExec>()

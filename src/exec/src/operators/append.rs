@@ -1,6 +1,7 @@
 //! UNION ALL in the order of its branches. The operator returns one partition after the other, while the next ones are already
 //! being computed.
 
+use crate::plan_nodes::{Role, role};
 use datafusion::common::internal_err;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
@@ -11,18 +12,13 @@ use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
-use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
-use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::stream::{RecordBatchReceiverStreamBuilder, RecordBatchStreamAdapter};
-use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{
-    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties,
-    InputDistributionRequirements, Partitioning, PlanProperties, ReplaceChildrenOptions,
-    SendableRecordBatchStream,
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, InputDistributionRequirements,
+    Partitioning, PlanProperties, SendableRecordBatchStream,
 };
 use futures::{StreamExt, stream};
 use std::fmt;
@@ -75,12 +71,10 @@ impl PhysicalOptimizerRule for UnionsInOrder {
 /// collects in the order of the partitions.
 fn is_union(plan: &Arc<dyn ExecutionPlan>) -> bool {
     let collects = |plan: &AggregateExec| *plan.mode() == AggregateMode::Partial;
-    let passes_on = plan.is::<ProjectionExec>()
-        || plan.is::<FilterExec>()
+    let passes_on = matches!(role(plan), Role::Projects | Role::Filters | Role::Passes)
         || plan.is::<LocalLimitExec>()
-        || plan.is::<CooperativeExec>()
         || plan.downcast_ref::<AggregateExec>().is_some_and(collects);
-    plan.is::<UnionExec>() || (passes_on && plan.children().into_iter().all(is_union))
+    role(plan) == Role::Unites || (passes_on && plan.children().into_iter().all(is_union))
 }
 
 /// The input's partitions as one, in their order.
@@ -126,22 +120,14 @@ impl ExecutionPlan for AppendExec {
         InputDistributionRequirements::new(vec![Distribution::UnspecifiedDistribution])
     }
 
-    fn replace_children(
+    fn with_new_children(
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
-        _options: ReplaceChildrenOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         match children.pop().filter(|_| children.is_empty()) {
             Some(input) => Ok(Arc::new(AppendExec::new(input))),
             None => internal_err!("AppendExec has one child"),
         }
-    }
-
-    fn with_new_children(
-        self: Arc<Self>,
-        children: Vec<Arc<dyn ExecutionPlan>>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        self.replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
     }
 
     fn apply_expressions(

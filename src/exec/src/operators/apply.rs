@@ -2,7 +2,7 @@
 //! its values.
 
 use crate::context::BATCH_ROWS;
-use crate::correlated::{APPLY, Gives, several_rows};
+use crate::correlated::{Gives, several_rows};
 use crate::scan::filter::passes;
 use crate::search::is_distance;
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array, new_empty_array, new_null_array};
@@ -22,7 +22,7 @@ use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSe
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, ExecutionPlanProperties,
-    InputDistributionRequirements, PlanProperties, ReplaceChildrenOptions,
+    InputDistributionRequirements, PlanProperties,
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use quiver_base::batch_bytes;
@@ -295,7 +295,7 @@ impl DisplayAs for LateralApplyExec {
 
 impl ExecutionPlan for LateralApplyExec {
     fn name(&self) -> &str {
-        APPLY
+        "LateralApplyExec"
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {
@@ -315,10 +315,9 @@ impl ExecutionPlan for LateralApplyExec {
         vec![false]
     }
 
-    fn replace_children(
+    fn with_new_children(
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
-        _options: ReplaceChildrenOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let Some(outer) = children.pop().filter(|_| children.is_empty()) else {
             return internal_err!("LateralApplyExec has one child");
@@ -326,15 +325,6 @@ impl ExecutionPlan for LateralApplyExec {
         let properties = properties(&outer, &self.schema);
         let metrics = ExecutionPlanMetricsSet::new();
         Ok(Arc::new(LateralApplyExec { outer, properties, metrics, ..self.as_ref().clone() }))
-    }
-
-    fn with_new_children(
-        self: Arc<Self>,
-        children: Vec<Arc<dyn ExecutionPlan>>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let options =
-            ReplaceChildrenOptions::new(datafusion::physical_plan::ChildrenPropertiesMode::Recompute);
-        self.replace_children(children, options)
     }
 
     fn apply_expressions(

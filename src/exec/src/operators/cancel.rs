@@ -51,7 +51,7 @@ impl JoinSetTracer for HandsOn {
     }
 }
 
-/// The rule that makes plans stoppable. The last one: others look for joins.
+/// The rule that makes plans stoppable. It comes after the rules that look for joins below other operators.
 #[derive(Debug)]
 pub(crate) struct Stops;
 

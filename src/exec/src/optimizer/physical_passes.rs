@@ -1,6 +1,7 @@
 //! Runs the physical rules in order. The costly ones are skipped if the plan has nothing that they could change.
 
 use crate::optimizer::rules::{Physical, ensure_requirements};
+use crate::plan_nodes::{Plan, Role, role};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::internal_err;
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -8,17 +9,13 @@ use datafusion::error::Result;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::output_requirements::{OutputRequirementExec, OutputRequirements};
 use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
+use datafusion::physical_plan::ExecutionPlanProperties;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
-use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
-use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use quiver_base::check_interrupts;
 use quiver_types::to_datafusion;
 use std::sync::Arc;
-
-type Plan = Arc<dyn ExecutionPlan>;
 
 const PUSH_DOWN_FILTERS: &str = "FilterPushdown";
 const PUSH_DOWN_DYNAMIC_FILTERS: &str = "FilterPushdown(Post)";
@@ -70,10 +67,8 @@ impl PhysicalOptimizerRule for PhysicalRules {
 /// Whether a plan is one partition of a leaf under projections and limits only, and perhaps sorts.
 fn is_pipeline(plan: &Plan, with_sorts: bool) -> Result<bool> {
     let is_step = |node: &Plan| {
-        node.is::<ProjectionExec>()
+        matches!(role(node), Role::Projects | Role::Limits)
             || node.is::<OutputRequirementExec>()
-            || node.is::<GlobalLimitExec>()
-            || node.is::<LocalLimitExec>()
             || with_sorts && node.is::<SortExec>()
             || node.children().is_empty()
     };

@@ -4,10 +4,12 @@
 //! renames a rule. `docs/internals/optimizer.md` records what each rule was checked for.
 
 use crate::correlated::{CorrelatedToJoins, FiltersBeforeSubqueries};
-use crate::index_plans::lookup_joins::JoinsByIndex;
-use crate::index_plans::merge_join::ChooseMergeJoins;
+use crate::index_plans::first_rows::FirstRowsByIndex;
 use crate::index_plans::min_max::ExtremesByOrder;
 use crate::index_plans::optimistic::NoSlowAttempts;
+use crate::joins::PlanJoins;
+use crate::joins::index_join::IndexJoins;
+use crate::joins::merge_join::ChooseMergeJoins;
 use crate::operators::append::UnionsInOrder;
 use crate::operators::cancel::Stops;
 use crate::operators::row_by_row::EffectsRowByRow;
@@ -55,7 +57,6 @@ use datafusion::physical_optimizer::combine_partial_final_agg::CombinePartialFin
 use datafusion::physical_optimizer::ensure_coop::EnsureCooperative;
 use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
 use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
-use datafusion::physical_optimizer::join_selection::JoinSelection;
 use datafusion::physical_optimizer::limit_pushdown::LimitPushdown;
 use datafusion::physical_optimizer::limit_pushdown_past_window::LimitPushPastWindows;
 use datafusion::physical_optimizer::limited_distinct_aggregation::LimitedDistinctAggregation;
@@ -129,7 +130,7 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (Basic, Arc::new(VectorTopK)),
         (All, Arc::new(ChooseMergeJoins { memory_limit_bytes })),
         (All, Arc::new(AggregateStatistics::new())),
-        (Basic, Arc::new(JoinSelection::new())),
+        (Basic, Arc::new(PlanJoins(set))),
         (Basic, Arc::new(HideFalseOrders)),
         (All, Arc::new(LimitedDistinctAggregation::new())),
         (All, Arc::new(CarefulPushdown(FilterPushdown::new()))),
@@ -148,12 +149,13 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (All, Arc::new(CarefulPushdown(FilterPushdown::new_post_optimization()))),
         (Basic, Arc::new(SanityCheckPlan::new())),
         (Basic, Arc::new(UnionsInOrder)),
-        (All, Arc::new(JoinsByIndex)),
+        (All, Arc::new(FirstRowsByIndex)),
         (All, Arc::new(NoSlowAttempts)),
         (Basic, Arc::new(AggregatesForEachGroup)),
         (Basic, Arc::new(EffectsRowByRow)),
         (Basic, Arc::new(KeepItemLabels)),
         (Basic, Arc::new(Stops)),
+        (All, Arc::new(IndexJoins)),
     ];
     set.choose(rules)
 }

@@ -1,26 +1,24 @@
 //! The query that runs for each outer row. It is planned once if it has a generic plan, and its results are reused for equal
 //! values.
 
+use super::slots::with_values;
+use super::{ReusablePlan, can_run_again};
 use crate::context::running_statement;
-use crate::correlated::{BatchedQuery, LateralApply, OuterRows, is_volatile, with_queries_of_rows};
-use crate::expressions::params::Param;
+use crate::correlated::{BatchedQuery, LateralApply, OuterRows, is_volatile};
 use crate::operators::apply::{InnerQuery, InnerRows, InnerRuns};
-use crate::plan_cache::{Inherited, RepeatedPlan, replace_params};
+use crate::recursion::rows_in_task;
+use crate::scan::parameterized::IndexLoop;
+use crate::simplify::has_count;
 use arrow::array::{ArrayRef, AsArray, UInt32Array, new_empty_array};
 use arrow::compute::{concat, concat_batches, take};
 use arrow::datatypes::{DataType, UInt32Type};
 use arrow::record_batch::RecordBatch;
 use async_trait::async_trait;
 use datafusion::common::ScalarValue;
-use datafusion::common::metadata::FieldMetadata;
-use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
 use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::expr::Placeholder;
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::{ExecutionPlan, collect};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
@@ -51,7 +49,7 @@ pub(crate) struct Template {
     /// Whether runs with equal placeholder values may return different rows.
     is_volatile: bool,
     /// Plans that no run has at the moment; `None` if each run needs its own.
-    plans: Mutex<Option<Vec<RepeatedPlan>>>,
+    plans: Mutex<Option<Vec<RowPlan>>>,
     /// Idle plans for many outer rows at once, and where each plan reads those rows.
     plans_at_once: Mutex<Vec<PlanAtOnce>>,
 }
@@ -69,6 +67,19 @@ impl Template {
             plans_at_once: Mutex::default(),
         }
     }
+
+    /// Plans the query for any outer row; `None` if each row needs a plan of its own.
+    async fn plan(&self, state: &SessionState) -> Result<Option<RowPlan>> {
+        // Planning evaluates LIMIT and OFFSET, and fails if they need the values of a row.
+        if has_count(&self.inner, Expr::is_volatile)? {
+            return Ok(None);
+        }
+        let planned = ReusablePlan::of(state, self.inner.as_ref().clone(), &|_| None).await;
+        Ok(planned.ok().filter(|it| can_run_again(&it.plan, &mut Vec::new())).map(|reusable| {
+            let index_loop = IndexLoop::of(&reusable.plan, &self.names);
+            (reusable, index_loop)
+        }))
+    }
 }
 
 #[async_trait]
@@ -85,7 +96,7 @@ impl InnerQuery for Template {
         if self.batched.is_some() {
             return Ok(None);
         }
-        Ok(RepeatedPlan::of(state, &self.inner, &self.names).await?.map(RepeatedPlan::into_plan))
+        Ok(self.plan(state).await?.map(|(reusable, _)| reusable.plan))
     }
 
     fn runs(self: Arc<Self>, task: Arc<TaskContext>) -> Arc<dyn InnerRuns> {
@@ -121,7 +132,9 @@ fn values_of(bindings: &[ArrayRef], row: usize) -> Result<Values> {
     bindings.iter().map(|values| ScalarValue::try_from_array(values, row)).collect()
 }
 
-type PlanAtOnce = (Arc<dyn ExecutionPlan>, Arc<OuterRows>, Inherited);
+/// The plan for one outer row, and its form that handles many in one run, if it has one.
+type RowPlan = (ReusablePlan, Option<IndexLoop>);
+type PlanAtOnce = (ReusablePlan, Arc<OuterRows>);
 
 /// The runs for one partition of the outer side.
 struct Runs {
@@ -167,9 +180,8 @@ impl InnerRuns for Runs {
             return self.run_batched(bindings, rows).now_or_never().unwrap_or(Ok(None));
         }
         let Some(plan) = self.template.plans.lock().as_mut().and_then(Vec::pop) else { return Ok(None) };
-        plan.inherited.load();
         let inner = self.by_index(&plan, bindings).transpose();
-        let inner = inner.or_else(|| self.one_by_one(&plan, bindings, rows).transpose());
+        let inner = inner.or_else(|| self.one_by_one(&plan.0, bindings, rows).transpose());
         self.give_back(plan);
         inner.transpose()
     }
@@ -183,10 +195,11 @@ impl Runs {
         state
     }
 
-    fn by_index(&self, plan: &RepeatedPlan, bindings: &[ArrayRef]) -> Result<Option<InnerRows>> {
-        let Some(index_loop) = plan.index_loop.as_ref().filter(|_| !bindings.is_empty()) else {
+    fn by_index(&self, (plan, index_loop): &RowPlan, bindings: &[ArrayRef]) -> Result<Option<InnerRows>> {
+        let Some(index_loop) = index_loop.as_ref().filter(|_| !bindings.is_empty()) else {
             return Ok(None);
         };
+        plan.bind(&[], &[]);
         let outer = RecordBatch::try_from_iter(self.template.names.iter().zip(bindings.iter().cloned()))?;
         Ok(index_loop
             .run(&outer, running_statement(&self.task)?)?
@@ -196,7 +209,7 @@ impl Runs {
     /// Runs the plan for each of a few outer rows; `None` if it needs tasks, or finds much.
     fn one_by_one(
         &self,
-        plan: &RepeatedPlan,
+        plan: &ReusablePlan,
         bindings: &[ArrayRef],
         rows: usize,
     ) -> Result<Option<InnerRows>> {
@@ -206,15 +219,15 @@ impl Runs {
                 return Ok(None);
             }
             plan.bind(&self.template.names, &values_of(bindings, row)?);
-            let Some(batches) = plan.rows_inline(&self.task)? else { return Ok(None) };
+            let Some(batches) = rows_in_task(&plan.plan, &self.task)? else { return Ok(None) };
             bytes += batches.iter().map(batch_bytes).sum::<usize>();
             found.push(Arc::new(batches));
         }
         InnerRows::of_each(&found).map(Some)
     }
 
-    fn give_back(&self, plan: RepeatedPlan) {
-        plan.forget();
+    fn give_back(&self, plan: RowPlan) {
+        plan.0.fill(Vec::new());
         if let Some(plans) = self.template.plans.lock().as_mut() {
             plans.push(plan);
         }
@@ -256,27 +269,23 @@ impl Runs {
         };
         running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
         let planned = self.template.plans_at_once.lock().pop();
-        let (plan, outer, inherited) = match planned {
+        let (plan, outer) = match planned {
             Some(planned) => planned,
             None => {
                 let mut state = self.state();
                 // The rows of an outer one are to stay in their order.
                 state.config_mut().options_mut().execution.target_partitions = 1;
                 let (plan, outer) = template.over_own_rows()?;
-                let (plan, inherited) = Inherited::of(plan)?;
                 // The query may need the values of parameters to be planned, and then runs for each row.
-                let Ok(plan) = state.query_planner().create_physical_plan(&plan, &state).await else {
+                let Ok(plan) = ReusablePlan::of(&state, plan, &|_| None).await else {
                     return Ok(None);
                 };
-                (plan, outer, inherited)
+                (plan, outer)
             }
         };
-        inherited.load();
+        plan.bind(&[], &[]);
         outer.set(values.to_vec(), rows)?;
-        let found = match collect(reset_plan_states(plan.clone())?, self.task.clone())
-            .await
-            .map_err(from_datafusion)
-        {
+        let found = match collect(plan.restarted()?, self.task.clone()).await.map_err(from_datafusion) {
             // The rows of a single outer one may fit.
             Err(error)
                 if [SqlState::PROGRAM_LIMIT_EXCEEDED, SqlState::OUT_OF_MEMORY].contains(&error.state()) =>
@@ -286,10 +295,10 @@ impl Runs {
             }
             found => found.map_err(to_datafusion)?,
         };
-        let found = concat_batches(&plan.schema(), &found)?;
+        let found = concat_batches(&plan.plan.schema(), &found)?;
         outer.forget();
-        inherited.forget();
-        self.template.plans_at_once.lock().push((plan, outer, inherited));
+        plan.fill(Vec::new());
+        self.template.plans_at_once.lock().push((plan, outer));
         let mut columns = found.columns().to_vec();
         let of = columns.pop().unwrap_or_else(|| new_empty_array(&DataType::UInt32));
         let mut of = of.as_primitive::<UInt32Type>().values().to_vec();
@@ -306,62 +315,33 @@ impl Runs {
     async fn run(&self, values: Values) -> Result<Vec<RecordBatch>> {
         running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
         if let Some(plan) = self.plan().await? {
-            plan.bind(&self.template.names, &values);
-            let rows = plan.run(&self.task).await;
+            plan.0.bind(&self.template.names, &values);
+            let rows = match rows_in_task(&plan.0.plan, &self.task)? {
+                Some(rows) => rows,
+                None => collect(plan.0.restarted()?, self.task.clone()).await?,
+            };
             self.give_back(plan);
-            return rows;
+            return Ok(rows);
         }
-        let names = self.template.names.iter().map(String::as_str);
-        let values: HashMap<&str, ScalarValue> = names.zip(values).collect();
-        let inner = replace_params(self.template.inner.as_ref().clone(), &mut Param::logical_literal)?;
-        let (inner, state) = (filled(inner, &values)?, self.state());
+        let (inner, state) =
+            (with_values(self.template.inner.as_ref().clone(), &self.template.names, &values)?, self.state());
         let plan = state.query_planner().create_physical_plan(&inner, &state).await?;
         collect(plan, self.task.clone()).await
     }
 
     /// A plan that runs again, if there can be one.
-    async fn plan(&self) -> Result<Option<RepeatedPlan>> {
+    async fn plan(&self) -> Result<Option<RowPlan>> {
         let idle = match self.template.plans.lock().as_mut() {
             Some(plans) => plans.pop(),
             None => return Ok(None),
         };
         let plan = match idle {
             Some(idle) => Some(idle),
-            None => RepeatedPlan::of(&self.state(), &self.template.inner, &self.template.names).await?,
+            None => self.template.plan(&self.state()).await?,
         };
-        match &plan {
-            Some(plan) => plan.inherited.load(),
-            None => *self.template.plans.lock() = None,
+        if plan.is_none() {
+            *self.template.plans.lock() = None;
         }
         Ok(plan)
     }
-}
-
-/// The plan with values in the place of placeholders, also in queries that run for each row within it; other placeholders stay.
-fn filled(plan: LogicalPlan, values: &HashMap<&str, ScalarValue>) -> Result<LogicalPlan> {
-    let plan = plan.transform_up_with_subqueries(|node| {
-        let node = with_queries_of_rows(node, &mut |query, _| filled(query, values))?;
-        let names = NamePreserver::new(&node);
-        let changed = node.map_expressions(|expr| {
-            let name = names.save(&expr);
-            let filled = expr.transform_up(|expr| {
-                Ok(match &expr {
-                    Expr::Placeholder(Placeholder { id, field }) => match values.get(id.as_str()) {
-                        Some(value) => {
-                            let metadata = field.as_ref().map(|field| FieldMetadata::from(field.as_ref()));
-                            Transformed::yes(Expr::Literal(value.clone(), metadata))
-                        }
-                        None => Transformed::no(expr),
-                    },
-                    _ => Transformed::no(expr),
-                })
-            })?;
-            Ok(filled.update_data(|expr| name.restore(expr)))
-        })?;
-        match changed.transformed {
-            true => changed.map_data(LogicalPlan::recompute_schema),
-            false => Ok(changed),
-        }
-    })?;
-    Ok(plan.data)
 }

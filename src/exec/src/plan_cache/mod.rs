@@ -2,39 +2,30 @@
 //! only if its operators keep no state between executions, or drop it when they are reset. The cache of statement texts is in the
 //! crate `sql`.
 
-mod inherited;
 pub(crate) mod inner_query;
 pub(crate) mod read_ahead;
-mod repeated;
+mod reusable;
 mod slots;
 mod sum;
 
-pub(crate) use inherited::{Inherited, replace_params};
-pub(crate) use repeated::RepeatedPlan;
-use slots::with_slots;
+use crate::plan_nodes::{Node, Role, role};
+use reusable::ReusablePlan;
+pub use slots::Slot;
 use sum::Sum;
 
 use crate::context::Statement;
-use crate::correlated::{APPLY, optimized};
+use crate::correlated::optimized;
 use crate::distributed::spread;
 use crate::expressions::lists::OneOf;
-use crate::expressions::params::{Expected, Slots};
-use crate::index_plans::lookup_joins::with_join_keys;
-use crate::index_plans::optimistic::OptimisticTopKExec;
-use crate::index_plans::sort_bounds::{has_bounded_sort, with_sort_bounds};
 use crate::inline::{self, Run};
-use crate::operators::append::AppendExec;
 use crate::operators::apply::LateralApplyExec;
-use crate::operators::work_table::WorkTableExec;
-use crate::recursion::{RecursionExec, short_recursion};
+use crate::recursion::short_recursion;
 use crate::scan::CollectionScanExec;
 use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::scan::indexed_expressions::{computed, partial};
-use crate::search::{SearchRoundsExec, VectorTopKExec};
-use crate::system::SystemScanExec;
-use crate::workarounds::join_input_order::UnorderedExec;
+use crate::search::VectorTopKExec;
 use crate::{Engine, MergeJoins, QueryContext};
-use arrow::datatypes::{FieldRef, Schema, SchemaRef};
+use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -44,24 +35,10 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use datafusion::physical_plan::aggregates::AggregateExec;
-use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::coop::CooperativeExec;
-use datafusion::physical_plan::empty::EmptyExec;
-use datafusion::physical_plan::execution_plan::reset_plan_states;
-use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
-use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::repartition::RepartitionExec;
-use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::union::UnionExec;
-use datafusion::physical_plan::unnest::UnnestExec;
-use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::StreamExt;
 use quiver_base::{Error, Result};
@@ -75,13 +52,12 @@ use std::sync::{Arc, OnceLock};
 /// The largest row of constants that a plan keeps, in bytes: sessions keep many plans.
 const CONSTANT_BYTES_MAX: usize = 16 << 10;
 
-/// A plan without a snapshot. One run at a time: the slots are the plan's own.
+/// The reusable plan of a statement, with the conditions under which it stays a good plan.
 #[derive(Debug)]
 pub struct GenericPlan {
-    plan: Arc<dyn ExecutionPlan>,
+    reusable: ReusablePlan,
     /// What is done with its rows at last.
     projected: Option<Projected>,
-    slots: Arc<Slots>,
     /// The only row of a query that reads nothing and has no slots, once it was asked for, if it is small.
     constant: OnceLock<RecordBatch>,
     scanned: Vec<Scanned>,
@@ -89,8 +65,6 @@ pub struct GenericPlan {
     joins: bool,
     /// When the session that planned it wanted merge joins.
     merge_joins: MergeJoins,
-    /// Whether a sort has a limit.
-    sorts: bool,
     /// Of which a scan may have as many.
     tasks: usize,
 }
@@ -102,15 +76,6 @@ struct Scanned {
     /// By several tasks: small ones are not.
     in_parallel: bool,
     rows: u64,
-}
-
-/// A parameter at one type.
-#[derive(Clone, Debug)]
-pub struct Slot {
-    /// `$1`.
-    pub id: String,
-    /// The type that its place wants.
-    pub field: FieldRef,
 }
 
 impl GenericPlan {
@@ -132,12 +97,12 @@ impl GenericPlan {
 
     /// Whether it is a row of expressions over nothing, as of `SELECT 1`: see [`Self::row`].
     pub fn reads_nothing(&self) -> bool {
-        self.projected.is_some() && self.plan.is::<PlaceholderRowExec>()
+        self.projected.is_some() && self.reusable.plan.is::<PlaceholderRowExec>()
     }
 
     /// Gives up the values of the last run, which may be long lists.
     pub fn forget_values(&self) {
-        self.slots.fill(Vec::new());
+        self.reusable.fill(Vec::new());
     }
 
     /// All rows of a run, projected.
@@ -153,7 +118,7 @@ impl GenericPlan {
             return Ok(row.clone());
         }
         let has_slots = !values.is_empty();
-        self.slots.fill(values);
+        self.reusable.fill(values);
         let one = RecordBatchOptions::new().with_row_count(Some(1));
         let nothing = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &one)?;
         let projected = self.projected.as_ref().ok_or_else(|| Error::internal("a plan of nothing"))?;
@@ -176,15 +141,8 @@ impl Engine {
         expected: &(dyn Fn(&Slot) -> Option<ScalarValue> + Sync),
     ) -> Result<Option<(GenericPlan, Vec<Slot>)>> {
         let optimized = optimized(state, plan).map_err(from_datafusion)?;
-        let slots = Arc::new(Slots::default());
-        let mut wanted = Vec::new();
-        let with_slots = with_slots(optimized, &slots, &mut wanted).map_err(from_datafusion)?;
-        let mut planning = state.clone();
-        if let Some(values) = wanted.iter().map(expected).collect() {
-            planning.config_mut().set_extension(Arc::new(Expected { slots: slots.clone(), values }));
-        }
-        let planned = state.query_planner().create_physical_plan(&with_slots, &planning).await;
-        let plan = planned.map_err(from_datafusion)?;
+        let mut reusable = ReusablePlan::of(state, optimized, expected).await.map_err(from_datafusion)?;
+        let plan = reusable.plan.clone();
         let mut scans = Vec::new();
         if !can_run_again(&plan, &mut scans) {
             return Ok(None);
@@ -195,20 +153,14 @@ impl Engine {
             Ok(Scanned { rows: rows_of(&context, &table)?, table, in_parallel })
         };
         let scanned = scans.into_iter().map(scanned).collect::<Result<_>>()?;
-        let joins = plan.exists(|node| Ok(is_join(node)));
-        let joins = joins.map_err(from_datafusion)?;
-        let sorts = has_bounded_sort(&plan).map_err(from_datafusion)?;
-        let (plan, projected) = match Projected::of(&plan) {
-            Some((input, projected)) => (input, Some(projected)),
-            None => (plan, None),
-        };
+        let joins = plan.exists(|node| Ok(role(node) == Role::Joins)).map_err(from_datafusion)?;
+        let (input, projected) = Projected::of(&plan).unzip();
+        reusable.plan = input.unwrap_or(plan);
+        let wanted = reusable.parameters.clone();
         let constant = OnceLock::new();
         let tasks = state.config().target_partitions();
         let merge_joins = context.merge_joins();
-        Ok(Some((
-            GenericPlan { plan, projected, slots, constant, scanned, joins, merge_joins, sorts, tasks },
-            wanted,
-        )))
+        Ok(Some((GenericPlan { reusable, projected, constant, scanned, joins, merge_joins, tasks }, wanted)))
     }
 
     /// Runs a plan for a statement; one value a slot.
@@ -218,25 +170,18 @@ impl Engine {
         context: Arc<QueryContext>,
         values: Vec<ScalarValue>,
     ) -> Result<Rows> {
-        generic.slots.fill(values);
+        generic.reusable.fill(values);
         let run = Run {
             others: short_recursion,
             context: &context,
             memory: &self.runtime().memory_pool,
             task: &|| self.task(context.clone()),
         };
-        let rows = inline::rows(&generic.plan, &run);
+        let rows = inline::rows(&generic.reusable.plan, &run);
         if let Some(rows) = rows.map_err(from_datafusion)? {
             return generic.project(rows);
         }
-        // With fresh metrics: they would grow with every run.
-        let mut plan = reset_plan_states(generic.plan.clone()).map_err(from_datafusion)?;
-        if generic.joins {
-            plan = with_join_keys(plan).map_err(from_datafusion)?;
-        }
-        if generic.sorts {
-            plan = with_sort_bounds(plan).map_err(from_datafusion)?;
-        }
+        let plan = generic.reusable.restarted().map_err(from_datafusion)?;
         let plan = spread(self, plan, &context).map_err(from_datafusion)?;
         let rows = execute_stream(plan, self.task(context)).map_err(from_datafusion)?;
         Ok(Rows::Stream(match &generic.projected {
@@ -310,10 +255,6 @@ fn is_like(rows: u64, planned: u64) -> bool {
         || (rows <= planned.saturating_mul(2) && planned <= rows.saturating_mul(2))
 }
 
-fn is_join(plan: &Arc<dyn ExecutionPlan>) -> bool {
-    plan.is::<HashJoinExec>() || plan.is::<CrossJoinExec>() || plan.is::<NestedLoopJoinExec>()
-}
-
 /// Whether a plan can run twice once its state is reset, and what it scans.
 fn can_run_again(plan: &Arc<dyn ExecutionPlan>, scanned: &mut Vec<(Arc<Table>, bool)>) -> bool {
     if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
@@ -328,35 +269,7 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>, scanned: &mut Vec<(Arc<Table>, b
         return search.layout().is_none_or(|layout| !has_partial_index(layout))
             && children.into_iter().all(|child| can_run_again(child, scanned));
     }
-    let is_plain = plan.is::<ProjectionExec>()
-        || plan.is::<FilterExec>()
-        || plan.is::<GlobalLimitExec>()
-        || plan.is::<LocalLimitExec>()
-        || plan.is::<CoalescePartitionsExec>()
-        || plan.is::<CooperativeExec>()
-        || plan.is::<UnorderedExec>()
-        || plan.is::<UnionExec>()
-        || plan.is::<AppendExec>()
-        || plan.is::<OptimisticTopKExec>()
-        || plan.is::<SearchRoundsExec>()
-        || plan.name() == APPLY
-        || plan.is::<SortPreservingMergeExec>()
-        || plan.is::<PlaceholderRowExec>()
-        || plan.is::<UnnestExec>()
-        || plan.is::<RecursionExec>()
-        || plan.is::<WorkTableExec>()
-        || plan.is::<SystemScanExec>()
-        || inline::is_values(plan)
-        || plan.is::<EmptyExec>();
-    // These forget what they have when the plan is reset, before each run.
-    let is_reset = plan.is::<ScalarSubqueryExec>()
-        || plan.is::<AggregateExec>()
-        || plan.is::<SortExec>()
-        || plan.is::<RepartitionExec>()
-        || is_join(plan)
-        || plan.is::<WindowAggExec>()
-        || plan.is::<BoundedWindowAggExec>();
-    (is_plain || is_reset)
+    Node::of(plan).is_reusable
         && !sorts_distances(plan)
         && !asks_lists(plan)
         && plan.children().into_iter().all(|child| can_run_again(child, scanned))

@@ -1,59 +1,106 @@
-//! Replaces a plan's placeholders with slots.
+//! Replaces the parameters of a logical plan with slots, or with their values if the plan is made for one execution.
+//!
+//! A subquery is planned while the plan around it is running, when the parameters of that plan already have values. DataFusion
+//! evaluates some expressions while planning, such as the items of an IN list, and would keep those values for all later executions.
+//! So the parameters that a subquery inherits get slots of its own plan, which are empty while it is planned.
 
-use super::Slot;
 use crate::correlated::with_queries_of_rows;
-use crate::expressions::params::{Param, Slots};
+use crate::expressions::params::{Param, ParamReader, Slots};
 use arrow::datatypes::FieldRef;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::ScalarValue;
+use datafusion::common::metadata::FieldMetadata;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Projection, Union, Values};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Projection, Union};
 use std::sync::Arc;
 
-/// The plan with a slot for each placeholder.
-pub(super) fn with_slots(
-    plan: LogicalPlan,
-    slots: &Arc<Slots>,
-    wanted: &mut Vec<Slot>,
-) -> Result<LogicalPlan> {
-    with_slots_beside(plan, &[], slots, wanted)
+/// A parameter at one type.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Slot {
+    /// `$1`.
+    pub id: String,
+    /// The type that its place wants.
+    pub field: FieldRef,
+    /// Where the value comes from, if it is a parameter of the plan around this one.
+    inherited: Option<ParamReader>,
 }
 
-/// The plan with a slot for each placeholder except those in `rows`, which take the values of the rows for which a part of the plan runs.
-fn with_slots_beside(
+impl Slot {
+    /// The value for a subquery, whose own parameters have these names and values.
+    pub(super) fn value_among(&self, names: &[String], values: &[ScalarValue]) -> ScalarValue {
+        let own = || values.get(names.iter().position(|name| *name == self.id)?).cloned();
+        self.inherited.as_ref().map(ParamReader::value).or_else(own).unwrap_or(ScalarValue::Null)
+    }
+}
+
+/// The plan with a slot for each parameter, and the parameters in the order of their slots.
+pub(super) fn with_slots(plan: LogicalPlan, slots: &Arc<Slots>) -> Result<(LogicalPlan, Vec<Slot>)> {
+    let mut wanted: Vec<Slot> = Vec::new();
+    let mut slot_for = |slot: Slot| {
+        let place = wanted.iter().position(|known| *known == slot).unwrap_or_else(|| {
+            wanted.push(slot.clone());
+            wanted.len() - 1
+        });
+        Param::call(slot.id, place, slot.field, slots.clone())
+    };
+    let plan = substituted(plan, &[], &mut slot_for, computed_in_each_run)?;
+    Ok((plan, wanted))
+}
+
+/// A subquery with constants for its parameters, of which its own have these names and values.
+pub(super) fn with_values(
     plan: LogicalPlan,
-    rows: &[String],
-    slots: &Arc<Slots>,
-    wanted: &mut Vec<Slot>,
+    names: &[String],
+    values: &[ScalarValue],
 ) -> Result<LogicalPlan> {
-    let changed = plan.transform_up_with_subqueries(|node| {
-        let node = with_queries_of_rows(node, &mut |query, own| {
-            with_slots_beside(query, &[rows, own].concat(), slots, wanted)
-        })?;
+    let mut constant = |slot: Slot| {
+        let metadata = (!slot.field.metadata().is_empty()).then(|| FieldMetadata::from(slot.field.as_ref()));
+        Expr::Literal(slot.value_among(names, values), metadata)
+    };
+    substituted(plan, &[], &mut constant, LogicalPlan::recompute_schema)
+}
+
+/// Replaces each parameter except the placeholders in `kept`, which take the values of the rows for which a part of the plan runs.
+/// `finish` is applied to each node that has changed.
+fn substituted(
+    plan: LogicalPlan,
+    kept: &[String],
+    replacement: &mut dyn FnMut(Slot) -> Expr,
+    finish: fn(LogicalPlan) -> Result<LogicalPlan>,
+) -> Result<LogicalPlan> {
+    let in_node = |node| {
+        let in_query =
+            &mut |query, own: &[String]| substituted(query, &[kept, own].concat(), replacement, finish);
+        let node = with_queries_of_rows(node, in_query)?;
         let names = NamePreserver::new(&node);
         let changed = node.map_expressions(|expr| {
             let name = names.save(&expr);
-            let changed = expr.transform_up(|expr| match expr {
-                Expr::Placeholder(Placeholder { id, field: Some(field) }) if !rows.contains(&id) => {
-                    Ok(Transformed::yes(slot(id, field, slots, wanted)))
-                }
-                other => Ok(Transformed::no(other)),
+            let changed = expr.transform_up(|expr| {
+                let slot = match (&expr, Param::of_call(&expr)) {
+                    (Expr::Placeholder(Placeholder { id, field: Some(field) }), _) if !kept.contains(id) => {
+                        Slot { id: id.clone(), field: field.clone(), inherited: None }
+                    }
+                    (_, Some(it)) => Slot {
+                        id: it.id().to_owned(),
+                        field: it.field().clone(),
+                        inherited: Some(it.reader()),
+                    },
+                    _ => return Ok(Transformed::no(expr)),
+                };
+                Ok(Transformed::yes(replacement(slot)))
             })?;
             Ok(changed.update_data(|expr| name.restore(expr)))
         })?;
-        match changed.data {
-            LogicalPlan::Values(values) if changed.transformed => {
-                computed_in_each_run(values).map(Transformed::yes)
-            }
-            node => Ok(Transformed::new_transformed(node, changed.transformed)),
-        }
-    })?;
-    Ok(changed.data)
+        if changed.transformed { changed.map_data(finish) } else { Ok(changed) }
+    };
+    plan.transform_up_with_subqueries(in_node).data()
 }
 
-/// VALUES as a union of single rows: DataFusion works a list of values out when it plans it.
-fn computed_in_each_run(values: Values) -> Result<LogicalPlan> {
+/// VALUES as a union of single rows, because DataFusion evaluates a list of values when it plans it.
+fn computed_in_each_run(node: LogicalPlan) -> Result<LogicalPlan> {
+    let LogicalPlan::Values(values) = node else { return Ok(node) };
     let nothing = Arc::new(LogicalPlanBuilder::empty(true).build()?);
     let row = |row: Vec<Expr>| {
         let named =
@@ -66,13 +113,4 @@ fn computed_in_each_run(values: Values) -> Result<LogicalPlan> {
         1 => Arc::unwrap_or_clone(inputs.remove(0)),
         _ => LogicalPlan::Union(Union { inputs, schema: values.schema }),
     })
-}
-
-fn slot(id: String, field: FieldRef, slots: &Arc<Slots>, wanted: &mut Vec<Slot>) -> Expr {
-    let found = wanted.iter().position(|slot| slot.id == id && slot.field == field);
-    let place = found.unwrap_or_else(|| {
-        wanted.push(Slot { id: id.clone(), field: field.clone() });
-        wanted.len() - 1
-    });
-    Param::call(id, place, field, slots.clone())
 }

@@ -239,6 +239,16 @@ fn listed(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Allowed)> {
     Some((value.downcast_ref::<Column>()?.index(), Allowed::Values(members.values().clone())))
 }
 
+/// The positions among a call's two arguments at which a column with a gin index lets [`items`] understand the call.
+pub(crate) fn indexed_arguments(call: &ScalarFunctionExpr) -> &'static [usize] {
+    match call.name() {
+        "arrayoverlap" => &[0, 1],
+        "= any" => &[1],
+        "arraycontains" | "jsonb_contains" | "jsonb_exists" | "jsonb_exists_all" | "jsonb_exists_any" => &[0],
+        _ => &[],
+    }
+}
+
 /// `c @> ARRAY[1, 2]`, `c && ARRAY[1, 2]`, `1 = ANY(c)`; `c @> '{"a": 1}'`, `c ? 'a'`, `c ?| ARRAY['a']`, `c ?& ARRAY['a']`.
 fn items(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Allowed)> {
     let call = expr.downcast_ref::<ScalarFunctionExpr>()?;

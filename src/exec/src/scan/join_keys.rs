@@ -1,54 +1,58 @@
-//! Passes the keys of a hash join's build side to the scan of its probe side.
+//! Confines a scan to the rows whose key is among those of a join's outer side.
 
-use crate::expressions::lists::distinct;
-use arrow::array::{ArrayRef, AsArray};
-use arrow::compute::{filter, is_not_null};
-use datafusion::common::ScalarValue;
+use super::CollectionScanExec;
+use crate::expressions::columns::ScanColumn;
+use crate::expressions::lists::{Listed, distinct};
+use crate::plan_nodes::Expression;
+use crate::scan::key_lookup::KeyLookup;
+use arrow::array::ArrayRef;
+use arrow::compute::{cast, filter, is_not_null};
 use datafusion::error::Result;
-use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::{DynamicFilterPhysicalExpr, InListExpr, Literal};
-use datafusion::physical_expr::utils::split_conjunction;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::utils::conjunction;
 use quiver_base::ColumnId;
 use quiver_cluster::{Index, Table};
-use std::sync::Arc;
 
-/// Keys of a join that are looked up.
-pub(crate) const JOIN_KEYS_MAX: usize = 1_000;
-
-/// Keys that a join knows once it runs.
-#[derive(Clone, Debug)]
-pub(crate) struct JoinKeys {
-    /// What they are of: a column, or what an index computes. Over the table provider's columns.
-    pub(crate) of: Arc<dyn PhysicalExpr>,
-    /// Which of the join's keys that is.
-    pub(crate) place: usize,
-    pub(crate) filter: Arc<DynamicFilterPhysicalExpr>,
-}
-
-impl JoinKeys {
-    /// What the join fills in.
-    pub(crate) fn filter(&self) -> Arc<dyn PhysicalExpr> {
-        self.filter.clone()
+impl CollectionScanExec {
+    /// A copy of the scan that EXPLAIN shows as receiving values for these expressions over the table.
+    pub(crate) fn with_join_keys(&self, keys: &[Expression]) -> CollectionScanExec {
+        let name = |key: &Expression| {
+            key.downcast_ref::<Column>().map_or_else(|| key.to_string(), |it| it.name().to_owned())
+        };
+        let names = keys.iter().map(name).collect::<Vec<_>>().join(", ");
+        let names = if keys.len() > 1 { format!("[{names}]") } else { names };
+        CollectionScanExec { join_keys: Some(names.into()), ..self.clone() }
     }
 
-    /// The keys; `None` if they are many, or not known yet.
-    pub(crate) fn values(&self) -> Option<ArrayRef> {
-        let current = self.filter.current().ok()?;
-        let mut lists =
-            split_conjunction(&current).into_iter().filter_map(|it| it.downcast_ref::<InListExpr>());
-        let list = lists.find(|list| !list.negated())?;
-        let values = list.list().iter().map(|item| Some(item.downcast_ref::<Literal>()?.value().clone()));
-        let values = ScalarValue::iter_to_array(values.collect::<Option<Vec<_>>>()?).ok()?;
-        match self.filter.children().len() {
-            1 => Some(values),
-            _ => keys_of(values.as_struct_opt()?.columns().get(self.place)?).ok(),
+    /// A copy of the scan for the rows in which `key` has one of the values; `None` if they do not form a set.
+    pub(crate) fn with_partners_of(
+        &self,
+        key: &Expression,
+        values: &ArrayRef,
+    ) -> Result<Option<CollectionScanExec>> {
+        let narrow = cast(values, &key.data_type(&self.table_schema)?)?;
+        // A value that was rounded has no partner, so a row that is found for it must not count among the first rows.
+        let is_exact = narrow.data_type() == values.data_type() || values.data_type().is_integer();
+        let values = distinct(&filter(&narrow, &is_not_null(&narrow)?)?)?;
+        let wanted = self.wanted_partners.clone().filter(|_| is_exact).or_else(|| self.wanted.clone());
+        let scan = CollectionScanExec { wanted, first: Default::default(), ..self.clone() };
+        if let Some(column) = key.downcast_ref::<Column>()
+            && let ScanColumn::Stored(id) = self.table_columns[column.index()]
+            && let Some(index) = unique_key(&self.table, id)
+            && let lookup = KeyLookup::of_values(index, values.clone())
+            && !lookup.is_too_long()
+        {
+            return Ok(Some(scan.with_lookup(Some(lookup))));
         }
+        let Some(is_partner) = Listed::of_values(key, &values, &self.table_schema)? else { return Ok(None) };
+        let own = self.predicate.iter().map(|predicate| predicate.expr().clone());
+        scan.with_predicate(Some(conjunction(own.chain([is_partner])))).map(Some)
     }
-}
 
-/// The values that are not NULL, each once.
-pub(crate) fn keys_of(values: &ArrayRef) -> Result<ArrayRef> {
-    distinct(&filter(values, &is_not_null(values)?)?)
+    /// Whether the operators above the join need only the first of the rows that have a partner.
+    pub(crate) fn needs_first_partners(&self) -> bool {
+        self.wanted_partners.is_some()
+    }
 }
 
 /// The unique index over nothing but the column.

@@ -1,9 +1,9 @@
 //! Finds predicates that fix every column of a unique key, so that a scan can look the rows up.
 
-use crate::expressions::lists::{Listed, OneOf, distinct, widens};
+use crate::expressions::lists::{Listed, OneOf, distinct, leaves, widens};
 use crate::expressions::params::{Param, ParamReader};
 use crate::expressions::resolve::{narrowed, narrowed_all, without_rows};
-use arrow::array::{Array, ArrayRef, AsArray, UInt32Array, new_empty_array};
+use arrow::array::{Array, ArrayRef, UInt32Array, new_empty_array};
 use arrow::compute::{concat, filter, is_not_null, take};
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion::catalog::Session;
@@ -93,17 +93,6 @@ impl KeyValue {
             _ => 1,
         }
     }
-}
-
-/// The items of an array, of arrays of any depth.
-fn leaves(mut items: ArrayRef, ty: &DataType) -> ArrayRef {
-    while !ty.is_nested()
-        && let Some(lists) = items.as_list_opt::<i32>()
-    {
-        let (first, last) = (lists.value_offsets()[0], lists.value_offsets()[lists.len()]);
-        items = lists.values().slice(first as usize, (last - first) as usize);
-    }
-    items
 }
 
 impl KeyLookup {

@@ -4,28 +4,26 @@
 pub(crate) mod filter;
 mod in_order;
 pub(crate) mod index_conditions;
-mod index_loop;
 pub(crate) mod indexed_expressions;
 mod inline;
 pub(crate) mod join_keys;
 pub(crate) mod key_lookup;
 mod ordered;
+pub(crate) mod parameterized;
 mod read;
+mod sample;
 pub(crate) mod sort_bound;
 pub(crate) mod table;
 
 use self::in_order::FirstFound;
-pub(crate) use self::index_loop::IndexLoop;
 pub(crate) use self::ordered::{ASCENDING, OrderedScanExec};
-use crate::expressions::columns::{ScanColumn, substitute};
-use crate::expressions::lists::{Listed, widens};
-use crate::expressions::resolve::narrowed_all;
+use crate::expressions::columns::{Output, ScanColumn, substitute};
 use crate::scan::filter::{Predicate, indexed_column};
-use crate::scan::join_keys::{JoinKeys, unique_key};
 use crate::scan::key_lookup::KeyLookup;
+use crate::scan::parameterized::ENTRY_COST;
+use crate::scan::sample::Sampler;
 use crate::scan::sort_bound::SortBound;
 use crate::{MergeJoins, SearchSettings};
-use arrow::array::ArrayRef;
 use arrow::datatypes::SchemaRef;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::stats::Precision;
@@ -33,7 +31,7 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Statistics, internal_err};
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::expressions::{Column, InListExpr};
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::{collect_columns, conjunction};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
@@ -43,15 +41,10 @@ use datafusion::physical_plan::filter_pushdown::{
 };
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::statistics::StatisticsArgs;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, ReplaceChildrenOptions,
-};
-use futures::TryStreamExt;
-use futures::stream::once;
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use quiver_base::ColumnId;
 use quiver_cluster::Table;
-use quiver_storage::{FirstRows, TableLayout};
+use quiver_storage::{FirstRows, LookupKind, TableLayout};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
@@ -71,8 +64,8 @@ pub(crate) struct CollectionScanExec {
     /// Over `table_schema`.
     pub(crate) predicate: Option<Arc<Predicate>>,
     pub(crate) lookup: Option<Arc<KeyLookup>>,
-    /// What a join lets through, once it runs.
-    pub(crate) join_keys: Option<JoinKeys>,
+    /// The names of what a join above supplies values for, if an index finds these.
+    pub(crate) join_keys: Option<Arc<str>>,
     /// What a sort above has found so far.
     pub(crate) sort_bound: Option<SortBound>,
     /// The rows that the operators above need, if not all.
@@ -88,6 +81,7 @@ pub(crate) struct CollectionScanExec {
     limit: Option<usize>,
     rows_estimate: Option<u64>,
     passing_estimate: Option<u64>,
+    sampler: Option<Arc<Sampler>>,
     /// Search settings at planning time, which EXPLAIN shows.
     pub(crate) settings: Option<SearchSettings>,
     /// When the planning session wants merge joins.
@@ -131,6 +125,7 @@ impl CollectionScanExec {
             limit: None,
             rows_estimate: None,
             passing_estimate: None,
+            sampler: None,
             settings: None,
             merge_joins: MergeJoins::default(),
             layout: None,
@@ -154,11 +149,6 @@ impl CollectionScanExec {
         self
     }
 
-    pub(crate) fn with_join_keys(mut self, keys: JoinKeys) -> Self {
-        self.join_keys = Some(keys);
-        self
-    }
-
     /// `None` if the scan has few rows to read anyway, or cannot evaluate the bound. What is computed for the sort would be computed for the scan as
     /// well: that pays if an index has it.
     pub(crate) fn with_sort_bound(&self, bound: SortBound) -> Option<Self> {
@@ -178,6 +168,13 @@ impl CollectionScanExec {
     pub(crate) fn is_indexed(&self, expr: &Arc<dyn PhysicalExpr>) -> bool {
         let ids = Predicate::ids(&self.table_columns);
         self.layout.as_ref().is_some_and(|layout| indexed_column(expr, layout, &ids).is_some())
+    }
+
+    /// Whether an index finds rows by the value of an expression over the table alone.
+    pub(crate) fn leads_index(&self, expr: &Arc<dyn PhysicalExpr>) -> bool {
+        let Some(layout) = &self.layout else { return false };
+        let column = indexed_column(expr, layout, &Predicate::ids(&self.table_columns));
+        layout.lookups.iter().any(|def| Some(def.column) == column && def.kind == LookupKind::Values)
     }
 
     pub(crate) fn with_limit(mut self, limit: Option<usize>) -> Self {
@@ -239,10 +236,7 @@ impl DisplayAs for CollectionScanExec {
             }
         }
         if let Some(keys) = &self.join_keys {
-            match keys.of.downcast_ref::<Column>() {
-                Some(column) => write!(f, ", join keys={}", column.name())?,
-                None => write!(f, ", join keys={}", keys.of)?,
-            }
+            write!(f, ", join keys={keys}")?;
         }
         match in_order {
             Some((index, backwards)) => {
@@ -271,51 +265,29 @@ impl ExecutionPlan for CollectionScanExec {
         vec![]
     }
 
-    fn replace_children(
+    fn with_new_children(
         self: Arc<Self>,
         children: Vec<Arc<dyn ExecutionPlan>>,
-        _options: ReplaceChildrenOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         if children.is_empty() { Ok(self) } else { internal_err!("CollectionScanExec has no children") }
     }
 
-    fn with_new_children(
-        self: Arc<Self>,
-        _children: Vec<Arc<dyn ExecutionPlan>>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(self)
-    }
-
     /// With metrics of its own: the same plan may run again.
     fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
-        let (join_keys, sort_bound, first) = (None, None, FirstFound::default());
+        let (sort_bound, first) = (None, FirstFound::default());
         let metrics = ExecutionPlanMetricsSet::new();
-        Ok(Arc::new(CollectionScanExec { join_keys, sort_bound, first, metrics, ..self.as_ref().clone() }))
+        Ok(Arc::new(CollectionScanExec { sort_bound, first, metrics, ..self.as_ref().clone() }))
     }
 
     fn apply_expressions(
         &self,
         f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
     ) -> Result<TreeNodeRecursion> {
-        // A join looks here for whoever wants its keys.
-        let keys = self.join_keys.as_ref().map(JoinKeys::filter);
-        let own = self.predicate.iter().map(|predicate| predicate.expr().clone());
-        for expr in own.chain(keys) {
-            if f(&expr)? == TreeNodeRecursion::Stop {
-                return Ok(TreeNodeRecursion::Stop);
-            }
-        }
-        Ok(TreeNodeRecursion::Continue)
+        self.predicate.as_ref().map_or(Ok(TreeNodeRecursion::Continue), |predicate| f(predicate.expr()))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        if self.join_keys.is_none() {
-            return read::start(self, partition, &context, &self.metrics);
-        }
-        // The join reads this side once it knows the keys of the other one.
-        let scan = self.clone();
-        let rows = async move { read::start(&scan.by_join_keys()?, partition, &context, &scan.metrics) };
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), once(rows).try_flatten())))
+        read::start(self, partition, &context, &self.metrics)
     }
 
     fn metrics(&self) -> Option<MetricsSet> {
@@ -332,10 +304,12 @@ impl ExecutionPlan for CollectionScanExec {
         let rows = match (&self.lookup, self.rows_estimate) {
             (Some(lookup), _) => Some(lookup.rows()),
             (None, Some(rows)) => {
-                let passing = match (&self.predicate, self.passing_estimate) {
-                    (None, _) => rows,
-                    (Some(_), Some(passing)) => passing.max(1),
-                    (Some(_), None) => rows.div_ceil(5),
+                let share = self.sampler.as_ref().and_then(|sampler| *sampler.passing_share.get()?);
+                let passing = match (&self.predicate, share, self.passing_estimate) {
+                    (None, ..) => rows,
+                    (_, Some(share), _) => (rows as f64 * share).ceil() as u64,
+                    (.., Some(passing)) => passing.max(1),
+                    (.., None) => rows.div_ceil(5),
                 };
                 Some(passing.div_ceil(if args.partition().is_some() { self.partitions() as u64 } else { 1 })
                     as usize)
@@ -406,50 +380,31 @@ impl CollectionScanExec {
 
     /// A filter over the output as one over the table; `None` if storage cannot evaluate it.
     pub(crate) fn over_table(&self, filter: Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>> {
-        let column = |index: &usize| {
-            let name = self.table_schema.field(*index).name();
-            (Arc::new(Column::new(name, *index)) as Arc<dyn PhysicalExpr>, name.clone())
-        };
-        let columns: Vec<_> = self.projection.iter().map(column).collect();
         let stored = |column: &Column| {
             matches!(self.table_columns[self.projection[column.index()]], ScanColumn::Stored(_))
         };
         let fits = !is_volatile(&filter) && collect_columns(&filter).iter().all(stored);
-        if fits { substitute(filter, &columns).ok() } else { None }
+        if fits { substitute(filter, &self.outputs_over_table()).ok() } else { None }
     }
 
-    /// The scan with the keys that a join has said by now.
-    fn by_join_keys(&self) -> Result<CollectionScanExec> {
-        let values = self.join_keys.as_ref().and_then(JoinKeys::values);
-        let scan = values.map(|values| self.with_partners_of(values)).transpose()?;
-        Ok(scan.flatten().unwrap_or_else(|| self.clone()))
+    /// The rows of the table when the scan was planned.
+    pub(crate) fn table_rows(&self) -> Option<u64> {
+        self.rows_estimate
     }
 
-    /// The scan for rows that a join can pair with these keys; `None` if it is not confined by keys of their type.
-    pub(crate) fn with_partners_of(&self, values: ArrayRef) -> Result<Option<CollectionScanExec>> {
-        let Some(keys) = &self.join_keys else { return Ok(None) };
-        let ty = keys.of.data_type(&self.table_schema)?;
-        if ty != *values.data_type() && !widens(&ty, values.data_type()) {
-            return Ok(None);
-        }
-        let values = narrowed_all(&values, &ty)?;
-        let wanted = self.wanted_partners.clone().or_else(|| self.wanted.clone());
-        let scan = CollectionScanExec { join_keys: None, wanted, ..self.clone() };
-        if let Some(column) = keys.of.downcast_ref::<Column>()
-            && let ScanColumn::Stored(id) = self.table_columns[column.index()]
-            && let Some(index) = unique_key(&self.table, id)
-        {
-            return Ok(Some(scan.with_lookup(Some(KeyLookup::of_values(index, values)))));
-        }
-        let is_one = match Listed::of_values(&keys.of, &values, &self.table_schema)? {
-            Some(listed) => listed,
-            None => {
-                Arc::new(InListExpr::try_new_from_array(keys.of.clone(), values, false, &self.table_schema)?)
-            }
+    /// The cost of the scan if its table has this many rows, where reading one row costs 1.
+    pub(crate) fn cost(&self, rows: u64) -> u64 {
+        let found = self.lookup.as_ref().map(|lookup| lookup.rows() as u64).or(self.passing_estimate);
+        found.map_or(rows, |found| rows.min(found.saturating_mul(ENTRY_COST as u64)))
+    }
+
+    /// The output columns as columns of the table.
+    pub(crate) fn outputs_over_table(&self) -> Vec<Output> {
+        let column = |index: &usize| {
+            let name = self.table_schema.field(*index).name();
+            (Arc::new(Column::new(name, *index)) as Arc<dyn PhysicalExpr>, name.clone())
         };
-        let condition = self.predicate.as_ref().map(|predicate| predicate.expr().clone());
-        let all = conjunction(condition.iter().cloned().chain([is_one]));
-        scan.with_predicate(Some(all)).map(Some)
+        self.projection.iter().map(column).collect()
     }
 
     pub(crate) fn limit(&self) -> Option<usize> {

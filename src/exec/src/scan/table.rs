@@ -6,6 +6,7 @@ use crate::expressions::params::Expected;
 use crate::scan::filter::Predicate;
 use crate::scan::join_keys::unique_key;
 use crate::scan::key_lookup::{self, KeyLookup};
+use crate::scan::sample::Sampler;
 use crate::scan::{CollectionScanExec, PARALLEL_SCAN_ROWS_MIN};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
@@ -194,8 +195,11 @@ impl CollectionTable {
             projection.cloned().unwrap_or_else(|| (0..self.columns.len()).collect()),
             if parallel { state.config().target_partitions() } else { 1 },
         )?;
+        let expected = state.config().get_extension::<Expected>();
+        let sampler = statement.as_ref().map(|statement| Sampler::new(statement, expected.as_ref()));
         Ok(Arc::new(
-            scan.with_known_predicate(predicate)
+            CollectionScanExec { sampler, ..scan }
+                .with_known_predicate(predicate)
                 .with_lookup(lookup)
                 .with_limit(limit)
                 .with_rows_estimate(rows_estimate, passing)

@@ -2,13 +2,17 @@
 
 use crate::expressions::lists::OneOf;
 use crate::expressions::params::Param;
-use arrow::datatypes::{DataType, FieldRef, SchemaRef};
+use arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema, plan_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator};
+use datafusion::physical_expr::expressions::{self, CastExpr};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
 use quiver_functions::{Fails, Properties};
+use std::sync::Arc;
 
 /// How an expression fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,12 +102,15 @@ fn of_divisor(divisor: &Expr) -> Failure {
 }
 
 fn of_cast(value: &Expr, to: &DataType, columns: &dyn ExprSchema) -> Failure {
-    let Ok(from) = value.get_type(columns) else { return Failure::Common };
+    value.get_type(columns).map_or(Failure::Common, |from| of_conversion(&from, to))
+}
+
+fn of_conversion(from: &DataType, to: &DataType) -> Failure {
     let widens = |from: &DataType, to: &DataType| {
         let bytes = |ty: &DataType| if ty.is_signed_integer() { ty.primitive_width() } else { None };
         bytes(from).is_some() && (to.is_floating() || bytes(from) <= bytes(to))
     };
-    match (&from, to) {
+    match (from, to) {
         (DataType::Null, _) | (_, DataType::Utf8) => Failure::Never,
         (from, to) if from == to || widens(from, to) => Failure::Never,
         (DataType::Utf8 | DataType::Binary | DataType::List(_), _) => Failure::Common,
@@ -125,6 +132,31 @@ fn of_call(expr: &Expr, call: &ScalarFunction, columns: &dyn ExprSchema) -> Fail
         (Fails::OnZeroDivisor, [_, divisor]) => of_divisor(divisor),
         (Fails::OnZeroDivisor | Fails::Often, _) => Failure::Common,
     }
+}
+
+/// Whether a physical expression over rows of `schema` is volatile, or may be of the class [`Failure::Common`].
+pub(crate) fn may_fail_on_ordinary_values(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> bool {
+    let fails = |part: &Arc<dyn PhysicalExpr>| {
+        if let Some(inner) = super::inlined(part)? {
+            return Ok(may_fail_on_ordinary_values(&inner, schema));
+        }
+        let call = part.downcast_ref::<ScalarFunctionExpr>();
+        if let [value] = part.children()[..]
+            && (part.is::<CastExpr>() || call.is_some_and(|call| call.name() == "cast"))
+        {
+            return Ok(of_conversion(&value.data_type(schema)?, &part.data_type(schema)?) == Failure::Common);
+        }
+        let operator = part.downcast_ref::<expressions::BinaryExpr>().map(expressions::BinaryExpr::op);
+        let is_safe = |call: &ScalarFunctionExpr| {
+            matches!(Properties::of(call.fun()).fails, Fails::Never | Fails::OutOfRange)
+        };
+        Ok(matches!(
+            operator,
+            Some(Operator::Divide | Operator::Modulo | Operator::RegexMatch | Operator::RegexIMatch)
+        ) || matches!(operator, Some(Operator::RegexNotMatch | Operator::RegexNotIMatch))
+            || Param::of(part).is_none() && !call.is_none_or(is_safe))
+    };
+    is_volatile(expr) || expr.exists(fails).unwrap_or(true)
 }
 
 /// The columns that a node's expressions read.

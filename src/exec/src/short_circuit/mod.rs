@@ -21,7 +21,7 @@ mod projection;
 mod pushdown;
 
 pub(crate) use aggregate_filters::FiltersBeforeArguments;
-pub(crate) use failure::{Columns, Failure, failure, failure_on_row};
+pub(crate) use failure::{Columns, Failure, failure, failure_on_row, may_fail_on_ordinary_values};
 pub(crate) use in_order::InOrder;
 pub(crate) use lazy::inlined;
 pub(crate) use lower::{lowered, lowered_expr};

@@ -1,6 +1,7 @@
 //! Gives each group its own accumulator ([`for_each_group`]) for aggregates that can handle only one group, and for those that
 //! collect all their rows, so that they release their memory with their result.
 
+use crate::plan_nodes::is_transparent;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
@@ -8,9 +9,6 @@ use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
-use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::coop::CooperativeExec;
-use datafusion::physical_plan::repartition::RepartitionExec;
 use quiver_functions::{for_each_group, is_collected};
 use std::sync::Arc;
 
@@ -60,10 +58,7 @@ fn wants(call: &AggregateFunctionExpr, is_grouped: bool) -> bool {
 pub(crate) fn over_raw_rows(mut aggregate: &AggregateExec) -> Option<&AggregateExec> {
     while aggregate.mode().input_mode() == AggregateInputMode::Partial {
         let mut input = aggregate.input();
-        while input.is::<CoalescePartitionsExec>()
-            || input.is::<CooperativeExec>()
-            || input.is::<RepartitionExec>()
-        {
+        while is_transparent(input) {
             input = input.children()[0];
         }
         aggregate = input.downcast_ref()?;

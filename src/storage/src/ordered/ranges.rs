@@ -89,6 +89,11 @@ impl KeyRanges {
         (self.equal, self.is_bounded)
     }
 
+    /// The number of first keys that have one value or a bound.
+    pub(crate) fn confined_keys(&self) -> usize {
+        self.equal + usize::from(self.is_bounded)
+    }
+
     /// Whether the ranges leave out any keys.
     pub(crate) fn is_confined(&self) -> bool {
         self.equal > 0 || self.is_bounded

@@ -135,7 +135,7 @@ impl<'a> IndexedFilter<'a> {
     }
 }
 
-fn coded(part: &Part) -> &dyn Coded {
+pub(super) fn coded(part: &Part) -> &dyn Coded {
     match part {
         Part::Memory(rows) => &*rows.chunk,
         Part::Segment(sealed) => &*sealed.segment,

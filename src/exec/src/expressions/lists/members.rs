@@ -234,7 +234,7 @@ pub(crate) fn distinct(values: &ArrayRef) -> Result<ArrayRef> {
 }
 
 /// Whether each value of one type of numbers is one of the other, too, and different ones stay different.
-fn widens_exactly(narrow: &DataType, wide: &DataType) -> bool {
+pub(crate) fn widens_exactly(narrow: &DataType, wide: &DataType) -> bool {
     use DataType::{Decimal128, Decimal256, Float32, Float64, Int16, Int32};
     let decimal = |ty: &DataType| match ty {
         Decimal128(precision, scale) | Decimal256(precision, scale) => {

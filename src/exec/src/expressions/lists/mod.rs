@@ -4,9 +4,9 @@
 mod members;
 mod set;
 
-pub(crate) use members::{Members, distinct};
+pub(crate) use members::{Members, distinct, widens_exactly};
 
-use arrow::array::{Array, ArrayRef, ListArray};
+use arrow::array::{Array, ArrayRef, AsArray, ListArray};
 use arrow::datatypes::{DataType, Field, FieldRef, Schema};
 use datafusion::common::ScalarValue;
 use datafusion::common::config::ConfigOptions;
@@ -259,6 +259,18 @@ impl ScalarUDFImpl for Listed {
         self.members.look_up(&args.args[0], self.negated)
     }
 }
+
+/// The items of an array, of arrays of any depth.
+pub(crate) fn leaves(mut items: ArrayRef, ty: &DataType) -> ArrayRef {
+    while !ty.is_nested()
+        && let Some(lists) = items.as_list_opt::<i32>()
+    {
+        let (first, last) = (lists.value_offsets()[0], lists.value_offsets()[lists.len()]);
+        items = lists.values().slice(first as usize, (last - first) as usize);
+    }
+    items
+}
+
 /// Whether every value of one type of whole numbers is one of the other, too.
 pub(crate) fn widens(narrow: &DataType, wide: &DataType) -> bool {
     let bytes = |ty: &DataType| ty.is_signed_integer().then(|| ty.primitive_width()).flatten();

@@ -14,27 +14,25 @@ mod windows;
 
 pub(crate) use self::windows::windows_of;
 use self::windows::{of_ranked, of_windowed};
-use crate::expressions::columns::{Output, substitute};
-use crate::operators::append::AppendExec;
+use crate::expressions::columns::{outputs_of, substitute};
+use crate::index_plans::sort_bounds::with_sort_bounds;
+use crate::plan_nodes::{Role, is_transparent, role};
 use crate::scan::CollectionScanExec;
 use arrow::compute::SortOptions;
+use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{JoinType, NullEquality};
 use datafusion::error::Result;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
-use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
-use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use quiver_storage::FirstRows;
 use std::ops::Range;
@@ -42,6 +40,24 @@ use std::sync::Arc;
 
 /// The rows that are needed of an operator, by expressions over its output.
 pub(crate) type Needed = FirstRows<PhysicalSortExpr>;
+
+/// The rule. It also connects each top-k sort to the scan below it, for the case that no index has the order.
+#[derive(Debug)]
+pub(crate) struct FirstRowsByIndex;
+
+impl PhysicalOptimizerRule for FirstRowsByIndex {
+    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+        with_sort_bounds(with_first_rows(plan)?)
+    }
+
+    fn name(&self) -> &str {
+        "first_rows_by_index"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
 
 /// The plan with scans that know which rows are needed.
 pub(crate) fn with_first_rows(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
@@ -96,8 +112,7 @@ fn pushed_for_keys(
     {
         return Ok(Transformed::yes(Arc::new(scan)));
     }
-    let keeps_rows =
-        plan.is::<ProjectionExec>() || plan.is::<RepartitionExec>() || plan.is::<CooperativeExec>();
+    let keeps_rows = role(&plan) == Role::Projects || is_transparent(&plan);
     let below = keeps_rows.then(|| of_input(&plan, 0, Some(needed))).flatten();
     plan.map_children(|input| pushed_for_keys(input, below.clone()))
 }
@@ -117,20 +132,12 @@ fn of_input(plan: &Arc<dyn ExecutionPlan>, input: usize, needed: Option<Needed>)
         return of_joined(join, input, needed);
     }
     if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
-        let needed = needed?;
-        let outputs: Vec<Output> =
-            projection.expr().iter().map(|it| (it.expr.clone(), it.alias.clone())).collect();
+        let (needed, outputs) = (needed?, outputs_of(projection));
         return translated(needed, |key| substitute(key.clone(), &outputs).ok());
     }
-    let keeps_rows = plan.is::<RepartitionExec>()
-        || plan.is::<CooperativeExec>()
-        || plan.is::<CoalescePartitionsExec>()
-        || plan.is::<UnionExec>()
-        || plan.is::<AppendExec>()
-        || plan.is::<SortExec>()
-        || plan.is::<SortPreservingMergeExec>();
+    let keeps_rows = matches!(role(plan), Role::Passes | Role::Moves | Role::Unites | Role::Sorts);
     // Which of equal rows comes first may be up to a sort in between.
-    let is_sort = plan.is::<SortExec>() || plan.is::<SortPreservingMergeExec>();
+    let is_sort = role(plan) == Role::Sorts;
     needed
         .filter(|_| keeps_rows)
         .map(|needed| Needed { has_more_keys: needed.has_more_keys || is_sort, ..needed })

@@ -2,9 +2,8 @@
 
 use super::ROWS_PER_RESULT;
 use crate::index_plans::first_rows::with_first_rows;
-use crate::index_plans::lookup_joins::with_join_keys;
+use crate::joins::index_join::FEW_KEYS;
 use crate::scan::CollectionScanExec;
-use crate::scan::join_keys::JOIN_KEYS_MAX;
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::config::ConfigOptions;
@@ -22,8 +21,8 @@ use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
-    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements,
-    Partitioning, PlanProperties, ReplaceChildrenOptions, collect,
+    DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements, Partitioning, PlanProperties,
+    collect,
 };
 use futures::TryStreamExt;
 use futures::stream::once;
@@ -111,7 +110,7 @@ impl OptimisticTopKExec {
     fn next_attempt(&self, last: &Attempt, found: usize) -> Result<Option<Attempt>> {
         let first = self.first_attempt().rows;
         let growth = first.checked_div(found).unwrap_or(GROWTH_MAX).min(GROWTH_MAX);
-        let rows = last.rows.saturating_mul(growth).min(JOIN_KEYS_MAX);
+        let rows = last.rows.saturating_mul(growth).min(FEW_KEYS);
         // The attempt's limit is told by its number, which the query itself must not have.
         let is_ambiguous = self.complete.exists(|node| Ok(node.fetch() == Some(first)))?;
         if rows <= last.rows || last.found_before == Some(found) || is_ambiguous {
@@ -126,7 +125,7 @@ impl OptimisticTopKExec {
             is_widened &= wider.is_some();
             Ok(Transformed::yes(wider.unwrap_or(node)))
         });
-        let plan = with_join_keys(with_first_rows(reset_plan_states(wider.data()?)?)?)?;
+        let plan = with_first_rows(reset_plan_states(wider.data()?)?)?;
         Ok(is_widened.then_some(Attempt { plan, rows, found_before: Some(found) }))
     }
 }
@@ -218,22 +217,14 @@ impl ExecutionPlan for OptimisticTopKExec {
         vec![true; 2]
     }
 
-    fn replace_children(
+    fn with_new_children(
         self: Arc<Self>,
         children: Vec<Arc<dyn ExecutionPlan>>,
-        _options: ReplaceChildrenOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         match <[Arc<dyn ExecutionPlan>; 2]>::try_from(children) {
             Ok([attempt, complete]) => Ok(Arc::new(OptimisticTopKExec::new(attempt, complete, self.fetch))),
             Err(_) => internal_err!("OptimisticTopKExec has two children"),
         }
-    }
-
-    fn with_new_children(
-        self: Arc<Self>,
-        children: Vec<Arc<dyn ExecutionPlan>>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        self.replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
     }
 
     fn apply_expressions(

@@ -4,7 +4,7 @@ mod cache_key;
 pub(crate) mod indexed_values;
 
 use crate::context::Statement;
-use crate::expressions::columns::{ScanColumn, same};
+use crate::expressions::columns::{ScanColumn, same, shifted};
 use crate::expressions::implication::implies;
 use crate::expressions::lists::Listed;
 use crate::expressions::resolve::Unknowns;
@@ -249,12 +249,7 @@ pub(crate) fn indexed_column(
 
 /// The predicate with column `used[i]` as column `i`.
 pub(crate) fn renumber(predicate: Arc<dyn PhysicalExpr>, used: &[usize]) -> DfResult<Arc<dyn PhysicalExpr>> {
-    let renumbered = predicate.transform(|expr| {
-        let Some(column) = expr.downcast_ref::<Column>() else { return Ok(Transformed::no(expr)) };
-        let at = used.binary_search(&column.index()).unwrap_or_default();
-        Ok(Transformed::yes(Arc::new(Column::new(column.name(), at)) as Arc<dyn PhysicalExpr>))
-    })?;
-    Ok(renumbered.data)
+    shifted(&predicate, |at| used.binary_search(&at).unwrap_or_default())
 }
 
 impl RowFilter for ExprFilter {

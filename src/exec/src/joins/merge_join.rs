@@ -2,7 +2,7 @@
 //! `enable_hashjoin` is off. The join itself is DataFusion's; its sides are index scans, so nothing is sorted or held whole.
 
 use crate::context::BATCH_ROWS;
-use crate::expressions::columns::substitute;
+use crate::expressions::columns::{outputs_of, substitute};
 use crate::expressions::lists::widens;
 use crate::scan::{ASCENDING, CollectionScanExec, OrderedScanExec};
 use crate::settings::MergeJoins;
@@ -22,8 +22,7 @@ use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::metrics::MetricsSet;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::{
-    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements,
-    PlanProperties, ReplaceChildrenOptions,
+    DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements, PlanProperties,
 };
 use std::fmt;
 use std::sync::Arc;
@@ -135,10 +134,7 @@ impl<'a> Side<'a> {
     /// The scan's column whose order a join key has.
     fn column(&self, key: &Arc<dyn PhysicalExpr>) -> Option<Column> {
         let key = match self.projection {
-            Some(projection) => {
-                let outputs = projection.expr().iter().map(|it| (it.expr.clone(), it.alias.clone()));
-                substitute(key.clone(), &outputs.collect::<Vec<_>>()).ok()?
-            }
+            Some(projection) => substitute(key.clone(), &outputs_of(projection)).ok()?,
             None => key.clone(),
         };
         let is_widened = |cast: &&CastExpr| {
@@ -210,22 +206,17 @@ impl ExecutionPlan for MergeJoinExec {
         vec![false; 2]
     }
 
-    fn replace_children(
-        self: Arc<Self>,
-        children: Vec<Arc<dyn ExecutionPlan>>,
-        options: ReplaceChildrenOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        if children.iter().any(|side| side.properties().partitioning.partition_count() != 1) {
-            return internal_err!("a side of a merge join was partitioned");
-        }
-        Ok(Arc::new(MergeJoinExec::new(self.join.clone().replace_children(children, options)?, self.kind)))
-    }
-
     fn with_new_children(
         self: Arc<Self>,
         children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        self.replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
+        if children.iter().any(|side| side.properties().partitioning.partition_count() != 1) {
+            return internal_err!("a side of a merge join was partitioned");
+        }
+        Ok(Arc::new(MergeJoinExec::new(
+            replace_children_if_necessary(self.join.clone().reset_state()?, children)?,
+            self.kind,
+        )))
     }
 
     fn apply_expressions(

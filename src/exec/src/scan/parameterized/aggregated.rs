@@ -1,7 +1,7 @@
 //! Aggregates over the first rows of each outer row, as in `ARRAY(SELECT id … WHERE tenant = t.id ORDER BY at DESC LIMIT 3)`: their arguments
 //! are evaluated for all outer rows together.
 
-use super::reads_outer;
+use super::first_rows::reads_outer;
 use crate::expressions::columns::projected;
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::array::ArrayRef;

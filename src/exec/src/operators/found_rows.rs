@@ -1,6 +1,8 @@
-//! A leaf operator for rows that were found inline, so that one of DataFusion's operators can process them.
+//! A leaf operator for rows that have been found already, so that one of DataFusion's operators can process them.
 
+use crate::plan_nodes::Plan;
 use arrow::record_batch::RecordBatch;
+use datafusion::common::internal_err;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -9,16 +11,25 @@ use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties,
-    ReplaceChildrenOptions,
 };
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
+use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
 
-type Plan = Arc<dyn ExecutionPlan>;
-
 /// The rows that a plan has returned, with all that the plan promises of them. The operator above may rely on an order only because
 /// two columns are equal or one is constant.
-pub(super) fn in_memory(rows: Vec<RecordBatch>, of: &Plan) -> Plan {
+pub(crate) fn in_memory(rows: Vec<RecordBatch>, of: &Plan) -> Plan {
+    of_stream(stream::iter(rows.into_iter().map(Ok)).boxed(), of)
+}
+
+/// The rows that a plan has returned so far, and then the rest of its stream.
+pub(crate) fn followed_by(rows: Vec<RecordBatch>, rest: SendableRecordBatchStream, of: &Plan) -> Plan {
+    of_stream(stream::iter(rows.into_iter().map(Ok)).chain(rest).boxed(), of)
+}
+
+fn of_stream(rows: BoxStream<'static, Result<RecordBatch>>, of: &Plan) -> Plan {
     let properties = match of.output_partitioning().partition_count() {
         1 => of.properties().clone(),
         _ => {
@@ -28,14 +39,16 @@ pub(super) fn in_memory(rows: Vec<RecordBatch>, of: &Plan) -> Plan {
             Arc::new(PlanProperties::new(promises, one, EmissionType::Incremental, Boundedness::Bounded))
         }
     };
-    Arc::new(FoundRowsExec { rows, properties })
+    Arc::new(FoundRowsExec { rows: Mutex::new(Some(rows)), properties })
 }
 
-#[derive(Debug)]
+/// It can be executed once.
 struct FoundRowsExec {
-    rows: Vec<RecordBatch>,
+    rows: Mutex<Option<BoxStream<'static, Result<RecordBatch>>>>,
     properties: Arc<PlanProperties>,
 }
+
+quiver_base::opaque_debug!(FoundRowsExec);
 
 impl DisplayAs for FoundRowsExec {
     fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -56,10 +69,6 @@ impl ExecutionPlan for FoundRowsExec {
         Vec::new()
     }
 
-    fn replace_children(self: Arc<Self>, _: Vec<Plan>, _: ReplaceChildrenOptions) -> Result<Plan> {
-        Ok(self)
-    }
-
     fn with_new_children(self: Arc<Self>, _: Vec<Plan>) -> Result<Plan> {
         Ok(self)
     }
@@ -72,7 +81,7 @@ impl ExecutionPlan for FoundRowsExec {
     }
 
     fn execute(&self, _partition: usize, _task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let rows = futures::stream::iter(self.rows.clone().into_iter().map(Ok));
+        let Some(rows) = self.rows.lock().take() else { return internal_err!("found rows were read twice") };
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }
 }

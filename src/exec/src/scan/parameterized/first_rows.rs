@@ -2,35 +2,27 @@
 //! `LATERAL (SELECT … WHERE tenant = t.id ORDER BY at DESC LIMIT 3)`. The index is chosen once and searched for each outer row; the rows that it
 //! names are fetched together.
 
-mod aggregated;
-
-use self::aggregated::Aggregated;
-use super::CollectionScanExec;
-use super::in_order::Found;
+use super::aggregated::Aggregated;
+use super::condition::Comparison;
 use crate::context::Statement;
-use crate::expressions::columns::{Output, ScanColumn, substitute};
-use crate::expressions::lists::widens;
+use crate::expressions::columns::{Output, substitute};
 use crate::expressions::params::Param;
-use crate::scan::index_conditions::bounds;
-use arrow::array::{Array, ArrayRef, UInt32Array};
-use arrow::compute::{SortColumn, cast, concat_batches, lexsort_to_indices, take_record_batch};
-use arrow::datatypes::DataType;
+use crate::plan_nodes::{Role, role};
+use crate::scan::CollectionScanExec;
+use crate::scan::in_order::Found;
+use arrow::array::{ArrayRef, UInt32Array};
+use arrow::compute::{SortColumn, concat_batches, lexsort_to_indices, take_record_batch};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
-use datafusion::logical_expr::Operator;
-use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column};
-use datafusion::physical_expr::utils::{collect_columns, conjunction_opt, split_conjunction};
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::utils::{conjunction_opt, split_conjunction};
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
-use quiver_base::ColumnId;
-use quiver_storage::{Allowed, Constraint, IndexScan};
+use quiver_storage::IndexScan;
 use std::sync::Arc;
 
 /// For more rows in all, a run of the query for each outer row takes hardly longer.
@@ -49,16 +41,6 @@ pub(crate) struct IndexLoop {
     rows: usize,
     /// What makes one row of these.
     aggregated: Option<Aggregated>,
-}
-
-/// `column op value`.
-#[derive(Debug)]
-struct Comparison {
-    column: ColumnId,
-    ty: DataType,
-    op: Operator,
-    /// Over the outer rows.
-    value: Arc<dyn PhysicalExpr>,
 }
 
 impl IndexLoop {
@@ -89,10 +71,9 @@ impl IndexLoop {
                 sort.expr().iter().map(|key| Some(PhysicalSortExpr::new(over_scan(&key.expr)?, key.options)));
             below.order = keys.collect::<Option<_>>()?;
         } else {
-            let hands_on = plan.is::<SortPreservingMergeExec>()
-                || plan.is::<CoalescePartitionsExec>()
-                || plan.is::<CooperativeExec>()
-                || plan.downcast_ref::<GlobalLimitExec>().is_some_and(|limit| limit.skip() == 0);
+            let skips = plan.downcast_ref::<GlobalLimitExec>().is_some_and(|limit| limit.skip() > 0);
+            let hands_on =
+                matches!(role(plan), Role::Passes | Role::Moves | Role::Sorts | Role::Limits) && !skips;
             return hands_on.then_some(below);
         }
         Some(below)
@@ -102,8 +83,7 @@ impl IndexLoop {
         let rows = scan.wanted.as_ref().filter(|wanted| wanted.group_by.is_empty())?.rows;
         let conjuncts = split_conjunction(scan.predicate.as_ref()?.expr()).into_iter().cloned();
         let (correlated, own): (Vec<_>, Vec<_>) = conjuncts.partition(|it| reads_outer(it, outer));
-        let comparisons =
-            correlated.iter().map(|it| Comparison::of(it, scan, outer)).collect::<Option<_>>()?;
+        let comparisons = correlated.iter().map(|it| comparison(it, scan, outer)).collect::<Option<_>>()?;
         let schema = scan.schema();
         let names = schema.fields().iter().map(|field| field.name()).enumerate();
         let outputs = names.map(|(at, name)| (Arc::new(Column::new(name, at)) as _, name.clone())).collect();
@@ -154,26 +134,30 @@ impl IndexLoop {
         else {
             return Ok(None);
         };
-        let Ok(values) = self.comparisons.iter().map(|it| it.values(outer)).collect::<Result<Vec<_>>>()
+        let Some(values) = self.comparisons.iter().map(|it| it.values(outer)).collect::<Option<Vec<_>>>()
         else {
             return Ok(None);
         };
         let constraints = |row| {
-            self.comparisons.iter().zip(&values).map(move |(it, values)| it.constraint(values.slice(row, 1)))
+            let mut all = Vec::with_capacity(values.len());
+            self.comparisons
+                .iter()
+                .zip(&values)
+                .all(|(it, values)| it.constrain(values, row, &mut all))
+                .then_some((row, all))
         };
-        let known = (0..outer.num_rows()).filter(|row| values.iter().all(|values| values.is_valid(*row)));
-        let Some(first) = known.clone().next() else { return Ok(None) };
+        let known = (0..outer.num_rows()).filter_map(constraints);
+        let Some((_, first)) = known.clone().next() else { return Ok(None) };
         let layout = query.layout(&self.scan.table);
         let filter = self.scan.predicate.as_ref().map(|it| it.prepare(query.as_ref())).transpose()?;
-        let first: Vec<Constraint> = constraints(first).collect();
         let Some(mut scan) = IndexScan::choose(&layout, wanted, filter.as_deref(), &first)? else {
             return Ok(None);
         };
         let (mut of, mut found) = (Vec::new(), Found { index: scan.index(), rows: Vec::new() });
         for (_, snapshot) in &shards {
             let (index, mut all) = (snapshot.index_reader(&scan)?, Vec::new());
-            for row in known.clone() {
-                if of.len().saturating_add(self.rows) > ROWS_MAX || !scan.rebind(constraints(row))? {
+            for (row, constraints) in known.clone() {
+                if of.len().saturating_add(self.rows) > ROWS_MAX || !scan.rebind(constraints)? {
                     return Ok(None);
                 }
                 query.check_cancel()?;
@@ -190,43 +174,21 @@ impl IndexLoop {
     }
 }
 
-impl Comparison {
-    fn of(expr: &Arc<dyn PhysicalExpr>, scan: &CollectionScanExec, outer: &[String]) -> Option<Comparison> {
-        let binary = expr.downcast_ref::<BinaryExpr>()?;
-        let (column, op, value) = match reads_outer(binary.right(), outer) {
-            true => (binary.left(), *binary.op(), binary.right()),
-            false => (binary.right(), binary.op().swap()?, binary.left()),
-        };
-        let widened = column.downcast_ref::<CastExpr>();
-        let at = widened.map_or(column, CastExpr::expr).downcast_ref::<Column>()?.index();
-        let ty = scan.table_schema.field(at).data_type().clone();
-        let ScanColumn::Stored(column) = scan.table_columns[at] else { return None };
-        let is_understood = match widened {
-            Some(cast) => op == Operator::Eq && widens(&ty, cast.cast_type()),
-            None => op == Operator::Eq || bounds(op, ()).is_some(),
-        };
-        if !is_understood || !collect_columns(value).is_empty() {
-            return None;
-        }
-        let value = value.clone().transform_up(|part| {
-            Ok(match outer_column(&part, outer) {
-                Some(at) => Transformed::yes(Arc::new(Column::new(&outer[at], at)) as _),
-                None => Transformed::no(part),
-            })
-        });
-        Some(Comparison { column, ty, op, value: value.data().ok()? })
-    }
-
-    /// A value for each outer row; NULL where it is beyond the column's type.
-    fn values(&self, outer: &RecordBatch) -> Result<ArrayRef> {
-        let values = self.value.evaluate(outer)?.into_array(outer.num_rows())?;
-        Ok(if widens(&self.ty, values.data_type()) { cast(&values, &self.ty)? } else { values })
-    }
-
-    fn constraint(&self, value: ArrayRef) -> Constraint {
-        let between = bounds(self.op, value.clone()).map(|(low, high)| Allowed::Between(low, high));
-        Constraint { column: self.column, allowed: between.unwrap_or(Allowed::Values(value)) }
-    }
+/// A condition that compares a column with a value of the outer row, if an index answers it exactly.
+fn comparison(
+    condition: &Arc<dyn PhysicalExpr>,
+    scan: &CollectionScanExec,
+    outer: &[String],
+) -> Option<Comparison> {
+    let over_both = condition.clone().transform_up(|part| {
+        Ok(match outer_column(&part, outer) {
+            Some(at) => {
+                Transformed::yes(Arc::new(Column::new(&outer[at], scan.table_columns.len() + at)) as _)
+            }
+            None => Transformed::no(part),
+        })
+    });
+    Comparison::of(&over_both.data().ok()?, scan).filter(|comparison| comparison.is_exact)
 }
 
 /// The column of the outer rows that a parameter stands for.
@@ -235,6 +197,6 @@ fn outer_column(expr: &Arc<dyn PhysicalExpr>, outer: &[String]) -> Option<usize>
     outer.iter().position(|name| name == param.id())
 }
 
-fn reads_outer(expr: &Arc<dyn PhysicalExpr>, outer: &[String]) -> bool {
+pub(super) fn reads_outer(expr: &Arc<dyn PhysicalExpr>, outer: &[String]) -> bool {
     expr.exists(|part| Ok(outer_column(part, outer).is_some())).unwrap_or(true)
 }

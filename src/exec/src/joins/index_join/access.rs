@@ -1,0 +1,165 @@
+//! Decides how the outer rows of a join can confine its inner side, and passes their keys down to the inner side's scans.
+
+use crate::expressions::columns::{Output, outputs_of, shifted, substitute};
+use crate::joins::Join;
+use crate::operators::cancel::Asking;
+use crate::plan_nodes::{Expression, Plan, Role, is_transparent, role};
+use crate::scan::CollectionScanExec;
+use crate::scan::parameterized::{IndexCondition, uncast};
+use crate::short_circuit::may_fail_on_ordinary_values;
+use arrow::array::ArrayRef;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{JoinSide, JoinType};
+use datafusion::error::Result;
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::expressions::{BinaryExpr, Column};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
+use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use std::sync::Arc;
+
+/// The ways in which a join can avoid reading all of its right side.
+#[derive(Debug)]
+pub(in crate::joins) struct Access {
+    /// The condition for a parameterised scan, if the right side is a table with an index for it.
+    pub(super) condition: Option<IndexCondition>,
+    /// The position of a join key that scans below the right side can be confined to, through aggregates and unions too.
+    pub(super) key: Option<usize>,
+    /// Without an index, the keys only spare an aggregate the groups that have no partner.
+    pub(in crate::joins) has_index: bool,
+}
+
+impl Access {
+    pub(in crate::joins) fn of(join: &Join) -> Option<Access> {
+        use JoinType::{Full, Right, RightAnti, RightMark};
+        if matches!(join.kind, Full | Right | RightAnti | RightMark)
+            || join.matches_nulls
+            || join.is_null_aware
+        {
+            return None;
+        }
+        let takes = |key: &Expression, is_enough: &dyn Fn(&CollectionScanExec, &Expression, bool) -> bool| {
+            let accept = |scan: &CollectionScanExec, key: &Expression, is_grouped| {
+                Ok(is_enough(scan, key, is_grouped).then(|| scan.clone()))
+            };
+            with_scans(&join.right, key.clone(), false, &accept).is_ok_and(|changed| changed.transformed)
+        };
+        let indexed = join.on.iter().position(|(_, key)| takes(key, &|scan, key, _| scan.leads_index(key)));
+        let key = indexed
+            .or_else(|| join.on.iter().position(|(_, key)| takes(key, &|_, _, is_grouped| is_grouped)));
+        let condition = condition_of(join).ok().flatten();
+        let has_index = indexed.is_some() || condition.is_some();
+        (has_index || key.is_some()).then_some(Access { condition, key, has_index })
+    }
+
+    /// The right side with scans that EXPLAIN shows as receiving values.
+    pub(super) fn marked(&self, join: &Join) -> Result<Plan> {
+        let marked = match (&self.condition, self.key) {
+            (Some(condition), _) => join.right.clone().transform_up(|node| {
+                let scan = node
+                    .downcast_ref()
+                    .map(|scan: &CollectionScanExec| scan.with_join_keys(&condition.compared()));
+                Ok(scan.map_or(Transformed::no(node), |scan| Transformed::yes(Arc::new(scan) as Plan)))
+            }),
+            (None, Some(at)) => with_scans(&join.right, join.on[at].1.clone(), false, &|scan, key, _| {
+                Ok(scan.leads_index(key).then(|| scan.with_join_keys(std::slice::from_ref(key))))
+            }),
+            (None, None) => Ok(Transformed::no(join.right.clone())),
+        };
+        Ok(marked?.data)
+    }
+}
+
+/// The plan without the rows whose key is not among the values, as far as its scans can leave them out.
+pub(super) fn with_partners_of(plan: &Plan, key: &Expression, values: &ArrayRef) -> Result<Plan> {
+    Ok(with_scans(plan, key.clone(), false, &|scan, key, _| scan.with_partners_of(key, values))?.data)
+}
+
+/// The scan of a plan that returns one row for each row of a table, and the projections above it, the lowest first.
+pub(super) fn table_below(mut plan: &Plan) -> Option<(&CollectionScanExec, Vec<ProjectionExec>)> {
+    let mut projections = Vec::new();
+    while is_transparent(plan) || role(plan) == Role::Projects {
+        projections.splice(0..0, plan.downcast_ref::<ProjectionExec>().cloned());
+        plan = plan.children()[0];
+    }
+    let scan = plan.downcast_ref::<CollectionScanExec>().filter(|scan| takes_values(scan))?;
+    Some((scan, projections))
+}
+
+fn takes_values(scan: &CollectionScanExec) -> bool {
+    scan.lookup.is_none() && scan.limit().is_none()
+}
+
+fn condition_of(join: &Join) -> Result<Option<IndexCondition>> {
+    // One scan for all keys finds the first partners in an index's order, which a scan for each key would not.
+    let Some((scan, projections)) = table_below(&join.right).filter(|(scan, _)| !scan.needs_first_partners())
+    else {
+        return Ok(None);
+    };
+    let mut inner = scan.outputs_over_table();
+    for projection in &projections {
+        let over_table = |(expr, name): Output| Ok((substitute(expr, &inner)?, name));
+        inner = outputs_of(projection).into_iter().map(over_table).collect::<Result<_>>()?;
+    }
+    // A row that several outer rows find has its columns computed for each.
+    if inner.iter().any(|(expr, _)| is_volatile(expr)) {
+        return Ok(None);
+    }
+    let width = scan.table_schema.fields().len();
+    let mut conditions: Vec<Expression> = Vec::new();
+    for (outer, key) in &join.on {
+        let (key, value) = (substitute(key.clone(), &inner)?, shifted(outer, |at| at + width)?);
+        conditions.push(Arc::new(BinaryExpr::new(key, Operator::Eq, value)));
+    }
+    if let Some(filter) = &join.filter {
+        let columns = filter.column_indices().iter().map(|column| match column.side {
+            JoinSide::Right => inner[column.index].clone(),
+            _ => (Arc::new(Column::new("outer", width + column.index)) as _, String::new()),
+        });
+        let condition = filter.expression().downcast_ref::<Asking>().map_or(filter.expression(), |it| &it.0);
+        conditions.push(substitute(condition.clone(), &columns.collect::<Vec<_>>())?);
+    }
+    Ok(IndexCondition::of(&conditions, scan))
+}
+
+type Change<'a> = &'a dyn Fn(&CollectionScanExec, &Expression, bool) -> Result<Option<CollectionScanExec>>;
+
+/// Traces a key down to the scans that it stems from, and lets `change` replace them. `change` receives the key over the table, and
+/// whether the scan is below an aggregate.
+fn with_scans(
+    plan: &Plan,
+    key: Expression,
+    is_grouped: bool,
+    change: Change<'_>,
+) -> Result<Transformed<Plan>> {
+    let unchanged = Ok(Transformed::no(plan.clone()));
+    if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
+        let Some(key) = scan.over_table(key).filter(|_| takes_values(scan)) else { return unchanged };
+        // A filter above the scan may be there to protect the key.
+        if may_fail_on_ordinary_values(&key, &scan.table_schema) && !scan.leads_index(&key) {
+            return unchanged;
+        }
+        let changed = change(scan, uncast(&key, &scan.table_schema), is_grouped)?;
+        return changed.map_or(unchanged, |scan| Ok(Transformed::yes(Arc::new(scan))));
+    }
+    let aggregate = plan.downcast_ref::<AggregateExec>().filter(|it| it.group_expr().is_single());
+    let key = if plan.fetch().is_some() {
+        return unchanged;
+    } else if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
+        substitute(key, &outputs_of(projection))?
+    } else if let Some(kept) = plan.downcast_ref::<FilterExec>().and_then(|it| it.projection().as_ref()) {
+        shifted(&key, |at| kept[at])?
+    } else if let Some(groups) = aggregate.map(|it| it.group_expr().expr()) {
+        // Another expression might tell apart rows of one group.
+        let column = uncast(&key, &plan.schema()).downcast_ref::<Column>().map(Column::index);
+        let Some((group, _)) = column.and_then(|at| groups.get(at)) else { return unchanged };
+        group.clone()
+    } else if matches!(role(plan), Role::Passes | Role::Moves | Role::Sorts | Role::Filters | Role::Unites) {
+        key
+    } else {
+        return unchanged;
+    };
+    plan.clone()
+        .map_children(|input| with_scans(&input, key.clone(), is_grouped || aggregate.is_some(), change))
+}

@@ -1,0 +1,138 @@
+//! Plans joins by cost: their order, their sides, and whether an index finds the inner rows.
+//!
+//! | file | job |
+//! |---|---|
+//! | `estimate.rs` | estimates the rows and the cost of a plan |
+//! | `order.rs` | reorders joins |
+//! | `index_join` | joins by a parameterised index scan |
+//! | `merge_join.rs` | joins two tables in index order when a hash table would not fit in memory |
+
+mod estimate;
+pub(crate) mod index_join;
+pub(crate) mod merge_join;
+mod order;
+
+use crate::plan_nodes::{Plan, Role, role};
+use crate::settings::RuleSet;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::{JoinType, NullEquality};
+use datafusion::error::Result;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::joins::utils::JoinFilter;
+use datafusion::physical_plan::joins::{
+    CrossJoinExec, HashJoinExec, JoinOn, NestedLoopJoinExec, PartitionMode,
+};
+use estimate::Estimator;
+use std::sync::Arc;
+
+/// From this many rows on, several tasks build a hash table, which is worth repartitioning both sides.
+const PARTITIONED_ROWS_MIN: f64 = 2e6;
+
+/// The rule that orders joins and chooses their sides. It replaces DataFusion's, which knows neither indexes nor distinct values.
+#[derive(Debug)]
+pub(crate) struct PlanJoins(pub(crate) RuleSet);
+
+impl PhysicalOptimizerRule for PlanJoins {
+    fn optimize(&self, mut plan: Plan, config: &ConfigOptions) -> Result<Plan> {
+        if !plan.exists(|node| Ok(role(node) == Role::Joins))? {
+            return Ok(plan);
+        }
+        let mut estimator = Estimator::new(&plan, self.0)?;
+        if self.0 == RuleSet::All {
+            plan = order::reordered(plan, &mut estimator)?;
+        }
+        plan.transform_up(|node| with_sides(node, &mut estimator, config.execution.target_partitions)).data()
+    }
+
+    fn name(&self) -> &str {
+        "join_selection"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// Makes the cheaper side of a join its left one, which is read first.
+fn with_sides(node: Plan, estimator: &mut Estimator, tasks: usize) -> Result<Transformed<Plan>> {
+    let Some(join) = Join::of(&node) else { return Ok(Transformed::no(node)) };
+    let (is_swapped, _) = estimator.best_sides(&join);
+    let build = estimator.of(if is_swapped { &join.right } else { &join.left });
+    let is_large = build.rows >= PARTITIONED_ROWS_MIN && tasks > 1 && !join.is_null_aware;
+    let mode = if is_large { PartitionMode::Partitioned } else { PartitionMode::CollectLeft };
+    Ok(Transformed::yes(if let Some(hash) = node.downcast_ref::<HashJoinExec>() {
+        if is_swapped {
+            hash.swap_inputs(mode)?
+        } else {
+            hash.builder().with_partition_mode(mode).build_exec()?
+        }
+    } else if let Some(looped) = node.downcast_ref::<NestedLoopJoinExec>().filter(|_| is_swapped) {
+        looped.swap_inputs()?
+    } else if let Some(cross) = node.downcast_ref::<CrossJoinExec>().filter(|_| is_swapped) {
+        cross.swap_inputs()?
+    } else {
+        return Ok(Transformed::no(node));
+    }))
+}
+
+/// The parts of one of DataFusion's hash, nested-loop and cross joins.
+#[derive(Clone, Debug)]
+struct Join {
+    left: Plan,
+    right: Plan,
+    kind: JoinType,
+    on: JoinOn,
+    filter: Option<JoinFilter>,
+    projection: Option<Arc<[usize]>>,
+    /// Whether keys are compared as by IS NOT DISTINCT FROM.
+    matches_nulls: bool,
+    /// Whether it implements NOT IN, which has to know of any NULL on its right side.
+    is_null_aware: bool,
+}
+
+impl Join {
+    fn of(plan: &Plan) -> Option<Join> {
+        if let Some(hash) = plan.downcast_ref::<HashJoinExec>() {
+            return Some(Join {
+                projection: hash.projection.clone(),
+                matches_nulls: hash.null_equality() == NullEquality::NullEqualsNull,
+                is_null_aware: hash.null_aware,
+                ..Join::new(
+                    hash.left(),
+                    hash.right(),
+                    *hash.join_type(),
+                    hash.on().to_vec(),
+                    hash.filter().cloned(),
+                )
+            });
+        }
+        if let Some(looped) = plan.downcast_ref::<NestedLoopJoinExec>() {
+            let join = Join::new(
+                looped.left(),
+                looped.right(),
+                *looped.join_type(),
+                Vec::new(),
+                looped.filter().cloned(),
+            );
+            return Some(Join { projection: looped.projection().clone(), ..join });
+        }
+        let cross = plan.downcast_ref::<CrossJoinExec>()?;
+        Some(Join::new(cross.left(), cross.right(), JoinType::Inner, Vec::new(), None))
+    }
+
+    fn new(left: &Plan, right: &Plan, kind: JoinType, on: JoinOn, filter: Option<JoinFilter>) -> Join {
+        let (left, right) = (left.clone(), right.clone());
+        Join { left, right, kind, on, filter, projection: None, matches_nulls: false, is_null_aware: false }
+    }
+
+    /// The same pairs with the sides exchanged, without the projection.
+    fn swapped(&self) -> Join {
+        let on = self.on.iter().map(|(left, right)| (right.clone(), left.clone())).collect();
+        let filter = self.filter.as_ref().map(JoinFilter::swap);
+        Join {
+            matches_nulls: self.matches_nulls,
+            ..Join::new(&self.right, &self.left, self.kind.swap(), on, filter)
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The properties of each physical operator that rules, the plan cache and the inline executor depend on.
+//!
+//! An operator that is not named here gets the cautious defaults: nothing is passed through it, and its plan is never reused.
+
+use datafusion::datasource::memory::{DataSourceExec, MemorySourceConfig};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::coop::CooperativeExec;
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
+use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::unnest::UnnestExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+use std::sync::Arc;
+
+/// A physical operator with its inputs.
+pub(crate) type Plan = Arc<dyn ExecutionPlan>;
+/// A physical expression.
+pub(crate) type Expression = Arc<dyn PhysicalExpr>;
+
+/// The properties of one operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Node {
+    pub(crate) role: Role,
+    /// Whether the operator can run again once its state has been reset.
+    pub(crate) is_reusable: bool,
+    /// Whether it runs each input once, and as it is. Others run an input for each row or round, or look inside it.
+    pub(crate) runs_inputs_once: bool,
+}
+
+/// What an operator does with the rows of its inputs. Apart from that, it may have a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// It returns each partition as it is.
+    Passes,
+    /// It moves rows between partitions.
+    Moves,
+    /// It sorts rows, or merges sorted partitions.
+    Sorts,
+    /// It applies OFFSET and LIMIT.
+    Limits,
+    /// It computes columns for each row.
+    Projects,
+    /// It drops rows, and perhaps columns.
+    Filters,
+    /// It returns the rows of all its inputs.
+    Unites,
+    /// It pairs the rows of two inputs.
+    Joins,
+    /// It has no input, and its rows are known when it is planned.
+    Constant,
+    /// It does anything else.
+    Other,
+}
+
+impl Node {
+    /// The properties of the top operator of a plan. Quiver's own operators are known by name, so that this module imports none.
+    pub(crate) fn of(plan: &Plan) -> Node {
+        let plain = |role| Node { role, is_reusable: true, runs_inputs_once: true };
+        let unknown = Node { role: Role::Other, is_reusable: false, runs_inputs_once: false };
+        if let Some(role) = role_in_datafusion(plan) {
+            return plain(role);
+        }
+        match plan.name() {
+            "UnorderedExec" => plain(Role::Passes),
+            "AppendExec" => plain(Role::Moves),
+            "IndexJoinExec" => plain(Role::Joins),
+            "CollectionScanExec" | "LateralApplyExec" | "OptimisticTopKExec" | "RecursionExec"
+            | "SearchRoundsExec" | "SystemScanExec" | "VectorTopKExec" | "WorkTableExec" => {
+                Node { is_reusable: true, ..unknown }
+            }
+            _ => unknown,
+        }
+    }
+}
+
+/// The role of the top operator of a plan.
+pub(crate) fn role(plan: &Plan) -> Role {
+    Node::of(plan).role
+}
+
+/// Whether an operator returns exactly the rows and columns of its input, perhaps in other partitions.
+pub(crate) fn is_transparent(plan: &Plan) -> bool {
+    matches!(role(plan), Role::Passes | Role::Moves) && plan.fetch().is_none()
+}
+
+fn role_in_datafusion(plan: &Plan) -> Option<Role> {
+    let is_values = |source: &DataSourceExec| source.data_source().is::<MemorySourceConfig>();
+    Some(if plan.is::<ProjectionExec>() {
+        Role::Projects
+    } else if plan.is::<CooperativeExec>() {
+        Role::Passes
+    } else if plan.is::<CoalescePartitionsExec>() || plan.is::<RepartitionExec>() {
+        Role::Moves
+    } else if plan.is::<FilterExec>() {
+        Role::Filters
+    } else if plan.is::<SortExec>() || plan.is::<SortPreservingMergeExec>() {
+        Role::Sorts
+    } else if plan.is::<GlobalLimitExec>() || plan.is::<LocalLimitExec>() {
+        Role::Limits
+    } else if plan.is::<UnionExec>() {
+        Role::Unites
+    } else if plan.is::<HashJoinExec>() || plan.is::<NestedLoopJoinExec>() || plan.is::<CrossJoinExec>() {
+        Role::Joins
+    } else if plan.is::<PlaceholderRowExec>()
+        || plan.is::<EmptyExec>()
+        || plan.downcast_ref().is_some_and(is_values)
+    {
+        Role::Constant
+    } else if plan.is::<AggregateExec>()
+        || plan.is::<WindowAggExec>()
+        || plan.is::<BoundedWindowAggExec>()
+        || plan.is::<UnnestExec>()
+        || plan.is::<ScalarSubqueryExec>()
+    {
+        Role::Other
+    } else {
+        return None;
+    })
+}

@@ -1,0 +1,105 @@
+//! Estimates from a sample of a table: how many rows pass a scan's filter, and how many distinct values a column has. The sample
+//! is read while a join is planned, so no statistics have to be stored or refreshed.
+
+use super::CollectionScanExec;
+use crate::context::Statement;
+use crate::expressions::params::Expected;
+use crate::scan::filter::Predicate;
+use crate::scan::join_keys::unique_key;
+use arrow::record_batch::RecordBatch;
+use arrow::row::{RowConverter, SortField};
+use parking_lot::Mutex;
+use quiver_base::ColumnId;
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock, Weak};
+
+/// The sample consists of runs of adjacent rows, because each run decodes a block of each column.
+const RUNS: usize = 16;
+const RUN_ROWS: usize = 64;
+
+/// The access of a scan to the statement that plans it. The references are weak, because a cached plan must not hold a snapshot.
+#[derive(Debug)]
+pub(crate) struct Sampler {
+    statement: Weak<dyn Statement>,
+    expected: Weak<Expected>,
+    pub(super) passing_share: OnceLock<Option<f64>>,
+    distinct: Mutex<HashMap<ColumnId, Option<f64>>>,
+}
+
+impl Sampler {
+    pub(super) fn new(statement: &Arc<dyn Statement>, expected: Option<&Arc<Expected>>) -> Arc<Sampler> {
+        let (statement, expected) =
+            (Arc::downgrade(statement), expected.map_or_else(Weak::new, Arc::downgrade));
+        Arc::new(Sampler { statement, expected, passing_share: OnceLock::new(), distinct: Mutex::default() })
+    }
+}
+
+impl CollectionScanExec {
+    /// Samples the filter, unless an index has counted its rows. The estimates of this scan use the result from then on.
+    pub(crate) fn sample_filter(&self) {
+        let is_counted = self.passing_estimate.is_some() && self.passing_estimate < self.rows_estimate;
+        let (Some(sampler), Some(predicate), false) = (&self.sampler, &self.predicate, is_counted) else {
+            return;
+        };
+        sampler.passing_share.get_or_init(|| {
+            let statement = sampler.statement.upgrade().filter(|_| self.lookup.is_none())?;
+            let prepare = || predicate.prepare(statement.as_ref()).ok();
+            let filter =
+                sampler.expected.upgrade().map_or_else(prepare, |expected| expected.with(prepare))?;
+            // A filter that fails does so again when the query runs.
+            let passes = filter.evaluate(&self.sample(statement.as_ref(), filter.columns())?).ok()?;
+            Some((passes.true_count() as f64).max(0.5) / passes.len() as f64)
+        });
+    }
+
+    /// The id of a column of the table, and whether it is a unique key by itself.
+    pub(crate) fn stored_key(&self, column: usize) -> Option<(ColumnId, bool)> {
+        Predicate::ids(&self.table_columns)[column].map(|id| (id, unique_key(&self.table, id).is_some()))
+    }
+
+    /// Estimates the distinct values of a column in the whole table.
+    pub(crate) fn distinct_values(&self, column: ColumnId) -> Option<f64> {
+        let sampler = self.sampler.as_ref()?;
+        *sampler.distinct.lock().entry(column).or_insert_with(|| {
+            let sample = self.sample(sampler.statement.upgrade()?.as_ref(), &[column])?;
+            let converter =
+                RowConverter::new(vec![SortField::new(sample.column(0).data_type().clone())]).ok()?;
+            let rows = converter.convert_columns(sample.columns()).ok()?;
+            Some(distinct_in(rows.iter(), self.rows_estimate? as f64))
+        })
+    }
+
+    fn sample(&self, statement: &dyn Statement, columns: &[ColumnId]) -> Option<RecordBatch> {
+        // Planning does not wait for another machine.
+        let snapshot =
+            statement.snapshots(&self.table).ok()?.into_iter().next().filter(|it| it.is_local())?;
+        let rows = snapshot.sample_runs(RUNS, RUN_ROWS).ok().filter(|rows| !rows.is_empty())?;
+        snapshot.fetch(&statement.layout(&self.table), &rows, columns).ok()
+    }
+}
+
+/// The estimator of Haas and Stokes, which PostgreSQL uses too. A value counts once in each run, because adjacent rows often share one.
+fn distinct_in<T: std::hash::Hash + Eq>(sample: impl ExactSizeIterator<Item = T>, table_rows: f64) -> f64 {
+    let (sampled, mut runs_of) = (sample.len() as f64, HashMap::new());
+    for (at, value) in sample.enumerate() {
+        let (last, runs) = runs_of.entry(value).or_insert((usize::MAX, 0_u32));
+        *runs += u32::from(std::mem::replace(last, at / RUN_ROWS) != at / RUN_ROWS);
+    }
+    let seen: f64 = runs_of.values().map(|(_, runs)| f64::from(*runs)).sum();
+    let once = runs_of.values().filter(|(_, runs)| *runs == 1).count() as f64;
+    seen * runs_of.len() as f64 / (seen - once + once * (sampled / table_rows).min(1.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn adjacent_duplicates_do_not_hide_the_distinct_values() {
+        let estimate = |value: fn(usize) -> usize| distinct_in((0..RUNS * RUN_ROWS).map(value), 1e6).round();
+        assert_eq!(
+            [estimate(|at| at % 25), estimate(|at| at / 4), estimate(|at| at)],
+            [25.0, 250_000.0, 1e6]
+        );
+    }
+}
