@@ -92,6 +92,7 @@ UNRESTRICTED = [
     "SELECT (SELECT count(*) FROM pg_class WHERE relname = 'doc'), (SELECT count(*) FROM pg_class WHERE relname = 'acc')",
     """SELECT relname, (SELECT attname FROM pg_attribute WHERE attrelid = c.oid ORDER BY attnum DESC LIMIT 1)
         FROM pg_class c WHERE relname IN ('doc', 'acc', 'names')""",
+    "SELECT (SELECT attname FROM pg_attribute WHERE atttypid = t.oid ORDER BY attrelid, attnum LIMIT 1) FROM pg_type t WHERE oid < 26",
     """WITH RECURSIVE up(rel) AS (SELECT '_doc'::regclass::oid UNION SELECT confrelid FROM up JOIN pg_constraint ON conrelid = rel
         JOIN pg_class c ON c.oid = confrelid) SELECT rel::regclass::text FROM up""",
 ]

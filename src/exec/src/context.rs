@@ -1,6 +1,7 @@
 //! The state that a running query needs besides its plan. It is an extension of DataFusion's session config, so that a plan holds
 //! no snapshot and can be reused.
 
+use crate::generated_rows::GeneratedRows;
 use crate::settings::{MergeJoins, Methods, SearchSettings};
 use arrow::record_batch::RecordBatch;
 use datafusion::execution::TaskContext;
@@ -33,6 +34,8 @@ pub struct QueryContext {
     pub cancel: Arc<AtomicBool>,
     /// Rows that were found before the plan runs: see [`crate::WorkTable::given`].
     pub given: Vec<Vec<RecordBatch>>,
+    /// The system relations that the statement has scanned in full.
+    pub generated: GeneratedRows,
 }
 
 quiver_base::opaque_debug!(QueryContext);

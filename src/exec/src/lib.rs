@@ -10,8 +10,8 @@
 //! | `inline` | The executor for plans that are too short to be worth a task |
 //! | `index_plans` | Rules that let sorts, limits and aggregates use indexes |
 //! | `joins` | The order, the sides and the methods of joins |
-//! | `operators` | General physical operators that DataFusion lacks |
 //! | `search` | Vector searches |
+//! | `operators` | General physical operators that DataFusion lacks |
 //! | `system` | Scans of system relations, with lookups by oid and name |
 //! | `correlated` | Lateral joins and correlated subqueries |
 //! | `scan` | Table scans, key look-ups and index scans |
@@ -26,6 +26,7 @@ mod correlated;
 mod distributed;
 mod engine;
 mod expressions;
+mod generated_rows;
 mod index_plans;
 mod inline;
 mod joins;
@@ -51,6 +52,7 @@ pub use context::{QueryContext, SessionInputs};
 pub use correlated::{is_correlated, is_volatile, outer_columns};
 pub use engine::{Engine, evaluate};
 pub use expressions::lists::one_of;
+pub use generated_rows::GeneratedRows;
 pub use operators::apply::plan_for_each_row;
 pub use operators::work_table::WorkTable;
 pub use optimizer::top_k_pushdown::bounds_rank;

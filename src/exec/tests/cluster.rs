@@ -68,6 +68,7 @@ impl Node {
         let context = QueryContext {
             methods: Default::default(),
             given: Vec::new(),
+            generated: Default::default(),
             view: txn.read_view(),
             query_nodes: None,
             search: SearchSettings { ef_search: 100, ..SearchSettings::default() },

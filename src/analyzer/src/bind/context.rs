@@ -14,7 +14,7 @@ use quiver_backends::functions::{FunctionContext, FunctionSet};
 use quiver_base::{Error, Result, SqlType, TableId};
 use quiver_catalog::{CatalogContext, CatalogNames};
 use quiver_cluster::{Cluster, Database, ReadView, Table, View};
-use quiver_exec::{CollectionTable, Engine, Methods, QueryContext, RuleSet, SearchSettings};
+use quiver_exec::{CollectionTable, Engine, GeneratedRows, Methods, QueryContext, RuleSet, SearchSettings};
 use quiver_parser::Extensions;
 use quiver_settings::Settings;
 use quiver_types::decode::InputStyle;
@@ -119,6 +119,7 @@ impl Binder {
             session_inputs: ctx.session.clone(),
             cancel: ctx.cancel.clone(),
             given: ctx.locked_rows.clone(),
+            generated: GeneratedRows::default(),
         }
     }
 

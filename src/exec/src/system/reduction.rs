@@ -77,12 +77,17 @@ impl Scan {
     }
 
     /// Reads the rows that satisfy the known restrictions and the predicate. Also returns how many rows were generated.
-    fn read(&self, pending: &Pending) -> Result<(RecordBatch, usize)> {
+    fn read(&self, pending: &Pending, statement: &QueryContext) -> Result<(RecordBatch, usize)> {
         if pending.known.iter().any(|(_, keys)| keys.is_empty()) {
             return Ok((RecordBatch::new_empty(self.schema.clone()), 0));
         }
         let lookup = pending.best.map(|best| self.lookup(&pending.known[best]));
-        let mut rows = self.relation.read(lookup, &self.columns, &self.schema).map_err(to_datafusion)?;
+        let generate = || self.relation.read(lookup, &self.columns, &self.schema);
+        let rows = match lookup {
+            Some(_) => generate(),
+            None => statement.generated.get_or_generate(self.relation.clone(), &self.columns, generate),
+        };
+        let mut rows = rows.map_err(to_datafusion)?;
         let generated = rows.num_rows();
         for (column, keys) in &pending.known {
             let found = keys.contains(rows.column(*column));
@@ -138,7 +143,7 @@ impl Reduction {
     }
 
     /// The rows of a scan, and how many were generated.
-    pub(super) fn rows(&self, scan: usize, statement: Weak<QueryContext>) -> Result<(RecordBatch, usize)> {
+    pub(super) fn rows(&self, scan: usize, statement: &Arc<QueryContext>) -> Result<(RecordBatch, usize)> {
         self.with_read(scan, statement, |progress| {
             if let Some(found) = few_rows(progress) {
                 return Ok(found);
@@ -151,7 +156,7 @@ impl Reduction {
     }
 
     /// The rows of a scan if they are few. Otherwise they stay here for [`Self::rows`].
-    pub(super) fn few_rows(&self, scan: usize, statement: Weak<QueryContext>) -> Result<Option<RecordBatch>> {
+    pub(super) fn few_rows(&self, scan: usize, statement: &Arc<QueryContext>) -> Result<Option<RecordBatch>> {
         self.with_read(scan, statement, |progress| few_rows(progress).map(|(rows, _)| rows))
     }
 
@@ -159,19 +164,22 @@ impl Reduction {
     fn with_read<T>(
         &self,
         wanted: usize,
-        statement: Weak<QueryContext>,
+        statement: &Arc<QueryContext>,
         then: impl FnOnce(&mut Progress) -> T,
     ) -> Result<T> {
         let params: Vec<_> = self.params.iter().map(ParamReader::value).collect();
         let mut latest = self.latest.lock();
         let current = latest.take().filter(|execution| {
-            execution.statement.strong_count() > 0
-                && execution.statement.ptr_eq(&statement)
+            execution.statement.as_ptr() == Arc::as_ptr(statement)
                 && execution.params == params
                 && !matches!(execution.scans[wanted], Progress::Taken)
         });
         let scans = &mut latest
-            .insert(current.unwrap_or_else(|| Execution { statement, params, scans: self.begin() }))
+            .insert(current.unwrap_or_else(|| Execution {
+                statement: Arc::downgrade(statement),
+                params,
+                scans: self.begin(),
+            }))
             .scans;
         while matches!(scans[wanted], Progress::Pending(_)) {
             check_interrupts().map_err(to_datafusion)?;
@@ -181,7 +189,7 @@ impl Reduction {
             });
             let cheapest = pending.min_by_key(|(at, pending)| self.scans[*at].passing(pending.cost));
             let Some((next, pending)) = cheapest else { break };
-            scans[next] = Progress::Read(self.scans[next].read(pending));
+            scans[next] = Progress::Read(self.scans[next].read(pending, statement));
             self.learn(scans, |sources| {
                 sources.iter().any(|source| matches!(source, Source::Scan { scan, .. } if *scan == next))
             });

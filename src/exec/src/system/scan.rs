@@ -24,7 +24,7 @@ use futures::future::{BoxFuture, ready};
 use futures::{TryStreamExt, stream};
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -103,7 +103,7 @@ impl SystemScanExec {
 
     /// All rows, if they are few.
     pub(crate) fn rows_inline(&self, context: &Arc<QueryContext>) -> Result<Option<Vec<RecordBatch>>> {
-        Ok(self.reduction.few_rows(self.number, Arc::downgrade(context))?.map(|rows| vec![rows]))
+        Ok(self.reduction.few_rows(self.number, context)?.map(|rows| vec![rows]))
     }
 }
 
@@ -153,11 +153,12 @@ impl ExecutionPlan for SystemScanExec {
 
     fn execute(&self, _partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let context = task.session_config().get_extension::<QueryContext>();
+        let context = context
+            .ok_or_else(|| internal_datafusion_err!("a system relation was read outside of a statement"))?;
         let (reduction, number) = (self.reduction.clone(), self.number);
         let (output_rows, generated_rows) = (self.output_rows.clone(), self.generated_rows.clone());
         let batches = stream::once(async move {
-            let statement = context.as_ref().map_or_else(Weak::new, Arc::downgrade);
-            reduction.rows(number, statement).map(|(rows, generated)| {
+            reduction.rows(number, &context).map(|(rows, generated)| {
                 let count = rows.num_rows();
                 output_rows.add(count);
                 generated_rows.add(generated);
