@@ -2,8 +2,10 @@
 
     target/bench/bin/python bench/everyday.py PROGRAM [--rows 1000000] [--writes 1000] [NAME…]
 
-Both servers are asked in turn. Prints medians; fails if a statement takes more than twice as long as on PostgreSQL, and more than half a millisecond.
-`--writes`: another client inserts so many rows a second meanwhile.
+Both servers are asked in turn. Each statement is timed with parameters, and again unprepared with changing literals.
+The program prints medians. It fails if the answers differ, or if a statement takes more than twice as long as on
+PostgreSQL and more than half a millisecond. With `--writes`, another client inserts so many rows a second meanwhile, and
+the answers are not compared.
 """
 
 import argparse
@@ -189,6 +191,34 @@ def statements(rows: int) -> dict[str, tuple[str, Arguments]]:
             "SELECT count(*) FROM documents WHERE meta @> %s::jsonb",
             lambda run: ('{"items": [3]}',),
         ),
+        "a calendar joined by ranges": (
+            "SELECT d, count(e.id) FROM generate_series(timestamptz '2024-01-02', '2024-01-03', '10 minutes') d LEFT JOIN events e ON e.at >= d AND e.at < d + interval '1 minute' GROUP BY d",
+            lambda run: (),
+        ),
+        "the events around the nearest": (
+            "WITH hit AS (SELECT id FROM documents ORDER BY v <-> %s::vector LIMIT 10) SELECT hit.id, e.id IS NULL FROM hit LEFT JOIN events e ON e.id BETWEEN hit.id + 1 AND hit.id + 5",
+            lambda run: (NEAR,),
+        ),
+        "a join by either column": (
+            "SELECT count(*) FROM accounts a JOIN events e ON e.id = a.id OR e.id = a.id * 1000 WHERE a.id BETWEEN %s AND %s",
+            lambda run: (run, run + 5),
+        ),
+        "pairs in a subquery": (
+            "SELECT count(*) FROM events WHERE (tenant, at) IN (SELECT tenant, at FROM events WHERE id <= %s)",
+            lambda run: (50 + run,),
+        ),
+        "three tables, the filtered one last": (
+            "SELECT e.body, a.name FROM events e JOIN accounts a ON a.id = e.tenant JOIN documents d ON d.id = e.id WHERE d.owner = %s",
+            lambda run: (run,),
+        ),
+        "a chain of 300 steps": (
+            "WITH RECURSIVE w(id, n) AS (SELECT %s::bigint, 0 UNION ALL SELECT e.id + 7, n + 1 FROM w JOIN events e USING (id) WHERE n < 300) SELECT max(id) FROM w",
+            lambda run: (run + 1,),
+        ),
+        "an update from a list": (
+            "UPDATE events SET body = 'listed' FROM unnest(%s::bigint[]) x(id) WHERE events.id = x.id RETURNING events.id",
+            lambda run: ([(run * 131 + step * 8191) % rows for step in range(50)],),
+        ),
     }
 
 
@@ -228,6 +258,26 @@ def writing(server: servers.Server, first: int, rate: int) -> Iterator[None]:
         thread.join()
 
 
+def measure(cursors: list[psycopg.Cursor], text: str, arguments: Arguments) -> tuple[float, float, bool]:
+    """The median milliseconds of both servers, and whether their answers agree."""
+    times: list[list[float]] = [[], []]
+    agree = True
+    for run in range(RUNS):
+        answers = []
+        for cursor, of in zip(cursors, times, strict=True):
+            begun = time.perf_counter()
+            cursor.execute(text, arguments(run) or None)
+            rows = cursor.fetchall() if cursor.description else []
+            of.append(time.perf_counter() - begun)
+            # Searches are approximate, so only the number of their rows has to agree.
+            answers.append((cursor.rowcount, [] if "<->" in text else sorted(map(repr, rows))))
+        agree &= answers[0] == answers[1]
+        if sum(map(sum, times)) > SECONDS_MAX:
+            break
+    ours, theirs = (statistics.median(of[len(of) // 4 :]) * 1000 for of in times)
+    return ours, theirs, agree
+
+
 def compare(program: str, rows: int, rate: int, names: list[str]) -> bool:
     with contextlib.ExitStack() as stack:
         both = [
@@ -238,29 +288,22 @@ def compare(program: str, rows: int, rate: int, names: list[str]) -> bool:
         if rate:
             for server in both:
                 stack.enter_context(writing(server, rows + 1, rate))
-        slow = []
+        slow, different = [], []
         for name, (text, arguments) in statements(rows).items():
             if names and name not in names:
                 continue
-            times: list[list[float]] = [[], []]
-            for run in range(RUNS):
-                for connection, of in zip(connections, times, strict=True):
-                    begun = time.perf_counter()
-                    answer = connection.execute(text, arguments(run) or None)
-                    if answer.description:
-                        answer.fetchall()
-                    of.append(time.perf_counter() - begun)
-                if sum(map(sum, times)) > SECONDS_MAX:
-                    break
-            ours, theirs = (statistics.median(of[len(of) // 4 :]) * 1000 for of in times)
-            print(
-                f"| {name} | {ours:.2f} | {theirs:.2f} | {ours / theirs:.1f} |",
-                flush=True,
-            )
-            if ours > RATIO * theirs and ours > EQUAL_MS:
-                slow.append(name)
-        print(f"more than {RATIO:g} times as long: {', '.join(slow) or 'none'}")
-        return not slow
+            cells = []
+            for cursor_class, label in [(psycopg.Cursor, name), (psycopg.ClientCursor, f"{name} (with literals)")]:
+                ours, theirs, agree = measure([cursor_class(it) for it in connections], text, arguments)
+                cells.append(f"{ours:.2f} | {theirs:.2f} | {ours / theirs:.1f}")
+                if ours > RATIO * theirs and ours > EQUAL_MS:
+                    slow.append(label)
+                if not agree and not rate:
+                    different.append(label)
+            print(f"| {name} | {' | '.join(cells)} |", flush=True)
+        print(f"more than {RATIO:g} times as long: {'; '.join(slow) or 'none'}")
+        print(f"different answers: {'; '.join(different) or 'none'}")
+        return not slow and not different
 
 
 def main() -> None:

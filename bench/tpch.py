@@ -11,11 +11,11 @@ SCALE = 0.2
 TABLES, *QUERIES = pathlib.Path(__file__).with_suffix(".sql").read_text().split("\n\n")
 
 
-def generate(folder: pathlib.Path) -> None:
+def generate(folder: pathlib.Path, scale: float = SCALE) -> None:
     """Writes a CSV file for each table."""
     program = pathlib.Path(sys.executable).with_name("tpchgen-cli")
     subprocess.run(
-        [program, "csv", f"--scale-factor={SCALE}", f"--output-dir={folder}"], check=True, capture_output=True
+        [program, "csv", f"--scale-factor={scale}", f"--output-dir={folder}"], check=True, capture_output=True
     )
 
 

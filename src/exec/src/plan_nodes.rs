@@ -75,10 +75,8 @@ impl Node {
             "UnorderedExec" => plain(Role::Passes),
             "AppendExec" => plain(Role::Moves),
             "IndexJoinExec" => plain(Role::Joins),
-            "CollectionScanExec" | "LateralApplyExec" | "OptimisticTopKExec" | "RecursionExec"
-            | "SearchRoundsExec" | "SystemScanExec" | "VectorTopKExec" | "WorkTableExec" => {
-                Node { is_reusable: true, ..unknown }
-            }
+            "CollectionScanExec" | "LateralApplyExec" | "RecursionExec" | "TopKRoundsExec"
+            | "SystemScanExec" | "VectorTopKExec" | "WorkTableExec" => Node { is_reusable: true, ..unknown },
             _ => unknown,
         }
     }

@@ -2,6 +2,7 @@
 //! nothing of storage.
 
 pub(crate) mod columns;
+pub(crate) mod distances;
 pub(crate) mod effects;
 pub(crate) mod implication;
 pub(crate) mod lists;

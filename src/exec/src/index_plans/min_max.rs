@@ -97,7 +97,7 @@ fn is_one_row(plan: &LogicalPlan) -> bool {
 }
 
 /// Whether these are rows of a table with an index that may have a column's values in order.
-pub(crate) fn is_indexed(plan: &LogicalPlan, column: &Column) -> bool {
+fn is_indexed(plan: &LogicalPlan, column: &Column) -> bool {
     match plan {
         LogicalPlan::Projection(projection) => is_indexed(&projection.input, column),
         LogicalPlan::Filter(filter) => is_indexed(&filter.input, column),

@@ -2,5 +2,5 @@
 
 pub(crate) mod first_rows;
 pub(crate) mod min_max;
-pub(crate) mod optimistic;
+pub(crate) mod pages;
 pub(crate) mod sort_bounds;

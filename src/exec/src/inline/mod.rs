@@ -7,14 +7,14 @@ use self::joins::joined;
 use crate::QueryContext;
 use crate::expressions::columns::projected;
 use crate::index_plans::first_rows::windows_of;
-use crate::index_plans::optimistic::OptimisticTopKExec;
 use crate::operators::apply::LateralApplyExec;
 use crate::operators::found_rows::in_memory;
+use crate::operators::rounds::TopKRoundsExec;
 use crate::operators::work_table::WorkTableExec;
 use crate::plan_nodes::{Role, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::filter::passes;
-use crate::search::{SearchRoundsExec, VectorTopKExec};
+use crate::search::VectorTopKExec;
 use crate::system::SystemScanExec;
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::compute::{concat_batches, filter_record_batch};
@@ -65,10 +65,10 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
         return joined(plan, run);
     }
     if let Some(search) = plan.downcast_ref::<VectorTopKExec>() {
-        return search.rows_inline(run);
+        return search.rows_inline(context, run.memory, |plan| rows(plan, run));
     }
-    if let Some(rounds) = plan.downcast_ref::<SearchRoundsExec>() {
-        return rounds.rows_inline(run);
+    if let Some(rounds) = plan.downcast_ref::<TopKRoundsExec>() {
+        return rounds.rows_inline(|plan| rows(plan, run));
     }
     if let Some(sort) = plan.downcast_ref::<SortExec>() {
         return sorted(sort.input(), sort.expr(), sort.fetch(), run);
@@ -109,9 +109,6 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
     if let Some(limit) = plan.downcast_ref::<GlobalLimitExec>() {
         let found = rows(limit.input(), run)?;
         return Ok(found.map(|rows| limited(rows, limit.skip(), limit.fetch())));
-    }
-    if let Some(top) = plan.downcast_ref::<OptimisticTopKExec>() {
-        return top.rows_inline(|plan| rows(plan, run));
     }
     if let Some(scan) = plan.downcast_ref::<SystemScanExec>() {
         return scan.rows_inline(context);

@@ -3,8 +3,8 @@
 
 use crate::context::BATCH_ROWS;
 use crate::correlated::{Gives, several_rows};
+use crate::expressions::distances::is_distance;
 use crate::scan::filter::passes;
-use crate::search::is_distance;
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array, new_empty_array, new_null_array};
 use arrow::compute::{concat_batches, take};
 use arrow::datatypes::SchemaRef;

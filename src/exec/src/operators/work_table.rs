@@ -14,7 +14,6 @@ use datafusion::common::{Statistics, internal_err};
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::logical_expr::{Expr, TableScan, TableType};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
@@ -132,13 +131,6 @@ pub(crate) struct WorkTableExec {
     columns: Arc<[usize]>,
     pub(crate) rows: Arc<StepRows>,
     properties: Arc<PlanProperties>,
-}
-
-/// Whether a node scans the rows of the previous step of a recursive query.
-pub(crate) fn is_recursive_step(node: &LogicalPlan) -> bool {
-    let LogicalPlan::TableScan(scan) = node else { return false };
-    let is_step = |table: &WorkTable| table.given.is_none() && table.system.is_none();
-    source_as_provider(&scan.source).is_ok_and(|provider| provider.downcast_ref().is_some_and(is_step))
 }
 
 impl WorkTableExec {

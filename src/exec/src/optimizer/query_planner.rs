@@ -1,8 +1,7 @@
-//! Extends DataFusion's physical planner with the operators for lateral joins, optimistic top-k joins and short-circuit
+//! Extends DataFusion's physical planner with the operators for lateral joins, system relations and short-circuit
 //! evaluation.
 
 use crate::correlated::LateralApply;
-use crate::index_plans::optimistic::{OptimisticPlanner, with_attempts};
 use crate::operators::apply::LateralApplyExec;
 use crate::operators::work_table::WorkTable;
 use crate::plan_cache::inner_query::Template;
@@ -35,8 +34,7 @@ impl QueryPlanner for EngineQueryPlanner {
         logical_plan: &LogicalPlan,
         session: &dyn Session,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let ours: Vec<Arc<dyn ExtensionPlanner + Send + Sync>> =
-            vec![Arc::new(LateralPlanner), Arc::new(OptimisticPlanner)];
+        let ours: Vec<Arc<dyn ExtensionPlanner + Send + Sync>> = vec![Arc::new(LateralPlanner)];
         let planner = DefaultPhysicalPlanner::with_extension_planners(ours);
         let reduced =
             with_lookups(logical_plan, WorkTable::system_relation, self.0, session.execution_props())?;
@@ -45,11 +43,7 @@ impl QueryPlanner for EngineQueryPlanner {
         let plan = lowered.as_ref().unwrap_or(logical_plan);
         let counted = with_evaluated_counts(plan, session.execution_props())?;
         let plan = counted.as_ref().unwrap_or(plan);
-        let attempts = if self.0 == RuleSet::All { with_attempts(plan)? } else { None };
-        match attempts {
-            Some(plan) => planner.create_physical_plan(&plan, session).await,
-            None => planner.create_physical_plan(plan, session).await,
-        }
+        planner.create_physical_plan(plan, session).await
     }
 }
 

@@ -6,7 +6,7 @@
 use crate::correlated::{CorrelatedToJoins, FiltersBeforeSubqueries};
 use crate::index_plans::first_rows::FirstRowsByIndex;
 use crate::index_plans::min_max::ExtremesByOrder;
-use crate::index_plans::optimistic::NoSlowAttempts;
+use crate::index_plans::pages::PagesInRounds;
 use crate::joins::PlanJoins;
 use crate::joins::index_join::IndexJoins;
 use crate::joins::merge_join::ChooseMergeJoins;
@@ -128,6 +128,7 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         // The query's own order is recorded as a requirement before any sort is removed.
         (Basic, Arc::new(OutputRequirements::new_add_mode())),
         (Basic, Arc::new(VectorTopK)),
+        (All, Arc::new(PagesInRounds)),
         (All, Arc::new(ChooseMergeJoins { memory_limit_bytes })),
         (All, Arc::new(AggregateStatistics::new())),
         (Basic, Arc::new(PlanJoins(set))),
@@ -150,7 +151,6 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (Basic, Arc::new(SanityCheckPlan::new())),
         (Basic, Arc::new(UnionsInOrder)),
         (All, Arc::new(FirstRowsByIndex)),
-        (All, Arc::new(NoSlowAttempts)),
         (Basic, Arc::new(AggregatesForEachGroup)),
         (Basic, Arc::new(EffectsRowByRow)),
         (Basic, Arc::new(KeepItemLabels)),

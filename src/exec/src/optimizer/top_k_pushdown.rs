@@ -13,11 +13,11 @@
 //! ```
 
 use crate::correlated::{Gives, applied, first_for_each};
+use crate::expressions::distances::is_distance;
+use crate::index_plans::first_rows::last_number;
 use crate::scan::table::unique_column;
-use crate::search::is_distance;
-use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
-use datafusion::common::{Column, JoinType, ScalarValue};
+use datafusion::common::{Column, JoinType};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Placeholder, WindowFunction};
 use datafusion::logical_expr::utils::split_conjunction;
@@ -107,22 +107,11 @@ fn computed_by<'a>(column: &Column, plan: &'a LogicalPlan) -> Option<&'a WindowF
 }
 
 /// The column that an expression is, as whichever integer.
-pub(crate) fn plain_column(expr: &Expr) -> Option<&Column> {
+fn plain_column(expr: &Expr) -> Option<&Column> {
     match expr {
         Expr::Column(column) => Some(column),
         Expr::Alias(alias) => plain_column(&alias.expr),
         Expr::Cast(cast) if cast.field.data_type().is_integer() => plain_column(&cast.expr),
-        _ => None,
-    }
-}
-
-/// The last number that `number op bound` lets through.
-pub(crate) fn last_number(op: Operator, bound: &ScalarValue) -> Option<usize> {
-    let bound = bound.data_type().is_integer().then(|| bound.cast_to(&DataType::UInt64).ok())??;
-    let ScalarValue::UInt64(Some(bound)) = bound else { return None };
-    match op {
-        Operator::Eq | Operator::LtEq => Some(bound as usize),
-        Operator::Lt => (bound as usize).checked_sub(1),
         _ => None,
     }
 }
@@ -196,7 +185,7 @@ fn over_first_rows(plan: &LogicalPlan, order: Vec<SortExpr>, k: usize) -> Result
 }
 
 /// A sort key over what a projection puts out as one over its input.
-pub(crate) fn below(key: SortExpr, projection: &Projection) -> Result<SortExpr> {
+fn below(key: SortExpr, projection: &Projection) -> Result<SortExpr> {
     let outputs = projection.schema.iter().map(Column::from).zip(&projection.expr);
     let outputs: HashMap<Column, &Expr> = outputs.collect();
     let replace = |expr: Expr| match &expr {
@@ -264,7 +253,7 @@ fn are_tables(plan: &LogicalPlan) -> bool {
 }
 
 /// Whether these are rows of one table, which a search can find.
-pub(crate) fn is_table(plan: &LogicalPlan) -> bool {
+fn is_table(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::TableScan(scan) => scan.fetch.is_none(),
         LogicalPlan::Projection(Projection { input, .. }) => is_table(input),

@@ -1,7 +1,7 @@
 //! Decides whether a query may compute more rows than its LIMIT asks for, so that several pages can share a plan.
 
+use crate::expressions::distances::is_distance;
 use crate::expressions::subqueries::has_subquery;
-use crate::search::is_distance;
 use crate::short_circuit::{Columns, Failure, failure_on_row};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{Expr, LogicalPlan};

@@ -49,6 +49,14 @@ impl CollectionScanExec {
         scan.with_predicate(Some(conjunction(own.chain([is_partner])))).map(Some)
     }
 
+    /// Whether a key over the output is a column in which each row has a value of its own.
+    pub(crate) fn identifies_rows(&self, key: &Expression) -> bool {
+        let id = key.downcast_ref::<Column>().and_then(|column| self.stored_id(column));
+        let is_required =
+            |id: &ColumnId| self.table.columns.iter().any(|column| column.id == *id && column.not_null);
+        id.filter(is_required).is_some_and(|id| unique_key(&self.table, id).is_some())
+    }
+
     /// Whether the operators above the join need only the first of the rows that have a partner.
     pub(crate) fn needs_first_partners(&self) -> bool {
         self.wanted_partners.is_some()

@@ -4,35 +4,25 @@
 //! ```text
 //! Sort: distance fetch=k          Sort: distance fetch=k
 //!   Join                     =>     Union
-//!     Union                           SearchRounds
+//!     Union                           TopKRounds
 //!       docs                            Join: VectorTopK of docs, tenants
 //!       archive                         Join: docs, tenants
-//!     tenants                         SearchRounds, likewise for archive
+//!     tenants                         TopKRounds, likewise for archive
 //! ```
 
 use super::candidates::CANDIDATES_MAX;
 use super::members::{Members, expected_rows};
-use super::{Goal, Pipeline, SearchRoundsExec};
-use crate::expressions::columns::{Output, substitute};
-use crate::operators::apply::LateralApplyExec;
-use crate::recursion::RecursionExec;
+use super::{Goal, Pipeline, VectorTopKExec};
+use crate::operators::rounds::{Step, TopKRoundsExec, has_volatile};
+use crate::plan_nodes::{Expression, Plan};
 use datafusion::common::JoinType;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
-use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::{CastExpr, Column};
-use datafusion::physical_expr::utils::collect_columns;
-use datafusion::physical_expr_common::physical_expr::is_volatile;
+use datafusion::physical_expr::expressions::CastExpr;
 use datafusion::physical_plan::execution_plan::reset_plan_states;
-use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
-use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::union::UnionExec;
-use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use std::sync::Arc;
-
-type Plan = Arc<dyn ExecutionPlan>;
-type Expr = Arc<dyn PhysicalExpr>;
 
 /// A search reads this many values of a subquery in less time than it takes to join its candidates with the subquery.
 const MEMBERS_MAX: usize = 500;
@@ -61,7 +51,7 @@ impl Branch {
     }
 
     /// Makes all operators of the branch a part of one search, if they are filters, projections and a join with a subquery.
-    fn searched(self, key: &Expr, goal: Goal) -> Result<Branch> {
+    fn searched(self, key: &Expression, goal: Goal) -> Result<Branch> {
         let Some(pipeline) = Pipeline::below(&self.all)? else { return Ok(self) };
         // A subquery with many values becomes a filter only if the candidates are not enough.
         let large = pipeline.members.as_ref().filter(|it| it.expected() > MEMBERS_MAX && finds_by_index(it));
@@ -80,7 +70,7 @@ impl Branch {
 }
 
 /// A plan whose rows include the first k of `plan` by `key`; `None` if no search can find them.
-pub(super) fn searched(plan: &Plan, key: &Expr, goal: Goal) -> Result<Option<Plan>> {
+pub(super) fn searched(plan: &Plan, key: &Expression, goal: Goal) -> Result<Option<Plan>> {
     let (branches, k) = (branches(plan, key, goal)?, goal.wanted.k);
     if !branches.iter().any(Branch::has_search) {
         return Ok(None);
@@ -91,7 +81,7 @@ pub(super) fn searched(plan: &Plan, key: &Expr, goal: Goal) -> Result<Option<Pla
         let plan = match rounds {
             Some((candidates, rows)) => {
                 let limit = (rows / ROWS_PER_CANDIDATE).max(CANDIDATES_MIN).max(k.saturating_mul(16));
-                Arc::new(SearchRoundsExec::new([candidates, complete], k, limit.min(CANDIDATES_MAX)))
+                Arc::new(TopKRoundsExec::new([candidates, complete], k, limit.min(CANDIDATES_MAX), widened))
             }
             None => complete,
         };
@@ -102,22 +92,24 @@ pub(super) fn searched(plan: &Plan, key: &Expr, goal: Goal) -> Result<Option<Pla
 }
 
 /// Divides a plan into branches, which together have its rows.
-fn branches(plan: &Plan, key: &Expr, goal: Goal) -> Result<Vec<Branch>> {
+fn branches(plan: &Plan, key: &Expression, goal: Goal) -> Result<Vec<Branch>> {
     if plan.is::<UnionExec>() {
         let inputs = plan.children().into_iter().map(|input| branches(input, key, goal));
         return Ok(inputs.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect());
     }
     let whole = Branch::of(plan).searched(key, goal)?;
     let is_done = whole.first.is_some() && whole.fallback_rows.is_none();
-    let Some(step) = Step::of(plan, key)?.filter(|_| !is_done) else { return Ok(vec![whole]) };
+    let Some(step) = Step::of(plan, std::slice::from_ref(key))?.filter(|_| !is_done) else {
+        return Ok(vec![whole]);
+    };
     let inputs = plan.children();
-    let below = branches(inputs[step.side], &step.key, goal)?;
+    let below = branches(step.input(), &step.keys[0], goal)?;
     if !below.iter().any(Branch::has_search) {
         return Ok(vec![whole]);
     }
     // The copies of a recursion would share its work table while they run at the same time.
     let may_copy = inputs.get(1 - step.side).is_none_or(|other| {
-        let recurses = other.exists(|node| Ok(node.is::<RecursionExec>())).unwrap_or(true);
+        let recurses = other.exists(|node| Ok(node.name() == "RecursionExec")).unwrap_or(true);
         !recurses && !has_volatile(other) && below.len() <= JOINED_BRANCHES_MAX
     });
     if below.len() > 1 && !may_copy {
@@ -126,54 +118,7 @@ fn branches(plan: &Plan, key: &Expr, goal: Goal) -> Result<Vec<Branch>> {
     below.into_iter().map(|branch| step.above(branch, goal, may_copy)?.searched(key, goal)).collect()
 }
 
-/// An operator each of whose rows stems from one row of the input that the sort key reads.
-struct Step<'a> {
-    plan: &'a Plan,
-    /// The number of that input.
-    side: usize,
-    /// The sort key over that input.
-    key: Expr,
-    /// Whether every row of that input is in the result.
-    keeps_rows: bool,
-}
-
-impl<'a> Step<'a> {
-    fn of(plan: &'a Plan, key: &Expr) -> Result<Option<Step<'a>>> {
-        if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
-            let outputs: Vec<Output> = projection.expr().iter().cloned().map(Into::into).collect();
-            let key = substitute(key.clone(), &outputs)?;
-            return Ok(Some(Step { plan, side: 0, key, keeps_rows: true }));
-        }
-        // Filters and joins get projections of their own only from a later rule.
-        let kind = if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
-            (!join.contains_projection()).then(|| *join.join_type())
-        } else if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
-            (!join.contains_projection()).then(|| *join.join_type())
-        } else if let Some(filter) = plan.downcast_ref::<FilterExec>() {
-            filter.projection().is_none().then_some(JoinType::LeftSemi)
-        } else if plan.is::<LateralApplyExec>() {
-            Some(JoinType::LeftSemi)
-        } else {
-            plan.is::<CrossJoinExec>().then_some(JoinType::Inner)
-        };
-        let Some(kind) = kind.filter(|_| plan.fetch().is_none()) else { return Ok(None) };
-        let (left, columns) = (plan.children()[0].schema().fields().len(), collect_columns(key));
-        let side = usize::from(columns.iter().any(|column| column.index() >= left));
-        let keeps_rows = match (kind, side) {
-            (_, 1) if columns.iter().any(|column| column.index() < left) => return Ok(None),
-            (JoinType::Left | JoinType::LeftMark, 0) | (JoinType::Right, 1) => true,
-            (JoinType::Inner, _) | (JoinType::LeftSemi | JoinType::LeftAnti, 0) => false,
-            _ => return Ok(None),
-        };
-        let schema = plan.schema();
-        let moved = schema.fields().iter().enumerate().map(|(at, field)| {
-            let column = Column::new(field.name(), at.saturating_sub(side * left));
-            (Arc::new(column) as Expr, field.name().clone())
-        });
-        let key = substitute(key.clone(), &moved.collect::<Vec<_>>())?;
-        Ok(Some(Step { plan, side, key, keeps_rows }))
-    }
-
+impl Step<'_> {
     /// A branch of the input with this operator on top.
     fn above(&self, mut branch: Branch, goal: Goal, may_copy: bool) -> Result<Branch> {
         if !self.keeps_rows {
@@ -184,11 +129,7 @@ impl<'a> Step<'a> {
                 (branch.first, branch.fallback_rows) = (Some(search), Some(members.expected()));
             }
         }
-        let over = |input: Plan| {
-            let mut inputs: Vec<Plan> = self.plan.children().into_iter().cloned().collect();
-            inputs[self.side] = input;
-            replace_children_if_necessary(self.plan.clone(), inputs)
-        };
+        let over = |input: Plan| self.over(input);
         let (first, candidates) =
             (branch.first.map(over).transpose()?, branch.candidates.map(over).transpose()?);
         Ok(Branch { all: over(branch.all)?, first, candidates, fallback_rows: branch.fallback_rows })
@@ -201,7 +142,7 @@ impl<'a> Step<'a> {
         let Some(pipeline) = Pipeline::below(input)? else { return Ok(None) };
         let Some(pipeline) = pipeline.joined(members.clone(), JoinType::LeftSemi)? else { return Ok(None) };
         Ok(goal
-            .search(pipeline, &self.key, input.schema())?
+            .search(pipeline, &self.keys[0], input.schema())?
             .map(|search| (Arc::new(search) as Plan, members)))
     }
 }
@@ -215,15 +156,15 @@ fn finds_by_index(members: &Members) -> bool {
     })
 }
 
-/// Whether a plan may give other rows, or have effects, when it runs again.
-fn has_volatile(plan: &Plan) -> bool {
-    let calls = |node: &Plan| {
-        let mut found = node.downcast_ref().is_some_and(LateralApplyExec::is_volatile);
-        node.apply_expressions(&mut |expr| {
-            found |= is_volatile(expr);
-            Ok(TreeNodeRecursion::Continue)
-        })?;
-        Ok(found)
+/// The plan of a later round.
+fn widened([first_round, _]: [&Plan; 2], [_, candidates]: [usize; 2]) -> Result<Option<Plan>> {
+    let widen = |node: Plan| {
+        Ok(match node.downcast_ref().and_then(|search: &VectorTopKExec| search.for_round(candidates)) {
+            Some(search) => Transformed::yes(Arc::new(search) as Plan),
+            // The other side of a join may have rounds of its own.
+            None if node.is::<TopKRoundsExec>() => Transformed::new(node, false, TreeNodeRecursion::Jump),
+            None => Transformed::no(node),
+        })
     };
-    plan.exists(calls).unwrap_or(true)
+    Ok(Some(first_round.clone().transform_down(widen)?.data))
 }

@@ -2,6 +2,7 @@
 //! storage turn the filter into a bitmap of the whole table first. Testing is chosen while it costs less than the bitmap would.
 
 use super::shards::{Nearest, TableView};
+use crate::operators::rounds::{candidates_for, next_round};
 use crate::scan::filter::Predicate;
 use arrow::array::Array;
 use arrow::datatypes::Schema;
@@ -32,21 +33,6 @@ const LARGE_SAMPLE_NANOS: u64 = 20_000_000;
 pub(super) const CANDIDATES_MAX: usize = 8_192;
 /// Candidates are tested in batches of this size, until enough have passed.
 const TESTED_ROWS: usize = 256;
-/// A round in which no candidate passes is followed by one with this many times its candidates.
-const GROWTH_MAX: usize = 12;
-
-/// The number of candidates among which `k` are likely to pass, if `passed` of `tested` rows did.
-pub(super) fn candidates_for(k: usize, passed: usize, tested: usize) -> usize {
-    k.saturating_add(k / 2 + 2).saturating_mul(tested) / passed
-}
-
-/// The number of candidates for the round after one in which only `passed` of `tested` candidates passed.
-pub(super) fn next_round(k: usize, passed: usize, tested: usize) -> usize {
-    match passed {
-        0 => tested.saturating_mul(GROWTH_MAX),
-        _ => candidates_for(k, passed, tested).max(tested.saturating_mul(2)),
-    }
-}
 
 /// The effort with which a search for `candidates` rows finds them as reliably as `effort` finds `k` rows.
 pub(super) fn widened(effort: Effort, k: usize, candidates: usize) -> Effort {

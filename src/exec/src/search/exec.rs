@@ -1,14 +1,14 @@
 //! The search operator, with its output expressions and its plan properties.
 
-use super::candidates::candidates_for;
 use super::cpu_time::{Moment, Pace};
 use super::metrics::SearchMetrics;
 use super::output::Outputs;
 use super::run::Search;
+use crate::QueryContext;
 use crate::SearchSettings;
 use crate::context::{BATCH_ROWS, running_statement};
 use crate::expressions::columns::{Output, substitute};
-use crate::inline::{self, Run};
+use crate::operators::rounds::candidates_for;
 use crate::scan::CollectionScanExec;
 use crate::search::shards::Values;
 use arrow::datatypes::SchemaRef;
@@ -19,6 +19,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Statistics, internal_err};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{EquivalenceProperties, LexOrdering, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, SchedulingType};
@@ -27,8 +28,7 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
-    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
-    ReplaceChildrenOptions, execute_stream,
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, execute_stream,
 };
 use futures::{Stream, TryStreamExt, stream};
 use quiver_index::{Metric, VectorIndexKind};
@@ -100,18 +100,23 @@ impl VectorTopKExec {
     }
 
     /// The rows of a search that is expected to be quick, without a stream or metrics. `None` if it may take longer.
-    pub(crate) fn rows_inline(&self, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
-        let statement = run.context.as_ref();
+    /// `run` gives the rows of its subquery.
+    pub(crate) fn rows_inline(
+        &self,
+        statement: &QueryContext,
+        memory: &Arc<dyn MemoryPool>,
+        run: impl Fn(&Arc<dyn ExecutionPlan>) -> Result<Option<Vec<RecordBatch>>>,
+    ) -> Result<Option<Vec<RecordBatch>>> {
         if !self.pace.is_quick() || !self.search.is_local(statement).map_err(to_datafusion)? {
             return Ok(None);
         }
         let began = Moment::now();
-        let find = |search: &Search| search.rows(statement, run.memory, None, self.outputs.fetched());
+        let find = |search: &Search| search.rows(statement, memory, None, self.outputs.fetched());
         let rows = match &self.search.members {
             None => find(&self.search)?,
             Some((members, _)) => {
-                let Some(batches) = inline::rows(&members.plan, run)? else { return Ok(None) };
-                let memory = MemoryConsumer::new("VectorTopK members").register(run.memory);
+                let Some(batches) = run(&members.plan)? else { return Ok(None) };
+                let memory = MemoryConsumer::new("VectorTopK members").register(memory);
                 let values = batches.iter().map(|batch| members.values(batch, &memory));
                 find(&self.search.clone().among(&values.collect::<Result<Vec<_>>>()?)?)?
             }
@@ -221,10 +226,9 @@ impl ExecutionPlan for VectorTopKExec {
         self.search.members.iter().map(|(members, _)| &members.plan).collect()
     }
 
-    fn replace_children(
+    fn with_new_children(
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
-        _options: ReplaceChildrenOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let mut other = self.as_ref().clone();
         match (&mut other.search.members, children.pop()) {
@@ -235,13 +239,6 @@ impl ExecutionPlan for VectorTopKExec {
             }
             _ => internal_err!("VectorTopKExec has a child for each subquery"),
         }
-    }
-
-    fn with_new_children(
-        self: Arc<Self>,
-        children: Vec<Arc<dyn ExecutionPlan>>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        self.replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
     }
 
     /// With metrics of its own: the same plan may run again.

@@ -51,8 +51,9 @@ impl SearchMetrics {
         ] {
             MetricBuilder::new(&self.set).counter(name, 0).add(count as usize);
         }
-        self.record_filtering(&nearest.rounds, nearest.by_bitmap.then_some("bitmap"));
         let mut runs = self.runs.lock();
+        let rounds = nearest.rounds.iter().map(|rows| format!("{rows} candidates"));
+        runs.filtering = rounds.chain(nearest.by_bitmap.then(|| "bitmap".to_owned())).collect();
         if !stats.strategies.is_empty() {
             runs.strategies = stats.strategies;
         }
@@ -64,12 +65,6 @@ impl SearchMetrics {
 
     pub(crate) fn set(&self) -> MetricsSet {
         self.set.clone_inner()
-    }
-
-    /// Records the candidates of each round, and the strategy that has followed if they were not enough or not tried.
-    pub(crate) fn record_filtering(&self, rounds: &[usize], fallback: Option<&str>) {
-        let rounds = rounds.iter().map(|rows| format!("{rows} candidates"));
-        self.runs.lock().filtering = rounds.chain(fallback.map(str::to_owned)).collect();
     }
 }
 

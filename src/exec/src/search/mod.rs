@@ -16,7 +16,6 @@
 //! | `pattern.rs`, `index_choice.rs`, `members.rs` | describe the search of one table |
 //! | `exec.rs`, `run.rs`, `shards.rs` | run that search |
 //! | `candidates.rs` | tests its filter on candidates, unless a bitmap is cheaper |
-//! | `rounds.rs` | does the same for joins and subqueries above it |
 
 mod branches;
 mod candidates;
@@ -27,13 +26,11 @@ mod members;
 mod metrics;
 mod output;
 mod pattern;
-mod rounds;
 mod run;
 mod shards;
 
 pub(crate) use exec::VectorTopKExec;
-pub(crate) use pattern::{Pipeline, is_distance};
-pub(crate) use rounds::SearchRoundsExec;
+pub(crate) use pattern::Pipeline;
 
 use crate::expressions::columns::ScanColumn;
 use crate::scan::filter::Predicate;

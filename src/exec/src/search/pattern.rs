@@ -5,10 +5,9 @@ use crate::expressions::columns::{Output, same, substitute};
 use crate::expressions::params::Param;
 use crate::scan::CollectionScanExec;
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{JoinType, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, Operator};
+use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{
     BinaryExpr, CastExpr, Column, Literal, NegativeExpr, is_not_null, is_null, not,
 };
@@ -206,15 +205,6 @@ impl NearestOrder {
             query: query.clone(),
         })
     }
-}
-
-/// Whether a logical expression computes a distance.
-pub(crate) fn is_distance(expr: &Expr) -> bool {
-    let distance = |expr: &Expr| match expr {
-        Expr::ScalarFunction(call) => call.func.inner().downcast_ref::<Distance>().is_some(),
-        _ => false,
-    };
-    expr.exists(|expr| Ok(distance(expr))).unwrap_or(false)
 }
 
 fn is_constant(expr: &Arc<dyn PhysicalExpr>) -> bool {

@@ -2,15 +2,13 @@
 //! rows that pass, and the work that earlier searches have spent without a bitmap.
 
 use super::filter_key;
+use crate::snapshot::Snapshot;
 use crate::snapshot::part::Part;
-use crate::snapshot::{Locator, Snapshot};
 use crate::{RowFilter, TableLayout};
 use quiver_base::Result;
 
 /// A sample takes rows from this many places, so that it reads few blocks of a column.
-const SAMPLE_PLACES: u64 = 32;
-/// The fractional part of the golden ratio. Its multiples are spread evenly and follow no period of the data.
-const GOLDEN: f64 = 0.618_033_988_749_895;
+const SAMPLE_PLACES: usize = 32;
 
 impl Snapshot {
     /// The number of rows in the parts that have no cached bitmap for a filter.
@@ -25,20 +23,7 @@ impl Snapshot {
     /// Tests a filter on up to `run` adjacent visible rows at each of 32 places. Returns how many rows passed and how many were
     /// tested. Blocking.
     pub fn sample(&self, layout: &TableLayout, filter: &dyn RowFilter, run: u32) -> Result<(usize, usize)> {
-        let all: u64 = self.parts().iter().map(|part| u64::from(part.rows())).sum();
-        let place = |at: u64| ((at as f64 * GOLDEN).fract() * all as f64) as u64;
-        let mut places: Vec<u64> = (1..=SAMPLE_PLACES).map(place).collect();
-        places.sort_unstable();
-        let (mut places, mut rows, mut first) = (places.into_iter().peekable(), Vec::new(), 0);
-        for (at, part) in self.parts().iter().enumerate() {
-            let end = first + u64::from(part.rows());
-            while let Some(place) = places.next_if(|place| *place < end) {
-                let (start, alive) = ((place - first) as u32, self.alive(at)?);
-                let visible = (start..part.rows()).take(run as usize).filter(|row| alive.contains(*row));
-                rows.extend(visible.map(|row| Locator { part: at as u32, row }));
-            }
-            first = end;
-        }
+        let rows = self.sample_runs(SAMPLE_PLACES, run as usize)?;
         let passes = filter.evaluate(&self.fetch(layout, &rows, filter.columns())?)?;
         Ok((passes.true_count(), rows.len()))
     }

@@ -1,8 +1,9 @@
 //! The rows that windows need: a value that depends on no later row is the same over the first rows of its partition.
 
 use super::Needed;
-use crate::optimizer::top_k_pushdown::last_number;
-use datafusion::logical_expr::WindowFrameBound;
+use arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Operator, WindowFrameBound};
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
 use datafusion::physical_expr::utils::split_conjunction;
 use datafusion::physical_expr::window::{StandardWindowExpr, WindowExpr};
@@ -32,6 +33,17 @@ pub(super) fn of_ranked(filter: &FilterExec) -> Option<Needed> {
         let groups = if group_by.is_empty() { 1 } else { usize::MAX };
         Some(Needed { group_by, groups, order_by: window.order_by().to_vec(), has_more_keys: true, rows })
     })
+}
+
+/// The last number that `number op bound` lets through.
+pub(crate) fn last_number(op: Operator, bound: &ScalarValue) -> Option<usize> {
+    let bound = bound.data_type().is_integer().then(|| bound.cast_to(&DataType::UInt64).ok())??;
+    let ScalarValue::UInt64(Some(bound)) = bound else { return None };
+    match op {
+        Operator::Eq | Operator::LtEq => Some(bound as usize),
+        Operator::Lt => (bound as usize).checked_sub(1),
+        _ => None,
+    }
 }
 
 /// The window whose values an expression over a plan's rows has, if that plan computes it, perhaps below a projection.

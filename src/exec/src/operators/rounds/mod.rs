@@ -1,80 +1,115 @@
-//! The operator for a search whose rows pass through joins or subqueries that may reject them. It runs these operators over the
-//! nearest rows, in growing rounds, until a round yields k rows. If too few candidates pass, it runs a complete plan instead.
-//! The sort above it picks the first k rows.
+//! Finds the first k rows of a table that pass through joins or subqueries, which may reject them. The operator runs these over the
+//! table's first rows, in growing rounds, until a round yields k rows. If too few candidates pass, it runs a complete plan instead.
+//! The sort or limit above it picks the first k rows.
+//!
+//! The first rows are the nearest ones of a vector search (`search/branches.rs`), or those of an ordered index (`index_plans/pages.rs`).
 
-use super::VectorTopKExec;
-use super::candidates::{candidates_for, next_round};
-use super::metrics::SearchMetrics;
-use crate::inline::{self, Run};
+mod step;
+
+pub(crate) use step::{Step, has_volatile};
+
+use crate::plan_nodes::Plan;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::stats::Precision;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Statistics, internal_err};
 use datafusion::error::Result;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
-use datafusion::physical_plan::execution_plan::reset_plan_states;
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, reset_plan_states};
 use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
-    ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties,
-    ReplaceChildrenOptions, execute_stream,
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, execute_stream,
 };
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-type Plan = Arc<dyn ExecutionPlan>;
-
+/// A round in which no candidate passes is followed by one with this many times its candidates.
+const GROWTH_MAX: usize = 12;
 /// After rounds that have failed, this many executions begin with the complete plan, as long as that runs inline.
 const SKIPS_AFTER_FAILURE: u32 = 16;
 
-/// Returns rows that include the first k by distance, in no order.
+/// The number of candidates among which `k` are likely to pass, if `passed` of `tested` rows did.
+pub(crate) fn candidates_for(k: usize, passed: usize, tested: usize) -> usize {
+    k.saturating_add(k / 2 + 2).saturating_mul(tested) / passed
+}
+
+/// The number of candidates for the round after one in which only `passed` of `tested` candidates passed.
+pub(crate) fn next_round(k: usize, passed: usize, tested: usize) -> usize {
+    match passed {
+        0 => tested.saturating_mul(GROWTH_MAX),
+        _ => candidates_for(k, passed, tested).max(tested.saturating_mul(2)),
+    }
+}
+
+/// Makes the plan of a round with more candidates from that of the first round; `None` if it cannot. It receives the operator's two
+/// inputs, and the candidates of the first round and of the new one.
+pub(crate) type Widen = fn([&Plan; 2], [usize; 2]) -> Result<Option<Plan>>;
+
+/// Returns rows that include the first k, in no order.
 #[derive(Clone, Debug)]
-pub(crate) struct SearchRoundsExec {
+pub(crate) struct TopKRoundsExec {
     /// The operators over the candidates of the first round.
     candidates: Plan,
     complete: Plan,
     k: usize,
     /// The most candidates that cost less than the complete plan.
     limit: usize,
+    widen: Widen,
     /// The executions that are still to begin with the complete plan.
     skips: Arc<AtomicU32>,
     /// Set if this execution's rounds have failed inline, so that its stream need not repeat them.
     has_failed: Arc<AtomicBool>,
     properties: Arc<PlanProperties>,
-    metrics: SearchMetrics,
+    /// What the latest execution has tried, for EXPLAIN ANALYZE.
+    tried: Arc<Mutex<Vec<String>>>,
 }
 
-impl SearchRoundsExec {
-    pub(super) fn new([candidates, complete]: [Plan; 2], k: usize, limit: usize) -> SearchRoundsExec {
-        let properties = super::exec::properties(EquivalenceProperties::new(complete.schema()));
-        let (skips, has_failed, metrics) = Default::default();
-        SearchRoundsExec { candidates, complete, k, limit, skips, has_failed, properties, metrics }
+impl TopKRoundsExec {
+    pub(crate) fn new(
+        [candidates, complete]: [Plan; 2],
+        k: usize,
+        limit: usize,
+        widen: Widen,
+    ) -> TopKRoundsExec {
+        let properties = Arc::new(PlanProperties::new(
+            EquivalenceProperties::new(complete.schema()),
+            Partitioning::UnknownPartitioning(1),
+            EmissionType::Final,
+            Boundedness::Bounded,
+        ));
+        let (skips, has_failed, tried) = Default::default();
+        TopKRoundsExec { candidates, complete, k, limit, widen, skips, has_failed, properties, tried }
     }
 
-    /// The rows, if each plan that is needed runs inline.
-    pub(crate) fn rows_inline(&self, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
+    /// The rows, if `run` finds those of each plan that is needed.
+    pub(crate) fn rows_inline(
+        &self,
+        run: impl Fn(&Plan) -> Result<Option<Vec<RecordBatch>>>,
+    ) -> Result<Option<Vec<RecordBatch>>> {
         if self.skips.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok() {
             // The complete plan may fail on a row that no round looks at.
-            if let Ok(Some(rows)) = inline::rows(&self.complete, run) {
+            if let Ok(Some(rows)) = run(&self.complete) {
                 return Ok(Some(rows));
             }
             self.skips.store(0, Ordering::Relaxed);
         }
         let mut round = Some((self.candidates.clone(), candidates_for(self.k, 1, 1)));
         while let Some((plan, candidates)) = round {
-            let Some(rows) = inline::rows(&plan, run)? else { return Ok(None) };
+            let Some(rows) = run(&plan)? else { return Ok(None) };
             let found = rows.iter().map(RecordBatch::num_rows).sum();
             if found >= self.k {
                 return Ok(Some(rows));
             }
             round = self.next(found, candidates)?;
         }
-        let rows = inline::rows(&self.complete, run)?;
+        let rows = run(&self.complete)?;
         self.skips.store(if rows.is_some() { SKIPS_AFTER_FAILURE } else { 0 }, Ordering::Relaxed);
         self.has_failed.store(rows.is_none(), Ordering::Relaxed);
         Ok(rows)
@@ -84,24 +119,22 @@ impl SearchRoundsExec {
     async fn rows(self, task: Arc<TaskContext>) -> Result<BoxStream<'static, Result<RecordBatch>>> {
         let first = (self.candidates.clone(), candidates_for(self.k, 1, 1));
         let mut round = (!self.has_failed.swap(false, Ordering::Relaxed)).then_some(first);
-        let mut rounds = Vec::new();
         while let Some((plan, candidates)) = round {
-            rounds.push(candidates);
-            let memory = MemoryConsumer::new("SearchRounds").register(task.memory_pool());
+            self.tried.lock().push(format!("{candidates} candidates"));
+            let memory = MemoryConsumer::new("TopKRounds").register(task.memory_pool());
             let (mut rest, mut rows, mut found) = (execute_stream(plan, task.clone())?, Vec::new(), 0);
             while let Some(batch) = rest.try_next().await? {
                 memory.try_grow(batch.get_array_memory_size())?;
                 found += batch.num_rows();
                 rows.push(Ok(batch));
                 if found >= self.k {
-                    self.metrics.record_filtering(&rounds, None);
                     return Ok(stream::iter(rows).chain(rest).boxed());
                 }
             }
             let Some((plan, candidates)) = self.next(found, candidates)? else { break };
             round = Some((reset_plan_states(plan)?, candidates));
         }
-        self.metrics.record_filtering(&rounds, Some("complete plan"));
+        self.tried.lock().push("complete plan".to_owned());
         Ok(execute_stream(self.complete, task)?.boxed())
     }
 
@@ -112,29 +145,22 @@ impl SearchRoundsExec {
         if candidates > self.limit {
             return Ok(None);
         }
-        let widen = |node: Plan| {
-            Ok(match node.downcast_ref().and_then(|search: &VectorTopKExec| search.for_round(candidates)) {
-                Some(search) => Transformed::yes(Arc::new(search) as Plan),
-                // The other side of a join may have rounds of its own.
-                None if node.is::<SearchRoundsExec>() => {
-                    Transformed::new(node, false, TreeNodeRecursion::Jump)
-                }
-                None => Transformed::no(node),
-            })
-        };
-        Ok(Some((self.candidates.clone().transform_down(widen).data()?, candidates)))
+        let counts = [candidates_for(self.k, 1, 1), candidates];
+        Ok((self.widen)([&self.candidates, &self.complete], counts)?.map(|plan| (plan, candidates)))
     }
 }
 
-impl DisplayAs for SearchRoundsExec {
+impl DisplayAs for TopKRoundsExec {
     fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SearchRounds: k={}{}", self.k, self.metrics)
+        write!(f, "TopKRounds: k={}", self.k)?;
+        let tried = self.tried.lock().join(", then ");
+        if tried.is_empty() { Ok(()) } else { write!(f, ", searched=[filter: {tried}]") }
     }
 }
 
-impl ExecutionPlan for SearchRoundsExec {
+impl ExecutionPlan for TopKRoundsExec {
     fn name(&self) -> &str {
-        "SearchRoundsExec"
+        "TopKRoundsExec"
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {
@@ -145,21 +171,17 @@ impl ExecutionPlan for SearchRoundsExec {
         vec![&self.candidates, &self.complete]
     }
 
-    /// The new operator has metrics of its own, because this is also how a plan is reset.
-    fn replace_children(self: Arc<Self>, children: Vec<Plan>, _: ReplaceChildrenOptions) -> Result<Plan> {
+    /// The new operator has tried nothing yet, because this is also how a plan is reset.
+    fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
         let Ok(children) = children.try_into() else {
-            return internal_err!("SearchRoundsExec has two inputs");
+            return internal_err!("TopKRoundsExec has two inputs");
         };
         let (skips, has_failed) = (self.skips.clone(), self.has_failed.clone());
-        Ok(Arc::new(SearchRoundsExec {
+        Ok(Arc::new(TopKRoundsExec {
             skips,
             has_failed,
-            ..SearchRoundsExec::new(children, self.k, self.limit)
+            ..TopKRoundsExec::new(children, self.k, self.limit, self.widen)
         }))
-    }
-
-    fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
-        self.replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
     }
 
     fn apply_expressions(

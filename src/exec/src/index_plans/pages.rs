@@ -1,0 +1,191 @@
+//! Plans a page of a join, as in `FROM events JOIN accounts … ORDER BY events.at LIMIT 20`. Most rows have the partner to which they
+//! refer, so only the first rows of the sorted table are joined, in rounds, until the page is full.
+//!
+//! ```text
+//! Sort: events.at fetch=20            Sort: events.at fetch=20
+//!   Join: events, accounts      =>      TopKRounds
+//!                                         Sort: events.at fetch=20
+//!                                           Join: (Sort: events.at fetch=32), accounts
+//!                                         Sort: events.at fetch=20
+//!                                           Join: events, accounts
+//! ```
+
+use super::first_rows::{Needed, with_first_rows};
+use crate::expressions::columns::shifted;
+use crate::operators::rounds::{Step, TopKRoundsExec, candidates_for, has_volatile};
+use crate::plan_nodes::{Expression, Plan, Role, role};
+use crate::scan::CollectionScanExec;
+use crate::scan::parameterized::uncast;
+use arrow::compute::SortOptions;
+use datafusion::common::JoinType;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::error::Result;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::{LexOrdering, PhysicalSortExpr};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::execution_plan::reset_plan_states;
+use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
+use datafusion::physical_plan::replace_children_if_necessary;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use std::sync::Arc;
+
+/// A round has at most this many candidates, or this many for each row of the page.
+const CANDIDATES_MAX: usize = 4_000;
+const CANDIDATES_PER_ROW: usize = 16;
+
+/// The rule.
+#[derive(Debug)]
+pub(crate) struct PagesInRounds;
+
+impl PhysicalOptimizerRule for PagesInRounds {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+        // The limits inside a page stay as they are, because they are part of both of its plans.
+        let rewrite = |node: Plan| {
+            Ok(in_rounds(&node)?
+                .map_or(Transformed::no(node), |it| Transformed::new(it, true, TreeNodeRecursion::Jump)))
+        };
+        plan.transform_down(rewrite).data()
+    }
+
+    fn name(&self) -> &str {
+        "pages_in_rounds"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// The first rows of a table that a round joins.
+struct Candidates {
+    rows: usize,
+    /// The directions of all keys of the sort.
+    options: Vec<SortOptions>,
+    /// Whether to take the other table's rows if the order is by a join key. The table with fewer values of the key has fewer rows
+    /// without a partner, so the two attempts together do what a merge join does for a page.
+    by_partner: bool,
+}
+
+fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
+    let (order, skip) = match (page.downcast_ref::<SortExec>(), page.downcast_ref::<GlobalLimitExec>()) {
+        (Some(sort), _) if !sort.preserve_partitioning() => (&sort.expr()[..], 0),
+        (_, Some(limit)) => (&[][..], limit.skip()),
+        _ => return Ok(None),
+    };
+    let Some(k) = page.fetch().filter(|rows| *rows > 0).map(|rows| rows.saturating_add(skip)) else {
+        return Ok(None);
+    };
+    let input = page.children()[0];
+    let input = input.downcast_ref::<LocalLimitExec>().map_or(input, LocalLimitExec::input);
+    let (keys, options): (Vec<Expression>, Vec<_>) =
+        order.iter().map(|key| (key.expr.clone(), key.options)).unzip();
+    if table_of(input, &keys)?.is_some() || k > u32::MAX as usize {
+        return Ok(None);
+    }
+    let first = |rows: Plan| match order {
+        [] => Ok(Arc::new(GlobalLimitExec::new(rows, 0, Some(k))) as Plan),
+        _ => replace_children_if_necessary(page.clone(), vec![rows]),
+    };
+    let (mut rounds, limit): (Option<Plan>, _) = (None, CANDIDATES_MAX.max(k * CANDIDATES_PER_ROW));
+    // The attempt that is added last runs first.
+    for by_partner in [true, false] {
+        let wanted = Candidates { rows: candidates_for(k, 1, 1), options: options.clone(), by_partner };
+        if let Some(candidates) = over_first(input, &keys, &wanted)?.filter(|_| !has_volatile(page)) {
+            let complete = rounds.map_or_else(|| first(input.clone()), Ok)?;
+            // The copies of an operator must not share its state.
+            rounds = Some(Arc::new(TopKRoundsExec::new(
+                [reset_plan_states(first(candidates)?)?, complete],
+                k,
+                limit,
+                widened,
+            )));
+        }
+    }
+    rounds.map(|rounds| replace_children_if_necessary(page.clone().reset_state()?, vec![rounds])).transpose()
+}
+
+/// The plan over the first rows of the table that the keys read; `None` unless an index has these rows in order.
+fn over_first(plan: &Plan, keys: &[Expression], wanted: &Candidates) -> Result<Option<Plan>> {
+    if let Some((scan, stored)) = table_of(plan, keys)? {
+        let sorted = |keys: &[Expression]| -> Vec<_> {
+            keys.iter()
+                .zip(&wanted.options)
+                .map(|(key, options)| PhysicalSortExpr::new(key.clone(), *options))
+                .collect()
+        };
+        // Keys of other tables only sort the partners of one row if a unique key comes before them.
+        let is_total =
+            keys.len() == wanted.options.len() || stored.iter().any(|key| scan.identifies_rows(key));
+        let in_order = scan.with_first_rows(Needed::of_sort(sorted(&stored), wanted.rows));
+        return Ok(match LexOrdering::new(sorted(keys)) {
+            _ if wanted.by_partner || !is_total || scan.lookup.is_some() => None,
+            None => Some(Arc::new(GlobalLimitExec::new(plan.clone(), 0, Some(wanted.rows)))),
+            Some(order) => (in_order.and_then(|scan| scan.order_index()))
+                .map(|_| Arc::new(SortExec::new(order, plan.clone()).with_fetch(Some(wanted.rows))) as Plan),
+        });
+    }
+    if let Some(partner) =
+        keys.first().filter(|_| wanted.by_partner).map(|key| partner_of(plan, key)).transpose()?.flatten()
+    {
+        let wanted = Candidates { by_partner: false, options: wanted.options.clone(), ..*wanted };
+        return over_first(plan, &[&[partner], &keys[1..]].concat(), &wanted);
+    }
+    let Some(step) = Step::of(plan, keys)? else { return Ok(None) };
+    // Without an order the complete plan stops early too, so rounds pay only if they read the other side quickly.
+    if let Some(other) = plan.children().get(1 - step.side).filter(|_| keys.is_empty())
+        && (table_of(other, &[])?.is_none() || !plan.is::<HashJoinExec>())
+    {
+        return Ok(None);
+    }
+    over_first(step.input(), &step.keys, wanted)?.map(|input| step.over(input)).transpose()
+}
+
+/// The scan of a plan that reads one table, and the keys over its columns.
+fn table_of<'a>(
+    plan: &'a Plan,
+    keys: &[Expression],
+) -> Result<Option<(&'a CollectionScanExec, Vec<Expression>)>> {
+    if let Some(scan) = plan.downcast_ref::<CollectionScanExec>().filter(|scan| scan.limit().is_none()) {
+        return Ok(Some((scan, keys.iter().map(|key| uncast(key, &plan.schema()).clone()).collect())));
+    }
+    let step =
+        matches!(role(plan), Role::Projects | Role::Filters).then(|| Step::of(plan, keys)).transpose()?;
+    step.flatten().map_or(Ok(None), |step| table_of(step.input(), &step.keys))
+}
+
+/// The column that an inner join equates with a key.
+fn partner_of(plan: &Plan, key: &Expression) -> Result<Option<Expression>> {
+    let join = plan.downcast_ref::<HashJoinExec>().filter(|join| *join.join_type() == JoinType::Inner);
+    let (Some(join), Some(step)) = (join, Step::of(plan, std::slice::from_ref(key))?) else {
+        return Ok(None);
+    };
+    for (left, right) in join.on() {
+        let (own, other) = if step.side == 0 { (left, right) } else { (right, left) };
+        let both = [step.keys[0].clone(), own.clone()];
+        let stored = table_of(step.input(), &both)?.map_or(both.to_vec(), |(_, stored)| stored);
+        if stored[0].eq(&stored[1]) && other.is::<Column>() {
+            return shifted(other, |at| at + (1 - step.side) * join.left().schema().fields().len()).map(Some);
+        }
+    }
+    Ok(None)
+}
+
+/// The plan of a later round. Later rules have moved the limit on the candidates, so it is found by its value.
+fn widened([first_round, complete]: [&Plan; 2], [first, rows]: [usize; 2]) -> Result<Option<Plan>> {
+    let others = complete.downcast_ref::<TopKRoundsExec>().map_or(complete, |_| complete.children()[1]);
+    let mut is_widened = !others.exists(|node| Ok(node.fetch() == Some(first)))?;
+    let wider = first_round.clone().transform_up(|node| {
+        if node.fetch() != Some(first) {
+            return Ok(Transformed::no(node));
+        }
+        let wider = node
+            .downcast_ref::<GlobalLimitExec>()
+            .map(|it| GlobalLimitExec::new(it.input().clone(), it.skip(), Some(rows)));
+        let wider = wider.map(|limit| Arc::new(limit) as Plan).or_else(|| node.with_fetch(Some(rows)));
+        is_widened &= wider.is_some();
+        Ok(Transformed::yes(wider.unwrap_or(node)))
+    })?;
+    is_widened.then(|| with_first_rows(reset_plan_states(wider.data)?)).transpose()
+}

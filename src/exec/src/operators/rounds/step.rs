@@ -1,0 +1,86 @@
+//! Traces the keys of a sort down through the operators that handle each row of one input by itself.
+
+use crate::expressions::columns::{outputs_of, shifted, substitute};
+use crate::operators::apply::LateralApplyExec;
+use crate::plan_nodes::{Expression, Plan};
+use datafusion::common::JoinType;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::error::Result;
+use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr_common::physical_expr::is_volatile;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::replace_children_if_necessary;
+
+/// An operator each of whose rows stems from one row of the input that the first sort key reads.
+pub(crate) struct Step<'a> {
+    pub(crate) plan: &'a Plan,
+    /// The number of that input.
+    pub(crate) side: usize,
+    /// The sort keys over that input, up to the first one that reads another.
+    pub(crate) keys: Vec<Expression>,
+    /// Whether every row of that input is in the result.
+    pub(crate) keeps_rows: bool,
+}
+
+impl<'a> Step<'a> {
+    pub(crate) fn of(plan: &'a Plan, keys: &[Expression]) -> Result<Option<Step<'a>>> {
+        if let Some(outputs) = plan.downcast_ref::<ProjectionExec>().map(outputs_of) {
+            let keys = keys.iter().map(|key| substitute(key.clone(), &outputs)).collect::<Result<_>>()?;
+            return Ok(Some(Step { plan, side: 0, keys, keeps_rows: true }));
+        }
+        // Filters and joins get projections of their own only from a later rule.
+        let kind = if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
+            (!join.contains_projection()).then(|| *join.join_type())
+        } else if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
+            (!join.contains_projection()).then(|| *join.join_type())
+        } else if let Some(filter) = plan.downcast_ref::<FilterExec>() {
+            filter.projection().is_none().then_some(JoinType::LeftSemi)
+        } else if plan.is::<LateralApplyExec>() {
+            Some(JoinType::LeftSemi)
+        } else {
+            plan.is::<CrossJoinExec>().then_some(JoinType::Inner)
+        };
+        let Some(kind) = kind.filter(|_| plan.fetch().is_none()) else { return Ok(None) };
+        let left = plan.children()[0].schema().fields().len();
+        let is_of = |key: &Expression, side| {
+            collect_columns(key).iter().all(|it| usize::from(it.index() >= left) == side)
+        };
+        let side = usize::from(keys.first().map_or(kind == JoinType::Right, |first| !is_of(first, 0)));
+        let keeps_rows = match (kind, side) {
+            _ if keys.first().is_some_and(|first| !is_of(first, side)) => return Ok(None),
+            (JoinType::Left | JoinType::LeftMark, 0) | (JoinType::Right, 1) => true,
+            (JoinType::Inner, _) | (JoinType::LeftSemi | JoinType::LeftAnti, 0) => false,
+            _ => return Ok(None),
+        };
+        let keys =
+            keys.iter().take_while(|key| is_of(key, side)).map(|key| shifted(key, |at| at - side * left));
+        Ok(Some(Step { plan, side, keys: keys.collect::<Result<_>>()?, keeps_rows }))
+    }
+
+    /// The input that the keys read.
+    pub(crate) fn input(&self) -> &'a Plan {
+        self.plan.children()[self.side]
+    }
+
+    /// The operator over another plan for that input.
+    pub(crate) fn over(&self, input: Plan) -> Result<Plan> {
+        let mut inputs: Vec<Plan> = self.plan.children().into_iter().cloned().collect();
+        inputs[self.side] = input;
+        replace_children_if_necessary(self.plan.clone(), inputs)
+    }
+}
+
+/// Whether a plan may give other rows, or have effects, when it runs again.
+pub(crate) fn has_volatile(plan: &Plan) -> bool {
+    let calls = |node: &Plan| {
+        let mut found = node.downcast_ref().is_some_and(LateralApplyExec::is_volatile);
+        node.apply_expressions(&mut |expr| {
+            found |= is_volatile(expr);
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        Ok(found)
+    };
+    plan.exists(calls).unwrap_or(true)
+}

@@ -1,0 +1,138 @@
+"""Joins that use parameterised index scans or another join order, compared with the same joins planned without the
+optional rules. Each runs several times, so that its plan is cached and runs inline where it can."""
+
+import collections
+import re
+from collections.abc import Iterator
+
+import psycopg
+import pytest
+
+ROWS = """
+INSERT INTO items SELECT g, nullif(g % 97, 5), g % 3, timestamptz '2024-01-01' + g * 7 % 5000 * interval '1 minute',
+  (g % 400) / 4.0, g % 50 - 25, 'Name ' || g % 700, ARRAY[g % 11, g % 300], jsonb_build_object('n', g % 500), g % 900
+FROM generate_series({}, {}) g
+"""
+SETUP = """
+CREATE COLLECTION items (id int PRIMARY KEY, owner bigint, kind int, at timestamptz, price numeric(8,2), weight float8,
+  name text, tags int[], meta jsonb, code int) WITH (shards = {shards});
+CREATE INDEX ON items (owner, at DESC);
+CREATE INDEX ON items (at);
+CREATE INDEX ON items (price);
+CREATE INDEX ON items (weight);
+CREATE INDEX ON items (lower(name));
+CREATE INDEX ON items USING gin (tags);
+CREATE INDEX ON items USING gin (meta);
+CREATE INDEX ON items USING hash (code);
+CREATE TABLE asked AS SELECT g AS id, nullif(g * g % 120, 4)::bigint AS n, (g % 9)::text AS t FROM generate_series(31, 40) g;
+INSERT INTO asked VALUES (41, 5000000000, 'x'), (42, -5000000000, NULL);
+CREATE TABLE owners AS SELECT g AS id, g % 7 AS region FROM generate_series(0, 99) g;
+CREATE TABLE regions AS SELECT g AS id, 'region ' || g AS name FROM generate_series(0, 5) g
+"""
+# An index answers each of these once the row of `a` is known.
+INDEXED = [
+    "i.id = a.n",
+    "i.id = a.n AND i.kind <> a.id %% 3",
+    "i.id = a.n / 2.0",
+    "i.id BETWEEN a.n - 2 AND a.n + 2",
+    "i.id > a.n - 2.5 AND i.id < a.n + 0.5",
+    "i.id = a.n OR i.code = a.id",
+    "i.id IN (a.n, a.id, 17)",
+    "i.id = ANY (ARRAY[a.n, a.n + 1, NULL])",
+    "i.price = a.n",
+    "i.weight = a.n * -0.0::float8 AND i.id < 400",
+    "i.at >= timestamptz '2024-01-01' + a.id * interval '1 hour'"
+    " AND i.at < timestamptz '2024-01-01 00:03' + a.id * interval '1 hour'",
+    "i.owner = a.n AND i.at > timestamptz '2024-01-04' + a.id * interval '1 minute'",
+    "(i.owner, i.at) > (a.id, timestamptz '2024-01-04') AND i.owner <= a.id",
+    "lower(i.name) = 'name ' || a.n",
+    "i.tags @> ARRAY[a.id + 20]",
+    "a.id + 20 = ANY (i.tags)",
+    "i.meta @> jsonb_build_object('n', a.n)",
+    "i.code = a.n",
+]
+CONDITIONS = [
+    *INDEXED,
+    "i.owner = a.n",
+    "a.t <> 'x' AND i.id BETWEEN a.t::int AND 9",
+    "i.kind = a.id - 31 AND i.id < 50",
+]
+FORMS = [
+    "SELECT a.id, i.id, i.name FROM asked a JOIN items i ON {on} WHERE a.id > %(n)s",
+    "SELECT a.id, i.id FROM (SELECT * FROM asked WHERE id > %(n)s) a LEFT JOIN items i ON ({on}) AND i.kind < 2",
+    "SELECT a.id FROM asked a WHERE a.id > %(n)s AND EXISTS (SELECT FROM items i WHERE ({on}) AND i.kind = 1)",
+    "SELECT a.id FROM asked a WHERE a.id > %(n)s AND NOT EXISTS (SELECT FROM items i WHERE {on})",
+    "SELECT a.id FROM asked a WHERE a.id = %(n)s OR EXISTS (SELECT FROM items i WHERE {on})",
+    "SELECT i.id FROM items i WHERE EXISTS (SELECT FROM asked a WHERE ({on}) AND a.id > %(n)s)",
+]
+OTHERS = [
+    # The outer side is larger than estimated, so a hash join takes over from the loop.
+    "SELECT count(*), sum(i.id) FROM generate_series(%(n)s::int, 3000) g JOIN items i ON i.id = g",
+    "SELECT count(*), count(i.id) FROM generate_series(%(n)s::int, 90000) g LEFT JOIN items i ON i.id = g",
+    "SELECT count(*) FROM items WHERE id IN (SELECT g / 2 FROM generate_series(%(n)s::int, 70000) g)",
+    "SELECT count(*) FROM (SELECT FROM generate_series(%(n)s::int, 3000) g JOIN items i ON i.id = g LIMIT 2000) x",
+    "SELECT g FROM generate_series(0, %(n)s::int) g WHERE NOT EXISTS (SELECT FROM items WHERE owner = g AND code = g - 1)",
+    # The keys pass through an aggregate or a union.
+    "SELECT a.id, (SELECT count(*) FROM items WHERE owner = a.n) FROM asked a WHERE a.id > %(n)s",
+    "SELECT a.id, x.total FROM asked a JOIN (SELECT kind, sum(id) total FROM items GROUP BY 1) x ON kind = a.n - %(n)s",
+    "SELECT a.id, x.id FROM asked a JOIN (SELECT id FROM items UNION ALL SELECT code FROM items) x ON x.id = a.n + %(n)s",
+    # Another order is cheaper than the written one.
+    "SELECT i.id, j.id, r.name FROM items i JOIN items j ON j.code = i.id JOIN owners o ON o.id = i.owner"
+    " JOIN regions r ON r.id = o.region JOIN asked a ON a.n = i.id WHERE a.id > %(n)s",
+    "SELECT i.id, o.id, r.name FROM items i LEFT JOIN owners o ON o.id = i.owner LEFT JOIN regions r ON r.id = o.region"
+    " JOIN asked a ON a.n = i.id AND coalesce(r.id, 0) <= a.id WHERE a.id > %(n)s",
+    "SELECT i.id FROM (SELECT * FROM items i WHERE NOT EXISTS (SELECT FROM items j WHERE j.code = i.id + 800)) i"
+    " JOIN asked a ON a.n = i.id WHERE a.id > %(n)s",
+    "WITH RECURSIVE w(id, n) AS (SELECT %(n)s::int, 0 UNION SELECT CASE WHEN i.id = w.id THEN i.code ELSE i.id END, n + 1"
+    " FROM w JOIN items i ON i.id = w.id OR i.code = w.id WHERE n < 3) SELECT * FROM w",
+]
+
+
+@pytest.fixture(params=[1, 3])
+def connection(server, request) -> Iterator[psycopg.Connection]:
+    """The items lie in segments, in memory and in the open transaction, and some are deleted."""
+    with psycopg.connect(server.url(), autocommit=True) as connection:
+        connection.execute(SETUP.format(shards=request.param))
+        connection.execute(ROWS.format(1, 2400))
+        connection.execute("VACUUM items")
+        connection.execute(ROWS.format(2401, 2600))
+        connection.execute("UPDATE items SET kind = 2 WHERE id % 50 = 1; DELETE FROM items WHERE id % 40 = 9")
+        with connection.transaction(force_rollback=True):
+            connection.execute(ROWS.format(2601, 2620) + "; DELETE FROM items WHERE id IN (16, 2401)")
+            yield connection
+        connection.execute("DROP TABLE items, asked, owners, regions")
+
+
+def test_answers_do_not_depend_on_the_join_method(connection: psycopg.Connection) -> None:
+    queries = [form.format(on=on) for form in FORMS for on in CONDITIONS] + OTHERS
+    numbers = [36, 40, 1]
+    connection.execute("SET quiver.enable_optional_rules = off")
+    expected = {(query, n): connection.execute(query, {"n": n}).fetchall() for query in queries for n in numbers}
+    connection.execute("RESET quiver.enable_optional_rules")
+    for (query, n), rows in expected.items():
+        found = connection.execute(query, {"n": n}, prepare=True).fetchall()
+        assert collections.Counter(found) == collections.Counter(rows), (query, n)
+
+
+def rows_read(connection: psycopg.Connection, statement: str) -> int:
+    """The rows that the scans of `items` have returned."""
+    plan = "\n".join(line for (line,) in connection.execute(f"EXPLAIN ANALYZE {statement}"))
+    assert "IndexJoin" in plan, plan
+    return sum(map(int, re.findall(r"CollectionScan: items .*rows=(\d+)", plan)))
+
+
+def test_few_rows_are_read(connection: psycopg.Connection) -> None:
+    statements = [f"SELECT * FROM asked a JOIN items i ON {on} WHERE a.id < 34".replace("%%", "%") for on in INDEXED]
+    statements += [
+        "SELECT * FROM items WHERE (owner, at) IN (SELECT owner, at FROM items WHERE id <= 20)",
+        "SELECT * FROM items i JOIN items j ON j.id = i.code JOIN asked a ON a.n = i.id",
+        "SELECT * FROM generate_series(1, 5000) g JOIN items ON id BETWEEN g AND g + 1 LIMIT 5",
+    ]
+    read = {statement: rows_read(connection, statement) for statement in statements}
+    # Rows in memory have no hash or gin entries at first, so each outer row has all of them as candidates.
+    assert {statement: rows for statement, rows in read.items() if not 0 < rows < 1000} == {}
+    for statement in [
+        "DELETE FROM items USING unnest('{7, 8, 700}'::bigint[]) x(id) WHERE items.id = x.id",
+        "UPDATE items SET name = x.t FROM unnest('{1, 2}'::int[], '{a, b}'::text[]) x(id, t) WHERE items.id = x.id",
+    ]:
+        assert "IndexJoin" in str(connection.execute(f"EXPLAIN {statement}").fetchall()), statement
