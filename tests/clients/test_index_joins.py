@@ -72,6 +72,8 @@ OTHERS = [
     "SELECT count(*) FROM items WHERE id IN (SELECT g / 2 FROM generate_series(%(n)s::int, 70000) g)",
     "SELECT count(*) FROM (SELECT FROM generate_series(%(n)s::int, 3000) g JOIN items i ON i.id = g LIMIT 2000) x",
     "SELECT g FROM generate_series(0, %(n)s::int) g WHERE NOT EXISTS (SELECT FROM items WHERE owner = g AND code = g - 1)",
+    # Most pairs match, so a nested loop over all of them takes over.
+    "SELECT count(*), count(i.id) FROM generate_series(%(n)s::int, 130) g LEFT JOIN items i ON i.id > g",
     # The keys pass through an aggregate or a union.
     "SELECT a.id, (SELECT count(*) FROM items WHERE owner = a.n) FROM asked a WHERE a.id > %(n)s",
     "SELECT a.id, x.total FROM asked a JOIN (SELECT kind, sum(id) total FROM items GROUP BY 1) x ON kind = a.n - %(n)s",

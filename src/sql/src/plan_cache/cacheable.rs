@@ -18,7 +18,7 @@ use quiver_functions::{Properties, Reads};
 use quiver_types::{from_datafusion, only_value};
 use std::sync::{Arc, LazyLock};
 
-/// Whether a plan means the same in every execution: it reads no system catalogs, and all its calls can be cached.
+/// Whether a plan means the same in every execution: it reads no view of the server's state, and all its calls can be cached.
 pub(crate) fn is_cacheable(plan: &LogicalPlan) -> bool {
     let mut settled = true;
     let visited = plan.apply_with_subqueries(|node| {

@@ -3,7 +3,7 @@
 //!
 //! 1. An index nested loop (`pairs.rs`), if the inner side is a table and that costs less than reading the table.
 //! 2. The hash join, with the inner scans confined to the outer side's keys (`access.rs`), if the outer rows are few.
-//! 3. The hash join as it is, or with its sides exchanged if the outer side has turned out to be the larger one.
+//! 3. DataFusion's join as it is, or with its sides exchanged if the outer side has turned out to be the larger one.
 
 mod access;
 mod pairs;
@@ -18,10 +18,10 @@ use crate::scan::CollectionScanExec;
 use arrow::array::Array;
 use arrow::compute::concat;
 use arrow::record_batch::RecordBatch;
+use datafusion::common::Statistics;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::runtime::SpawnedTask;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Statistics, internal_datafusion_err};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -99,7 +99,7 @@ fn promises_nothing(join: &Plan) -> bool {
             || matches!(partitioning, Partitioning::UnknownPartitioning(_)))
 }
 
-/// The operator. The first partition that is polled reads the outer side and runs the loop. If a hash join follows, it hands that to
+/// The operator. The first partition that is polled reads the outer side and runs the loop. If another join follows, it hands that to
 /// the other partitions.
 #[derive(Clone, Debug)]
 pub(crate) struct IndexJoinExec {
@@ -198,7 +198,7 @@ struct Driver {
 }
 
 impl Driver {
-    /// The next batch of the loop, or all rows of the hash join.
+    /// The next batch of the loop, or all rows of the join that follows it.
     async fn next(driver: Option<Box<Driver>>) -> Result<Option<(Batches, Option<Box<Driver>>)>> {
         let Some(mut driver) = driver else { return Ok(None) };
         let mut pending = Pending::default();
@@ -224,7 +224,7 @@ impl Driver {
                 Step::TooCostly => pending = pairs.pending,
             }
         }
-        Ok(Some((driver.hash_join(pending).await?, None)))
+        Ok(Some((driver.whole_join(pending).await?, None)))
     }
 
     async fn read(&mut self, pending: &mut Pending) -> Result<()> {
@@ -236,34 +236,28 @@ impl Driver {
     }
 
     /// Joins the pending rows and the rest of the outer side.
-    async fn hash_join(mut self: Box<Self>, mut pending: Pending) -> Result<Batches> {
+    async fn whole_join(mut self: Box<Self>, mut pending: Pending) -> Result<Batches> {
         let inner_rows = self.exec.inner_table_rows()?;
         while !pending.is_complete && pending.rows <= inner_rows.max(KEPT_ROWS_MIN) {
             self.read(&mut pending).await?;
         }
         let Driver { exec, partition, task, outer, sender, .. } = *self;
-        MetricBuilder::new(&exec.metrics).counter("rows_hashed", partition).add(pending.rows);
-        let hash = exec.join.downcast_ref::<HashJoinExec>();
-        let hash = hash.ok_or_else(|| internal_datafusion_err!("a nested loop has lost its index"))?;
-        let (rows, mut inner) = (Vec::from(pending.batches), hash.right().clone());
+        MetricBuilder::new(&exec.metrics).counter("rows_without_index", partition).add(pending.rows);
+        let (sides, rows) = (exec.children(), Vec::from(pending.batches));
+        let mut inner = sides[1].clone();
         if pending.is_complete && pending.rows <= FEW_KEYS.max(inner_rows / ROWS_PER_KEY) {
             inner = exec.inner_for(&rows)?;
         }
-        let is_swapped =
-            !pending.is_complete && promises_nothing(&exec.join) && hash.join_type().supports_swap();
-        if is_swapped && inner.output_partitioning().partition_count() > 1 {
-            inner = Arc::new(CoalescePartitionsExec::new(inner));
-        }
-        let outer = if pending.is_complete {
-            in_memory(rows, hash.left())
-        } else {
-            followed_by(rows, outer, hash.left())
-        };
-        let join = hash.builder().reset_state().with_new_children(vec![outer, inner])?.build()?;
-        if is_swapped {
+        let outer =
+            if pending.is_complete { in_memory(rows, sides[0]) } else { followed_by(rows, outer, sides[0]) };
+        let may_swap =
+            |hash: &&HashJoinExec| promises_nothing(&exec.join) && hash.join_type().supports_swap();
+        if let Some(hash) = exec.join.downcast_ref().filter(|_| !pending.is_complete).filter(may_swap) {
+            let sides = vec![outer, Arc::new(CoalescePartitionsExec::new(inner)) as Plan];
+            let join = hash.builder().reset_state().with_new_children(sides)?.build()?;
             return Ok(execute_stream(join.swap_inputs(PartitionMode::CollectLeft)?, task)?.boxed());
         }
-        let join: Plan = Arc::new(join);
+        let join = replace_children_if_necessary(exec.join.clone().reset_state()?, vec![outer, inner])?;
         // No other partition may be waiting.
         drop(sender.send(join.clone()));
         Ok(join.execute(partition, task)?.boxed())

@@ -70,7 +70,7 @@ pub(super) enum Step {
     Rows(RecordBatch),
     /// The loop needs more outer rows. If there are none, it has finished.
     NeedsRows,
-    /// The pending rows are left to a hash join.
+    /// The pending rows are left to the join that reads the whole inner side.
     TooCostly,
 }
 
@@ -81,7 +81,7 @@ pub(super) struct Pairs {
     pub(super) scan: ParameterizedScan,
     projections: Vec<ProjectionExec>,
     pub(super) pending: Pending,
-    /// The cost of the alternative; `None` if it is a nested loop over all pairs, which is never cheaper.
+    /// The cost of the alternative; `None` if it is a nested loop over all pairs, whose cost depends on the outer rows.
     pub(super) budget: Option<usize>,
     slice: Option<Slice>,
     slice_rows: usize,
@@ -167,6 +167,15 @@ impl Pairs {
                 return Ok(Err(Step::TooCostly));
             } else if !self.pending.is_complete {
                 return Ok(Err(Step::NeedsRows));
+            }
+        }
+        if self.budget.is_none()
+            && self.pairing.join.kind != JoinType::RightSemi
+            && self.joined_rows >= SLICE_ROWS[0]
+        {
+            // Comparing an outer row with all inner ones costs less than following an index to many of them.
+            if spent / self.joined_rows > self.scan.cost_of_whole_scan() + SETUP_COST {
+                return Ok(Err(Step::TooCostly));
             }
         }
         let batches = &mut self.pending.batches;
