@@ -116,6 +116,15 @@ def test_answers_do_not_depend_on_the_join_method(connection: psycopg.Connection
         assert collections.Counter(found) == collections.Counter(rows), (query, n)
 
 
+def test_stacked_projections_do_not_multiply_the_plan(connection: psycopg.Connection) -> None:
+    query = "SELECT id, code AS x FROM items"
+    for _ in range(12):
+        step = "CASE WHEN q.x > i.kind THEN q.x - i.kind WHEN q.x < 0 THEN 0 ELSE q.x + 1 END"
+        query = f"SELECT q.id, {step} AS x FROM ({query}) q JOIN items i ON i.id = q.id"
+    plan = connection.execute(f"EXPLAIN VERBOSE SELECT sum(x) FROM ({query}) q JOIN owners o ON o.id = q.id").fetchall()
+    assert max(len(line) for (line,) in plan) < 5000
+
+
 def rows_read(connection: psycopg.Connection, statement: str) -> int:
     """The rows that the scans of `items` have returned."""
     plan = "\n".join(line for (line,) in connection.execute(f"EXPLAIN ANALYZE {statement}"))

@@ -12,6 +12,7 @@
 
 use super::first_rows::{Needed, with_first_rows};
 use crate::expressions::columns::shifted;
+use crate::joins::is_cheap_for_few_rows;
 use crate::operators::rounds::{Step, TopKRoundsExec, candidates_for, has_volatile};
 use crate::plan_nodes::{Expression, Plan, Role, role};
 use crate::scan::CollectionScanExec;
@@ -29,6 +30,7 @@ use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::replace_children_if_necessary;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use std::cell::Cell;
 use std::sync::Arc;
 
 /// A round has at most this many candidates, or this many for each row of the page.
@@ -59,7 +61,9 @@ impl PhysicalOptimizerRule for PagesInRounds {
 }
 
 /// The first rows of a table that a round joins.
-struct Candidates {
+struct Candidates<'a> {
+    /// Set if a round reads a whole other table, which is worth only one attempt.
+    is_costly: &'a Cell<bool>,
     rows: usize,
     /// The directions of all keys of the sort.
     options: Vec<SortOptions>,
@@ -88,11 +92,14 @@ fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
         [] => Ok(Arc::new(GlobalLimitExec::new(rows, 0, Some(k))) as Plan),
         _ => replace_children_if_necessary(page.clone(), vec![rows]),
     };
-    let (mut rounds, limit): (Option<Plan>, _) = (None, CANDIDATES_MAX.max(k * CANDIDATES_PER_ROW));
+    let mut rounds: Option<Plan> = None;
     // The attempt that is added last runs first.
     for by_partner in [true, false] {
-        let wanted = Candidates { rows: candidates_for(k, 1, 1), options: options.clone(), by_partner };
+        let is_costly = &Cell::new(false);
+        let wanted =
+            Candidates { is_costly, rows: candidates_for(k, 1, 1), options: options.clone(), by_partner };
         if let Some(candidates) = over_first(input, &keys, &wanted)?.filter(|_| !has_volatile(page)) {
+            let limit = if is_costly.get() { 0 } else { CANDIDATES_MAX.max(k * CANDIDATES_PER_ROW) };
             let complete = rounds.map_or_else(|| first(input.clone()), Ok)?;
             // The copies of an operator must not share its state.
             rounds = Some(Arc::new(TopKRoundsExec::new(
@@ -107,7 +114,7 @@ fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
 }
 
 /// The plan over the first rows of the table that the keys read; `None` unless an index has these rows in order.
-fn over_first(plan: &Plan, keys: &[Expression], wanted: &Candidates) -> Result<Option<Plan>> {
+fn over_first(plan: &Plan, keys: &[Expression], wanted: &Candidates<'_>) -> Result<Option<Plan>> {
     if let Some((scan, stored)) = table_of(plan, keys)? {
         let sorted = |keys: &[Expression]| -> Vec<_> {
             keys.iter()
@@ -139,6 +146,7 @@ fn over_first(plan: &Plan, keys: &[Expression], wanted: &Candidates) -> Result<O
     {
         return Ok(None);
     }
+    wanted.is_costly.set(wanted.is_costly.get() || !is_cheap_for_few_rows(plan, step.side));
     over_first(step.input(), &step.keys, wanted)?.map(|input| step.over(input)).transpose()
 }
 

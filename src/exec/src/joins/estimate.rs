@@ -29,6 +29,9 @@ const GUESSED_ROWS_IN_MEMORY: f64 = 131_072.0;
 /// The share of rows that pass a condition of which nothing is known.
 const PASSING_SHARE: f64 = 0.25;
 
+/// The rows that an index is expected to find for one outer row of a join without an equality.
+const RANGE_ROWS: f64 = 10.0;
+
 /// What is expected of a plan.
 #[derive(Clone)]
 pub(super) struct Estimate {
@@ -173,7 +176,7 @@ impl Estimator {
         let (left, right) = (self.of(&join.left), self.of(&join.right));
         if join.on.is_empty() {
             let all = left.rows * right.rows;
-            return if join.filter.is_some() { all.min(left.rows.min(right.rows) * 10.0) } else { all };
+            return if join.filter.is_some() { all * PASSING_SHARE } else { all };
         }
         let (mut product, mut least) = (1.0, 1.0_f64);
         for (of_left, of_right) in &join.on {
@@ -218,6 +221,8 @@ impl Estimator {
         }
         let entries = match join.kind {
             JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => self.pairs(join).min(outer.rows),
+            // A range may be narrow, and the join turns to a nested loop if it is not.
+            _ if join.on.is_empty() => self.pairs(join).min(outer.rows * RANGE_ROWS),
             _ => self.pairs(join),
         };
         whole.min(outer.cost + outer.rows * SEARCH_COST as f64 + entries * ENTRY_COST as f64)

@@ -13,6 +13,7 @@ pub(crate) mod merge_join;
 mod order;
 
 use crate::plan_nodes::{Plan, Role, role};
+use crate::scan::CollectionScanExec;
 use crate::settings::RuleSet;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
@@ -24,10 +25,14 @@ use datafusion::physical_plan::joins::{
     CrossJoinExec, HashJoinExec, JoinOn, NestedLoopJoinExec, PartitionMode,
 };
 use estimate::Estimator;
+use index_join::Access;
 use std::sync::Arc;
 
 /// From this many rows on, several tasks build a hash table, which is worth repartitioning both sides.
 const PARTITIONED_ROWS_MIN: f64 = 2e6;
+
+/// A scan of up to this cost may be repeated.
+const SMALL_SCAN_COST: u64 = 10_000;
 
 /// The rule that orders joins and chooses their sides. It replaces DataFusion's, which knows neither indexes nor distinct values.
 #[derive(Debug)]
@@ -74,6 +79,16 @@ fn with_sides(node: Plan, estimator: &mut Estimator, tasks: usize) -> Result<Tra
     } else {
         return Ok(Transformed::no(node));
     }))
+}
+
+/// Whether a join can find the partners of a few rows of one side without reading a large other side.
+pub(crate) fn is_cheap_for_few_rows(plan: &Plan, side: usize) -> bool {
+    let Some(join) = Join::of(plan).map(|join| if side == 0 { join } else { join.swapped() }) else {
+        return true;
+    };
+    let is_large = |scan: &CollectionScanExec| scan.cost(scan.table_rows().unwrap_or(0)) > SMALL_SCAN_COST;
+    Access::of(&join).is_some_and(|access| access.has_index)
+        || !join.right.exists(|node| Ok(node.downcast_ref().is_some_and(is_large))).unwrap_or(true)
 }
 
 /// The parts of one of DataFusion's hash, nested-loop and cross joins.

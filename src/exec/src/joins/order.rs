@@ -17,6 +17,8 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::utils::{ColumnIndex, JoinFilter};
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExecBuilder, NestedLoopJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
+use quiver_base::check_interrupts;
+use quiver_types::to_datafusion;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -92,7 +94,9 @@ fn is_between_joins(plan: &Plan) -> bool {
     let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return false };
     let (input, schema) = (projection.input(), projection.input().schema());
     let may_move = |expr: &Expression, field: &FieldRef| {
-        !may_fail_on_ordinary_values(expr, &schema)
+        // An expression that reads several columns would grow exponentially when layers of projections are substituted into it.
+        column_reads(expr) <= 1
+            && !may_fail_on_ordinary_values(expr, &schema)
             && expr.return_field(&schema).is_ok_and(|own| own.metadata() == field.metadata())
     };
     (movable(input).is_some() || is_between_joins(input))
@@ -101,6 +105,10 @@ fn is_between_joins(plan: &Plan) -> bool {
             .iter()
             .zip(plan.schema().fields())
             .all(|(output, field)| may_move(&output.expr, field))
+}
+
+fn column_reads(expr: &Expression) -> usize {
+    usize::from(expr.is::<Column>()) + expr.children().into_iter().map(column_reads).sum::<usize>()
 }
 
 /// Relations and the conditions among them. Expressions number the columns of all relations in one sequence.
@@ -213,6 +221,7 @@ impl Graph {
     fn ordered(&self, outputs: &[Output], estimator: &mut Estimator) -> Result<Plan> {
         let (mut parts, mut open) = (self.relations.clone(), self.conditions.clone());
         while parts.len() > 1 {
+            check_interrupts().map_err(to_datafusion)?;
             let mut best: Option<((bool, f64), [usize; 2], Join)> = None;
             for (left, right) in
                 (0..parts.len()).flat_map(|left| (0..parts.len()).map(move |right| (left, right)))

@@ -18,10 +18,10 @@ use crate::scan::CollectionScanExec;
 use arrow::array::Array;
 use arrow::compute::concat;
 use arrow::record_batch::RecordBatch;
-use datafusion::common::Statistics;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::runtime::SpawnedTask;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Statistics, internal_err};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -45,6 +45,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use pairs::{Pairing, Pairs, Pending, Step};
 use parking_lot::Mutex;
 use quiver_base::batch_bytes;
+use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -108,6 +109,8 @@ pub(crate) struct IndexJoinExec {
     pairing: Arc<Pairing>,
     sender: Arc<Mutex<Option<oneshot::Sender<Plan>>>>,
     receiver: Shared<oneshot::Receiver<Plan>>,
+    /// The partitions that have been executed. A second execution would find the outer side gone.
+    executed: Arc<Mutex<HashSet<usize>>>,
     metrics: ExecutionPlanMetricsSet,
 }
 
@@ -115,7 +118,14 @@ impl IndexJoinExec {
     fn over(join: Plan, pairing: Arc<Pairing>) -> Plan {
         let (sender, receiver) = oneshot::channel();
         let (sender, receiver) = (Arc::new(Mutex::new(Some(sender))), receiver.shared());
-        Arc::new(IndexJoinExec { join, pairing, sender, receiver, metrics: ExecutionPlanMetricsSet::new() })
+        Arc::new(IndexJoinExec {
+            join,
+            pairing,
+            sender,
+            receiver,
+            executed: Arc::default(),
+            metrics: ExecutionPlanMetricsSet::new(),
+        })
     }
 
     /// The result for these outer rows, if a short loop finds it without waiting for another machine.
@@ -302,6 +312,9 @@ impl ExecutionPlan for IndexJoinExec {
     }
 
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        if !self.executed.lock().insert(partition) {
+            return internal_err!("a join was executed twice without being reset");
+        }
         let rows = stream::once(self.clone().partition(partition, task)).try_flatten();
         let rows = Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows));
         Ok(Box::pin(LimitStream::new(rows, 0, self.fetch(), BaselineMetrics::new(&self.metrics, partition))))

@@ -146,7 +146,7 @@ fn has_index(comparisons: &[Comparison], scan: &CollectionScanExec) -> bool {
         (Predicate::ids(&scan.table_columns), scan.predicate.as_ref().map(|it| collect_columns(it.expr())));
     let is_filtered = |id: ColumnId| read.iter().flatten().any(|column| ids[column.index()] == Some(id));
     layout.lookups.iter().any(|def| is_compared(def.column))
-        || layout.orders.iter().any(|order| {
+        || layout.orders.iter().filter(|order| order.condition.is_none() || read.is_some()).any(|order| {
             let mut keys = order.keys.iter().map(|key| key.column);
             keys.find(|id| is_compared(*id) || !is_filtered(*id)).is_some_and(is_compared)
         })
