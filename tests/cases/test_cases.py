@@ -25,7 +25,6 @@ MISSING = {
     "setting-after-its-transaction": "settings",
     "temp-table": "temporary tables",
     "text-search-catalogs": "full-text search",
-    "types-exact-numeric": "exact numeric",
 }
 
 

@@ -52,7 +52,6 @@ MILD = 3
 
 # What Quiver refuses to store, so that no table has it: tried as constants only.
 UNSTORED = {
-    "numeric": {"NaN", "Infinity"},
     "date": {"infinity", "-infinity"},
     "timestamp": {"infinity", "-infinity", "294276-12-31 23:59:59.999999"},
     "timestamptz": {"infinity", "-infinity"},

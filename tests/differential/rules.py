@@ -9,7 +9,6 @@ import re
 import struct
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from decimal import Decimal, InvalidOperation
 
 from edges import EDGES
 from harness.answers import Answer, Statement
@@ -38,33 +37,6 @@ def same_but_for(equal: Callable[[bytes | None, bytes | None, str], bool]) -> Ca
     return explains
 
 
-NUMBER = re.compile(rb"-?\d+(\.\d+)?")
-
-
-def number(value: bytes) -> Decimal | None:
-    """Of a numeric in either form."""
-    if len(value) >= 8 and len(value) == 8 + 2 * int.from_bytes(value[:2]):
-        count, weight, sign, _ = struct.unpack(">HhHH", value[:8])
-        digits = struct.unpack(f">{count}H", value[8:])
-        total = sum(Decimal(digit).scaleb(4 * (weight - place)) for place, digit in enumerate(digits))
-        return -total if sign else Decimal(total)
-    try:
-        return Decimal(value.decode())
-    except (InvalidOperation, UnicodeDecodeError):
-        return None
-
-
-def same_number(a: bytes | None, b: bytes | None, ty: str) -> bool:
-    """Equal to 20 digits after the point."""
-    if a is None or b is None or not ty.startswith("numeric"):
-        return False
-    if ty.startswith("numeric[]"):
-        parts = [it.strip(b"{}").split(b",") for it in (a, b)]
-        return len(parts[0]) == len(parts[1]) and all(x == y or same_number(x, y, "numeric") for x, y in zip(*parts))
-    one, other = number(a), number(b)
-    return one is not None and other is not None and abs(one - other) <= Decimal("1e-20")
-
-
 def refused(pattern: str, sqlstate: str, message: str = "") -> Callable[[Statement, Answer, Answer], bool]:
     """Quiver refuses statements of this text with this SQLSTATE and a message that begins so."""
     matcher = re.compile(pattern)
@@ -76,36 +48,17 @@ def refused(pattern: str, sqlstate: str, message: str = "") -> Callable[[Stateme
     return explains
 
 
-STATISTICS = re.compile(r"\b(stddev|variance|var)(_pop|_samp)?\(")
-
-
-def statistics(statement: Statement, reference: Answer, quiver: Answer) -> bool:
-    """The same figures, as doubles."""
-    if reference.sqlstate or quiver.sqlstate or not STATISTICS.search(statement.text):
-        return False
-    figures = [it for it, ty in enumerate(reference.types) if (ty, quiver.types[it]) == ("numeric", "double precision")]
-    if not figures or len(reference.rows) != len(quiver.rows):
-        return False
-    return all(close(a[i], b[i]) if i in figures else a[i] == b[i] for a, b in zip(reference.rows, quiver.rows) for i in range(len(a)))
-
-
-def close(a: bytes | None, b: bytes | None) -> bool:
-    if a is None or b is None:
-        return a is b
-    return abs(float(a) - float(b)) <= 1e-12 * max(abs(float(a)), 1e-300)
-
-
 CUBE_ROOT = re.compile(r"\bcbrt\(|\|\|/")
 
 
 def cube_root(statement: Statement, reference: Answer, quiver: Answer) -> bool:
     """The nearest double; PostgreSQL's is what the C library gives, which may be the one beside it."""
-    return CUBE_ROOT.search(statement.text) is not None and beside_or_same_number(statement, reference, quiver)
+    return CUBE_ROOT.search(statement.text) is not None and same_or_beside(statement, reference, quiver)
 
 
 def beside(a: bytes | None, b: bytes | None, ty: str) -> bool:
     if a is None or b is None or ty != "double precision":
-        return same_number(a, b, ty)
+        return False
     try:
         one, other = float(a), float(b)
     except ValueError:
@@ -115,16 +68,7 @@ def beside(a: bytes | None, b: bytes | None, ty: str) -> bool:
     return abs(one - other) <= math.ulp(one)
 
 
-beside_or_same_number = same_but_for(beside)
-
-def shown_scale(statement: Statement, reference: Answer, quiver: Answer) -> bool:
-    """The same text, but for the zeros at the end of numbers and what fills the width."""
-    if reference.sqlstate or quiver.sqlstate or reference.types != quiver.types or len(reference.rows) != len(quiver.rows):
-        return False
-    bare = lambda value: value and re.sub(rb"(\.\d*?)0+(?!\d)", rb"\1", value).replace(b" ", b"").replace(b".,", b",")
-    if not re.search(r"numeric|edge_6\b|\d\.\d*0\b", statement.text):
-        return False
-    return all(bare(a) == bare(b) for one, other in zip(reference.rows, quiver.rows) for a, b in zip(one, other))
+same_or_beside = same_but_for(beside)
 
 
 ZEROS = {b"0", b"-0"}
@@ -146,20 +90,6 @@ def blanks_at_end(a: bytes | None, b: bytes | None, ty: str) -> bool:
 
 
 but_for_blanks = same_but_for(blanks_at_end)
-
-
-def too_many_digits(_: Statement, reference: Answer, quiver: Answer) -> bool:
-    """PostgreSQL's one numeric has more than 56 digits before the point."""
-    if quiver.sqlstate != "22003" or reference.types != ("numeric",) or len(reference.rows) != 1:
-        return False
-    value = reference.rows[0][0] and number(reference.rows[0][0])
-    return value is not None and abs(value) >= Decimal("1e56")
-
-
-def scale_without_zeros(statement: Statement, reference: Answer, quiver: Answer) -> bool:
-    """The digits after the point of a numeric without precision, up to the last that is no zero."""
-    found = re.fullmatch(r"SELECT scale\('-?\d+\.(\d*?)0+'::numeric\)", statement.text)
-    return found is not None and replace(reference, rows=((b"%d" % len(found[1]),),)) == quiver
 
 
 def negative_zero_first(statement: Statement, reference: Answer, quiver: Answer) -> bool:
@@ -222,15 +152,8 @@ def json_compared_when_prepared(statement: Statement, reference: Answer, quiver:
 
 
 RULES: list[Rule] = [
-    Rule("numeric without precision: no trailing zeros, 20 digits after the point", same_but_for(same_number)),
-    Rule("stddev, variance and their kin of integers and numeric: double precision", statistics),
     Rule("cbrt: the nearest double", cube_root),
-    Rule("numeric: no NaN, no infinity", refused("", "0A000", "the numeric value ")),
     Rule("timestamps end before the year 294247", refused("294276-12-31", "22008")),
-    Rule("numeric as text: trailing zeros are not shown", shown_scale),
-    Rule("numeric: 76 digits", refused("factorial", "22003", "value overflows numeric format")),
-    Rule("numeric: 56 digits before the point", too_many_digits),
-    Rule("scale of numeric without precision: no trailing zeros", scale_without_zeros),
     Rule("the sign of a zero", same_but_for(sign_of_zero)),
     Rule("ORDER BY: -0 comes first", negative_zero_first),
     Rule("the sign of NaN", same_but_for(sign_of_nan)),
@@ -245,7 +168,6 @@ RULES: list[Rule] = [
     Rule("arrays of more than one dimension", refused("", "0A000", "an array of more than one dimension")),
     Rule("DISTINCT in sums of intervals", refused("DISTINCT", "0A000", "an aggregate of different values of intervals")),
     Rule("generate_series: 50,000,000 items in a select list", refused("generate_series", "54000")),
-    Rule("to_char of infinity", refused("to_char", "0A000", "to_char of ")),
     Rule("templates of to_date with words that are no fields", refused("to_date|to_timestamp", "0A000", "the template ")),
     Rule("full text search", refused("@@", "42883", "operator does not exist: ")),
     Rule("normalize, to_ascii", refused(r"\b(is_normalized|to_ascii)\(", "42883")),

@@ -39,8 +39,8 @@ def test_a_seed_determines_its_round():
     assert text(3) == text(3) != text(4)
 
 
-def answer(*rows: str, tag: str = "SELECT", numerics: tuple[int, ...] = ()) -> Answer:
-    return Answer("", tag, [tuple(it.encode() for it in row.split()) for row in rows], list(numerics))
+def answer(*rows: str, tag: str = "SELECT") -> Answer:
+    return Answer("", tag, [tuple(it.encode() for it in row.split()) for row in rows])
 
 
 @pytest.mark.parametrize(
@@ -49,11 +49,9 @@ def answer(*rows: str, tag: str = "SELECT", numerics: tuple[int, ...] = ()) -> A
         (answer("1 a", "1 b"), answer("1 b", "1 a"), (0,), None),
         (answer("1 a", "1 b"), answer("1 b", "1 a"), (0, 1), "order"),
         (answer("1", "1", "2"), answer("1", "2", "2"), (), "rows"),
-        (answer("1.50", numerics=(0,)), answer("1.5"), (), None),
-        (answer("10", numerics=(0,)), answer("1"), (), "rows"),
         (answer("1.50"), answer("1.5"), (), "rows"),
         (answer(tag="DELETE 1"), answer(tag="DELETE 2"), (), "command tag"),
-        (answer(), Answer("XX000", "no field 7", [], []), (), "XX000 instead of success: no field _"),
+        (answer(), Answer("XX000", "no field 7", []), (), "XX000 instead of success: no field _"),
     ],
 )
 def test_only_undetermined_details_are_ignored(expected: Answer, actual: Answer, sorted_by, kind):

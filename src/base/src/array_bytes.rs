@@ -20,6 +20,10 @@ pub fn array_bytes(array: &dyn Array) -> usize {
     match array.data_type() {
         DataType::Utf8 => nulls + of_values(array.as_string::<i32>().value_offsets()),
         DataType::Binary => nulls + of_values(array.as_binary::<i32>().value_offsets()),
+        DataType::LargeBinary => {
+            let offsets = array.as_binary::<i64>().value_offsets();
+            nulls + size_of_val(offsets) + (offsets[array.len()] - offsets[0]) as usize
+        }
         ty => match ty.primitive_width() {
             Some(width) => nulls + array.len() * width,
             None => {

@@ -11,6 +11,7 @@ mod interrupts;
 mod intervals;
 mod memory;
 mod message_text;
+pub mod numeric;
 mod records;
 mod scheduling;
 mod secret;

@@ -3,6 +3,7 @@
 
 use crate::enums::EnumType;
 use crate::intervals::{IntervalFields, IntervalModifier};
+use crate::numeric::Fixed;
 use crate::records::RecordType;
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 use serde::{Deserialize, Serialize};
@@ -26,9 +27,8 @@ pub enum SqlType {
     Int8,
     Float4,
     Float8,
-    /// `numeric(precision, scale)`; without both, [`SqlType::NUMERIC_PRECISION_MAX`] digits, 20 after the point,
-    /// trailing zeros not shown.
-    Numeric(Option<(u8, i8)>),
+    /// `numeric(precision, scale)`, or `numeric`; carried in one of the two forms of [`crate::numeric`].
+    Numeric(Option<(u16, i16)>),
     Text,
     /// `varchar(n)`, n in characters.
     Varchar(Option<u32>),
@@ -81,10 +81,6 @@ pub enum SqlType {
 }
 
 impl SqlType {
-    /// The most digits that a numeric can hold.
-    pub const NUMERIC_PRECISION_MAX: u8 = 76;
-    /// Digits after the point that a numeric without precision keeps.
-    pub const NUMERIC_SCALE_DEFAULT: i8 = 20;
     /// The most dimensions of a vector, as in pgvector.
     pub const VECTOR_DIM_MAX: u16 = 16_000;
     /// The most dimensions of a sparsevec, as in pgvector.
@@ -101,11 +97,7 @@ impl SqlType {
             SqlType::Int8 => DataType::Int64,
             SqlType::Float4 => DataType::Float32,
             SqlType::Float8 => DataType::Float64,
-            SqlType::Numeric(None) => {
-                DataType::Decimal256(Self::NUMERIC_PRECISION_MAX, Self::NUMERIC_SCALE_DEFAULT)
-            }
-            SqlType::Numeric(Some((p, s))) if *p <= 38 => DataType::Decimal128(*p, *s),
-            SqlType::Numeric(Some((p, s))) => DataType::Decimal256(*p, *s),
+            SqlType::Numeric(_) => self.fixed().map_or(DataType::LargeBinary, Fixed::arrow_type),
             SqlType::Text
             | SqlType::Varchar(_)
             | SqlType::Bpchar(_)
@@ -142,6 +134,17 @@ impl SqlType {
             SqlType::OidVector => DataType::List(Arc::new(SqlType::Oid.field("item", true))),
             SqlType::Record(record) => DataType::Struct(record.arrow_fields()),
         }
+    }
+
+    /// The fixed-width form of a numeric type that has one.
+    pub fn fixed(&self) -> Option<Fixed> {
+        let SqlType::Numeric(Some((precision, scale))) = self else { return None };
+        Fixed::new(*precision, *scale)
+    }
+
+    /// Whether this is a numeric type in the variable-length form, in which each value has its own scale.
+    pub fn is_variable_numeric(&self) -> bool {
+        matches!(self, SqlType::Numeric(_)) && self.fixed().is_none()
     }
 
     /// The digits of its seconds that a type of times keeps, if it says so.
@@ -210,14 +213,11 @@ impl SqlType {
             DataType::Float16 | DataType::Float32 => SqlType::Float4,
             DataType::Float64 => SqlType::Float8,
             DataType::Decimal128(p, s) | DataType::Decimal256(p, s) => {
-                if *p == Self::NUMERIC_PRECISION_MAX && *s == Self::NUMERIC_SCALE_DEFAULT {
-                    SqlType::Numeric(None)
-                } else {
-                    SqlType::Numeric(Some((*p, *s)))
-                }
+                SqlType::Numeric(Some(((*p).into(), (*s).into())))
             }
+            DataType::LargeBinary => SqlType::Numeric(None),
             DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => SqlType::Text,
-            DataType::Binary | DataType::LargeBinary | DataType::BinaryView => SqlType::Bytea,
+            DataType::Binary | DataType::BinaryView => SqlType::Bytea,
             DataType::FixedSizeBinary(16) => SqlType::Uuid,
             DataType::FixedSizeBinary(_) => SqlType::Bytea,
             DataType::Date32 | DataType::Date64 => SqlType::Date,
@@ -375,6 +375,12 @@ pub mod stored {
     }
 }
 
+impl From<Fixed> for SqlType {
+    fn from(fixed: Fixed) -> SqlType {
+        SqlType::Numeric(Some((fixed.precision.into(), fixed.scale.into())))
+    }
+}
+
 fn vector_item() -> Field {
     Field::new("item", DataType::Float32, true)
 }
@@ -463,6 +469,7 @@ mod tests {
             SqlType::Numeric(None),
             SqlType::Numeric(Some((10, 2))),
             SqlType::Numeric(Some((60, 5))),
+            SqlType::Numeric(Some((1000, -5))),
             SqlType::Text,
             SqlType::Varchar(None),
             SqlType::Varchar(Some(7)),

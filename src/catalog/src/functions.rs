@@ -14,6 +14,7 @@ use datafusion::logical_expr::{
     ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature,
     Volatility,
 };
+use quiver_base::numeric::Numerics;
 use quiver_base::{ColumnId, DatabaseId, Error, IndexId, Result, SqlState, SqlType, TableId};
 use quiver_cluster::{Constraint, Index, Table};
 use quiver_types::catalog::{PG_CATALOG, fixed};
@@ -201,7 +202,9 @@ pub(super) fn int(args: Arguments<'_>, position: usize) -> Option<i64> {
         ScalarValue::Int32(it) => it.map(i64::from),
         ScalarValue::Int64(it) => *it,
         ScalarValue::UInt64(it) => it.and_then(|it| i64::try_from(it).ok()),
-        ScalarValue::Decimal128(it, _, 0) => it.and_then(|it| i64::try_from(it).ok()),
+        numeric @ (ScalarValue::Decimal128(..)
+        | ScalarValue::Decimal256(..)
+        | ScalarValue::LargeBinary(_)) => Numerics::new(&numeric.to_array().ok()?).ok()?.get(0)?.to_i64(),
         _ => None,
     }
 }

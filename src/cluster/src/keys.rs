@@ -7,6 +7,7 @@ use arrow::datatypes::{DataType, Float32Type, Int64Type};
 use arrow::record_batch::RecordBatch;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use quiver_base::bits::BitsRef;
+use quiver_base::numeric::Numerics;
 use quiver_base::sparse::SparseRef;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType};
 use quiver_storage::{KeyDef, KeyEncoder, TableLayout, key_hash};
@@ -171,6 +172,17 @@ fn shown_value(array: &ArrayRef, ty: Option<&SqlType>, row: usize) -> String {
     }
     if let (Some(SqlType::Enum(ty)), Some(values)) = (ty, array.as_primitive_opt::<Int64Type>()) {
         return ty.label(values.value(row)).unwrap_or_default().to_owned();
+    }
+    if let Some(SqlType::Numeric(_)) = ty
+        && let Some(value) = Numerics::new(array).ok().and_then(|values| values.get(row))
+    {
+        return value.to_string();
+    }
+    if let (Some(SqlType::Array(item)), Some(lists)) = (ty, array.as_list_opt::<i32>()) {
+        let items = lists.value(row);
+        let shown =
+            |at| if items.is_null(at) { "NULL".to_owned() } else { shown_value(&items, Some(item), at) };
+        return format!("{{{}}}", (0..items.len()).map(shown).collect::<Vec<_>>().join(","));
     }
     if let Some(flags) = array.as_any().downcast_ref::<arrow::array::BooleanArray>() {
         return if flags.value(row) { "t" } else { "f" }.to_owned();

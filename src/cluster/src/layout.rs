@@ -1,12 +1,15 @@
 //! A catalog table as storage wants it described. Layouts are kept by table, as long as the table stays the same.
 
 use crate::{Column, Index, IndexMethod, KeyColumn, Table, Usage};
-use arrow::array::{Array, ArrayRef, BinaryArray, FixedSizeBinaryArray, StringArray, new_null_array};
+use arrow::array::{
+    Array, ArrayRef, AsArray, BinaryArray, FixedSizeBinaryArray, StringArray, new_null_array,
+};
 use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{DataType, Field};
 use arrow::record_batch::RecordBatch;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
+use quiver_base::numeric::{NumericBuilder, trimmed_documents};
 use quiver_base::{ColumnId, Error, FIELD_ID_KEY, Result, SqlType, TableId};
 use quiver_storage::{
     ColumnDef, ComputedColumn, ComputedValues, Indexed, KeyDef, LookupDef, OrderDef, OrderKey, TableLayout,
@@ -115,6 +118,7 @@ impl Layouts {
             if is_key {
                 let of_key = |(at, key): (usize, &KeyColumn)| match key.expression.is_some()
                     || (at == 0 && index.predicate.is_some())
+                    || key_type(table, key) == SqlType::Jsonb
                 {
                     true => column(KeyPart::One(at)),
                     false => key.column,
@@ -182,19 +186,21 @@ impl Layouts {
     ) -> (ComputedColumn, bool) {
         /// Above all that stored columns have.
         const FIRST: u32 = 1 << 14;
-        let mut number = index.id.0.wrapping_mul(8);
+        let ty = match part {
+            KeyPart::All => SqlType::Bytea,
+            KeyPart::Condition => SqlType::Bool,
+            KeyPart::One(at) => key_type(table, &index.columns[at]),
+            KeyPart::First => key_type(table, &index.columns[0]),
+        };
+        // Earlier releases hashed such keys with their scales. Under other ids, their key files are not used.
+        let is_trimmed = index.unique && ty == SqlType::Jsonb && matches!(part, KeyPart::One(_));
+        let mut number = index.id.0.wrapping_mul(8).wrapping_add(if is_trimmed { 4 } else { 0 });
         let id = loop {
             let id = ColumnId((FIRST + number % (u32::from(u16::MAX) - FIRST)) as u16);
             if others.iter().all(|other| other.def.id != id) {
                 break id;
             }
             number = number.wrapping_add(1);
-        };
-        let ty = match part {
-            KeyPart::All => SqlType::Bytea,
-            KeyPart::Condition => SqlType::Bool,
-            KeyPart::One(at) => key_type(table, &index.columns[at]),
-            KeyPart::First => key_type(table, &index.columns[0]),
         };
         let compiled = self.compiler.get().map(|compiler| compiler.compile_key(table, index, part));
         if let Some(Err(error)) = &compiled {
@@ -203,6 +209,7 @@ impl Layouts {
         let of = compiled.and_then(Result::ok);
         let is_read = of.is_some();
         let of = of.unwrap_or_else(|| Arc::new(Unreadable(index.name.clone())));
+        let of = if is_trimmed { Arc::new(TrimmedDocuments(of)) } else { of };
         let mut field = ty.field(&index.name, true);
         field.metadata_mut().insert(FIELD_ID_KEY.to_owned(), id.to_string());
         (ComputedColumn { def: ColumnDef { id, field: Arc::new(field), missing: None }, of }, is_read)
@@ -238,6 +245,20 @@ fn key_type(table: &Table, key: &KeyColumn) -> SqlType {
             let column = table.columns.iter().find(|column| column.id == key.column);
             column.map_or(SqlType::Text, |column| column.ty.clone())
         }
+    }
+}
+
+/// Unique keys of type jsonb, in which 1.0 and 1.00 are one value.
+#[derive(Debug)]
+struct TrimmedDocuments(Arc<dyn ComputedValues>);
+
+impl ComputedValues for TrimmedDocuments {
+    fn columns(&self) -> &[ColumnId] {
+        self.0.columns()
+    }
+
+    fn evaluate(&self, batch: &RecordBatch) -> Result<ArrayRef> {
+        Ok(Arc::new(trimmed_documents(self.0.evaluate(batch)?.as_string())))
     }
 }
 
@@ -312,6 +333,12 @@ fn parse(ty: &SqlType, text: &str) -> Result<ArrayRef> {
 }
 
 fn cast(array: &dyn Array, to: &DataType) -> Result<ArrayRef> {
+    if let (Some(texts), Some(ty @ SqlType::Numeric(_))) =
+        (array.as_string_opt::<i32>(), SqlType::from_arrow(to))
+    {
+        let value = |row| texts.is_valid(row).then(|| texts.value(row).parse()).transpose();
+        return NumericBuilder::collect(&ty, texts.len(), value);
+    }
     Ok(cast_with_options(array, to, &CastOptions { safe: false, ..CastOptions::default() })?)
 }
 

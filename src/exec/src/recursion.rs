@@ -6,9 +6,9 @@ use crate::context::running_statement;
 use crate::index_plans::sort_bounds::with_sort_bounds;
 use crate::inline::{Run, named, rows};
 use crate::operators::work_table::{StepRows, WorkTableExec};
-use arrow::array::BooleanArray;
+use arrow::array::{ArrayRef, BooleanArray};
 use arrow::compute::filter_record_batch;
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{FieldRef, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::internal_err;
@@ -29,7 +29,8 @@ use datafusion::physical_plan::{
     PlanProperties, execute_stream,
 };
 use futures::{StreamExt, stream};
-use quiver_base::batch_bytes;
+use quiver_base::{SqlType, batch_bytes};
+use quiver_functions::in_one_form;
 use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::Arc;
@@ -241,6 +242,7 @@ impl Steps {
 
 /// Rows that UNION gives once.
 struct Seen {
+    schema: SchemaRef,
     values: Box<dyn GroupValues>,
     memory: MemoryReservation,
 }
@@ -248,12 +250,17 @@ struct Seen {
 impl Seen {
     fn new(schema: SchemaRef, task: &TaskContext) -> Result<Seen> {
         let memory = MemoryConsumer::new("rows of a recursive query").register(task.memory_pool());
-        Ok(Seen { values: new_group_values(schema, &GroupOrdering::None)?, memory })
+        Ok(Seen { values: new_group_values(schema.clone(), &GroupOrdering::None)?, schema, memory })
     }
 
     fn new_rows(&mut self, batch: &RecordBatch) -> Result<RecordBatch> {
         let (known, mut numbers) = (self.values.len(), Vec::with_capacity(batch.num_rows()));
-        self.values.intern(batch.columns(), &mut numbers)?;
+        let key = |(column, field): (&ArrayRef, &FieldRef)| match SqlType::of_field(field) {
+            Some(ty) => in_one_form(column, &ty).map_err(to_datafusion),
+            None => Ok(column.clone()),
+        };
+        let keys = batch.columns().iter().zip(self.schema.fields()).map(key).collect::<Result<Vec<_>>>()?;
+        self.values.intern(&keys, &mut numbers)?;
         self.memory.try_resize(self.values.size())?;
         let mut seen = vec![false; self.values.len() - known];
         let mut is_new = |number: &usize| {

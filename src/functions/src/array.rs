@@ -1,5 +1,6 @@
 //! Arrays: comparison with ANY and ALL, subscripts, and PostgreSQL's names for what DataFusion calls otherwise.
 
+use super::numeric::numeric_keys;
 use super::ordering::{comparable, lengths, unsigned_zeros};
 use super::{Args, Function};
 use crate::recipe::{Recipe, Symbol};
@@ -10,6 +11,7 @@ use arrow::compute::kernels::comparison::{ilike, like, nilike, nlike};
 use arrow::compute::{SortOptions, and_kleene, not, or_kleene, take};
 use arrow::datatypes::{DataType, Field, Int32Type};
 use datafusion::logical_expr::Volatility;
+use quiver_base::numeric::convert;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::without_modifier;
 use std::sync::Arc;
@@ -123,10 +125,11 @@ fn compare(
 
 /// Compares row by row, or all rows with the only item on the right.
 fn compare_items(left: &ArrayRef, right: &ArrayRef, operator: &str) -> Result<BooleanArray> {
-    let right = arrow::compute::cast(right, left.data_type())?;
+    let right = convert(right, left.data_type())?;
     let (left, right) = match left.data_type() {
         // Spans that are equal are written in many ways.
         DataType::Interval(_) => (lengths(left)?, lengths(&right)?),
+        DataType::LargeBinary => (numeric_keys(left)?, numeric_keys(&right)?),
         _ => (unsigned_zeros(left), unsigned_zeros(&right)),
     };
     if operator.contains('~') && !operator.contains("~~") {
@@ -271,13 +274,15 @@ fn places<T>(
     // The modifier of the array's type must not round or refuse the value that is searched for.
     let item = without_modifier(&item_type(args.ty(0)));
     let wanted = args.cast(1, &item)?;
-    let items = arrow::compute::cast(list.values(), wanted.data_type())?;
+    let items = convert(list.values(), wanted.data_type())?;
     let starts = if args.count() > 2 { Some(args.int8(2)?) } else { None };
     let (items, wanted) = match item {
         // Equal values of these types can be stored in different forms.
-        SqlType::Interval(_) | SqlType::Jsonb | SqlType::Bpchar(_) | SqlType::Record(_) => {
-            (comparable(items, &item)?, comparable(wanted, &item)?)
-        }
+        SqlType::Interval(_)
+        | SqlType::Jsonb
+        | SqlType::Bpchar(_)
+        | SqlType::Record(_)
+        | SqlType::Numeric(_) => (comparable(items, &item)?, comparable(wanted, &item)?),
         _ => (unsigned_zeros(&items), unsigned_zeros(&wanted)),
     };
     let equal = make_comparator(&items, &wanted, SortOptions::default())?;
@@ -333,7 +338,7 @@ fn replace(args: &Args<'_>) -> Result<ArrayRef> {
         return Err(Error::unsupported("replacing elements of multidimensional arrays"));
     }
     let replacements = args.cast(2, &without_modifier(&item))?;
-    let items = arrow::compute::cast(list.values(), replacements.data_type())?;
+    let items = convert(list.values(), replacements.data_type())?;
     let mut sources: Vec<(usize, usize)> = (0..list.values().len()).map(|at| (0, at)).collect();
     let search = Args { arrays: &args.arrays[..2], types: &args.types[..2], rows: args.rows() };
     for (row, found) in places(&search, |places| Ok(places.collect::<Vec<i32>>()))?.into_iter().enumerate() {

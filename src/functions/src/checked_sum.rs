@@ -1,39 +1,22 @@
-//! Sums of numerics, intervals and doubles that report an overflow. DataFusion's accumulators wrap around or return infinity. The states
-//! here have the layout of DataFusion's: a sum, a count and a sum for a mean, or a list of the different values.
+//! Sums of intervals and doubles that report an overflow. DataFusion's accumulators wrap around or return infinity. The states
+//! here have the layout of DataFusion's: a sum, or a count and a sum for a mean.
 
 use arrow::array::{
     Array, ArrayRef, ArrowNativeTypeOp, ArrowPrimitiveType, AsArray, BooleanArray, PrimitiveArray,
     UInt64Array,
 };
 use arrow::buffer::NullBuffer;
-use arrow::datatypes::{
-    DataType, Decimal128Type, Decimal256Type, Float64Type, IntervalMonthDayNanoType, UInt64Type,
-};
+use arrow::datatypes::{DataType, Float64Type, IntervalMonthDayNanoType, UInt64Type};
 use datafusion::common::ScalarValue;
 use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
-use quiver_base::{Error, SqlState};
 use quiver_types::nan::with_canonical_nans;
 use quiver_types::to_datafusion;
-use std::fmt::Debug;
 use std::sync::Arc;
 
-/// The checked sums of any number of groups.
-pub(super) trait CheckedSums: GroupsAccumulator + Debug + Sync {
-    /// Subtracts values that have left a window's frame from the first group.
-    fn retract(&mut self, values: &ArrayRef) -> DfResult<()>;
-    /// The state of the first group, which stays as it is. The sum comes last.
-    fn first_state(&self) -> DfResult<Vec<ScalarValue>>;
-}
-
-/// The accumulator for sums of a type; `None` if the type is neither a decimal nor an interval. `with_counts` adds counts to the state.
-pub(super) fn checked_sums(ty: &DataType, with_counts: bool) -> Option<Box<dyn CheckedSums>> {
-    Some(match ty {
-        DataType::Decimal128(..) => Box::new(Sums::<Decimal128Type>::new(ty, with_counts)),
-        DataType::Decimal256(..) => Box::new(Sums::<Decimal256Type>::new(ty, with_counts)),
-        DataType::Interval(_) => Box::new(Sums::<IntervalMonthDayNanoType>::new(ty, with_counts)),
-        _ => return None,
-    })
+/// The accumulator for the sums of intervals in many groups.
+pub(super) fn interval_sums() -> Box<dyn GroupsAccumulator> {
+    Box::new(IntervalSum::default().0)
 }
 
 /// The accumulator for the sums of doubles in many groups, or for their means.
@@ -47,16 +30,7 @@ trait Addend: ArrowPrimitiveType {
     fn added(sum: Self::Native, value: Self::Native) -> Option<Self::Native> {
         sum.add_checked(value).ok()
     }
-
-    /// The result for a mean. Exact types return their sums, which the caller divides.
-    fn of_mean(sums: &ArrayRef, _counts: &ArrayRef) -> DfResult<ArrayRef> {
-        Ok(sums.clone())
-    }
 }
-
-impl Addend for Decimal128Type {}
-
-impl Addend for Decimal256Type {}
 
 impl Addend for IntervalMonthDayNanoType {}
 
@@ -64,10 +38,6 @@ impl Addend for Float64Type {
     fn added(sum: f64, value: f64) -> Option<f64> {
         let total = sum + value;
         (!total.is_infinite() || sum.is_infinite() || value.is_infinite()).then_some(total)
-    }
-
-    fn of_mean(sums: &ArrayRef, counts: &ArrayRef) -> DfResult<ArrayRef> {
-        Ok(arrow::compute::kernels::numeric::div(sums, &arrow::compute::cast(counts, &DataType::Float64)?)?)
     }
 }
 
@@ -80,11 +50,10 @@ struct Sums<T: ArrowPrimitiveType> {
 }
 
 fn overflow(ty: &DataType) -> DataFusionError {
-    to_datafusion(match ty {
-        DataType::Float64 => return super::float_sum::float_overflow(),
-        DataType::Interval(_) => super::time::out_of_range(),
-        _ => Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format"),
-    })
+    match ty {
+        DataType::Float64 => super::float_sum::float_overflow(),
+        _ => to_datafusion(super::time::out_of_range()),
+    }
 }
 
 /// The rows that have a value and pass the aggregate's filter; `None` if all do.
@@ -149,7 +118,12 @@ impl<T: Addend> GroupsAccumulator for Sums<T> {
 
     fn evaluate(&mut self, emit_to: EmitTo) -> DfResult<ArrayRef> {
         let mut state = self.state(emit_to)?;
-        let results = if self.with_counts { T::of_mean(&state[1], &state[0])? } else { state.swap_remove(0) };
+        let results = match self.with_counts {
+            true => {
+                arrow::compute::kernels::numeric::div(&state[1], &arrow::compute::cast(&state[0], &self.ty)?)?
+            }
+            false => state.swap_remove(0),
+        };
         Ok(with_canonical_nans(results))
     }
 
@@ -175,37 +149,32 @@ impl<T: Addend> GroupsAccumulator for Sums<T> {
     }
 }
 
-impl<T: Addend + Debug> CheckedSums for Sums<T> {
-    fn retract(&mut self, values: &ArrayRef) -> DfResult<()> {
-        for value in values.as_primitive::<T>().iter().flatten() {
-            self.sums[0] = self.sums[0].sub_checked(value).map_err(|_| overflow(&self.ty))?;
-            self.counts[0] -= 1;
-        }
-        Ok(())
-    }
+/// The sum of intervals in one group, or in a window's frame.
+#[derive(Debug)]
+pub(super) struct IntervalSum(Sums<IntervalMonthDayNanoType>);
 
-    fn first_state(&self) -> DfResult<Vec<ScalarValue>> {
-        let sum = self.sums.first().copied().unwrap_or_default();
-        let state = self.state_of(vec![sum], vec![self.counts.first().copied().unwrap_or(0)]);
-        state.iter().map(|array| ScalarValue::try_from_array(array, 0)).collect()
+impl Default for IntervalSum {
+    fn default() -> IntervalSum {
+        IntervalSum(Sums::new(&IntervalMonthDayNanoType::DATA_TYPE, false))
     }
 }
 
-/// The checked sum of one group, or of a window's frame.
-#[derive(Debug)]
-pub(super) struct CheckedSum(pub(super) Box<dyn CheckedSums>);
-
-impl Accumulator for CheckedSum {
+impl Accumulator for IntervalSum {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         self.0.update_batch(values, &vec![0; values[0].len()], None, 1)
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> DfResult<()> {
-        self.0.merge_batch(states, &vec![0; states[0].len()], 1)
+        self.update_batch(states)
     }
 
     fn retract_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        self.0.retract(&values[0])
+        let Sums { ty, sums, counts, .. } = &mut self.0;
+        for value in values[0].as_primitive::<IntervalMonthDayNanoType>().iter().flatten() {
+            sums[0] = sums[0].sub_checked(value).map_err(|_| overflow(ty))?;
+            counts[0] -= 1;
+        }
+        Ok(())
     }
 
     fn supports_retract_batch(&self) -> bool {
@@ -213,52 +182,15 @@ impl Accumulator for CheckedSum {
     }
 
     fn state(&mut self) -> DfResult<Vec<ScalarValue>> {
-        self.0.first_state()
+        Ok(vec![self.evaluate()?])
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
-        Ok(self.0.first_state()?.pop().unwrap_or(ScalarValue::Null))
+        let has_values = self.0.counts.first().is_some_and(|count| *count > 0);
+        Ok(ScalarValue::IntervalMonthDayNano(has_values.then(|| self.0.sums[0])))
     }
 
     fn size(&self) -> usize {
         size_of::<Self>() + self.0.size()
-    }
-}
-
-/// `sum(DISTINCT …)`: DataFusion's accumulator finds the different values, and their sum is checked.
-#[derive(Debug)]
-pub(super) struct CheckedDistinctSum {
-    pub(super) different: Box<dyn Accumulator>,
-    pub(super) ty: DataType,
-}
-
-impl Accumulator for CheckedDistinctSum {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        self.different.update_batch(values)
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> DfResult<()> {
-        self.different.merge_batch(states)
-    }
-
-    fn state(&mut self) -> DfResult<Vec<ScalarValue>> {
-        self.different.state()
-    }
-
-    fn evaluate(&mut self) -> DfResult<ScalarValue> {
-        let state = self.different.state()?;
-        let (Some(sums), [ScalarValue::List(values)]) = (checked_sums(&self.ty, false), state.as_slice())
-        else {
-            return datafusion::common::internal_err!(
-                "the state of a distinct sum is not a list of decimals"
-            );
-        };
-        let mut sum = CheckedSum(sums);
-        sum.update_batch(&[values.value(0)])?;
-        sum.evaluate()
-    }
-
-    fn size(&self) -> usize {
-        self.different.size()
     }
 }

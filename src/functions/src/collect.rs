@@ -73,7 +73,9 @@ fn plan(made: Made, args: &AccumulatorArgs<'_>) -> DfResult<Plan> {
         made,
         arguments: args.expr_fields.iter().map(|field| field.data_type().clone()).collect(),
         keys: args.order_bys.iter().map(key).collect::<DfResult<_>>()?,
-        distinct: args.is_distinct,
+        distinct: args
+            .is_distinct
+            .then(|| SqlType::of_field(&args.expr_fields[0]).unwrap_or(SqlType::Unknown)),
     })
 }
 

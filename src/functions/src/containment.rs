@@ -74,29 +74,20 @@ fn flat(lists: &ListArray, of_vectors: bool) -> Result<ListArray> {
 /// The innermost items of arrays, in a form in which equal ones are alike.
 fn in_one_form(lists: &ListArray, item: &SqlType) -> Result<ListArray> {
     let of_vectors = matches!(item, SqlType::Vector(_) | SqlType::Halfvec(_));
-    let (_, offsets, items, nulls) = of_one_precision(flat(lists, of_vectors)?)?.into_parts();
+    let (_, offsets, items, nulls) = flat(lists, of_vectors)?.into_parts();
     let items = match item {
         _ if of_vectors => {
             let vectors = cast(&items, &DataType::new_list(DataType::Float32, true))?;
             let (field, offsets, elements, nulls) = vectors.as_list::<i32>().clone().into_parts();
             Arc::new(ListArray::try_new(field, offsets, unsigned_zeros(&elements), nulls)?)
         }
-        SqlType::Jsonb | SqlType::Interval(_) | SqlType::Bpchar(_) => comparable(items, item)?,
+        SqlType::Jsonb | SqlType::Interval(_) | SqlType::Bpchar(_) | SqlType::Numeric(_) => {
+            comparable(items, item)?
+        }
         _ => unsigned_zeros(&items),
     };
     let field = Arc::new(Field::new_list_field(items.data_type().clone(), true));
     Ok(ListArray::try_new(field, offsets, items, nulls)?)
-}
-
-/// Numerics of any precision compare.
-fn of_one_precision(lists: ListArray) -> Result<ListArray> {
-    let ty = SqlType::Numeric(None).arrow_type();
-    if !lists.value_type().is_decimal() || lists.value_type() == ty {
-        return Ok(lists);
-    }
-    let (field, offsets, items, nulls) = lists.into_parts();
-    let field = Arc::new(field.as_ref().clone().with_data_type(ty.clone()));
-    Ok(ListArray::try_new(field, offsets, cast(&items, &ty)?, nulls)?)
 }
 
 /// Whether a row's items, and the set of them if it is one for all rows, have what the other row has.

@@ -2,18 +2,17 @@
 
 use super::SessionContext;
 use super::{Args, Function};
-use crate::recipe::{Recipe, Type, ZoneName};
+use crate::recipe::{Recipe, ZoneName};
 use arrow::array::*;
 use arrow::datatypes::*;
-use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{Expr, Volatility};
+use datafusion::logical_expr::Volatility;
+use quiver_base::numeric::{Numeric, NumericBuilder, Rounding};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::calendar::Zone;
 use quiver_types::calendar::{
     DAY_US, POSTGRES_EPOCH_DAYS, civil_from_days, days_from_civil, days_in_month, is_day, is_instant,
     offset_at_s,
 };
-use quiver_types::encode::is_infinite;
 use quiver_types::{CastContext, cast_array};
 use std::sync::Arc;
 
@@ -262,83 +261,37 @@ pub(super) fn iso_week(days: i64) -> (i64, i64) {
 
 /// `extract(field FROM source)` with a field that is known: its scale is the result's.
 pub fn extract(name: &str, zone: Zone) -> Function {
-    let scale: i8 = match unit(name) {
-        "second" | "epoch" => 6,
-        "milliseconds" => 3,
-        "julian" => 20,
-        _ => 0,
-    };
-    let field_name = name.to_owned();
+    let (field_name, unit) = (name.to_owned(), unit(name));
     let returns = move |types: &[SqlType]| {
-        let scale = match (types.first(), scale) {
-            (Some(SqlType::Date), 6) => 0,
-            (_, scale) => scale,
-        };
-        Ok(if scale == 20 { SqlType::Numeric(None) } else { SqlType::Numeric(Some((38, scale))) })
+        Ok(SqlType::Numeric(match unit {
+            // The fraction of a day is a quotient, whose scale varies.
+            "julian" => None,
+            "second" | "epoch" if types.first() != Some(&SqlType::Date) => Some((38, 6)),
+            "milliseconds" => Some((38, 3)),
+            _ => Some((38, 0)),
+        }))
     };
-    Function::typed(
-        &format!("extract_{}", name.to_ascii_lowercase()),
-        Volatility::Stable,
-        returns,
-        move |args| {
-            let result = returns(args.types)?;
-            let scale = match &result {
-                SqlType::Numeric(Some((_, scale))) => u32::from(scale.unsigned_abs()),
-                _ => 20,
-            };
-            let values = parts(args, 0, zone)?
-                .iter()
-                .map(|row| match row {
-                    None => Ok(None),
-                    Some(_) if args.ty(0) == &SqlType::Date && is_within_day(&field_name) => {
-                        Err(unsupported(&field_name, args.ty(0)))
-                    }
-                    Some(row) => {
-                        let (value, own) = field(&field_name, row, args.ty(0))?;
-                        match row.infinite {
-                            None => Ok(Some(value * 10_i128.pow(scale - u32::from(own).min(scale)))),
-                            Some(_) if !grows(&field_name) => Ok(None),
-                            Some(_) if scale == 20 => Err(Error::unsupported("the numeric value Infinity")),
-                            // What no numeric of 38 digits is stands for it.
-                            Some(late) => Ok(Some(if late { i128::MAX } else { i128::MIN })),
-                        }
-                    }
-                })
-                .collect::<Result<Vec<Option<i128>>>>()?;
-            Ok(match result {
-                SqlType::Numeric(Some((p, s))) => {
-                    Arc::new(Decimal128Array::from(values).with_precision_and_scale(p, s)?)
+    let body = move |args: &Args<'_>| {
+        let (rows, ty) = (parts(args, 0, zone)?, args.ty(0));
+        NumericBuilder::collect(&returns(args.types)?, rows.len(), |row| {
+            let Some(row) = &rows[row] else { return Ok(None) };
+            if *ty == SqlType::Date && is_within_day(&field_name) {
+                return Err(unsupported(&field_name, ty));
+            }
+            let (digits, scale) = field(&field_name, row, ty)?;
+            let value = Numeric::Small(digits, scale.into());
+            Ok(match row.infinite {
+                Some(is_late) => grows(&field_name).then(|| Numeric::infinity(!is_late)),
+                None if unit == "julian" && *ty != SqlType::Date => {
+                    let fraction = Numeric::from(row.time_us).divided(&DAY_US.into())?;
+                    Some(value.rounded(0, Rounding::Floor).plus(&fraction))
                 }
-                _ => {
-                    let wide = values.into_iter().map(|value| value.map(i256::from_i128)).collect::<Vec<_>>();
-                    Arc::new(Decimal256Array::from(wide).with_precision_and_scale(
-                        SqlType::NUMERIC_PRECISION_MAX,
-                        SqlType::NUMERIC_SCALE_DEFAULT,
-                    )?)
-                }
+                None => Some(value),
             })
-        },
-    )
-    .made_by(Recipe::Extract(name.to_owned(), ZoneName(zone)))
-}
-
-/// A number that may be of `extract`, whose infinity is no number to compute with: 0A000 for it.
-pub fn finite(value: Expr, ty: &SqlType) -> Expr {
-    if !matches!(ty, SqlType::Numeric(Some((38, _)))) || matches!(value, Expr::Literal(..)) {
-        return value;
-    }
-    Expr::ScalarFunction(ScalarFunction::new_udf(finite_check(ty).udf(), vec![value]))
-}
-
-pub(crate) fn finite_check(ty: &SqlType) -> Function {
-    Function::new(&format!("finite {ty}"), Volatility::Immutable, ty.clone(), |args| {
-        let digits = args.array(0).as_primitive_opt::<Decimal128Type>();
-        match digits.is_some_and(|digits| digits.iter().flatten().any(is_infinite)) {
-            true => Err(Error::unsupported("the numeric value Infinity")),
-            false => Ok(args.array(0).clone()),
-        }
-    })
-    .made_by(Recipe::Finite(Type::of(ty)))
+        })
+    };
+    Function::typed(&format!("extract_{}", name.to_ascii_lowercase()), Volatility::Stable, returns, body)
+        .made_by(Recipe::Extract(name.to_owned(), ZoneName(zone)))
 }
 
 pub(super) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {

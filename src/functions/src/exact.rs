@@ -1,6 +1,6 @@
 //! Functions of doubles and characters that fail, round or print where PostgreSQL's do and DataFusion's give something else.
 
-use super::{Args, Function, numeric_math};
+use super::{Args, Function};
 use arrow::array::{Array, ArrayRef, Float64Array, Float64Builder, StringArray};
 use arrow::datatypes::Float64Type;
 use datafusion::logical_expr::Volatility;
@@ -50,22 +50,11 @@ pub(super) fn functions() -> Vec<Function> {
     ]
 }
 
-/// A function of one number or two: of numerics a numeric, of anything else a double.
+/// A function of one double or two.
 fn of_number(name: &'static str, one: fn(f64) -> Result<f64>, two: fn(f64, f64) -> Result<f64>) -> Function {
-    let exact = |types: &[SqlType]| types.iter().all(|ty| matches!(ty, SqlType::Numeric(_)));
-    let returns =
-        move |types: &[SqlType]| Ok(if exact(types) { SqlType::Numeric(None) } else { SqlType::Float8 });
-    Function::typed(name, Volatility::Immutable, returns, move |args| {
-        let computed = match (exact(args.types), args.count()) {
-            (true, 1) => numeric_math::of_one(name, args),
-            (true, _) => numeric_math::of_two(name, args),
-            _ => None,
-        };
-        match (computed, args.count()) {
-            (Some(computed), _) => computed,
-            (None, 1) => apply(&args.float8(0)?, one),
-            (None, _) => apply_two(args, two),
-        }
+    Function::new(name, Volatility::Immutable, SqlType::Float8, move |args| match args.count() {
+        1 => apply(&args.float8(0)?, one),
+        _ => apply_two(args, two),
     })
 }
 

@@ -7,8 +7,8 @@ use super::series::later;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array, new_empty_array};
 use arrow::compute::{filter, take};
 use arrow::datatypes::{
-    Decimal256Type, FieldRef, Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, Schema,
-    Time64MicrosecondType, TimestampMicrosecondType, i256,
+    FieldRef, Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, Schema,
+    Time64MicrosecondType, TimestampMicrosecondType,
 };
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
@@ -19,6 +19,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
+use quiver_base::numeric::{Numeric, Numerics};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::calendar::Zone;
 use quiver_types::to_datafusion;
@@ -268,23 +269,16 @@ fn ranges(frame: &Frame, args: &[ArrayRef], rows: usize) -> Result<Vec<Range<usi
             })
         }
         SqlType::Numeric(_) => {
-            // One scale for all, whatever the modifiers.
-            let same = |array: &ArrayRef| arrow::compute::cast(array, &SqlType::Numeric(None).arrow_type());
-            let keys = same(key)?.as_primitive::<Decimal256Type>().iter().collect();
-            let offsets = [offset(0), offset(1)].map(|it| it.as_ref().map(same).transpose());
-            let [first, second] = offsets;
-            let offsets = [first?, second?];
-            let offset = |at: usize| {
-                let offset = offsets.get(at).and_then(Option::as_ref);
-                offset.map(|it| it.as_primitive::<Decimal256Type>().value(0))
-            };
-            if [offset(0), offset(1)].into_iter().flatten().any(|offset| offset < i256::ZERO) {
+            let first = |offset: &ArrayRef| Ok(Numerics::new(offset)?.get(0).unwrap_or_default());
+            let offsets = offsets.iter().map(first).collect::<Result<Vec<Numeric>>>()?;
+            if offsets.iter().any(|offset| offset.is_negative() || offset.is_nan()) {
                 return Err(invalid());
             }
-            // Two numbers of 76 digits have a sum of 256 bits.
-            by_keys(frame, keys, |key: i256, at, up, _| {
-                let offset = offset(at).unwrap_or(i256::ZERO);
-                Ok(if up { key.wrapping_add(offset) } else { key.wrapping_sub(offset) })
+            let keys = Numerics::new(key)?;
+            by_keys(frame, (0..rows).map(|row| keys.get(row)).collect(), |key: Numeric, at, up, to_low| {
+                let moved = if up { key.plus(&offsets[at]) } else { key.minus(&offsets[at]) };
+                // An infinite offset from the opposite infinity reaches all numbers.
+                Ok(if moved.is_nan() && !key.is_nan() { Numeric::infinity(to_low) } else { moved })
             })
         }
         SqlType::Float4 | SqlType::Float8 => {
@@ -396,7 +390,7 @@ fn by_rows(frame: &Frame, args: &[ArrayRef], rows: usize) -> Result<Vec<Range<us
 
 /// Frames of RANGE: `moved` gives a key with the offset of that number added or taken away; the last argument says whether what
 /// cannot be computed is the least of all or the greatest.
-fn by_keys<T: Copy + Ord>(
+fn by_keys<T: Clone + Ord>(
     frame: &Frame,
     keys: Vec<Option<T>>,
     moved: impl Fn(T, usize, bool, bool) -> Result<T>,
@@ -420,7 +414,7 @@ fn by_keys<T: Copy + Ord>(
     let end_at = usize::from(is_offset(frame.start));
     let mut out = Vec::with_capacity(rows);
     for key in &keys {
-        let Some(key) = *key else {
+        let Some(key) = key else {
             // Rows without a key are near each other only.
             let start = if frame.start == Edge::Unbounded { 0 } else { unknown.start };
             out.push(start..if frame.end == Edge::Unbounded { rows } else { unknown.end });
@@ -429,13 +423,13 @@ fn by_keys<T: Copy + Ord>(
         let up = |edge: Edge| (edge == Edge::After) != frame.descending;
         let start = match frame.start {
             Edge::Unbounded => 0,
-            Edge::Current => first_from(key),
-            edge => first_from(moved(key, 0, up(edge), !frame.descending)?),
+            Edge::Current => first_from(key.clone()),
+            edge => first_from(moved(key.clone(), 0, up(edge), !frame.descending)?),
         };
         let end = match frame.end {
             Edge::Unbounded => rows,
-            Edge::Current => first_after(key),
-            edge => first_after(moved(key, end_at, up(edge), frame.descending)?),
+            Edge::Current => first_after(key.clone()),
+            edge => first_after(moved(key.clone(), end_at, up(edge), frame.descending)?),
         };
         out.push(start..end.max(start));
     }

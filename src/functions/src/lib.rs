@@ -13,9 +13,7 @@ mod containment;
 mod date_parse;
 mod date_trunc;
 mod dates;
-mod decimals;
 mod degrees;
-mod digits;
 mod each_group;
 mod each_item;
 mod empty_array;
@@ -26,6 +24,7 @@ mod exact;
 mod float_extreme;
 mod float_sum;
 mod framed;
+mod group_value;
 mod hypothetical;
 mod identifiers;
 mod interval_extreme;
@@ -47,8 +46,7 @@ mod misc;
 mod nested_arrays;
 mod number_format;
 mod number_parse;
-mod numeric_math;
-mod numeric_mean;
+mod numeric;
 mod ordered_sets;
 mod ordering;
 mod overlaps;
@@ -78,11 +76,12 @@ pub use array::{Quantifier, compare_array};
 pub use bit_aggregate::bit_aggregate;
 pub use cast::{LABEL, PgCast, beyond_timestamps, first_instant, is_time, label};
 pub use collect::{aggregate, array_agg, bytes_collected, is_collected, on_lines};
-pub use dates::{extract, finite};
+pub use dates::extract;
 pub use each_group::{for_each_group, for_one_group};
 pub use each_item::each_item;
 pub use empty_array::array_of_nothing;
 pub use framed::{Edge, Frame, framed};
+pub use group_value::group_value;
 pub use identifiers::quote_ident;
 pub use interval_extreme::interval_extreme_aggregate;
 pub use item_labels::keeping_item_labels;
@@ -90,8 +89,13 @@ pub use json::json_operator;
 pub use labelled::labelled_aggregate;
 pub use math::{date_math, int_math};
 pub use nested_arrays::{array_of_arrays, matching_arrays};
-pub use numeric_math::{numeric_division, numeric_operator};
-pub use ordering::{extreme, frame_key, has_key, has_several_forms, is_key, key, one_zero};
+pub use numeric::{
+    NUMERIC_KEY, Neighbour, is_numeric_neighbour, numeric_aggregate, numeric_function, numeric_neighbour,
+    numeric_result_type, under_numeric_key,
+};
+pub use ordering::{
+    extreme, frame_key, grouping_key, has_key, has_several_forms, in_one_form, is_key, key, one_zero,
+};
 pub use pattern::{like_escape, similar_to_escape};
 pub use portable::{PortableAggregate, PortableFunction};
 pub use properties::{Effect, Fails, Properties, Reads};
@@ -338,7 +342,7 @@ fn relabelled(array: ArrayRef, promised: &DataType) -> DfResult<ArrayRef> {
         let (nulls, length) = (rows.nulls().cloned(), rows.len());
         return Ok(Arc::new(StructArray::try_new_with_length(fields.clone(), columns, nulls, length)?));
     }
-    Ok(arrow::compute::cast(&array, promised)?)
+    quiver_base::numeric::convert(&array, promised).map_err(to_datafusion)
 }
 
 /// A function that returns its argument unchanged, with a SQL type that the Arrow type does not express.
@@ -420,7 +424,6 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             containment::functions(),
             bytes::functions(),
             degrees::functions(),
-            digits::functions(),
             encodings::functions(),
             enums::functions(),
             exact::functions(),
@@ -433,10 +436,10 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             json_edit::functions(),
             json_record::functions(),
             misc::functions(),
+            numeric::functions(),
             ordered_sets::functions(),
             vec![
                 between::between_once(),
-                numeric_math::product(),
                 pattern::unchecked_like_escape(),
                 similar_to_escape(),
                 number_parse::to_number(),

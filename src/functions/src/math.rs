@@ -5,8 +5,7 @@ use crate::recipe::{Recipe, Symbol, Type};
 use arrow::array::{Array, ArrayRef, AsArray, Date32Array, Float64Array};
 use arrow::compute::kernels::numeric;
 use arrow::datatypes::{
-    DataType, Date32Type, Decimal256Type, Float32Type, Float64Type, Int32Type, TimeUnit,
-    TimestampMicrosecondType, i256,
+    DataType, Date32Type, Float32Type, Float64Type, Int32Type, TimeUnit, TimestampMicrosecondType,
 };
 use arrow::error::ArrowError;
 use datafusion::logical_expr::Volatility;
@@ -15,10 +14,17 @@ use quiver_types::calendar::{FIRST_DAY, LAST_DAY, is_day, is_instant};
 use quiver_types::out_of_range;
 use std::sync::Arc;
 
-/// `+ - * / %` of two operands of the type `ty`: an integer or floating-point type, or an interval for `+` and `-`.
+/// `+ - * / %` of two operands of the type `ty`: an integer or floating-point type, or an interval for `+` and `-`. For
+/// a numeric type, the operands are any numerics or integers, and `ty` is their [`crate::numeric_result_type`].
 pub fn int_math(operator: &'static str, ty: &SqlType) -> Function {
     let result = ty.clone();
     let name = format!("{}_{operator}", ty.to_string().replace(' ', "_"));
+    let recipe = Recipe::IntMath(Symbol(operator), Type::of(ty));
+    if let SqlType::Numeric(_) = ty {
+        let body = move |args: &Args<'_>| super::numeric::arithmetic(operator, &result, args);
+        let function = Function::new(&name, Volatility::Immutable, ty.clone(), body);
+        return function.keeping_constants().operator(operator).made_by(recipe);
+    }
     Function::new(&name, Volatility::Immutable, ty.clone(), move |args| {
         let left = args.cast(0, &result)?;
         let right = args.cast(1, &result)?;
@@ -46,7 +52,7 @@ pub fn int_math(operator: &'static str, ty: &SqlType) -> Function {
         Ok(computed)
     })
     .operator(operator)
-    .made_by(Recipe::IntMath(Symbol(operator), Type::of(ty)))
+    .made_by(recipe)
 }
 
 /// 22003 where finite operands give infinity, or a product or quotient of nonzero operands is zero.
@@ -202,14 +208,11 @@ fn bitwise(name: &str, of: fn(i64, i64) -> i64) -> Function {
 }
 
 pub(super) fn functions() -> Vec<Function> {
-    let mut list = vec![
-        rounding("floor", Rounding::Down),
-        rounding("ceil", Rounding::Up),
-        rounding("ceiling", Rounding::Up),
-    ];
+    let mut list =
+        vec![rounding("floor", f64::floor), rounding("ceil", f64::ceil), rounding("ceiling", f64::ceil)];
     list.extend(vec![
         absolute(),
-        truncation(),
+        rounding("trunc", f64::trunc),
         bitwise("integer_and", |a, b| a & b).operator("&"),
         bitwise("integer_or", |a, b| a | b).operator("|"),
         bitwise("integer_xor", |a, b| a ^ b).operator("#"),
@@ -231,7 +234,7 @@ pub(super) fn functions() -> Vec<Function> {
     list
 }
 
-/// abs of any number; 22003 for the least integer.
+/// abs of an integer or a float; 22003 for the least integer.
 fn absolute() -> Function {
     let returns = |types: &[SqlType]| Ok(types.first().cloned().unwrap_or(SqlType::Float8));
     Function::typed("abs", Volatility::Immutable, returns, |args| {
@@ -242,65 +245,9 @@ fn absolute() -> Function {
     })
 }
 
-/// trunc of a double, or of a numeric to so many digits after the point.
-fn truncation() -> Function {
-    let exact = |types: &[SqlType]| matches!(types.first(), Some(SqlType::Numeric(_)));
-    let returns =
-        move |types: &[SqlType]| Ok(if exact(types) { SqlType::Numeric(None) } else { SqlType::Float8 });
-    Function::typed("trunc", Volatility::Immutable, returns, move |args| {
-        if !exact(args.types) {
-            return Ok(Arc::new(args.float8(0)?.unary::<_, Float64Type>(f64::trunc)));
-        }
-        let places = if args.count() > 1 { Some(args.int8(1)?) } else { None };
-        let mut out = super::numeric_math::builder(args.rows())?;
-        for (row, value) in super::decimals::decimals(args, 0)?.into_iter().enumerate() {
-            let place = places.as_ref().map_or(Some(0), |it| it.is_valid(row).then(|| it.value(row)));
-            match (value, place) {
-                (Some(value), Some(place)) => out.append_value(value.truncated(place).stored()?),
-                _ => out.append_null(),
-            }
-        }
-        Ok(Arc::new(out.finish()))
+/// A function that rounds a double to a whole number.
+fn rounding(name: &str, round: fn(f64) -> f64) -> Function {
+    Function::new(name, Volatility::Immutable, SqlType::Float8, move |args| {
+        Ok(Arc::new(args.float8(0)?.unary::<_, Float64Type>(round)))
     })
-}
-
-#[derive(Clone, Copy)]
-enum Rounding {
-    Down,
-    Up,
-}
-
-/// floor and ceil: of a numeric a numeric without digits after the point, of anything else a double.
-fn rounding(name: &'static str, direction: Rounding) -> Function {
-    Function::typed(
-        name,
-        Volatility::Immutable,
-        |types| {
-            Ok(match types.first() {
-                Some(SqlType::Numeric(_)) => super::digits::WHOLE,
-                _ => SqlType::Float8,
-            })
-        },
-        move |args| {
-            if !matches!(args.ty(0), SqlType::Numeric(_)) {
-                let round = match direction {
-                    Rounding::Down => f64::floor,
-                    Rounding::Up => f64::ceil,
-                };
-                return Ok(Arc::new(args.float8(0)?.unary::<_, Float64Type>(round)));
-            }
-            let values = args.cast(0, &SqlType::Numeric(None))?;
-            let unit = i256::from_i128(10i128.pow(SqlType::NUMERIC_SCALE_DEFAULT.unsigned_abs().into()));
-            let whole = values.as_primitive::<Decimal256Type>().unary::<_, Decimal256Type>(|value| {
-                let quotient = value.wrapping_div(unit);
-                let back = quotient.wrapping_mul(unit);
-                match direction {
-                    Rounding::Down if back > value => quotient.wrapping_sub(i256::ONE),
-                    Rounding::Up if back < value => quotient.wrapping_add(i256::ONE),
-                    _ => quotient,
-                }
-            });
-            Ok(Arc::new(whole.with_precision_and_scale(SqlType::NUMERIC_PRECISION_MAX, 0)?))
-        },
-    )
 }

@@ -54,23 +54,13 @@ fn collation_for() -> Function {
     })
 }
 
-/// -1, 0 or 1: of a numeric a numeric, of anything else a double.
+/// -1, 0 or 1, as a double.
 fn sign() -> Function {
-    let returns = |types: &[SqlType]| {
-        Ok(match types.first() {
-            Some(SqlType::Numeric(_)) => SqlType::Numeric(None),
-            _ => SqlType::Float8,
-        })
-    };
-    Function::typed("sign", Volatility::Immutable, returns, move |args| {
+    Function::new("sign", Volatility::Immutable, SqlType::Float8, |args| {
         let signs = args.float8(0)?.unary::<_, arrow::datatypes::Float64Type>(|value| {
             if value == 0.0 || value.is_nan() { 0.0 } else { value.signum() }
         });
-        let signs: ArrayRef = Arc::new(signs);
-        Ok(match returns(args.types)? {
-            SqlType::Float8 => signs,
-            ty => arrow::compute::cast(&signs, &ty.arrow_type())?,
-        })
+        Ok(Arc::new(signs))
     })
 }
 

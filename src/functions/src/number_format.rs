@@ -2,6 +2,7 @@
 
 use super::Args;
 use arrow::array::{Array, ArrayRef, StringBuilder};
+use quiver_base::numeric::{Numeric, Rounding};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::to_text_array;
 use std::sync::Arc;
@@ -146,13 +147,21 @@ fn number_to_char(number: &str, format: &str, digits: Option<usize>) -> Result<S
     if let Some(upper) = template.roman {
         return Ok(roman(number, upper, template.unpadded));
     }
-    if matches!(number, "NaN" | "Infinity" | "-Infinity") {
-        return Err(Error::unsupported(format!("to_char of {number}")));
+    let (before, after) = (template.whole_places(), template.fraction_places());
+    if let word @ ("NaN" | "Infinity") = number.trim_start_matches('-') {
+        if template.exponent {
+            return Ok(format!(" {}.{}", "#".repeat(before), "#".repeat(after + 4)));
+        }
+        // The word takes the places of the digits before the point.
+        let known = digits.map_or(after, |digits| digits.saturating_sub(word.len()));
+        let after = if word.len() > before { after.min(known) } else { 0 };
+        return Ok(
+            Writer::new(&template, word != number, before, after, word.to_owned(), "#".repeat(after)).write()
+        );
     }
     if template.exponent {
-        return Ok(scientific(number, &template));
+        return scientific(number, &template, digits.is_none());
     }
-    let (before, after) = (template.whole_places(), template.fraction_places());
     let Some(digits) = digits else {
         let (negative, whole, fraction) = rounded(number, after, template.shift);
         let negative = negative && (whole != "0" || fraction.bytes().any(|digit| digit != b'0'));
@@ -214,15 +223,21 @@ fn plain(number: &str) -> String {
     }
 }
 
-fn scientific(number: &str, template: &Template) -> String {
+/// A number with an exponent. An exact one is rounded after its exponent is chosen, so 9.999 becomes 10.00e+00.
+fn scientific(number: &str, template: &Template, is_exact: bool) -> Result<String> {
     let places = template.parts.iter().skip_while(|part| **part != Part::Point);
     let places = places.filter(|part| matches!(part, Part::Digit { .. })).count();
-    let value: f64 = number.parse().unwrap_or(0.0);
-    let text = format!("{value:.places$e}");
+    let text = if is_exact {
+        let value: Numeric = number.parse()?;
+        let exponent = value.exponent().unwrap_or_default() as i32;
+        format!("{}e{exponent}", value.shifted(-exponent).rounded(places as i32, Rounding::Nearest))
+    } else {
+        format!("{:.places$e}", number.parse::<f64>().unwrap_or(0.0))
+    };
     let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     let (sign, digits) = exponent.strip_prefix('-').map_or(('+', exponent), |digits| ('-', digits));
     let blank = if mantissa.starts_with('-') || template.unpadded { "" } else { " " };
-    format!("{blank}{mantissa}e{sign}{digits:0>2}")
+    Ok(format!("{blank}{mantissa}e{sign}{digits:0>2}"))
 }
 
 fn roman(number: &str, upper: bool, unpadded: bool) -> String {

@@ -2,43 +2,32 @@
 
 use super::Function;
 use super::number_format::{Part, Template, template};
-use arrow::array::{Array, Decimal256Builder};
-use arrow::datatypes::i256;
+use arrow::array::Array;
 use datafusion::logical_expr::Volatility;
-use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_types::decode::parse_numeric;
-use std::sync::Arc;
+use quiver_base::numeric::{Numeric, NumericBuilder};
+use quiver_base::{Error, Result, SqlType};
 
 /// to_number(text, template).
 pub(super) fn to_number() -> Function {
     Function::new("to_number", Volatility::Stable, SqlType::Numeric(None), |args| {
         let (texts, formats) = (args.text(0)?, args.text(1)?);
-        let mut out = Decimal256Builder::with_capacity(args.rows())
-            .with_precision_and_scale(SqlType::NUMERIC_PRECISION_MAX, SqlType::NUMERIC_SCALE_DEFAULT)?;
-        for row in 0..args.rows() {
-            match texts.is_null(row) || formats.is_null(row) || formats.value(row).is_empty() {
-                true => out.append_null(),
-                false => out.append_value(read(texts.value(row), formats.value(row))?),
-            }
-        }
-        Ok(Arc::new(out.finish()))
+        NumericBuilder::collect(&SqlType::Numeric(None), args.rows(), |row| {
+            let is_null = texts.is_null(row) || formats.is_null(row) || formats.value(row).is_empty();
+            (!is_null).then(|| read(texts.value(row), formats.value(row))).transpose()
+        })
     })
 }
 
-fn read(text: &str, format: &str) -> Result<i256> {
+fn read(text: &str, format: &str) -> Result<Numeric> {
     let template = template(format)?;
     if template.roman.is_some() || template.exponent || template.shift > 0 {
         return Err(Error::unsupported(format!("to_number template \"{format}\"")));
     }
     let whole = template.whole_places();
     let (number, fraction) = Reader::new(text, &template).number();
-    let scale = i8::try_from(fraction).unwrap_or(i8::MAX);
-    let precision = u8::try_from(whole + fraction).unwrap_or(u8::MAX);
-    // What the template has room for comes first, as a numeric of that many digits.
-    parse_numeric(&number, precision, scale)?;
-    let digits = parse_numeric(&number, SqlType::NUMERIC_PRECISION_MAX, SqlType::NUMERIC_SCALE_DEFAULT)?;
-    i256::from_string(&digits)
-        .ok_or_else(|| Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "numeric field overflow"))
+    let scale = i16::try_from(fraction).unwrap_or(i16::MAX);
+    let precision = u16::try_from(whole + fraction).unwrap_or(u16::MAX);
+    number.parse::<Numeric>()?.constrained(precision, scale)
 }
 
 struct Reader<'a> {

@@ -1,17 +1,20 @@
-//! Keys by which values compare whose stored form does not sort or equal as they do: intervals, jsonb, arrays.
+//! Keys by which values compare whose stored form does not sort or equal as they do: intervals, jsonb, arrays, and
+//! numerics in the variable-length form.
 
 use super::json_key::document_key;
+use super::numeric::{NUMERIC_KEY, numeric_key, numeric_keys};
 use super::{Args, Function};
 use crate::recipe::{Recipe, Type};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, Decimal128Builder, Float64Array, ListArray,
-    StringArray, UInt32Array, make_comparator,
+    StringArray, StructArray, UInt32Array, make_comparator,
 };
 use arrow::compute::{SortOptions, take};
 use arrow::datatypes::{Float32Type, Float64Type, IntervalMonthDayNano, IntervalMonthDayNanoType};
 use arrow::row::{RowConverter, SortField};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, ScalarUDF, Volatility};
+use quiver_base::numeric::trimmed_documents;
 use quiver_base::{Result, SqlType};
 use quiver_types::nan::{canonical_float4, canonical_float8};
 use quiver_types::{CastContext, CastStyle, cast_array};
@@ -40,7 +43,7 @@ pub fn has_key(ty: &SqlType) -> bool {
     match ty {
         SqlType::Interval(_) | SqlType::Jsonb | SqlType::Record(_) => true,
         SqlType::Array(item) => !quiver_types::is_vector_like(item),
-        _ => false,
+        ty => ty.is_variable_numeric(),
     }
 }
 
@@ -64,6 +67,7 @@ pub(crate) fn key_function(ty: &SqlType) -> Option<Function> {
     let function = match ty {
         SqlType::Interval(_) => interval_key(),
         SqlType::Jsonb => jsonb_key(),
+        ty if ty.is_variable_numeric() => numeric_key(),
         SqlType::Record(_) => Function::new(ROW_KEY, Volatility::Immutable, SqlType::Bytea, |args| {
             row_keys(args.array(0), args.ty(0))
         }),
@@ -77,20 +81,73 @@ pub(crate) fn key_function(ty: &SqlType) -> Option<Function> {
 pub fn is_key(expr: &Expr) -> bool {
     match expr {
         Expr::ScalarFunction(function) => {
-            matches!(function.func.name(), INTERVAL_KEY | JSONB_KEY | ARRAY_KEY | ROW_KEY)
+            matches!(function.func.name(), INTERVAL_KEY | JSONB_KEY | ARRAY_KEY | ROW_KEY | NUMERIC_KEY)
         }
         _ => false,
     }
 }
 
+/// The key by which values are grouped if equal ones can differ in their bytes, as 1.0 and 1.00, or `1 day` and `24:00:00` do.
+/// Returns `None` for a type that DataFusion can group by itself.
+pub fn grouping_key(value: &Expr, ty: &SqlType) -> Option<Expr> {
+    fn needs_key(ty: &SqlType) -> bool {
+        match ty {
+            SqlType::Array(item) => needs_key(item),
+            SqlType::Record(record) => record.fields.iter().any(|(_, ty)| needs_key(ty)),
+            ty => has_key(ty),
+        }
+    }
+    match ty {
+        // Groups need no order, so the documents are not parsed.
+        SqlType::Jsonb => Some(trimmed_jsonb().udf().call(vec![value.clone()])),
+        ty if needs_key(ty) => key(ty, value.clone()),
+        _ => None,
+    }
+}
+
+pub(crate) fn trimmed_jsonb() -> Function {
+    let body = |args: &Args<'_>| in_one_form(args.array(0), &SqlType::Jsonb);
+    Function::new("trimmed_jsonb", Volatility::Immutable, SqlType::Text, body).made_by(Recipe::TrimmedJsonb)
+}
+
+/// An array of the same Arrow type in which numerics, also those inside jsonb, arrays and rows, have lost their scales. It serves
+/// only to find equal values.
+pub fn in_one_form(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
+    Ok(match ty {
+        ty if ty.is_variable_numeric() => numeric_keys(values)?,
+        SqlType::Jsonb if let Some(documents) = values.as_string_opt() => {
+            Arc::new(trimmed_documents(documents))
+        }
+        SqlType::Array(item) if let Some(lists) = values.as_list_opt::<i32>() => {
+            let (field, offsets, items, nulls) = lists.clone().into_parts();
+            Arc::new(ListArray::try_new(field, offsets, in_one_form(&items, item)?, nulls)?)
+        }
+        SqlType::Record(record) if let Some(rows) = values.as_struct_opt() => {
+            let columns =
+                rows.columns().iter().zip(&record.fields).map(|(column, (_, ty))| in_one_form(column, ty));
+            let (fields, nulls) = (rows.fields().clone(), rows.nulls().cloned());
+            Arc::new(StructArray::try_new_with_length(
+                fields,
+                columns.collect::<Result<_>>()?,
+                nulls,
+                rows.len(),
+            )?)
+        }
+        _ => values.clone(),
+    })
+}
+
 /// A key that the frame of a window may end at, which wants text or a number: bytes as their digits.
 pub fn frame_key(expr: Expr) -> Expr {
     match &expr {
-        Expr::ScalarFunction(function) if matches!(function.func.name(), JSONB_KEY | ARRAY_KEY | ROW_KEY) => {
+        Expr::ScalarFunction(function)
+            if matches!(function.func.name(), JSONB_KEY | ARRAY_KEY | ROW_KEY | NUMERIC_KEY) =>
+        {
             let digits = Function::new("key_digits", Volatility::Immutable, SqlType::Text, |args| {
-                let keys = args.array(0).as_binary::<i32>();
-                let hex = |key: &[u8]| key.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-                Ok(Arc::new(keys.iter().map(|key| key.map(hex)).collect::<StringArray>()))
+                let keys = arrow::compute::cast(args.array(0), &SqlType::Bytea.arrow_type())?;
+                let digits = |byte: &u8| [byte >> 4, byte & 15].map(|digit| char::from(b'a' + digit));
+                let text = |key: &[u8]| key.iter().flat_map(digits).collect::<String>();
+                Ok(Arc::new(keys.as_binary::<i32>().iter().map(|key| key.map(text)).collect::<StringArray>()))
             });
             Expr::ScalarFunction(ScalarFunction::new_udf(digits.udf(), vec![expr]))
         }
@@ -222,7 +279,7 @@ pub(super) fn comparable(values: ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     Ok(match ty {
         SqlType::Interval(_) => lengths(&values)?,
         SqlType::Jsonb => documents(&values)?,
-        SqlType::Numeric(_) => wider(SqlType::Numeric(None))?,
+        SqlType::Numeric(_) => numeric_keys(&values)?,
         SqlType::Bpchar(_) => wider(SqlType::Text)?,
         SqlType::Float4 | SqlType::Float8 => {
             let floats = wider(SqlType::Float8)?;
@@ -269,6 +326,7 @@ fn keys_of(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
         SqlType::Interval(_) => lengths(values),
         SqlType::Jsonb => documents(values),
         SqlType::Record(_) => row_keys(values, ty),
+        SqlType::Numeric(_) => numeric_keys(values),
         ty => array_keys(values, ty),
     }
 }

@@ -75,9 +75,9 @@ impl PortableFunction {
                 crate::date_math(operator.0, &left.get(), &right.get())?
             }
             Recipe::IntervalMath(operator, ty, zone) => crate::interval_math(operator.0, &ty.get(), zone.0),
-            Recipe::NumericDivision => crate::numeric_division(),
+            Recipe::Numeric => return crate::numeric_function(name),
+            Recipe::Neighbour(neighbour, ty) => crate::numeric_neighbour(*neighbour, &ty.get()),
             Recipe::Extract(field, zone) => crate::extract(field, zone.0),
-            Recipe::Finite(ty) => crate::dates::finite_check(&ty.get()),
             Recipe::Regex(operator) => crate::regex_operator(operator.0),
             Recipe::Json(operator) => crate::json_operator(operator).ok()?,
             Recipe::CompareArray(operator, is_any) => {
@@ -85,6 +85,7 @@ impl PortableFunction {
             }
             Recipe::Extreme(is_greatest, ty) => crate::extreme(*is_greatest, &ty.get()),
             Recipe::Key(ty) => crate::ordering::key_function(&ty.get())?,
+            Recipe::TrimmedJsonb => crate::ordering::trimmed_jsonb(),
             Recipe::OneZero => crate::ordering::unsigned_zero(),
         };
         Some(function.udf())
@@ -109,6 +110,8 @@ enum AggregateRecipe {
     Engine(String),
     DataFusion(String),
     Bits(String),
+    Numeric(String),
+    GroupValue,
     IntervalExtreme(bool),
     RealSum,
     Bytes,
@@ -128,6 +131,8 @@ impl PortableAggregate {
             AggregateRecipe::Engine(name()),
             AggregateRecipe::DataFusion(name()),
             AggregateRecipe::Bits(name()),
+            AggregateRecipe::Numeric(name()),
+            AggregateRecipe::GroupValue,
             AggregateRecipe::IntervalExtreme(true),
             AggregateRecipe::IntervalExtreme(false),
             AggregateRecipe::RealSum,
@@ -152,6 +157,8 @@ impl PortableAggregate {
             AggregateRecipe::IntervalExtreme(is_greatest) => {
                 Some(crate::interval_extreme_aggregate(*is_greatest))
             }
+            AggregateRecipe::Numeric(name) => crate::numeric_aggregate(name),
+            AggregateRecipe::GroupValue => Some(crate::group_value()),
             AggregateRecipe::RealSum => Some(crate::real_sum()),
             AggregateRecipe::Bytes => Some(crate::bytes_collected()),
             AggregateRecipe::Labelled(inner, ty, is_distinct) => {

@@ -96,11 +96,13 @@ impl Properties {
     /// The properties of the functions that the analyser makes for each type or operator.
     fn of_family(recipe: &Recipe) -> Option<Properties> {
         Some(match recipe {
-            Recipe::IntMath(Symbol("/" | "%"), _) | Recipe::NumericDivision => {
-                Properties { fails: Fails::OnZeroDivisor, ..DEFAULT }
-            }
+            Recipe::IntMath(Symbol("/" | "%"), _) => Properties { fails: Fails::OnZeroDivisor, ..DEFAULT },
             Recipe::IntMath(..) | Recipe::DateMath(..) => Properties { fails: Fails::OutOfRange, ..DEFAULT },
-            Recipe::TypedAs(_) | Recipe::Key(_) | Recipe::CompareArray(..) => INFALLIBLE,
+            Recipe::TypedAs(_)
+            | Recipe::Key(_)
+            | Recipe::Neighbour(..)
+            | Recipe::TrimmedJsonb
+            | Recipe::CompareArray(..) => INFALLIBLE,
             Recipe::Extract(..) | Recipe::IntervalMath(..) => Properties { reads: Reads::Style, ..DEFAULT },
             _ => return None,
         })
@@ -119,7 +121,7 @@ impl Properties {
             | "position" | "quote_ident" | "quote_literal" | "replace" | "reverse" | "right" | "rtrim" | "sign" | "starts_with"
             | "strpos" | "translate" | "upper" => INFALLIBLE,
 
-            "abs" | "round" => Properties { fails: Fails::OutOfRange, ..DEFAULT },
+            "abs" | "numeric_uminus" | "round" => Properties { fails: Fails::OutOfRange, ..DEFAULT },
 
             "array_to_string" | "concat" | "concat_ws" | "date_part" | "date_trunc" | "timezone" => {
                 Properties { reads: Reads::Style, ..INFALLIBLE }

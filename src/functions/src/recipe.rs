@@ -27,15 +27,17 @@ pub(crate) enum Recipe {
     IntMath(Symbol, Type),
     DateMath(Symbol, Type, Type),
     IntervalMath(Symbol, Type, ZoneName),
-    NumericDivision,
+    /// A [`crate::numeric_function`].
+    Numeric,
+    Neighbour(crate::Neighbour, Type),
     Extract(String, ZoneName),
-    Finite(Type),
     Regex(Symbol),
     Json(String),
     /// An operator, and whether it is with ANY, not ALL.
     CompareArray(Symbol, bool),
     Extreme(bool, Type),
     Key(Type),
+    TrimmedJsonb,
     OneZero,
 }
 

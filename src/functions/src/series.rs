@@ -4,10 +4,9 @@ use super::SessionContext;
 use super::zones::zone_named;
 use super::{Args, Function};
 use arrow::array::*;
-use arrow::datatypes::{
-    Decimal256Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType, i256,
-};
+use arrow::datatypes::{Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType};
 use datafusion::logical_expr::Volatility;
+use quiver_base::numeric::{Numeric, NumericBuilder};
 use quiver_base::{Error, InterruptPace, Result, SqlState, SqlType};
 use quiver_types::calendar::Zone;
 use quiver_types::calendar::{
@@ -62,7 +61,7 @@ struct Items<T> {
     counts: Vec<usize>,
 }
 
-impl<T: Copy + PartialOrd> Items<T> {
+impl<T: Clone + PartialOrd> Items<T> {
     fn new(rows: usize) -> Self {
         Items { values: Vec::new(), counts: Vec::with_capacity(rows) }
     }
@@ -73,12 +72,12 @@ impl<T: Copy + PartialOrd> Items<T> {
         let mut pace = InterruptPace::default();
         while if up { at <= stop } else { at >= stop } {
             pace.step()?;
-            self.values.push(at);
+            self.values.push(at.clone());
             // Wide items reach the same memory sooner.
             if self.values.len() * size_of::<T>() > LIMIT * size_of::<i64>() {
                 return Err(too_long());
             }
-            match next(at)? {
+            match next(at.clone())? {
                 // After infinity comes infinity, for ever.
                 Some(following) if following == at => return Err(too_long()),
                 Some(following) => at = following,
@@ -121,30 +120,33 @@ fn integers(args: &Args<'_>, item: &SqlType) -> Result<ArrayRef> {
 
 fn numerics(args: &Args<'_>) -> Result<ArrayRef> {
     let item = SqlType::Numeric(None);
-    let column = |index| Ok::<_, Error>(args.cast(index, &item)?.as_primitive::<Decimal256Type>().clone());
-    let (start, stop) = (column(0)?, column(1)?);
-    let step = if args.count() > 2 { Some(column(2)?) } else { None };
-    let unit = i256::from_i128(10i128.pow(SqlType::NUMERIC_SCALE_DEFAULT.unsigned_abs().into()));
-    let mut items = Items::<i256>::new(args.rows());
+    let column = |index| super::numeric::numerics(args, index);
+    let (start, stop, step) = (column(0)?, column(1)?, (args.count() > 2).then(|| column(2)).transpose()?);
+    let mut items = Items::<Numeric>::new(args.rows());
     for row in 0..args.rows() {
-        if start.is_null(row) || stop.is_null(row) || step.as_ref().is_some_and(|step| step.is_null(row)) {
+        let step = step.as_ref().map_or(Some(Numeric::ONE), |step| step.get(row));
+        let (Some(start), Some(stop), Some(step)) = (start.get(row), stop.get(row), step) else {
             items.counts.push(0);
             continue;
+        };
+        let named = [("start value", &start), ("stop value", &stop), ("step size", &step)];
+        if let Some((name, value)) = named.into_iter().find(|(_, value)| !value.is_finite()) {
+            let message = format!("{name} cannot be {}", if value.is_nan() { "NaN" } else { "infinity" });
+            return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
-        let step = step.as_ref().map_or(unit, |step| step.value(row));
-        if step == i256::ZERO {
+        if step.is_zero() {
             return Err(no_step());
         }
-        items.push_row(
-            start.value(row),
-            stop.value(row),
-            step > i256::ZERO,
-            |at| Ok(at.checked_add(step)),
-        )?;
+        // The length is known without making any item. Long numbers reach the limit sooner.
+        let words =
+            (size_of::<Numeric>() + start.plus(&step).heap_bytes() + stop.heap_bytes()) / size_of::<i64>();
+        if stop.minus(&start).whole_quotient(&step)? >= Numeric::from((LIMIT / words) as i64) {
+            return Err(too_long());
+        }
+        items.push_row(start, stop, !step.is_negative(), |at| Ok(Some(at.plus(&step))))?;
     }
-    let values = PrimitiveArray::<Decimal256Type>::from(items.values)
-        .with_precision_and_scale(SqlType::NUMERIC_PRECISION_MAX, SqlType::NUMERIC_SCALE_DEFAULT)?;
-    list(&item, Arc::new(values), items.counts)
+    let mut values = items.values.into_iter();
+    list(&item, NumericBuilder::collect(&item, values.len(), |_| Ok(values.next()))?, items.counts)
 }
 
 fn times(args: &Args<'_>, item: &SqlType, style: &CastStyle) -> Result<ArrayRef> {

@@ -253,15 +253,13 @@ fn numeric(info: &ExactNumberInfo) -> Result<SqlType> {
             format!("NUMERIC precision {precision} must be between 1 and 1000"),
         ));
     }
-    let max = u64::from(SqlType::NUMERIC_PRECISION_MAX);
-    match (u8::try_from(precision), i8::try_from(scale)) {
-        (Ok(p), Ok(s)) if precision <= max && i64::from(s) <= i64::from(p) && s >= 0 => {
-            Ok(SqlType::Numeric(Some((p, s))))
-        }
-        _ => Err(Error::unsupported(format!(
-            "numeric({precision},{scale}) (at most {max} digits, scale within them)"
-        ))),
+    if !(-1000..=1000).contains(&scale) {
+        return Err(Error::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("NUMERIC scale {scale} must be between -1000 and 1000"),
+        ));
     }
+    Ok(SqlType::Numeric(Some((precision as u16, scale as i16))))
 }
 
 /// Whether DataFusion's own expressions lose what a value is, since its Arrow type carries something else as well.

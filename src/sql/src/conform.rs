@@ -19,7 +19,7 @@ pub(crate) fn conform(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordB
             if column.data_type() == field.data_type() {
                 return Ok(column.clone());
             }
-            match arrow::compute::cast(column, field.data_type()) {
+            match quiver_base::numeric::convert(column, field.data_type()) {
                 Ok(column) => Ok(column),
                 Err(_) => {
                     let from = SqlType::from_arrow(column.data_type()).unwrap_or(SqlType::Text);

@@ -1,5 +1,6 @@
 //! Stored columns by column id, and their conversion to what today's layout says they are.
 
+use crate::numerics::converted;
 use crate::{ColumnDef, TableLayout};
 use arrow::array::{ArrayRef, UInt32Array, new_null_array};
 use arrow::compute::{cast, take};
@@ -50,7 +51,7 @@ pub(crate) fn conform(def: &ColumnDef, stored: Option<ArrayRef>, rows: usize) ->
     let wanted = def.field.data_type();
     match (stored, &def.missing) {
         (Some(array), _) if array.data_type() == wanted => Ok(array),
-        (Some(array), _) => Ok(cast(&array, wanted)?),
+        (Some(array), _) => converted(&array, wanted)?.map_or_else(|| Ok(cast(&array, wanted)?), Ok),
         (None, Some(value)) => Ok(take(value, &UInt32Array::from(vec![0; rows]), None)?),
         (None, None) => Ok(new_null_array(wanted, rows)),
     }

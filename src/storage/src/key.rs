@@ -4,6 +4,9 @@
 //! The values follow one another. Integers, dates and times: 8 bytes. Floats: 8 bytes, as f64. Numerics: 32. Intervals: 16.
 //! Booleans: 1. uuids: 16. Text, bytea, json, sparsevec, bit: length u32, bytes. Arrays and vectors: length u32, then for each item a byte,
 //! 0 for NULL, 1 before a value. All big-endian, signed integers with the sign bit flipped.
+//!
+//! A numeric in the variable-length form has the 32 bytes of [`Fixed::RELEASED`], whatever its scale. If that form has no equal value,
+//! it has 32 bytes that no other value has, and then its own key as bytes.
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{
@@ -11,6 +14,7 @@ use arrow::datatypes::{
     Int32Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit,
     Time64MicrosecondType, TimeUnit, TimestampMicrosecondType, i256,
 };
+use quiver_base::numeric::{Fixed, bytes};
 use quiver_base::{Error, Result, SqlState};
 
 type Append<'a> = Box<dyn Fn(usize, &mut Vec<u8>) + 'a>;
@@ -94,6 +98,16 @@ fn append(column: &ArrayRef) -> Result<Append<'_>> {
         DataType::Decimal256(..) => {
             let values = column.as_primitive::<Decimal256Type>();
             Box::new(move |row, out| put_i256(values.value(row), out))
+        }
+        DataType::LargeBinary => {
+            let values = column.as_binary::<i64>();
+            Box::new(move |row, out| match Fixed::RELEASED.exact(&bytes::read(values.value(row))) {
+                Some(digits) => put_i256(digits, out),
+                None => {
+                    put_i256(Fixed::RELEASED.absent(), out);
+                    put_bytes(bytes::key(values.value(row)), out);
+                }
+            })
         }
         DataType::Interval(IntervalUnit::MonthDayNano) => {
             let values = column.as_primitive::<IntervalMonthDayNanoType>();

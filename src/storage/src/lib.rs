@@ -22,6 +22,7 @@ mod lookup;
 mod manifest;
 mod memtable;
 mod merge;
+mod numerics;
 pub mod objects;
 mod open_files;
 mod ordered;

@@ -11,6 +11,7 @@ use arrow::datatypes::{
     Int64Type, IntervalMonthDayNanoType, IntervalUnit, Time64MicrosecondType, TimeUnit,
     TimestampMicrosecondType, i256,
 };
+use quiver_base::numeric::{Fixed, bytes};
 use quiver_base::{ColumnId, IndexId, Result, SqlState};
 use quiver_index::{Metric, VectorIndex, VectorIndexKind, range_segment};
 use serde::{Deserialize, Serialize};
@@ -83,6 +84,7 @@ impl LookupCode {
             | DataType::Float64 => &[LookupCode::Order],
             DataType::Utf8
             | DataType::Binary
+            | DataType::LargeBinary
             | DataType::FixedSizeBinary(_)
             | DataType::Interval(IntervalUnit::MonthDayNano)
             | DataType::Decimal128(..)
@@ -203,6 +205,10 @@ fn order<'a>(column: &'a ArrayRef) -> Option<Box<dyn Fn(usize) -> u64 + 'a>> {
         DataType::Decimal256(..) => {
             let values = column.as_primitive::<Decimal256Type>();
             Box::new(move |row| of_float(rounded(values.value(row))))
+        }
+        DataType::LargeBinary => {
+            let values = column.as_binary::<i64>();
+            Box::new(move |row| of_float(rounded(Fixed::RELEASED.floor(&bytes::read(values.value(row))))))
         }
         DataType::Interval(IntervalUnit::MonthDayNano) => {
             let values = column.as_primitive::<IntervalMonthDayNanoType>();

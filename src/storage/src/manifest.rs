@@ -7,6 +7,7 @@
 
 use crate::chunk::{Born, Chunk, gather};
 use crate::frame::{Format, Reader, put_block, put_u64s};
+use crate::numerics::{with_companions, without_companions};
 use crate::objects::ObjectRef;
 use crate::rows::{RowBatch, put_batch, take_batch};
 use crate::sealed::Sealed;
@@ -178,13 +179,13 @@ fn put_rows(out: &mut Vec<u8>, group: &[(&Chunk, Range<usize>)]) -> Result<()> {
         Born::Each(list) => list,
     };
     put_u64s(out, times.iter().map(|ts| ts.0));
-    put_batch(out, &rows.batch)
+    put_batch(out, with_companions(&rows.batch)?.as_ref())
 }
 
 fn take_rows(reader: &mut Reader<'_>, env: &Arc<StorageEnv>) -> Result<Chunk> {
     let row_ids: Vec<RowId> = reader.u64s()?.into_iter().map(RowId).collect();
     let times: Vec<Timestamp> = reader.u64s()?.into_iter().map(Timestamp).collect();
-    let batch = take_batch(reader)?;
+    let batch = without_companions(take_batch(reader)?)?;
     let rows = batch.num_rows();
     let born = match times.as_slice() {
         [ts] => Some(Born::All(*ts)),

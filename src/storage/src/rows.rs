@@ -1,6 +1,7 @@
 //! Rows on their way into a shard, and the bytes they travel as.
 
 use crate::frame::{Format, Reader, put_block_of, put_u64s};
+use crate::numerics::{with_companions, without_companions};
 use crate::row_format::{fits, put_rows, take_rows};
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
@@ -39,14 +40,16 @@ impl ShardWrite {
 
     /// Versioned, checksummed bytes.
     pub fn encode(&self) -> Result<Vec<u8>> {
-        let in_rows = self.inserts.iter().all(|rows| fits(&rows.batch));
+        let batches = self.inserts.iter().map(|rows| with_companions(&rows.batch));
+        let batches = batches.collect::<Result<Vec<_>>>()?;
+        let in_rows = batches.iter().all(|batch| fits(batch));
         let format = if in_rows { ROWS_FORMAT } else { IPC_FORMAT };
         let mut out = format.start();
         put_u64s(&mut out, self.deletes.iter().map(|row| row.0));
         out.extend_from_slice(&(self.inserts.len() as u32).to_le_bytes());
-        for rows in &self.inserts {
+        for (rows, batch) in self.inserts.iter().zip(&batches) {
             put_u64s(&mut out, rows.row_ids.iter().map(|row| row.0));
-            if in_rows { put_rows(&mut out, &rows.batch)? } else { put_batch(&mut out, &rows.batch)? }
+            if in_rows { put_rows(&mut out, batch)? } else { put_batch(&mut out, batch)? }
         }
         Ok(format.finish(out))
     }
@@ -67,7 +70,7 @@ impl ShardWrite {
             if row_ids.len() != batch.num_rows() {
                 return Err(Error::corrupt("shard write: row ids and rows differ in number"));
             }
-            inserts.push(Arc::new(RowBatch { batch, row_ids }));
+            inserts.push(Arc::new(RowBatch { batch: without_companions(batch)?, row_ids }));
         }
         reader.end()?;
         Ok(ShardWrite { inserts, deletes })

@@ -4,16 +4,16 @@ use crate::calendar::{DAY_US, is_day, is_instant};
 use crate::calendar::{Zone, instant_of_local_us, offset_at_s};
 use crate::catalog::{Reach, can_coerce};
 use crate::decode::{ColumnBuilder, InputStyle, parse_oid, rounded};
-use crate::encode::{ColumnEncoder, OutputStyle, is_infinite};
+use crate::encode::{ColumnEncoder, OutputStyle};
 use crate::oids::type_oid;
 use crate::vector::{cast_vectors, has_cast};
-use crate::{is_integer, is_number, is_oid, is_text, without_modifier};
+use crate::{is_integer, is_number, is_oid, is_text, numeric_casts, without_modifier};
 use arrow::array::*;
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{
-    DataType, Date32Type, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int32Type, Int64Type,
-    IntervalMonthDayNano, IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
+    DataType, Date32Type, Float32Type, Float64Type, Int32Type, Int64Type, IntervalMonthDayNano,
+    IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
 };
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use std::borrow::Cow;
@@ -128,20 +128,12 @@ pub fn cast_array(
         (SqlType::Time(_), SqlType::Interval(_)) => Ok(intervals_of_times(array)),
         _ if is_oid(to) => to_oids(array, from),
         (from, SqlType::Int4) if is_oid(from) => Ok(same_bits(array)),
-        _ if is_integer(to) => to_integer(array, from, to),
-        // By the digits PostgreSQL takes for certain.
-        (SqlType::Float8 | SqlType::Float4, SqlType::Numeric(_)) => float_to_numeric(array, from, to, style),
-        (_, SqlType::Numeric(_)) => to_numeric(array, to),
-        // Through its digits, as division by a power of ten rounds twice.
-        (SqlType::Numeric(_), SqlType::Float8 | SqlType::Float4) => {
-            let digits = to_text(array, from, style)?;
-            let floats = native(&(Arc::new(digits.clone()) as ArrayRef), to)?;
-            if let Some(at) = floats.as_primitive_opt::<Float32Type>().and_then(first_infinite) {
-                let message = format!("\"{}\" is out of range for type real", digits.value(at));
-                return Err(Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
-            }
-            Ok(floats)
+        (SqlType::Float8 | SqlType::Float4, SqlType::Numeric(_)) => {
+            numeric_casts::from_floats(array, from, to)
         }
+        (_, SqlType::Numeric(_)) => numeric_casts::to_numeric(array, to),
+        (SqlType::Numeric(_), SqlType::Float8 | SqlType::Float4) => numeric_casts::to_floats(array, to),
+        _ if is_integer(to) => to_integer(array, from, to),
         (SqlType::Float8, SqlType::Float4) => reals(array),
         (SqlType::Timestamp(_), SqlType::Timestamptz(_)) => to_utc(array, style.input.time_zone),
         (SqlType::Date, SqlType::Timestamp(_)) => midnights(array),
@@ -153,10 +145,6 @@ pub fn cast_array(
         (SqlType::Timestamp(_), SqlType::Time(_)) => times_of(array),
         _ => native(array, to),
     }
-}
-
-fn first_infinite(reals: &Float32Array) -> Option<usize> {
-    (0..reals.len()).find(|at| reals.is_valid(*at) && reals.value(*at).is_infinite())
 }
 
 /// Doubles rounded to reals; 22003 for those that are no real, and for those that would become zero.
@@ -372,63 +360,14 @@ fn to_integer(array: &ArrayRef, from: &SqlType, to: &SqlType) -> Result<ArrayRef
             // rint: halves go to the even neighbour, as the C library rounds.
             Arc::new(floats.as_primitive::<Float64Type>().unary::<_, Float64Type>(f64::round_ties_even))
         }
-        SqlType::Numeric(_) => {
-            let (precision, scale) = match array.data_type() {
-                DataType::Decimal128(p, s) | DataType::Decimal256(p, s) => (*p, *s),
-                _ => (SqlType::NUMERIC_PRECISION_MAX, 0),
-            };
-            let whole = DataType::Decimal256(precision.max(20).saturating_add(1).min(76), 0);
-            if scale == 0 { array.clone() } else { cast_with_options(array, &whole, &lenient)? }
-        }
+        SqlType::Numeric(_) => numeric_casts::to_bigints(array, to)?,
         _ => array.clone(),
-    };
-    // Arrow takes the lower half of a long numeric for all of it.
-    let rounded: ArrayRef = match rounded.as_primitive_opt::<Decimal256Type>() {
-        Some(numbers) => Arc::new(Int64Array::from_iter(
-            numbers.iter().map(|number| number?.to_i128().and_then(|number| i64::try_from(number).ok())),
-        )),
-        None => rounded,
     };
     let result = cast_with_options(&rounded, &target, &lenient)?;
     if result.null_count() > array.null_count() {
         return Err(out_of_range(to));
     }
     Ok(result)
-}
-
-fn float_to_numeric(array: &ArrayRef, from: &SqlType, to: &SqlType, style: &CastStyle) -> Result<ArrayRef> {
-    let digits = if *from == SqlType::Float4 { 5 } else { 14 };
-    let floats = arrow::compute::cast(array, &DataType::Float64)?;
-    let texts: StringArray = floats
-        .as_primitive::<Float64Type>()
-        .iter()
-        .map(|value| value.map(|value| format!("{value:.digits$e}")))
-        .collect();
-    from_text(&(Arc::new(texts) as ArrayRef), to, style)
-}
-
-fn to_numeric(array: &ArrayRef, to: &SqlType) -> Result<ArrayRef> {
-    let digits = array.as_primitive_opt::<Decimal128Type>();
-    if digits.is_some_and(|digits| digits.iter().flatten().any(is_infinite)) {
-        return Err(Error::unsupported("the numeric value Infinity"));
-    }
-    let lenient = CastOptions { safe: true, ..CastOptions::default() };
-    let result = cast_with_options(array, &to.arrow_type(), &lenient)?;
-    if result.null_count() > array.null_count() {
-        let error = Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "numeric field overflow");
-        return Err(match to {
-            SqlType::Numeric(Some((p, s))) => error.with_detail(format!(
-                "A field with precision {p}, scale {s} must round to an absolute value less than {}.",
-                if p32(*p, *s) == 0 { "1".to_owned() } else { format!("10^{}", p32(*p, *s)) }
-            )),
-            _ => error,
-        });
-    }
-    Ok(result)
-}
-
-fn p32(precision: u8, scale: i8) -> i32 {
-    i32::from(precision) - i32::from(scale)
 }
 
 /// Days as their first instant; 22008 past the range of timestamps.

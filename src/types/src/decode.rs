@@ -20,5 +20,5 @@ pub use datetime::zone_by_name;
 pub use interval::with_units;
 pub use json::{canonical_jsonb, put_string};
 pub use json_tree::Json;
-pub use number::{bool_word, parse_int, parse_numeric};
+pub use number::{bool_word, parse_int};
 pub use precision::{rounded, truncated_interval};

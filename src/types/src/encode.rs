@@ -10,5 +10,5 @@ mod shortest;
 mod tests;
 mod vector;
 
-pub use column::{ColumnEncoder, ObjectNames, OutputStyle, is_infinite};
+pub use column::{ColumnEncoder, ObjectNames, OutputStyle};
 pub use list::put_sized;

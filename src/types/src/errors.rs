@@ -157,6 +157,7 @@ fn type_name(arrow: &str) -> &str {
         "Utf8" | "LargeUtf8" | "Utf8View" => "text",
         "Null" => "unknown",
         "List(Float32)" => "vector",
+        "LargeBinary" => "numeric",
         other if other.starts_with("Decimal") => "numeric",
         other if other.starts_with("Timestamp") => "timestamp",
         other if other.starts_with("Time64") => "time",

@@ -22,6 +22,14 @@ pub fn is_number(ty: &SqlType) -> bool {
     is_integer(ty) || matches!(ty, SqlType::Float4 | SqlType::Float8 | SqlType::Numeric(_))
 }
 
+/// `numeric`, or an array of it with any number of dimensions.
+pub fn holds_numerics(ty: &SqlType) -> bool {
+    match ty {
+        SqlType::Array(item) => holds_numerics(item),
+        ty => matches!(ty, SqlType::Numeric(_)),
+    }
+}
+
 /// Numbers with a binary fraction.
 pub fn is_float(ty: &SqlType) -> bool {
     matches!(ty, SqlType::Float4 | SqlType::Float8)

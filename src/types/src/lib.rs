@@ -11,6 +11,7 @@ mod errors;
 mod json_casts;
 mod kinds;
 pub mod nan;
+mod numeric_casts;
 pub mod oids;
 pub mod vector;
 
@@ -20,6 +21,6 @@ pub use casts::{
 };
 pub use errors::{from_datafusion, to_datafusion};
 pub use kinds::{
-    is_float, is_integer, is_number, is_oid, is_text, is_unknown_field, is_vector_like, literal_type,
-    only_value, without_modifier,
+    holds_numerics, is_float, is_integer, is_number, is_oid, is_text, is_unknown_field, is_vector_like,
+    literal_type, only_value, without_modifier,
 };

@@ -60,21 +60,12 @@ Row = tuple[bytes | None, ...]
 
 @dataclass
 class Answer:
-    """A server's answer. `numerics` are the columns of type numeric."""
+    """A server's answer."""
 
     sqlstate: str
     # The command tag, or the message of an error.
     text: str
     rows: list[Row]
-    numerics: list[int]
-
-    def normalized(self, numerics: list[int]) -> list[Row]:
-        """Returns the rows without trailing zeros in numerics, whose scale Quiver does not keep."""
-
-        def trimmed(value: bytes | None) -> bytes | None:
-            return value.rstrip(b"0").rstrip(b".") if value and b"." in value else value
-
-        return [tuple(trimmed(it) if place in numerics else it for place, it in enumerate(row)) for row in self.rows]
 
 
 @dataclass
@@ -89,7 +80,7 @@ class Mismatch:
         def shown(answer: Answer, other: Answer) -> str:
             if answer.sqlstate:
                 return f"{answer.sqlstate} {answer.text[:400]}"
-            rows, others = (it.normalized(self.expected.numerics) for it in (answer, other))
+            rows, others = answer.rows, other.rows
             own = list((Counter(rows) - Counter(others)).elements())
             cells = ["|".join("NULL" if it is None else it.decode()[:40] for it in row) for row in (own or rows)[:8]]
             return f"{answer.text}, {'only here' if own else 'rows'}: {'; '.join(cells)}"
@@ -108,8 +99,6 @@ def compare(
         return Mismatch(kind, expected, actual)
     if expected.rows != actual.rows:
         wanted, found = expected.rows, actual.rows
-        if expected.numerics:
-            wanted, found = expected.normalized(expected.numerics), actual.normalized(expected.numerics)
         if Counter(wanted) != Counter(found):
             return Mismatch("rows", expected, actual)
         if any(a[place] != b[place] for place in sorted_by for a, b in zip(wanted, found, strict=True)):
@@ -128,11 +117,10 @@ def receive(connection: pq.abc.PGconn) -> Answer:
     if result.status == pq.ExecStatus.FATAL_ERROR:
         sqlstate = result.error_field(pq.DiagnosticField.SQLSTATE) or b"none"
         message = result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or b""
-        return Answer(sqlstate.decode(), message.decode(), [], [])
+        return Answer(sqlstate.decode(), message.decode(), [])
     value, columns = result.get_value, range(result.nfields)
     rows = [tuple([value(row, column) for column in columns]) for row in range(result.ntuples)]
-    numerics = [it for it in columns if result.ftype(it) == OIDS["numeric"]]
-    return Answer("", (result.command_status or b"").decode(), rows, numerics)
+    return Answer("", (result.command_status or b"").decode(), rows)
 
 
 def written_rows(execution: Execution) -> str:
@@ -188,7 +176,7 @@ class Servers:
             connection = self.quiver if command.only == "quiver" else self.reference
             connection.send_query(command.text.encode())
             actual = receive(connection)
-            expected = Answer("", actual.text, [], []) if command.only == "quiver" else actual
+            expected = Answer("", actual.text, []) if command.only == "quiver" else actual
         if expected.sqlstate:
             raise RuntimeError(f"PostgreSQL refuses {command.text}: {expected.text}")
         return compare(expected, actual)

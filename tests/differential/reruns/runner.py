@@ -120,7 +120,7 @@ class Runner:
             # Shrinking would lose the connection again and again, so the statement is reported as it is.
             self.changes.append(execution)
             self.record(
-                Mismatch("lost connection", Answer("", "not read", [], []), Answer("08006", str(error), [], [])), []
+                Mismatch("lost connection", Answer("", "not read", []), Answer("08006", str(error), [])), []
             )
             return False
         if expected.sqlstate:

@@ -5,10 +5,11 @@ use super::build::{UniqueNames, column, null, project};
 use super::clause::Clause;
 use super::context::Binder;
 use super::names::scope::{Item, Match, Reference};
-use super::types::typing::is_untyped;
+use super::types::typing::{Typing, is_untyped};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, SetQuantifier};
+use quiver_base::numeric::Fixed;
 use quiver_base::{Result, SqlState, SqlType};
 use quiver_types::{is_float, is_integer, is_number, is_text};
 
@@ -138,4 +139,24 @@ fn with_columns(arm: AnalyzedQuery, names: &[String]) -> Result<AnalyzedQuery> {
         outputs.push(own.map_or_else(|| null().alias(taken.claim(name)), |own| column(&arm.plan, own)));
     }
     Ok(AnalyzedQuery { plan: project(arm.plan, outputs)?, names: names.to_vec(), untyped })
+}
+
+/// An argument for one of DataFusion's own functions that cannot read the variable-length form of numerics, as the decimal
+/// that released versions passed to it.
+pub(super) fn as_released_decimal(arg: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    match typing.of(&arg)? {
+        ty if ty.is_variable_numeric() => typing.cast(arg, &Fixed::RELEASED.into()),
+        SqlType::Array(item) if item.is_variable_numeric() => {
+            typing.cast(arg, &SqlType::Array(Box::new(Fixed::RELEASED.into())))
+        }
+        _ => Ok(arg),
+    }
+}
+
+/// The result of such a function without the zeros that the decimal has added.
+pub(super) fn of_released_decimal(result: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    match typing.of(&result) {
+        Ok(ty) if ty.fixed() == Some(Fixed::RELEASED) => typing.call("trim_scale", vec![result]),
+        _ => Ok(result),
+    }
 }

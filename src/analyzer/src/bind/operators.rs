@@ -7,6 +7,7 @@ pub(super) mod comparison;
 pub(super) mod conditions;
 mod date_bounds;
 mod numbers;
+pub(super) mod numeric_comparison;
 mod patterns;
 pub(super) mod quantified;
 pub(super) mod records;

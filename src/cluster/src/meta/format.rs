@@ -24,6 +24,8 @@ pub(crate) enum Version {
     Third,
     /// Places with backups.
     Fourth,
+    /// `numeric` with a precision above 76, or with a scale that is negative or above the precision.
+    Fifth,
 }
 
 impl Version {
@@ -428,13 +430,13 @@ impl Stored for SqlType {
         match self {
             SqlType::Array(item) => item.format(),
             SqlType::Enum(ty) => ty.format(),
+            SqlType::Numeric(modifier) => Version::Fifth.when(modifier.is_some() && self.fixed().is_none()),
             SqlType::Bool
             | SqlType::Int2
             | SqlType::Int4
             | SqlType::Int8
             | SqlType::Float4
             | SqlType::Float8
-            | SqlType::Numeric(_)
             | SqlType::Text
             | SqlType::Varchar(_)
             | SqlType::Bpchar(_)
@@ -489,6 +491,9 @@ mod tests {
             .types
             .insert(ty.oid, Arc::new(UserType { schema: 2_200, name: ty.name.clone(), owner: 10, ty }));
         assert_eq!(Version::of_edits(&put(&database)), Version::Second);
+
+        let numerics = [None, Some((76, 76)), Some((77, 0)), Some((5, -1))].map(SqlType::Numeric);
+        assert_eq!(numerics.map(|ty| ty.format() == Version::Fifth), [false, false, true, true]);
 
         let mut state = State::default();
         assert_eq!(state.format(), Version::First);

@@ -8,6 +8,7 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::projection::ProjectionExec;
 use quiver_base::ColumnId;
+use quiver_functions::under_numeric_key;
 use std::sync::Arc;
 
 /// Where a column of a scan comes from.
@@ -52,6 +53,16 @@ pub(crate) fn shifted(
 /// The columns that a projection computes.
 pub(crate) fn outputs_of(projection: &ProjectionExec) -> Vec<Output> {
     projection.expr().iter().map(|output| (output.expr.clone(), output.alias.clone())).collect()
+}
+
+/// A predicate with numeric columns in the place of their keys, for indexes and statistics, which compare numerics by value. The
+/// result must not be evaluated on rows.
+pub(crate) fn without_numeric_keys(predicate: &Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
+    let stripped = predicate.clone().transform_up(|expr| {
+        let column = under_numeric_key(&expr).filter(|value| value.is::<Column>()).cloned();
+        Ok(column.map_or(Transformed::no(expr), Transformed::yes))
+    })?;
+    Ok(stripped.data)
 }
 
 /// What a projection makes of some rows.

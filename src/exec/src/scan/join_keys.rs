@@ -5,9 +5,11 @@ use crate::expressions::columns::ScanColumn;
 use crate::expressions::lists::{Listed, distinct};
 use crate::plan_nodes::Expression;
 use crate::scan::key_lookup::KeyLookup;
+use crate::scan::parameterized::fitted;
 use arrow::array::ArrayRef;
-use arrow::compute::{cast, filter, is_not_null};
+use arrow::compute::{filter, is_not_null};
 use datafusion::error::Result;
+use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::conjunction;
 use quiver_base::ColumnId;
@@ -30,7 +32,7 @@ impl CollectionScanExec {
         key: &Expression,
         values: &ArrayRef,
     ) -> Result<Option<CollectionScanExec>> {
-        let narrow = cast(values, &key.data_type(&self.table_schema)?)?;
+        let narrow = fitted(values, Operator::Eq, &key.data_type(&self.table_schema)?)?;
         // A value that was rounded has no partner, so a row that is found for it must not count among the first rows.
         let is_exact = narrow.data_type() == values.data_type() || values.data_type().is_integer();
         let values = distinct(&filter(&narrow, &is_not_null(&narrow)?)?)?;

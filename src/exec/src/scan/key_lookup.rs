@@ -270,6 +270,10 @@ fn column_type<'a>(expr: &'a Expr, field: &'a Field) -> Option<&'a DataType> {
         Expr::Cast(cast) if widens(field.data_type(), cast.field.data_type()) => {
             column_type(&cast.expr, field).map(|_| cast.field.data_type())
         }
+        // Unique keys are looked up by value.
+        Expr::ScalarFunction(call) if call.name() == quiver_functions::NUMERIC_KEY => {
+            column_type(&call.args[0], field)
+        }
         _ => None,
     }
 }

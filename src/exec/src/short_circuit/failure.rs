@@ -4,13 +4,14 @@ use crate::expressions::lists::OneOf;
 use crate::expressions::params::Param;
 use arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, ExprSchema, plan_err};
+use datafusion::common::{Column, DFSchema, ExprSchema, ScalarValue, plan_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator};
 use datafusion::physical_expr::expressions::{self, CastExpr};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
+use quiver_base::numeric::bytes;
 use quiver_functions::{Fails, Properties};
 use std::sync::Arc;
 
@@ -92,6 +93,9 @@ fn of_part(part: &Expr, columns: &dyn ExprSchema) -> Failure {
 fn of_divisor(divisor: &Expr) -> Failure {
     match divisor {
         Expr::Literal(value, _) if value.is_null() => Failure::Never,
+        Expr::Literal(ScalarValue::LargeBinary(Some(numeric)), _) if !bytes::read(numeric).is_zero() => {
+            Failure::Rare
+        }
         Expr::Literal(value, _) => match value.cast_to(&DataType::Float64) {
             Ok(value) if value != 0.0.into() => Failure::Rare,
             _ => Failure::Common,

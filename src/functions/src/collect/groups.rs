@@ -10,7 +10,8 @@ use arrow::row::{RowConverter, SortField};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
-use quiver_base::{Error, SqlState};
+use quiver_base::numeric::trimmed_documents;
+use quiver_base::{Error, SqlState, SqlType};
 use quiver_types::to_datafusion;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -32,7 +33,8 @@ pub(super) struct Plan {
     pub(super) arguments: Vec<DataType>,
     /// An ORDER BY: its keys come after the arguments.
     pub(super) keys: Vec<(DataType, SortOptions)>,
-    pub(super) distinct: bool,
+    /// With DISTINCT, the type of the first argument.
+    pub(super) distinct: Option<SqlType>,
 }
 
 /// The rows of all groups.
@@ -101,7 +103,7 @@ impl Collected {
         Ok(Collected {
             state_items: state_items(&plan.made, &plan.arguments, !keys.is_empty()),
             keys: if keys.is_empty() { None } else { Some(RowConverter::new(keys)?) },
-            seen: plan.distinct.then(seen).transpose()?,
+            seen: plan.distinct.is_some().then(seen).transpose()?,
             rows: Rows::default(),
             groups: 0,
             is_single,
@@ -116,8 +118,19 @@ impl Collected {
             Made::Items(_) => None,
         };
         let (columns, groups) = chosen(columns, groups, wanted)?;
-        let is_new = match &mut self.seen {
-            Some(seen) => Some(seen.new_ones(&columns[..self.plan.arguments.len()], &groups)?),
+        let is_new = match self.seen.as_mut().zip(self.plan.distinct.as_ref()) {
+            Some((seen, ty)) => {
+                let mut arguments = columns[..self.plan.arguments.len()].to_vec();
+                arguments[0] = match (&self.plan.made, ty) {
+                    (Made::Items(_), ty) => crate::in_one_form(&arguments[0], ty).map_err(to_datafusion)?,
+                    (Made::Written(_), SqlType::Json | SqlType::Jsonb) => {
+                        let documents = cast(&arguments[0], &DataType::Utf8)?;
+                        cast(&trimmed_documents(documents.as_string()), &DataType::Binary)?
+                    }
+                    (Made::Written(_), _) => arguments[0].clone(),
+                };
+                Some(seen.new_ones(&arguments, &groups)?)
+            }
             None => None,
         };
         let (columns, groups) = chosen(columns, groups, is_new)?;

@@ -34,7 +34,7 @@ fn string_in(expr: &Expr) -> Option<&str> {
 }
 
 /// The constant as an expression; `None` if what it means depends on the session, or it is NULL.
-pub(super) fn text_of_constant(expr: &Expr, value: &ScalarValue, ty: &SqlType) -> Result<Option<String>> {
+pub(super) fn text_of_constant(value: &ScalarValue, ty: &SqlType) -> Result<Option<String>> {
     if is_oid(ty) {
         return Ok(None);
     }
@@ -43,12 +43,7 @@ pub(super) fn text_of_constant(expr: &Expr, value: &ScalarValue, ty: &SqlType) -
     if text.is_null(0) {
         return Ok(None);
     }
-    // Numbers keep the zeros at their end.
-    let written = string_in(expr).filter(|text| text.bytes().all(|it| it.is_ascii_digit() || it == b'.'));
-    let text = match (ty, written) {
-        (SqlType::Numeric(_), Some(written)) => written,
-        _ => text.value(0),
-    };
+    let text = text.value(0);
     let begins_with_digit = text.starts_with(|first: char| first.is_ascii_digit());
     let is_bare = match ty {
         SqlType::Bool => true,

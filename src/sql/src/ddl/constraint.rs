@@ -293,7 +293,7 @@ impl TableMaker {
             },
         )?;
         let constant = match value {
-            Some(Ok(Expr::Literal(value, _))) => text_of_constant(expr, &value, &base)?,
+            Some(Ok(Expr::Literal(value, _))) => text_of_constant(&value, &base)?,
             _ => None,
         };
         let sql = match (constant, expr) {

@@ -88,7 +88,7 @@ fn default_text(ctx: &StatementContext<'_>, expr: &ast::Expr, base: &SqlType) ->
     match binder.assigned(bound, &schema, &literal_type(base), "value", CastContext::Assignment)? {
         Expr::Literal(value, _) if value.is_null() => Ok(None),
         Expr::Literal(value, _) if is_string_of(expr, &plain, &type_names(ctx)) => {
-            Ok(text_of_constant(expr, &value, &plain)?.or_else(|| Some(own_text(ctx, expr, ""))))
+            Ok(text_of_constant(&value, &plain)?.or_else(|| Some(own_text(ctx, expr, ""))))
         }
         _ => Ok(Some(own_text(ctx, expr, ""))),
     }

@@ -10,8 +10,9 @@ use arrow::array::{Array, AsArray};
 use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int16Type, Int32Type,
     Int64Type, IntervalMonthDayNanoType, IntervalUnit, Time64MicrosecondType, TimeUnit,
-    TimestampMicrosecondType,
+    TimestampMicrosecondType, i256,
 };
+use quiver_base::numeric::{self, Fixed};
 use quiver_base::{Error, Result};
 
 /// Longer keys are cut. They still lie in the right ranges; a query that needs the order of what was cut off sorts.
@@ -25,6 +26,8 @@ pub(super) const VALUE: u8 = 1;
 pub(super) const NULL_LAST: u8 = 2;
 /// Above all markers: appended to some values, it is behind every key that begins with them.
 pub(super) const PAST: u8 = 3;
+/// Introduces the rest of a numeric that lies between two values of [`Fixed::RELEASED`], and sorts it after the first of them.
+const EXTENSION: u8 = 4;
 
 /// How many bytes follow a marker.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +36,8 @@ pub(super) enum Width {
     Fixed(usize),
     /// Up to a zero; none for NULL.
     Terminated,
+    /// Those of [`Fixed::RELEASED`], and perhaps an [`EXTENSION`] up to a zero.
+    Numeric,
 }
 
 impl Width {
@@ -42,6 +47,7 @@ impl Width {
             DataType::Boolean => Some(Width::Fixed(1)),
             DataType::Float32 => Some(Width::Fixed(8)),
             DataType::Utf8 | DataType::Binary => Some(Width::Terminated),
+            DataType::LargeBinary => Some(Width::Numeric),
             DataType::FixedSizeBinary(bytes) => usize::try_from(*bytes).ok().map(Width::Fixed),
             DataType::Int16
             | DataType::Int32
@@ -59,27 +65,37 @@ impl Width {
 
     /// The length of the value that `bytes` begin with, its marker included; `None` if it was cut.
     pub(super) fn len(self, bytes: &[u8], descending: bool) -> Option<usize> {
+        let end = if descending { u8::MAX } else { 0 };
+        let terminated =
+            |from: usize| bytes[from..].iter().position(|byte| *byte == end).map(|at| from + at + 1);
         match self {
             Width::Fixed(width) => (width < bytes.len()).then_some(width + 1),
             Width::Terminated if *bytes.first()? != VALUE => Some(1),
-            Width::Terminated => {
-                let end = if descending { u8::MAX } else { 0 };
-                bytes.iter().position(|byte| *byte == end).map(|at| at + 1)
+            Width::Terminated => terminated(0),
+            Width::Numeric => {
+                let fixed = Width::Fixed(size_of::<i256>()).len(bytes, descending)?;
+                if bytes.get(fixed) == Some(&EXTENSION) { terminated(fixed) } else { Some(fixed) }
             }
         }
     }
 }
 
-/// Whether values share a key only if they are stored alike. Both zeros share one, and so do a day and 24 hours.
+/// Whether values share a key only if they are stored alike. Both zeros share one, and so do a day and 24 hours,
+/// or 1.0 and 1.00.
 pub(super) fn is_lossless(data_type: &DataType) -> bool {
-    !matches!(data_type, DataType::Float32 | DataType::Float64 | DataType::Interval(_))
+    !matches!(
+        data_type,
+        DataType::Float32 | DataType::Float64 | DataType::Interval(_) | DataType::LargeBinary
+    )
 }
 
 /// Appends a NULL.
 pub(super) fn encode_null(key: &OrderKey, data_type: &DataType, out: &mut Vec<u8>) {
     out.push(if key.nulls_first { NULL_FIRST } else { NULL_LAST });
-    if let Some(Width::Fixed(width)) = Width::of(data_type) {
-        out.resize(out.len() + width, 0);
+    match Width::of(data_type) {
+        Some(Width::Fixed(width)) => out.resize(out.len() + width, 0),
+        Some(Width::Numeric) => out.resize(out.len() + size_of::<i256>(), 0),
+        Some(Width::Terminated) | None => {}
     }
 }
 
@@ -108,6 +124,7 @@ pub(super) fn encode(key: &OrderKey, values: &dyn Array, row: usize, out: &mut V
         }
         DataType::Decimal128(..) => signed(value!(Decimal128Type).to_be_bytes(), out),
         DataType::Decimal256(..) => signed(value!(Decimal256Type).to_be_bytes(), out),
+        DataType::LargeBinary => put_numeric(values.as_binary::<i64>().value(row), key.descending, out),
         DataType::Interval(IntervalUnit::MonthDayNano) => {
             signed(interval_nanos(value!(IntervalMonthDayNanoType)).to_be_bytes(), out);
         }
@@ -122,6 +139,17 @@ pub(super) fn encode(key: &OrderKey, values: &dyn Array, row: usize, out: &mut V
         out[start..].iter_mut().for_each(|byte| *byte = !*byte);
     }
     Ok(())
+}
+
+/// Appends a numeric, of which all bytes are inverted afterwards if the key is descending.
+fn put_numeric(stored: &[u8], descending: bool, out: &mut Vec<u8>) {
+    let (value, fixed) = (numeric::bytes::read(stored), Fixed::RELEASED);
+    let before = if descending { fixed.ceiling(&value) } else { fixed.floor(&value) };
+    signed(before.to_be_bytes(), out);
+    if fixed.value(before) != value {
+        out.push(if descending { !EXTENSION } else { EXTENSION });
+        terminated(numeric::bytes::key(stored), out);
+    }
 }
 
 fn signed<const N: usize>(mut big_endian: [u8; N], out: &mut Vec<u8>) {
@@ -158,11 +186,14 @@ mod tests {
             bytes in uniform2(of(vec(select(vec![0u8, 1, 2, 254, 255]), 0..3))),
             numbers in uniform2(of(select(vec![i64::MIN, -256, -1, 0, 1, 255, i64::MAX]))),
             decimals in uniform2(of(any::<i128>())),
+            numerics in uniform2("-?[01]\\.(0{20})?[019]{0,2}(e99)?|NaN|-?inf"),
             descending: bool,
             nulls_first: bool,
         ) {
             let key = OrderKey { column: ColumnId(1), descending, nulls_first };
-            let arrays: [ArrayRef; 3] = [
+            let numerics = crate::numerics::tests::numerics(&[&numerics[0], &numerics[1]]);
+            let arrays: [ArrayRef; 4] = [
+                Arc::new(numeric::bytes::keys(numerics.as_binary())),
                 Arc::new(BinaryArray::from_iter(bytes)),
                 Arc::new(Int64Array::from_iter(numbers)),
                 Arc::new(Decimal128Array::from_iter(decimals)),

@@ -1,8 +1,9 @@
 //! The Parquet object of a segment, opened: where its columns are and how runs of rows are decoded.
 
 use super::source::Source;
-use super::{COMMIT_TS_FIELD_ID, NAN_COLUMNS_KEY, SegmentMeta, object_error};
+use super::{COMMIT_TS_FIELD_ID, COMPANION_FIELD_IDS, NAN_COLUMNS_KEY, SegmentMeta, object_error};
 use crate::damage::surviving;
+use crate::numerics::upgraded;
 use crate::objects::BlockMap;
 use arrow::array::ArrayRef;
 use arrow::datatypes::SchemaRef;
@@ -52,7 +53,11 @@ impl DataFile {
             let id = field.metadata().get(FIELD_ID_KEY).and_then(|id| id.parse::<i32>().ok());
             match id {
                 Some(COMMIT_TS_FIELD_ID) => commit_ts = Some(at),
-                Some(id) => drop(u16::try_from(id).map(|id| columns.insert(ColumnId(id), at))),
+                // A companion comes after its column, and is read instead of it.
+                Some(id) => {
+                    let id = if id >= COMPANION_FIELD_IDS { id - COMPANION_FIELD_IDS } else { id };
+                    columns.extend(u16::try_from(id).ok().map(|id| (ColumnId(id), at)));
+                }
                 None => {}
             }
         }
@@ -126,7 +131,9 @@ impl DataFile {
         let failed = |e| self.source.0.damage().unwrap_or_else(|| object_error(&self.path, e));
         let decoded = surviving(|| self.try_decode(column, group, rows), || self.damage())?;
         let decoded = decoded.map_err(failed)?;
-        self.source.0.intact().map(|()| decoded)
+        self.source.0.intact()?;
+        // The column cache keeps the converted blocks, so that a segment of an earlier release is scanned as fast as any other.
+        decoded.into_iter().map(upgraded).collect()
     }
 
     pub(super) fn damage(&self) -> Option<Error> {

@@ -2,11 +2,13 @@
 
 use super::data_file::DataFile;
 use crate::columns::conform;
+use crate::numerics::converted;
 use crate::{ColumnDef, ColumnStats, TableLayout};
-use arrow::array::{ArrayRef, Float32Array, Float64Array, UInt64Array};
+use arrow::array::{ArrayRef, AsArray, Float32Array, Float64Array, UInt64Array};
 use arrow::datatypes::DataType;
 use parquet::arrow::arrow_reader::statistics::StatisticsConverter;
 use quiver_base::ColumnId;
+use quiver_base::numeric::bytes::keys;
 use std::sync::Arc;
 
 /// Statistics of each row group.
@@ -51,8 +53,10 @@ impl SegmentStatistics {
             End::Min => converter.row_group_mins(groups),
             End::Max => converter.row_group_maxes(groups),
         };
+        let bounds = bounds.ok()?;
+        let bounds = converted(&bounds, data_type).ok()?.unwrap_or(bounds);
         // Intervals are stored as bytes, whose order is not theirs.
-        bounds.ok().filter(|bounds| bounds.data_type() == data_type)
+        (bounds.data_type() == data_type).then_some(bounds)
     }
 
     /// `None` for nested columns.
@@ -71,7 +75,9 @@ impl ColumnStats for SegmentStatistics {
     }
 
     fn min(&self, column: ColumnId) -> Option<ArrayRef> {
-        self.bound(column, End::Min)
+        let least = self.bound(column, End::Min)?;
+        // Numerics are compared with keys, and a key sorts before the values that have it.
+        Some(least.as_binary_opt::<i64>().map_or_else(|| least.clone(), |values| Arc::new(keys(values))))
     }
 
     fn max(&self, column: ColumnId) -> Option<ArrayRef> {

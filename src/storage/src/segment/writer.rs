@@ -4,10 +4,13 @@
 use super::row_ids::RowIdsBuilder;
 use super::stored::{convert, stored_field};
 use super::vector_spill::VectorSpill;
-use super::{COMMIT_TS_FIELD_ID, NAN_COLUMNS_KEY, ROW_ID_FIELD_ID, object_error, unique_path};
+use super::{
+    COMMIT_TS_FIELD_ID, COMPANION_FIELD_IDS, NAN_COLUMNS_KEY, ROW_ID_FIELD_ID, object_error, unique_path,
+};
 use crate::columns::{column_ids, conform};
 use crate::key::{KeyEncoder, key_hash};
 use crate::lookup::key_index::KeyIndexBuilder;
+use crate::numerics::released_type;
 use crate::objects::{ObjectRef, ObjectWriter};
 use crate::ordered::{ORDERED, OrderBuilder};
 use crate::{ColumnDef, KeyDef, LookupCode, LookupDef, OrderDef, SegmentMeta, StorageEnv, TableLayout};
@@ -221,8 +224,10 @@ impl SegmentWriter {
         commit_ts: &[Timestamp],
     ) -> Result<()> {
         let fields = self.schema.fields();
+        let companions = arrays.iter().filter(|array| released_type(array.data_type()).is_some());
         let mut stored: Vec<ArrayRef> = arrays
             .iter()
+            .chain(companions)
             .zip(fields)
             .map(|(array, field)| convert(array, field.data_type()))
             .collect::<Result<_>>()?;
@@ -310,17 +315,25 @@ fn stored_schema(columns: &[ColumnDef]) -> SchemaRef {
             let field = stored_field(&column.field);
             let mut metadata = field.metadata().clone();
             metadata.insert(FIELD_ID_KEY.to_owned(), column.id.to_string());
-            field.with_metadata(metadata)
+            let ty = released_type(field.data_type()).unwrap_or_else(|| field.data_type().clone());
+            field.with_data_type(ty).with_metadata(metadata)
         })
         .collect();
-    for (name, id) in [("__row_id", ROW_ID_FIELD_ID), ("__commit_ts", COMMIT_TS_FIELD_ID)] {
-        let mut name = name.to_owned();
+    let companions =
+        columns.iter().filter(|it| released_type(it.field.data_type()).is_some()).map(|column| {
+            let field = Field::new(format!("__exact_{}", column.id), column.field.data_type().clone(), true);
+            (field, COMPANION_FIELD_IDS + i32::from(column.id.0))
+        });
+    let system = [("__row_id", ROW_ID_FIELD_ID), ("__commit_ts", COMMIT_TS_FIELD_ID)];
+    let system = system.map(|(name, id)| (Field::new(name, DataType::Int64, false), id));
+    for (field, id) in companions.chain(system) {
+        let mut name = field.name().clone();
         // A user may have chosen the name; ids tell columns apart, but statistics are found by name.
         while fields.iter().any(|field| *field.name() == name) {
             name.push('_');
         }
         let metadata = HashMap::from([(FIELD_ID_KEY.to_owned(), id.to_string())]);
-        fields.push(Field::new(name, DataType::Int64, false).with_metadata(metadata));
+        fields.push(field.with_name(name).with_metadata(metadata));
     }
     Arc::new(Schema::new(fields))
 }

@@ -1,6 +1,6 @@
 //! Pieces of binary values: fixed-size words and numeric, with PostgreSQL's words for malformed ones.
 
-use super::number::Decimal;
+use quiver_base::numeric::{Numeric, Rounding};
 use quiver_base::{Error, Result, SqlState};
 
 /// 08P01: the value ends too early.
@@ -62,23 +62,22 @@ impl<'a> Reader<'a> {
 }
 
 /// numeric: groups of four decimal digits.
-pub(super) fn read_numeric(bytes: &[u8]) -> Result<Decimal> {
+pub(super) fn read_numeric(bytes: &[u8]) -> Result<Numeric> {
     let mut reader = Reader::new(bytes);
     let count = reader.u16()?;
     let weight = i64::from(reader.i16()?);
     let sign = reader.u16()?;
-    let display_scale = i64::from(reader.u16()?);
+    let display_scale = i32::from(reader.u16()?);
     let invalid = |what: &str| {
         Error::new(
             SqlState::INVALID_BINARY_REPRESENTATION,
             format!("invalid {what} in external \"numeric\" value"),
         )
     };
-    let negative = match sign {
-        0 => false,
-        0x4000 => true,
-        0xC000 => return Err(Error::unsupported("the numeric value NaN")),
-        0xD000 | 0xF000 => return Err(Error::unsupported("the numeric value Infinity")),
+    let special = match sign {
+        0 | 0x4000 => None,
+        0xC000 => Some(Numeric::NaN),
+        0xD000 | 0xF000 => Some(Numeric::infinity(sign == 0xF000)),
         _ => return Err(invalid("sign")),
     };
     if display_scale > 0x3fff {
@@ -95,5 +94,7 @@ pub(super) fn read_numeric(bytes: &[u8]) -> Result<Decimal> {
     reader.end()?;
     // The last group's last digit stands 4 * (count - 1 - weight) places after the point.
     let scale = 4 * (i64::from(count) - 1 - weight);
-    Ok(Decimal { negative, digits: digits.trim_start_matches('0').to_owned(), scale })
+    let minus = if sign == 0x4000 { "-" } else { "" };
+    let number = || format!("{minus}0{digits}e{}", -scale).parse::<Numeric>();
+    special.map_or_else(|| Ok(number()?.rounded(display_scale, Rounding::Truncate)), Ok)
 }

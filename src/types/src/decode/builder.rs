@@ -14,8 +14,9 @@ use crate::calendar::{
 use crate::nan::{canonical_float4, canonical_float8};
 use crate::vector::{BitLength, parse_sparse, read_sparse};
 use arrow::array::*;
-use arrow::datatypes::{DataType, Field, i256};
+use arrow::datatypes::{DataType, Field};
 use datafusion::scalar::ScalarValue;
+use quiver_base::numeric::NumericBuilder;
 use quiver_base::{EnumType, Error, Result, SqlState, SqlType};
 use std::sync::Arc;
 
@@ -61,8 +62,7 @@ enum Values {
     Int8(Int64Builder),
     Float4(Float32Builder),
     Float8(Float64Builder),
-    Decimal128(Decimal128Builder),
-    Decimal256(Decimal256Builder),
+    Numeric(NumericBuilder),
     Text(StringBuilder),
     Bytes(BinaryBuilder),
     Uuid(FixedSizeBinaryBuilder),
@@ -99,11 +99,8 @@ impl Values {
             DataType::Int64 => Values::Int8(Int64Builder::with_capacity(rows)),
             DataType::Float32 => Values::Float4(Float32Builder::with_capacity(rows)),
             DataType::Float64 => Values::Float8(Float64Builder::with_capacity(rows)),
-            ty @ DataType::Decimal128(..) => {
-                Values::Decimal128(Decimal128Builder::with_capacity(rows).with_data_type(ty))
-            }
-            ty @ DataType::Decimal256(..) => {
-                Values::Decimal256(Decimal256Builder::with_capacity(rows).with_data_type(ty))
+            DataType::Decimal128(..) | DataType::Decimal256(..) | DataType::LargeBinary => {
+                Values::Numeric(NumericBuilder::new(ty, rows))
             }
             DataType::Binary => Values::Bytes(bytes()),
             DataType::FixedSizeBinary(_) => Values::Uuid(FixedSizeBinaryBuilder::with_capacity(rows, 16)),
@@ -146,8 +143,7 @@ impl ColumnBuilder {
             Values::Int8(values) => values.append_null(),
             Values::Float4(values) => values.append_null(),
             Values::Float8(values) => values.append_null(),
-            Values::Decimal128(values) => values.append_null(),
-            Values::Decimal256(values) => values.append_null(),
+            Values::Numeric(values) => values.push_null(),
             Values::Text(values) => values.append_null(),
             Values::Bytes(values) => values.append_null(),
             Values::Uuid(values) => values.append_null(),
@@ -183,7 +179,7 @@ impl ColumnBuilder {
             }),
             Values::Float4(values) => values.append_value(canonical_float4(parse_float4(text)?)),
             Values::Float8(values) => values.append_value(canonical_float8(parse_float8(text)?)),
-            Values::Decimal128(_) | Values::Decimal256(_) => self.append_decimal(&parse_decimal(text)?)?,
+            Values::Numeric(values) => values.push(&text.parse()?)?,
             Values::Text(values) => match self.ty {
                 SqlType::Json => {
                     json::check_json(text)?;
@@ -235,7 +231,7 @@ impl ColumnBuilder {
             }),
             Values::Float4(values) => values.append_value(canonical_float4(f32::from_be_bytes(word(bytes)?))),
             Values::Float8(values) => values.append_value(canonical_float8(f64::from_be_bytes(word(bytes)?))),
-            Values::Decimal128(_) | Values::Decimal256(_) => self.append_decimal(&read_numeric(bytes)?)?,
+            Values::Numeric(values) => values.push(&read_numeric(bytes)?)?,
             Values::Text(_) if self.ty == SqlType::Char && bytes == [0] => self.append_text_bytes(&[])?,
             Values::Text(_) => self.append_text_bytes(bytes)?,
             Values::Bytes(values) => values.append_value(bytes),
@@ -290,24 +286,6 @@ impl ColumnBuilder {
         self.append_text(utf8(bytes)?, &InputStyle::default())
     }
 
-    fn append_decimal(&mut self, value: &Decimal) -> Result<()> {
-        let (precision, scale) = match &self.ty {
-            SqlType::Numeric(Some((precision, scale))) => (*precision, *scale),
-            _ => (SqlType::NUMERIC_PRECISION_MAX, SqlType::NUMERIC_SCALE_DEFAULT),
-        };
-        let unscaled = value.unscaled(precision, scale)?;
-        match &mut self.values {
-            Values::Decimal128(values) => {
-                values.append_value(unscaled.parse().map_err(|_| overflow(precision, scale))?);
-            }
-            Values::Decimal256(values) => {
-                values.append_value(i256::from_string(&unscaled).ok_or_else(|| overflow(precision, scale))?);
-            }
-            _ => return Err(Error::internal("not a numeric column")),
-        }
-        Ok(())
-    }
-
     fn append_items(&mut self, read: impl FnOnce(&mut ColumnBuilder) -> Result<()>) -> Result<()> {
         let Values::List { items, ends, valid } = &mut self.values else {
             return Err(Error::internal("not an array column"));
@@ -359,8 +337,7 @@ impl ColumnBuilder {
             Values::Int8(values) => values.len(),
             Values::Float4(values) => values.len(),
             Values::Float8(values) => values.len(),
-            Values::Decimal128(values) => values.len(),
-            Values::Decimal256(values) => values.len(),
+            Values::Numeric(values) => values.rows(),
             Values::Text(values) => values.len(),
             Values::Bytes(values) => values.len(),
             Values::Uuid(values) => values.len(),
@@ -393,8 +370,7 @@ impl ColumnBuilder {
             Values::Int8(values) => Arc::new(values.finish()),
             Values::Float4(values) => Arc::new(values.finish()),
             Values::Float8(values) => Arc::new(values.finish()),
-            Values::Decimal128(values) => Arc::new(values.finish()),
-            Values::Decimal256(values) => Arc::new(values.finish()),
+            Values::Numeric(values) => values.finish(),
             Values::Text(values) => Arc::new(values.finish()),
             Values::Bytes(values) => Arc::new(values.finish()),
             Values::Uuid(values) => Arc::new(values.finish()),

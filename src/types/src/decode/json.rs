@@ -1,7 +1,7 @@
 //! json is checked and kept as written; jsonb is brought to PostgreSQL's canonical text: keys by length then bytes, the last of
 //! doubled keys, one space after `:` and `,`, numbers as numeric prints them.
 
-use super::number::parse_decimal;
+use quiver_base::numeric::Numeric;
 use quiver_base::{Error, Result, SqlState};
 use std::collections::BTreeMap;
 
@@ -322,29 +322,13 @@ fn is_number(token: &str) -> bool {
 
 /// As numeric prints it: no exponent, the scale as written.
 fn put_number(token: &str, out: &mut String) -> Result<()> {
-    if !token.contains(['e', 'E']) && token != "-0" {
+    if !token.contains(['e', 'E']) && token.trim_end_matches(['0', '.']) != "-" {
         out.push_str(token);
         return Ok(());
     }
-    let number = parse_decimal(token)?;
-    if number.digits.len() as i64 + number.scale.abs() > 131_072 {
-        return Err(Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format"));
-    }
-    let mut digits = if number.digits.is_empty() { "0".to_owned() } else { number.digits };
-    if number.scale < 0 && digits != "0" {
-        digits.push_str(&"0".repeat(number.scale.unsigned_abs() as usize));
-    }
-    let scale = number.scale.max(0) as usize;
-    let padded = format!("{digits:0>width$}", width = scale + 1);
-    let (whole, fraction) = padded.split_at(padded.len() - scale);
-    if number.negative && padded.bytes().any(|digit| digit != b'0') {
-        out.push('-');
-    }
-    out.push_str(whole);
-    if !fraction.is_empty() {
-        out.push('.');
-        out.push_str(fraction);
-    }
+    let number: Numeric = token.parse()?;
+    number.check_limits()?;
+    out.push_str(&number.to_string());
     Ok(())
 }
 

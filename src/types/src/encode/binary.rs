@@ -2,6 +2,7 @@
 
 use crate::calendar::{POSTGRES_EPOCH_DAYS, POSTGRES_EPOCH_US, is_day, is_instant};
 use arrow::datatypes::IntervalMonthDayNano;
+use quiver_base::numeric::Numeric;
 
 /// date: days since 2000.
 pub(super) fn put_date(days: i32, out: &mut Vec<u8>) {
@@ -23,13 +24,18 @@ pub(super) fn put_interval(value: IntervalMonthDayNano, out: &mut Vec<u8>) {
     out.extend_from_slice(&value.months.to_be_bytes());
 }
 
-/// numeric: groups of four decimal digits around the point. `digits` is the unscaled value as decimal text.
-pub(super) fn put_numeric(digits: &str, scale: i8, trim: bool, out: &mut Vec<u8>) {
-    let (negative, digits) = match digits.strip_prefix('-') {
-        Some(digits) => (true, digits),
-        None => (false, digits),
-    };
-    let (whole, fraction) = split_at_point(digits, scale, trim);
+/// numeric: groups of four decimal digits around the point.
+pub(super) fn put_numeric(value: &Numeric, out: &mut Vec<u8>) {
+    match value {
+        // The scale of an infinity means nothing, but this is what PostgreSQL sends.
+        Numeric::NegativeInfinity => return out.extend_from_slice(&[0, 0, 0, 0, 0xF0, 0, 0, 0x20]),
+        Numeric::Infinity => return out.extend_from_slice(&[0, 0, 0, 0, 0xD0, 0, 0, 0x20]),
+        Numeric::NaN => return out.extend_from_slice(&[0, 0, 0, 0, 0xC0, 0, 0, 0]),
+        Numeric::Small(..) | Numeric::Large(..) => {}
+    }
+    let text = value.to_string();
+    let digits = text.trim_start_matches(['-', '0']);
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     let display_scale = fraction.len() as i16;
     let mut groups = Vec::with_capacity(whole.len() / 4 + fraction.len() / 4 + 2);
     let lead = whole.len() % 4;
@@ -37,7 +43,7 @@ pub(super) fn put_numeric(digits: &str, scale: i8, trim: bool, out: &mut Vec<u8>
         groups.push(group(&whole.as_bytes()[..lead]));
     }
     groups.extend(whole.as_bytes()[lead..].chunks(4).map(group));
-    let mut weight = groups.len() as i16 - 1;
+    let mut weight = (groups.len() as i32 - 1) as i16;
     for chunk in fraction.as_bytes().chunks(4) {
         let padding = 10_i16.pow(4 - chunk.len() as u32);
         groups.push(group(chunk) * padding);
@@ -51,7 +57,7 @@ pub(super) fn put_numeric(digits: &str, scale: i8, trim: bool, out: &mut Vec<u8>
     if groups.is_empty() {
         weight = 0;
     }
-    let sign: u16 = if negative { 0x4000 } else { 0 };
+    let sign: u16 = if value.is_negative() { 0x4000 } else { 0 };
     out.extend_from_slice(&(groups.len() as i16).to_be_bytes());
     out.extend_from_slice(&weight.to_be_bytes());
     out.extend_from_slice(&sign.to_be_bytes());
@@ -59,28 +65,6 @@ pub(super) fn put_numeric(digits: &str, scale: i8, trim: bool, out: &mut Vec<u8>
     for group in groups {
         out.extend_from_slice(&group.to_be_bytes());
     }
-}
-
-/// numeric: infinity, which has a sign and no digits.
-pub(super) fn put_infinity(positive: bool, out: &mut Vec<u8>) {
-    let sign: u16 = if positive { 0xD000 } else { 0xF000 };
-    out.extend_from_slice(&[0; 4]);
-    out.extend_from_slice(&sign.to_be_bytes());
-    // Its scale means nothing, but this is what PostgreSQL sends.
-    out.extend_from_slice(&[0, 0x20]);
-}
-
-/// The digits before the point (without zeros in front) and after it.
-fn split_at_point(digits: &str, scale: i8, trim: bool) -> (String, String) {
-    if scale <= 0 {
-        let zeros = "0".repeat(usize::from(scale.unsigned_abs()));
-        return (format!("{digits}{zeros}").trim_start_matches('0').to_owned(), String::new());
-    }
-    let scale = usize::from(scale.unsigned_abs());
-    let padded = format!("{digits:0>width$}", width = scale + 1);
-    let (whole, fraction) = padded.split_at(padded.len() - scale);
-    let fraction = if trim { fraction.trim_end_matches('0') } else { fraction };
-    (whole.trim_start_matches('0').to_owned(), fraction.to_owned())
 }
 
 fn group(digits: &[u8]) -> i16 {

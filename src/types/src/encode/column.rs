@@ -5,10 +5,11 @@ use super::vector::Floats;
 use super::{binary, list, record, vector};
 use crate::calendar::Zone;
 use arrow::array::*;
-use arrow::compute::cast;
 use arrow::datatypes::{DataType, TimeUnit};
+use quiver_base::numeric::{Numerics, convert};
 use quiver_base::{Error, Result, SqlType};
 use std::fmt;
+use std::io::Write;
 use std::sync::Arc;
 
 /// Names behind oids, for regclass, regproc and regnamespace values.
@@ -55,8 +56,7 @@ pub(super) enum Source {
     Int8(Int64Array),
     Float4(Float32Array),
     Float8(Float64Array),
-    Decimal128(Decimal128Array, i8),
-    Decimal256(Decimal256Array, i8),
+    Numeric(Numerics),
     Text(StringArray),
     Bytes(BinaryArray),
     Fixed(FixedSizeBinaryArray),
@@ -79,7 +79,7 @@ impl ColumnEncoder {
             Some(source) => source,
             // An Arrow type that only some function of the engine makes: bring it to the usual one.
             None => {
-                let usual = cast(array, &ty.arrow_type())?;
+                let usual = convert(array, &ty.arrow_type())?;
                 source_of(ty, &usual, style)?
                     .ok_or_else(|| Error::internal(format!("{} does not carry {ty}", array.data_type())))?
             }
@@ -102,14 +102,8 @@ impl ColumnEncoder {
             Source::Int8(array) => self.put_int8(array.value(row), out),
             Source::Float4(array) => put_float4(array.value(row), out),
             Source::Float8(array) => put_float8(array.value(row), out),
-            Source::Decimal128(array, _) if is_infinite(array.value(row)) => {
-                out.extend_from_slice(if array.value(row) > 0 { b"Infinity" } else { b"-Infinity" });
-            }
-            Source::Decimal128(array, scale) => {
-                put_decimal(&array.value(row).to_string(), *scale, self.trims(), out);
-            }
-            Source::Decimal256(array, scale) => {
-                put_decimal(&array.value(row).to_string(), *scale, self.trims(), out);
+            Source::Numeric(values) => {
+                write!(out, "{}", values.get(row).unwrap_or_default()).expect(VEC_WRITES)
             }
             Source::Text(array) => out.extend_from_slice(array.value(row).as_bytes()),
             Source::Bytes(array) => match self.ty {
@@ -155,15 +149,7 @@ impl ColumnEncoder {
             Source::Int8(array) => out.extend_from_slice(&(array.value(row) as u32).to_be_bytes()),
             Source::Float4(array) => out.extend_from_slice(&array.value(row).to_be_bytes()),
             Source::Float8(array) => out.extend_from_slice(&array.value(row).to_be_bytes()),
-            Source::Decimal128(array, _) if is_infinite(array.value(row)) => {
-                binary::put_infinity(array.value(row) > 0, out);
-            }
-            Source::Decimal128(array, scale) => {
-                binary::put_numeric(&array.value(row).to_string(), *scale, self.trims(), out);
-            }
-            Source::Decimal256(array, scale) => {
-                binary::put_numeric(&array.value(row).to_string(), *scale, self.trims(), out);
-            }
+            Source::Numeric(values) => binary::put_numeric(&values.get(row).unwrap_or_default(), out),
             // Always one byte: an empty one is zero.
             Source::Text(array) if self.ty == SqlType::Char && array.value(row).is_empty() => out.push(0),
             Source::Text(array) => {
@@ -190,10 +176,6 @@ impl ColumnEncoder {
         Ok(())
     }
 
-    fn trims(&self) -> bool {
-        self.ty == SqlType::Numeric(None)
-    }
-
     fn put_bytes(&self, bytes: &[u8], out: &mut Vec<u8>) {
         if self.style.escape_bytea { put_bytea_escape(bytes, out) } else { put_bytea(bytes, out) }
     }
@@ -213,11 +195,6 @@ impl ColumnEncoder {
     }
 }
 
-/// Whether digits stand for an infinite value, which `extract` gives of an infinite time: no numeric has as many.
-pub fn is_infinite(unscaled: i128) -> bool {
-    unscaled == i128::MAX || unscaled == i128::MIN
-}
-
 /// `None`: the array is not of the Arrow type that usually carries `ty`.
 fn source_of(ty: &SqlType, array: &ArrayRef, style: &OutputStyle) -> Result<Option<Source>> {
     let source = match array.data_type() {
@@ -228,8 +205,9 @@ fn source_of(ty: &SqlType, array: &ArrayRef, style: &OutputStyle) -> Result<Opti
         DataType::Int64 => Source::Int8(array.as_primitive().clone()),
         DataType::Float32 => Source::Float4(array.as_primitive().clone()),
         DataType::Float64 => Source::Float8(array.as_primitive().clone()),
-        DataType::Decimal128(_, scale) => Source::Decimal128(array.as_primitive().clone(), *scale),
-        DataType::Decimal256(_, scale) => Source::Decimal256(array.as_primitive().clone(), *scale),
+        DataType::Decimal128(..) | DataType::Decimal256(..) | DataType::LargeBinary => {
+            Source::Numeric(Numerics::new(array)?)
+        }
         DataType::Utf8 => Source::Text(array.as_string().clone()),
         DataType::Binary => Source::Bytes(array.as_binary().clone()),
         DataType::FixedSizeBinary(_) => Source::Fixed(array.as_fixed_size_binary().clone()),
@@ -268,7 +246,7 @@ fn source_of(ty: &SqlType, array: &ArrayRef, style: &OutputStyle) -> Result<Opti
     };
     let usual = match (&source, ty) {
         (Source::Null | Source::Fixed(_) | Source::Record(_), _) => true,
-        (Source::Decimal128(..) | Source::Decimal256(..), SqlType::Numeric(_)) => true,
+        (Source::Numeric(_), SqlType::Numeric(_)) => true,
         (Source::List(..), SqlType::Array(_) | SqlType::Int2Vector | SqlType::OidVector) => true,
         (Source::Dense(floats, _) | Source::DenseList(_, floats), ty) => floats.carry(ty),
         _ => *array.data_type() == ty.arrow_type(),

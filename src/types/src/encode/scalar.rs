@@ -6,7 +6,7 @@ use crate::calendar::{DAY_US, civil_from_days, is_day, is_instant, offset_at_s};
 use std::io::Write;
 
 /// Writing to a `Vec` cannot fail.
-const VEC_WRITES: &str = "a Vec takes all bytes";
+pub(super) const VEC_WRITES: &str = "a Vec takes all bytes";
 
 /// An integer.
 pub fn put_int(value: i64, out: &mut Vec<u8>) {
@@ -77,33 +77,6 @@ fn put_plain(digits: impl Iterator<Item = u8>, count: i32, exponent: i32, out: &
         out.push(digit);
     }
     out.extend(std::iter::repeat_n(b'0', (exponent + 1 - count).max(0) as usize));
-}
-
-/// numeric: `digits` is the unscaled value as decimal text. `trim` drops zeros at the end, for numerics without a scale.
-pub fn put_decimal(digits: &str, scale: i8, trim: bool, out: &mut Vec<u8>) {
-    let (negative, digits) = match digits.strip_prefix('-') {
-        Some(digits) => (true, digits),
-        None => (false, digits),
-    };
-    if negative {
-        out.push(b'-');
-    }
-    if scale <= 0 {
-        out.extend_from_slice(digits.as_bytes());
-        if digits != "0" {
-            out.extend(std::iter::repeat_n(b'0', usize::from(scale.unsigned_abs())));
-        }
-        return;
-    }
-    let scale = usize::from(scale.unsigned_abs());
-    let whole = digits.len().saturating_sub(scale);
-    out.extend_from_slice(if whole == 0 { b"0" } else { &digits.as_bytes()[..whole] });
-    let kept = if trim { digits[whole..].trim_end_matches('0') } else { &digits[whole..] };
-    if !kept.is_empty() {
-        out.push(b'.');
-        out.extend(std::iter::repeat_n(b'0', scale.saturating_sub(digits.len())));
-        out.extend_from_slice(kept.as_bytes());
-    }
 }
 
 /// date, from days since 1970.

@@ -188,12 +188,12 @@ fn values_print_as_postgresql_prints_them() {
 }
 
 #[test]
-fn a_numeric_without_scale_drops_zeros_at_the_end() {
+fn a_numeric_without_precision_keeps_its_scale() {
     let ty = SqlType::Numeric(None);
     let mut column = ColumnBuilder::new(&ty, 1);
     column.append_text("-1.2500", &InputStyle::default()).unwrap();
     let array = column.finish();
     let mut out = Vec::new();
     ColumnEncoder::new(&ty, &array, &OutputStyle::default()).unwrap().text(0, &mut out).unwrap();
-    assert_eq!(out, b"-1.25");
+    assert_eq!(out, b"-1.2500");
 }

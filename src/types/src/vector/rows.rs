@@ -6,7 +6,8 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, Float32Type};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::ColumnarValue;
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::numeric::Numerics;
+use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
 
 /// Vectors of a batch, row by row, without copying where the array already holds f32.
@@ -75,6 +76,14 @@ impl Vectors {
             DataType::List(item) if *item.data_type() == DataType::Float32 => Self::list(array.as_list())?,
             DataType::List(item) if item.data_type().is_nested() => {
                 return Err(Error::new(SqlState::DATA_EXCEPTION, "array must be 1-D"));
+            }
+            DataType::List(item) if matches!(SqlType::of_field(item), Some(SqlType::Numeric(_))) => {
+                let (_, offsets, items, nulls) = array.as_list::<i32>().clone().into_parts();
+                let numerics = Numerics::new(&items)?;
+                let reals: Float32Array =
+                    (0..items.len()).map(|at| Some(numerics.get(at)?.to_f32())).collect();
+                let item = Arc::new(Field::new("item", DataType::Float32, true));
+                Self::list(&ListArray::try_new(item, offsets, Arc::new(reals), nulls)?)?
             }
             DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(_, _) => {
                 let target = DataType::List(Arc::new(Field::new("item", DataType::Float32, true)));

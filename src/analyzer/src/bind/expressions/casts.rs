@@ -3,13 +3,15 @@
 use super::{bare, literals};
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{boxed, call, untyped};
+use crate::bind::legacy::{as_released_decimal, of_released_decimal};
 use crate::bind::types::casts::labelled;
 use crate::bind::types::domains::checking_function;
 use crate::bind::types::intervals::Fields;
 use datafusion::logical_expr::{Expr, TryCast};
 use datafusion::sql::sqlparser::ast::{self, ArrayElemTypeDef, DataType};
+use quiver_base::numeric::Fixed;
 use quiver_base::{Result, SqlType};
-use quiver_types::is_float;
+use quiver_types::{is_float, is_text};
 
 impl Analyzer<'_> {
     pub(super) fn cast(&mut self, operand: &ast::Expr, written: &DataType) -> Result<Expr> {
@@ -41,10 +43,17 @@ impl Analyzer<'_> {
     /// TRY_CAST, which gives NULL for what Arrow cannot convert. PostgreSQL has none; released versions had it.
     pub(super) fn try_cast(&mut self, operand: &ast::Expr, written: &DataType) -> Result<Expr> {
         let (value, to) = (self.expr(operand)?, self.binder.type_names().sql_type(written)?);
-        Ok(labelled(
-            Expr::TryCast(TryCast::new(boxed(self.typing().adapt(value, &SqlType::Text)?), to.arrow_type())),
-            &to,
-        ))
+        let typing = self.typing();
+        let value = typing.adapt(value, &SqlType::Text)?;
+        let value = match typing.of(&value)? {
+            SqlType::Numeric(_) if is_text(&to) => typing.cast(value, &SqlType::Text)?,
+            _ => as_released_decimal(value, &typing)?,
+        };
+        if to.is_variable_numeric() {
+            let decimal = Expr::TryCast(TryCast::new(boxed(value), Fixed::RELEASED.arrow_type()));
+            return typing.cast(of_released_decimal(decimal, &typing)?, &to);
+        }
+        Ok(labelled(Expr::TryCast(TryCast::new(boxed(value), to.arrow_type())), &to))
     }
 
     pub(super) fn cast_to(&mut self, operand: &ast::Expr, to: &SqlType) -> Result<Expr> {

@@ -6,8 +6,8 @@ use crate::bind::build::{
 };
 use crate::bind::names::columns::seen_from_within;
 use crate::bind::operators::comparison::is_moment;
+use crate::bind::operators::numeric_comparison;
 use crate::bind::types::casts::{cast_expr, is_untold, labelled};
-use crate::bind::types::keys;
 use crate::bind::types::typing::{Typing, comparable, no_operator, operand_type, wider};
 use arrow::datatypes::DataType;
 use datafusion::common::ExprSchema;
@@ -19,10 +19,12 @@ use datafusion::logical_expr::{Aggregate, Expr, Limit, LogicalPlan, Operator, li
 use quiver_base::{Error, Result, SqlType};
 use quiver_exec::is_correlated;
 use quiver_functions::{
-    Quantifier, array_agg, array_of_nothing, compare_array, first_instant, one_zero, typed_as,
+    Neighbour, Quantifier, array_agg, array_of_nothing, compare_array, first_instant, grouping_key, one_zero,
+    typed_as,
 };
 use quiver_types::{
-    CastContext, from_datafusion, is_float, is_number, is_text, to_datafusion, without_modifier,
+    CastContext, from_datafusion, holds_numerics, is_float, is_number, is_text, to_datafusion,
+    without_modifier,
 };
 use std::sync::Arc;
 
@@ -91,11 +93,18 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
             _ => cast(expr, &without_modifier(from), &both),
         }
     };
-    let of_intervals = [&own, &ty].into_iter().find(|ty| keys::has_intervals(ty)).map(without_modifier);
+    // Of numerics, the operand is the anchor.
+    let exact = |expr, from: &SqlType| match *from == own {
+        true => Ok(numeric_comparison::anchor(expr, &own, Neighbour::Equal)),
+        false => numeric_comparison::neighbour(expr, Neighbour::Equal, &own),
+    };
+    let differ_in_scale = |of: &SqlType| holds_numerics(of) && own != ty;
+    let has_key = |of: &&SqlType| grouping_key(&operand, of).is_some() || differ_in_scale(of);
+    let with_key = [&own, &ty].into_iter().find(has_key).map(without_modifier);
     let keyed = |expr: Expr, from: &SqlType| {
-        let to = of_intervals.as_ref().unwrap_or(from);
+        let to = with_key.as_ref().unwrap_or(from);
         let value = cast(expr, from, to)?;
-        Ok(keys::grouping_key(&value, to).unwrap_or(value))
+        Ok(grouping_key(&value, to).unwrap_or(value))
     };
     let both = [&own, &ty];
     let form: &dyn Fn(Expr, &SqlType) -> Result<Expr> =
@@ -105,7 +114,9 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
             &double
         } else if both.into_iter().all(is_moment) && own != without_modifier(&ty) {
             &instant
-        } else if of_intervals.is_some() {
+        } else if numeric_comparison::applies(&own, &ty) {
+            &exact
+        } else if with_key.is_some() {
             &keyed
         } else {
             return Ok(Expr::InSubquery(InSubquery::new(boxed(operand), subquery(plan), negated)));

@@ -2,6 +2,7 @@
 
 use super::vectors;
 use crate::bind::build::call;
+use crate::bind::legacy::{as_released_decimal, of_released_decimal};
 use crate::bind::types::casts::is_untold;
 use crate::bind::types::keys;
 use crate::bind::types::typing::Typing;
@@ -11,11 +12,12 @@ use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams,
 use datafusion::logical_expr::{AggregateUDF, Cast, Expr};
 use quiver_base::{Error, Result, SqlType};
 use quiver_functions::{
-    array_of_arrays, bit_aggregate, bytes_collected, called, finite, is_collected, keeping_item_labels,
-    labelled_aggregate, on_lines, typed_as,
+    array_of_arrays, bit_aggregate, bytes_collected, called, is_collected, keeping_item_labels,
+    labelled_aggregate, numeric_aggregate, on_lines, typed_as,
 };
 use quiver_parser::needs_label;
-use quiver_types::{is_vector_like, without_modifier};
+use quiver_types::catalog::is_function;
+use quiver_types::{is_integer, is_vector_like, without_modifier};
 use std::sync::Arc;
 
 /// The call of an aggregate; 42883 if PostgreSQL has none for these arguments.
@@ -43,9 +45,6 @@ pub(in crate::bind) fn typed(
         // The keys of a DISTINCT must be its arguments themselves.
         return Err(Error::unsupported(format!("an aggregate of DISTINCT values ordered by {ty}")));
     }
-    if let (Some(ty), "sum" | "avg") = (&first, called(func.name())) {
-        params.args = params.args.into_iter().map(|arg| finite(arg, ty)).collect();
-    }
     // The type of the result, where the engine's function does not say it.
     let untold = match (func.name(), first.clone().filter(is_untold)) {
         (_, None | Some(SqlType::Unknown)) => None,
@@ -69,6 +68,7 @@ pub(in crate::bind) fn typed(
             Expr::Cast(Cast::new(Box::new(aggregate), DataType::Int64))
         }
         Some(ty) if typing.of(&aggregate)? != ty => call(typed_as(&ty), vec![aggregate]),
+        _ if !is_function(&name) => of_released_decimal(aggregate, typing)?,
         _ => aggregate,
     })
 }
@@ -88,15 +88,34 @@ pub(super) fn overloaded(
         {
             *arg = typing.adapt(std::mem::take(arg), &SqlType::Text)?;
         }
+        *arg = match called(func.name()) {
+            name if takes_doubles(name) && matches!(typing.of(arg)?, SqlType::Numeric(_)) => {
+                typing.cast(std::mem::take(arg), &SqlType::Float8)?
+            }
+            name if !is_function(name) && name != "grouping" => {
+                as_released_decimal(std::mem::take(arg), typing)?
+            }
+            _ => continue,
+        };
     }
     let special = match (func.name(), args.first().map(|arg| typing.of(arg)).transpose()?) {
         (name, Some(ty)) if is_vector_like(&ty) => bit_aggregate(name),
         ("array_agg", Some(ty @ SqlType::Array(_))) => Some(array_of_arrays(func.clone(), &ty)),
         ("string_agg", Some(SqlType::Bytea)) => Some(bytes_collected()),
+        // The sum of smaller integers is a bigint.
+        (name, Some(SqlType::Int2 | SqlType::Int4)) if called(name) == "sum" => None,
+        (name, Some(ty)) if is_integer(&ty) || matches!(ty, SqlType::Numeric(_)) => {
+            numeric_aggregate(called(name))
+        }
         _ => None,
     };
     let func = special.unwrap_or(func);
     Ok(if collects_structures(args, typing)? { on_lines(func) } else { func })
+}
+
+/// Whether an aggregate of PostgreSQL has arguments of type `double precision` only.
+fn takes_doubles(name: &str) -> bool {
+    ["regr_", "corr", "covar_"].iter().any(|family| name.starts_with(family))
 }
 
 /// Whether an aggregate's argument is JSON made of an array or a row.

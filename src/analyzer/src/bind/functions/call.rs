@@ -2,6 +2,7 @@
 
 use super::{nesting, resolve, vectors};
 use crate::bind::build::{boxed, call, null};
+use crate::bind::legacy::{as_released_decimal, of_released_decimal};
 use crate::bind::operators::choices;
 use crate::bind::types::casts::{labelled, relabelled};
 use crate::bind::types::keys;
@@ -12,9 +13,10 @@ use datafusion::logical_expr::Cast;
 use datafusion::logical_expr::expr::{Case, ScalarFunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ScalarUDF};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::{extreme, has_key, matching_arrays};
+use quiver_functions::{extreme, has_key, matching_arrays, numeric_function};
 use quiver_parser::{is_lost_in_choice, needs_label};
-use quiver_types::{is_number, is_vector_like, without_modifier};
+use quiver_types::catalog::is_function;
+use quiver_types::{holds_numerics, is_integer, is_number, is_vector_like, without_modifier};
 use std::sync::Arc;
 
 /// greatest or least of values that are compared by a function: the best so far against each that follows.
@@ -83,6 +85,10 @@ impl Typing<'_> {
             "greatest" | "least" => greatest_or_least(func, args, self),
             "coalesce" => coalesce(func, args, self),
             "make_array" => make_array(func, args, self),
+            "array_replace" => {
+                let args = args.into_iter().map(|arg| self.with_own_scales(arg)).collect::<Result<_>>()?;
+                resolved("array_replace", func, args, self)
+            }
             "pg_typeof" if args.first().is_some_and(is_untyped) => Ok(called(func, vec![null()])),
             "timezone" if matches!(self.all_of(&args)?[..], [_, SqlType::Time(_)]) => {
                 Err(Error::unsupported("the type time with time zone"))
@@ -108,8 +114,23 @@ fn resolved(name: &str, func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'
     let result = resolved.result.filter(|_| !name.ends_with("_list"));
     let args = placeholders_as(resolved.args, typing, &SqlType::Text)?;
     let func = resolve::of_bytes_or_pattern(name, &args, typing)?.unwrap_or(func);
+    let func = match numeric_function(name).zip(args.first()) {
+        Some((own, first)) if matches!(typing.of(first)?, SqlType::Numeric(_)) => own,
+        _ => func,
+    };
     let unchecked = result.is_none().then(|| typing.all_of(&args)).transpose()?;
-    let call = over_plain_arrays(func, args, typing)?;
+    let is_engines = !is_function(quiver_backends::functions::postgresql_name(name))
+        && typing.binder.engine.functions().scalar_functions().get(name) == Some(&func);
+    let mut call = over_plain_arrays(func, args, typing)?;
+    // DataFusion's own functions refuse the variable-length form, or take it for a string of bytes.
+    let types = unchecked.as_deref().unwrap_or_default();
+    let is_misread = is_engines && types.iter().any(SqlType::is_variable_numeric);
+    if (is_misread || types.iter().any(holds_numerics) && typing.of(&call).is_err())
+        && let Expr::ScalarFunction(ScalarFunction { func, args }) = call
+    {
+        let args = args.into_iter().map(|arg| as_released_decimal(arg, typing)).collect::<Result<_>>()?;
+        call = of_released_decimal(called(func, args), typing)?;
+    }
     unchecked.map_or(Ok(()), |types| resolve::check_taken(name, &call, &types, typing))?;
     let call = declared(call, result.clone(), typing)?;
     if resolved.strict { resolve::strict(call, result, typing) } else { Ok(call) }
@@ -123,6 +144,7 @@ fn over_plain_arrays(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>)
         "array_has_all" | "array_has_any" => false,
         _ => return Ok(called(func, args)),
     };
+    let args = args.into_iter().map(|arg| typing.with_own_scales(arg)).collect::<Result<Vec<_>>>()?;
     let types: Vec<SqlType> = typing.all_of(&args)?.iter().map(without_modifier).collect();
     let Some(array) = types.iter().find(|ty| matches!(ty, SqlType::Array(_)) && needs_label(ty)) else {
         return Ok(called(func, args));
@@ -190,7 +212,18 @@ fn nullif(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<
         return Err(Error::new(SqlState::SYNTAX_ERROR, "NULLIF takes two arguments"));
     };
     nesting::check_nullif(&value)?;
-    let own = typing.of(&value)?;
+    let (mut own, others) = (typing.of(&value)?, typing.of(&other)?);
+    let mut value = value;
+    if matches!(others, SqlType::Numeric(_)) && (own == SqlType::Unknown || is_integer(&own)) {
+        own = SqlType::Numeric(None);
+        value = typing.cast(value, &own)?;
+    }
+    if matches!(own, SqlType::Numeric(_))
+        && (matches!(others, SqlType::Numeric(_) | SqlType::Unknown) || is_integer(&others))
+        && let Some(by_value) = numeric_function("nullif")
+    {
+        return Ok(called(by_value, vec![value, typing.adapt(other, &SqlType::Numeric(None))?]));
+    }
     let (left, right, ty, _) = typing.pair(value.clone(), other, "=")?;
     // The value is the result as it is, whatever it was turned into to be compared.
     let (value, ty) = if own == SqlType::Unknown { (keys::bare(left.clone()), ty) } else { (value, own) };

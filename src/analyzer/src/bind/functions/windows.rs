@@ -73,10 +73,6 @@ fn has_plain_arguments(name: &str, args: &[Expr]) -> bool {
 /// Counts are integers. A default is of one type with the value that it stands for.
 fn typed_arguments(name: &str, args: &mut [Expr], typing: &Typing<'_>) -> Result<()> {
     if let ("lag" | "lead", [value, _, default]) = (name, &mut *args) {
-        // A parameter has digits of its own, whatever the column's scale.
-        if matches!((typing.of(value)?, &*default), (SqlType::Numeric(_), Expr::Placeholder(_))) {
-            *default = typing.adapt(std::mem::take(default), &SqlType::Numeric(None))?;
-        }
         let mut both = typing.unify(vec![std::mem::take(value), std::mem::take(default)], name)?.into_iter();
         (*value, *default) = (both.next().unwrap_or_default(), both.next().unwrap_or_default());
     }

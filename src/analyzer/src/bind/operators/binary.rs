@@ -218,6 +218,7 @@ fn concat(typing: &Typing<'_>, left: Expr, right: Expr) -> Result<Expr> {
                 SqlType::Array(other) => wider((**item).clone(), (**other).clone()),
                 other => wider((**item).clone(), other.clone()),
             };
+            let both = without_modifier(&both);
             let adapt = |expr: Expr, ty: &SqlType| match ty {
                 SqlType::Unknown => typing.adapt(expr, &array),
                 SqlType::Array(item) if is_number(item) && **item != both => {

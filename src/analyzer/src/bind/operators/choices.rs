@@ -12,7 +12,7 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_parser::{is_lost_in_choice, needs_label};
 use quiver_types::catalog::{Reach, can_coerce, common};
 use quiver_types::oids::{type_of_oid, type_oid};
-use quiver_types::{from_datafusion, is_vector_like, without_modifier};
+use quiver_types::{from_datafusion, holds_numerics, is_vector_like, without_modifier};
 
 impl Typing<'_> {
     /// Brings several expressions to one type, as CASE, COALESCE, VALUES and UNION do; 42804 in the name of `construct`.
@@ -29,22 +29,23 @@ impl Typing<'_> {
         if strings(&target) && !one_length {
             target = without_modifier(&target);
         }
-        // Numerics of different scales meet in the one that holds every scale.
-        let differs = |ty: &SqlType| *ty != target && *ty != SqlType::Unknown;
-        if matches!(target, SqlType::Numeric(Some(_))) && types.iter().any(differs) {
-            target = SqlType::Numeric(None);
+        // Numerics of different types meet in the one in which each value keeps its scale.
+        if holds_numerics(&target) && !exprs.iter().zip(&types).all(|(expr, ty)| *ty == target || null(expr))
+        {
+            target = without_modifier(&target);
         }
         let typed = exprs
             .into_iter()
             .map(|expr| {
                 let ty = self.of(&expr)?;
                 if ty == SqlType::Unknown {
-                    let as_it_is = matches!(target, SqlType::Numeric(_)) || (strings(&target) && null(&expr));
+                    let as_it_is = holds_numerics(&target) || (strings(&target) && null(&expr));
                     let to = if as_it_is { target.clone() } else { without_modifier(&target) };
                     return self.adapt(expr, &to);
                 }
-                let any_length = strings(&target) && without_modifier(&target) == target;
-                let open = (target == SqlType::Numeric(None) || any_length) && ty != target;
+                let has_any_size =
+                    (strings(&target) || holds_numerics(&target)) && without_modifier(&target) == target;
+                let open = has_any_size && ty != target;
                 match open || without_modifier(&ty) != without_modifier(&target) {
                     true => self.cast(expr, &without_modifier(&target)),
                     false => Ok(expr),

@@ -1,6 +1,6 @@
 //! Brings the two operands of a comparison to forms that the engine compares as PostgreSQL does.
 
-use super::{date_bounds, records};
+use super::{date_bounds, numeric_comparison, records};
 use crate::bind::functions::vectors::alike;
 use crate::bind::types::casts::without_text_label;
 use crate::bind::types::keys;
@@ -53,11 +53,11 @@ impl Typing<'_> {
             let (left, right) = (self.cast(left, &SqlType::Float8)?, self.cast(right, &SqlType::Float8)?);
             return Ok((left, right, SqlType::Float8, SqlType::Float8));
         }
-        if let (SqlType::Numeric(one), SqlType::Numeric(other)) = (&a, &b)
-            && digits_together(*one, *other) > NUMERIC_DIGITS_MAX
+        if numeric_comparison::applies(&a, &b)
+            && let Some(neighbours) = numeric_comparison::neighbours(operator)
         {
-            let both = SqlType::Numeric(None);
-            return Ok((self.cast(left, &both)?, self.cast(right, &both)?, both.clone(), both));
+            let (left, right) = numeric_comparison::compared((left, &a), neighbours, (right, &b))?;
+            return Ok((left, right, a, b));
         }
         if let (SqlType::Time(_), SqlType::Interval(_)) | (SqlType::Interval(_), SqlType::Time(_)) = (&a, &b)
         {
@@ -88,17 +88,6 @@ impl Typing<'_> {
         let (right, b) = self.without_padding(right, b)?;
         Ok((left, right, a, b))
     }
-}
-
-/// What a number of the engine's has at most.
-const NUMERIC_DIGITS_MAX: i32 = 76;
-
-/// Digits of a numeric that has all of two others'. Without a precision they are of one scale.
-fn digits_together(one: Option<(u8, i8)>, other: Option<(u8, i8)>) -> i32 {
-    const ANY: (u8, i8) = (76, 20);
-    let ((p, s), (q, t)) = (one.unwrap_or(ANY), other.unwrap_or(ANY));
-    let (p, s, q, t) = (i32::from(p), i32::from(s), i32::from(q), i32::from(t));
-    if s == t { 0 } else { (p - s).max(q - t) + s.max(t) }
 }
 
 /// Whether a type is date, timestamp or timestamptz.

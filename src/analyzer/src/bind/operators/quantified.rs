@@ -1,6 +1,6 @@
 //! ANY and ALL of an array.
 
-use super::conditions;
+use super::{conditions, numeric_comparison};
 use crate::bind::build::{boxed, call};
 use crate::bind::types::casts::literal;
 use crate::bind::types::typing::{Typing, operand_type};
@@ -13,7 +13,7 @@ use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
 use datafusion::logical_expr::{Expr, ExprSchemable};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_exec::one_of;
-use quiver_functions::{Quantifier, compare_array, each_item};
+use quiver_functions::{Quantifier, compare_array, each_item, grouping_key};
 use quiver_types::{CastContext, cast_array, from_datafusion, is_vector_like, without_modifier};
 use std::sync::Arc;
 
@@ -69,8 +69,9 @@ fn is_one_of(left: Expr, right: Expr, negated: bool) -> Expr {
     Expr::ScalarFunction(ScalarFunction { func, args: vec![left, right] })
 }
 
-/// Whether a column has one of so many values of its type.
+/// Whether a column has one of so many values of its type. Values of type jsonb must be without the scales of their numbers.
 pub fn equals_one_of(column: Expr, values: &ArrayRef, ty: &SqlType) -> Result<Expr> {
+    let column = grouping_key(&column, ty).filter(|_| *ty == SqlType::Jsonb).unwrap_or(column);
     // Numbers with a scale of their own are carried by another type than those without.
     let any_length = without_modifier(ty);
     let ty = if any_length.arrow_type() == *values.data_type() { any_length } else { ty.clone() };
@@ -150,6 +151,11 @@ fn comparable(
     typing: &Typing<'_>,
 ) -> Result<(Expr, Expr)> {
     const ITEM: &str = "item";
+    let left =
+        if matches!(item, SqlType::Numeric(_)) { typing.adapt(left, &operand_type(item))? } else { left };
+    if let Some(both) = numeric_comparison::beside_array(&left, operator, (&right, item), typing)? {
+        return Ok(both);
+    }
     let any = Expr::Placeholder(Placeholder::new_with_field(
         ITEM.to_owned(),
         Some(Arc::new(item.field(ITEM, true))),

@@ -9,7 +9,7 @@ use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, lit};
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use quiver_functions::{make_row, row_field, row_is_null, row_values};
-use quiver_types::from_datafusion;
+use quiver_types::{from_datafusion, holds_numerics};
 
 /// A row of named values, with the oid of its type if that is a relation's. `may_be_absent`: it is NULL where all its values are,
 /// as for the side of an outer join that has no row.
@@ -31,6 +31,8 @@ pub(in crate::bind) fn row(
                 value.cast_to(&SqlType::Unknown.arrow_type()).map_err(from_datafusion)?,
                 &SqlType::Unknown,
             ),
+            // Rows whose numbers are written with different scales must have one type.
+            value if oid.is_none() && holds_numerics(&typing.of(&value)?) => typing.with_own_scales(value)?,
             value => value,
         };
         fields.push((name, typing.of(&value)?));

@@ -7,7 +7,7 @@ use crate::bind::types::typing::Typing;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::int_math;
+use quiver_functions::{int_math, numeric_function};
 use quiver_types::{is_float, is_integer, is_number, without_modifier};
 
 /// 42883, or 42725 for an operand without a type.
@@ -47,6 +47,9 @@ pub(in crate::bind) fn negative(inner: Expr, typing: &Typing<'_>) -> Result<Expr
     if is_float(&ty) && !matches!(inner, Expr::Literal(..)) {
         let minus_one = typing.cast(literal(ScalarValue::Int16(Some(-1)), &SqlType::Int2), &ty)?;
         return Ok(Expr::BinaryExpr(BinaryExpr::new(boxed(inner), Operator::Multiply, boxed(minus_one))));
+    }
+    if let (SqlType::Numeric(_), Some(negate)) = (&ty, numeric_function("numeric_uminus")) {
+        return Ok(negate.call(vec![inner]));
     }
     if !is_integer(&ty) {
         return Ok(Expr::Negative(boxed(inner)));

@@ -7,7 +7,7 @@ use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{call, columns, in_place_of, project};
 use crate::bind::legacy::{casts_recursive_term, recursive_term_by_name};
 use crate::bind::names::scope::Cte;
-use crate::bind::types::keys;
+use crate::bind::types::{keys, modifiers};
 use arrow::datatypes::Schema;
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -23,7 +23,7 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_exec::WorkTable;
 use quiver_functions::typed_as;
 use quiver_parser::{at_span, folded};
-use quiver_types::{from_datafusion, to_datafusion};
+use quiver_types::{from_datafusion, holds_numerics, to_datafusion, without_modifier};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -69,6 +69,16 @@ impl Analyzer<'_> {
             self.with(with)?;
         }
         let mut first = self.body(left, &[], Untyped::AsText)?;
+        // Later rounds may have other scales than the first, unless the statement has given the column one.
+        let own_scales = |at| {
+            Some(first.type_at(at))
+                .filter(|ty| holds_numerics(ty) && !modifiers::keeps(&first.plan, at))
+                .as_ref()
+                .map(without_modifier)
+        };
+        let (types, names) =
+            ((0..first.names.len()).map(own_scales).collect::<Vec<_>>(), first.names.clone());
+        first = AnalyzedQuery { plan: first.typed_as(&types, self.binder)?, names, untyped: Vec::new() };
         let has_union = first.plan.exists(|node| Ok(matches!(node, LogicalPlan::Union(_)))).unwrap_or(true);
         first.plan = with_plain_fields(first.plan, has_union)?;
         // Later rounds may have NULL where the first has none.

@@ -21,7 +21,7 @@ use datafusion::logical_expr::{Aggregate, Case, Expr, GroupingSet, LogicalPlan, 
 use datafusion::sql::sqlparser::ast::{self, GroupByExpr};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::ConstraintKind;
-use quiver_functions::typed_as;
+use quiver_functions::{group_value, grouping_key, typed_as};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
@@ -246,11 +246,11 @@ impl Analyzer<'_> {
         let (mut names, mut shown) = (UniqueNames::beside(&input), Vec::new());
         for (at, (value, key)) in planned.iter_mut().zip(keys).enumerate() {
             let ty = typing.of(key)?;
-            if value.is_volatile() && keys::grouping_key(value, &ty).is_some() {
+            if value.is_volatile() && grouping_key(value, &ty).is_some() {
                 input = computed_once(input, value, &names.claim("group value"))?;
             }
-            let Some(grouped) = keys::grouping_key(value, &ty) else { continue };
-            let first = first_value(std::mem::replace(value, grouped), Vec::new());
+            let Some(grouped) = grouping_key(value, &ty) else { continue };
+            let first = group_value().call(vec![std::mem::replace(value, grouped)]);
             shown.push(at);
             aggregates.push(match key {
                 // A subquery finds the value under the name of its column.

@@ -1,16 +1,17 @@
 //! UNION, INTERSECT, EXCEPT and DISTINCT. Every column of a set operation has the type in which its two arms meet.
 
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
-use crate::bind::build::{alias, column, columns, in_place_of, null, project, union};
+use crate::bind::build::{UniqueNames, alias, column, columns, in_place_of, null, project, union};
 use crate::bind::context::Binder;
 use crate::bind::legacy::aligned_by_name;
 use crate::bind::operators::choices::meeting;
 use crate::bind::types::casts::labelled;
 use crate::bind::types::keys;
 use datafusion::common::{JoinType, NullEquality, ScalarValue};
-use datafusion::logical_expr::{Distinct, DistinctOn, Expr, Join, JoinConstraint, LogicalPlan};
+use datafusion::logical_expr::{Aggregate, Distinct, Expr, Join, JoinConstraint, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{SetOperator, SetQuantifier};
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::{group_value, grouping_key};
 use quiver_types::{from_datafusion, is_vector_like, literal_type, without_modifier};
 use std::sync::Arc;
 
@@ -152,17 +153,30 @@ pub(super) fn distinct(input: LogicalPlan, binder: &Binder) -> Result<LogicalPla
     }
     let input = Arc::new(in_one_form(input, binder)?);
     let (keys, outputs) = (row_keys(&input), columns(&input));
-    Ok(LogicalPlan::Distinct(match keys == outputs {
-        true => Distinct::All(input),
-        false => Distinct::On(DistinctOn::try_new(keys, outputs, None, input).map_err(from_datafusion)?),
-    }))
+    if keys == outputs {
+        return Ok(LogicalPlan::Distinct(Distinct::All(input)));
+    }
+    // A column that is grouped by a key shows the first value of each group.
+    let (mut names, mut groups, mut values) = (UniqueNames::beside(&input), Vec::new(), Vec::new());
+    for (at, (key, output)) in keys.into_iter().zip(&outputs).enumerate() {
+        if key == *output {
+            groups.push(key);
+        } else {
+            groups.push(key.alias(names.claim("group key")));
+            values.push(in_place_of(group_value().call(vec![output.clone()]), &input, at));
+        }
+    }
+    project(
+        LogicalPlan::Aggregate(Aggregate::try_new(input, groups, values).map_err(from_datafusion)?),
+        outputs,
+    )
 }
 
 /// The expressions by which the rows of a plan are equal, one for each column.
 fn row_keys(plan: &LogicalPlan) -> Vec<Expr> {
     let key = |(at, column): (usize, Expr)| {
         let ty = SqlType::of_field(plan.schema().field(at));
-        ty.and_then(|ty| keys::grouping_key(&column, &ty)).unwrap_or(column)
+        ty.and_then(|ty| grouping_key(&column, &ty)).unwrap_or(column)
     };
     columns(plan).into_iter().enumerate().map(key).collect()
 }

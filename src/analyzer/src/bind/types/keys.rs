@@ -1,4 +1,4 @@
-//! Where values are compared, sorted or grouped whose stored form does not say which are equal (intervals, JSON): by their
+//! Where values are compared, sorted or grouped whose stored form does not say which are equal (intervals, JSON, numerics): by their
 //! keys, or not at all.
 
 use super::typing::Typing;
@@ -13,7 +13,7 @@ use quiver_functions::{
     labelled_aggregate, one_zero, real_sum, windowed,
 };
 use quiver_parser::needs_label;
-use quiver_types::{is_vector_like, without_modifier};
+use quiver_types::{holds_numerics, is_vector_like, without_modifier};
 use std::sync::Arc;
 
 /// The value under its key; whatever else as it is.
@@ -34,12 +34,12 @@ pub(in crate::bind) fn both(
     types: (&SqlType, &SqlType),
 ) -> Option<(Expr, Expr)> {
     let (a, b) = types;
-    let numbers = |ty: &SqlType| matches!(ty, SqlType::Array(item) if matches!(**item, SqlType::Numeric(_)));
     let rows = |ty: &SqlType| matches!(ty, SqlType::Record(_));
-    let alike = without_modifier(a) == without_modifier(b) || numbers(a) && numbers(b) || rows(a) && rows(b);
+    let alike = without_modifier(a) == without_modifier(b) || rows(a) && rows(b);
     // Where equal values are stored alike, what is stored is compared: keys and joins can be looked up then.
-    let equality = matches!(operator, "=" | "<>" | "!=") && !has_several_forms(a);
-    if !alike || equality {
+    let is_stored_alike = !has_several_forms(a) && (a == b || !holds_numerics(a));
+    if !alike || is_stored_alike && matches!(operator, "=" | "<>" | "!=") || matches!(a, SqlType::Numeric(_))
+    {
         return None;
     }
     Some((key(a, left.clone())?, key(b, right.clone())?))
@@ -97,7 +97,8 @@ pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Ty
         return Ok(Expr::AggregateFunction(function));
     };
     match function.func.name() {
-        "min" | "max" if has_key(&ty) => {
+        // The bytes of numerics sort by value, and then by scale.
+        "min" | "max" if has_key(&ty) && !ty.is_variable_numeric() => {
             let asc = function.func.name() == "max";
             let by = Sort { expr: keyed(argument, typing)?, asc, nulls_first: true };
             function.params.order_by = vec![by];
@@ -198,20 +199,6 @@ pub(in crate::bind) fn check_order(ty: &SqlType) -> Result<()> {
 /// 42883 unless values of a type can be equal.
 pub(in crate::bind) fn check_equality(ty: &SqlType) -> Result<()> {
     check_comparable(ty, "an equality operator")
-}
-
-/// The key by which an interval, or an array of intervals, is grouped: `1 day` equals `24:00:00`, and DataFusion finds equal values by
-/// their bytes. Returns `None` for values of other types.
-pub(in crate::bind) fn grouping_key(value: &Expr, ty: &SqlType) -> Option<Expr> {
-    if has_intervals(ty) { key(ty, value.clone()) } else { None }
-}
-
-/// Whether a type is interval, or an array of intervals.
-pub(in crate::bind) fn has_intervals(ty: &SqlType) -> bool {
-    match ty {
-        SqlType::Array(item) => has_intervals(item),
-        ty => matches!(ty, SqlType::Interval(_)),
-    }
 }
 
 /// Whether the engine has groups by values of a type.

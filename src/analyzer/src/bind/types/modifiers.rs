@@ -70,7 +70,7 @@ fn origin_of(expr: &Expr, input: &LogicalPlan) -> Option<(u32, u16)> {
 }
 
 /// Whether a column of a plan is one of a table, or a cast.
-fn keeps(plan: &LogicalPlan, index: usize) -> bool {
+pub(in crate::bind) fn keeps(plan: &LogicalPlan, index: usize) -> bool {
     match plan {
         LogicalPlan::Projection(node) => node.expr.get(index).is_some_and(|it| told(it, &node.input)),
         LogicalPlan::Aggregate(node) => node.group_expr.get(index).is_some_and(|it| told(it, &node.input)),

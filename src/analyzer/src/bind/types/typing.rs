@@ -12,7 +12,9 @@ use quiver_parser::{is_lost_in_choice, needs_label};
 use quiver_types::catalog::{Choice, chosen_operator};
 use quiver_types::decode::value_from_text;
 use quiver_types::oids::{shows_name, type_oid};
-use quiver_types::{CastContext, CastStyle, from_datafusion, is_number, is_oid, is_text, without_modifier};
+use quiver_types::{
+    CastContext, CastStyle, from_datafusion, holds_numerics, is_number, is_oid, is_text, without_modifier,
+};
 use std::sync::Arc;
 
 /// Whether an expression is a literal or a parameter that has no type yet.
@@ -187,10 +189,7 @@ impl Typing<'_> {
                 self.style,
             );
         }
-        Ok(match to {
-            SqlType::Numeric(_) => numeric_literal(text, to, self.style)?,
-            _ => literal(value_from_text(to, text, &self.literal_style().input)?, to),
-        })
+        Ok(literal(value_from_text(to, text, &self.literal_style().input)?, to))
     }
 
     fn literal_style(&self) -> &Arc<CastStyle> {
@@ -215,6 +214,14 @@ impl Typing<'_> {
         }
         let style = if is_untyped(&expr) { self.literal_style() } else { self.style };
         cast_expr(expr, &from, to, CastContext::Explicit, style)
+    }
+
+    /// Numerics, or arrays of them, in the type in which each value has its own scale. Other values stay as they are.
+    pub(crate) fn with_own_scales(&self, expr: Expr) -> Result<Expr> {
+        match self.of(&expr)? {
+            ty if holds_numerics(&ty) => self.cast(expr, &without_modifier(&ty)),
+            _ => Ok(expr),
+        }
     }
 
     /// A parameter with the type that another use has given it meanwhile; any other expression as it is.
@@ -266,7 +273,6 @@ impl Typing<'_> {
 pub(crate) fn operand_type(ty: &SqlType) -> SqlType {
     match ty {
         SqlType::Varchar(_) | SqlType::Char => SqlType::Text,
-        SqlType::Numeric(_) => ty.clone(),
         other => without_modifier(other),
     }
 }
@@ -285,19 +291,6 @@ pub(crate) fn wider(a: SqlType, b: SqlType) -> SqlType {
         _ => 0,
     };
     if rank(&b) > rank(&a) { b } else { a }
-}
-
-/// Reads a number exactly: in the other operand's type if it fits there, so that columns need no cast.
-fn numeric_literal(text: &str, to: &SqlType, style: &Arc<CastStyle>) -> Result<Expr> {
-    let wide = value_from_text(&SqlType::Numeric(None), text, &style.input)?;
-    if let (SqlType::Numeric(Some(_)), Ok(value)) = (to, value_from_text(to, text, &style.input)) {
-        let back =
-            super::casts::cast_scalar(&value, to, &SqlType::Numeric(None), CastContext::Explicit, style)?;
-        if back == wide {
-            return Ok(literal(value, to));
-        }
-    }
-    Ok(literal(wide, &SqlType::Numeric(None)))
 }
 
 /// A vector value of a column's dimension.

@@ -11,6 +11,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::logical_expr::ColumnarValue;
+use quiver_base::numeric::bytes::keys;
 use sha2::{Digest, Sha256};
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, OnceLock};
@@ -69,7 +70,8 @@ impl Members {
     pub(super) fn of_items(items: ArrayRef, is_empty: bool) -> Result<Members> {
         let has_null = items.null_count() > 0;
         let values = if has_null { filter(&items, &is_not_null(&items)?)? } else { items };
-        Ok(Members::new(values, has_null, is_empty))
+        let keys = values.as_binary_opt::<i64>().map(|numerics| Arc::new(keys(numerics)) as ArrayRef);
+        Ok(Members::new(keys.unwrap_or(values), has_null, is_empty))
     }
 
     /// The values, and a NULL if the list has one.
@@ -114,7 +116,8 @@ impl Members {
     /// All items, if they are few and of a type whose equal values are written alike.
     pub(super) fn short(&self, max: usize) -> Result<Option<Vec<ScalarValue>>> {
         let ty = self.values.data_type();
-        if self.is_empty || self.values.len() >= max || ty.is_nested() || ty.is_floating() {
+        let has_several_forms = ty.is_nested() || ty.is_floating() || *ty == DataType::LargeBinary;
+        if self.is_empty || self.values.len() >= max || has_several_forms {
             return Ok(None);
         }
         let mut items = (0..self.values.len())
@@ -236,18 +239,12 @@ pub(crate) fn distinct(values: &ArrayRef) -> Result<ArrayRef> {
 /// Whether each value of one type of numbers is one of the other, too, and different ones stay different.
 pub(crate) fn widens_exactly(narrow: &DataType, wide: &DataType) -> bool {
     use DataType::{Decimal128, Decimal256, Float32, Float64, Int16, Int32};
-    let decimal = |ty: &DataType| match ty {
+    match wide {
+        // A bigint has 19 digits.
         Decimal128(precision, scale) | Decimal256(precision, scale) => {
-            Some((i32::from(*precision) - i32::from(*scale), i32::from(*scale)))
+            narrow.is_signed_integer() && i32::from(*precision) - i32::from(*scale) >= 19 && *scale >= 0
         }
-        _ => None,
-    };
-    match (decimal(narrow), decimal(wide)) {
-        (Some((whole, scale)), Some((most, digits))) => whole <= most && scale <= digits,
-        // As many digits as a bigint has.
-        (None, Some((most, digits))) => narrow.is_signed_integer() && most >= 19 && digits >= 0,
-        (Some(_), None) => false,
-        (None, None) => {
+        _ => {
             crate::expressions::lists::widens(narrow, wide)
                 || matches!((narrow, wide), (Float32 | Int16 | Int32, Float64) | (Int16, Float32))
         }

@@ -11,7 +11,7 @@ use arrow::datatypes::{DataType, Field, FieldRef, Schema};
 use datafusion::common::ScalarValue;
 use datafusion::common::config::ConfigOptions;
 use datafusion::error::Result;
-use datafusion::logical_expr::expr::{InList, ScalarFunction};
+use datafusion::logical_expr::expr::{Cast, InList, ScalarFunction};
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
@@ -82,27 +82,7 @@ impl OneOf {
 
 /// What a cast is of that loses nothing.
 fn uncast(expr: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn PhysicalExpr>> {
-    if let Some(cast) = expr.downcast_ref::<CastExpr>() {
-        return Some(cast.expr());
-    }
-    let call = expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == "cast")?;
-    // Of other types it may say more than Arrow's do.
-    call.args().first().filter(|_| is_decimal(call.return_type()))
-}
-
-/// The operand of a lossless cast in a logical plan.
-fn uncast_logical(expr: &Expr, ty: &DataType) -> Option<Expr> {
-    match expr {
-        Expr::Cast(cast) => Some((*cast.expr).clone()),
-        Expr::ScalarFunction(call) if call.func.name() == "cast" && is_decimal(ty) => {
-            call.args.first().cloned()
-        }
-        _ => None,
-    }
-}
-
-fn is_decimal(ty: &DataType) -> bool {
-    matches!(ty, DataType::Decimal128(..) | DataType::Decimal256(..))
+    expr.downcast_ref::<CastExpr>().map(CastExpr::expr)
 }
 
 impl ScalarUDFImpl for OneOf {
@@ -165,10 +145,10 @@ impl OneOf {
             return Ok(Some(Expr::InList(InList { expr, list, negated: self.negated })));
         }
         let mut known = (value.clone(), members);
-        if let Some(inner) = uncast_logical(value, &ty)
-            && let Some(members) = known.1.narrowed(&info.get_data_type(&inner)?)?
+        if let Expr::Cast(Cast { expr: inner, .. }) = value
+            && let Some(members) = known.1.narrowed(&info.get_data_type(inner)?)?
         {
-            known = (inner, members);
+            known = (inner.as_ref().clone(), members);
         }
         let (value, members) = known;
         let set = Arc::new(ScalarUDF::new_from_impl(Listed::new(members, self.negated)));

@@ -6,6 +6,7 @@ use arrow::compute::cast;
 use arrow::datatypes::{ArrowPrimitiveType, DataType, Float16Type, Float32Type, Float64Type};
 use half::f16;
 use hashbrown::{DefaultHashBuilder, HashTable};
+use quiver_base::numeric::bytes::keys;
 use quiver_base::{Error, Result};
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -32,6 +33,7 @@ impl Forms {
     pub(super) fn exist(ty: &DataType) -> bool {
         match ty {
             DataType::Boolean | DataType::FixedSizeBinary(_) | DataType::Utf8 | DataType::Binary => true,
+            DataType::LargeBinary => true,
             // Spans that are equal are written in many ways.
             DataType::Interval(_) => false,
             // Vectors.
@@ -44,6 +46,7 @@ impl Forms {
         let rows = values.len();
         let (bytes, ends) = match values.data_type() {
             DataType::Boolean => return Forms::of(&cast(values, &DataType::Int8)?),
+            DataType::LargeBinary => return Forms::of(&cast(&keys(values.as_binary()), &DataType::Binary)?),
             DataType::FixedSizeBinary(width) => {
                 let data = values.to_data();
                 let width = usize::try_from(*width).unwrap_or(0);

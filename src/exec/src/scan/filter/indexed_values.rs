@@ -3,12 +3,13 @@
 
 use super::passes;
 use arrow::array::{Array, ArrayRef, BinaryBuilder, BooleanArray, new_null_array};
-use arrow::compute::{cast, concat, nullif};
+use arrow::compute::{concat, nullif};
 use arrow::datatypes::{DataType, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
+use quiver_base::numeric::convert;
 use quiver_base::{ColumnId, Error, Result};
 use quiver_storage::{ComputedValues, batch_of, encode_key};
 use quiver_types::from_datafusion;
@@ -91,7 +92,7 @@ impl IndexedValues {
         let values = self.values.iter().map(evaluate).collect::<Result<Vec<_>>>()?;
         let value = match (&self.data_type, values.as_slice()) {
             (Some(wanted), [value]) if value.data_type() == wanted => value.clone(),
-            (Some(wanted), [value]) => cast(value, wanted)?,
+            (Some(wanted), [value]) => convert(value, wanted)?,
             (None, values) => one_key(values)?,
             _ => return Err(Error::internal("an index key of several values")),
         };

@@ -4,7 +4,7 @@ mod cache_key;
 pub(crate) mod indexed_values;
 
 use crate::context::Statement;
-use crate::expressions::columns::{ScanColumn, same, shifted};
+use crate::expressions::columns::{ScanColumn, same, shifted, without_numeric_keys};
 use crate::expressions::implication::implies;
 use crate::expressions::lists::Listed;
 use crate::expressions::resolve::Unknowns;
@@ -19,7 +19,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column as ColumnName, ScalarValue, internal_err};
 use datafusion::error::Result as DfResult;
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::expressions::{Column, Literal, lit};
 use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
 use datafusion::physical_optimizer::pruning::{PruningPredicate, PruningPredicateBuilder};
 use indexed_values::IndexedValues;
@@ -125,7 +125,15 @@ impl Predicate {
 
 impl fmt::Display for Predicate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.expr.fmt(f)
+        // DataFusion would show the first bytes of a numeric in the variable-length form.
+        let readable = self.expr.clone().transform_up(|expr| {
+            let value = expr.downcast_ref::<Literal>().map(Literal::value);
+            let Some(ScalarValue::LargeBinary(Some(numeric))) = value else {
+                return Ok(Transformed::no(expr));
+            };
+            Ok(Transformed::yes(lit(quiver_base::numeric::bytes::read(numeric).to_string())))
+        });
+        readable.map_or_else(|_| self.expr.clone(), |readable| readable.data).fmt(f)
     }
 }
 
@@ -194,7 +202,7 @@ impl ExprFilter {
     fn pruning(&self) -> Option<&PruningPredicate> {
         let build = || {
             let builder = PruningPredicateBuilder::new().with_file_schema(self.of.schema.clone());
-            builder.build(self.of.predicate.clone())
+            builder.build(without_numeric_keys(&self.of.predicate).ok()?)
         };
         self.pruning.get_or_init(build).as_deref()
     }
@@ -232,6 +240,7 @@ pub(crate) fn indexed_column(
     layout: &TableLayout,
     ids: &[Option<ColumnId>],
 ) -> Option<ColumnId> {
+    let expr = quiver_functions::under_numeric_key(expr).unwrap_or(expr);
     let has_index = |id: &ColumnId| {
         layout.lookups.iter().any(|def| def.column == *id && def.kind == LookupKind::Values)
             || layout.orders.iter().flat_map(|order| &order.keys).any(|key| key.column == *id)

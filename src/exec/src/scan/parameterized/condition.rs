@@ -9,7 +9,7 @@ use crate::scan::index_conditions::{self, bounds, indexed_arguments};
 use crate::short_circuit::{InOrder, inlined};
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::compute::cast;
-use arrow::datatypes::{FieldRef, Schema};
+use arrow::datatypes::{DataType, FieldRef, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
@@ -18,7 +18,8 @@ use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, InListExpr, lit};
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
-use quiver_base::ColumnId;
+use quiver_base::{ColumnId, SqlType};
+use quiver_functions::{Neighbour, is_numeric_neighbour};
 use quiver_storage::{Allowed, Constraint, LookupKind};
 use std::sync::Arc;
 
@@ -221,7 +222,7 @@ impl Comparison {
 
     fn fitted(&self, values: &ArrayRef) -> Option<ArrayRef> {
         let ty = self.field.data_type();
-        if values.data_type() == ty { Some(values.clone()) } else { cast(values, ty).ok() }
+        fitted(values, if let Test::Compare(op) = self.test { op } else { Operator::Eq }, ty).ok()
     }
 
     /// Appends what the comparison demands for one outer row. Returns false if no row can meet it.
@@ -265,10 +266,30 @@ impl Comparison {
     }
 }
 
+/// Values in the type of a column that `column op value` compares them with: rounded, or NULL if they are beyond its range.
+pub(crate) fn fitted(values: &ArrayRef, op: Operator, ty: &DataType) -> Result<ArrayRef> {
+    let is_numeric = |ty: &DataType| ty.is_decimal() || *ty == DataType::LargeBinary;
+    if values.data_type() == ty || !is_numeric(values.data_type()) {
+        return Ok(cast(values, ty)?);
+    }
+    let neighbour = match op {
+        Operator::Lt | Operator::GtEq => Neighbour::Ceiling,
+        Operator::LtEq | Operator::Gt => Neighbour::Floor,
+        _ => Neighbour::Equal,
+    };
+    // A bigint has 19 digits.
+    let form = SqlType::from_arrow(ty).filter(|_| is_numeric(ty)).unwrap_or(SqlType::Numeric(Some((19, 0))));
+    Ok(cast(&neighbour.of(values, &form).map_err(quiver_types::to_datafusion)?, ty)?)
+}
+
 /// An expression over the table without the conversions that keep different values different and in their order.
 pub(crate) fn uncast<'a>(expr: &'a Expression, table: &Schema) -> &'a Expression {
-    let call = expr.downcast_ref::<ScalarFunctionExpr>().map(|call| call.name());
+    let call = expr.downcast_ref::<ScalarFunctionExpr>();
     let [inner] = expr.children()[..] else { return expr };
+    if call.is_some_and(|call| is_numeric_neighbour(call.fun())) {
+        return uncast(inner, table);
+    }
+    let call = call.map(|call| call.name());
     let is_wider = || {
         let is_of_table = collect_columns(inner).iter().all(|column| column.index() < table.fields().len());
         let types =

@@ -7,7 +7,7 @@ mod aggregated;
 mod condition;
 mod first_rows;
 
-pub(crate) use condition::{IndexCondition, uncast};
+pub(crate) use condition::{IndexCondition, fitted, uncast};
 pub(crate) use first_rows::IndexLoop;
 
 use super::CollectionScanExec;

@@ -8,6 +8,7 @@ use quiver_base::{ColumnId, Error, Result, SqlType};
 use quiver_catalog::live_columns;
 use quiver_cluster::{ForeignKey, Table};
 use quiver_exec::{KeyEncoder, one_key};
+use quiver_functions::in_one_form;
 use quiver_types::{CastContext, CastStyle, cast_array, is_text, to_text_array};
 
 fn column_type(table: &Table, column: ColumnId) -> Result<SqlType> {
@@ -38,7 +39,7 @@ pub(super) fn converted(
             return Ok(nullif(&there, &distinct(&bare(&there, &wanted)?, &bare(array, &own)?)?)?);
         }
         let back = cast_or_null(&there, &wanted, &own, style)?;
-        Ok(nullif(&there, &distinct(&back, array)?)?)
+        Ok(nullif(&there, &distinct(&in_one_form(&back, &own)?, &in_one_form(array, &own)?)?)?)
     };
     keys.iter().zip(columns).zip(others).map(convert).collect()
 }
@@ -86,8 +87,21 @@ pub(super) fn in_order(parent: &Table, key: &ForeignKey, values: &[ArrayRef]) ->
         ordered.ok_or_else(|| Error::internal("a foreign key to other columns than its index has"))?;
     match index.nulls_equal {
         true => Ok(vec![one_key(&ordered)?]),
-        false => Ok(ordered),
+        false => as_keys(parent, index.columns.iter().map(|key| key.column), &ordered),
     }
+}
+
+/// The values of some columns as unique keys hold them: jsonb without the scales of its numbers.
+pub(super) fn as_keys(
+    table: &Table,
+    columns: impl Iterator<Item = ColumnId>,
+    values: &[ArrayRef],
+) -> Result<Vec<ArrayRef>> {
+    let key = |(values, column): (&ArrayRef, ColumnId)| match column_type(table, column)? {
+        SqlType::Jsonb => in_one_form(values, &SqlType::Jsonb),
+        _ => Ok(values.clone()),
+    };
+    values.iter().zip(columns).map(key).collect()
 }
 
 /// Which rows differ in any column.

@@ -1,7 +1,7 @@
 //! What is done at the end of a statement, or of the transaction: rows that refer to what is gone are found, by an index if there is one, and
 //! refused, deleted or changed, as their foreign key says.
 
-use super::keys::{KeySet, assigned, converted, in_order, shown};
+use super::keys::{KeySet, as_keys, assigned, converted, in_order, shown};
 use super::{OwnKey, References, find, none_null, places, push, some_of};
 use crate::dml::change::{ATTEMPTS_MAX, outrun};
 use crate::dml::insert::{batch_of, take_rows};
@@ -185,7 +185,9 @@ impl Subject {
         let columns = places(&self.table, &self.key.columns)?;
         let plan = binder.scan_with_places(&self.table)?;
         let names = plan.schema().columns();
-        let tests = columns.iter().zip(keys).map(|(place, keys)| {
+        let as_keys = |values| as_keys(&self.table, self.key.columns.iter().copied(), values);
+        let keys = as_keys(keys)?;
+        let tests = columns.iter().zip(&keys).map(|(place, keys)| {
             let column = live_columns(&self.table)[*place];
             equals_one_of(Expr::Column(names[*place].clone()), keys, &column.ty)
         });
@@ -198,7 +200,7 @@ impl Subject {
         held.read(stream).await?;
         let batch = arrow::compute::concat_batches(&schema, &held.batches)?;
         let values: Vec<ArrayRef> = columns.iter().map(|place| batch.column(*place).clone()).collect();
-        let found = KeySet::new(keys)?.find(&values)?;
+        let found = KeySet::new(&keys)?.find(&as_keys(&values)?)?;
         let positions: Vec<usize> = (0..found.len()).filter(|row| found[*row].is_some()).collect();
         let batch = take_rows(&batch, &positions)?;
         let number = |name: &str| -> Result<Vec<u64>> {

@@ -13,6 +13,7 @@ use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::{DataType, Int32Type, IntervalMonthDayNano, i256};
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use proptest::prelude::*;
+use quiver_base::numeric::{Numeric, NumericBuilder};
 use std::fs::File;
 use std::path::Path;
 
@@ -85,6 +86,10 @@ fn values(data_type: &DataType, rows: usize, nulls: usize) -> ArrayRef {
         DataType::Timestamp(_, zone) => {
             let array = all.map(|row| some(row).then(|| int(row))).collect::<TimestampMicrosecondArray>();
             Arc::new(array.with_timezone_opt(zone.clone()))
+        }
+        DataType::LargeBinary => {
+            let value = |row| Ok(some(row).then(|| Numeric::Small(int(row).into(), row as u32 % 30)));
+            NumericBuilder::collect(&SqlType::Numeric(None), all.len(), value).unwrap()
         }
         DataType::Decimal128(p, s) => {
             let array =
