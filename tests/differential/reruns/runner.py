@@ -119,9 +119,7 @@ class Runner:
         except ConnectionError as error:
             # Shrinking would lose the connection again and again, so the statement is reported as it is.
             self.changes.append(execution)
-            self.record(
-                Mismatch("lost connection", Answer("", "not read", []), Answer("08006", str(error), [])), []
-            )
+            self.record(Mismatch("lost connection", Answer("", "not read", []), Answer("08006", str(error), [])), [])
             return False
         if expected.sqlstate:
             self.tally.errors[expected.sqlstate] += 1
