@@ -1,4 +1,4 @@
-//! sum and avg of floats and intervals, with PostgreSQL's errors on overflow. Those of integers and numerics are in [`crate::numeric`].
+//! sum and avg of floats and intervals, with PostgreSQL's errors on overflow. Those of integers and numerics are in `numeric`.
 
 use super::checked_sum::{IntervalSum, float_sums, interval_sums};
 use super::float_sum::FloatSum;

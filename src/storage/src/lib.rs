@@ -22,7 +22,6 @@ mod lookup;
 mod manifest;
 mod memtable;
 mod merge;
-mod numerics;
 pub mod objects;
 mod open_files;
 mod ordered;

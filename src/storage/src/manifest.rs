@@ -6,8 +6,8 @@
 //! ```
 
 use crate::chunk::{Born, Chunk, gather};
+use crate::columns::numerics::{with_companions, without_companions};
 use crate::frame::{Format, Reader, put_block, put_u64s};
-use crate::numerics::{with_companions, without_companions};
 use crate::objects::ObjectRef;
 use crate::rows::{RowBatch, put_batch, take_batch};
 use crate::sealed::Sealed;

@@ -1,7 +1,7 @@
 //! Rows on their way into a shard, and the bytes they travel as.
 
+use crate::columns::numerics::{with_companions, without_companions};
 use crate::frame::{Format, Reader, put_block_of, put_u64s};
-use crate::numerics::{with_companions, without_companions};
 use crate::row_format::{fits, put_rows, take_rows};
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;

@@ -5,6 +5,7 @@ use crate::calendar::{Zone, instant_of_local_us, offset_at_s};
 use crate::catalog::{Reach, can_coerce};
 use crate::decode::{ColumnBuilder, InputStyle, parse_oid, rounded};
 use crate::encode::{ColumnEncoder, OutputStyle};
+use crate::errors::out_of_range;
 use crate::oids::type_oid;
 use crate::vector::{cast_vectors, has_cast};
 use crate::{is_integer, is_number, is_oid, is_text, numeric_casts, without_modifier};
@@ -326,12 +327,6 @@ fn limit_length(strings: &StringArray, to: &SqlType, context: CastContext) -> Re
         out.append_value(&text[..cut]);
     }
     Ok(Arc::new(out.finish()))
-}
-
-/// `integer out of range` and its brothers.
-pub fn out_of_range(to: &SqlType) -> Error {
-    let name = if is_oid(to) { "OID".to_owned() } else { to.to_string() };
-    Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("{name} out of range"))
 }
 
 /// 22003 for an int8 that is none. The smaller types stand for the oid of the same bits.

@@ -1,9 +1,16 @@
-//! DataFusion's errors as errors with a SQLSTATE, and ours as DataFusion's.
+//! DataFusion's errors as errors with a SQLSTATE, ours as DataFusion's, and the error that all casts share.
 
+use crate::is_oid;
 use arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
-use quiver_base::{Error, SqlState, without_debug_output};
+use quiver_base::{Error, SqlState, SqlType, without_debug_output};
 use std::error::Error as StdError;
+
+/// `integer out of range` and its brothers.
+pub fn out_of_range(to: &SqlType) -> Error {
+    let name = if is_oid(to) { "OID".to_owned() } else { to.to_string() };
+    Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("{name} out of range"))
+}
 
 /// Wraps our error so that it passes through DataFusion unchanged.
 pub fn to_datafusion(error: Error) -> DataFusionError {

@@ -16,10 +16,9 @@ pub mod oids;
 pub mod vector;
 
 pub use casts::{
-    CastContext, CastStyle, Clock, OidLookup, can_cast, cast_array, from_text, out_of_range,
-    to_text as to_text_array,
+    CastContext, CastStyle, Clock, OidLookup, can_cast, cast_array, from_text, to_text as to_text_array,
 };
-pub use errors::{from_datafusion, to_datafusion};
+pub use errors::{from_datafusion, out_of_range, to_datafusion};
 pub use kinds::{
     holds_numerics, is_float, is_integer, is_number, is_oid, is_text, is_unknown_field, is_vector_like,
     literal_type, only_value, without_modifier,

@@ -1,6 +1,6 @@
 //! Casts to and from `numeric`.
 
-use crate::casts::out_of_range;
+use crate::errors::out_of_range;
 use arrow::array::{Array, ArrayRef, AsArray, Float32Array, Float64Array, Int64Array};
 use arrow::datatypes::{DataType, Float64Type};
 use quiver_base::numeric::{Numeric, NumericBuilder, Numerics};

@@ -191,7 +191,7 @@ mod tests {
             nulls_first: bool,
         ) {
             let key = OrderKey { column: ColumnId(1), descending, nulls_first };
-            let numerics = crate::numerics::tests::numerics(&[&numerics[0], &numerics[1]]);
+            let numerics = crate::columns::numerics::tests::numerics(&[&numerics[0], &numerics[1]]);
             let arrays: [ArrayRef; 4] = [
                 Arc::new(numeric::bytes::keys(numerics.as_binary())),
                 Arc::new(BinaryArray::from_iter(bytes)),

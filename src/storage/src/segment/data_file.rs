@@ -2,8 +2,8 @@
 
 use super::source::Source;
 use super::{COMMIT_TS_FIELD_ID, COMPANION_FIELD_IDS, NAN_COLUMNS_KEY, SegmentMeta, object_error};
+use crate::columns::numerics::upgraded;
 use crate::damage::surviving;
-use crate::numerics::upgraded;
 use crate::objects::BlockMap;
 use arrow::array::ArrayRef;
 use arrow::datatypes::SchemaRef;

@@ -33,7 +33,7 @@ use quiver_base::{Error, SegmentId, ShardId};
 /// Parquet field ids of the columns that no user made: beyond any attnum; the first as Iceberg has it.
 const ROW_ID_FIELD_ID: i32 = 2_147_483_540;
 const COMMIT_TS_FIELD_ID: i32 = 2_147_483_530;
-/// The field id of a [numeric column's companion](crate::numerics) is that of the column plus this.
+/// The field id of a [numeric column's companion](crate::columns::numerics) is that of the column plus this.
 const COMPANION_FIELD_IDS: i32 = 1 << 20;
 
 /// File metadata: ids of float columns that hold a NaN, which Parquet's statistics leave out.

@@ -2,7 +2,7 @@
 
 use super::data_file::DataFile;
 use crate::columns::conform;
-use crate::numerics::converted;
+use crate::columns::numerics::converted;
 use crate::{ColumnDef, ColumnStats, TableLayout};
 use arrow::array::{ArrayRef, AsArray, Float32Array, Float64Array, UInt64Array};
 use arrow::datatypes::DataType;

@@ -1,5 +1,5 @@
 //! How Arrow types are stored where Parquet cannot hold them: an interval is 16 bytes, months i32, days i32, nanoseconds
-//! i64, little-endian; also inside arrays. [`crate::numerics`] covers numerics. Everything else is stored as it is.
+//! i64, little-endian; also inside arrays. [`crate::columns::numerics`] covers numerics. Everything else is stored as it is.
 
 use arrow::array::{Array, ArrayData, ArrayRef, make_array};
 use arrow::compute::{CastOptions, cast_with_options};
@@ -59,7 +59,7 @@ pub(super) fn convert(array: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
     if array.data_type() == to {
         return Ok(array.clone());
     }
-    if let Some(numerics) = crate::numerics::converted(array, to)? {
+    if let Some(numerics) = crate::columns::numerics::converted(array, to)? {
         return Ok(numerics);
     }
     if !array.data_type().is_nested() && !is_interval(array.data_type()) && !is_interval(to) {

@@ -7,10 +7,10 @@ use super::vector_spill::VectorSpill;
 use super::{
     COMMIT_TS_FIELD_ID, COMPANION_FIELD_IDS, NAN_COLUMNS_KEY, ROW_ID_FIELD_ID, object_error, unique_path,
 };
+use crate::columns::numerics::released_type;
 use crate::columns::{column_ids, conform};
 use crate::key::{KeyEncoder, key_hash};
 use crate::lookup::key_index::KeyIndexBuilder;
-use crate::numerics::released_type;
 use crate::objects::{ObjectRef, ObjectWriter};
 use crate::ordered::{ORDERED, OrderBuilder};
 use crate::{ColumnDef, KeyDef, LookupCode, LookupDef, OrderDef, SegmentMeta, StorageEnv, TableLayout};

@@ -2,7 +2,7 @@
 //! its place, and read the same log and segments during a rolling upgrade. Such a column is therefore written twice: as that
 //! decimal under its own id, and exactly as a companion column that those releases ignore.
 
-use crate::columns::{batch_of, column_id};
+use super::{batch_of, column_id};
 use arrow::array::{Array, ArrayRef, AsArray, Decimal256Array, ListArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, FieldRef, Schema};

@@ -1,6 +1,8 @@
 //! Stored columns by column id, and their conversion to what today's layout says they are.
 
-use crate::numerics::converted;
+pub(crate) mod numerics;
+
+use self::numerics::converted;
 use crate::{ColumnDef, TableLayout};
 use arrow::array::{ArrayRef, UInt32Array, new_null_array};
 use arrow::compute::{cast, take};
