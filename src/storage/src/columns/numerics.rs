@@ -137,7 +137,7 @@ pub(crate) mod tests {
     #[test]
     fn the_log_has_the_exact_values_and_the_decimals_of_earlier_releases() {
         let values = numerics(&["12.50", "-0.000000000000000000015", "NaN"]);
-        let schema = Schema::new(vec![column(1, "n", &SqlType::Numeric(None)).field]);
+        let schema = Schema::new(vec![column(ColumnId(1), "n", &SqlType::Numeric(None)).field]);
         let batch = RecordBatch::try_new(Arc::new(schema), vec![values.clone()]).unwrap();
         let released = with_companions(&batch).unwrap().column(0).clone();
         assert_eq!(&upgraded(released).unwrap(), &numerics(&["12.5", "-0.00000000000000000002", "NaN"]));
