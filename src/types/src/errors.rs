@@ -1,9 +1,16 @@
-//! DataFusion's errors as errors with a SQLSTATE, and ours as DataFusion's.
+//! DataFusion's errors as errors with a SQLSTATE, ours as DataFusion's, and the error that all casts share.
 
+use crate::is_oid;
 use arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
-use quiver_base::{Error, SqlState, without_debug_output};
+use quiver_base::{Error, SqlState, SqlType, without_debug_output};
 use std::error::Error as StdError;
+
+/// `integer out of range` and its brothers.
+pub fn out_of_range(to: &SqlType) -> Error {
+    let name = if is_oid(to) { "OID".to_owned() } else { to.to_string() };
+    Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("{name} out of range"))
+}
 
 /// Wraps our error so that it passes through DataFusion unchanged.
 pub fn to_datafusion(error: Error) -> DataFusionError {
@@ -157,6 +164,7 @@ fn type_name(arrow: &str) -> &str {
         "Utf8" | "LargeUtf8" | "Utf8View" => "text",
         "Null" => "unknown",
         "List(Float32)" => "vector",
+        "LargeBinary" => "numeric",
         other if other.starts_with("Decimal") => "numeric",
         other if other.starts_with("Timestamp") => "timestamp",
         other if other.starts_with("Time64") => "time",

@@ -11,15 +11,15 @@ mod errors;
 mod json_casts;
 mod kinds;
 pub mod nan;
+mod numeric_casts;
 pub mod oids;
 pub mod vector;
 
 pub use casts::{
-    CastContext, CastStyle, Clock, OidLookup, can_cast, cast_array, from_text, out_of_range,
-    to_text as to_text_array,
+    CastContext, CastStyle, Clock, OidLookup, can_cast, cast_array, from_text, to_text as to_text_array,
 };
-pub use errors::{from_datafusion, to_datafusion};
+pub use errors::{from_datafusion, out_of_range, to_datafusion};
 pub use kinds::{
-    is_float, is_integer, is_number, is_oid, is_text, is_unknown_field, is_vector_like, literal_type,
-    only_value, without_modifier,
+    holds_numerics, is_float, is_integer, is_number, is_oid, is_text, is_unknown_field, is_vector_like,
+    literal_type, only_value, without_modifier,
 };
