@@ -76,6 +76,7 @@ OTHERS = [
     "SELECT count(*), count(i.id) FROM generate_series(%(n)s::int, 130) g LEFT JOIN items i ON i.id > g",
     # The keys pass through an aggregate or a union.
     "SELECT a.id, (SELECT count(*) FROM items WHERE owner = a.n) FROM asked a WHERE a.id > %(n)s",
+    "SELECT a.id, (SELECT sum(price) FROM items WHERE kind = a.n %% 4 AND code = a.id) FROM asked a WHERE a.id > %(n)s",
     "SELECT a.id, x.total FROM asked a JOIN (SELECT kind, sum(id) total FROM items GROUP BY 1) x ON kind = a.n - %(n)s",
     "SELECT a.id, x.id FROM asked a JOIN (SELECT id FROM items UNION ALL SELECT code FROM items) x ON x.id = a.n + %(n)s",
     # Another order is cheaper than the written one.

@@ -131,9 +131,10 @@ fn of_aggregate(
 /// Whether an aggregate may show the order that its rows are sorted in.
 fn collects_in_order(aggregate: &Aggregate) -> bool {
     let shows = |expr: &Expr| match expr.clone().unalias() {
-        Expr::AggregateFunction(function) => {
-            !matches!(function.func.name(), "count" | "sum" | "avg" | "min" | "max" | "bool_and" | "bool_or")
-        }
+        Expr::AggregateFunction(function) => !matches!(
+            function.func.name(),
+            "count" | "sum" | "total" | "avg" | "min" | "max" | "bool_and" | "bool_or"
+        ),
         _ => true,
     };
     let sorted = |plan: &LogicalPlan| Ok(matches!(plan, LogicalPlan::Sort(_)));
@@ -142,7 +143,7 @@ fn collects_in_order(aggregate: &Aggregate) -> bool {
 
 /// What an aggregate gives for no rows; `None` if that is not known.
 pub(super) fn of_no_rows(expr: &Expr) -> Option<ScalarValue> {
-    const NULL: [&str; 20] = [
+    const NULL: [&str; 21] = [
         "array_agg",
         "avg",
         "bit_and",
@@ -159,6 +160,7 @@ pub(super) fn of_no_rows(expr: &Expr) -> Option<ScalarValue> {
         "stddev_samp",
         "string_agg",
         "sum",
+        "total",
         "var",
         "var_pop",
         "var_samp",

@@ -14,27 +14,25 @@ const ROWS: usize = 500;
 /// A plan with slots, as a statement keeps it.
 struct Kept<'a> {
     fixture: &'a Fixture,
-    plan: Arc<dyn ExecutionPlan>,
-    slots: Arc<Slots>,
+    reusable: ReusablePlan,
 }
 
 impl Kept<'_> {
     async fn of<'a>(fixture: &'a Fixture, filter: &str) -> Kept<'a> {
         let state = fixture.context.state();
         let plan = state.create_logical_plan(&format!("SELECT id FROM docs WHERE {filter}")).await.unwrap();
-        let slots = Arc::new(Slots::default());
-        let plan = with_slots(state.optimize(&typed(plan)).unwrap(), &slots, &mut Vec::new()).unwrap();
-        let plan = state.query_planner().create_physical_plan(&plan, &state).await.unwrap();
-        Kept { fixture, plan, slots }
+        let reusable =
+            ReusablePlan::of(&state, state.optimize(&typed(plan)).unwrap(), &|_| None).await.unwrap();
+        Kept { fixture, reusable }
     }
 
     fn is_looked_up(&self) -> bool {
-        displayable(self.plan.as_ref()).indent(false).to_string().contains("key lookup=docs_id_idx")
+        displayable(self.reusable.plan.as_ref()).indent(false).to_string().contains("key lookup=docs_id_idx")
     }
 
     async fn ids(&self, value: impl Into<ScalarValue>) -> DfResult<Vec<i64>> {
-        self.slots.fill(vec![value.into()]);
-        let plan = reset_plan_states(self.plan.clone())?;
+        self.reusable.fill(vec![value.into()]);
+        let plan = self.reusable.restarted()?;
         let rows = collect(plan, self.fixture.context.task_ctx()).await?;
         let ids = rows.iter().flat_map(|batch| batch.column(0).as_primitive::<Int64Type>().values().to_vec());
         Ok(ids.collect())
