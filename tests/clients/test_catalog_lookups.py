@@ -116,19 +116,13 @@ def connection(url):
 
 
 def rows(connection, query, params=None, prepare=False):
-    return sorted(
-        connection.execute(query, params, prepare=prepare).fetchall(), key=repr
-    )
+    return sorted(connection.execute(query, params, prepare=prepare).fetchall(), key=repr)
 
 
 def without_lookups(connection, query):
-    connection.execute(
-        "SET quiver.enable_optional_rules = off; SET quiver.enable_plan_cache = off"
-    )
+    connection.execute("SET quiver.enable_optional_rules = off; SET quiver.enable_plan_cache = off")
     found = rows(connection, query)
-    connection.execute(
-        "RESET quiver.enable_optional_rules; RESET quiver.enable_plan_cache"
-    )
+    connection.execute("RESET quiver.enable_optional_rules; RESET quiver.enable_plan_cache")
     return found
 
 
@@ -151,16 +145,11 @@ def test_a_lookup_finds_every_row_with_its_key(connection, relation):
 
 @pytest.mark.parametrize("query", ABOUT_ONE_TABLE)
 def test_repeated_executions_return_the_rows_of_whole_scans(connection, query):
-    expected = {
-        name: without_lookups(connection, query.format(f"'{name}'"))
-        for name in ["doc", "acc", "names"]
-    }
+    expected = {name: without_lookups(connection, query.format(f"'{name}'")) for name in ["doc", "acc", "names"]}
     assert expected["doc"]
     for name in [*expected, *expected]:
         assert rows(connection, query.format(f"'{name}'")) == expected[name]
-        assert (
-            rows(connection, query.format("%s"), [name], prepare=True) == expected[name]
-        )
+        assert rows(connection, query.format("%s"), [name], prepare=True) == expected[name]
 
 
 @pytest.mark.parametrize("query", UNRESTRICTED)
@@ -174,15 +163,11 @@ def test_rows_that_matter_are_not_left_out(connection, query):
 @pytest.mark.parametrize("query", ABOUT_ONE_TABLE)
 def test_other_tables_generate_no_rows(connection, query):
     def generated():
-        plan = connection.execute(
-            "EXPLAIN (ANALYZE, VERBOSE) " + query.format("'doc'")
-        ).fetchall()
+        plan = connection.execute("EXPLAIN (ANALYZE, VERBOSE) " + query.format("'doc'")).fetchall()
         return [int(count) for count in re.findall(r"rows_generated=(\d+)", str(plan))]
 
     def create(numbers):
-        connection.execute(
-            ";".join(f"CREATE TABLE t{n} (id serial PRIMARY KEY)" for n in numbers)
-        )
+        connection.execute(";".join(f"CREATE TABLE t{n} (id serial PRIMARY KEY)" for n in numbers))
 
     with connection.transaction(force_rollback=True):
         create(range(10))
@@ -194,9 +179,7 @@ def test_other_tables_generate_no_rows(connection, query):
 def test_cached_plans_follow_ddl_and_the_search_path(connection, url):
     def check(*names):
         for _ in range(3):
-            assert [
-                row[0] for row in rows(connection, CONSTRAINTS.format("'changing'"))
-            ] == list(names)
+            assert [row[0] for row in rows(connection, CONSTRAINTS.format("'changing'"))] == list(names)
             assert [
                 row[0]
                 for row in rows(
@@ -213,13 +196,9 @@ def test_cached_plans_follow_ddl_and_the_search_path(connection, url):
         other.execute("ALTER TABLE changing RENAME CONSTRAINT first TO renamed")
     check("renamed")
     with connection.transaction(force_rollback=True):
-        connection.execute(
-            "DROP TABLE changing; CREATE TABLE changing (b int CONSTRAINT uncommitted CHECK (b > 0))"
-        )
+        connection.execute("DROP TABLE changing; CREATE TABLE changing (b int CONSTRAINT uncommitted CHECK (b > 0))")
         check("uncommitted")
-        connection.execute(
-            "CREATE TABLE other.changing (c int CONSTRAINT elsewhere UNIQUE)"
-        )
+        connection.execute("CREATE TABLE other.changing (c int CONSTRAINT elsewhere UNIQUE)")
         check("uncommitted")
         connection.execute("SET search_path = other")
         check("elsewhere")
@@ -231,9 +210,7 @@ def test_cached_plans_follow_ddl_and_the_search_path(connection, url):
 
 def test_a_cast_that_has_not_run_yet_sees_later_ddl(connection):
     with connection.transaction(force_rollback=True):
-        connection.execute(
-            "CREATE TABLE listed (name text); PREPARE found AS SELECT name::regclass::text FROM listed"
-        )
+        connection.execute("CREATE TABLE listed (name text); PREPARE found AS SELECT name::regclass::text FROM listed")
         for _ in range(3):
             assert rows(connection, "EXECUTE found") == []
         connection.execute("CREATE TABLE later (); INSERT INTO listed VALUES ('later')")
@@ -242,9 +219,7 @@ def test_a_cast_that_has_not_run_yet_sees_later_ddl(connection):
 
 def test_a_cached_plan_reports_the_current_number_of_rows(connection):
     connection.execute("CREATE TABLE counted (n int)")
-    connection.execute(
-        "PREPARE size(name) AS SELECT reltuples FROM pg_class WHERE relname = $1"
-    )
+    connection.execute("PREPARE size(name) AS SELECT reltuples FROM pg_class WHERE relname = $1")
     for count in range(1, 5):
         connection.execute("INSERT INTO counted VALUES (1)")
         assert rows(connection, "EXECUTE size('counted')") == [(count,)]

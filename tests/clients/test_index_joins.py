@@ -41,8 +41,10 @@ INDEXED = [
     "i.id = ANY (ARRAY[a.n, a.n + 1, NULL])",
     "i.price = a.n",
     "i.weight = a.n * -0.0::float8 AND i.id < 400",
-    "i.at >= timestamptz '2024-01-01' + a.id * interval '1 hour'"
-    " AND i.at < timestamptz '2024-01-01 00:03' + a.id * interval '1 hour'",
+    (
+        "i.at >= timestamptz '2024-01-01' + a.id * interval '1 hour'"
+        " AND i.at < timestamptz '2024-01-01 00:03' + a.id * interval '1 hour'"
+    ),
     "i.owner = a.n AND i.at > timestamptz '2024-01-04' + a.id * interval '1 minute'",
     "(i.owner, i.at) > (a.id, timestamptz '2024-01-04') AND i.owner <= a.id",
     "lower(i.name) = 'name ' || a.n",
@@ -80,14 +82,22 @@ OTHERS = [
     "SELECT a.id, x.total FROM asked a JOIN (SELECT kind, sum(id) total FROM items GROUP BY 1) x ON kind = a.n - %(n)s",
     "SELECT a.id, x.id FROM asked a JOIN (SELECT id FROM items UNION ALL SELECT code FROM items) x ON x.id = a.n + %(n)s",
     # Another order is cheaper than the written one.
-    "SELECT i.id, j.id, r.name FROM items i JOIN items j ON j.code = i.id JOIN owners o ON o.id = i.owner"
-    " JOIN regions r ON r.id = o.region JOIN asked a ON a.n = i.id WHERE a.id > %(n)s",
-    "SELECT i.id, o.id, r.name FROM items i LEFT JOIN owners o ON o.id = i.owner LEFT JOIN regions r ON r.id = o.region"
-    " JOIN asked a ON a.n = i.id AND coalesce(r.id, 0) <= a.id WHERE a.id > %(n)s",
-    "SELECT i.id FROM (SELECT * FROM items i WHERE NOT EXISTS (SELECT FROM items j WHERE j.code = i.id + 800)) i"
-    " JOIN asked a ON a.n = i.id WHERE a.id > %(n)s",
-    "WITH RECURSIVE w(id, n) AS (SELECT %(n)s::int, 0 UNION SELECT CASE WHEN i.id = w.id THEN i.code ELSE i.id END, n + 1"
-    " FROM w JOIN items i ON i.id = w.id OR i.code = w.id WHERE n < 3) SELECT * FROM w",
+    (
+        "SELECT i.id, j.id, r.name FROM items i JOIN items j ON j.code = i.id JOIN owners o ON o.id = i.owner"
+        " JOIN regions r ON r.id = o.region JOIN asked a ON a.n = i.id WHERE a.id > %(n)s"
+    ),
+    (
+        "SELECT i.id, o.id, r.name FROM items i LEFT JOIN owners o ON o.id = i.owner LEFT JOIN regions r ON r.id = o.region"
+        " JOIN asked a ON a.n = i.id AND coalesce(r.id, 0) <= a.id WHERE a.id > %(n)s"
+    ),
+    (
+        "SELECT i.id FROM (SELECT * FROM items i WHERE NOT EXISTS (SELECT FROM items j WHERE j.code = i.id + 800)) i"
+        " JOIN asked a ON a.n = i.id WHERE a.id > %(n)s"
+    ),
+    (
+        "WITH RECURSIVE w(id, n) AS (SELECT %(n)s::int, 0 UNION SELECT CASE WHEN i.id = w.id THEN i.code ELSE i.id END, n + 1"
+        " FROM w JOIN items i ON i.id = w.id OR i.code = w.id WHERE n < 3) SELECT * FROM w"
+    ),
 ]
 
 

@@ -10,8 +10,12 @@ ORDER = "ORDER BY v <-> '[100.3,0.1]' LIMIT 5"
 @pytest.fixture(params=[("hnsw", 1), ("ivfflat", 3)], ids=["hnsw", "ivfflat in shards"])
 def docs(admin, request):
     method, shards = request.param
-    admin.execute(f"CREATE TABLE docs (id int PRIMARY KEY, owner int, meta jsonb, v vector(2)) WITH (shards = {shards})")
-    admin.execute("INSERT INTO docs SELECT g, g % 1000, jsonb_build_object('n', g), ARRAY[g, g % 3]::vector FROM generate_series(1, 10000) g")
+    admin.execute(
+        f"CREATE TABLE docs (id int PRIMARY KEY, owner int, meta jsonb, v vector(2)) WITH (shards = {shards})"
+    )
+    admin.execute(
+        "INSERT INTO docs SELECT g, g % 1000, jsonb_build_object('n', g), ARRAY[g, g % 3]::vector FROM generate_series(1, 10000) g"
+    )
     admin.execute("CREATE TABLE owners (id int PRIMARY KEY, name text)")
     admin.execute("INSERT INTO owners SELECT g, 'owner ' || g FROM generate_series(0, 999) g")
     admin.execute(f"CREATE INDEX ON docs USING {method} (v vector_l2_ops)")
@@ -61,9 +65,13 @@ def test_joins_are_tried_on_candidates(docs):
     rounds, search = strategies(docs, f"{join} WHERE name = 'owner 700'")
     assert rounds.endswith("then complete plan")
     assert search == "bitmap"
-    assert strategies(docs, "SELECT id FROM docs d WHERE id = 1 OR EXISTS (SELECT FROM owners o WHERE o.id = d.owner)") == ["candidates"]
+    assert strategies(
+        docs, "SELECT id FROM docs d WHERE id = 1 OR EXISTS (SELECT FROM owners o WHERE o.id = d.owner)"
+    ) == ["candidates"]
 
 
 def test_each_branch_of_a_union_chooses_for_itself(docs):
-    docs.execute("CREATE VIEW two AS SELECT * FROM docs WHERE owner = 90 UNION ALL SELECT * FROM docs WHERE owner <> 90")
+    docs.execute(
+        "CREATE VIEW two AS SELECT * FROM docs WHERE owner = 90 UNION ALL SELECT * FROM docs WHERE owner <> 90"
+    )
     assert strategies(docs, "SELECT id FROM two WHERE meta->>'n' <> '100'") == ["bitmap", "candidates"]
