@@ -10,7 +10,7 @@ use arrow::record_batch::RecordBatch;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::numeric::{NumericBuilder, trimmed_documents};
-use quiver_base::{ColumnId, Error, FIELD_ID_KEY, Result, SqlType, TableId};
+use quiver_base::{ColumnId, Error, FIELD_ID_KEY, IndexId, Result, SqlType, TableId};
 use quiver_storage::{
     ColumnDef, ComputedColumn, ComputedValues, Indexed, KeyDef, LookupDef, OrderDef, OrderKey, TableLayout,
     VectorIndexDef,
@@ -174,7 +174,8 @@ impl Layouts {
             return None;
         }
         let condition = if index.predicate.is_some() { Some(computed(KeyPart::Condition)?) } else { None };
-        Some(OrderDef { id: index.id, keys, condition })
+        let file_id = if may_compute_numerics(table, index) { IndexId(!index.id.0) } else { index.id };
+        Some(OrderDef { id: index.id, file_id, keys, condition })
     }
 
     fn computed(
@@ -192,9 +193,10 @@ impl Layouts {
             KeyPart::One(at) => key_type(table, &index.columns[at]),
             KeyPart::First => key_type(table, &index.columns[0]),
         };
-        // Earlier releases hashed such keys with their scales. Under other ids, their key files are not used.
         let is_trimmed = index.unique && ty == SqlType::Jsonb && matches!(part, KeyPart::One(_));
-        let mut number = index.id.0.wrapping_mul(8).wrapping_add(if is_trimmed { 4 } else { 0 });
+        // Earlier releases computed other values for these keys. Under other ids, their files are not used.
+        let has_changed = is_trimmed || may_compute_numerics(table, index);
+        let mut number = index.id.0.wrapping_mul(8).wrapping_add(if has_changed { 4 } else { 0 });
         let id = loop {
             let id = ColumnId((FIRST + number % (u32::from(u16::MAX) - FIRST)) as u16);
             if others.iter().all(|other| other.def.id != id) {
@@ -246,6 +248,25 @@ fn key_type(table: &Table, key: &KeyColumn) -> SqlType {
             column.map_or(SqlType::Text, |column| column.ty.clone())
         }
     }
+}
+
+/// Whether an expression or the predicate of an index may compute with numerics, whose digits and scales were different up to release
+/// 2da26a9. The answer is part of the format. A needless yes only costs a second build of the files.
+fn may_compute_numerics(table: &Table, index: &Index) -> bool {
+    let is_numeric = |ty: &SqlType| match ty {
+        SqlType::Array(item) => matches!(**item, SqlType::Numeric(_)),
+        ty => matches!(ty, SqlType::Numeric(_)),
+    };
+    let expressions = index.columns.iter().filter_map(|key| key.expression.as_ref());
+    expressions.chain(&index.predicate).any(|text| {
+        let sql = text.sql.to_ascii_lowercase();
+        let mut read = table.columns.iter().filter(|column| text.columns.contains(&column.id));
+        let has_fraction = |pair: &[u8]| matches!(pair, [b'0'..=b'9', b'.' | b'e'] | [b'.', b'0'..=b'9']);
+        is_numeric(&text.ty)
+            || read.any(|column| is_numeric(&column.ty))
+            || ["numeric", "dec", "extract"].iter().any(|word| sql.contains(word))
+            || sql.as_bytes().windows(2).any(has_fraction)
+    })
 }
 
 /// Unique keys of type jsonb, in which 1.0 and 1.00 are one value.

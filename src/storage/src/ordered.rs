@@ -26,6 +26,8 @@ use quiver_base::{ColumnId, IndexId};
 pub struct OrderDef {
     /// The index's oid.
     pub id: IndexId,
+    /// The id under which manifests list its files. It differs from `id` if files of earlier releases must not be used.
+    pub file_id: IndexId,
     /// The index's keys, up to the first one of a type that it does not [take](Self::takes).
     pub keys: Vec<OrderKey>,
     /// Of a partial index, a computed column that is NULL for the rows that it leaves out.

@@ -149,7 +149,7 @@ impl Run<'_> {
         }
         for def in wanted_orders(self.env, self.layout, sealed) {
             let object = sealed.segment.write_order(self.shard, self.layout, def)?;
-            lookups.push((def.id, ORDERED.0, ORDERED.1, object));
+            lookups.push((def.file_id, ORDERED.0, ORDERED.1, object));
         }
         let remove = undeclared(self.layout, sealed);
         Ok(Change::Graphs { segment, add, vectors, remove, lookups })
@@ -243,7 +243,7 @@ pub(crate) fn wanted_orders<'a>(
 ) -> Vec<&'a OrderDef> {
     let meta = sealed.meta();
     let is_large = meta.rows as usize >= env.options.index_rows_min;
-    let lacks = |def: &&OrderDef| is_large && meta.order(def.id).is_none();
+    let lacks = |def: &&OrderDef| is_large && meta.order(def.file_id).is_none();
     layout.orders.iter().filter(lacks).collect()
 }
 
@@ -252,7 +252,7 @@ pub(crate) fn undeclared(layout: &TableLayout, sealed: &Sealed) -> Vec<IndexId> 
     let graphs = sealed.meta().graphs.iter().map(|(id, _)| *id);
     let gone = graphs.filter(|id| layout.vector_index(*id).is_none());
     let declares = |id: &IndexId| {
-        layout.lookups.iter().any(|def| def.id == *id) || layout.orders.iter().any(|def| def.id == *id)
+        layout.lookups.iter().any(|def| def.id == *id) || layout.orders.iter().any(|def| def.file_id == *id)
     };
     let lookups = sealed.meta().lookups.iter().map(|(id, ..)| *id);
     gone.chain(lookups.filter(|id| !declares(id))).collect()

@@ -236,10 +236,10 @@ impl Segment {
     /// The rows in an index's order. A segment that has no file for it makes an index in memory, once.
     pub(crate) fn order(&self, layout: &TableLayout, def: &OrderDef) -> Result<Arc<OrderIndex>> {
         self.parts.orders.get_while(
-            def.id,
+            def.file_id,
             |index| index.is_whole(),
             || {
-                let Some(object) = self.meta.order(def.id) else {
+                let Some(object) = self.meta.order(def.file_id) else {
                     return Ok(Arc::new(self.order_codes(layout, def)?.build()?));
                 };
                 let index = OrderIndex::open(&self.parts.env.objects.map(object)?, self.meta.rows);

@@ -283,7 +283,7 @@ impl SegmentWriter {
         for (def, _, index) in self.orders {
             let mut object = objects.create(&unique_path(shard, segment, &def.id.to_string(), "order"))?;
             index.write(&mut object)?;
-            lookups.push((def.id, ORDERED.0, ORDERED.1, keep(object.finish()?)));
+            lookups.push((def.file_id, ORDERED.0, ORDERED.1, keep(object.finish()?)));
         }
         let row_ids =
             self.row_ids.finish().ok_or_else(|| Error::internal("too many rows for one segment"))?;

@@ -194,13 +194,19 @@ fn the_file_is_plain_parquet() {
     let file = File::open(fixture.dir.path().join(&meta.data.path)).unwrap();
     let reader = ParquetRecordBatchReaderBuilder::try_new(file).unwrap();
     let schema = reader.schema().clone();
-    assert_eq!(schema.fields().len(), layout.columns.len() + 2);
+    let has_companion = |column: &&ColumnDef| *column.field.data_type() == DataType::LargeBinary;
+    let companions = layout.columns.iter().filter(has_companion).count();
+    assert_eq!(schema.fields().len(), layout.columns.len() + companions + 2);
     for (field, column) in schema.fields().iter().zip(&layout.columns) {
         assert_eq!(field.name(), column.field.name());
         assert_eq!(field.metadata()[FIELD_ID_KEY], column.id.to_string());
         let interval = matches!(column.field.data_type(), DataType::Interval(_));
         let nested_interval = matches!(column.field.data_type(), DataType::List(item) if matches!(item.data_type(), DataType::Interval(_)));
-        assert_eq!(field.data_type() == column.field.data_type(), !interval && !nested_interval);
+        if has_companion(&column) {
+            assert_eq!(*field.data_type(), DataType::Decimal256(76, 20));
+        } else {
+            assert_eq!(field.data_type() == column.field.data_type(), !interval && !nested_interval);
+        }
     }
     let read: Vec<_> = reader.build().unwrap().collect::<Result<_, _>>().unwrap();
     let rows = arrow::compute::concat_batches(&schema, &read).unwrap();

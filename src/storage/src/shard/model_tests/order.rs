@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 pub(super) fn orders() -> Vec<OrderDef> {
     let key = |column, descending, nulls_first| OrderKey { column, descending, nulls_first };
-    let order = |id, keys| OrderDef { id: IndexId(id), keys, condition: None };
+    let order = |id, keys| OrderDef { id: IndexId(id), file_id: IndexId(id), keys, condition: None };
     vec![
         order(101, vec![key(KEY, false, false)]),
         order(102, vec![key(BODY, true, true), key(KEY, false, false)]),
