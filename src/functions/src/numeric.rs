@@ -14,7 +14,7 @@ pub use operators::numeric_result_type;
 
 use super::{Args, Function};
 use crate::recipe::Recipe;
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, ListArray};
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use num_bigint::BigInt;
 use quiver_base::numeric::{
@@ -63,6 +63,12 @@ fn overloads() -> Vec<Function> {
             2 => buckets_among(args),
             _ => integers(args, |values| bucket(values).map(Some)),
         }),
+        Function::typed(
+            "trim_scales",
+            Volatility::Immutable,
+            |types| Ok(types[0].clone()),
+            |args| trimmed(args.array(0)),
+        ),
         Function::typed(
             "nullif",
             Volatility::Immutable,
@@ -138,7 +144,8 @@ fn integers<const N: usize>(
     body: impl Fn(&[Numeric; N]) -> Result<Option<i32>>,
 ) -> Result<ArrayRef> {
     let operands = Operands::new(args)?;
-    let results = (0..args.rows()).map(|row| operands.get(row).as_ref().map_or(Ok(None), &body));
+    let results = (0..args.rows())
+        .map(|row| check_interrupts().and_then(|()| operands.get(row).as_ref().map_or(Ok(None), &body)));
     Ok(Arc::new(results.collect::<Result<Int32Array>>()?))
 }
 
@@ -169,6 +176,16 @@ fn rounding(name: &str, rounding: Rounding) -> Function {
         }),
     });
     function.keeping_constants()
+}
+
+/// Numerics in the variable-length form, or arrays of them, without trailing zeros, so that equal values have equal bytes.
+fn trimmed(array: &ArrayRef) -> Result<ArrayRef> {
+    if let Some(lists) = array.as_list_opt::<i32>() {
+        let (item, offsets, items, nulls) = lists.clone().into_parts();
+        return Ok(Arc::new(ListArray::try_new(item, offsets, trimmed(&items)?, nulls)?));
+    }
+    let values = Numerics::new(array)?;
+    NumericBuilder::collect(&NUMERIC, array.len(), |row| Ok(values.get(row).map(|value| value.trimmed())))
 }
 
 fn sign(x: &Numeric) -> Numeric {

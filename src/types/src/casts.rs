@@ -256,6 +256,7 @@ pub fn to_text(array: &ArrayRef, from: &SqlType, style: &CastStyle) -> Result<St
             strings.append_value(if value { "true" } else { "false" });
             continue;
         }
+        quiver_base::check_interrupts()?;
         encoder.text(row, &mut bytes)?;
         strings.append_value(String::from_utf8_lossy(&bytes));
     }

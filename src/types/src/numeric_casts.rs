@@ -4,7 +4,7 @@ use crate::errors::out_of_range;
 use arrow::array::{Array, ArrayRef, AsArray, Float32Array, Float64Array, Int64Array};
 use arrow::datatypes::{DataType, Float64Type};
 use quiver_base::numeric::{Numeric, NumericBuilder, Numerics};
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
 use std::sync::Arc;
 
 /// Integers or numerics as values of a numeric type.
@@ -36,6 +36,7 @@ pub(crate) fn from_floats(array: &ArrayRef, from: &SqlType, to: &SqlType) -> Res
 pub(crate) fn to_floats(array: &ArrayRef, to: &SqlType) -> Result<ArrayRef> {
     let values = Numerics::new(array)?;
     let nearest = |value: Numeric| {
+        check_interrupts()?;
         let float = if *to == SqlType::Float4 { value.to_f32().into() } else { value.to_f64() };
         if float.is_infinite() && value.is_finite() || float == 0.0 && !value.is_zero() {
             let message = format!("\"{value}\" is out of range for type {to}");

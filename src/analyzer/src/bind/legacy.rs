@@ -1,7 +1,7 @@
 //! Forms of queries that PostgreSQL refuses and released versions accept. Programs and stored views may have them.
 
 use super::analyzer::{AnalyzedQuery, Analyzer, Untyped};
-use super::build::{UniqueNames, column, null, project};
+use super::build::{UniqueNames, call, column, null, project};
 use super::clause::Clause;
 use super::context::Binder;
 use super::names::scope::{Item, Match, Reference};
@@ -11,7 +11,8 @@ use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, SetQuantifier};
 use quiver_base::numeric::Fixed;
 use quiver_base::{Result, SqlState, SqlType};
-use quiver_types::{is_float, is_integer, is_number, is_text};
+use quiver_functions::numeric_function;
+use quiver_types::{holds_numerics, is_float, is_integer, is_number, is_text};
 
 impl Binder {
     /// Runs `bind`. A subquery's column of bare NULLs or parameters is text; if that fails, its use gives it a type.
@@ -139,6 +140,22 @@ fn with_columns(arm: AnalyzedQuery, names: &[String]) -> Result<AnalyzedQuery> {
         outputs.push(own.map_or_else(|| null().alias(taken.claim(name)), |own| column(&arm.plan, own)));
     }
     Ok(AnalyzedQuery { plan: project(arm.plan, outputs)?, names: names.to_vec(), untyped })
+}
+
+/// The arguments of one of DataFusion's own functions that would compare numerics by their bytes, or take a NaN for a number.
+pub(super) fn numerics_by_value(name: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Vec<Expr>> {
+    let trim = match name {
+        "isnan" | "nanvl" => None,
+        "array_has_all" | "array_has_any" | "array_distinct" | "array_union" | "array_intersect"
+        | "array_except" => numeric_function("trim_scales"),
+        _ => return Ok(args),
+    };
+    let by_value = |arg: Expr| match &trim {
+        _ if !holds_numerics(&typing.of(&arg)?) => Ok(arg),
+        Some(trim) => Ok(call(trim.clone(), vec![typing.with_own_scales(arg)?])),
+        None => typing.cast(arg, &SqlType::Float8),
+    };
+    args.into_iter().map(by_value).collect()
 }
 
 /// An argument for one of DataFusion's own functions that cannot read the variable-length form of numerics, as the decimal

@@ -1,7 +1,7 @@
 //! Reads and builds Arrow arrays of numerics in either form.
 
 use super::{Fixed, Numeric, bytes};
-use crate::{Error, Result, SqlType};
+use crate::{Error, Result, SqlType, check_interrupts};
 use arrow::array::{
     Array, ArrayRef, AsArray, Decimal128Array, Decimal256Array, LargeBinaryArray, ListArray,
     NullBufferBuilder,
@@ -225,6 +225,8 @@ impl NumericBuilder {
     ) -> Result<ArrayRef> {
         let mut out = NumericBuilder::new(ty, rows);
         for row in 0..rows {
+            // A single operation on values with 100,000 digits takes milliseconds.
+            check_interrupts()?;
             out.push_result(result(row)?.as_ref())?;
         }
         Ok(out.finish())

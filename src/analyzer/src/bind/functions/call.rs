@@ -2,7 +2,7 @@
 
 use super::{nesting, resolve, vectors};
 use crate::bind::build::{boxed, call, null};
-use crate::bind::legacy::{as_released_decimal, of_released_decimal};
+use crate::bind::legacy::{as_released_decimal, numerics_by_value, of_released_decimal};
 use crate::bind::operators::choices;
 use crate::bind::types::casts::{labelled, relabelled};
 use crate::bind::types::keys;
@@ -80,10 +80,14 @@ impl Typing<'_> {
         };
         let func = self.binder.functions.stable_form(&func, &args).unwrap_or(func);
         let (func, args) = exact_form(func, args, self)?;
+        let args = numerics_by_value(func.name(), args, self)?;
         match func.name() {
             "nullif" => nullif(func, args, self),
             "greatest" | "least" => greatest_or_least(func, args, self),
             "coalesce" => coalesce(func, args, self),
+            "nvl" if args.len() == 2 && self.all_of(&args)?.iter().any(holds_numerics) => {
+                self.call("coalesce", args)
+            }
             "make_array" => make_array(func, args, self),
             "array_replace" => {
                 let args = args.into_iter().map(|arg| self.with_own_scales(arg)).collect::<Result<_>>()?;

@@ -34,6 +34,7 @@ use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
+use quiver_functions::under_numeric_key;
 use quiver_storage::FirstRows;
 use std::ops::Range;
 use std::sync::Arc;
@@ -174,8 +175,16 @@ fn of_aggregated(aggregate: &AggregateExec, needed: Option<Needed>) -> Option<Ne
     if keys.is_empty() || !aggregate.group_expr().is_single() {
         return None;
     }
-    let below =
-        |key: &Arc<dyn PhysicalExpr>| Some(keys.get(key.downcast_ref::<Column>()?.index())?.0.clone());
+    let below = |key: &Arc<dyn PhysicalExpr>| match under_numeric_key(key) {
+        // A numeric is grouped by its key, and an aggregate shows one of the group's values.
+        Some(value) => {
+            let call = value.downcast_ref::<Column>()?.index().checked_sub(keys.len())?;
+            let shown = aggregate.aggr_expr().get(call).filter(|call| is_group_value(call))?.expressions();
+            let mut keys = keys.iter().map(|(key, _)| key);
+            keys.find(|key| under_numeric_key(key) == shown.first()).cloned()
+        }
+        None => Some(keys.get(key.downcast_ref::<Column>()?.index())?.0.clone()),
+    };
     // The first k results have at most k values of the keys that they are sorted by first.
     let groups =
         needed.and_then(|needed| translated(needed, below)).map(|needed| match needed.group_by.is_empty() {
@@ -188,6 +197,11 @@ fn of_aggregated(aggregate: &AggregateExec, needed: Option<Needed>) -> Option<Ne
     let is_by_all = keys.iter().all(|(key, _)| group_by.iter().any(|sorted| sorted.expr.eq(key)));
     let of_each = each.filter(|_| is_by_all).unwrap_or_else(|| Needed::of_sort(Vec::new(), usize::MAX));
     Some(Needed { group_by, groups, ..of_each })
+}
+
+/// Whether an aggregate shows a value that all rows of its group share.
+fn is_group_value(call: &AggregateFunctionExpr) -> bool {
+    call.fun().name() == "group_value"
 }
 
 /// The order whose first row of a group says all that an aggregate gives for it; `None` if it needs more rows.
@@ -205,7 +219,7 @@ fn deciding_order(aggregate: &AggregateExec) -> Option<Vec<PhysicalSortExpr>> {
     {
         return None;
     }
-    let mut orders = aggregate.aggr_expr().iter().map(order);
+    let mut orders = aggregate.aggr_expr().iter().filter(|call| !is_group_value(call)).map(order);
     let first = orders.next().unwrap_or(Some(Vec::new()))?;
     orders.all(|other| other.as_ref() == Some(&first)).then_some(first)
 }
