@@ -160,12 +160,13 @@ def test_few_rows_are_read_and_the_plan_says_so_briefly(server) -> None:
     with psycopg.connect(server.url(), autocommit=True) as connection:
         connection.execute(
             """
-            CREATE TABLE pages (id int PRIMARY KEY, site text, url text, rank int, is_new bool);
+            CREATE TABLE pages (id int PRIMARY KEY, site text, url text, rank int, is_new bool, price numeric);
             INSERT INTO pages SELECT g, 'site number ' || g % 10, 'https://example.com/' || md5(g::text),
-              CASE WHEN g % 3 > 0 THEN g END, g > 19000 FROM generate_series(1, 20000) g;
+              CASE WHEN g % 3 > 0 THEN g END, g > 19000, g % 10 FROM generate_series(1, 20000) g;
             CREATE INDEX by_site ON pages (site, id);
             CREATE INDEX by_url ON pages (upper(url));
             CREATE INDEX by_rank ON pages (rank);
+            CREATE INDEX by_price ON pages (price);
             CREATE INDEX new_ones ON pages (url) WHERE is_new
             """
         )
@@ -175,6 +176,7 @@ def test_few_rows_are_read_and_the_plan_says_so_briefly(server) -> None:
             ("* FROM pages WHERE site IN ('site number 3', 'site number 4') ORDER BY id LIMIT 10", "by_site"),
             ("* FROM pages WHERE (site, id) > ('site number 3', 19980) ORDER BY site, id LIMIT 10", "by_site"),
             ("DISTINCT ON (site) * FROM pages ORDER BY site, id DESC", "by_site backward"),
+            ("DISTINCT price FROM pages", "by_price"),
             ("site, min(id) FROM pages GROUP BY site", "by_site"),
             ("* FROM pages ORDER BY upper(url) LIMIT 10", "by_url"),
             ("* FROM pages ORDER BY rank DESC LIMIT 10", "by_rank backward"),

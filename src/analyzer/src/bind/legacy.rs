@@ -1,7 +1,7 @@
 //! Forms of queries that PostgreSQL refuses and released versions accept. Programs and stored views may have them.
 
 use super::analyzer::{AnalyzedQuery, Analyzer, Untyped};
-use super::build::{UniqueNames, call, column, null, project};
+use super::build::{UniqueNames, column, null, project};
 use super::clause::Clause;
 use super::context::Binder;
 use super::names::scope::{Item, Match, Reference};
@@ -152,7 +152,7 @@ pub(super) fn numerics_by_value(name: &str, args: Vec<Expr>, typing: &Typing<'_>
     };
     let by_value = |arg: Expr| match &trim {
         _ if !holds_numerics(&typing.of(&arg)?) => Ok(arg),
-        Some(trim) => Ok(call(trim.clone(), vec![typing.with_own_scales(arg)?])),
+        Some(trim) => Ok(trim.call(vec![typing.with_own_scales(arg)?])),
         None => typing.cast(arg, &SqlType::Float8),
     };
     args.into_iter().map(by_value).collect()
