@@ -1,8 +1,6 @@
 //! BACKUP, SHOW BACKUPS and RESTORE TABLE, which PostgreSQL does not have.
 
-use super::utility::{expect_word, word_if};
 use datafusion::sql::sqlparser::ast::ObjectName;
-use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use quiver_base::Error;
 use quiver_cluster::{redact_store_urls, redact_urls};
 
@@ -30,29 +28,6 @@ pub struct RestoreTable {
     pub until: Option<String>,
     /// What it is called from now on.
     pub name: ObjectName,
-}
-
-/// Parses a statement of this file; its first word is known to be one of theirs.
-pub(super) fn parse(parser: &mut Parser<'_>) -> Result<BackupCommand, ParserError> {
-    if word_if(parser, "backup") {
-        let place = word_if(parser, "to").then(|| parser.parse_literal_string()).transpose()?;
-        return Ok(BackupCommand::Take(place));
-    }
-    if word_if(parser, "show") {
-        expect_word(parser, "backups")?;
-        let is_named = word_if(parser, "in") || word_if(parser, "from");
-        return Ok(BackupCommand::Show(is_named.then(|| parser.parse_literal_string()).transpose()?));
-    }
-    expect_word(parser, "restore")?;
-    expect_word(parser, "table")?;
-    let table = parser.parse_object_name(false)?;
-    expect_word(parser, "from")?;
-    let place = parser.parse_literal_string()?;
-    let backup = word_if(parser, "backup").then(|| parser.parse_literal_string()).transpose()?;
-    let until = word_if(parser, "to").then(|| parser.parse_literal_string()).transpose()?;
-    expect_word(parser, "as")?;
-    let name = parser.parse_object_name(false)?;
-    Ok(BackupCommand::Table(Box::new(RestoreTable { table, place, backup, until, name })))
 }
 
 /// Hides the credentials of a backup destination in a syntax error, which quotes a part of the statement `sql`.

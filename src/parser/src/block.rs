@@ -58,31 +58,6 @@ const REFUSED: [&str; 18] = [
     "assert", "commit", "rollback", "exit", "continue", "<<",
 ];
 
-/// The body of a DO statement; `None` if it is none.
-pub(super) fn body_of(tokens: &[TokenWithSpan]) -> Result<Option<String>> {
-    let solid: Vec<&TokenWithSpan> =
-        tokens.iter().filter(|token| !matches!(token.token, Token::Whitespace(_))).collect();
-    if !solid.first().is_some_and(|token| at_word(token, "do")) {
-        return Ok(None);
-    }
-    let mut body = None;
-    let mut rest = solid[1..].iter();
-    while let Some(token) = rest.next() {
-        match &token.token {
-            Token::SingleQuotedString(text) => body = Some(text.clone()),
-            _ if at_word(token, "language") => {
-                let language = rest.next().map(|token| token.token.to_string().to_lowercase());
-                let language = language.unwrap_or_default();
-                if language.trim_matches(['"', '\'']) != "plpgsql" {
-                    return Err(Error::unsupported(format!("DO in language {language}")));
-                }
-            }
-            _ => return Ok(None),
-        }
-    }
-    Ok(body)
-}
-
 /// Parses the text of a DO statement.
 pub(super) fn parse_body(sql: &str) -> Result<Block> {
     let text = Text::new(sql);

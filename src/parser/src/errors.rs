@@ -5,6 +5,14 @@ use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, TokenizerError};
 use quiver_base::{Error, SqlState};
 
+/// How the message for a token that the grammar does not allow begins.
+pub(super) const UNEXPECTED_TOKEN: &str = "syntax error at ";
+
+/// Whether an error is about a token that the grammar does not allow.
+pub(super) fn is_unexpected_token(error: &Error) -> bool {
+    error.state() == SqlState::SYNTAX_ERROR && error.message().starts_with(UNEXPECTED_TOKEN)
+}
+
 /// `syntax error at or near "x"`.
 pub(super) fn near(text: &Text<'_>, token: &TokenWithSpan) -> Error {
     if token.token == Token::EOF {
@@ -15,7 +23,7 @@ pub(super) fn near(text: &Text<'_>, token: &TokenWithSpan) -> Error {
         .with_position(text.character(token.span.start))
 }
 
-fn at_end(text: &Text<'_>) -> Error {
+pub(super) fn at_end(text: &Text<'_>) -> Error {
     Error::new(SqlState::SYNTAX_ERROR, "syntax error at end of input").with_position(text.end())
 }
 

@@ -1,10 +1,10 @@
 //! Clauses of PostgreSQL that sqlparser's tree has no node for. They are taken out of a statement's tokens before sqlparser reads them, and
 //! kept beside the tree, each with the place in the text of the node that it belongs to.
 
-use super::storage::StorageClauses;
+use super::cursor::Source;
 use super::text::Text;
-use super::{at_word, conflict_target, expression_of};
-use datafusion::sql::sqlparser::ast::{Expr, ForeignKeyConstraint, Ident, Insert};
+use super::{at_word, conflict_target, query};
+use datafusion::sql::sqlparser::ast::{Expr, Insert};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use quiver_base::Result;
 use std::ops::Range;
@@ -34,24 +34,12 @@ pub struct Extensions {
     overriding: Vec<(Location, Overriding)>,
     /// By the place of the word INSERT.
     index_targets: Vec<(Location, IndexTarget)>,
-    /// The lists of `ON DELETE SET NULL (a, b)`, by the place of the referenced table's name.
-    set_columns: Vec<(Location, Vec<Ident>)>,
-    /// `SEQUENCE NAME` of identity columns, by the name of the column.
-    sequence_names: Vec<(String, String)>,
-    /// Whether the statement is DROP INDEX CONCURRENTLY.
-    pub drops_concurrently: bool,
-    /// `WITH (…)` of CREATE TABLE, and STORAGE and COMPRESSION of column definitions.
-    pub storage: StorageClauses,
 }
 
 impl Extensions {
-    /// Takes the clauses out of the tokens; sequence names need the tree, too: see [`Self::name_sequences`].
+    /// Takes the clauses out of the tokens.
     pub(super) fn take(text: &Text<'_>, tokens: &mut Vec<TokenWithSpan>) -> Result<Extensions> {
-        let mut taken = Extensions { storage: StorageClauses::take(text, tokens)?, ..Extensions::default() };
-        if let Some(words) = find(tokens, 0, &["drop", "index", "concurrently"]).filter(|it| it.start == 0) {
-            tokens.remove(words.end - 1);
-            taken.drops_concurrently = true;
-        }
+        let mut taken = Extensions::default();
         for (word, kind) in [("system", Overriding::System), ("user", Overriding::User)] {
             while let Some(words) = find(tokens, 0, &["overriding", word, "value"]) {
                 let Some(insert) = insert_before(tokens, words.start) else { break };
@@ -64,26 +52,15 @@ impl Extensions {
             from = words.end;
             let target = conflict_target::find(tokens, from).zip(insert_before(tokens, from));
             let Some((target, insert)) = target else { continue };
-            let read = |part: Range<usize>| expression_of(text, &tokens[part.clone()], tokens.get(part.end));
+            let read = |part: Range<usize>| {
+                query::expression(Source { text, next: tokens.get(part.end), tokens: &tokens[part] })
+            };
             let keys = target.keys.into_iter().map(read).collect::<Result<_>>()?;
             let condition = target.condition.map(read).transpose()?;
             taken.index_targets.push((insert, IndexTarget { keys, condition }));
             tokens.drain(target.whole);
         }
-        for action in ["null", "default"] {
-            let mut from = 0;
-            while let Some(words) = find(tokens, from, &["delete", "set", action]) {
-                from = words.end;
-                taken.set_columns.extend(take_set_columns(tokens, from));
-            }
-        }
         Ok(taken)
-    }
-
-    /// Gives the identity columns of a statement the names that [`super::identity::take_names`] has found.
-    pub(super) fn name_sequences(&mut self, columns: Vec<String>, names: Vec<Option<String>>) {
-        let named = columns.into_iter().zip(names);
-        self.sequence_names.extend(named.filter_map(|(column, name)| Some((column, name?))));
     }
 
     /// The OVERRIDING clause of `insert`.
@@ -94,17 +71,6 @@ impl Extensions {
     /// The ON CONFLICT target of `insert`, if it has expressions or a predicate.
     pub fn index_target(&self, insert: &Insert) -> Option<&IndexTarget> {
         at(&self.index_targets, insert.insert_token.0.span.start)
-    }
-
-    /// The columns that ON DELETE SET NULL or SET DEFAULT names; none if it means all.
-    pub fn set_columns(&self, key: &ForeignKeyConstraint) -> &[Ident] {
-        let name = key.foreign_table.0.first().and_then(|part| part.as_ident());
-        name.and_then(|name| at(&self.set_columns, name.span.start)).map_or(&[], Vec::as_slice)
-    }
-
-    /// The SEQUENCE NAME option of an identity column.
-    pub fn sequence_name(&self, column: &str) -> Option<&str> {
-        self.sequence_names.iter().find(|(of, _)| of == column).map(|(_, name)| name.as_str())
     }
 }
 
@@ -139,27 +105,4 @@ fn insert_before(tokens: &[TokenWithSpan], position: usize) -> Option<Location> 
     let is_insert =
         |at: &usize| at_word(&tokens[*at], "insert") && words_at(tokens, *at, &["insert", "into"]).is_some();
     (0..position).rev().find(is_insert).map(|at| tokens[at].span.start)
-}
-
-/// Takes out the list of names that follows SET NULL or SET DEFAULT. Anything else stays, for sqlparser to refuse.
-fn take_set_columns(tokens: &mut Vec<TokenWithSpan>, from: usize) -> Option<(Location, Vec<Ident>)> {
-    let mut next = solid(tokens, from);
-    next.next().filter(|at| tokens[*at].token == Token::LParen)?;
-    let mut names = Vec::new();
-    let close = loop {
-        let name = &tokens[next.next()?];
-        let Token::Word(word) = &name.token else { return None };
-        names.push(word.to_ident(name.span));
-        let after = next.next()?;
-        match tokens[after].token {
-            Token::Comma => {}
-            Token::RParen => break after,
-            _ => return None,
-        }
-    };
-    drop(next);
-    let references = tokens[..from].iter().rposition(|token| at_word(token, "references"))?;
-    let table = tokens[solid(tokens, references + 1).next()?].span.start;
-    tokens.drain(from..=close);
-    Some((table, names))
 }

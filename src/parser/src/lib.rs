@@ -1,25 +1,27 @@
-//! From a query string to statements: tokens once, split at semicolons, each parsed by sqlparser or, where it lacks
-//! PostgreSQL's form, from the same tokens by hand. Knows no catalog.
+//! Turns a query string into statements. The string is tokenized once and split at semicolons. sqlparser parses the statements that are
+//! planned, and the module `utility` parses all others. The parser knows no catalog.
 
 pub mod admin;
 mod arrays;
 mod backup;
 pub mod block;
+mod commands;
 mod conflict_target;
+mod cursor;
+pub mod ddl;
 mod depth;
 mod dialect;
-mod domain;
 mod errors;
 mod extensions;
 mod foreign;
-mod identity;
 mod literals;
 mod locking;
 mod names;
 mod only;
 mod operators;
 mod place;
-mod relation;
+mod query;
+mod query_syntax;
 mod rows_from;
 pub mod session_command;
 mod statement;
@@ -35,34 +37,28 @@ mod utility;
 mod tests;
 
 pub use backup::{BackupCommand, RestoreTable};
-pub use domain::{CreateDomain, DomainChange, DomainCommand};
+pub use commands::{CopyOption, CopySource, CopyStatement, CopyTarget, MaintenanceCommand};
 pub use extensions::{Extensions, IndexTarget, Overriding};
 pub use names::{NAME_BYTES_MAX, column_name, cut, folded};
+pub use only::is_only;
 pub use place::{first_parameter, located, placed};
-pub use relation::{AlterRelation, AlterWord, RelationChange};
 pub use rows_from::ROWS_FROM;
 pub use statement::{Parsed, Statement, is_write, refuse_writes, writes};
 pub use storage::{ColumnSetting, Parameter, ParameterChange, StorageChange};
 pub use tree::{at_end_of, at_name, at_span, bare_select, idents, query_of, select_all, table_factor};
 pub use types::{is_lost_in_choice, needs_label, serial, sql_type, sql_type_or};
-pub use utility::{
-    AlterSequence, CopyOption, CopySource, CopyStatement, CopyTarget, MaintenanceCommand, SequenceOption,
-};
 
+use cursor::Source;
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer};
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::Result;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use text::Text;
 
 const DIALECT: PostgreSqlDialect = PostgreSqlDialect {};
-
-/// How deep expressions and queries may nest before 54001.
-const RECURSION_LIMIT: usize = 200;
 
 /// The lexer: sqlparser's, with operators and literals as PostgreSQL reads them.
 fn tokenize(text: &Text<'_>) -> Result<Vec<TokenWithSpan>> {
@@ -77,14 +73,16 @@ pub fn parse(sql: &str) -> Result<Vec<Parsed>> {
 
 fn parse_all(sql: &str) -> Result<Vec<Parsed>> {
     let text = Text::new(sql);
-    let tokens = known_forms(cast_typed_literals(tokenize(&text)?));
+    let tokens = tokenize(&text)?;
     let mut statements = Vec::new();
-    for tokens in tokens.split(|token| token.token == Token::SemiColon) {
+    for tokens in tokens.split_inclusive(|token| token.token == Token::SemiColon) {
+        let next = tokens.last().filter(|last| last.token == Token::SemiColon);
+        let tokens = &tokens[..tokens.len() - usize::from(next.is_some())];
         let first = tokens.iter().position(|token| !matches!(token.token, Token::Whitespace(_)));
         let Some(first) = first else { continue };
         let last = tokens.iter().rposition(|token| !matches!(token.token, Token::Whitespace(_)));
         let tokens = &tokens[first..=last.unwrap_or(first)];
-        statements.push(parse_one(&text, tokens)?);
+        statements.push(parse_one(Source { text: &text, tokens, next })?);
     }
     if statements.is_empty() {
         statements.push(Parsed::new(Statement::Empty, "", 0, (1, 1)));
@@ -95,8 +93,8 @@ fn parse_all(sql: &str) -> Result<Vec<Parsed>> {
 /// A tree as text that reads back as the same tree, for the catalog to keep. sqlparser takes two quotes in a row within a string for one
 /// that is written already.
 pub fn text_of<T: Clone + ast::VisitMut + std::fmt::Display>(tree: &T) -> String {
-    struct Doubled;
-    impl ast::VisitorMut for Doubled {
+    struct Printable;
+    impl ast::VisitorMut for Printable {
         type Break = ();
 
         fn pre_visit_value(&mut self, value: &mut ast::ValueWithSpan) -> ControlFlow<()> {
@@ -105,38 +103,21 @@ pub fn text_of<T: Clone + ast::VisitMut + std::fmt::Display>(tree: &T) -> String
             }
             ControlFlow::Continue(())
         }
+
+        fn post_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<()> {
+            only::spell_out(factor);
+            ControlFlow::Continue(())
+        }
     }
     let mut tree = tree.clone();
-    let _ = tree.visit(&mut Doubled);
+    let _ = tree.visit(&mut Printable);
     tree.to_string()
 }
 
 /// Parses an expression that the catalog keeps as text: a default or a check.
 pub fn parse_expression(sql: &str) -> Result<ast::Expr> {
     let text = Text::new(sql);
-    let tokens = known_forms(cast_typed_literals(tokenize(&text)?));
-    expression_of(&text, &tokens, None)
-}
-
-/// Parses tokens that are one expression; `next` is the token that follows them in the text.
-fn expression_of(
-    text: &Text<'_>,
-    tokens: &[TokenWithSpan],
-    next: Option<&TokenWithSpan>,
-) -> Result<ast::Expr> {
-    depth::check(tokens)?;
-    let tokens: Vec<_> = tokens.iter().chain(next).cloned().collect();
-    let dialect = dialect::Bounded::new(tokens.len());
-    let mut parser = Parser::new(&dialect)
-        .with_recursion_limit(RECURSION_LIMIT)
-        .with_tokens_with_locations(tokens.clone());
-    let expr = parser.parse_expr().map_err(|error| errors::from_parser(text, &tokens, &parser, &error))?;
-    match next {
-        Some(next) if next.span != parser.peek_token_ref().span => {
-            Err(errors::near(text, parser.peek_token_ref()))
-        }
-        _ => Ok(expr),
-    }
+    query::expression(Source { text: &text, tokens: &tokenize(&text)?, next: None })
 }
 
 /// What sqlparser does not know, in words that it does.
@@ -171,73 +152,31 @@ const FOREIGN_KEYWORDS: [Keyword; 8] = [
     Keyword::UNPIVOT,
 ];
 
-fn parse_one(text: &Text<'_>, tokens: &[TokenWithSpan]) -> Result<Parsed> {
-    let place = tokens[0].span.start;
-    let start = text.byte(place);
-    let place = (place.line, place.column);
-    let end = text.byte(tokens[tokens.len() - 1].span.end);
-    let sql = &text.sql[start..end];
-    if let Some(command) = session_command::parse_command(sql, start)? {
-        return Ok(Parsed::new(Statement::Session(Box::new(command)), sql, start, place));
-    }
-    if let Some(command) = admin::parse_admin(sql, start)? {
-        return Ok(Parsed::new(Statement::Admin(Box::new(command)), sql, start, place));
-    }
-    if let Some(body) = block::body_of(tokens)? {
-        let statement = Statement::Do(Box::new(block::parse_body(&body)?));
-        return Ok(Parsed::new(statement, sql, start, place));
-    }
-    let mut tokens = tokens.to_vec();
-    locking::refuse_current_of(&tokens)?;
-    say_table_for_collection(&mut tokens);
-    only::take_out(&mut tokens);
-    identity::order_options(&mut tokens);
-    let sequences = identity::take_names(&mut tokens);
-    locking::say_plain_strengths(&mut tokens);
-    locking::move_behind_limits(&mut tokens);
-    let mut extensions = Extensions::take(text, &mut tokens)?;
-    depth::check(&tokens)?;
-    let dialect = dialect::Bounded::new(tokens.len());
-    let mut parser = Parser::new(&dialect)
-        .with_recursion_limit(RECURSION_LIMIT)
-        .with_tokens_with_locations(tokens.clone());
-    let parsed = match utility::parse(&mut parser) {
-        Ok(Some(statement)) => Ok(statement),
-        Ok(None) => parser.parse_statement().map(|statement| Sorted::Ast(Box::new(statement))),
-        Err(error) => Err(error),
+/// Parses a statement that has at least one token.
+fn parse_one(source: Source<'_>) -> Result<Parsed> {
+    let first = &source.tokens[0];
+    let first_word = match &first.token {
+        Token::Word(word) if word.quote_style.is_none() => word.value.to_ascii_lowercase(),
+        _ => String::new(),
     };
-    let parsed = parsed.map_err(|error| errors::from_parser(text, &tokens, &parser, &error))?;
-    let statement = match parsed {
-        Sorted::Unsupported(what) => return Err(Error::unsupported(what)),
-        _ if parser.peek_token_ref().token != Token::EOF => {
-            return Err(errors::near(text, parser.peek_token_ref()));
-        }
-        Sorted::Ready(Statement::AlterRelation(alter)) => {
-            extensions.name_sequences(identity::added_columns(alter.operations()), sequences);
-            Statement::AlterRelation(alter)
-        }
-        Sorted::Ready(statement) => statement,
-        Sorted::Ast(statement) => {
-            foreign::refuse_in_writes(&statement)?;
-            extensions.name_sequences(identity::columns(&statement), sequences);
-            sort(*statement)?
+    let (statement, extensions) = match utility::parse(source, &first_word)? {
+        Some(parsed) => parsed,
+        None => {
+            let mut extensions = Extensions::default();
+            (Statement::Plannable(Box::new(query::plannable(source, &mut extensions)?)), extensions)
         }
     };
-    Ok(Parsed { extensions: Arc::new(extensions), ..Parsed::new(statement, sql, start, place) })
+    let ((offset, sql), start) = (source.sql(), first.span.start);
+    Ok(Parsed {
+        extensions: Arc::new(extensions),
+        ..Parsed::new(statement, sql, offset, (start.line, start.column))
+    })
 }
 
 /// Whether a token is a word, not quoted.
 fn at_word(token: &TokenWithSpan, expected: &str) -> bool {
     matches!(&token.token, Token::Word(word)
         if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(expected))
-}
-
-/// What the hand-written parsers give back.
-enum Sorted {
-    Ready(Statement),
-    Ast(Box<ast::Statement>),
-    /// A statement of PostgreSQL that Quiver does not have (0A000).
-    Unsupported(String),
 }
 
 /// pgvector's operators as single tokens that bind like other operators: sqlparser reads `<+>` as three, and gives `<=>` the
@@ -313,11 +252,13 @@ fn plain_operator(text: &str) -> Option<Token> {
     })
 }
 
-/// `vector '[1,2]'` is a cast: sqlparser knows this form of PostgreSQL's own types only.
+/// `vector '[1,2]'` is a cast: sqlparser knows this form only for the types that it has keywords for.
 fn cast_typed_literals(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_type = |token: &Token| match token {
         Token::Word(word) if word.quote_style.is_none() => {
-            matches!(word.value.to_ascii_lowercase().as_str(), "vector" | "halfvec" | "sparsevec" | "varbit")
+            let name = word.value.to_ascii_lowercase();
+            matches!(name.as_str(), "vector" | "halfvec" | "sparsevec" | "varbit")
+                || (word.keyword == Keyword::NoKeyword && types::is_type_of_postgresql(&name))
         }
         _ => false,
     };
@@ -348,68 +289,4 @@ fn cast_typed_literals(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         }
     }
     out
-}
-
-/// A collection is a table: `CREATE COLLECTION`, `DROP COLLECTION`, `ALTER COLLECTION` and so on say so.
-fn say_table_for_collection(tokens: &mut [TokenWithSpan]) {
-    let mut words = tokens.iter_mut().filter_map(|token| match &mut token.token {
-        Token::Word(word) => Some(Some(word)),
-        Token::Whitespace(_) => None,
-        _ => Some(None),
-    });
-    let Some(Some(first)) = words.next() else { return };
-    if !matches!(
-        first.keyword,
-        Keyword::CREATE | Keyword::DROP | Keyword::ALTER | Keyword::TRUNCATE | Keyword::COMMENT
-    ) {
-        return;
-    }
-    for word in words.take(2) {
-        let Some(word) = word else { return };
-        if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("collection") {
-            word.value = "TABLE".to_owned();
-            word.keyword = Keyword::TABLE;
-            return;
-        }
-        if !matches!(
-            word.keyword,
-            Keyword::TEMP | Keyword::TEMPORARY | Keyword::UNLOGGED | Keyword::ON | Keyword::LOCAL
-        ) {
-            return;
-        }
-    }
-}
-
-fn sort(statement: ast::Statement) -> Result<Statement> {
-    use ast::Statement as S;
-    Ok(match statement {
-        S::Query(_) | S::Insert(_) | S::Update(_) | S::Delete(_) | S::Explain { .. } => {
-            Statement::Plannable(Box::new(statement))
-        }
-        S::CreateTable(_)
-        | S::CreateIndex(_)
-        | S::CreateSchema { .. }
-        | S::CreateSequence { .. }
-        | S::CreateView(_)
-        | S::CreateExtension(_)
-        | S::DropExtension(_)
-        | S::AlterTable(_)
-        | S::AlterIndex { .. }
-        | S::AlterSchema(_)
-        | S::CreateType { .. }
-        | S::AlterType(_)
-        | S::Drop { .. }
-        | S::Truncate(_)
-        | S::Comment { .. } => Statement::Ddl(Box::new(statement)),
-        S::CreateFunction(_) => return Err(Error::unsupported("CREATE FUNCTION")),
-        S::Merge { .. } => return Err(Error::unsupported("MERGE")),
-        other => {
-            let text = other.to_string();
-            let words: Vec<&str> = text.split_whitespace().take(2).collect();
-            return Err(Error::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                format!("{} is not supported", words.join(" ")),
-            ));
-        }
-    })
 }

@@ -1,8 +1,51 @@
-//! `ONLY` before a table's name and `*` after it say whether tables that inherit from it are meant, too. None do here: both are
-//! taken out.
+//! `ONLY` before a table's name leaves out the table's partitions, and `*` after the name states the default. sqlparser reads neither, so
+//! both are taken out of the tokens, and ONLY is then marked in the tree.
 
 use super::at_word;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectNamePart, TableFactor, VisitMut, VisitorMut};
+use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan};
+use std::ops::ControlFlow;
+
+/// The table hint that stands for ONLY, for which sqlparser's tree has no field.
+const MARK: &str = "ONLY";
+
+/// Whether ONLY precedes the name of a table in FROM, UPDATE or DELETE.
+pub fn is_only(factor: &TableFactor) -> bool {
+    matches!(factor, TableFactor::Table { with_hints, .. }
+        if matches!(with_hints.as_slice(), [Expr::Identifier(hint)] if hint.value == MARK))
+}
+
+/// Marks the tables whose names begin at these locations.
+pub(super) fn mark(tree: &mut impl VisitMut, names: &[Location]) {
+    struct Marker<'a>(&'a [Location]);
+    impl VisitorMut for Marker<'_> {
+        type Break = ();
+
+        fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+            if let TableFactor::Table { name, with_hints, .. } = factor
+                && let Some(ObjectNamePart::Identifier(first)) = name.0.first()
+                && self.0.binary_search(&first.span.start).is_ok()
+            {
+                *with_hints = vec![Expr::Identifier(Ident::new(MARK))];
+            }
+            ControlFlow::Continue(())
+        }
+    }
+    if !names.is_empty() {
+        let _ = tree.visit(&mut Marker(names));
+    }
+}
+
+/// Changes a marked table so that it prints as `ONLY name`. The result is fit only for printing.
+pub(super) fn spell_out(factor: &mut TableFactor) {
+    if is_only(factor)
+        && let TableFactor::Table { name, with_hints, .. } = factor
+        && let Some(ObjectNamePart::Identifier(first)) = name.0.first_mut()
+    {
+        *first = Ident::new(format!("{MARK} {first}"));
+        with_hints.clear();
+    }
+}
 
 /// What is between two parentheses, or the whole statement.
 #[derive(Clone, Copy, Default)]
@@ -13,15 +56,15 @@ struct Level {
     in_list: bool,
 }
 
-/// Takes both out.
-pub(super) fn take_out(tokens: &mut Vec<TokenWithSpan>) {
+/// Takes both out. Returns the locations of the names that followed ONLY, in their order.
+pub(super) fn take_out(tokens: &mut Vec<TokenWithSpan>) -> Vec<Location> {
     let may_be = |two: &[TokenWithSpan]| match two {
         [_, star] if star.token == Token::Mul => !matches!(two[0].token, Token::Number(..)),
         [word, _] => at_word(word, "only"),
         _ => false,
     };
     if !tokens.windows(2).any(may_be) {
-        return;
+        return Vec::new();
     }
     let solid: Vec<usize> =
         (0..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_))).collect();
@@ -29,7 +72,7 @@ pub(super) fn take_out(tokens: &mut Vec<TokenWithSpan>) {
     let word = |at: usize, expected: &str| solid.get(at).is_some_and(|it| at_word(&tokens[*it], expected));
     let any = |at: Option<usize>, words: &[&str]| at.is_some_and(|at| words.iter().any(|it| word(at, it)));
     let is_name = |at: usize| solid.get(at).is_some_and(|it| matches!(tokens[*it].token, Token::Word(_)));
-    let mut taken = Vec::new();
+    let (mut taken, mut names) = (Vec::new(), Vec::new());
     let mut levels = vec![Level { is_statement: true, in_list: false }];
     let (mut at, mut table_next, mut is_only) = (0, false, false);
     while at < solid.len() {
@@ -37,6 +80,8 @@ pub(super) fn take_out(tokens: &mut Vec<TokenWithSpan>) {
         if word(at, "only") && !any(before, &["row", "rows", "read", "as"]) && (table_next || is_name(at + 1))
         {
             taken.push(at);
+            let name = solid.get(at + 1 + usize::from(is(at + 1, &Token::LParen)));
+            names.extend(name.map(|name| tokens[*name].span.start));
             // The name may stand in parentheses of its own.
             let end = (at + 2..solid.len()).find(|at| is(*at, &Token::RParen));
             if let (true, Some(end)) = (is(at + 1, &Token::LParen), end) {
@@ -99,6 +144,7 @@ pub(super) fn take_out(tokens: &mut Vec<TokenWithSpan>) {
     for at in taken.into_iter().rev() {
         tokens.remove(solid[at]);
     }
+    names
 }
 
 #[cfg(test)]
@@ -109,34 +155,31 @@ mod tests {
 
     fn read(sql: &str) -> String {
         match parse(sql).unwrap().remove(0).statement {
-            Statement::Plannable(statement) | Statement::Ddl(statement) => statement.to_string(),
+            Statement::Plannable(statement) => crate::text_of(&*statement),
             other => format!("{other:?}"),
         }
     }
 
     #[test]
-    fn only_and_the_star_of_a_table_mean_nothing() {
+    fn only_is_kept_and_the_star_of_a_table_means_nothing() {
         for (said, meant) in [
-            ("SELECT a FROM ONLY t", "SELECT a FROM t"),
+            ("SELECT a FROM ONLY t", "SELECT a FROM ONLY t"),
             (
-                "SELECT a * 2 FROM ONLY (s.t) AS x, u * WHERE b * 2 = 4",
-                "SELECT a * 2 FROM s.t AS x, u WHERE b * 2 = 4",
+                "SELECT a * 2 FROM ONLY (\"S\".t) AS x, u * WHERE b * 2 = 4",
+                "SELECT a * 2 FROM ONLY \"S\".t AS x, u WHERE b * 2 = 4",
             ),
             (
-                "SELECT 1 FROM t * JOIN ONLY u USING (a) LEFT JOIN w* ON true",
-                "SELECT 1 FROM t JOIN u USING (a) LEFT JOIN w ON true",
+                "SELECT 1 FROM t * JOIN ONLY u USING(a) LEFT JOIN w* ON true",
+                "SELECT 1 FROM t JOIN ONLY u USING(a) LEFT JOIN w ON true",
             ),
-            ("UPDATE ONLY t SET a = a * 2 FROM ONLY u", "UPDATE t SET a = a * 2 FROM u"),
+            ("UPDATE ONLY t SET a = a * 2 FROM ONLY u", "UPDATE ONLY t SET a = a * 2 FROM ONLY u"),
             ("DELETE FROM t *", "DELETE FROM t"),
-            ("SELECT (SELECT count(*) FROM ONLY t)", "SELECT (SELECT count(*) FROM t)"),
-            ("TRUNCATE ONLY t, u *", "TRUNCATE t, u"),
-            ("TRUNCATE TABLE t *, ONLY u", "TRUNCATE TABLE t, u"),
-            ("ALTER TABLE ONLY t ADD PRIMARY KEY (a)", "ALTER TABLE t ADD PRIMARY KEY (a)"),
-            ("CREATE INDEX ON ONLY t (a)", "CREATE INDEX ON t(a)"),
-            ("TABLE ONLY t", "TABLE t"),
+            ("DELETE FROM ONLY t", "DELETE FROM ONLY t"),
+            ("SELECT (SELECT count(*) FROM ONLY t)", "SELECT (SELECT count(*) FROM ONLY t)"),
+            ("TABLE ONLY t", "SELECT * FROM ONLY t"),
             ("SELECT a FROM (SELECT * FROM t *) AS u", "SELECT a FROM (SELECT * FROM t) AS u"),
         ] {
-            assert_eq!(read(said), read(meant), "{said}");
+            assert_eq!(read(said), meant, "{said}");
         }
         for sql in [
             "SELECT extract(epoch FROM t * 2), a IS DISTINCT FROM b * 2, substring(a FROM b * 2) FROM t",

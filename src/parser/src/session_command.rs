@@ -1,16 +1,9 @@
-//! Statements about the session itself, told apart by their first words and parsed by hand: sqlparser knows only some of their
-//! forms.
+//! The syntax trees of statements about the session itself.
 
-mod parse;
-mod reader;
 #[cfg(test)]
 mod tests;
-mod words;
 
-pub use parse::isolation_named;
-pub(crate) use parse::parse_command;
-pub(crate) use reader::Reader;
-pub(crate) use words::Token;
+pub use crate::utility::isolation_named;
 
 use crate::Parsed;
 use datafusion::scalar::ScalarValue;

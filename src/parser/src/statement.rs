@@ -2,10 +2,9 @@
 
 use super::admin::AdminCommand;
 use super::block::Block;
+use super::ddl::Ddl;
 use super::session_command::SessionCommand;
-use super::{
-    AlterRelation, AlterSequence, BackupCommand, CopyStatement, DomainCommand, Extensions, MaintenanceCommand,
-};
+use super::{BackupCommand, CopyStatement, Extensions, MaintenanceCommand};
 use datafusion::sql::sqlparser::ast::{self, Query, SetExpr};
 use quiver_base::{Error, Result, SqlState};
 use quiver_stat_statements::Mark;
@@ -55,18 +54,11 @@ pub enum Statement {
     Empty,
     /// SELECT, VALUES, TABLE, WITH … SELECT, INSERT, UPDATE, DELETE, EXPLAIN: planned, may take parameters.
     Plannable(Box<ast::Statement>),
-    /// CREATE, ALTER, DROP, TRUNCATE, COMMENT.
-    Ddl(Box<ast::Statement>),
+    /// CREATE, ALTER, DROP, TRUNCATE, COMMENT, and GRANT and REVOKE on objects.
+    Ddl(Box<Ddl>),
     /// COPY.
     Copy(Box<CopyStatement>),
-    /// ALTER SEQUENCE.
-    AlterSequence(Box<AlterSequence>),
-    /// ALTER VIEW, and what ALTER TABLE says of any relation.
-    AlterRelation(Box<AlterRelation>),
-    /// CREATE, ALTER and DROP DOMAIN.
-    Domain(Box<DomainCommand>),
-    /// BEGIN, COMMIT, SET, SHOW, PREPARE, DECLARE, DISCARD …: of the session itself. The parser gives each statement's
-    /// text to `parse_command` first, which takes those it knows by their first words.
+    /// BEGIN, COMMIT, SET, SHOW, PREPARE, DECLARE, DISCARD …: of the session itself.
     Session(Box<SessionCommand>),
     /// CREATE ROLE, CREATE DATABASE, GRANT role …
     Admin(Box<AdminCommand>),

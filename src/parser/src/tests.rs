@@ -24,7 +24,7 @@ fn syntax_errors_are_those_of_postgresql() {
     assert_eq!(error("SELECT 1 +"), ("42601".into(), "syntax error at end of input".into(), Some(11)));
     assert_eq!(
         error("SELECT 1;\nSELECT * FORM t"),
-        ("42601".into(), "syntax error at or near \"t\"".into(), Some(25))
+        ("42601".into(), "syntax error at or near \"FORM\"".into(), Some(20))
     );
     assert_eq!(error("SELECT 'é', )"), ("42601".into(), "syntax error at or near \")\"".into(), Some(13)));
     assert_eq!(
@@ -83,7 +83,7 @@ fn statements_are_sorted_by_who_handles_them() {
     ] {
         assert!(kind(sql).starts_with("Maintenance"), "{sql}");
     }
-    assert!(kind("ALTER SEQUENCE s RESTART WITH 10 NO CYCLE").starts_with("AlterSequence"));
+    assert!(kind("ALTER SEQUENCE s RESTART WITH 10 NO CYCLE").starts_with("Ddl(AlterSequence"));
     assert!(kind("CREATE OR REPLACE VIEW v AS SELECT 1").starts_with("Ddl"));
     assert_eq!(error("CREATE MATERIALIZED VIEW v AS SELECT 1").0, "0A000");
 }

@@ -4,7 +4,10 @@ use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, ObjectName, TimezoneInfo,
 };
 use quiver_base::{Error, IntervalFields, IntervalModifier, Result, SqlState, SqlType, Subject};
+use quiver_types::catalog::{PG_CATALOG, fixed};
 use quiver_types::{is_oid, is_vector_like};
+use std::collections::HashSet;
+use std::sync::LazyLock;
 
 /// The integer type under `smallserial`, `serial` and `bigserial`.
 pub fn serial(ty: &DataType) -> Option<SqlType> {
@@ -28,7 +31,7 @@ pub fn sql_type(ty: &DataType) -> Result<SqlType> {
 /// The type that a name stands for: a built-in one, or a user-defined one that `made` finds; 42704 if there is none.
 pub fn sql_type_or(ty: &DataType, made: Made<'_>) -> Result<SqlType> {
     named_type(ty, made).map_err(|error| match error.state() {
-        SqlState::UNDEFINED_OBJECT => error,
+        SqlState::UNDEFINED_OBJECT | SqlState::FEATURE_NOT_SUPPORTED => error,
         _ => {
             let text = ty.to_string().to_lowercase();
             let name = text.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default();
@@ -89,6 +92,7 @@ fn named_type(ty: &DataType, made: Made<'_>) -> Result<SqlType> {
             item => SqlType::Array(Box::new(item.with_precision(None))),
         },
         DataType::Custom(name, modifiers) => return custom(name, modifiers, made),
+        DataType::Time(..) => return Err(Error::unsupported("the type time with time zone")),
         other => return Err(unknown(&other.to_string().to_lowercase())),
     })
 }
@@ -176,7 +180,23 @@ fn with_modifiers(name: &str, modifiers: &[String]) -> Option<Result<SqlType>> {
     Some(named_type(&keyword, &|_| None))
 }
 
+/// Whether PostgreSQL has a built-in type of this name, whether or not Quiver has it, too.
+pub(crate) fn is_type_of_postgresql(name: &str) -> bool {
+    static NAMES: LazyLock<HashSet<&str>> = LazyLock::new(|| {
+        let Some(types) = fixed().tables.get("pg_type") else { return HashSet::new() };
+        let schema = PG_CATALOG.to_string();
+        let built_in = types.rows.iter().filter(|row| types.value(row, "typnamespace") == Some(&schema));
+        built_in.filter_map(|row| types.value(row, "typname")).collect()
+    });
+    NAMES.contains(name)
+}
+
+/// 42704, or 0A000 if PostgreSQL has the type.
 fn unknown(name: &str) -> Error {
+    let unqualified = name.strip_prefix("pg_catalog.").unwrap_or(name);
+    if is_type_of_postgresql(unqualified) {
+        return Error::unsupported(format!("the type {unqualified}"));
+    }
     Error::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
 }
 

@@ -1,9 +1,11 @@
 //! CREATE, ALTER, DROP, TRUNCATE, COMMENT: checked here, then edits of the catalog inside the session's transaction.
 
 mod alter;
+mod alter_column;
 mod alter_view;
 mod changes;
 mod column_checks;
+mod comment;
 mod constant;
 mod constraint;
 mod create;
@@ -12,91 +14,95 @@ mod domains;
 mod drop;
 mod extension;
 mod foreign_key;
+mod identity;
 mod index;
 mod index_class;
 mod index_key;
 mod ivfflat_notices;
 mod keys;
+mod like;
 mod names;
 mod objects;
+mod partitions;
+mod policy;
+mod policy_dependencies;
 mod relation;
 mod restored;
 mod retype;
 mod sequence;
 mod storage;
 mod storage_parameters;
+mod table_options;
 mod type_texts;
 mod types;
 mod view;
+mod view_options;
 
+pub(crate) use crate::privileges::execute_authorized as execute;
+pub(crate) use policy_dependencies::follow_changes;
 pub(crate) use restored::create_restored;
-pub(crate) use sequence::alter_sequence;
 
 use crate::outcome::Outcome;
-use datafusion::sql::sqlparser::ast::{ObjectName, ObjectType, Statement};
+use crate::privileges;
+use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Table;
-use quiver_parser::{AlterRelation, AlterWord};
+use quiver_parser::ddl::{Ddl, DropObjects, ObjectKind};
 use std::sync::Arc;
 
-pub(crate) use domains::domain_command;
+/// Runs a DDL statement that has been authorised.
+pub(crate) async fn execute_unchecked(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
+    let trees = partitions::Trees::before(ctx, statement);
+    let outcome = Box::pin(dispatch(ctx, statement)).await?;
+    Box::pin(trees.reconcile(ctx)).await?;
+    table_options::refuse_expiring_references(ctx)?;
+    Ok(outcome)
+}
 
-/// ALTER of what has an owner and a schema.
-pub(crate) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &AlterRelation) -> Result<Outcome> {
-    match alter.word {
-        AlterWord::Type => types::alter_type_as_object(ctx, alter).await,
-        AlterWord::Table | AlterWord::View | AlterWord::Index => relation::alter_relation(ctx, alter).await,
+async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
+    match statement {
+        Ddl::CreateTable(create) => create::create_table(ctx, create).await,
+        Ddl::CreateIndex(create) => index::create_index(ctx, create).await,
+        Ddl::CreateView(create) => view::create_view(ctx, create).await,
+        Ddl::CreateSchema(create) => objects::create_schema(ctx, create).await,
+        Ddl::CreateSequence(create) => sequence::create_sequence(ctx, create).await,
+        Ddl::CreateEnum { name, labels } => types::create_type(ctx, name, labels).await,
+        Ddl::CreateDomain(create) => domains::create_domain(ctx, create).await,
+        Ddl::CreateExtension(create) => extension::create_extension(ctx, create).await,
+        Ddl::AlterRelation(alter) => relation::alter_relation(ctx, alter).await,
+        Ddl::AlterSequence(alter) => sequence::alter_sequence(ctx, alter).await,
+        Ddl::AlterSchema(name, change) => objects::alter_schema(ctx, name, change).await,
+        Ddl::AlterType(name, change) => types::alter_type(ctx, name, change).await,
+        Ddl::AlterDomain(name, change) => domains::alter_domain(ctx, name, change).await,
+        Ddl::AlterExtension(name, change) => extension::alter_extension(ctx, name, change).await,
+        Ddl::Drop(objects) => drop_statement(ctx, objects).await,
+        Ddl::Truncate(truncate) => drop::truncate(ctx, truncate).await,
+        Ddl::Comment(target, text) => comment::comment(ctx, target, text.as_deref()).await,
+        Ddl::Grant(grant) => privileges::grant(ctx, grant).await,
+        Ddl::DefaultPrivileges(alter) => privileges::alter_default_privileges(ctx, alter).await,
+        Ddl::ReassignOwned { roles, to } => privileges::reassign_owned(ctx, roles, to).await,
+        Ddl::DropOwned { roles, cascade } => privileges::drop_owned(ctx, roles, *cascade).await,
+        Ddl::CreatePolicy(create) => policy::create_policy(ctx, create).await,
+        Ddl::AlterPolicy(alter) => policy::alter_policy(ctx, alter).await,
+        Ddl::DropPolicy(drop) => policy::drop_policy(ctx, drop).await,
     }
 }
 
-/// Runs a DDL statement.
-pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Statement) -> Result<Outcome> {
-    match statement {
-        Statement::CreateTable(create) => create::create_table(ctx, create).await,
-        Statement::CreateIndex(create) => index::create_index(ctx, create).await,
-        Statement::CreateSchema { schema_name, if_not_exists, .. } => {
-            objects::create_schema(ctx, schema_name, *if_not_exists).await
-        }
-        Statement::CreateSequence { if_not_exists, name, data_type, sequence_options, owned_by, .. } => {
-            sequence::create_sequence(
-                ctx,
-                *if_not_exists,
-                name,
-                data_type.as_ref(),
-                sequence_options,
-                owned_by.as_ref(),
-            )
-            .await
-        }
-        Statement::CreateView(create) => view::create_view(ctx, create).await,
-        Statement::CreateExtension(create) => extension::create_extension(ctx, create).await,
-        Statement::DropExtension(drop) => extension::drop_extension(ctx, drop).await,
-        Statement::AlterTable(alter) => alter::alter_table(ctx, alter).await,
-        Statement::AlterIndex { name, operation } => index::alter_index(ctx, name, operation).await,
-        Statement::AlterSchema(alter) => objects::alter_schema(ctx, alter).await,
-        Statement::CreateType { name, representation } => {
-            types::create_type(ctx, name, representation.as_ref()).await
-        }
-        Statement::AlterType(alter) => types::alter_type(ctx, alter).await,
-        Statement::Drop { .. } if ctx.extensions.drops_concurrently && ctx.in_block => Err(Error::new(
-            SqlState::ACTIVE_SQL_TRANSACTION,
-            "DROP INDEX CONCURRENTLY cannot run inside a transaction block",
-        )),
-        Statement::Drop { object_type: ObjectType::Type, if_exists, names, cascade, .. } => {
-            types::drop_types(ctx, names, *if_exists, *cascade).await
-        }
-        Statement::Drop { object_type, if_exists, names, cascade, .. } => {
-            if *object_type == ObjectType::Schema && *cascade {
-                types::leave_schemas(ctx, names).await?;
-            }
-            drop::drop_objects(ctx, *object_type, *if_exists, names, *cascade).await
-        }
-        Statement::Truncate(truncate) => drop::truncate(ctx, truncate).await,
-        Statement::Comment { object_type, object_name, comment, .. } => {
-            objects::comment(ctx, *object_type, object_name, comment.clone()).await
-        }
-        other => Err(Error::unsupported(other)),
+async fn drop_statement(ctx: &mut StatementContext<'_>, objects: &DropObjects) -> Result<Outcome> {
+    let &DropObjects { kind, ref names, if_exists, cascade, concurrently } = objects;
+    if concurrently && ctx.in_block {
+        let message = "DROP INDEX CONCURRENTLY cannot run inside a transaction block";
+        return Err(Error::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+    }
+    if kind == ObjectKind::Schema && cascade {
+        types::leave_schemas(ctx, names).await?;
+    }
+    match kind {
+        ObjectKind::Type => types::drop_types(ctx, names, if_exists, cascade).await,
+        ObjectKind::Domain => domains::drop_domains(ctx, names, if_exists, cascade).await,
+        ObjectKind::Extension => extension::drop_extension(ctx, names, if_exists, cascade).await,
+        _ => drop::drop_objects(ctx, kind, if_exists, names, cascade).await,
     }
 }
 

@@ -3,9 +3,11 @@
 #![allow(clippy::unwrap_used)] // tests
 
 use super::*;
+use crate::{Statement, parse};
 
 fn read(sql: &str) -> SessionCommand {
-    parse_command(sql, 0).unwrap().unwrap()
+    let Statement::Session(command) = parse(sql).unwrap().remove(0).statement else { panic!("{sql}") };
+    *command
 }
 
 #[test]
@@ -63,7 +65,7 @@ fn settings() {
         read("SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL READ COMMITTED"),
         SessionCommand::SetCharacteristics(_)
     ));
-    assert!(parse_command("SET x = 1, 2", 0).is_err());
+    assert!(parse("SET x = 1, 2").is_err());
 }
 
 #[test]
@@ -95,8 +97,7 @@ fn the_rest() {
     assert!(matches!(read("DEALLOCATE PREPARE ALL"), SessionCommand::Deallocate(None)));
     assert!(matches!(read("DISCARD /* x */ ALL -- y"), SessionCommand::Discard(Discard::All)));
     assert!(matches!(read("UNLISTEN *"), SessionCommand::Unlisten));
-    assert!(parse_command("SELECT 1", 0).unwrap().is_none());
-    assert!(parse_command("settle", 0).unwrap().is_none());
-    let error = parse_command("COMMIT nonsense", 0).unwrap_err();
+    assert_eq!(parse("settle").unwrap_err().position(), Some(1));
+    let error = parse("COMMIT nonsense").unwrap_err();
     assert_eq!((error.message(), error.position()), ("syntax error at or near \"nonsense\"", Some(8)));
 }

@@ -1,20 +1,18 @@
 //! ALTER TABLE.
 
+use super::alter_column::alter_column;
 use super::constraint::{TableMaker, skipping};
 use super::done;
 use super::drop::{depends, drop_column_objects, drop_referrers_of_index, drop_views};
 use super::foreign_key::{cascades, forget};
-use super::names::{cut, is_missing, is_taken, last_part, split, table};
-use super::retype::{Conversion, change_type, move_rows, rewrite};
+use super::names::{cut, is_taken};
+use super::retype::{Conversion, move_rows, rewrite};
 use super::view::{changed_readers, check_readers};
 use crate::dml::{DefaultValues, Defaults, RowChecks, default_of, verify};
 use crate::outcome::Outcome;
 use arrow::array::{Array, StringArray};
 use datafusion::common::DFSchema;
-use datafusion::sql::sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, DropBehavior, Ident, RenameTableNameKind,
-    TableConstraint,
-};
+use datafusion::sql::sqlparser::ast::Ident;
 use futures::StreamExt;
 use quiver_analyzer::bind::{Binder, Clause};
 use quiver_analyzer::context::StatementContext;
@@ -22,54 +20,40 @@ use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
 use quiver_cluster::{CatalogEdit, ConstraintKind, Referrer, Table, TableLock};
 use quiver_functions::quote_ident;
-use quiver_parser::{StorageChange, folded};
+use quiver_parser::ddl::{ColumnAction, ConstraintDefinition, TableAction, TableConstraint};
+use quiver_parser::folded;
 use quiver_types::{CastContext, from_datafusion};
 use std::sync::Arc;
-
-/// ALTER TABLE with actions that sqlparser knows.
-pub(super) async fn alter_table(ctx: &mut StatementContext<'_>, alter: &AlterTable) -> Result<Outcome> {
-    let found = match split(ctx, &alter.name).and_then(|name| table(ctx, &name)) {
-        Ok(found) => found,
-        Err(error) if alter.if_exists && is_missing(&error) => {
-            let message = format!("relation \"{}\" does not exist, skipping", last_part(&alter.name));
-            skipping(ctx, SqlState::UNDEFINED_TABLE, message);
-            return done("ALTER TABLE");
-        }
-        Err(error) if error.state() == SqlState::WRONG_OBJECT_TYPE => {
-            return super::relation::alter_other(ctx, alter).await;
-        }
-        Err(error) => return Err(error),
-    };
-    alter_found(ctx, &found, &alter.operations, &[]).await
-}
 
 /// ALTER TABLE: every action in turn, then one edit, then checks over the rows that are there.
 pub(super) async fn alter_found(
     ctx: &mut StatementContext<'_>,
     found: &Table,
-    operations: &[AlterTableOperation],
-    storage: &[&StorageChange],
+    actions: &[TableAction],
 ) -> Result<Outcome> {
     refuse_pending(ctx, found, "ALTER TABLE")?;
     ctx.txn.lock_table(found.id, TableLock::Exclusive).await?;
+    ctx.txn.delete_expired(found).await?;
     let mut maker = TableMaker::new(ctx, found.clone());
     maker.table.version = maker.table.version.max(1);
     // As in PostgreSQL, what is dropped goes first, wherever it is written.
-    let is_drop = |operation: &&AlterTableOperation| {
-        matches!(
-            operation,
-            AlterTableOperation::DropConstraint { .. } | AlterTableOperation::DropColumn { .. }
-        )
-    };
-    let (drops, others): (Vec<_>, Vec<_>) = operations.iter().partition(is_drop);
-    for operation in drops.into_iter().chain(others) {
-        apply(ctx, &mut maker, operation).await?;
-    }
-    // As in PostgreSQL, these come last, so they see added columns and new types.
-    for change in storage {
-        super::storage::alter(ctx, &mut maker, change)?;
+    // Storage settings come last, so they see added columns and new types.
+    let mut ordered: Vec<&TableAction> = actions.iter().collect();
+    ordered.sort_by_key(|action| match action {
+        TableAction::DropConstraint { .. }
+        | TableAction::DropColumn { .. }
+        | TableAction::AlterColumn(
+            _,
+            ColumnAction::DropIdentity { .. } | ColumnAction::DropExpression { .. },
+        ) => 0,
+        TableAction::Storage(_) => 2,
+        _ => 1,
+    });
+    for action in ordered {
+        apply(ctx, &mut maker, action).await?;
     }
     maker.add_later_foreign_keys(ctx)?;
+    super::table_options::check(ctx, &mut maker.table)?;
     let (keys, checks, not_null) =
         (maker.new_keys.clone(), maker.new_checks.clone(), maker.new_not_null.clone());
     let foreign_keys = maker.new_foreign_keys.clone();
@@ -81,7 +65,10 @@ pub(super) async fn alter_found(
     ctx.txn.edit(edits).await?;
     let database = ctx.txn.database();
     let table = database.tables.get(&id).cloned().ok_or_else(|| Error::internal("a table is gone"))?;
-    see_to_readers(ctx, &table, operations).await?;
+    see_to_readers(ctx, &table, actions).await?;
+    if table.is_partitioned() {
+        return done("ALTER TABLE");
+    }
     if let Some(before) = before {
         rewrite(ctx, before, &table, &conversions).await?;
     }
@@ -102,12 +89,10 @@ pub(super) async fn alter_found(
 async fn see_to_readers(
     ctx: &mut StatementContext<'_>,
     table: &Table,
-    operations: &[AlterTableOperation],
+    actions: &[TableAction],
 ) -> Result<()> {
-    let dropped = operations.iter().find_map(|operation| match operation {
-        AlterTableOperation::DropColumn { column_names, drop_behavior, .. } => {
-            Some((column_names.first()?, *drop_behavior == Some(DropBehavior::Cascade)))
-        }
+    let dropped = actions.iter().find_map(|action| match action {
+        TableAction::DropColumn { name, cascade, .. } => Some((name, *cascade)),
         _ => None,
     });
     let Some((column, cascade)) = dropped else { return check_readers(ctx, table) };
@@ -145,15 +130,11 @@ pub(super) fn column_id(maker: &TableMaker, name: &Ident) -> Result<ColumnId> {
     })
 }
 
-async fn apply(
-    ctx: &mut StatementContext<'_>,
-    maker: &mut TableMaker,
-    operation: &AlterTableOperation,
-) -> Result<()> {
-    use AlterTableOperation as Op;
-    match operation {
-        Op::AddColumn { if_not_exists, column_def, .. } => {
-            let name = folded(&column_def.name);
+async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &TableAction) -> Result<()> {
+    use TableAction as Op;
+    match action {
+        Op::AddColumn { definition, if_not_exists } => {
+            let name = folded(&definition.name);
             if *if_not_exists && maker.column(&name).is_some() {
                 let message = format!(
                     "column \"{name}\" of relation \"{}\" already exists, skipping",
@@ -162,7 +143,7 @@ async fn apply(
                 skipping(ctx, SqlState::DUPLICATE_COLUMN, message);
                 return Ok(());
             }
-            maker.add_column(ctx, column_def)?;
+            maker.add_column(ctx, definition)?;
             if let Some((id, value)) = maker.bind_generated(ctx)?.pop() {
                 if has_rows(ctx, &maker.table)? {
                     maker.conversions.push(Conversion::of_new(&maker.table, id, value));
@@ -173,27 +154,15 @@ async fn apply(
             let has_default = added.is_some_and(|added| default_of(&ctx.txn.database(), added).is_some());
             add_missing(ctx, maker, has_default).await
         }
-        Op::DropColumn { column_names, if_exists, drop_behavior, .. } => {
-            let cascade = matches!(drop_behavior, Some(DropBehavior::Cascade));
-            for name in column_names {
-                let id = match column_id(maker, name) {
-                    Ok(id) => id,
-                    Err(_) if *if_exists => {
-                        let message = format!(
-                            "column \"{}\" of relation \"{}\" does not exist, skipping",
-                            folded(name),
-                            maker.table.name
-                        );
-                        skipping(ctx, SqlState::UNDEFINED_COLUMN, message);
-                        continue;
-                    }
-                    Err(error) => return Err(error),
-                };
-                drop_column_objects(ctx, maker, id, cascade)?;
+        Op::DropColumn { name, if_exists, cascade } => match column_id(maker, name) {
+            Ok(id) => drop_column_objects(ctx, maker, id, *cascade),
+            Err(error) if *if_exists => {
+                skipping(ctx, error.state(), format!("{}, skipping", error.message()));
+                Ok(())
             }
-            Ok(())
-        }
-        Op::RenameColumn { old_column_name, new_column_name } => {
+            Err(error) => Err(error),
+        },
+        Op::RenameColumn { old: old_column_name, new: new_column_name } => {
             let id = maker.column(&folded(old_column_name)).map(|column| column.id).ok_or_else(|| {
                 let message = format!("column \"{}\" does not exist", folded(old_column_name));
                 Error::new(SqlState::UNDEFINED_COLUMN, message)
@@ -209,8 +178,8 @@ async fn apply(
             maker.table.columns[usize::from(id.0) - 1].name = new;
             Ok(())
         }
-        Op::RenameTable { table_name: RenameTableNameKind::To(name) | RenameTableNameKind::As(name) } => {
-            let new = split(ctx, name)?.name;
+        Op::Rename(name) => {
+            let new = folded(name);
             if is_taken(&ctx.txn.database(), maker.table.schema, &new) {
                 return Err(Error::new(
                     SqlState::DUPLICATE_TABLE,
@@ -222,36 +191,41 @@ async fn apply(
             maker.table.name = new;
             Ok(())
         }
-        Op::RenameConstraint { old_name, new_name } => {
-            rename_constraint(maker, &folded(old_name), &folded(new_name))
-        }
-        Op::AddConstraint { constraint: TableConstraint::ForeignKey(key), not_valid } => {
-            let name = key.name.as_ref().map(|name| cut(&folded(name)));
-            maker.add_foreign_key(ctx, name, &key.columns, key, !not_valid)
-        }
-        Op::AddConstraint { constraint, not_valid } => {
+        Op::RenameConstraint { old, new } => rename_constraint(maker, &folded(old), &folded(new)),
+        Op::AddConstraint(TableConstraint {
+            name,
+            definition: ConstraintDefinition::ForeignKey(key),
+            not_valid,
+        }) => maker.add_foreign_key(ctx, name.as_ref().map(folded), key, !not_valid),
+        Op::AddConstraint(constraint) => {
             maker.add_constraint(ctx, constraint)?;
-            if *not_valid { maker.leave_rows_unchecked() } else { Ok(()) }
-        }
-        Op::ValidateConstraint { name } => validate(maker, &folded(name)),
-        Op::DropConstraint { if_exists, name, drop_behavior } => {
-            let cascade = *drop_behavior == Some(DropBehavior::Cascade);
-            drop_constraint(ctx, maker, &folded(name), *if_exists, cascade)
-        }
-        Op::AlterColumn { column_name, op } => {
-            let id = column_id(maker, column_name)?;
-            alter_column(ctx, maker, id, op)
-        }
-        Op::OwnerTo { new_owner } => {
-            maker.table.owner = super::names::new_owner(ctx, new_owner)?;
+            if constraint.not_valid && matches!(constraint.definition, ConstraintDefinition::Check(_)) {
+                maker.leave_rows_unchecked();
+            }
             Ok(())
         }
-        Op::ReplicaIdentity { identity } => maker.set_replica_identity(identity),
-        // The parser leaves a list to sqlparser only if a value in it is neither a number, a string nor a name.
-        Op::SetOptionsParens { .. } => {
-            Err(Error::new(SqlState::SYNTAX_ERROR, "the value of a storage parameter must be a constant"))
+        Op::AlterConstraint { name, deferrable, deferred } => {
+            maker.alter_foreign_key(&folded(name), *deferrable, *deferred)
         }
-        other => Err(Error::unsupported(format!("ALTER TABLE {other}"))),
+        Op::ValidateConstraint(name) => validate(maker, &folded(name)),
+        Op::DropConstraint { name, if_exists, cascade } => {
+            drop_constraint(ctx, maker, &folded(name), *if_exists, *cascade)
+        }
+        Op::AlterColumn(name, action) => {
+            let id = column_id(maker, name)?;
+            alter_column(ctx, maker, id, action)
+        }
+        Op::Owner(owner) => {
+            maker.table.owner = super::names::new_owner(ctx, owner)?;
+            Ok(())
+        }
+        Op::ReplicaIdentity(identity) => maker.set_replica_identity(identity),
+        Op::Storage(change) => super::storage::alter(ctx, maker, change),
+        Op::AlreadySo(_) => Ok(()),
+        Op::RowSecurity(change) => super::policy::alter_row_security(ctx, &mut maker.table, *change),
+        Op::SetSchema(_) | Op::AttachPartition { .. } | Op::DetachPartition { .. } | Op::AttachIndex(_) => {
+            Err(Error::unsupported(format!("ALTER TABLE ... {}", action.name())))
+        }
     }
 }
 
@@ -267,7 +241,8 @@ async fn add_missing(
     let own_values =
         column.identity.is_some() || column.default.as_ref().is_some_and(|d| d.sequence.is_some());
     if own_values && has_rows {
-        return Err(Error::unsupported("adding a serial or identity column to a table with rows"));
+        maker.conversions.push(Conversion::of_sequence(&maker.table, column.id)?);
+        return Ok(());
     }
     // A sequence of its own does not exist yet, and no row asks for a value of it.
     if !has_default || own_values {
@@ -335,6 +310,7 @@ fn has_rows(ctx: &StatementContext<'_>, table: &Table) -> Result<bool> {
 
 /// Conditions and indexed expressions are kept as text: a renamed column is renamed there too.
 fn rename_in_checks(maker: &mut TableMaker, old: &str, new: &str) -> Result<()> {
+    super::table_options::rename_column(&mut maker.table, old, new);
     for (sql, _) in maker.table.texts_mut() {
         let mut expr = quiver_parser::parse_expression(sql)?;
         let _ = datafusion::sql::sqlparser::ast::visit_expressions_mut(&mut expr, |expr| {
@@ -436,7 +412,7 @@ fn validate(maker: &mut TableMaker, name: &str) -> Result<()> {
 }
 
 /// Foreign keys that refer to a table whose values have changed.
-async fn verify_referrers(ctx: &mut StatementContext<'_>, table: &Table) -> Result<()> {
+pub(super) async fn verify_referrers(ctx: &mut StatementContext<'_>, table: &Table) -> Result<()> {
     for referrer in table.referrers.iter().filter(|referrer| referrer.table != table.id) {
         let found = ctx.txn.database().tables.get(&referrer.table).cloned();
         if let Some(found) = found {
@@ -446,82 +422,8 @@ async fn verify_referrers(ctx: &mut StatementContext<'_>, table: &Table) -> Resu
     Ok(())
 }
 
-fn alter_column(
-    ctx: &mut StatementContext<'_>,
-    maker: &mut TableMaker,
-    id: ColumnId,
-    op: &AlterColumnOperation,
-) -> Result<()> {
-    let place = usize::from(id.0) - 1;
-    match op {
-        AlterColumnOperation::SetNotNull => {
-            maker.table.columns[place].not_null = true;
-            maker.new_not_null.push(id);
-            Ok(())
-        }
-        AlterColumnOperation::DropNotNull => {
-            let column = &maker.table.columns[place];
-            let in_primary = maker.table.constraints.iter().any(|constraint| match constraint.kind {
-                ConstraintKind::PrimaryKey { index } => maker
-                    .table
-                    .indexes
-                    .iter()
-                    .any(|found| found.id == index && found.columns.iter().any(|key| key.column == id)),
-                _ => false,
-            });
-            if in_primary {
-                return Err(Error::new(
-                    SqlState::INVALID_TABLE_DEFINITION,
-                    format!("column \"{}\" is in a primary key", column.name),
-                ));
-            }
-            if column.identity.is_some() {
-                return Err(Error::new(
-                    SqlState::SYNTAX_ERROR,
-                    format!(
-                        "column \"{}\" of relation \"{}\" is an identity column",
-                        column.name, maker.table.name
-                    ),
-                ));
-            }
-            maker.table.columns[place].not_null = false;
-            Ok(())
-        }
-        AlterColumnOperation::SetDefault { .. } if maker.table.columns[place].generated.is_some() => {
-            let column = &maker.table.columns[place];
-            let message = format!(
-                "column \"{}\" of relation \"{}\" is a generated column",
-                column.name, maker.table.name
-            );
-            Err(Error::new(SqlState::SYNTAX_ERROR, message))
-        }
-        AlterColumnOperation::SetDefault { value } => maker.set_default(ctx, id, value),
-        AlterColumnOperation::DropDefault => {
-            maker.table.columns[place].default = None;
-            Ok(())
-        }
-        AlterColumnOperation::SetDataType { data_type, using, .. } => {
-            change_type(ctx, maker, id, data_type, using.as_ref())
-        }
-        AlterColumnOperation::AddGenerated { generated_as, sequence_options } => {
-            let always =
-                !matches!(generated_as, Some(datafusion::sql::sqlparser::ast::GeneratedAs::ByDefault));
-            if !maker.table.columns[place].not_null {
-                return Err(Error::new(
-                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                    format!(
-                        "column \"{}\" of relation \"{}\" must be declared NOT NULL before identity can be added",
-                        maker.table.columns[place].name, maker.table.name
-                    ),
-                ));
-            }
-            maker.set_identity(ctx, id, always, sequence_options.as_deref().unwrap_or_default())
-        }
-    }
-}
-
 /// NOT NULL and CHECK over the rows that are there.
-async fn check_rows(
+pub(super) async fn check_rows(
     ctx: &mut StatementContext<'_>,
     table: &Arc<Table>,
     not_null: &[ColumnId],

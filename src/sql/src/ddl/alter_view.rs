@@ -1,20 +1,19 @@
 //! ALTER VIEW, and the texts of views that read a relation which gets another name.
 
-use super::names::{cut, is_taken, new_owner, split};
-use super::relation::{new_name, new_schema, refused, refused_action};
+use super::names::{cut, is_taken, new_owner};
+use super::relation::{new_schema, refused};
 use super::storage::refuse_values;
-use super::storage_parameters::unrecognized_namespace;
 use super::view::check_readers_of;
+use super::view_options::changed_options;
 use datafusion::sql::sqlparser::ast::{
-    self, AlterColumnOperation, AlterTableOperation as Op, Ident, ObjectName, Query, TableAlias, TableFactor,
-    Visit, VisitMut, Visitor, VisitorMut,
+    self, Ident, ObjectName, Query, TableAlias, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
 };
 use quiver_analyzer::bind::relation_name;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, TableId};
 use quiver_cluster::{CatalogEdit, Database, View};
-use quiver_parser::{RelationChange, Statement, StorageChange, folded, text_of};
-use quiver_types::decode::bool_word;
+use quiver_parser::ddl::{ColumnAction, TableAction};
+use quiver_parser::{Statement, StorageChange, folded, text_of};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -22,53 +21,39 @@ use std::sync::Arc;
 pub(super) async fn alter_view(
     ctx: &mut StatementContext<'_>,
     found: &Arc<View>,
-    changes: &[RelationChange],
+    actions: &[TableAction],
 ) -> Result<()> {
     let database = ctx.txn.database();
     let mut made = View::clone(found);
     let mut edits = Vec::new();
-    for change in changes {
-        let operation = match change {
-            RelationChange::Schema(to) => {
+    for action in actions {
+        match action {
+            TableAction::SetSchema(to) => {
                 if let Some(schema) = new_schema(&database, made.schema, to, &[&made.name])? {
                     edits = renamed(ctx, made.id, schema, &made.name)?;
                     made.schema = schema;
                 }
-                continue;
             }
-            RelationChange::Storage(StorageChange::Table(change)) => {
+            TableAction::Storage(StorageChange::Table(change)) => {
                 refuse_values(change)?;
-                for parameter in &change.parameters {
-                    if let Some(namespace) = &parameter.namespace {
-                        return Err(unrecognized_namespace(namespace));
-                    }
-                    check_option(&parameter.name, (!change.resets).then(|| parameter.text()))?;
-                }
-                continue;
+                made.options = changed_options(made.options.clone(), &change.parameters, change.resets)?;
             }
-            RelationChange::Storage(change) => {
-                return Err(refused_action(change.action(), &made.name, "views"));
+            TableAction::Owner(owner) => made.owner = new_owner(ctx, owner)?,
+            TableAction::RenameColumn { old, new } => {
+                rename_column(&mut made, &folded(old), &cut(&folded(new)))?
             }
-            RelationChange::Operation(operation) => &**operation,
-        };
-        match operation {
-            Op::OwnerTo { new_owner: owner } => made.owner = new_owner(ctx, owner)?,
-            Op::RenameColumn { old_column_name: old, new_column_name: new } => {
-                rename_column(&mut made, &folded(old), &cut(&folded(new)))?;
-            }
-            Op::AlterColumn { column_name, op: AlterColumnOperation::DropDefault } => {
-                column_place(&made, &folded(column_name)).ok_or_else(|| {
-                    let (column, view) = (folded(column_name), &made.name);
+            TableAction::AlterColumn(column, ColumnAction::DropDefault) => {
+                column_place(&made, &folded(column)).ok_or_else(|| {
+                    let (column, view) = (folded(column), &made.name);
                     let message = format!("column \"{column}\" of relation \"{view}\" does not exist");
                     Error::new(SqlState::UNDEFINED_COLUMN, message)
                 })?;
             }
-            Op::AlterColumn { op: AlterColumnOperation::SetDefault { .. }, .. } => {
+            TableAction::AlterColumn(_, ColumnAction::SetDefault(_)) => {
                 return Err(Error::unsupported("a default of a view's column"));
             }
-            operation => {
-                let new = new_name(operation).ok_or_else(|| refused(operation, &made.name, "views"))?;
-                let new = split(ctx, new)?.name;
+            TableAction::Rename(new) => {
+                let new = folded(new);
                 if is_taken(&database, made.schema, &new) {
                     let message = format!("relation \"{new}\" already exists");
                     return Err(Error::new(SqlState::DUPLICATE_TABLE, message));
@@ -76,6 +61,7 @@ pub(super) async fn alter_view(
                 edits = renamed(ctx, made.id, made.schema, &new)?;
                 made.name = new;
             }
+            action => return Err(refused(action, &made.name, "views")),
         }
     }
     let id = made.id;
@@ -98,23 +84,6 @@ fn rename_column(view: &mut View, old: &str, new: &str) -> Result<()> {
     }
     new.clone_into(&mut view.columns[place].0);
     Ok(())
-}
-
-/// An option of a view. They are about privileges and writes through the view, of which there are none: right ones change nothing.
-fn check_option(name: &str, value: Option<&str>) -> Result<()> {
-    let invalid = |message: String| Error::new(SqlState::INVALID_PARAMETER_VALUE, message);
-    let text = value.map(str::to_lowercase);
-    match (name, text) {
-        ("check_option", Some(text)) if !matches!(text.as_str(), "local" | "cascaded") => {
-            let message = format!("invalid value for enum option \"check_option\": {text}");
-            Err(invalid(message).with_detail("Valid values are \"local\" and \"cascaded\"."))
-        }
-        ("security_barrier" | "security_invoker", Some(text)) if bool_word(&text).is_none() => {
-            Err(invalid(format!("invalid value for boolean option \"{name}\": {text}")))
-        }
-        ("check_option" | "security_barrier" | "security_invoker", _) => Ok(()),
-        _ => Err(invalid(format!("unrecognized parameter \"{name}\""))),
-    }
 }
 
 /// The views that read a relation which gets another name or schema: they name it by the new one and go on calling it by the old.

@@ -1,7 +1,7 @@
 //! Column definitions that contradict themselves.
 
-use datafusion::sql::sqlparser::ast::{ColumnDef, ColumnOption};
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_parser::ddl::{ColumnConstraint, ColumnDefinition};
 
 /// Whether PostgreSQL has a system column of this name.
 pub(super) fn is_system_column(name: &str) -> bool {
@@ -9,20 +9,24 @@ pub(super) fn is_system_column(name: &str) -> bool {
 }
 
 /// 42P16 for a pseudo-type, 42601 for options that exclude each other.
-pub(super) fn check_column(name: &str, table: &str, ty: &SqlType, definition: &ColumnDef) -> Result<()> {
+pub(super) fn check_column(
+    name: &str,
+    table: &str,
+    ty: &SqlType,
+    definition: &ColumnDefinition,
+) -> Result<()> {
     if *ty == SqlType::Unknown {
         let message = format!("column \"{name}\" has pseudo-type unknown");
         return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
     let count =
-        |is_one: fn(&ColumnOption) -> bool| definition.options.iter().filter(|it| is_one(&it.option)).count();
-    let defaults = count(|option| matches!(option, ColumnOption::Default(_)));
-    let identities = count(|option| matches!(option, ColumnOption::Generated { generation_expr: None, .. }));
-    let generations =
-        count(|option| matches!(option, ColumnOption::Generated { generation_expr: Some(_), .. }));
-    let is_not_null = identities + count(|option| *option == ColumnOption::NotNull) > 0;
+        |is_one: fn(&ColumnConstraint) -> bool| definition.constraints.iter().filter(|it| is_one(it)).count();
+    let defaults = count(|it| matches!(it, ColumnConstraint::Default(_)));
+    let identities = count(|it| matches!(it, ColumnConstraint::Identity { .. }));
+    let generations = count(|it| matches!(it, ColumnConstraint::Generated(_)));
+    let is_not_null = identities + count(|it| matches!(it, ColumnConstraint::NotNull)) > 0;
     let problem = match (defaults, identities, generations) {
-        _ if is_not_null && count(|option| *option == ColumnOption::Null) > 0 => {
+        _ if is_not_null && count(|it| matches!(it, ColumnConstraint::Null)) > 0 => {
             "conflicting NULL/NOT NULL declarations"
         }
         (2.., ..) => "multiple default values specified",

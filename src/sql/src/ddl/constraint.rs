@@ -12,15 +12,17 @@ use crate::ddl::names::type_names;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr::Expr;
-use datafusion::sql::sqlparser::ast::{
-    self, ColumnDef, ColumnOption, Ident, NullsDistinctOption, TableConstraint,
-};
+use datafusion::sql::sqlparser::ast;
 use quiver_analyzer::bind::{Binder, Clause, RelationName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId};
 use quiver_catalog::live_columns;
 use quiver_cluster::{
     CatalogEdit, Column, ColumnDefault, Constraint, ConstraintKind, Database, Identity, Table,
+};
+use quiver_parser::ddl::{
+    ColumnConstraint, ColumnDefinition, ConstraintDefinition, ForeignKeyDefinition, SequenceOption,
+    TableConstraint,
 };
 use quiver_parser::{folded, serial};
 use quiver_types::{CastContext, from_datafusion, is_oid, literal_type, without_modifier};
@@ -49,8 +51,8 @@ pub(super) struct TableMaker {
     pub conversions: Vec<Conversion>,
     /// Tables that foreign keys refer to, or did.
     pub others: Changes,
-    /// Foreign keys that are written and not yet added, each with its name and its columns.
-    later_foreign_keys: Vec<(Option<String>, Vec<Ident>, ast::ForeignKeyConstraint)>,
+    /// Foreign keys that are written and not yet added, each with its name.
+    later_foreign_keys: Vec<(Option<String>, ForeignKeyDefinition)>,
     pub(super) schema_name: String,
     database: Arc<Database>,
 }
@@ -100,13 +102,18 @@ impl TableMaker {
         self.table.constraints.iter().any(|constraint| constraint.name == name)
     }
 
-    /// Adds a column with its constraints.
-    pub(super) fn add_column(
-        &mut self,
-        ctx: &mut StatementContext<'_>,
-        definition: &ColumnDef,
-    ) -> Result<()> {
-        let name = cut(&folded(&definition.name));
+    /// 42710 if the table has a constraint of this name.
+    pub(super) fn check_constraint_name(&self, name: &str) -> Result<()> {
+        if self.has_constraint(name) {
+            let message =
+                format!("constraint \"{name}\" for relation \"{}\" already exists", self.table.name);
+            return Err(Error::new(SqlState::DUPLICATE_OBJECT, message));
+        }
+        Ok(())
+    }
+
+    /// Adds a column that has only a name and a type.
+    pub(super) fn push_column(&mut self, name: String, ty: SqlType) -> Result<ColumnId> {
         if self.column(&name).is_some() {
             return Err(Error::new(
                 SqlState::DUPLICATE_COLUMN,
@@ -122,13 +129,6 @@ impl TableMaker {
                 format!("column name \"{name}\" conflicts with a system column name"),
             ));
         }
-        let serial_type = serial(&definition.data_type);
-        let ty = match &serial_type {
-            Some(ty) => ty.clone(),
-            None => type_names(ctx).sql_type(&definition.data_type)?,
-        };
-        check_column(&name, &self.table.name, &ty, definition)?;
-        let domain = type_names(ctx).domain(&definition.data_type);
         let id =
             ColumnId(u16::try_from(self.table.columns.len() + 1).map_err(|_| {
                 Error::new(SqlState::TOO_MANY_COLUMNS, "tables can have at most 1600 columns")
@@ -138,27 +138,46 @@ impl TableMaker {
         }
         self.table.columns.push(Column {
             id,
-            name: name.clone(),
-            ty: ty.clone(),
-            not_null: serial_type.is_some(),
+            name,
+            ty,
+            not_null: false,
             default: None,
             identity: None,
             missing: None,
             dropped: false,
             generated: None,
-            domain: domain.as_ref().map(|domain| domain.oid),
+            domain: None,
         });
+        Ok(id)
+    }
+
+    /// Adds a column with its constraints.
+    pub(super) fn add_column(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        definition: &ColumnDefinition,
+    ) -> Result<()> {
+        let name = cut(&folded(&definition.name));
+        let serial_type = serial(&definition.data_type);
+        let ty = match &serial_type {
+            Some(ty) => ty.clone(),
+            None => type_names(ctx).sql_type(&definition.data_type)?,
+        };
+        let id = self.push_column(name.clone(), ty.clone())?;
+        check_column(&name, &self.table.name, &ty, definition)?;
+        let domain = type_names(ctx).domain(&definition.data_type);
+        let column = self.column_mut(id);
+        (column.not_null, column.domain) = (serial_type.is_some(), domain.as_ref().map(|domain| domain.oid));
         self.new_domains |= domain.is_some();
         if serial_type.is_some() {
             let (sequence, sql) = self.own_sequence(ctx, id, &name, &ty, &SequenceSpec::default())?;
             self.column_mut(id).default = Some(ColumnDefault { sql, sequence: Some(sequence) });
         }
-        for setting in ctx.extensions.storage.of_column(definition) {
-            super::storage::set_column(ctx, &mut self.table, id, &setting)?;
+        for setting in &definition.settings {
+            super::storage::set_column(ctx, &mut self.table, id, setting)?;
         }
-        for option in &definition.options {
-            let named = option.name.as_ref().map(|name| cut(&folded(name)));
-            self.column_option(ctx, id, named, &option.option)?;
+        for constraint in &definition.constraints {
+            self.column_constraint(ctx, id, constraint)?;
         }
         Ok(())
     }
@@ -168,7 +187,7 @@ impl TableMaker {
     }
 
     /// A sequence that the column owns, and the default that takes values from it.
-    fn own_sequence(
+    pub(super) fn own_sequence(
         &mut self,
         ctx: &mut StatementContext<'_>,
         column: ColumnId,
@@ -187,50 +206,30 @@ impl TableMaker {
         let id = TableId(ctx.txn.new_oid());
         let mut sequence = spec.build(id, self.table.schema, &sequence_name, self.table.owner, ty)?;
         sequence.owned_by = Some((self.table.id, column));
-        self.edits.push(CatalogEdit::PutSequence(ctx.session.database_id, Arc::new(sequence)));
+        self.edits.extend(spec.edits(ctx, sequence)?);
         Ok((id, next_value(&self.schema_name, &sequence_name)))
     }
 
-    fn column_option(
+    /// Applies a clause of a column's definition.
+    pub(super) fn column_constraint(
         &mut self,
         ctx: &mut StatementContext<'_>,
         id: ColumnId,
-        name: Option<String>,
-        option: &ColumnOption,
+        constraint: &ColumnConstraint,
     ) -> Result<()> {
-        let ident = {
-            let column = self.column_mut(id);
-            Ident::with_quote('"', column.name.clone())
-        };
-        match option {
-            ColumnOption::Null => {}
-            ColumnOption::NotNull => {
+        match constraint {
+            ColumnConstraint::Null => {}
+            ColumnConstraint::NotNull => {
                 self.column_mut(id).not_null = true;
                 self.new_not_null.push(id);
             }
-            ColumnOption::Default(expr) => self.set_default(ctx, id, expr)?,
-            ColumnOption::PrimaryKey(_) => self.add_key(ctx, name, &[ident], true)?,
-            ColumnOption::Unique(unique) => {
-                self.add_key(ctx, name, &[ident], false)?;
-                if let Some(index) = self.table.indexes.last_mut() {
-                    index.nulls_equal = unique.nulls_distinct == NullsDistinctOption::NotDistinct;
-                }
-            }
-            ColumnOption::Check(check) => {
-                let name = check.name.as_ref().map(|name| cut(&folded(name))).or(name);
-                self.add_check(ctx, name, &check.expr)?;
-            }
-            ColumnOption::ForeignKey(key) => self.later_foreign_keys.push((name, vec![ident], key.clone())),
-            ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
-                let always = *generated_as == ast::GeneratedAs::Always;
-                self.set_identity(ctx, id, always, sequence_options.as_deref().unwrap_or_default())?;
-            }
-            ColumnOption::Generated { generation_expr: Some(expr), .. } => {
+            ColumnConstraint::Default(expr) => self.set_default(ctx, id, expr)?,
+            ColumnConstraint::Identity { always, options } => self.set_identity(ctx, id, *always, options)?,
+            ColumnConstraint::Generated(expr) => {
                 self.column_mut(id).generated = Some(own_text(ctx, expr, &self.table.name));
                 self.new_generated.push(id);
             }
-            ColumnOption::Collation(_) => {}
-            other => return Err(Error::unsupported(other)),
+            ColumnConstraint::Table(constraint) => self.add_constraint(ctx, constraint)?,
         }
         Ok(())
     }
@@ -241,7 +240,7 @@ impl TableMaker {
         ctx: &mut StatementContext<'_>,
         id: ColumnId,
         always: bool,
-        options: &[ast::SequenceOptions],
+        options: &[SequenceOption],
     ) -> Result<()> {
         let column = self.column_mut(id).clone();
         if !quiver_types::is_integer(&column.ty) {
@@ -259,8 +258,7 @@ impl TableMaker {
                 ),
             ));
         }
-        let mut spec = SequenceSpec::from_options(options)?;
-        spec.name = ctx.extensions.sequence_name(&column.name).map(str::to_owned);
+        let spec = SequenceSpec::of_identity(options)?;
         let (sequence, _) = self.own_sequence(ctx, id, &column.name, &column.ty, &spec)?;
         let column = self.column_mut(id);
         column.identity = Some(Identity { always, sequence });
@@ -370,37 +368,24 @@ impl TableMaker {
         ctx: &mut StatementContext<'_>,
         constraint: &TableConstraint,
     ) -> Result<()> {
-        let named = |name: &Option<Ident>| name.as_ref().map(|name| cut(&folded(name)));
-        match constraint {
-            TableConstraint::PrimaryKey(key) => {
-                let columns = key_columns(&key.columns)?;
-                self.add_key(ctx, named(&key.name), &columns, true)
+        let name = constraint.name.as_ref().map(|name| cut(&folded(name)));
+        match &constraint.definition {
+            ConstraintDefinition::Key(key) => self.add_key(ctx, name, key),
+            ConstraintDefinition::KeyOfIndex { primary, index } => {
+                self.add_key_of_index(ctx, name, index, *primary)
             }
-            TableConstraint::Unique(key) => {
-                let columns = key_columns(&key.columns)?;
-                self.add_key(ctx, named(&key.name), &columns, false)?;
-                if key.nulls_distinct == NullsDistinctOption::NotDistinct
-                    && let Some(index) = self.table.indexes.last_mut()
-                {
-                    index.nulls_equal = true;
-                }
+            ConstraintDefinition::Check(condition) => self.add_check(ctx, name, condition),
+            ConstraintDefinition::ForeignKey(key) => {
+                self.later_foreign_keys.push((name, key.clone()));
                 Ok(())
             }
-            TableConstraint::Check(check) => self.add_check(ctx, named(&check.name), &check.expr),
-            TableConstraint::ForeignKey(key) => {
-                self.later_foreign_keys.push((named(&key.name), key.columns.clone(), key.clone()));
-                Ok(())
-            }
-            TableConstraint::PrimaryKeyUsingIndex(key) => self.add_key_of_index(ctx, key, true),
-            TableConstraint::UniqueUsingIndex(key) => self.add_key_of_index(ctx, key, false),
-            other => Err(Error::unsupported(other)),
         }
     }
 
     /// Adds the foreign keys that were written so far. They wait for the statement's other keys, to which they may refer.
     pub(super) fn add_later_foreign_keys(&mut self, ctx: &mut StatementContext<'_>) -> Result<()> {
-        for (name, columns, key) in std::mem::take(&mut self.later_foreign_keys) {
-            self.add_foreign_key(ctx, name, &columns, &key, true)?;
+        for (name, key) in std::mem::take(&mut self.later_foreign_keys) {
+            self.add_foreign_key(ctx, name, &key, true)?;
         }
         Ok(())
     }
@@ -413,13 +398,7 @@ impl TableMaker {
     ) -> Result<()> {
         let columns = self.check_columns(ctx, expr)?;
         let name = match name {
-            Some(name) if self.has_constraint(&name) => {
-                return Err(Error::new(
-                    SqlState::DUPLICATE_OBJECT,
-                    format!("constraint \"{name}\" for relation \"{}\" already exists", self.table.name),
-                ));
-            }
-            Some(name) => name,
+            Some(name) => self.check_constraint_name(&name).map(|()| name)?,
             None => {
                 let second = match columns.as_slice() {
                     [only] => self.table.columns[usize::from(only.0) - 1].name.clone(),
@@ -435,19 +414,14 @@ impl TableMaker {
         Ok(())
     }
 
-    /// NOT VALID: the rows that are there need not obey the constraint that was added last.
-    pub(super) fn leave_rows_unchecked(&mut self) -> Result<()> {
-        let what = match self.table.constraints.last_mut().map(|last| &mut last.kind) {
-            Some(ConstraintKind::Check { not_valid, .. }) => {
-                *not_valid = true;
-                self.new_checks.pop();
-                return Ok(());
-            }
-            Some(ConstraintKind::PrimaryKey { .. }) => "PRIMARY KEY",
-            _ => "UNIQUE",
-        };
-        let message = format!("{what} constraints cannot be marked NOT VALID");
-        Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+    /// NOT VALID: the rows that are there need not obey the CHECK constraint that was added last.
+    pub(super) fn leave_rows_unchecked(&mut self) {
+        if let Some(ConstraintKind::Check { not_valid, .. }) =
+            self.table.constraints.last_mut().map(|last| &mut last.kind)
+        {
+            *not_valid = true;
+            self.new_checks.pop();
+        }
     }
 
     /// The columns a condition reads; it must be a boolean over one row.
@@ -482,6 +456,9 @@ impl TableMaker {
     pub(super) fn finish(mut self, ctx: &StatementContext<'_>) -> Vec<CatalogEdit> {
         self.table.version += 1;
         let mut edits = self.edits;
+        if let Some(before) = self.database.tables.get(&self.table.id) {
+            edits.extend(super::comment::of_dropped_parts(ctx, before, Some(&self.table)));
+        }
         edits.extend(self.others.edits(ctx, &[self.table.id]));
         edits.push(CatalogEdit::PutTable(ctx.session.database_id, Arc::new(self.table)));
         edits
@@ -517,16 +494,6 @@ fn sequence_in(expr: &ast::Expr) -> Option<RelationName> {
     let text = text.split("::").next()?.trim_matches('\'');
     let mut parts = text.rsplit('.').map(|part| part.trim_matches('"').to_owned());
     Some(RelationName { name: parts.next()?, schema: parts.next() })
-}
-
-fn key_columns(columns: &[ast::IndexColumn]) -> Result<Vec<Ident>> {
-    columns
-        .iter()
-        .map(|column| match &column.column.expr {
-            ast::Expr::Identifier(ident) => Ok(ident.clone()),
-            other => Err(Error::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{other}\""))),
-        })
-        .collect()
 }
 
 /// `…, skipping`.

@@ -2,17 +2,17 @@
 
 use super::constraint::{TableMaker, skipping};
 use super::done;
-use super::names::{creation_schema, is_taken, split, table};
+use super::names::{creation_schema, is_taken, split};
 use crate::ddl::names::check_row_type;
 use crate::outcome::Outcome;
 use arrow::datatypes::Field;
-use datafusion::sql::sqlparser::ast::{self, CreateTable, CreateTableLikeKind, CreateTableOptions};
+use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
 use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
-use quiver_catalog::live_columns;
-use quiver_cluster::{CatalogEdit, Column, ConflictMode, ConstraintKind, Table};
+use quiver_cluster::{CatalogEdit, ConflictMode, ConstraintKind, Table};
+use quiver_parser::ddl::{CreateTable, TableElement};
 use quiver_parser::folded;
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
 use quiver_wire::backend::is_told;
@@ -20,26 +20,14 @@ use std::sync::Arc;
 
 /// CREATE TABLE.
 pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &CreateTable) -> Result<Outcome> {
-    if create.temporary {
-        return Err(Error::unsupported("CREATE TEMPORARY TABLE"));
-    }
-    if create.partition_by.is_some() || create.partition_of.is_some() {
-        return Err(Error::unsupported("PARTITION BY"));
-    }
-    if create.inherits.is_some() {
-        return Err(Error::unsupported("INHERITS"));
-    }
-    // The parser has taken the first WITH out.
-    if let CreateTableOptions::With(_) = create.table_options {
-        return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"WITH\""));
-    }
+    let tag = if create.query.is_some() { "CREATE TABLE AS" } else { "CREATE TABLE" };
     let name = split(ctx, &create.name)?;
     let schema = creation_schema(ctx, &name)?;
     if is_taken(&ctx.txn.database(), schema.id, &name.name) {
         if create.if_not_exists {
             let message = format!("relation \"{}\" already exists, skipping", name.name);
             skipping(ctx, SqlState::DUPLICATE_TABLE, message);
-            return done("CREATE TABLE");
+            return done(tag);
         }
         return Err(Error::new(
             SqlState::DUPLICATE_TABLE,
@@ -47,7 +35,7 @@ pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &Create
         ));
     }
     check_row_type(&ctx.txn.database(), schema.id, &name.name)?;
-    let (shards, options) = super::storage::of_new_table(&ctx.extensions.storage.parameters)?;
+    let (shards, options) = super::storage::of_new_table(&create.parameters)?;
     let table = Table {
         id: TableId(ctx.txn.new_oid()),
         schema: schema.id,
@@ -61,32 +49,40 @@ pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &Create
         options,
         version: 0,
         referrers: Vec::new(),
+        row_security: Default::default(),
+        partitioning: None,
+        partition_of: None,
     };
     let mut maker = TableMaker::new(ctx, table);
-    if let Some(CreateTableLikeKind::Parenthesized(like) | CreateTableLikeKind::Plain(like)) = &create.like {
-        copy_columns(ctx, &mut maker, like)?;
-    }
-    let query = match &create.query {
-        Some(query) => Some(query_columns(ctx, &mut maker, query, &create.columns)?),
-        None => None,
-    };
-    if query.is_none() {
-        for column in &create.columns {
-            maker.add_column(ctx, column)?;
+    super::partitions::partition_of(ctx, &mut maker, create).await?;
+    let query = create
+        .query
+        .as_ref()
+        .map(|it| query_columns(ctx, &mut maker, &it.query, &it.column_names))
+        .transpose()?;
+    for element in &create.elements {
+        match element {
+            TableElement::Column(column) => maker.add_column(ctx, column)?,
+            TableElement::Like(like) => super::like::copy(ctx, &mut maker, like)?,
+            TableElement::Constraint(_) => {}
         }
-        maker.bind_generated(ctx)?;
     }
-    for constraint in &create.constraints {
-        maker.add_constraint(ctx, constraint)?;
+    maker.bind_generated(ctx)?;
+    for element in &create.elements {
+        if let TableElement::Constraint(constraint) = element {
+            maker.add_constraint(ctx, constraint)?;
+        }
     }
     maker.add_later_foreign_keys(ctx)?;
+    super::partitions::partition_by(ctx, &mut maker, create)?;
+    super::table_options::check(ctx, &mut maker.table)?;
     maker.table.shard_key = shard_key(&maker.table);
     let id = maker.table.id;
     let edits = maker.finish(ctx);
     ctx.txn.edit(edits).await?;
-    match query {
+    match query.filter(|_| create.query.as_ref().is_some_and(|query| query.with_data)) {
         Some(bound) => fill(ctx, id, bound).await,
-        None => done("CREATE TABLE"),
+        None => done(tag),
     }
 }
 
@@ -100,61 +96,20 @@ fn shard_key(table: &Table) -> Vec<quiver_base::ColumnId> {
     index.map(|index| index.columns.iter().map(|key| key.column).collect()).unwrap_or_default()
 }
 
-/// LIKE: names, types and NOT NULL, and defaults if they are asked for.
-fn copy_columns(
-    ctx: &StatementContext<'_>,
-    maker: &mut TableMaker,
-    like: &ast::CreateTableLike,
-) -> Result<()> {
-    let source = table(ctx, &split(ctx, &like.name)?)?;
-    let has_defaults = like.defaults == Some(ast::CreateTableLikeDefaults::Including);
-    for column in live_columns(&source) {
-        let id = quiver_base::ColumnId(u16::try_from(maker.table.columns.len() + 1).unwrap_or(u16::MAX));
-        maker.table.columns.push(Column {
-            id,
-            default: column.default.clone().filter(|_| has_defaults),
-            identity: None,
-            missing: None,
-            dropped: false,
-            generated: None,
-            domain: None,
-            ..column.clone()
-        });
-    }
-    Ok(())
-}
-
 /// CREATE TABLE AS: the query's columns, perhaps renamed.
 fn query_columns(
     ctx: &StatementContext<'_>,
     maker: &mut TableMaker,
     query: &ast::Query,
-    names: &[ast::ColumnDef],
+    names: &[ast::Ident],
 ) -> Result<quiver_analyzer::bind::BoundQuery> {
     let bound = Binder::new(ctx, &[]).bind_alone(query)?;
     if names.len() > bound.schema.fields().len() {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "too many column names were specified"));
     }
     for (position, field) in bound.schema.fields().iter().enumerate() {
-        let name = names.get(position).map_or_else(|| field.name().clone(), |column| folded(&column.name));
-        if maker.column(&name).is_some() {
-            return Err(Error::new(
-                SqlState::DUPLICATE_COLUMN,
-                format!("column \"{name}\" specified more than once"),
-            ));
-        }
-        maker.table.columns.push(Column {
-            id: quiver_base::ColumnId(u16::try_from(position + 1).unwrap_or(u16::MAX)),
-            name,
-            ty: own_type(field),
-            not_null: false,
-            default: None,
-            identity: None,
-            missing: None,
-            dropped: false,
-            generated: None,
-            domain: None,
-        });
+        let name = names.get(position).map_or_else(|| field.name().clone(), folded);
+        maker.push_column(name, own_type(field))?;
     }
     Ok(bound)
 }

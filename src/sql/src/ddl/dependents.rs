@@ -1,16 +1,16 @@
 //! What cannot be without a type: columns of it, views, and expressions that tables keep and that name it.
 
-use super::alter::alter_table;
 use super::domains::full_name;
 use super::drop::{depends, drop_objects, drop_views};
 use super::foreign_key::cascades;
+use super::relation::alter_relation;
 use super::type_texts::{names_type, view_names_type};
-use datafusion::sql::sqlparser::ast;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;
 use quiver_cluster::{Column, ConstraintKind, Database, Domain, Table, UserType, View, enum_within};
 use quiver_functions::quote_ident;
 use quiver_parser::Statement;
+use quiver_parser::ddl::Ddl;
 use std::sync::Arc;
 
 /// Whatever depends on a type.
@@ -96,10 +96,8 @@ impl Dependents {
             let parsed = quiver_parser::parse(&dependent.dropped_by)?.pop().map(|parsed| parsed.statement);
             let Some(Statement::Ddl(statement)) = parsed else { continue };
             match &*statement {
-                ast::Statement::AlterTable(alter) => drop(alter_table(ctx, alter).await?),
-                ast::Statement::Drop { object_type, if_exists, names, cascade, .. } => {
-                    drop(drop_objects(ctx, *object_type, *if_exists, names, *cascade).await?);
-                }
+                Ddl::AlterRelation(alter) => drop(alter_relation(ctx, alter).await?),
+                Ddl::Drop(it) => drop(drop_objects(ctx, it.kind, it.if_exists, &it.names, it.cascade).await?),
                 _ => {}
             }
         }

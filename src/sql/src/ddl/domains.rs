@@ -18,40 +18,35 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
 use quiver_cluster::{CatalogEdit, Database, Domain, DomainCheck, Table, TableLock, View, enum_within};
-use quiver_parser::{CreateDomain, DomainChange, DomainCommand, folded};
+use quiver_parser::ddl::{CreateDomain, DomainChange};
+use quiver_parser::folded;
 use quiver_types::{CastContext, from_datafusion, literal_type, oids, without_modifier};
 use std::sync::Arc;
 
-/// Runs a statement about domains.
-pub(crate) async fn domain_command(
+/// DROP DOMAIN.
+pub(super) async fn drop_domains(
     ctx: &mut StatementContext<'_>,
-    command: &DomainCommand,
+    names: &[ObjectName],
+    if_exists: bool,
+    cascade: bool,
 ) -> Result<Outcome> {
-    match command {
-        DomainCommand::Create(create) => create_domain(ctx, create).await,
-        DomainCommand::Alter(name, change) => alter_domain(ctx, name, change).await,
-        DomainCommand::Drop { names, if_exists, cascade } => {
-            for name in names {
-                match find(ctx, name) {
-                    Ok(found) => drop_domain(ctx, &found, *cascade).await?,
-                    Err(error) if *if_exists => {
-                        skipping(ctx, error.state(), format!("{}, skipping", error.message()));
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
-            done("DROP DOMAIN")
+    for name in names {
+        match find(ctx, name) {
+            Ok(found) => drop_domain(ctx, &found, cascade).await?,
+            Err(error) if if_exists => skipping(ctx, error.state(), format!("{}, skipping", error.message())),
+            Err(error) => return Err(error),
         }
     }
+    done("DROP DOMAIN")
 }
 
-fn find(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<Arc<Domain>> {
+pub(super) fn find(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<Arc<Domain>> {
     let name = split(ctx, name)?;
     let found = find_domain(&ctx.txn.database(), &ctx.settings.search_path(), &name).cloned();
     found.ok_or_else(|| Error::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist")))
 }
 
-async fn create_domain(ctx: &mut StatementContext<'_>, create: &CreateDomain) -> Result<Outcome> {
+pub(super) async fn create_domain(ctx: &mut StatementContext<'_>, create: &CreateDomain) -> Result<Outcome> {
     let name = split(ctx, &create.name)?;
     let schema = creation_schema(ctx, &name)?;
     check_free(&ctx.txn.database(), schema.id, &name.name)?;
@@ -114,7 +109,7 @@ fn add_check(
     DomainChecks::new(&Binder::new(ctx, &[]), &Arc::new(domain.clone())).map(drop)
 }
 
-async fn alter_domain(
+pub(super) async fn alter_domain(
     ctx: &mut StatementContext<'_>,
     name: &ObjectName,
     change: &DomainChange,
@@ -141,7 +136,12 @@ async fn alter_domain(
             validate = *valid;
         }
         DomainChange::DropConstraint(name, if_exists) => match place(name) {
-            Ok(place) => drop(changed.checks.remove(place)),
+            Ok(place) => {
+                let comments = drop_comments(ctx, changed.checks.remove(place).id);
+                if !comments.is_empty() {
+                    ctx.txn.edit(comments).await?;
+                }
+            }
             Err(error) if *if_exists => {
                 skipping(ctx, error.state(), format!("{}, skipping", error.message()));
                 return done("ALTER DOMAIN");
@@ -266,6 +266,7 @@ pub(super) async fn drop_domain(
     let dependents = Dependents::of_domain(ctx, domain, |_| true)?;
     dependents.drop(ctx, cascade).await?;
     let mut edits = drop_comments(ctx, domain.oid);
+    edits.extend(domain.checks.iter().flat_map(|check| drop_comments(ctx, check.id)));
     edits.push(CatalogEdit::DropDomain(ctx.session.database_id, domain.oid));
     ctx.txn.edit(edits).await
 }

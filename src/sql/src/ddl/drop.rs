@@ -8,13 +8,12 @@ use super::done;
 use super::foreign_key::{Going, cascades, drop_referrers, forget};
 use super::names::{index, is_missing, schema, sequence, split, table, view};
 use crate::outcome::Outcome;
-use datafusion::sql::sqlparser::ast::{
-    CascadeOption, Expr, ObjectName, ObjectType, Truncate, TruncateIdentityOption, visit_expressions,
-};
+use datafusion::sql::sqlparser::ast::{Expr, ObjectName, visit_expressions};
 use quiver_analyzer::bind::RelationName;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
 use quiver_cluster::{CatalogEdit, Column, ConstraintKind, ForeignKey, Sequence, Table, View};
+use quiver_parser::ddl::{ObjectKind, Truncate};
 use quiver_parser::{folded, parse_expression};
 use quiver_wire::notice::Notice;
 use std::ops::ControlFlow;
@@ -23,22 +22,24 @@ use std::sync::Arc;
 /// DROP of one or several objects of a kind.
 pub(super) async fn drop_objects(
     ctx: &mut StatementContext<'_>,
-    kind: ObjectType,
+    kind: ObjectKind,
     if_exists: bool,
     names: &[ObjectName],
     cascade: bool,
 ) -> Result<Outcome> {
-    if kind == ObjectType::Table {
+    if kind == ObjectKind::Table {
         drop_tables(ctx, names, if_exists, cascade).await?;
         return done("DROP TABLE");
     }
     for name in names {
         let dropped = match kind {
-            ObjectType::Index => drop_index(ctx, name, if_exists, cascade).await,
-            ObjectType::Sequence => drop_sequence(ctx, name, if_exists, cascade).await,
-            ObjectType::Schema => drop_schema(ctx, name, if_exists, cascade).await,
-            ObjectType::View => drop_view(ctx, name, if_exists, cascade).await,
-            other => return Err(Error::unsupported(format!("DROP {other}"))),
+            ObjectKind::Index => drop_index(ctx, name, if_exists, cascade).await,
+            ObjectKind::Sequence => drop_sequence(ctx, name, if_exists, cascade).await,
+            ObjectKind::Schema => drop_schema(ctx, name, if_exists, cascade).await,
+            ObjectKind::View => drop_view(ctx, name, if_exists, cascade).await,
+            other => {
+                return Err(Error::internal(format!("DROP {} has a handler of its own", other.keyword())));
+            }
         };
         match dropped {
             Err(error) if if_exists && error.state() == SqlState::INVALID_SCHEMA_NAME => {
@@ -47,7 +48,7 @@ pub(super) async fn drop_objects(
             dropped => dropped?,
         }
     }
-    done(&format!("DROP {kind}"))
+    done(&format!("DROP {}", kind.keyword()))
 }
 
 fn missing(
@@ -83,6 +84,14 @@ async fn drop_tables(
             Err(error) => return Err(error),
         }
     }
+    drop_found_tables(ctx, tables, cascade).await
+}
+
+pub(super) async fn drop_found_tables(
+    ctx: &mut StatementContext<'_>,
+    tables: Vec<Arc<Table>>,
+    cascade: bool,
+) -> Result<()> {
     let gone: Vec<TableId> = tables.iter().map(|table| table.id).collect();
     let mut edits = Vec::new();
     let mut changes = Changes::new(ctx);
@@ -166,6 +175,7 @@ fn table_edits(ctx: &StatementContext<'_>, changes: &mut Changes, table: &Table)
     let database = ctx.session.database_id;
     let mut edits = owned(ctx, table.id, None);
     edits.extend(drop_comments(ctx, table.id.0));
+    edits.extend(super::comment::of_dropped_parts(ctx, table, None));
     edits.push(CatalogEdit::DropTable(database, table.id));
     edits
 }
@@ -183,7 +193,7 @@ fn owned(ctx: &StatementContext<'_>, table: TableId, column: Option<ColumnId>) -
 }
 
 /// Drops the defaults that take values from sequences which go, in tables that stay; refused without CASCADE.
-fn drop_defaults(
+pub(super) fn drop_defaults(
     ctx: &StatementContext<'_>,
     changes: &mut Changes,
     what: &str,
@@ -199,7 +209,10 @@ fn drop_defaults(
         let id = column.default.as_ref()?.sequence?;
         database.sequences.get(&id).filter(|sequence| goes(sequence))
     };
-    for table in database.tables.values().filter(|table| !tables.contains(&table.id)) {
+    // Partitions follow their ancestors.
+    let stays =
+        |table: &&Arc<Table>| database.ancestors(table).chain([*table]).all(|it| !tables.contains(&it.id));
+    for table in database.tables.values().filter(stays) {
         let first = table.columns.iter().find_map(|column| Some((column, used(column)?)));
         let Some((column, sequence)) = first else { continue };
         if !cascade {
@@ -444,6 +457,7 @@ pub(super) fn drop_column_objects(
         table.shard_key.clear();
     }
     super::storage::forget_column(table, id);
+    super::table_options::drop_column(ctx, table, id, cascade)?;
     let column = &mut table.columns[usize::from(id.0) - 1];
     column.dropped = true;
     column.not_null = false;
@@ -517,23 +531,20 @@ pub(super) fn drop_referrers_of_index(
 
 /// The tables of a TRUNCATE: none may be left whose rows refer to those of another, unless CASCADE takes it along.
 fn truncated(ctx: &mut StatementContext<'_>, truncate: &Truncate) -> Result<Vec<Arc<Table>>> {
-    let cascade = truncate.cascade == Some(CascadeOption::Cascade);
     let mut tables: Vec<Arc<Table>> = Vec::new();
-    for target in &truncate.table_names {
-        let found = table(ctx, &split(ctx, &target.name)?)?;
-        if !tables.iter().any(|table| table.id == found.id) {
-            tables.push(found);
-        }
+    let (database, mut ids) = (ctx.txn.database(), std::collections::HashSet::new());
+    for (name, only) in &truncate.tables {
+        let found = super::partitions::truncated(&database, &table(ctx, &split(ctx, name)?)?, *only)?;
+        tables.extend(found.into_iter().filter(|table| ids.insert(table.id)));
     }
-    let database = ctx.txn.database();
     let mut at = 0;
     while let Some(table) = tables.get(at).cloned() {
-        for referrer in &table.referrers {
+        for referrer in database.ancestors(&table).chain([&table]).flat_map(|it| &it.referrers) {
             let Some(other) = database.tables.get(&referrer.table) else { continue };
-            if tables.iter().any(|table| table.id == other.id) {
+            if ids.contains(&other.id) {
                 continue;
             }
-            if !cascade {
+            if !truncate.cascade {
                 let message = "cannot truncate a table referenced in a foreign key constraint";
                 return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                     .with_detail(format!("Table \"{}\" references \"{}\".", other.name, table.name))
@@ -542,9 +553,11 @@ fn truncated(ctx: &mut StatementContext<'_>, truncate: &Truncate) -> Result<Vec<
                         other.name
                     )));
             }
-            let message = format!("truncate cascades to table \"{}\"", other.name);
-            ctx.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
-            tables.push(other.clone());
+            for other in database.with_descendants(other).into_iter().filter(|it| ids.insert(it.id)) {
+                let message = format!("truncate cascades to table \"{}\"", other.name);
+                ctx.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
+                tables.push(other);
+            }
         }
         at += 1;
     }
@@ -553,7 +566,6 @@ fn truncated(ctx: &mut StatementContext<'_>, truncate: &Truncate) -> Result<Vec<
 
 /// TRUNCATE: new shards; the old ones go after commit.
 pub(super) async fn truncate(ctx: &mut StatementContext<'_>, truncate: &Truncate) -> Result<Outcome> {
-    let restart = truncate.identity == Some(TruncateIdentityOption::Restart);
     let mut edits = Vec::new();
     for table in truncated(ctx, truncate)? {
         refuse_pending(ctx, &table, "TRUNCATE TABLE")?;
@@ -563,7 +575,7 @@ pub(super) async fn truncate(ctx: &mut StatementContext<'_>, truncate: &Truncate
             // No row is older than any column now.
             column.missing = None;
         }
-        if restart {
+        if truncate.restart_identity {
             let database = ctx.txn.database();
             let owned = database.sequences.values().filter(|sequence| is_owned(sequence, table.id, None));
             let start = |it: &Arc<Sequence>| CatalogEdit::RestartSequence(database.id, it.id, Some(it.start));

@@ -1,19 +1,26 @@
 //! Extensions: `vector` and `plpgsql` are built in, `pg_stat_statements` brings its views.
 
+use super::alter_view::alter_view;
 use super::constraint::skipping;
 use super::done;
 use super::drop::drop_views;
-use super::names::schema;
+use super::names::{last_part, schema};
 use super::view::create_view;
 use crate::outcome::Outcome;
-use datafusion::sql::sqlparser::ast::{self, CreateExtension, DropExtension, ReferentialAction};
+use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{extension_views, is_of_extension};
 use quiver_cluster::{CatalogEdit, Database, View};
 use quiver_functions::quote_ident;
+use quiver_parser::ddl::{CreateExtension, Ddl, ExtensionChange, TableAction};
 use quiver_parser::{Statement, folded};
+use quiver_types::catalog::fixed;
+use quiver_wire::notice::Notice;
 use std::sync::Arc;
+
+/// The version of pg_stat_statements, which the packed catalog does not list.
+const STAT_STATEMENTS_VERSION: &str = "1.10";
 
 /// CREATE EXTENSION.
 pub(super) async fn create_extension(
@@ -41,28 +48,80 @@ pub(super) async fn create_extension(
         Some(name) => schema(&database, &folded(name))?,
         None => schema(&database, "public")?,
     };
+    let version = version_of(&name);
+    if let Some(wanted) = create.version.as_ref().filter(|wanted| *wanted != version) {
+        let message = format!(
+            "installing version \"{version}\" of extension \"{name}\" instead of version \"{wanted}\""
+        );
+        ctx.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
+    }
     let (id, schema) = (schema.id, quote_ident(&schema.name));
     ctx.txn.edit(vec![CatalogEdit::PutExtension(ctx.session.database_id, name, id)]).await?;
     for view in views {
         let sql = format!("CREATE VIEW {schema}.{view} AS SELECT * FROM {view}()");
         let parsed = quiver_parser::parse(&sql)?.pop().map(|parsed| parsed.statement);
         let Some(Statement::Ddl(statement)) = parsed else { return Err(Error::internal(sql)) };
-        if let ast::Statement::CreateView(view) = *statement {
+        if let Ddl::CreateView(view) = *statement {
             create_view(ctx, &view).await?;
         }
     }
     done("CREATE EXTENSION")
 }
 
+/// The only version that Quiver has of a built-in extension.
+fn version_of(name: &str) -> &'static str {
+    let known = fixed().tables.get("pg_available_extensions");
+    let version = known.and_then(|known| {
+        known.value(known.rows.iter().find(|row| known.value(row, "name") == Some(name))?, "default_version")
+    });
+    version.unwrap_or(STAT_STATEMENTS_VERSION)
+}
+
+/// ALTER EXTENSION.
+pub(super) async fn alter_extension(
+    ctx: &mut StatementContext<'_>,
+    name: &Ident,
+    change: &ExtensionChange,
+) -> Result<Outcome> {
+    let (name, database) = (folded(name), ctx.txn.database());
+    if !database.extensions.contains_key(&name) {
+        return Err(Error::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")));
+    }
+    let version = version_of(&name);
+    match change {
+        ExtensionChange::Update(Some(wanted)) if wanted != version => {
+            let message = format!(
+                "extension \"{name}\" has no update path from version \"{version}\" to version \"{wanted}\""
+            );
+            return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        ExtensionChange::Update(_) => {
+            let message = format!("version \"{version}\" of extension \"{name}\" is already installed");
+            ctx.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
+        }
+        ExtensionChange::SetSchema(to) => {
+            let schema = schema(&database, &folded(to))?.id;
+            for view in database.views.values().filter(|view| is_of_extension(&database, view, &name)) {
+                alter_view(ctx, view, &[TableAction::SetSchema(to.clone())]).await?;
+            }
+            ctx.txn.edit(vec![CatalogEdit::PutExtension(database.id, name, schema)]).await?;
+        }
+    }
+    done("ALTER EXTENSION")
+}
+
 /// DROP EXTENSION: refused while something depends on it.
-pub(super) async fn drop_extension(ctx: &mut StatementContext<'_>, drop: &DropExtension) -> Result<Outcome> {
-    let cascades = drop.cascade_or_restrict == Some(ReferentialAction::Cascade);
-    for ident in &drop.names {
-        let name = folded(ident);
+pub(super) async fn drop_extension(
+    ctx: &mut StatementContext<'_>,
+    names: &[ObjectName],
+    if_exists: bool,
+    cascades: bool,
+) -> Result<Outcome> {
+    for name in names.iter().map(last_part) {
         let database = ctx.txn.database();
         if !database.extensions.contains_key(&name) {
             let message = format!("extension \"{name}\" does not exist");
-            if !drop.if_exists {
+            if !if_exists {
                 return Err(Error::new(SqlState::UNDEFINED_OBJECT, message));
             }
             skipping(ctx, SqlState::UNDEFINED_OBJECT, format!("{message}, skipping"));

@@ -4,13 +4,12 @@ use super::changes::Changes;
 use super::constraint::TableMaker;
 use super::drop::depends;
 use super::names::{choose, cut, split, table};
-use datafusion::sql::sqlparser::ast::{
-    self, ConstraintReferenceMatchKind, DeferrableInitial, ForeignKeyConstraint, Ident,
-};
+use datafusion::sql::sqlparser::ast::{self, Ident};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId};
 use quiver_catalog::live_columns;
 use quiver_cluster::{Constraint, ConstraintKind, ForeignKey, Index, ReferentialAction, Referrer, Table};
+use quiver_parser::ddl::ForeignKeyDefinition;
 use quiver_parser::folded;
 use quiver_types::catalog::{Reach, can_coerce};
 use quiver_types::oids::type_oid;
@@ -19,29 +18,23 @@ use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
 impl TableMaker {
-    /// Adds a foreign key; `own` are the columns that refer. `validated`: rows that are there are checked.
+    /// Adds a foreign key. `validated`: rows that are there are checked.
     pub(super) fn add_foreign_key(
         &mut self,
         ctx: &mut StatementContext<'_>,
         name: Option<String>,
-        own: &[Ident],
-        definition: &ForeignKeyConstraint,
+        definition: &ForeignKeyDefinition,
         validated: bool,
     ) -> Result<()> {
-        let parent = self.parent(ctx, &definition.foreign_table)?;
+        let (own, parent) = (&definition.columns, self.parent(ctx, &definition.table)?);
         let columns = own.iter().map(|name| column_named(&self.table, name)).collect::<Result<Vec<_>>>()?;
-        let (referenced, index) = referenced(&parent, &definition.referred_columns)?;
+        let (referenced, index) = referenced(&parent, &definition.referenced)?;
         if columns.len() != referenced.len() {
             let message = "number of referencing and referenced columns for foreign key disagree";
             return Err(Error::new(SqlState::INVALID_FOREIGN_KEY, message));
         }
         let name = match name {
-            Some(name) if self.has_constraint(&name) => {
-                let message =
-                    format!("constraint \"{name}\" for relation \"{}\" already exists", self.table.name);
-                return Err(Error::new(SqlState::DUPLICATE_OBJECT, message));
-            }
-            Some(name) => name,
+            Some(name) => self.check_constraint_name(&name).map(|()| name)?,
             None => {
                 let names: Vec<String> = own.iter().map(folded).collect();
                 choose(&self.table.name, &names.join("_"), "fkey", |name| self.has_constraint(name))
@@ -53,32 +46,17 @@ impl TableMaker {
         if columns.iter().any(|column| column_of(&self.table, *column).generated.is_some()) {
             check_generated(definition)?;
         }
-        let timing = definition.characteristics.as_ref();
-        if timing.is_some_and(|timing| timing.enforced == Some(false)) {
-            return Err(Error::unsupported("NOT ENFORCED"));
-        }
-        let deferred = timing.and_then(|timing| timing.initially) == Some(DeferrableInitial::Deferred);
-        let deferrable = timing.and_then(|timing| timing.deferrable).unwrap_or(deferred);
-        if deferred && !deferrable {
-            let message = "constraint declared INITIALLY DEFERRED must be DEFERRABLE";
-            return Err(Error::new(SqlState::SYNTAX_ERROR, message));
-        }
         let key = ForeignKey {
-            set_columns: self.set_columns(ctx.extensions.set_columns(definition), &columns)?,
+            set_columns: self.set_columns(&definition.set_columns, &columns)?,
             columns,
             table: parent.id,
             index,
             referenced,
-            match_full: match definition.match_kind {
-                Some(ConstraintReferenceMatchKind::Partial) => {
-                    return Err(Error::unsupported("MATCH PARTIAL"));
-                }
-                kind => kind == Some(ConstraintReferenceMatchKind::Full),
-            },
-            on_delete: action(definition.on_delete),
-            on_update: action(definition.on_update),
-            deferrable,
-            deferred,
+            match_full: definition.match_full,
+            on_delete: definition.on_delete,
+            on_update: definition.on_update,
+            deferrable: definition.deferrable,
+            deferred: definition.deferred,
             validated,
         };
         let id = ctx.txn.new_oid();
@@ -92,6 +70,22 @@ impl TableMaker {
             self.new_foreign_keys.push(id);
         }
         Ok(())
+    }
+
+    /// ALTER CONSTRAINT, which changes when a foreign key is checked.
+    pub(super) fn alter_foreign_key(&mut self, name: &str, deferrable: bool, deferred: bool) -> Result<()> {
+        let subject = format!("constraint \"{name}\" of relation \"{}\"", self.table.name);
+        match self.table.constraints.iter_mut().find(|it| it.name == name).map(|it| &mut it.kind) {
+            Some(ConstraintKind::ForeignKey(key)) => {
+                (key.deferrable, key.deferred) = (deferrable, deferred);
+                Ok(())
+            }
+            Some(_) => Err(Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("{subject} is not a foreign key constraint"),
+            )),
+            None => Err(Error::new(SqlState::UNDEFINED_OBJECT, format!("{subject} does not exist"))),
+        }
     }
 
     /// The table that a foreign key refers to: perhaps the one that is being made.
@@ -203,9 +197,9 @@ fn referenced(parent: &Table, names: &[Ident]) -> Result<(Vec<ColumnId>, IndexId
 }
 
 /// 42601 for actions that would write to a generated column.
-fn check_generated(definition: &ForeignKeyConstraint) -> Result<()> {
+fn check_generated(definition: &ForeignKeyDefinition) -> Result<()> {
     use ReferentialAction::{Cascade, SetDefault, SetNull};
-    let refused = match (action(definition.on_delete), action(definition.on_update)) {
+    let refused = match (definition.on_delete, definition.on_update) {
         (_, Cascade | SetNull | SetDefault) => "UPDATE",
         (SetNull | SetDefault, _) => "DELETE",
         _ => return Ok(()),
@@ -228,16 +222,6 @@ fn are_comparable(own: &SqlType, other: &SqlType) -> bool {
     own == other
         || families.iter().any(|family| family(&own) && family(&other))
         || can_coerce(type_oid(&own), type_oid(&other), Reach::Implicit)
-}
-
-fn action(action: Option<ast::ReferentialAction>) -> ReferentialAction {
-    match action {
-        None | Some(ast::ReferentialAction::NoAction) => ReferentialAction::NoAction,
-        Some(ast::ReferentialAction::Restrict) => ReferentialAction::Restrict,
-        Some(ast::ReferentialAction::Cascade) => ReferentialAction::Cascade,
-        Some(ast::ReferentialAction::SetNull) => ReferentialAction::SetNull,
-        Some(ast::ReferentialAction::SetDefault) => ReferentialAction::SetDefault,
-    }
 }
 
 /// Takes a foreign key of a table off the list of the table that it refers to.

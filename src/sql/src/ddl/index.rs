@@ -12,13 +12,14 @@ use super::storage::refuse_values;
 use super::storage_parameters::unrecognized_namespace;
 use crate::dml::RowChecks;
 use crate::outcome::Outcome;
-use datafusion::sql::sqlparser::ast::{AlterIndexOperation, CreateIndex, Ident, IndexType, ObjectName};
+use datafusion::sql::sqlparser::ast::Ident;
 use futures::StreamExt;
 use quiver_analyzer::bind::{Binder, RelationName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, IndexId, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
 use quiver_cluster::{CatalogEdit, Index, IndexMethod, Table, TableLock};
+use quiver_parser::ddl::CreateIndex;
 use quiver_parser::{ParameterChange, folded};
 use quiver_types::{from_datafusion, without_modifier};
 use std::sync::Arc;
@@ -31,18 +32,21 @@ pub(super) async fn create_index(ctx: &mut StatementContext<'_>, create: &Create
             "CREATE INDEX CONCURRENTLY cannot run inside a transaction block",
         ));
     }
-    let table_name = split(ctx, &create.table_name)?;
+    let table_name = split(ctx, &create.table)?;
     let found = table(ctx, &table_name)?;
-    if let Some(name) = &create.name {
-        let name = split(ctx, name)?;
-        if is_taken(&ctx.txn.database(), found.schema, &name.name) {
-            let message = format!("relation \"{}\" already exists", name.name);
-            if create.if_not_exists {
-                skipping(ctx, SqlState::DUPLICATE_TABLE, format!("{message}, skipping"));
-                return done("CREATE INDEX");
-            }
-            return Err(Error::new(SqlState::DUPLICATE_TABLE, message));
+    if create.concurrently && found.is_partitioned() {
+        let message = format!("cannot create index on partitioned table \"{}\" concurrently", found.name);
+        return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    if let Some(name) = create.name.as_ref().map(folded)
+        && is_taken(&ctx.txn.database(), found.schema, &name)
+    {
+        let message = format!("relation \"{name}\" already exists");
+        if create.if_not_exists {
+            skipping(ctx, SqlState::DUPLICATE_TABLE, format!("{message}, skipping"));
+            return done("CREATE INDEX");
         }
+        return Err(Error::new(SqlState::DUPLICATE_TABLE, message));
     }
     ctx.txn.lock_table(found.id, TableLock::Exclusive).await?;
     let (mut index, names) = declared(ctx, &found, create)?;
@@ -63,16 +67,13 @@ fn declared(
 ) -> Result<(Index, Vec<String>)> {
     let keys = create.columns.iter().map(|item| key(ctx, found, item)).collect::<Result<Vec<_>>>()?;
     let predicate = create.predicate.as_ref().map(|expr| predicate(ctx, found, expr)).transpose()?;
-    let method = Method::named(&method_name(create.using.as_ref()))?;
+    let method = Method::named(&create.method)?;
     let (method, options, keys) = if method.is_vector() {
         vector_index(create, method, keys)?
     } else {
         key_index(create, method, keys)?
     };
-    let name = match &create.name {
-        Some(name) => split(ctx, name)?.name,
-        None => String::new(),
-    };
+    let name = create.name.as_ref().map(folded).unwrap_or_default();
     let (columns, mut names): (Vec<_>, Vec<_>) = keys.into_iter().map(|key| (key.column, key.name)).unzip();
     names.extend(create.include.iter().map(folded));
     let included = |name: &Ident| {
@@ -91,7 +92,7 @@ fn declared(
         options,
         predicate,
         include: create.include.iter().map(included).collect::<Result<_>>()?,
-        nulls_equal: create.nulls_distinct == Some(false),
+        nulls_equal: create.nulls_equal,
     };
     Ok((index, names))
 }
@@ -108,7 +109,7 @@ fn vector_index(create: &CreateIndex, method: Method, mut keys: Vec<Key>) -> Res
     let ([key], [item]) = (keys.as_mut_slice(), create.columns.as_slice()) else {
         return Err(method.refuses("multicolumn indexes"));
     };
-    let (kind, options) = vector_options(method, options_of(&create.with)?)?;
+    let (kind, options) = vector_options(method, options_of(&create.parameters)?)?;
     let (class, kept) = vector_class(method, item.operator_class.as_ref(), &key.ty)?;
     if item.column.options.asc.is_some() {
         return Err(method.refuses("ASC/DESC options"));
@@ -155,7 +156,7 @@ fn key_index(create: &CreateIndex, method: Method, mut keys: Vec<Key>) -> Result
         Method::Gin => IndexMethod::Gin,
         _ => IndexMethod::BTree,
     };
-    Ok((kept, key_options(method, options_of(&create.with)?)?, keys))
+    Ok((kept, key_options(method, options_of(&create.parameters)?)?, keys))
 }
 
 /// 0A000 for an index whose first key has a type that no search finds rows by.
@@ -218,6 +219,9 @@ async fn add(ctx: &mut StatementContext<'_>, found: &Arc<Table>, index: Index) -
     ctx.txn.edit(vec![edit]).await?;
     let database = ctx.txn.database();
     let table = database.tables.get(&found.id).cloned().ok_or_else(|| Error::internal("a table is gone"))?;
+    if table.is_partitioned() {
+        return done("CREATE INDEX");
+    }
     if is_computed || is_vector {
         check_rows(ctx, &table).await?;
     }
@@ -228,7 +232,7 @@ async fn add(ctx: &mut StatementContext<'_>, found: &Arc<Table>, index: Index) -
 }
 
 /// Rows that are there must fit an expression as new ones must.
-async fn check_rows(ctx: &StatementContext<'_>, table: &Arc<Table>) -> Result<()> {
+pub(super) async fn check_rows(ctx: &StatementContext<'_>, table: &Arc<Table>) -> Result<()> {
     let binder = Binder::of_newest(ctx);
     let checks = RowChecks::new(&binder, table)?;
     let plan = binder.scan(table)?;
@@ -237,14 +241,6 @@ async fn check_rows(ctx: &StatementContext<'_>, table: &Arc<Table>) -> Result<()
         checks.check_indexes(&batch.map_err(from_datafusion)?)?;
     }
     Ok(())
-}
-
-fn method_name(using: Option<&IndexType>) -> String {
-    match using {
-        None => "btree".to_owned(),
-        Some(IndexType::Custom(ident)) => folded(ident),
-        Some(other) => other.to_string().to_lowercase(),
-    }
 }
 
 /// `SET (…)` and `RESET (…)` of an index. The parameters that shape a vector index cannot change, because its files were built with them.
@@ -283,15 +279,12 @@ pub(super) async fn alter_parameters(
 }
 
 /// ALTER INDEX … RENAME TO.
-pub(super) async fn alter_index(
+pub(super) async fn rename_index(
     ctx: &mut StatementContext<'_>,
-    name: &ObjectName,
-    operation: &AlterIndexOperation,
-) -> Result<Outcome> {
-    let AlterIndexOperation::RenameIndex { index_name } = operation;
-    let name = split(ctx, name)?;
-    let new = split(ctx, index_name)?.name;
-    let (found, position) = index(ctx, &name).ok_or_else(|| no_relation(&name))?;
+    name: &RelationName,
+    new: String,
+) -> Result<()> {
+    let (found, position) = index(ctx, name).ok_or_else(|| no_relation(name))?;
     if is_taken(&ctx.txn.database(), found.schema, &new) {
         return Err(Error::new(SqlState::DUPLICATE_TABLE, format!("relation \"{new}\" already exists")));
     }
@@ -302,6 +295,5 @@ pub(super) async fn alter_index(
         constraint.name.clone_from(&new);
     }
     let edits: Vec<CatalogEdit> = maker.finish(ctx);
-    ctx.txn.edit(edits).await?;
-    done("ALTER INDEX")
+    ctx.txn.edit(edits).await
 }

@@ -1,9 +1,10 @@
 //! Access methods of CREATE INDEX, the operator classes they have, and their options.
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, ObjectName, Value};
+use super::storage_parameters::unrecognized_namespace;
+use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_index::{HnswParams, IvfParams, Metric, Quantization, VectorIndexKind};
-use quiver_parser::folded;
+use quiver_parser::{Parameter, folded};
 use quiver_types::{is_text, without_modifier};
 
 /// An access method.
@@ -329,10 +330,13 @@ pub(super) fn key_options(method: Method, options: Options) -> Result<Options> {
     Ok(options)
 }
 
-pub(super) fn options_of(with: &[Expr]) -> Result<Options> {
+pub(super) fn options_of(with: &[Parameter]) -> Result<Options> {
     let mut options: Options = Vec::new();
     for option in with {
-        let (name, value) = option_of(option)?;
+        if let Some(namespace) = &option.namespace {
+            return Err(unrecognized_namespace(namespace));
+        }
+        let (name, value) = (option.name.clone(), option.text().to_owned());
         if options.iter().any(|(other, _)| *other == name) {
             return Err(Error::new(
                 SqlState::INVALID_PARAMETER_VALUE,
@@ -346,36 +350,6 @@ pub(super) fn options_of(with: &[Expr]) -> Result<Options> {
 
 pub(super) fn unrecognized(name: &str) -> Error {
     Error::new(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized parameter \"{name}\""))
-}
-
-/// `name = value`.
-fn option_of(option: &Expr) -> Result<(String, String)> {
-    match option {
-        Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => match left.as_ref() {
-            Expr::Identifier(name) => Ok((folded(name), value_of(right))),
-            Expr::CompoundIdentifier(names) => {
-                let namespace = names.first().map(folded).unwrap_or_default();
-                Err(Error::new(
-                    SqlState::INVALID_PARAMETER_VALUE,
-                    format!("unrecognized parameter namespace \"{namespace}\""),
-                ))
-            }
-            other => Err(unrecognized(&other.to_string())),
-        },
-        Expr::Identifier(name) => Ok((folded(name), "true".to_owned())),
-        other => Err(unrecognized(&other.to_string())),
-    }
-}
-
-fn value_of(value: &Expr) -> String {
-    match value {
-        Expr::Value(value) => match &value.value {
-            Value::SingleQuotedString(text) => text.clone(),
-            other => other.to_string(),
-        },
-        Expr::Identifier(name) => folded(name),
-        other => other.to_string().replace(' ', ""),
-    }
 }
 
 fn boolean(name: &str, text: &str) -> Result<()> {

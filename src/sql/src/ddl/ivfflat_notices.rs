@@ -11,6 +11,9 @@ pub(super) fn notice(ctx: &mut StatementContext<'_>, table: &Table, index: &Inde
     let IndexMethod::Vector { kind: VectorIndexKind::IvfFlat(params), .. } = &index.method else {
         return Ok(());
     };
+    if table.is_partitioned() {
+        return Ok(());
+    }
     let snapshots = ctx.txn.read_view().snapshots(table)?;
     let rows = snapshots.iter().map(|snapshot| snapshot.row_count()).sum::<u64>();
     if rows < u64::from(params.lists) {
@@ -21,6 +24,9 @@ pub(super) fn notice(ctx: &mut StatementContext<'_>, table: &Table, index: &Inde
 
 /// A notice of little data for each IVFFlat index of a table that has no rows left.
 pub(super) fn notice_of_empty(ctx: &mut StatementContext<'_>, table: &Table) {
+    if table.is_partitioned() {
+        return;
+    }
     let is_lists = |index: &&Index| {
         matches!(&index.method, IndexMethod::Vector { kind: VectorIndexKind::IvfFlat(_), .. })
     };

@@ -1,12 +1,14 @@
 //! PRIMARY KEY and UNIQUE: constraints that are unique indexes.
 
 use super::constraint::TableMaker;
+use super::index_class::{Method, key_options, options_of};
 use super::names::choose;
-use datafusion::sql::sqlparser::ast::{ConstraintUsingIndex, Ident, ReplicaIdentity};
+use datafusion::sql::sqlparser::ast::{Ident, ReplicaIdentity};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, IndexId, Result, SqlState, SqlType};
 use quiver_catalog::REPLICA_IDENTITY;
-use quiver_cluster::{Constraint, ConstraintKind, Index, IndexMethod, KeyColumn};
+use quiver_cluster::{Column, Constraint, ConstraintKind, Index, IndexMethod, KeyColumn};
+use quiver_parser::ddl::KeyDefinition;
 use quiver_parser::folded;
 
 impl TableMaker {
@@ -14,14 +16,22 @@ impl TableMaker {
         &mut self,
         ctx: &mut StatementContext<'_>,
         name: Option<String>,
-        columns: &[Ident],
-        primary: bool,
+        definition: &KeyDefinition,
     ) -> Result<()> {
+        let primary = definition.primary;
         self.check_one_primary(primary)?;
-        let columns: Vec<String> = columns.iter().map(folded).collect();
+        let mut columns: Vec<String> = definition.columns.iter().map(folded).collect();
         let keys = self.keys(&columns)?;
+        let included: Vec<String> = definition.include.iter().map(folded).collect();
+        let include =
+            included.iter().map(|name| Ok(self.key_column(name)?.id)).collect::<Result<Vec<_>>>()?;
+        columns.extend(included);
+        let options = key_options(Method::BTree, options_of(&definition.parameters)?)?;
         let mut name = name;
-        if self.is_double(&mut name, &keys, &columns, primary) {
+        if include.is_empty()
+            && !definition.nulls_equal
+            && self.is_double(&mut name, &keys, &columns, primary)
+        {
             return Ok(());
         }
         let name = match name {
@@ -48,10 +58,10 @@ impl TableMaker {
             method: IndexMethod::BTree,
             columns: keys,
             unique: true,
-            options: Vec::new(),
+            options,
             predicate: None,
-            include: Vec::new(),
-            nulls_equal: false,
+            include,
+            nulls_equal: definition.nulls_equal,
         });
         let kind = match primary {
             true => ConstraintKind::PrimaryKey { index },
@@ -71,7 +81,13 @@ impl TableMaker {
         columns: &[String],
         primary: bool,
     ) -> bool {
-        let is_same = |index: &Index| index.unique && !index.nulls_equal && index.columns == keys;
+        let is_same = |index: &Index| {
+            index.unique
+                && !index.nulls_equal
+                && index.predicate.is_none()
+                && index.include.is_empty()
+                && index.columns == keys
+        };
         let Some(at) = self.table.indexes.iter().position(is_same).filter(|_| self.table.version == 0) else {
             return false;
         };
@@ -95,7 +111,7 @@ impl TableMaker {
     }
 
     /// 42P16 for a second primary key.
-    fn check_one_primary(&self, primary: bool) -> Result<()> {
+    pub(super) fn check_one_primary(&self, primary: bool) -> Result<()> {
         let has_primary =
             self.table.constraints.iter().any(|c| matches!(c.kind, ConstraintKind::PrimaryKey { .. }));
         if primary && has_primary {
@@ -111,10 +127,11 @@ impl TableMaker {
     pub(super) fn add_key_of_index(
         &mut self,
         ctx: &mut StatementContext<'_>,
-        key: &ConstraintUsingIndex,
+        name: Option<String>,
+        index: &Ident,
         primary: bool,
     ) -> Result<()> {
-        let old = folded(&key.index_name);
+        let old = folded(index);
         let at = self.table.indexes.iter().position(|index| index.name == old);
         let at = at.ok_or_else(|| {
             Error::new(SqlState::UNDEFINED_OBJECT, format!("index \"{old}\" does not exist"))
@@ -140,7 +157,7 @@ impl TableMaker {
                 .with_detail("Cannot create a primary key or unique constraint using such an index."));
         }
         self.check_one_primary(primary)?;
-        let name = key.name.as_ref().map_or_else(|| old.clone(), folded);
+        let name = name.unwrap_or_else(|| old.clone());
         if name != old && self.is_taken(&name) || self.has_constraint(&name) {
             return Err(Error::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
         }
@@ -178,16 +195,18 @@ impl TableMaker {
         Ok(())
     }
 
+    fn key_column(&self, name: &str) -> Result<&Column> {
+        let missing = || {
+            Error::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" named in key does not exist"))
+        };
+        self.column(name).ok_or_else(missing)
+    }
+
     /// Key columns by name; 42703, 42701, and 42704 for types without an order.
     pub(super) fn keys(&self, columns: &[String]) -> Result<Vec<KeyColumn>> {
         let mut keys: Vec<KeyColumn> = Vec::with_capacity(columns.len());
         for name in columns {
-            let column = self.column(name).ok_or_else(|| {
-                Error::new(
-                    SqlState::UNDEFINED_COLUMN,
-                    format!("column \"{name}\" named in key does not exist"),
-                )
-            })?;
+            let column = self.key_column(name)?;
             if keys.iter().any(|key| key.column == column.id) {
                 return Err(Error::new(
                     SqlState::DUPLICATE_COLUMN,

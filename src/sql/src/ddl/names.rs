@@ -1,12 +1,16 @@
 //! Finding what a DDL statement names, and making up the names that PostgreSQL would.
 
-use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Owner, visit_expressions_mut};
+pub(super) use crate::admin::new_owner;
+
+use datafusion::sql::sqlparser::ast::{Expr, ObjectName, visit_expressions_mut};
 use quiver_analyzer::bind::TypeNames;
 use quiver_analyzer::bind::{RelationName, find_table, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
+use quiver_catalog::vector_function;
 use quiver_cluster::{Database, Schema, Sequence, Table, View};
 use quiver_parser::NAME_BYTES_MAX;
+use quiver_parser::admin::RoleSpec;
 use quiver_parser::folded;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -35,23 +39,13 @@ pub(super) fn is_missing(error: &Error) -> bool {
     matches!(error.state(), SqlState::UNDEFINED_TABLE | SqlState::INVALID_SCHEMA_NAME)
 }
 
-/// The role that an object is given to; 42704. Who gives it must be able to act as that role.
-pub(super) fn new_owner(ctx: &StatementContext<'_>, owner: &Owner) -> Result<u32> {
-    let name = match owner {
-        Owner::Ident(ident) => folded(ident),
-        Owner::CurrentRole | Owner::CurrentUser => ctx.settings.current_user(),
-        Owner::SessionUser => ctx.settings.session_user(),
-    };
-    let (catalog, own) = (ctx.txn.catalog(), ctx.current_role());
-    let Some(role) = catalog.role(&name) else {
-        return Err(Error::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist")));
-    };
-    let is_superuser = catalog.roles.get(&own).is_some_and(|role| role.superuser);
-    if !is_superuser && !catalog.can_set_role(own, role.id) {
-        let message = format!("must be able to SET ROLE \"{name}\"");
-        return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+/// The name of the role that a statement means.
+pub(super) fn role_name(ctx: &StatementContext<'_>, role: &RoleSpec) -> String {
+    match role {
+        RoleSpec::Named(name) => name.clone(),
+        RoleSpec::Current => ctx.settings.current_user(),
+        RoleSpec::Session => ctx.settings.session_user(),
     }
-    Ok(role.id)
 }
 
 /// A schema by name; 3F000.
@@ -196,7 +190,7 @@ fn join(first: &str, second: &str, suffix: &str) -> String {
 
 /// An expression over a table's row as the catalog keeps it: without the table's name, which may change, and with the schemas of types.
 pub(super) fn own_text(ctx: &StatementContext<'_>, expr: &Expr, table: &str) -> String {
-    let mut expr = expr.clone();
+    let (mut expr, database) = (expr.clone(), ctx.txn.database());
     type_names(ctx).with_schemas(&mut expr);
     let _ = visit_expressions_mut(&mut expr, |expr| {
         if let Expr::CompoundIdentifier(path) = expr
@@ -204,6 +198,12 @@ pub(super) fn own_text(ctx: &StatementContext<'_>, expr: &Expr, table: &str) -> 
             && folded(of) == table
         {
             *expr = Expr::Identifier(column.clone());
+        }
+        // The extension may move to another schema, and its functions are found without one.
+        if let Expr::Function(call) = expr
+            && let Some(name) = vector_function(&database, &call.name).cloned()
+        {
+            call.name = ObjectName::from(vec![name]);
         }
         ControlFlow::<()>::Continue(())
     });

@@ -7,24 +7,21 @@ use super::names::{
 };
 use super::{alter_view, done, index as index_ddl, sequence as sequence_ddl};
 use crate::outcome::Outcome;
-use datafusion::sql::sqlparser::ast::{
-    AlterColumnOperation, AlterIndexOperation, AlterTable, AlterTableOperation, Ident, ObjectName,
-    RenameTableNameKind,
-};
+use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::bind::RelationName;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{CatalogEdit, Database, Table};
-use quiver_parser::{AlterRelation, AlterSequence, AlterWord, RelationChange, SequenceOption, StorageChange};
+use quiver_parser::StorageChange;
+use quiver_parser::ddl::{AlterRelation, AlterSequence, RelationKind, SequenceOption, TableAction};
 use std::sync::Arc;
 
-/// ALTER VIEW, and ALTER TABLE of a kind that all relations know.
-pub(crate) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &AlterRelation) -> Result<Outcome> {
-    let tag = match alter.word {
-        AlterWord::Table => "ALTER TABLE",
-        AlterWord::View => "ALTER VIEW",
-        AlterWord::Index => "ALTER INDEX",
-        AlterWord::Type => "ALTER TYPE",
+/// ALTER TABLE, ALTER VIEW and ALTER INDEX.
+pub(super) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &AlterRelation) -> Result<Outcome> {
+    let tag = match alter.kind {
+        RelationKind::Table => "ALTER TABLE",
+        RelationKind::View => "ALTER VIEW",
+        RelationKind::Index => "ALTER INDEX",
     };
     let name = match split(ctx, &alter.name) {
         Err(error) if alter.if_exists && is_missing(&error) => {
@@ -34,34 +31,35 @@ pub(crate) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &Alter
         }
         name => name?,
     };
-    let is_index = index(ctx, &name).is_some();
-    let is_other = table(ctx, &name).is_ok() || sequence(ctx, &name).is_some() || is_index;
-    if alter.word == AlterWord::Index && !is_index && (is_other || view(ctx, &name).is_some()) {
-        return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not an index", name.name)));
-    }
-    if let Some(found) = view(ctx, &name) {
-        alter_view::alter_view(ctx, &found, &alter.changes).await?;
+    if alter.kind == RelationKind::Table
+        && let Ok(found) = table(ctx, &name)
+    {
+        match alter.actions.as_slice() {
+            [TableAction::SetSchema(to)] => move_table(ctx, &name, to).await?,
+            _ => super::partitions::alter_tree(ctx, &found, alter).await?,
+        }
         return done(tag);
     }
-    match alter.word {
+    let is_index = index(ctx, &name).is_some();
+    let is_other = table(ctx, &name).is_ok() || sequence(ctx, &name).is_some() || is_index;
+    if alter.kind == RelationKind::Index && !is_index && (is_other || view(ctx, &name).is_some()) {
+        return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not an index", name.name)));
+    }
+    if let Some(found) = view(ctx, &name).filter(|_| alter.kind != RelationKind::Index) {
+        alter_view::alter_view(ctx, &found, &alter.actions).await?;
+        return done(tag);
+    }
+    match alter.kind {
         _ if !is_other && alter.if_exists => {
             let message = format!("relation \"{}\" does not exist, skipping", name.name);
             skipping(ctx, SqlState::UNDEFINED_TABLE, message);
         }
         _ if !is_other => return Err(no_relation(&name)),
-        AlterWord::View | AlterWord::Type => return Err(is_no(ctx, &name, "view")),
-        AlterWord::Table if let Ok(found) = table(ctx, &name) => match alter.changes.as_slice() {
-            [RelationChange::Schema(to)] => move_table(ctx, &name, to).await?,
-            _ => {
-                let operations: Vec<_> = alter.operations().cloned().collect();
-                let storage: Vec<_> = alter.storage_changes().collect();
-                super::alter::alter_found(ctx, &found, &operations, &storage).await?;
-            }
-        },
-        AlterWord::Table if sequence(ctx, &name).is_some() => {
-            alter_sequence(ctx, &alter.name, &name, &alter.changes).await?;
+        RelationKind::View => return Err(is_no(ctx, &name, "view")),
+        RelationKind::Table if sequence(ctx, &name).is_some() => {
+            alter_sequence(ctx, &alter.name, &name, &alter.actions).await?;
         }
-        AlterWord::Table | AlterWord::Index => alter_index(ctx, &alter.name, &name, &alter.changes).await?,
+        RelationKind::Table | RelationKind::Index => alter_index(ctx, &name, &alter.actions).await?,
     }
     done(tag)
 }
@@ -78,59 +76,12 @@ pub(super) fn is_no(ctx: &StatementContext<'_>, name: &RelationName, kind: &str)
     }
 }
 
-/// ALTER TABLE of what is no table.
-pub(super) async fn alter_other(ctx: &mut StatementContext<'_>, alter: &AlterTable) -> Result<Outcome> {
-    let changes =
-        alter.operations.iter().cloned().map(|it| RelationChange::Operation(Box::new(it))).collect();
-    let (name, if_exists) = (alter.name.clone(), alter.if_exists);
-    alter_relation(ctx, &AlterRelation { word: AlterWord::Table, name, if_exists, changes }).await
-}
-
-/// The name in RENAME TO.
-pub(super) fn new_name(operation: &AlterTableOperation) -> Option<&ObjectName> {
-    match operation {
-        AlterTableOperation::RenameTable {
-            table_name: RenameTableNameKind::To(name) | RenameTableNameKind::As(name),
-        } => Some(name),
-        _ => None,
-    }
-}
-
-/// 42809 for what only tables can do, or the kind cannot.
-pub(super) fn refused(operation: &AlterTableOperation, name: &str, kind: &str) -> Error {
-    use AlterColumnOperation as Column;
-    use AlterTableOperation as Op;
-    let action = match operation {
-        Op::RenameColumn { .. } => {
-            let message = format!("cannot rename columns of relation \"{name}\"");
-            return Error::new(SqlState::WRONG_OBJECT_TYPE, message)
-                .with_detail(format!("This operation is not supported for {kind}."));
-        }
-        Op::AddColumn { .. } => "ADD COLUMN".to_owned(),
-        Op::DropColumn { .. } => "DROP COLUMN".to_owned(),
-        Op::AddConstraint { .. } => "ADD CONSTRAINT".to_owned(),
-        Op::DropConstraint { .. } => "DROP CONSTRAINT".to_owned(),
-        Op::AlterColumn { op, .. } => {
-            let what = match op {
-                Column::SetNotNull => "SET NOT NULL",
-                Column::DropNotNull => "DROP NOT NULL",
-                Column::SetDataType { .. } => "SET DATA TYPE",
-                Column::AddGenerated { .. } => "ADD IDENTITY",
-                Column::SetDefault { .. } | Column::DropDefault => "SET DEFAULT",
-            };
-            format!("ALTER COLUMN ... {what}")
-        }
-        Op::EnableRowLevelSecurity => "ENABLE ROW SECURITY".to_owned(),
-        Op::DisableRowLevelSecurity => "DISABLE ROW SECURITY".to_owned(),
-        Op::SetOptionsParens { .. } => "SET".to_owned(),
-        other => other.to_string().split_whitespace().take(2).collect::<Vec<_>>().join(" "),
-    };
-    refused_action(&action, name, kind)
-}
-
 /// 42809 for an action of ALTER TABLE that this kind of relation does not have.
-pub(super) fn refused_action(action: &str, name: &str, kind: &str) -> Error {
-    let message = format!("ALTER action {action} cannot be performed on relation \"{name}\"");
+pub(super) fn refused(action: &TableAction, name: &str, kind: &str) -> Error {
+    let message = match action {
+        TableAction::RenameColumn { .. } => format!("cannot rename columns of relation \"{name}\""),
+        action => format!("ALTER action {} cannot be performed on relation \"{name}\"", action.name()),
+    };
     Error::new(SqlState::WRONG_OBJECT_TYPE, message)
         .with_detail(format!("This operation is not supported for {kind}."))
 }
@@ -172,21 +123,16 @@ async fn alter_sequence(
     ctx: &mut StatementContext<'_>,
     said: &ObjectName,
     name: &RelationName,
-    changes: &[RelationChange],
+    actions: &[TableAction],
 ) -> Result<()> {
-    let option = |change: &RelationChange| match change {
-        RelationChange::Schema(to) => Ok(SequenceOption::SetSchema(to.clone())),
-        RelationChange::Operation(operation) => {
-            if let AlterTableOperation::OwnerTo { new_owner } = &**operation {
-                return Ok(SequenceOption::OwnerTo(new_owner.clone()));
-            }
-            let new = new_name(operation).and_then(|name| name.0.last()?.as_ident());
-            let new = new.ok_or_else(|| refused(operation, &name.name, "sequences"))?;
-            Ok(SequenceOption::RenameTo(new.clone()))
-        }
-        RelationChange::Storage(change) => Err(refused_action(change.action(), &name.name, "sequences")),
+    let option = |action: &TableAction| match action {
+        TableAction::SetSchema(to) => Some(Ok(SequenceOption::SetSchema(to.clone()))),
+        TableAction::Owner(owner) => Some(Ok(SequenceOption::OwnerTo(owner.clone()))),
+        TableAction::Rename(new) => Some(Ok(SequenceOption::RenameTo(new.clone()))),
+        TableAction::AlreadySo("SET LOGGED") => None,
+        action => Some(Err(refused(action, &name.name, "sequences"))),
     };
-    let changes = changes.iter().map(option).collect::<Result<Vec<_>>>()?;
+    let changes = actions.iter().filter_map(option).collect::<Result<Vec<_>>>()?;
     let alter = AlterSequence { name: said.clone(), if_exists: false, changes };
     sequence_ddl::alter_sequence(ctx, &alter).await.map(drop)
 }
@@ -194,32 +140,30 @@ async fn alter_sequence(
 /// An index has the owner and the schema of its table.
 async fn alter_index(
     ctx: &mut StatementContext<'_>,
-    said: &ObjectName,
     name: &RelationName,
-    changes: &[RelationChange],
+    actions: &[TableAction],
 ) -> Result<()> {
-    for change in changes {
-        match change {
-            RelationChange::Schema(_) => {
+    for action in actions {
+        match action {
+            TableAction::SetSchema(_) => {
                 let message = format!("cannot change schema of index \"{}\"", name.name);
                 return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message)
                     .with_hint("Change the schema of the table instead."));
             }
-            RelationChange::Operation(operation) => {
-                if let AlterTableOperation::OwnerTo { new_owner: owner } = &**operation {
-                    new_owner(ctx, owner)?;
-                    continue;
-                }
-                let new = new_name(operation).ok_or_else(|| refused(operation, &name.name, "indexes"))?;
-                let rename = AlterIndexOperation::RenameIndex { index_name: new.clone() };
-                index_ddl::alter_index(ctx, said, &rename).await?;
+            TableAction::Owner(owner) => {
+                new_owner(ctx, owner)?;
             }
-            RelationChange::Storage(StorageChange::Table(change)) => {
-                index_ddl::alter_parameters(ctx, name, change).await?;
+            TableAction::Rename(new) => {
+                index_ddl::rename_index(ctx, name, quiver_parser::folded(new)).await?
             }
-            RelationChange::Storage(change) => {
-                return Err(refused_action(change.action(), &name.name, "indexes"));
+            TableAction::Storage(StorageChange::Table(change)) => {
+                index_ddl::alter_parameters(ctx, name, change).await?
             }
+            TableAction::AlreadySo("SET TABLESPACE") => {}
+            TableAction::AttachIndex(partition) => {
+                super::partitions::attach_index(ctx, name, partition).await?
+            }
+            action => return Err(refused(action, &name.name, "indexes")),
         }
     }
     Ok(())

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Makes an empty table with the columns, checks and indexes of one that a backup has. As with LIKE, it has no foreign keys, and no sequences.
+/// It is never partitioned.
 pub(crate) async fn create_restored(
     ctx: &mut StatementContext<'_>,
     source: &Table,
@@ -26,9 +27,11 @@ pub(crate) async fn create_restored(
             schema: schema.id,
             name: split.name,
             owner: ctx.current_role(),
-            shards: ctx.txn.new_shards(source.shards.len()),
+            shards: ctx.txn.new_shards(source.shards.len().max(1)),
             version: 0,
             referrers: Vec::new(),
+            partitioning: None,
+            partition_of: None,
             ..source.clone()
         };
         let table = Arc::new(own_parts(ctx, table, &source.name)?);
@@ -68,6 +71,7 @@ fn own_parts(ctx: &mut StatementContext<'_>, mut table: Table, old_name: &str) -
         index.id = id;
         names.insert(id, index.name.clone());
     }
+    super::policy::adopt_restored(ctx, &mut table);
     table.constraints.retain(|constraint| !matches!(constraint.kind, ConstraintKind::ForeignKey(_)));
     for constraint in &mut table.constraints {
         constraint.id = ctx.txn.new_oid();

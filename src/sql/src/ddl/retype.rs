@@ -10,10 +10,10 @@ use super::index_key::{self};
 use super::sequence::retyped;
 use crate::conform::conform;
 use crate::ddl::names::type_names;
-use crate::dml::row_schema;
+use crate::dml::{DefaultValues, Defaults, row_schema};
 use arrow::array::{Array, RecordBatch};
-use datafusion::common::{Column as ColumnName, DFSchema, TableReference};
-use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
+use datafusion::common::{Column as ColumnName, DFSchema, ScalarValue, TableReference};
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
 use datafusion::sql::sqlparser::ast::{self, DataType, Ident, ObjectName};
 use futures::StreamExt;
 use quiver_analyzer::bind::Clause;
@@ -33,12 +33,26 @@ pub(super) struct Conversion {
     old: SqlType,
     /// The column's new value, as an expression over the old row.
     value: Expr,
+    /// Whether the column takes its values from its sequence instead.
+    from_sequence: bool,
 }
 
 impl Conversion {
     /// Of a column that is new: its value for rows that are there.
     pub(super) fn of_new(table: &Table, column: ColumnId, value: Expr) -> Conversion {
-        Conversion { column, old: table.columns[usize::from(column.0) - 1].ty.clone(), value }
+        Conversion {
+            column,
+            old: table.columns[usize::from(column.0) - 1].ty.clone(),
+            value,
+            from_sequence: false,
+        }
+    }
+
+    /// Of a new column with a sequence, which gives each existing row a value.
+    pub(super) fn of_sequence(table: &Table, column: ColumnId) -> Result<Conversion> {
+        let ty = table.columns[usize::from(column.0) - 1].ty.arrow_type();
+        let null = lit(ScalarValue::try_from(&ty).map_err(from_datafusion)?);
+        Ok(Conversion { from_sequence: true, ..Conversion::of_new(table, column, null) })
     }
 }
 
@@ -89,7 +103,7 @@ pub(super) fn change_type(
     }
     maker.table.columns[place].ty = new;
     check_all_types(ctx, &maker.table)?;
-    maker.conversions.push(Conversion { column: id, old: column.ty, value });
+    maker.conversions.push(Conversion { column: id, old: column.ty, value, from_sequence: false });
     let checks = maker.table.constraints.iter().filter(
         |constraint| matches!(&constraint.kind, ConstraintKind::Check { columns, not_valid: false, .. } if columns.contains(&id)),
     );
@@ -238,7 +252,7 @@ pub(super) fn move_rows(
     if conversions.is_empty() {
         return None;
     }
-    let before = as_it_was(&maker.table, conversions);
+    let before = super::table_options::without_expiration(as_it_was(&maker.table, conversions));
     maker.table.shards = ctx.txn.new_shards(before.shards.len());
     // No row is older than any column now.
     maker.table.columns.iter_mut().for_each(|column| column.missing = None);
@@ -267,9 +281,23 @@ pub(super) async fn rewrite(
         .and_then(|plan| plan.project(values))
         .and_then(LogicalPlanBuilder::build)
         .map_err(from_datafusion)?;
+    let is_numbered = |id: ColumnId| conversions.iter().any(|it| it.from_sequence && it.column == id);
+    let positions = live_columns(table).into_iter().enumerate();
+    let numbered: Vec<usize> =
+        positions.filter(|(_, column)| is_numbered(column.id)).map(|(at, _)| at).collect();
+    let defaults = (!numbered.is_empty()).then(|| Defaults::new(&binder, table)).transpose()?;
+    let (cluster, session) = (ctx.cluster.clone(), ctx.session.clone());
     let mut stream = binder.start(&plan).await?;
     while let Some(batch) = stream.next().await {
-        let batch = conform(&batch.map_err(from_datafusion)?, &row_schema(table))?;
+        let mut batch = conform(&batch.map_err(from_datafusion)?, &row_schema(table))?;
+        if let Some(defaults) = &defaults {
+            let sequences = DefaultValues { cluster: &cluster, session: &session };
+            let mut columns = batch.columns().to_vec();
+            for position in &numbered {
+                columns[*position] = sequences.column(defaults, *position, batch.num_rows()).await?;
+            }
+            batch = RecordBatch::try_new(batch.schema(), columns)?;
+        }
         refuse_nulls(table, &batch)?;
         let written = ctx.txn.insert(table, &batch, ConflictMode::Error).await;
         written.map_err(|error| not_unique(ctx, table, error))?;

@@ -5,12 +5,13 @@ use super::create::put;
 use super::done;
 use super::names::{creation_schema, is_missing, is_taken, last_part, schema, sequence, split, table};
 use crate::outcome::Outcome;
-use datafusion::sql::sqlparser::ast::{DataType, Expr, ObjectName, SequenceOptions};
+use datafusion::sql::sqlparser::ast::{DataType, ObjectName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType, TableId};
 use quiver_cluster::{CatalogEdit, Sequence, Table};
 use quiver_functions::quote_ident;
-use quiver_parser::{AlterSequence, SequenceOption, folded, sql_type};
+use quiver_parser::ddl::{AlterSequence, CreateSequence, SequenceOption};
+use quiver_parser::{folded, sql_type};
 use std::sync::Arc;
 
 /// The call that takes a sequence's next value, as defaults have it.
@@ -51,6 +52,7 @@ pub(super) struct SequenceSpec {
     min: Option<i64>,
     max: Option<i64>,
     cycle: bool,
+    restart: Option<i64>,
     /// SEQUENCE NAME of an identity column.
     pub(super) name: Option<String>,
 }
@@ -60,24 +62,55 @@ fn invalid(message: String) -> Error {
 }
 
 impl SequenceSpec {
-    /// From CREATE SEQUENCE's or an identity column's options.
-    pub(super) fn from_options(options: &[SequenceOptions]) -> Result<SequenceSpec> {
+    /// Reads the options that CREATE SEQUENCE shares with identity columns, and passes over the others.
+    fn from_options(options: &[SequenceOption]) -> Result<SequenceSpec> {
         let mut spec = SequenceSpec::default();
         for option in options {
-            match option {
-                SequenceOptions::IncrementBy(value, _) => spec.increment = Some(integer(value)?),
-                SequenceOptions::MinValue(value) => spec.min = value.as_ref().map(integer).transpose()?,
-                SequenceOptions::MaxValue(value) => spec.max = value.as_ref().map(integer).transpose()?,
-                SequenceOptions::StartWith(value, _) => spec.start = Some(integer(value)?),
-                SequenceOptions::Cache(value) => {
-                    if integer(value)? < 1 {
-                        return Err(invalid(format!("CACHE ({value}) must be greater than zero")));
-                    }
-                }
-                SequenceOptions::Cycle(no) => spec.cycle = !no,
+            match *option {
+                SequenceOption::Increment(value) => spec.increment = Some(value),
+                SequenceOption::Min(value) => spec.min = value,
+                SequenceOption::Max(value) => spec.max = value,
+                SequenceOption::Start(value) => spec.start = Some(value),
+                SequenceOption::Restart(value) => spec.restart = value,
+                SequenceOption::Cache(value) => check_cache(value)?,
+                SequenceOption::Cycle(cycle) => spec.cycle = cycle,
+                _ => {}
             }
         }
         Ok(spec)
+    }
+
+    /// Reads the options of an identity column.
+    pub(super) fn of_identity(options: &[SequenceOption]) -> Result<SequenceSpec> {
+        let mut spec = SequenceSpec::from_options(options)?;
+        for option in options {
+            match option {
+                // The sequence is always in its table's schema.
+                SequenceOption::Name(name) => spec.name = Some(last_part(name)),
+                SequenceOption::AsType(_) | SequenceOption::OwnedBy(_) => {
+                    return Err(Error::unsupported("AS or OWNED BY in the options of an identity column"));
+                }
+                _ => {}
+            }
+        }
+        Ok(spec)
+    }
+
+    /// The options of an existing sequence.
+    pub(super) fn like(sequence: &Sequence) -> SequenceSpec {
+        SequenceSpec {
+            start: Some(sequence.start),
+            increment: Some(sequence.increment),
+            min: Some(sequence.min),
+            max: Some(sequence.max),
+            cycle: sequence.cycle,
+            ..SequenceSpec::default()
+        }
+    }
+
+    /// The edits that create a sequence which was built from these options.
+    pub(super) fn edits(&self, ctx: &StatementContext<'_>, sequence: Sequence) -> Result<Vec<CatalogEdit>> {
+        put_sequence(ctx, sequence, self.restart)
     }
 
     /// The sequence, checked.
@@ -138,42 +171,57 @@ fn limits(ty: &SqlType) -> (i64, i64) {
     }
 }
 
-fn integer(expr: &Expr) -> Result<i64> {
-    let text = expr.to_string().replace(' ', "");
-    text.parse()
-        .map_err(|_| Error::new(SqlState::SYNTAX_ERROR, format!("invalid sequence parameter: {text}")))
+fn check_cache(size: i64) -> Result<()> {
+    if size < 1 { Err(invalid(format!("CACHE ({size}) must be greater than zero"))) } else { Ok(()) }
+}
+
+fn misplaced_name() -> Error {
+    Error::new(SqlState::SYNTAX_ERROR, "invalid sequence option SEQUENCE NAME")
+}
+
+/// The edits that store a sequence and perhaps set its next value.
+fn put_sequence(
+    ctx: &StatementContext<'_>,
+    sequence: Sequence,
+    restart: Option<i64>,
+) -> Result<Vec<CatalogEdit>> {
+    if let Some(value) = restart.filter(|value| !(sequence.min..=sequence.max).contains(value)) {
+        return Err(invalid(format!("RESTART value ({value}) is out of bounds")));
+    }
+    let (database, id) = (ctx.session.database_id, sequence.id);
+    let mut edits = vec![CatalogEdit::PutSequence(database, Arc::new(sequence))];
+    edits.extend(restart.map(|value| CatalogEdit::RestartSequence(database, id, Some(value))));
+    Ok(edits)
 }
 
 /// CREATE SEQUENCE.
 pub(super) async fn create_sequence(
     ctx: &mut StatementContext<'_>,
-    if_not_exists: bool,
-    name: &ObjectName,
-    ty: Option<&DataType>,
-    options: &[SequenceOptions],
-    owned_by: Option<&ObjectName>,
+    create: &CreateSequence,
 ) -> Result<Outcome> {
-    let name = split(ctx, name)?;
+    let name = split(ctx, &create.name)?;
     let schema = creation_schema(ctx, &name)?;
     if is_taken(&ctx.txn.database(), schema.id, &name.name) {
         let message = format!("relation \"{}\" already exists", name.name);
-        if if_not_exists {
+        if create.if_not_exists {
             skipping(ctx, SqlState::DUPLICATE_TABLE, format!("{message}, skipping"));
             return done("CREATE SEQUENCE");
         }
         return Err(Error::new(SqlState::DUPLICATE_TABLE, message));
     }
-    let ty = match ty {
-        Some(ty) => sequence_type(ty)?,
-        None => SqlType::Int8,
-    };
-    let id = TableId(ctx.txn.new_oid());
-    let mut sequence =
-        SequenceSpec::from_options(options)?.build(id, schema.id, &name.name, ctx.current_role(), &ty)?;
-    if let Some(column) = owned_by {
-        sequence.owned_by = owner(ctx, column)?;
+    let (mut ty, mut owned_by) = (SqlType::Int8, None);
+    for option in &create.options {
+        match option {
+            SequenceOption::AsType(given) => ty = sequence_type(given)?,
+            SequenceOption::OwnedBy(Some(column)) => owned_by = owner(ctx, column)?,
+            SequenceOption::Name(_) => return Err(misplaced_name()),
+            _ => {}
+        }
     }
-    ctx.txn.edit(vec![CatalogEdit::PutSequence(ctx.session.database_id, Arc::new(sequence))]).await?;
+    let (id, spec) = (TableId(ctx.txn.new_oid()), SequenceSpec::from_options(&create.options)?);
+    let sequence = Sequence { owned_by, ..spec.build(id, schema.id, &name.name, ctx.current_role(), &ty)? };
+    let edits = spec.edits(ctx, sequence)?;
+    ctx.txn.edit(edits).await?;
     done("CREATE SEQUENCE")
 }
 
@@ -238,7 +286,7 @@ fn check_limits(sequence: &Sequence) -> Result<()> {
 }
 
 /// ALTER SEQUENCE.
-pub(crate) async fn alter_sequence(ctx: &mut StatementContext<'_>, alter: &AlterSequence) -> Result<Outcome> {
+pub(super) async fn alter_sequence(ctx: &mut StatementContext<'_>, alter: &AlterSequence) -> Result<Outcome> {
     let found = match split(ctx, &alter.name) {
         Ok(name) => sequence(ctx, &name).ok_or_else(|| super::relation::is_no(ctx, &name, "sequence")),
         Err(error) => Err(error),
@@ -251,9 +299,20 @@ pub(crate) async fn alter_sequence(ctx: &mut StatementContext<'_>, alter: &Alter
         }
         found => found?,
     };
-    let mut changed = (*found).clone();
+    let edits = altered(ctx, &found, &alter.changes)?;
+    ctx.txn.edit(edits).await?;
+    done("ALTER SEQUENCE")
+}
+
+/// The edits that apply changes to a sequence.
+pub(super) fn altered(
+    ctx: &StatementContext<'_>,
+    found: &Sequence,
+    changes: &[SequenceOption],
+) -> Result<Vec<CatalogEdit>> {
+    let mut changed = found.clone();
     let mut restart = None;
-    for change in &alter.changes {
+    for change in changes {
         match change {
             SequenceOption::RenameTo(ident) => {
                 let new = folded(ident);
@@ -269,8 +328,9 @@ pub(crate) async fn alter_sequence(ctx: &mut StatementContext<'_>, alter: &Alter
                 changed.schema = schema(&ctx.txn.database(), &folded(ident))?.id;
             }
             SequenceOption::OwnerTo(owner) => changed.owner = super::names::new_owner(ctx, owner)?,
-            SequenceOption::Cache(_) => {}
-            SequenceOption::Restart(value) => restart = Some(value.unwrap_or(changed.start)),
+            SequenceOption::Cache(size) => check_cache(*size)?,
+            SequenceOption::Name(_) => return Err(misplaced_name()),
+            SequenceOption::Restart(value) => restart = Some(*value),
             SequenceOption::Start(value) => changed.start = *value,
             SequenceOption::Increment(0) => return Err(invalid("INCREMENT must not be zero".to_owned())),
             SequenceOption::Increment(value) => changed.increment = *value,
@@ -293,15 +353,8 @@ pub(crate) async fn alter_sequence(ctx: &mut StatementContext<'_>, alter: &Alter
             changed.min, changed.max
         )));
     }
-    if let Some(value) = restart
-        && !(changed.min..=changed.max).contains(&value)
-    {
-        return Err(invalid(format!("RESTART value ({value}) is out of bounds")));
-    }
-    let (database, id) = (ctx.session.database_id, changed.id);
+    let restart = restart.map(|value| value.unwrap_or(changed.start));
     let mut edits = renamed_in_defaults(ctx, &changed);
-    edits.push(CatalogEdit::PutSequence(database, Arc::new(changed)));
-    edits.extend(restart.map(|value| CatalogEdit::RestartSequence(database, id, Some(value))));
-    ctx.txn.edit(edits).await?;
-    done("ALTER SEQUENCE")
+    edits.extend(put_sequence(ctx, changed, restart)?);
+    Ok(edits)
 }

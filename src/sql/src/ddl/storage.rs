@@ -1,5 +1,5 @@
 //! Sets the storage parameters of a table and the storage settings of its columns. They are checked and shown as in PostgreSQL, so that
-//! migrations and dumps keep them. Apart from `shards`, they tune mechanisms that Quiver does not have and change nothing.
+//! migrations and dumps keep them. Apart from `shards` and those in `table_options`, they tune mechanisms that Quiver does not have and change nothing.
 
 use super::alter::column_id;
 use super::constraint::TableMaker;

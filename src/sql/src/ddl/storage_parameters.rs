@@ -2,10 +2,11 @@
 
 use super::index_class::{bounded, unrecognized};
 use quiver_base::{Error, Result, SqlState};
+use quiver_cluster::{EXPIRATION_OPTION, PARTITION_KEY_OPTION};
 use quiver_parser::Parameter;
 use quiver_types::decode::bool_word;
 
-/// The number of shards: the only parameter that changes how Quiver stores a table.
+/// The number of shards.
 pub(super) const SHARDS: &str = "shards";
 /// The most shards a table may have.
 const SHARDS_MAX: i64 = 64;
@@ -18,11 +19,15 @@ enum Values {
     Integer(i64, i64),
     Real(f64, f64),
     BooleanOrAuto,
+    /// A name or an expression, which `table_options` checks against the table's columns.
+    OverColumns,
 }
 
 /// Parameters of a table that may not be written with `toast.`.
 const TABLE_ONLY: &[(&str, Values)] = &[
     (SHARDS, Values::Integer(1, SHARDS_MAX)),
+    (PARTITION_KEY_OPTION, Values::OverColumns),
+    (EXPIRATION_OPTION, Values::OverColumns),
     ("fillfactor", Values::Integer(10, 100)),
     ("toast_tuple_target", Values::Integer(128, 8160)),
     ("parallel_workers", Values::Integer(0, 1024)),
@@ -105,6 +110,7 @@ fn check(
 fn check_value(name: &str, text: &str, values: Values) -> Result<()> {
     let unreadable = |kind: &str| invalid(format!("invalid value for {kind} option \"{name}\": {text}"));
     match values {
+        Values::OverColumns => Ok(()),
         Values::Boolean => bool_word(text).map(drop).ok_or_else(|| unreadable("boolean")),
         Values::Integer(min, max) => bounded::<i64>(name, text, min, max).map(drop),
         Values::Real(min, max) => {

@@ -4,23 +4,21 @@ use super::alter::drop_comments;
 use super::constraint::skipping;
 use super::create::put;
 use super::dependents::Dependents;
-use super::domains::drop_domain;
+use super::domains::{self, drop_domain};
 use super::done;
 use super::names::{creation_schema, cut, new_owner, schema, split};
 use super::type_texts::TypeTexts;
 use crate::ddl::names::is_type;
 use crate::outcome::Outcome;
-use datafusion::sql::sqlparser::ast::{
-    AlterTableOperation, AlterType, AlterTypeAddValue, AlterTypeAddValuePosition, AlterTypeOperation,
-    AlterTypeRenameValue, Ident, ObjectName, UserDefinedTypeRepresentation,
-};
+use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_analyzer::bind::find_domain;
 use quiver_analyzer::bind::{RelationName, find_type};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{EnumType, Error, Result, SqlState};
 use quiver_cluster::{CatalogEdit, Database, Table, TableLock, UserType, View};
 use quiver_functions::quote_ident;
-use quiver_parser::{AlterRelation, RelationChange, folded};
+use quiver_parser::ddl::{DomainChange, LabelPosition, TypeChange};
+use quiver_parser::folded;
 use quiver_types::oids;
 use std::sync::Arc;
 
@@ -31,11 +29,8 @@ const LABEL_BYTES_MAX: usize = 63;
 pub(super) async fn create_type(
     ctx: &mut StatementContext<'_>,
     name: &ObjectName,
-    representation: Option<&UserDefinedTypeRepresentation>,
+    labels: &[String],
 ) -> Result<Outcome> {
-    let Some(UserDefinedTypeRepresentation::Enum { labels }) = representation else {
-        return Err(Error::unsupported("CREATE TYPE of other types than enums"));
-    };
     let name = split(ctx, name)?;
     let schema = creation_schema(ctx, &name)?;
     check_free(&ctx.txn.database(), schema.id, &name.name)?;
@@ -73,11 +68,11 @@ pub(super) fn check_free(database: &Database, schema: u32, name: &str) -> Result
     Ok(())
 }
 
-fn checked(label: &Ident) -> Result<String> {
-    if label.value.len() <= LABEL_BYTES_MAX {
-        return Ok(label.value.clone());
+fn checked(label: &str) -> Result<String> {
+    if label.len() <= LABEL_BYTES_MAX {
+        return Ok(label.to_owned());
     }
-    let message = format!("invalid enum label \"{}\"", label.value);
+    let message = format!("invalid enum label \"{label}\"");
     let detail = format!("Labels must be {LABEL_BYTES_MAX} bytes or less.");
     Err(Error::new(SqlState::INVALID_NAME, message).with_detail(detail))
 }
@@ -87,21 +82,47 @@ fn find(ctx: &StatementContext<'_>, name: &RelationName) -> Result<Arc<UserType>
     found.ok_or_else(|| Error::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist")))
 }
 
-/// ALTER TYPE: its name and its labels.
-pub(super) async fn alter_type(ctx: &mut StatementContext<'_>, alter: &AlterType) -> Result<Outcome> {
-    let found = find(ctx, &split(ctx, &alter.name)?)?;
+/// ALTER TYPE of an enum type. It can also rename a domain, move it and change its owner.
+pub(super) async fn alter_type(
+    ctx: &mut StatementContext<'_>,
+    name: &ObjectName,
+    change: &TypeChange,
+) -> Result<Outcome> {
+    if let Ok(domain) = domains::find(ctx, name) {
+        let change = match change.clone() {
+            TypeChange::Rename(new) => DomainChange::Rename(new),
+            TypeChange::SetSchema(to) => DomainChange::Schema(to),
+            TypeChange::Owner(owner) => DomainChange::Owner(owner),
+            _ => {
+                return Err(Error::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("{} is not an enum", domain.name),
+                ));
+            }
+        };
+        domains::alter_domain(ctx, name, &change).await?;
+        return done("ALTER TYPE");
+    }
+    let found = find(ctx, &split(ctx, name)?)?;
     let mut changed = UserType::clone(&found);
-    match &alter.operation {
-        AlterTypeOperation::Rename(rename) => {
-            changed.name = cut(&folded(&rename.new_name));
+    match change {
+        TypeChange::Rename(new) => {
+            changed.name = cut(&folded(new));
             check_free(&ctx.txn.database(), found.schema, &changed.name)?;
         }
-        AlterTypeOperation::AddValue(add) => {
-            if !add_label(ctx, &mut changed.ty, add)? {
+        TypeChange::SetSchema(to) => {
+            changed.schema = schema(&ctx.txn.database(), &folded(to))?.id;
+            if changed.schema != found.schema {
+                check_free(&ctx.txn.database(), changed.schema, &changed.name)?;
+            }
+        }
+        TypeChange::Owner(owner) => changed.owner = new_owner(ctx, owner)?,
+        TypeChange::AddValue { label, if_not_exists, position } => {
+            if !add_label(ctx, &mut changed.ty, label, *if_not_exists, position.as_ref())? {
                 return done("ALTER TYPE");
             }
         }
-        AlterTypeOperation::RenameValue(AlterTypeRenameValue { from, to }) => {
+        TypeChange::RenameValue { from, to } => {
             let to = checked(to)?;
             let place = place(&changed.ty, from)?;
             if changed.ty.value(&to).is_some() {
@@ -118,27 +139,33 @@ fn there_is(label: &str) -> Error {
     Error::new(SqlState::DUPLICATE_OBJECT, format!("enum label \"{label}\" already exists"))
 }
 
-fn place(ty: &EnumType, label: &Ident) -> Result<usize> {
-    ty.labels.iter().position(|it| it.name == label.value).ok_or_else(|| {
-        let message = format!("\"{}\" is not an existing enum label", label.value);
+fn place(ty: &EnumType, label: &str) -> Result<usize> {
+    ty.labels.iter().position(|it| it.name == label).ok_or_else(|| {
+        let message = format!("\"{label}\" is not an existing enum label");
         Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
     })
 }
 
 /// ADD VALUE; false if there is nothing to do.
-fn add_label(ctx: &mut StatementContext<'_>, ty: &mut EnumType, add: &AlterTypeAddValue) -> Result<bool> {
-    let name = checked(&add.value)?;
+fn add_label(
+    ctx: &mut StatementContext<'_>,
+    ty: &mut EnumType,
+    label: &str,
+    if_not_exists: bool,
+    position: Option<&LabelPosition>,
+) -> Result<bool> {
+    let name = checked(label)?;
     if ty.value(&name).is_some() {
-        if !add.if_not_exists {
+        if !if_not_exists {
             return Err(there_is(&name));
         }
         skipping(ctx, SqlState::DUPLICATE_OBJECT, format!("enum label \"{name}\" already exists, skipping"));
         return Ok(false);
     }
-    let at = match &add.position {
+    let at = match position {
         None => ty.labels.len(),
-        Some(AlterTypeAddValuePosition::Before(next)) => place(ty, next)?,
-        Some(AlterTypeAddValuePosition::After(last)) => place(ty, last)? + 1,
+        Some(LabelPosition::Before(next)) => place(ty, next)?,
+        Some(LabelPosition::After(last)) => place(ty, last)? + 1,
     };
     match ty.insert(at, name) {
         true => Ok(true),
@@ -147,34 +174,6 @@ fn add_label(ctx: &mut StatementContext<'_>, ty: &mut EnumType, add: &AlterTypeA
             "too many enum labels were added at the same place of the type",
         )),
     }
-}
-
-/// ALTER TYPE … OWNER TO and SET SCHEMA.
-pub(super) async fn alter_type_as_object(
-    ctx: &mut StatementContext<'_>,
-    alter: &AlterRelation,
-) -> Result<Outcome> {
-    for change in &alter.changes {
-        let found = find(ctx, &split(ctx, &alter.name)?)?;
-        let mut changed = UserType::clone(&found);
-        match change {
-            RelationChange::Schema(to) => {
-                changed.schema = schema(&ctx.txn.database(), &folded(to))?.id;
-                if changed.schema != found.schema {
-                    check_free(&ctx.txn.database(), changed.schema, &changed.name)?;
-                }
-            }
-            RelationChange::Operation(operation) => match &**operation {
-                AlterTableOperation::OwnerTo { new_owner: owner } => changed.owner = new_owner(ctx, owner)?,
-                other => return Err(Error::unsupported(format!("ALTER TYPE {other}"))),
-            },
-            RelationChange::Storage(change) => {
-                return Err(Error::unsupported(format!("ALTER TYPE {}", change.action())));
-            }
-        }
-        renew(ctx, &found, changed).await?;
-    }
-    done("ALTER TYPE")
 }
 
 /// Spells types anew whose schema has another name.

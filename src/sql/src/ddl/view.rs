@@ -3,28 +3,21 @@
 use super::constraint::skipping;
 use super::done;
 use super::names::{creation_schema, is_taken, split, view};
+use super::view_options::changed_options;
 use crate::ddl::names::check_row_type;
 use crate::outcome::Outcome;
-use datafusion::sql::sqlparser::ast::{CreateView, Query, visit_relations};
+use datafusion::sql::sqlparser::ast::{Query, visit_relations};
 use quiver_analyzer::bind::{Binder, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
 use quiver_cluster::{CatalogEdit, Database, Table, View};
+use quiver_parser::ddl::CreateView;
 use quiver_parser::{folded, text_of};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// CREATE [OR REPLACE] VIEW.
 pub(super) async fn create_view(ctx: &mut StatementContext<'_>, create: &CreateView) -> Result<Outcome> {
-    if create.materialized {
-        return Err(Error::unsupported("CREATE MATERIALIZED VIEW"));
-    }
-    if create.temporary {
-        return Err(Error::unsupported("CREATE TEMPORARY VIEW"));
-    }
-    if create.with_no_schema_binding || create.to.is_some() {
-        return Err(Error::unsupported("this form of CREATE VIEW"));
-    }
     let name = split(ctx, &create.name)?;
     let schema = creation_schema(ctx, &name)?;
     let before = view(ctx, &name).filter(|found| found.schema == schema.id);
@@ -48,7 +41,7 @@ pub(super) async fn create_view(ctx: &mut StatementContext<'_>, create: &CreateV
     }
     // Columns that a table gets later are not those of the view's `*`.
     let query = Binder::new(ctx, &[]).or_with_untyped_columns(|binder| binder.spelled_out(&create.query))?;
-    let bound = Binder::new(ctx, &[]).bind_alone(&query)?;
+    let bound = Binder::new(ctx, &[]).for_definition().bind_alone(&query)?;
     let mut columns: Vec<(String, SqlType)> = bound
         .schema
         .fields()
@@ -60,7 +53,7 @@ pub(super) async fn create_view(ctx: &mut StatementContext<'_>, create: &CreateV
         return Err(Error::new(SqlState::SYNTAX_ERROR, message));
     }
     for (column, given) in columns.iter_mut().zip(&create.columns) {
-        column.0 = folded(&given.name);
+        column.0 = folded(given);
     }
     for (position, (column, _)) in columns.iter().enumerate() {
         if columns[..position].iter().any(|(earlier, _)| earlier == column) {
@@ -83,11 +76,12 @@ pub(super) async fn create_view(ctx: &mut StatementContext<'_>, create: &CreateV
         id,
         schema: schema.id,
         name: name.name,
-        owner: before.map_or(ctx.session.role, |before| before.owner),
+        owner: before.map_or(ctx.current_role(), |before| before.owner),
         columns,
         sql: text_of(&query),
         search_path: ctx.settings.search_path(),
         reads,
+        options: changed_options(Default::default(), &create.parameters, false)?,
     };
     ctx.txn.edit(vec![CatalogEdit::PutView(ctx.session.database_id, Arc::new(made))]).await?;
     done("CREATE VIEW")

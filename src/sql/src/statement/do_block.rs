@@ -13,6 +13,7 @@ use quiver_base::{Error, Result, SqlState};
 use quiver_exec::Rows;
 use quiver_functions::quote_literal;
 use quiver_parser::block::{Block, Raise, Step};
+use quiver_parser::ddl::Ddl;
 use quiver_parser::{Statement, parse, parse_expression};
 use quiver_types::from_datafusion;
 use quiver_wire::notice::{Notice, Severity};
@@ -35,16 +36,21 @@ impl Variables {
     /// A handler's statement with the error's text and state in their places. FOUND may be a column.
     fn put_into(&self, statement: &mut Statement) -> Result<()> {
         let Some(error) = &self.error else { return Ok(()) };
-        let statement = match statement {
-            Statement::Plannable(statement) => statement,
-            Statement::Ddl(statement) if matches!(statement.as_ref(), ast::Statement::CreateTable(create) if create.query.is_some()) => {
-                statement
-            }
-            _ => return Ok(()),
+        let query = match statement {
+            Statement::Plannable(statement) => return Self::put_error_into(statement.as_mut(), error),
+            Statement::Ddl(ddl) => match ddl.as_mut() {
+                Ddl::CreateTable(create) => create.query.as_mut(),
+                _ => None,
+            },
+            _ => None,
         };
+        query.map_or(Ok(()), |query| Self::put_error_into(query.query.as_mut(), error))
+    }
+
+    fn put_error_into(tree: &mut impl ast::VisitMut, error: &Error) -> Result<()> {
         let text = |text: &str| parse_expression(&format!("{}::text", quote_literal(text)));
         let (message, state) = (text(error.message())?, text(error.state().code())?);
-        let _ = visit_expressions_mut(statement.as_mut(), |expr| {
+        let _ = visit_expressions_mut(tree, |expr| {
             if let Expr::Identifier(name) = expr
                 && name.quote_style.is_none()
             {
@@ -214,7 +220,7 @@ async fn run_parsed(ctx: &mut StatementContext<'_>, parsed: quiver_parser::Parse
     if matches!(parsed.statement, Statement::Empty) {
         return Ok(Done::Rows(Vec::new()));
     }
-    ctx.txn.begin_statement().await?;
+    ctx.begin_statement().await?;
     let analyzed = analyze(ctx, Arc::new(parsed), &[]).await?;
     match Box::pin(execute(ctx, &analyzed, &[])).await? {
         Outcome::Rows { rows: Rows::Stream(stream), .. } => {

@@ -1,0 +1,72 @@
+//! The syntax trees of COPY and of the maintenance statements.
+
+use datafusion::sql::sqlparser::ast;
+
+/// COPY.
+#[derive(Clone, Debug)]
+pub struct CopyStatement {
+    /// What is read or filled.
+    pub source: CopySource,
+    /// TO, else FROM.
+    pub to: bool,
+    /// Where data goes to or comes from.
+    pub target: CopyTarget,
+    /// Options in either form of the syntax.
+    pub options: Vec<CopyOption>,
+    /// `WHERE` of a COPY FROM.
+    pub selection: Option<Box<ast::Expr>>,
+}
+
+/// What is read or filled.
+#[derive(Clone, Debug)]
+pub enum CopySource {
+    /// A table, and columns of it.
+    Table(ast::ObjectName, Vec<ast::Ident>),
+    /// A query in parentheses.
+    Query(Box<ast::Statement>),
+}
+
+/// Where COPY data goes to or comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CopyTarget {
+    /// STDIN or STDOUT: the connection.
+    Client,
+    /// A file of the server, or a program: refused.
+    Server,
+}
+
+/// A COPY option: its name in lower case and its value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopyOption {
+    /// Lower case.
+    pub name: String,
+    /// A word, number or string; columns for FORCE_…; nothing for a bare name.
+    pub values: Option<Vec<String>>,
+    /// `(*)` was given.
+    pub all: bool,
+}
+
+/// VACUUM and the like.
+#[derive(Clone, Debug)]
+pub enum MaintenanceCommand {
+    /// VACUUM, with its tables (none: all).
+    Vacuum {
+        /// Into one segment a shard.
+        full: bool,
+        /// Named tables.
+        tables: Vec<ast::ObjectName>,
+    },
+    /// ANALYZE, with its tables (none: all).
+    Analyze(Vec<ast::ObjectName>),
+    /// CHECKPOINT.
+    Checkpoint,
+    /// REINDEX.
+    Reindex {
+        /// INDEX, TABLE, SCHEMA, DATABASE or SYSTEM, upper case.
+        kind: String,
+        /// What to rebuild.
+        name: Option<ast::ObjectName>,
+        /// CONCURRENTLY, which only says that it may not run in a block: nothing is locked in any case.
+        concurrently: bool,
+    },
+}

@@ -1,0 +1,69 @@
+//! The syntax trees of statements that change a database's catalog. Names, expressions, type names and queries in them are sqlparser's nodes.
+
+mod access;
+mod alter;
+mod objects;
+mod table;
+
+pub use access::{
+    AlterPolicy, CreatePolicy, DefaultPrivileges, DropPolicy, Grant, GrantAction, GrantKind, GrantObjects,
+    Grantee, PolicyCommand, Privilege, Routine, RowSecurity,
+};
+pub use alter::{AlterRelation, ColumnAction, DetachMode, RelationKind, TableAction};
+pub use objects::{
+    AlterSequence, CommentTarget, CreateDomain, CreateExtension, CreateIndex, CreateSchema, CreateSequence,
+    CreateView, DomainChange, DropObjects, ExtensionChange, LabelPosition, ObjectKind, SchemaChange,
+    SequenceOption, Truncate, TypeChange,
+};
+pub use table::{
+    ColumnConstraint, ColumnDefinition, ConstraintDefinition, CreateTable, ForeignKeyDefinition,
+    KeyDefinition, Like, LikeOptions, PartitionBound, PartitionBy, PartitionKey, PartitionOf,
+    PartitionStrategy, RangeBound, TableConstraint, TableElement, TableQuery,
+};
+
+use crate::admin::RoleSpec;
+use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
+
+/// A statement that changes the catalog of the session's database.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)] // the variants are named after the statements, and the fields after the clauses
+#[allow(clippy::large_enum_variant)] // a statement holds one, in a box
+pub enum Ddl {
+    CreateTable(CreateTable),
+    CreateIndex(CreateIndex),
+    CreateView(CreateView),
+    CreateSchema(CreateSchema),
+    CreateSequence(CreateSequence),
+    CreateEnum {
+        name: ObjectName,
+        labels: Vec<String>,
+    },
+    CreateDomain(CreateDomain),
+    CreateExtension(CreateExtension),
+    /// ALTER TABLE, ALTER VIEW and ALTER INDEX.
+    AlterRelation(AlterRelation),
+    AlterSequence(AlterSequence),
+    AlterSchema(Ident, SchemaChange),
+    AlterType(ObjectName, TypeChange),
+    AlterDomain(ObjectName, DomainChange),
+    AlterExtension(Ident, ExtensionChange),
+    Drop(DropObjects),
+    Truncate(Truncate),
+    /// COMMENT ON. No text removes the comment.
+    Comment(CommentTarget, Option<String>),
+    /// GRANT and REVOKE on objects.
+    Grant(Grant),
+    /// ALTER DEFAULT PRIVILEGES.
+    DefaultPrivileges(DefaultPrivileges),
+    ReassignOwned {
+        roles: Vec<RoleSpec>,
+        to: RoleSpec,
+    },
+    DropOwned {
+        roles: Vec<RoleSpec>,
+        cascade: bool,
+    },
+    CreatePolicy(CreatePolicy),
+    AlterPolicy(AlterPolicy),
+    DropPolicy(DropPolicy),
+}

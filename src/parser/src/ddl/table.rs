@@ -1,0 +1,235 @@
+//! The syntax trees of CREATE TABLE: columns, constraints and partitioning.
+
+use super::SequenceOption;
+use crate::{ColumnSetting, Parameter};
+use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, ObjectName, Query};
+use quiver_cluster::ReferentialAction;
+
+/// CREATE TABLE.
+#[derive(Clone, Debug)]
+pub struct CreateTable {
+    /// The table's name.
+    pub name: ObjectName,
+    /// IF NOT EXISTS.
+    pub if_not_exists: bool,
+    /// The list in parentheses, in its order. A partition has only constraints here.
+    pub elements: Vec<TableElement>,
+    /// PARTITION OF.
+    pub partition_of: Option<PartitionOf>,
+    /// PARTITION BY.
+    pub partition_by: Option<PartitionBy>,
+    /// `WITH (…)`.
+    pub parameters: Vec<Parameter>,
+    /// The query of CREATE TABLE AS.
+    pub query: Option<TableQuery>,
+}
+
+/// The query of CREATE TABLE AS.
+#[derive(Clone, Debug)]
+pub struct TableQuery {
+    /// Names for the first columns.
+    pub column_names: Vec<Ident>,
+    /// The query after AS.
+    pub query: Box<Query>,
+    /// False for WITH NO DATA.
+    pub with_data: bool,
+}
+
+/// An item in the parentheses of CREATE TABLE.
+#[derive(Clone, Debug)]
+#[allow(missing_docs, clippy::large_enum_variant)] // named after their contents; columns are the most common
+pub enum TableElement {
+    Column(ColumnDefinition),
+    Constraint(TableConstraint),
+    Like(Like),
+}
+
+/// The definition of a column.
+#[derive(Clone, Debug)]
+pub struct ColumnDefinition {
+    /// The column's name.
+    pub name: Ident,
+    /// The column's type.
+    pub data_type: DataType,
+    /// STORAGE and COMPRESSION.
+    pub settings: Vec<ColumnSetting>,
+    /// The constraints, in their order.
+    pub constraints: Vec<ColumnConstraint>,
+}
+
+/// A clause after the type in a column's definition.
+#[derive(Clone, Debug)]
+pub enum ColumnConstraint {
+    /// NULL.
+    Null,
+    /// NOT NULL.
+    NotNull,
+    /// DEFAULT.
+    Default(Expr),
+    /// `GENERATED ALWAYS AS (…) STORED`.
+    Generated(Expr),
+    /// `GENERATED … AS IDENTITY`.
+    Identity {
+        /// True for ALWAYS, and false for BY DEFAULT.
+        always: bool,
+        /// The options of the column's sequence.
+        options: Vec<SequenceOption>,
+    },
+    /// CHECK, UNIQUE, PRIMARY KEY or REFERENCES, as the equivalent table constraint.
+    Table(TableConstraint),
+}
+
+/// A constraint of a table.
+#[derive(Clone, Debug)]
+pub struct TableConstraint {
+    /// The name after CONSTRAINT.
+    pub name: Option<Ident>,
+    /// The rule that rows must obey.
+    pub definition: ConstraintDefinition,
+    /// NOT VALID.
+    pub not_valid: bool,
+}
+
+/// The rule of a constraint.
+#[derive(Clone, Debug)]
+pub enum ConstraintDefinition {
+    /// CHECK.
+    Check(Box<Expr>),
+    /// PRIMARY KEY or UNIQUE.
+    Key(KeyDefinition),
+    /// `PRIMARY KEY USING INDEX` or `UNIQUE USING INDEX`.
+    KeyOfIndex {
+        /// True for PRIMARY KEY, and false for UNIQUE.
+        primary: bool,
+        /// The existing index.
+        index: Ident,
+    },
+    /// FOREIGN KEY.
+    ForeignKey(ForeignKeyDefinition),
+}
+
+/// PRIMARY KEY or UNIQUE.
+#[derive(Clone, Debug, Default)]
+pub struct KeyDefinition {
+    /// True for PRIMARY KEY, and false for UNIQUE.
+    pub primary: bool,
+    /// The key's columns.
+    pub columns: Vec<Ident>,
+    /// INCLUDE.
+    pub include: Vec<Ident>,
+    /// NULLS NOT DISTINCT.
+    pub nulls_equal: bool,
+    /// `WITH (…)` of the key's index.
+    pub parameters: Vec<Parameter>,
+}
+
+/// FOREIGN KEY.
+#[derive(Clone, Debug)]
+pub struct ForeignKeyDefinition {
+    /// The referencing columns.
+    pub columns: Vec<Ident>,
+    /// The referenced table.
+    pub table: ObjectName,
+    /// The referenced columns. Without any, the key refers to the primary key.
+    pub referenced: Vec<Ident>,
+    /// MATCH FULL.
+    pub match_full: bool,
+    /// ON DELETE.
+    pub on_delete: ReferentialAction,
+    /// The columns of `ON DELETE SET NULL (…)` or `SET DEFAULT (…)`. Without any, the action sets all columns.
+    pub set_columns: Vec<Ident>,
+    /// ON UPDATE.
+    pub on_update: ReferentialAction,
+    /// DEFERRABLE.
+    pub deferrable: bool,
+    /// INITIALLY DEFERRED.
+    pub deferred: bool,
+}
+
+/// `LIKE source [INCLUDING …]`.
+#[derive(Clone, Debug)]
+pub struct Like {
+    /// The table or view whose columns are copied.
+    pub source: ObjectName,
+    /// The other parts that are copied.
+    pub including: LikeOptions,
+}
+
+/// The parts of a table that LIKE copies beside names, types and NOT NULL.
+#[derive(Clone, Copy, Debug, Default)]
+#[allow(missing_docs)] // PostgreSQL's words
+pub struct LikeOptions {
+    pub comments: bool,
+    pub compression: bool,
+    pub constraints: bool,
+    pub defaults: bool,
+    pub generated: bool,
+    pub identity: bool,
+    pub indexes: bool,
+    pub storage: bool,
+}
+
+/// PARTITION BY.
+#[derive(Clone, Debug)]
+pub struct PartitionBy {
+    /// RANGE, LIST or HASH.
+    pub strategy: PartitionStrategy,
+    /// The keys, of which there is at least one.
+    pub keys: Vec<PartitionKey>,
+}
+
+/// How rows are assigned to partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)] // PostgreSQL's words
+pub enum PartitionStrategy {
+    Range,
+    List,
+    Hash,
+}
+
+/// One key of PARTITION BY.
+#[derive(Clone, Debug)]
+pub struct PartitionKey {
+    /// `Expr::Identifier` for a column, `Expr::Nested` for an expression in parentheses, or a call.
+    pub expr: Expr,
+    /// COLLATE.
+    pub collation: Option<ObjectName>,
+    /// The operator class.
+    pub class: Option<ObjectName>,
+}
+
+/// PARTITION OF.
+#[derive(Clone, Debug)]
+pub struct PartitionOf {
+    /// The partitioned table.
+    pub parent: ObjectName,
+    /// The items `column [WITH OPTIONS] constraints` of the list in parentheses.
+    pub columns: Vec<(Ident, Vec<ColumnConstraint>)>,
+    /// The rows that belong to the partition.
+    pub bound: PartitionBound,
+}
+
+/// FOR VALUES or DEFAULT.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)] // the fields are named after the clauses
+pub enum PartitionBound {
+    /// DEFAULT.
+    Default,
+    /// `FOR VALUES IN (…)`.
+    List(Vec<Expr>),
+    /// `FOR VALUES FROM (…) TO (…)`.
+    Range { from: Vec<RangeBound>, to: Vec<RangeBound> },
+    /// `FOR VALUES WITH (MODULUS m, REMAINDER r)`. The parser does not compare the two numbers.
+    Hash { modulus: u32, remainder: u32 },
+}
+
+/// One value in the bound of a range partition.
+#[derive(Clone, Debug)]
+pub enum RangeBound {
+    /// MINVALUE.
+    Min,
+    /// MAXVALUE.
+    Max,
+    /// An expression.
+    Value(Box<Expr>),
+}

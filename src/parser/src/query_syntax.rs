@@ -1,0 +1,139 @@
+//! Checks queries, expressions and type names against PostgreSQL's grammar, without building a tree.
+//!
+//! The check finds the end of an expression in a utility statement. It also runs when sqlparser has refused a query, and tells a syntax
+//! error from a valid form that sqlparser lacks. Some of those forms have an equivalent spelling, with which sqlparser gets a second try.
+
+mod calls;
+mod expressions;
+mod keywords;
+mod select;
+mod tables;
+mod type_names;
+mod writes;
+
+use crate::cursor::Cursor;
+use crate::depth::too_deep;
+use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use keywords::Category;
+use quiver_base::Result;
+use std::ops::Range;
+
+/// How deep the check may recurse. sqlparser's own limit is reached first.
+const DEPTH_MAX: usize = 3 * crate::query::RECURSION_LIMIT;
+
+/// What the check has found beside the syntax being valid. Positions are those of sqlparser's tokens.
+#[derive(Default)]
+pub(crate) struct Findings {
+    depth: usize,
+    in_grouping_sets: bool,
+    /// Words that are names where they stand, although sqlparser may take them for keywords.
+    names: Vec<usize>,
+    /// Tokens to replace with a spelling that sqlparser knows. The ranges do not overlap.
+    respellings: Vec<(Range<usize>, Vec<Token>)>,
+    /// Forms that sqlparser lacks, with their names.
+    missing: Vec<(usize, String)>,
+}
+
+impl Findings {
+    /// The checked tokens in the spellings that sqlparser knows.
+    pub(crate) fn respelled(&mut self, tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
+        let mut tokens = tokens.to_vec();
+        for at in &self.names {
+            if let Token::Word(word) = &mut tokens[*at].token {
+                word.keyword = Keyword::NoKeyword;
+            }
+        }
+        self.respellings.sort_by_key(|(range, _)| (range.start, range.end));
+        let (mut respelled, mut copied) = (Vec::with_capacity(tokens.len()), 0);
+        for (range, replacement) in self.respellings.drain(..) {
+            let span = tokens[range.start.min(tokens.len() - 1)].span;
+            respelled.extend_from_slice(&tokens[copied.min(range.start)..range.start]);
+            respelled.extend(replacement.into_iter().map(|token| TokenWithSpan::new(token, span)));
+            copied = range.end;
+        }
+        respelled.extend_from_slice(&tokens[copied..]);
+        respelled
+    }
+
+    /// The form that sqlparser lacks which is nearest to a token, and its position.
+    pub(crate) fn missing_near(&self, token: usize) -> Option<&(usize, String)> {
+        self.missing.iter().min_by_key(|(at, _)| at.abs_diff(token))
+    }
+}
+
+impl Cursor<'_> {
+    /// Runs a rule that may be nested in itself.
+    fn nested<T>(&mut self, rule: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        if self.findings.depth == DEPTH_MAX {
+            return Err(too_deep());
+        }
+        self.findings.depth += 1;
+        let result = rule(self);
+        self.findings.depth -= 1;
+        result
+    }
+
+    /// Records that a form which sqlparser lacks begins at a lexeme.
+    fn lacks(&mut self, start: usize, feature: impl Into<String>) {
+        let token = self.token_range(start..start).start;
+        self.findings.missing.push((token, feature.into()));
+    }
+
+    /// Takes a phrase that begins a form which sqlparser lacks.
+    fn take_lacking(&mut self, phrase: &str, feature: &str) -> bool {
+        let start = self.at;
+        let found = self.take(phrase);
+        if found {
+            self.lacks(start, feature);
+        }
+        found
+    }
+
+    /// Records other tokens for the lexemes from a position up to the cursor.
+    fn respell(&mut self, start: usize, replacement: Vec<Token>) {
+        let range = self.token_range(start..self.at);
+        self.findings.respellings.push((range, replacement));
+    }
+
+    /// Takes any word or quoted identifier as a name.
+    fn skip_label(&mut self) -> Result<()> {
+        let token = self.token_range(self.at..self.at).start;
+        self.ident()?;
+        self.findings.names.push(token);
+        Ok(())
+    }
+
+    /// Whether the lexeme at a distance can name a column or a table.
+    pub(crate) fn is_column_name(&self, ahead: usize) -> bool {
+        self.is_name(ahead)
+            && matches!(keywords::category(self.keyword(ahead)), Category::Free | Category::Column)
+    }
+
+    /// Whether the next lexeme can name a type or a function.
+    pub(crate) fn is_function_name(&self) -> bool {
+        self.is_name(0) && matches!(keywords::category(self.keyword(0)), Category::Free | Category::Function)
+    }
+
+    fn skip_column_name(&mut self) -> Result<()> {
+        if self.is_column_name(0) { self.skip_label() } else { Err(self.syntax_error()) }
+    }
+
+    fn skip_qualified_name(&mut self) -> Result<()> {
+        self.skip_column_name()?;
+        while self.take(".") {
+            self.skip_label()?;
+        }
+        Ok(())
+    }
+
+    /// Names in parentheses, if a parenthesis comes next.
+    fn skip_column_names(&mut self) -> Result<()> {
+        if self.is("(") { self.parenthesized(Self::skip_column_name).map(drop) } else { Ok(()) }
+    }
+}
+
+/// Keywords as tokens.
+fn words(phrase: &str) -> Vec<Token> {
+    phrase.split(' ').map(Token::make_keyword).collect()
+}

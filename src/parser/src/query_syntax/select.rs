@@ -1,0 +1,274 @@
+//! The syntax of SELECT, VALUES, TABLE and WITH.
+
+use super::expressions::Place;
+use super::keywords::is_bare_label;
+use super::words;
+use crate::cursor::{Cursor, Kind};
+use datafusion::sql::sqlparser::tokenizer::Token;
+use quiver_base::Result;
+
+/// The tokens that can follow an empty select list.
+const AFTER_OUTPUTS: [&str; 18] = [
+    ")",
+    "into",
+    "from",
+    "where",
+    "group",
+    "having",
+    "window",
+    "union",
+    "intersect",
+    "except",
+    "order",
+    "limit",
+    "offset",
+    "fetch",
+    "for",
+    "on",
+    "returning",
+    "with",
+];
+
+impl Cursor<'_> {
+    /// Whether the first keyword of a query comes next.
+    pub(super) fn begins_select(&self) -> bool {
+        self.is_any(&["select", "with", "table", "values ("])
+    }
+
+    /// Whether the query in the parentheses before the cursor is a part of a larger query, or all of it.
+    pub(super) fn continues_select(&self) -> bool {
+        self.is_any(&[")", "union", "intersect", "except", "order", "limit", "offset", "fetch", "for"])
+    }
+
+    /// A query that does not write.
+    pub(crate) fn skip_select(&mut self) -> Result<()> {
+        self.nested(|cursor| {
+            cursor.skip_with()?;
+            cursor.skip_select_operand()?;
+            cursor.skip_select_tail()
+        })
+    }
+
+    /// A query in parentheses.
+    pub(super) fn skip_subquery(&mut self) -> Result<()> {
+        self.expect("(")?;
+        self.skip_select()?;
+        self.expect(")")
+    }
+
+    /// A WITH clause, if one comes next.
+    pub(super) fn skip_with(&mut self) -> Result<()> {
+        if self.take("with") {
+            if !self.is_any(&["recursive as", "recursive ("]) {
+                self.take("recursive");
+            }
+            self.list(Self::skip_common_table)?;
+        }
+        Ok(())
+    }
+
+    fn skip_common_table(&mut self) -> Result<()> {
+        self.skip_column_name()?;
+        self.skip_column_names()?;
+        self.expect("as")?;
+        self.take_any(&["materialized", "not materialized"]);
+        self.expect("(")?;
+        self.skip_preparable()?;
+        self.expect(")")?;
+        if self.take_lacking("search", "the SEARCH clause of a WITH query") {
+            self.expect_any(&["depth", "breadth"])?;
+            self.expect("first by")?;
+            self.list(Self::skip_column_name)?;
+            self.expect("set")?;
+            self.skip_column_name()?;
+        }
+        if self.take_lacking("cycle", "the CYCLE clause of a WITH query") {
+            self.list(Self::skip_column_name)?;
+            self.expect("set")?;
+            self.skip_column_name()?;
+            if self.take("to") {
+                self.skip_operand()?;
+                self.expect("default")?;
+                self.skip_operand()?;
+            }
+            self.expect("using")?;
+            self.skip_column_name()?;
+        }
+        Ok(())
+    }
+
+    /// A query that can be an operand of UNION.
+    pub(super) fn skip_select_operand(&mut self) -> Result<()> {
+        let start = self.at;
+        if self.is("(") {
+            return self.skip_subquery();
+        }
+        if self.take("values") {
+            return self.list(|cursor| cursor.parenthesized(Self::skip_expression)).map(drop);
+        }
+        if self.take("table") {
+            self.respell(start, vec![Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")]);
+            return self.skip_relation();
+        }
+        self.expect("select")?;
+        let is_distinct = self.take_any(&["all", "distinct"]) == Some("distinct");
+        if is_distinct && self.take("on") {
+            self.parenthesized(Self::skip_expression)?;
+        }
+        if is_distinct || !(self.at_end() || self.is_any(&AFTER_OUTPUTS)) {
+            self.skip_outputs()?;
+        } else if !self.is("from") {
+            self.lacks(start, "SELECT with neither columns nor FROM");
+        }
+        if self.take_lacking("into", "SELECT INTO") {
+            if self.is_column_name(1) || self.is_ahead(1, "table") {
+                self.take_any(&["local", "global"]);
+                self.take_any(&["temporary", "temp", "unlogged"]);
+            }
+            self.take("table");
+            self.skip_qualified_name()?;
+        }
+        self.clause("from", Self::skip_tables)?;
+        self.clause("where", Self::skip_expression)?;
+        if self.take("group") {
+            self.expect("by")?;
+            let start = self.at;
+            if self.take("all") {
+                self.respell(start, Vec::new());
+            }
+            self.take_lacking("distinct", "GROUP BY DISTINCT");
+            self.list(Self::skip_grouping)?;
+        }
+        self.clause("having", Self::skip_expression)?;
+        if self.take("window") {
+            self.list(|cursor| {
+                cursor.skip_column_name()?;
+                cursor.expect("as")?;
+                cursor.skip_window()
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The list after SELECT or RETURNING.
+    pub(super) fn skip_outputs(&mut self) -> Result<()> {
+        let output = |cursor: &mut Self| {
+            if cursor.take("*") {
+                return Ok(());
+            }
+            cursor.skip_expression_at(Place::Output)?;
+            let has_alias = cursor.take("as") || (cursor.is_name(0) && is_bare_label(cursor.keyword(0)));
+            if has_alias { cursor.skip_label() } else { Ok(()) }
+        };
+        self.list(output).map(drop)
+    }
+
+    fn skip_grouping(&mut self) -> Result<()> {
+        let start = self.at;
+        if self.take("grouping sets") {
+            if self.findings.in_grouping_sets {
+                self.lacks(start, "GROUPING SETS within GROUPING SETS");
+            }
+            let outer = std::mem::replace(&mut self.findings.in_grouping_sets, true);
+            self.nested(|cursor| cursor.parenthesized(Self::skip_grouping))?;
+            self.findings.in_grouping_sets = outer;
+            return Ok(());
+        }
+        if self.take("( )") { Ok(()) } else { self.skip_expression() }
+    }
+
+    /// The set operations, ORDER BY, limits and locking clauses after a query's first operand.
+    pub(super) fn skip_select_tail(&mut self) -> Result<()> {
+        while self.take_any(&["union", "intersect", "except"]).is_some() {
+            self.take_any(&["all", "distinct"]);
+            self.skip_select_operand()?;
+        }
+        self.skip_order_by()?;
+        let has_locks = self.skip_locks()?;
+        let has_limit = self.skip_limit()?;
+        if self.take("offset") {
+            self.skip_expression()?;
+            self.take_any(&["row", "rows"]);
+        }
+        if !has_limit {
+            self.skip_limit()?;
+        }
+        if !has_locks {
+            self.skip_locks()?;
+        }
+        Ok(())
+    }
+
+    /// ORDER BY, if it comes next.
+    pub(super) fn skip_order_by(&mut self) -> Result<()> {
+        if !self.take("order") {
+            return Ok(());
+        }
+        self.expect("by")?;
+        let key = |cursor: &mut Self| {
+            cursor.skip_expression()?;
+            let start = cursor.at;
+            if let Some(direction) = cursor.choose(&[("using <", "ASC"), ("using >", "DESC")]) {
+                cursor.respell(start, words(direction));
+            } else if !cursor.take_lacking("using", "ORDER BY with USING and an operator other than < or >") {
+                cursor.take_any(&["asc", "desc"]);
+            } else if !cursor.skip_operator()? {
+                return Err(cursor.syntax_error());
+            }
+            cursor.take_any(&["nulls first", "nulls last"]);
+            Ok(())
+        };
+        self.list(key).map(drop)
+    }
+
+    /// LIMIT or FETCH. Returns false if neither comes next.
+    fn skip_limit(&mut self) -> Result<bool> {
+        let start = self.at;
+        if self.take("limit") {
+            return if self.take("all") { Ok(true) } else { self.skip_expression().map(|()| true) };
+        }
+        if !self.take("fetch") {
+            return Ok(false);
+        }
+        self.expect_any(&["first", "next"])?;
+        let (keywords, count) = (self.token_range(start..self.at), self.at);
+        if !self.is_any(&["row only", "rows only", "row with", "rows with"]) {
+            if self.take_any(&["+", "-"]).is_some() && !self.is_kind(0, Kind::Number) {
+                return Err(self.syntax_error());
+            }
+            self.skip_operand()?;
+        }
+        let end = self.at;
+        self.expect_any(&["row", "rows"])?;
+        if self.take_lacking("with", "FETCH FIRST with WITH TIES") {
+            return self.expect("ties").map(|()| true);
+        }
+        self.expect("only")?;
+        // sqlparser reads only a constant after FETCH FIRST, but any expression after LIMIT.
+        if end > count {
+            self.findings.respellings.push((keywords, words("LIMIT")));
+            self.respell(end, Vec::new());
+        }
+        Ok(true)
+    }
+
+    /// FOR UPDATE and its kin. Returns false if none comes next.
+    fn skip_locks(&mut self) -> Result<bool> {
+        let start = self.at;
+        if self.take("for read only") {
+            self.respell(start, Vec::new());
+            return Ok(true);
+        }
+        while self.take("for") {
+            self.expect_any(&["update", "no key update", "share", "key share"])?;
+            if self.take("of") {
+                let names = self.at;
+                if self.list(Self::skip_qualified_name)?.len() > 1 {
+                    self.lacks(names, "a locking clause with several tables after OF");
+                }
+            }
+            self.take_any(&["nowait", "skip locked"]);
+        }
+        Ok(self.at > start)
+    }
+}

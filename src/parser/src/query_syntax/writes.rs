@@ -1,0 +1,163 @@
+//! The syntax of the statements that are planned: EXPLAIN, INSERT, UPDATE, DELETE and queries.
+
+use super::words;
+use crate::cursor::Cursor;
+use quiver_base::Result;
+
+impl Cursor<'_> {
+    /// A statement that is planned, perhaps after EXPLAIN.
+    pub(crate) fn skip_plannable(&mut self) -> Result<()> {
+        if !self.take("explain") {
+            return self.skip_preparable();
+        }
+        let start = self.at;
+        if self.is("(") && !self.is_any(&["( (", "( select", "( with", "( table", "( values"]) {
+            self.parenthesized(|cursor| {
+                cursor.name()?;
+                if cursor.is_any(&[",", ")"]) { Ok(()) } else { cursor.value().map(drop) }
+            })?;
+        } else {
+            if self.take_any(&["analyze", "analyse"]).is_some() {
+                self.respell(start, words("ANALYZE"));
+            }
+            self.take("verbose");
+        }
+        match self.take_any(&["create", "declare", "execute", "refresh"]) {
+            Some(verb) => {
+                self.lacks(start, format!("EXPLAIN {}", verb.to_uppercase()));
+                self.skip_to_close();
+                Ok(())
+            }
+            None => self.skip_preparable(),
+        }
+    }
+
+    /// A query or a statement that writes rows.
+    pub(super) fn skip_preparable(&mut self) -> Result<()> {
+        self.nested(|cursor| {
+            cursor.skip_with()?;
+            if cursor.take_lacking("merge", "MERGE") {
+                cursor.expect("into")?;
+                cursor.skip_to_close();
+                return Ok(());
+            }
+            match cursor.take_any(&["insert", "update", "delete"]) {
+                Some("insert") => cursor.skip_insert()?,
+                Some("update") => cursor.skip_update()?,
+                Some(_) => cursor.skip_delete()?,
+                None => {
+                    cursor.skip_select_operand()?;
+                    return cursor.skip_select_tail();
+                }
+            }
+            if cursor.take("returning") {
+                if cursor.take_lacking("with", "RETURNING WITH") {
+                    cursor.skip_parentheses()?;
+                }
+                cursor.skip_outputs()?;
+            }
+            Ok(())
+        })
+    }
+
+    fn skip_insert(&mut self) -> Result<()> {
+        self.expect("into")?;
+        self.skip_qualified_name()?;
+        self.clause("as", Self::skip_column_name)?;
+        if self.take("default") {
+            self.expect("values")?;
+        } else {
+            if self.is("(") && self.is_column_name(1) && !self.is_ahead(1, "values (") {
+                self.parenthesized(Self::skip_assigned_column)?;
+            }
+            if self.take("overriding") {
+                self.expect_any(&["user", "system"])?;
+                self.expect("value")?;
+            }
+            self.skip_select()?;
+        }
+        if !self.take("on") {
+            return Ok(());
+        }
+        self.expect("conflict")?;
+        if self.take("on") {
+            self.expect("constraint")?;
+            self.skip_column_name()?;
+        } else if self.is("(") {
+            self.parenthesized(Self::skip_conflict_key)?;
+            self.clause("where", Self::skip_expression)?;
+        }
+        self.expect("do")?;
+        if self.expect_any(&["nothing", "update"])? == "update" {
+            self.skip_assignments()?;
+            self.clause("where", Self::skip_expression)?;
+        }
+        Ok(())
+    }
+
+    fn skip_conflict_key(&mut self) -> Result<()> {
+        self.skip_operand()?;
+        self.clause("collate", Self::skip_qualified_name)?;
+        let start = self.at;
+        if self.is_column_name(0) && !self.is_any(&["nulls first", "nulls last"]) {
+            self.skip_qualified_name()?;
+            if self.is("(") {
+                self.skip_parentheses()?;
+            }
+        }
+        self.take_any(&["asc", "desc"]);
+        self.take_any(&["nulls first", "nulls last"]);
+        if self.at > start {
+            self.lacks(start, "an operator class or a sort order in ON CONFLICT");
+        }
+        Ok(())
+    }
+
+    fn skip_assigned_column(&mut self) -> Result<()> {
+        self.skip_column_name()?;
+        if self.is_any(&["[", "."]) {
+            self.lacks(self.at, "assignment to an element or a field of a column");
+        }
+        self.skip_indirection()
+    }
+
+    fn skip_assignments(&mut self) -> Result<()> {
+        self.expect("set")?;
+        let assignment = |cursor: &mut Self| {
+            match cursor.is("(") {
+                true => drop(cursor.parenthesized(Self::skip_assigned_column)?),
+                false => cursor.skip_assigned_column()?,
+            }
+            cursor.expect("=")?;
+            cursor.skip_expression()
+        };
+        self.list(assignment).map(drop)
+    }
+
+    fn skip_update(&mut self) -> Result<()> {
+        self.skip_target()?;
+        self.skip_assignments()?;
+        self.clause("from", Self::skip_tables)?;
+        self.skip_row_filter()
+    }
+
+    fn skip_delete(&mut self) -> Result<()> {
+        self.expect("from")?;
+        self.skip_target()?;
+        self.clause("using", Self::skip_tables)?;
+        self.skip_row_filter()
+    }
+
+    fn skip_target(&mut self) -> Result<()> {
+        self.skip_relation()?;
+        let has_alias = self.take("as") || (self.is_column_name(0) && !self.is("set"));
+        if has_alias { self.skip_column_name() } else { Ok(()) }
+    }
+
+    fn skip_row_filter(&mut self) -> Result<()> {
+        match self.take_lacking("where current of", "WHERE CURRENT OF") {
+            true => self.skip_column_name(),
+            false => self.clause("where", Self::skip_expression).map(drop),
+        }
+    }
+}

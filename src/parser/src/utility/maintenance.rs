@@ -1,0 +1,51 @@
+//! Parses VACUUM, ANALYZE and REINDEX.
+
+use crate::cursor::Cursor;
+use crate::{CopyOption, MaintenanceCommand};
+use datafusion::sql::sqlparser::ast::ObjectName;
+use quiver_base::{Error, Result};
+
+/// Whether a list has an option, without a value that turns it off.
+fn is_on(options: &[CopyOption], name: &str) -> bool {
+    let is_off = |option: &CopyOption| {
+        option.values.iter().flatten().any(|value| matches!(value.as_str(), "false" | "off" | "0"))
+    };
+    options.iter().any(|option| option.name == name && !is_off(option))
+}
+
+impl Cursor<'_> {
+    pub(super) fn vacuum(&mut self) -> Result<MaintenanceCommand> {
+        let mut full = is_on(&self.generic_options()?, "full");
+        // Statistics are kept up as rows arrive, so ANALYZE has nothing to add.
+        while let Some(option) = self.take_any(&["full", "analyze", "analyse", "freeze", "verbose"]) {
+            full |= option == "full";
+        }
+        Ok(MaintenanceCommand::Vacuum { full, tables: self.maintained_tables()? })
+    }
+
+    pub(super) fn analyze(&mut self) -> Result<MaintenanceCommand> {
+        self.generic_options()?;
+        self.take("verbose");
+        self.maintained_tables().map(MaintenanceCommand::Analyze)
+    }
+
+    fn maintained_tables(&mut self) -> Result<Vec<ObjectName>> {
+        let table = |cursor: &mut Self| {
+            let (name, only) = cursor.relation()?;
+            if only {
+                return Err(Error::unsupported("ONLY in VACUUM and ANALYZE"));
+            }
+            cursor.optional_names().map(|_| name)
+        };
+        if self.at_end() { Ok(Vec::new()) } else { self.list(table) }
+    }
+
+    pub(super) fn reindex(&mut self) -> Result<MaintenanceCommand> {
+        let options = self.generic_options()?;
+        let kind = self.expect_any(&["index", "table", "schema", "database", "system"])?;
+        let concurrently = self.take("concurrently") || is_on(&options, "concurrently");
+        let has_name = !self.at_end() || !matches!(kind, "database" | "system");
+        let name = has_name.then(|| self.object_name()).transpose()?;
+        Ok(MaintenanceCommand::Reindex { kind: kind.to_uppercase(), name, concurrently })
+    }
+}

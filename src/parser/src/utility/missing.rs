@@ -1,0 +1,72 @@
+//! Recognises the statements about kinds of objects that Quiver does not have by their first words. The rest of such a statement is not checked.
+
+use crate::Statement;
+use crate::cursor::Cursor;
+use quiver_base::{Error, Result};
+
+/// A kind comes before any other kind whose name begins its own.
+const KINDS: [&str; 31] = [
+    "access method",
+    "aggregate",
+    "assertion",
+    "cast",
+    "collation",
+    "conversion",
+    "event trigger",
+    "foreign data wrapper",
+    "foreign table",
+    "function",
+    "language",
+    "large object",
+    "materialized view",
+    "operator class",
+    "operator family",
+    "operator",
+    "procedure",
+    "publication",
+    "routine",
+    "rule",
+    "server",
+    "statistics",
+    "subscription",
+    "system",
+    "tablespace",
+    "text search configuration",
+    "text search dictionary",
+    "text search parser",
+    "text search template",
+    "transform",
+    "trigger",
+];
+
+/// Words between the verb and one of the kinds.
+const MODIFIERS: [&str; 6] = ["or replace", "constraint", "default", "trusted", "procedural", "unlogged"];
+
+impl Cursor<'_> {
+    /// Fails with 0A000 if a kind of object that Quiver lacks comes next.
+    pub(super) fn refuse_missing_kind(&mut self, verb: &str) -> Result<()> {
+        if self.is_any(&["user mapping for", "user mapping if"]) {
+            return Err(Error::unsupported(format!("{verb} USER MAPPING")));
+        }
+        let start = self.at;
+        // After COMMENT ON, CONSTRAINT is itself a kind.
+        while (verb == "CREATE" || self.is("procedural")) && self.take_any(&MODIFIERS).is_some() {}
+        if let Some(kind) = self.take_any(&KINDS) {
+            return Err(Error::unsupported(format!("{verb} {}", kind.to_uppercase())));
+        }
+        self.at = start;
+        Ok(())
+    }
+
+    /// 0A000 for a statement whose first word has been taken, or 42601 if its other words do not follow.
+    pub(super) fn missing_statement(&mut self, first: &str, others: &str) -> Result<Statement> {
+        self.expect(others)?;
+        Err(Error::unsupported(format!("{first} {others}").to_uppercase()))
+    }
+
+    /// Fails with 0A000 if one of the clauses of a statement comes next.
+    pub(super) fn refuse_clauses(&mut self, statement: &str, clauses: &[&'static str]) -> Result<()> {
+        let Some(clause) = self.take_any(clauses) else { return Ok(()) };
+        Err(Error::unsupported(format!("{statement} ... {}", clause.trim_end_matches(" (").to_uppercase())))
+    }
+}

@@ -1,0 +1,212 @@
+//! Parses CREATE TABLE, with its columns and partitioning.
+
+use crate::ColumnSetting;
+use crate::cursor::Cursor;
+use crate::ddl::{
+    ColumnDefinition, CreateTable, Ddl, Like, LikeOptions, PartitionBound, PartitionBy, PartitionKey,
+    PartitionOf, PartitionStrategy, RangeBound, TableElement, TableQuery,
+};
+use datafusion::sql::sqlparser::ast::Expr;
+use quiver_base::{Error, Result, SqlState};
+
+impl Cursor<'_> {
+    pub(super) fn create_table(&mut self) -> Result<Ddl> {
+        let if_not_exists = self.take("if not exists");
+        let name = self.object_name()?;
+        self.refuse_clauses("CREATE TABLE", &["of"])?;
+        let (mut elements, mut partition_of, mut column_names) = (Vec::new(), None, None);
+        if self.take("partition") {
+            partition_of = Some(self.partition_of(&mut elements)?);
+        } else if !self.is("(") || (self.is_name(1) && matches!(self.keyword(2), "," | ")")) {
+            column_names = Some(self.optional_names()?);
+        } else if !self.take("( )") {
+            elements = self.parenthesized(Self::table_element)?;
+        }
+        if self.is("inherits") {
+            return Err(Error::unsupported("INHERITS"));
+        }
+        let partition_by =
+            if column_names.is_none() { self.clause("partition", Self::partition_by)? } else { None };
+        self.clause("using", Self::table_access_method)?;
+        let parameters = if self.take("without oids") { Vec::new() } else { self.with_parameters()? };
+        if self.take("on commit") {
+            self.expect_any(&["drop", "delete rows", "preserve rows"])?;
+            let message = "ON COMMIT can only be used on temporary tables";
+            return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        self.clause("tablespace", Self::tablespace)?;
+        let mut query = None;
+        if let Some(column_names) = column_names {
+            self.expect("as")?;
+            self.refuse_clauses("CREATE TABLE AS", &["execute"])?;
+            let endings = ["with data", "with no data"];
+            let tree = self.query(&endings)?;
+            let with_data = self.take_any(&endings) != Some("with no data");
+            query = Some(TableQuery { column_names, query: tree, with_data });
+        }
+        Ok(Ddl::CreateTable(CreateTable {
+            name,
+            if_not_exists,
+            elements,
+            partition_of,
+            partition_by,
+            parameters,
+            query,
+        }))
+    }
+
+    fn table_element(&mut self) -> Result<TableElement> {
+        if self.take("like") {
+            self.like().map(TableElement::Like)
+        } else if self.begins_table_constraint() {
+            self.table_constraint().map(TableElement::Constraint)
+        } else {
+            self.column_definition().map(TableElement::Column)
+        }
+    }
+
+    pub(super) fn column_definition(&mut self) -> Result<ColumnDefinition> {
+        let (name, data_type) = (self.ident()?, self.data_type()?);
+        let storage = self.clause("storage", Self::name)?.map(ColumnSetting::Storage);
+        let compression = self.clause("compression", Self::name)?.map(ColumnSetting::Compression);
+        self.refuse_clauses("a column definition", &["options ("])?;
+        let constraints = self.column_constraints(&name)?;
+        Ok(ColumnDefinition {
+            name,
+            data_type,
+            settings: storage.into_iter().chain(compression).collect(),
+            constraints,
+        })
+    }
+
+    fn like(&mut self) -> Result<Like> {
+        let source = self.object_name()?;
+        let mut including = LikeOptions::default();
+        while let Some(is_included) = self.choose(&[("including", true), ("excluding", false)]) {
+            let LikeOptions {
+                comments,
+                compression,
+                constraints,
+                defaults,
+                generated,
+                identity,
+                indexes,
+                storage,
+            } = &mut including;
+            let options = [
+                ("comments", comments),
+                ("compression", compression),
+                ("constraints", constraints),
+                ("defaults", defaults),
+                ("generated", generated),
+                ("identity", identity),
+                ("indexes", indexes),
+                ("storage", storage),
+            ];
+            // No table has extended statistics, so there are none to copy.
+            let mut is_known = self.is("statistics");
+            for (_, option) in options.into_iter().filter(|(name, _)| self.is_any(&[*name, "all"])) {
+                (*option, is_known) = (is_included, true);
+            }
+            if !is_known {
+                return Err(self.syntax_error());
+            }
+            self.at += 1;
+        }
+        Ok(Like { source, including })
+    }
+
+    fn partition_by(&mut self) -> Result<PartitionBy> {
+        self.expect("by")?;
+        let start = self.at;
+        let strategy = match self.name()?.to_lowercase().as_str() {
+            "range" => PartitionStrategy::Range,
+            "list" => PartitionStrategy::List,
+            "hash" => PartitionStrategy::Hash,
+            other => {
+                let message = format!("unrecognized partitioning strategy \"{other}\"");
+                return Err(self.error_at(start, Error::new(SqlState::INVALID_PARAMETER_VALUE, message)));
+            }
+        };
+        let keys = self.parenthesized(|cursor| {
+            let (expr, collation) = cursor.key()?;
+            let class = cursor.is_name(0).then(|| cursor.object_name()).transpose()?;
+            Ok(PartitionKey { expr, collation, class })
+        })?;
+        Ok(PartitionBy { strategy, keys })
+    }
+
+    /// Adds the table constraints of the partition to `elements`.
+    fn partition_of(&mut self, elements: &mut Vec<TableElement>) -> Result<PartitionOf> {
+        self.expect("of")?;
+        let (parent, mut columns) = (self.object_name()?, Vec::new());
+        if self.is("(") {
+            self.parenthesized(|cursor| {
+                if cursor.begins_table_constraint() {
+                    elements.push(TableElement::Constraint(cursor.table_constraint()?));
+                } else {
+                    let name = cursor.ident()?;
+                    cursor.take("with options");
+                    let constraints = cursor.column_constraints(&name)?;
+                    columns.push((name, constraints));
+                }
+                Ok(())
+            })?;
+        }
+        Ok(PartitionOf { parent, columns, bound: self.partition_bound()? })
+    }
+
+    pub(super) fn partition_bound(&mut self) -> Result<PartitionBound> {
+        if self.take("default") {
+            return Ok(PartitionBound::Default);
+        }
+        self.expect("for values")?;
+        match self.expect_any(&["in", "from", "with"])? {
+            "in" => self.parenthesized(Self::expression).map(PartitionBound::List),
+            "from" => {
+                let from = self.parenthesized(Self::range_bound)?;
+                self.expect("to")?;
+                Ok(PartitionBound::Range { from, to: self.parenthesized(Self::range_bound)? })
+            }
+            _ => self.hash_bound(),
+        }
+    }
+
+    fn range_bound(&mut self) -> Result<RangeBound> {
+        Ok(match self.expression()? {
+            Expr::Identifier(word) if crate::folded(&word) == "minvalue" => RangeBound::Min,
+            Expr::Identifier(word) if crate::folded(&word) == "maxvalue" => RangeBound::Max,
+            value => RangeBound::Value(Box::new(value)),
+        })
+    }
+
+    fn hash_bound(&mut self) -> Result<PartitionBound> {
+        let (mut modulus, mut remainder) = (None, None);
+        self.parenthesized(|cursor| {
+            let (start, name) = (cursor.at, cursor.name()?);
+            if cursor.is_any(&["+", "-"]) {
+                return Err(cursor.syntax_error());
+            }
+            let value = cursor.integer::<i32>()?.unsigned_abs();
+            let option = match name.as_str() {
+                "modulus" => &mut modulus,
+                "remainder" => &mut remainder,
+                _ => {
+                    let message = format!("unrecognized hash partition bound specification \"{name}\"");
+                    return Err(cursor.invalid_at(start, message));
+                }
+            };
+            if option.replace(value).is_some() {
+                let message = format!("{name} for hash partition provided more than once");
+                return Err(cursor.error_at(start, Error::new(SqlState::DUPLICATE_OBJECT, message)));
+            }
+            Ok(())
+        })?;
+        let lacks =
+            |name| Error::new(SqlState::SYNTAX_ERROR, format!("{name} for hash partition must be specified"));
+        Ok(PartitionBound::Hash {
+            modulus: modulus.ok_or_else(|| lacks("modulus"))?,
+            remainder: remainder.ok_or_else(|| lacks("remainder"))?,
+        })
+    }
+}

@@ -1,0 +1,116 @@
+//! Parses the statements that create or alter enum types and domains.
+
+use crate::cursor::Cursor;
+use crate::ddl::{
+    ColumnConstraint, ConstraintDefinition, CreateDomain, Ddl, DomainChange, LabelPosition, TableConstraint,
+    TypeChange,
+};
+use datafusion::sql::sqlparser::ast::{Expr, Ident};
+use quiver_base::{Error, Result, SqlState};
+
+impl Cursor<'_> {
+    pub(super) fn create_type(&mut self) -> Result<Ddl> {
+        let name = self.object_name()?;
+        let missing =
+            self.choose(&[("as (", "a composite type"), ("as range", "a range type"), ("(", "a base type")]);
+        if let Some(kind) = missing.or(self.at_end().then_some("a shell type")) {
+            return Err(Error::unsupported(format!("CREATE TYPE of {kind}")));
+        }
+        self.expect("as enum")?;
+        let labels = if self.take("( )") { Vec::new() } else { self.parenthesized(Self::string)? };
+        Ok(Ddl::CreateEnum { name, labels })
+    }
+
+    pub(super) fn alter_type(&mut self) -> Result<Ddl> {
+        let name = self.object_name()?;
+        let missing =
+            ["add attribute", "drop attribute", "alter attribute", "rename attribute", "drop value", "set ("];
+        self.refuse_clauses("ALTER TYPE", &missing)?;
+        let change = match self.expect_any(&["rename", "add", "owner", "set"])? {
+            "rename" if self.take("value") => {
+                let from = self.string()?;
+                self.expect("to")?;
+                TypeChange::RenameValue { from, to: self.string()? }
+            }
+            "rename" => TypeChange::Rename(self.expect("to").and_then(|()| self.ident())?),
+            "add" => {
+                self.expect("value")?;
+                let (if_not_exists, label) = (self.take("if not exists"), self.string()?);
+                let position = match self.take_any(&["before", "after"]) {
+                    Some("before") => Some(LabelPosition::Before(self.string()?)),
+                    Some(_) => Some(LabelPosition::After(self.string()?)),
+                    None => None,
+                };
+                TypeChange::AddValue { label, if_not_exists, position }
+            }
+            "owner" => TypeChange::Owner(self.expect("to").and_then(|()| self.role_spec())?),
+            _ => TypeChange::SetSchema(self.expect("schema").and_then(|()| self.ident())?),
+        };
+        Ok(Ddl::AlterType(name, change))
+    }
+
+    pub(super) fn create_domain(&mut self) -> Result<Ddl> {
+        let name = self.object_name()?;
+        self.take("as");
+        let mut domain = CreateDomain {
+            name,
+            base: self.data_type()?,
+            default: None,
+            not_null: false,
+            checks: Vec::new(),
+        };
+        for constraint in self.column_constraints(&Ident::new("value"))? {
+            match constraint {
+                ColumnConstraint::Null => {}
+                ColumnConstraint::NotNull => domain.not_null = true,
+                ColumnConstraint::Default(default) => domain.default = Some(default),
+                ColumnConstraint::Table(constraint) => domain.checks.push(domain_check(constraint)?),
+                ColumnConstraint::Generated(_) | ColumnConstraint::Identity { .. } => {
+                    return Err(Error::unsupported("GENERATED in a domain"));
+                }
+            }
+        }
+        Ok(Ddl::CreateDomain(domain))
+    }
+
+    pub(super) fn alter_domain(&mut self) -> Result<Ddl> {
+        let name = self.object_name()?;
+        let change = match self.expect_any(&["set", "drop", "add", "rename", "validate", "owner"])? {
+            "set" if self.take("schema") => DomainChange::Schema(self.ident()?),
+            "set" if self.take("default") => DomainChange::Default(Some(self.last_expression()?)),
+            "drop" if self.take("default") => DomainChange::Default(None),
+            "drop" if self.take("constraint") => {
+                let (if_exists, constraint, _) = (self.take("if exists"), self.ident()?, self.cascade());
+                DomainChange::DropConstraint(constraint, if_exists)
+            }
+            verb @ ("set" | "drop") => {
+                self.expect("not null").map(|()| DomainChange::NotNull(verb == "set"))?
+            }
+            "add" => {
+                let constraint = self.table_constraint()?;
+                let is_valid = !constraint.not_valid;
+                let (name, condition) = domain_check(constraint)?;
+                DomainChange::AddCheck(name, condition, is_valid)
+            }
+            "rename" if self.take("constraint") => {
+                let old = self.ident()?;
+                DomainChange::RenameConstraint(old, self.expect("to").and_then(|()| self.ident())?)
+            }
+            "rename" => DomainChange::Rename(self.expect("to").and_then(|()| self.ident())?),
+            "validate" => DomainChange::Validate(self.expect("constraint").and_then(|()| self.ident())?),
+            _ => DomainChange::Owner(self.expect("to").and_then(|()| self.role_spec())?),
+        };
+        Ok(Ddl::AlterDomain(name, change))
+    }
+}
+
+/// The name and the condition of a domain's constraint, which must be a CHECK.
+fn domain_check(constraint: TableConstraint) -> Result<(Option<Ident>, Expr)> {
+    let kind = match constraint.definition {
+        ConstraintDefinition::Check(condition) => return Ok((constraint.name, *condition)),
+        ConstraintDefinition::ForeignKey(_) => "foreign key",
+        ConstraintDefinition::Key(key) if key.primary => "primary key",
+        ConstraintDefinition::Key(_) | ConstraintDefinition::KeyOfIndex { .. } => "unique",
+    };
+    Err(Error::new(SqlState::SYNTAX_ERROR, format!("{kind} constraints not possible for domains")))
+}
