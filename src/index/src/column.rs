@@ -8,6 +8,7 @@
 
 use crate::Element;
 use crate::mapped::{Mapped, as_bytes, as_numbers};
+use crate::rowset::window;
 use quiver_base::{Error, Result};
 use std::io::{self, Write};
 use std::ops::Range;
@@ -54,6 +55,7 @@ impl Layout {
 pub struct VectorColumn {
     bytes: Mapped,
     layout: Layout,
+    presence: Mapped,
     present: u32,
 }
 
@@ -107,7 +109,9 @@ impl VectorColumn {
     /// Opens a column. Reads the header only; see [`verify`](Self::verify).
     pub fn open(bytes: Mapped) -> Result<VectorColumn> {
         let (layout, present) = decode_header(&bytes, bytes.len())?;
-        let column = VectorColumn { bytes, layout, present };
+        let presence =
+            bytes.part(layout.presence()).ok_or_else(|| Error::corrupt("vector column: cut short"))?;
+        let column = VectorColumn { bytes, layout, presence, present };
         // Checked once here, so that words and rows cannot fail later.
         let matrix = &column.bytes[layout.vectors..layout.vectors + layout.rows * layout.row_bytes];
         let aligned = match layout.element {
@@ -119,6 +123,19 @@ impl VectorColumn {
             return Err(Error::corrupt("vector column: bytes are not aligned"));
         }
         Ok(column)
+    }
+
+    /// Some adjacent rows as a column of their own, numbered from 0. It shares the vectors, and cannot be verified by itself.
+    pub fn window(&self, rows: Range<u32>) -> VectorColumn {
+        let rows = rows.start.min(self.rows())..rows.end.min(self.rows());
+        let words = window(self.presence_words(), rows.clone());
+        let vectors = self.layout.vectors + rows.start as usize * self.layout.row_bytes;
+        VectorColumn {
+            bytes: self.bytes.clone(),
+            layout: Layout { rows: rows.len(), vectors, ..self.layout },
+            presence: Mapped::from_bytes(as_bytes(&words)),
+            present: words.iter().map(|word| word.count_ones()).sum(),
+        }
     }
 
     /// Reads everything and compares it with its checksums: once, when the file is new on this machine.
@@ -212,7 +229,7 @@ impl VectorColumn {
     /// The presence bitmap, 64 rows a word.
     #[inline]
     pub(crate) fn presence_words(&self) -> &[u64] {
-        as_numbers(&self.bytes[self.layout.presence()]).unwrap_or_default()
+        as_numbers(&self.presence).unwrap_or_default()
     }
 }
 
@@ -363,6 +380,22 @@ mod tests {
             assert!(column.row_bytes(70).is_empty());
             let short = [Some(&packed[1].as_ref().unwrap()[1..])];
             assert!(VectorColumn::write_packed(&mut Vec::new(), 13, element, short.into_iter()).is_err());
+        }
+    }
+
+    #[test]
+    fn a_window_has_the_rows_of_its_range() {
+        let rows: Vec<_> = (0..200).map(|row| (row % 7 != 0).then(|| vec![row as f32; 3])).collect();
+        let column = open(&encode(3, &rows)).unwrap();
+        for range in [0..200, 0..0, 5..6, 63..130, 64..128, 190..200] {
+            let window = column.window(range.start as u32..range.end as u32);
+            let expected = &rows[range];
+            assert_eq!(window.rows() as usize, expected.len());
+            assert_eq!(window.present() as usize, expected.iter().flatten().count());
+            for (row, vector) in (0..).zip(expected) {
+                assert_eq!(window.get(row, &mut Vec::new()), vector.as_deref());
+            }
+            assert!(!window.is_present(window.rows()));
         }
     }
 

@@ -6,7 +6,7 @@ use memmap2::Mmap;
 use quiver_base::{Error, Result};
 use std::fmt;
 use std::fs::File;
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 use std::path::Path;
 use std::ptr;
 use std::sync::Arc;
@@ -21,7 +21,16 @@ compile_error!("vector and graph files are little-endian and read in place");
 /// used again and deleting one leaves its mapping whole, so nothing in Quiver does. If something else makes the file shorter, or the disk fails,
 /// zeros are read where nothing is; [`Mapped::is_whole`] tells.
 #[derive(Clone)]
-pub struct Mapped(Arc<Bytes>);
+pub struct Mapped {
+    owner: Arc<Bytes>,
+    /// All of the owner's bytes, or a part of them.
+    bytes: *const [u8],
+}
+
+// SAFETY: the pointer is only read, and the bytes behind it belong to `owner`, which can be sent and shared.
+unsafe impl Send for Mapped {}
+// SAFETY: as for `Send`.
+unsafe impl Sync for Mapped {}
 
 enum Bytes {
     File(MappedFile),
@@ -51,6 +60,22 @@ impl MappedFile {
 }
 
 impl Mapped {
+    fn of(owner: Bytes) -> Mapped {
+        let owner = Arc::new(owner);
+        let bytes: *const [u8] = match &*owner {
+            Bytes::File(file) => &*file.map,
+            Bytes::Memory(bytes) => bytes.as_slice(),
+        };
+        Mapped { owner, bytes }
+    }
+
+    /// A part of the bytes, which shares them. Returns `None` if the range is out of bounds or does not start at a multiple of 64.
+    pub fn part(&self, range: Range<usize>) -> Option<Mapped> {
+        let is_aligned = range.start.is_multiple_of(align_of::<Line>());
+        let bytes: *const [u8] = self.get(range).filter(|_| is_aligned)?;
+        Some(Mapped { owner: self.owner.clone(), bytes })
+    }
+
     /// Maps a file.
     pub fn from_file(path: &Path) -> Result<Mapped> {
         let file = File::open(path).map_err(|e| Error::io(path.display(), e))?;
@@ -58,12 +83,12 @@ impl Mapped {
         let map = unsafe { Mmap::map(&file) }.map_err(|e| Error::io(path.display(), e))?;
         let watched = Watched::new(map.as_ptr() as usize, map.len());
         let last = map.iter().rposition(|byte| *byte != 0).map(|at| (at, map[at]));
-        Ok(Mapped(Arc::new(Bytes::File(MappedFile { watched, map, last }))))
+        Ok(Mapped::of(Bytes::File(MappedFile { watched, map, last })))
     }
 
     /// Whether all of what was read of it until now was there. If not, what was made of it is wrong.
     pub fn is_whole(&self) -> bool {
-        match &*self.0 {
+        match &*self.owner {
             Bytes::File(file) => file.is_whole(),
             Bytes::Memory(_) => true,
         }
@@ -71,24 +96,23 @@ impl Mapped {
 
     /// Copies bytes into aligned memory.
     pub fn from_bytes(bytes: impl AsRef<[u8]>) -> Mapped {
-        Mapped(Arc::new(Bytes::Memory(AlignedBytes::copy(bytes.as_ref()))))
+        Mapped::of(Bytes::Memory(AlignedBytes::copy(bytes.as_ref())))
     }
 }
 
 impl Deref for Mapped {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
-        match &*self.0 {
-            Bytes::File(file) => &file.map,
-            Bytes::Memory(bytes) => bytes.as_slice(),
-        }
+        // SAFETY: `owner` keeps the bytes alive, and never moves or changes them.
+        unsafe { &*self.bytes }
     }
 }
 
 impl fmt::Debug for Mapped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kind = match &*self.0 {
+        let kind = match &*self.owner {
             Bytes::File(_) => "file",
             Bytes::Memory(_) => "memory",
         };

@@ -1,6 +1,7 @@
 //! A dense set of row positions of one segment: what a filter lets through. Knows nothing of how it was made.
 
 use roaring::RoaringBitmap;
+use std::ops::Range;
 
 /// Row positions below `rows()`, one bit each, with their count at hand.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,6 +110,21 @@ impl RowSet {
         share
     }
 
+    /// The rows within a range as a set of their own, numbered from the start of the range.
+    pub fn window(&self, rows: Range<u32>) -> RowSet {
+        let words = window(&self.words, rows.clone());
+        let len = words.iter().map(|word| word.count_ones()).sum();
+        RowSet { words, rows: rows.len() as u32, len }
+    }
+
+    /// The smallest range that contains all rows of the set; `None` if the set is empty.
+    pub fn span(&self) -> Option<Range<u32>> {
+        let first = self.words.iter().position(|word| *word != 0)?;
+        let last = self.words.iter().rposition(|word| *word != 0)?;
+        let start = first as u32 * 64 + self.words[first].trailing_zeros();
+        Some(start..last as u32 * 64 + (64 - self.words[last].leading_zeros()))
+    }
+
     /// The rows, ascending.
     pub fn iter(&self) -> impl Iterator<Item = u32> + '_ {
         positions(self.words.iter().copied())
@@ -149,6 +165,20 @@ impl Extend<u32> for RowSet {
             self.insert(row);
         }
     }
+}
+
+/// The bits at a range of positions, moved so that the first is bit 0.
+pub(crate) fn window(words: &[u64], bits: Range<u32>) -> Vec<u64> {
+    let (first, shift) = (bits.start as usize / 64, bits.start % 64);
+    let word = |at: usize| u128::from(words.get(at).copied().unwrap_or(0));
+    let shifted = |at: usize| ((word(at + 1) << 64 | word(at)) >> shift) as u64;
+    let mut window: Vec<u64> = (first..first + bits.len().div_ceil(64)).map(shifted).collect();
+    if let Some(last) = window.last_mut()
+        && !bits.len().is_multiple_of(64)
+    {
+        *last &= (1 << (bits.len() % 64)) - 1;
+    }
+    window
 }
 
 /// The positions of the set bits, ascending.

@@ -7,6 +7,7 @@ mod lookups;
 use crate::chunk::code_cache::{CodeCache, ColumnCodes};
 use crate::chunk::lookups::ChunkLookups;
 use crate::columns::{ColumnIds, column_ids, conform, definition};
+use crate::expiry::ExpiryCache;
 use crate::few_rows::{self, FEW_ROWS};
 use crate::filter_cache::FilterCache;
 use crate::key_cache::{HashedKeys, KeyCache};
@@ -64,6 +65,7 @@ pub(crate) struct Chunk {
     lookups: ChunkLookups,
     codes: CodeCache,
     filters: OnceLock<Arc<FilterCache>>,
+    expiry: ExpiryCache,
     bytes: usize,
     memory: Reservation,
 }
@@ -89,6 +91,7 @@ impl Chunk {
             lookups: ChunkLookups::default(),
             codes: CodeCache::default(),
             filters: OnceLock::new(),
+            expiry: ExpiryCache::default(),
             rows,
             born,
             memory: memory.empty(),
@@ -177,6 +180,11 @@ impl Chunk {
         self.keys.get(key, are_stored, self.budget(), || {
             key.columns.iter().map(|id| self.column(layout, *id, 0..self.len())).collect()
         })
+    }
+
+    /// When its rows expire.
+    pub(crate) fn expiry(&self) -> &ExpiryCache {
+        &self.expiry
     }
 
     /// What its indexes count against.

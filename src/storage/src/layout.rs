@@ -100,6 +100,10 @@ pub struct TableLayout {
     pub orders: Vec<OrderDef>,
     /// Keys and first columns of indexes that are computed.
     pub computed: Vec<ComputedColumn>,
+    /// The column by which new segments group their rows.
+    pub partition_key: Option<ColumnId>,
+    /// Whether the table has a time to live.
+    pub expires: bool,
 }
 
 impl TableLayout {

@@ -8,6 +8,7 @@ mod columns;
 mod copy_on_write;
 mod damage;
 mod env;
+mod expiry;
 mod few_rows;
 mod filter;
 mod filter_cache;
@@ -46,6 +47,7 @@ mod visibility;
 
 pub use columns::batch_of;
 pub use env::{StorageEnv, StorageOptions};
+pub use expiry::{Expiry, ExpiryRule};
 pub use filter::{ColumnStats, ComputedValues, ComputedVectors, RowFilter};
 pub use gc::DeletionGuard;
 pub use job::{Building, Job, JobControl, JobKind};
@@ -64,6 +66,7 @@ pub use search::{
     Blob, Hit, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SearchResult, SearchStats,
     SegmentCache, SegmentRequest, SegmentSize, Strategies, VectorQuery, remote_segments, search_each,
 };
+pub use search::{PartitionLayout, remote_partition_segments, search_partitions};
 pub use segment::{
     BuiltIndex, DeletesRef, IndexedRows, KeyMatch, Opened, RowIds, Segment, SegmentMeta, SegmentStatistics,
     SegmentWriter,

@@ -4,6 +4,7 @@
 use crate::key::{KeyEncoder, interval_nanos, key_hash};
 use crate::lazy::Lazy;
 use crate::lookup::key_index::KeyIndex;
+use crate::segment::listed_keys;
 use crate::{Segment, TableLayout};
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{
@@ -334,6 +335,24 @@ pub(crate) fn candidates(
     let index = best.index.clone();
     let rows = best.positions();
     index.intact().map(|()| Some(Candidates { rows, index: Some(id) }))
+}
+
+/// The rows in memory that have the partition keys which some constraints list; `None` if it is better to look at all rows.
+pub(crate) fn partition_key_candidates(
+    rows: &dyn Coded,
+    layout: &TableLayout,
+    constraints: &[Constraint],
+) -> Result<Option<Candidates>> {
+    let Some((column, keys)) = layout.partition_key.zip(listed_keys(layout, constraints)) else {
+        return Ok(None);
+    };
+    // No index has the oid 0.
+    let def = LookupDef { id: IndexId(0), column, kind: LookupKind::Values };
+    let found = match find(rows, layout, def, &Allowed::Values(keys.clone())) {
+        Err(error) if error.state() == SqlState::OUT_OF_MEMORY => None,
+        found => found?.filter(|found| found.len() <= rows.rows() / ROWS_PER_CANDIDATE),
+    };
+    Ok(found.map(|found| Candidates { rows: found.positions(), index: None }))
 }
 
 /// The rows of a segment that can pass a filter with these constraints on vectors; `None` if no index narrows them down enough.

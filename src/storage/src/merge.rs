@@ -1,4 +1,7 @@
-//! Rows of chunks and segments become one new segment, in order of row id, without those that are dead for every reader.
+//! Rows of chunks and segments become one new segment, without those that are dead for every reader. They are ordered by the table's
+//! partition key, if it has one, and then by row id.
+
+mod grouping;
 
 use crate::job::JobControl;
 use crate::snapshot::interleave_batches;
@@ -13,6 +16,11 @@ use std::sync::atomic::Ordering;
 /// A row to write: its id, its part, its position there.
 type Source = (RowId, u32, u32);
 
+/// Rows of a segment count as scattered if they span this many times their number.
+const SCATTERED_SPAN: usize = 16;
+/// Scattered rows are read in pieces of this many, because each may need a decoded block of its own in memory.
+const SCATTERED_ROWS: usize = 256;
+
 /// Writes the rows of `parts` that were not deleted by `as_of`. `None` if there are none.
 pub(crate) fn write_rows(
     env: &Arc<StorageEnv>,
@@ -22,10 +30,13 @@ pub(crate) fn write_rows(
     as_of: Timestamp,
     control: &JobControl,
 ) -> Result<Option<SegmentMeta>> {
-    let order = surviving_rows(env, parts, as_of)?;
+    let mut order = surviving_rows(env, parts, as_of)?;
     control.total_rows.fetch_add(order.len() as u64, Ordering::Relaxed);
     if order.is_empty() {
         return Ok(None);
+    }
+    if let Some(column) = layout.partition_key {
+        grouping::group_by_key(env, layout, column, parts, &mut order)?;
     }
     let layout = with_columns_of(layout, parts)?;
     let columns: Vec<ColumnId> = layout.columns.iter().map(|column| column.id).collect();
@@ -72,9 +83,7 @@ fn read_rows(
         place[part] = batches.len();
         batches.push(read_positions(layout, columns, &parts[part], positions)?);
     }
-    if let [only] = batches.as_slice()
-        && wanted.iter().all(|positions| positions.is_sorted())
-    {
+    if let [only] = batches.as_slice() {
         return Ok(only.clone());
     }
     let mut next = vec![0usize; parts.len()];
@@ -100,8 +109,32 @@ fn read_positions(
         [first, .., last] if rows.is_sorted() && (last - first) as usize == rows.len() - 1 => {
             part.read(layout, columns, *first..last + 1)
         }
+        _ if is_scattered(part, rows) => read_scattered(layout, columns, part, rows),
         _ => part.take(layout, columns, rows),
     }
+}
+
+/// Rows are scattered when a segment is written in another order than it has.
+fn is_scattered(part: &Part, rows: &[u32]) -> bool {
+    let span = rows.iter().max().zip(rows.iter().min()).map_or(0, |(last, first)| (last - first) as usize);
+    matches!(part, Part::Segment(_)) && rows.len() > SCATTERED_ROWS && span > SCATTERED_SPAN * rows.len()
+}
+
+fn read_scattered(
+    layout: &TableLayout,
+    columns: &[ColumnId],
+    part: &Part,
+    rows: &[u32],
+) -> Result<RecordBatch> {
+    let mut sorted = rows.to_vec();
+    sorted.sort_unstable();
+    let pieces = sorted.chunks(SCATTERED_ROWS).map(|piece| part.take(layout, columns, piece));
+    let pieces = pieces.collect::<Result<Vec<_>>>()?;
+    let place = |row: &u32| {
+        let at = sorted.partition_point(|other| other < row);
+        (at / SCATTERED_ROWS, at % SCATTERED_ROWS)
+    };
+    interleave_batches(pieces[0].schema(), &pieces, &rows.iter().map(place).collect::<Vec<_>>())
 }
 
 /// The layout with columns that the parts have and it does not know yet: it may be older than they are.

@@ -106,10 +106,19 @@ impl Policy<'_> {
                 Pace::Trickle => bare >= options.trickle_bytes_max,
                 Pace::Settled => true,
             };
-        if bytes < bytes_max && !due {
+        if bytes < bytes_max && !due && !self.is_memory_mostly_expired() {
             return None;
         }
         self.job(if is_linked { JobKind::FlushIndexed } else { JobKind::Flush }, JobInput::Memtable)
+    }
+
+    /// Whether a table with a time to live has come to rest with mostly dead rows in memory. Only a flush frees them.
+    fn is_memory_mostly_expired(&self) -> bool {
+        let memtable = &self.version.memtable;
+        let dead = || {
+            memtable.chunks().iter().map(|entry| entry.deletes.settled_by(self.oldest_read_ts)).sum::<usize>()
+        };
+        self.layout.expires && self.pace == Pace::Settled && dead() > memtable.rows() / 2
     }
 
     /// Enough rows for a graph have trickled in, or for it to grow. If no more come, these are rows that wait for the end of a flush.
@@ -224,7 +233,7 @@ impl Policy<'_> {
         })
     }
 
-    /// A segment with many rows that are dead for every reader is written anew.
+    /// A segment is written anew if many of its rows are dead for every reader, or if it is not grouped by the table's partition key.
     fn rewrite(&self) -> Option<Job> {
         let dead = |sealed: &&Sealed| {
             let meta = sealed.meta();
@@ -238,7 +247,12 @@ impl Policy<'_> {
             self.written_rows(sealed) <= rows_max
                 && self.env.objects.has_room_for_merge(self.written_bytes(sealed))
         };
-        let sealed = self.free_segments().filter(may_run).find(dead)?;
+        // Regrouping frees nothing, so it leaves the reserve of the disk to the jobs that do.
+        let ungrouped = |sealed: &&Sealed| {
+            self.layout.partition_key.is_some_and(|key| sealed.meta().grouped_by != Some(key))
+                && self.env.objects.has_room_beside_reserve(self.written_bytes(sealed))
+        };
+        let sealed = self.free_segments().filter(may_run).find(|sealed| dead(sealed) || ungrouped(sealed))?;
         self.job(JobKind::Compact, JobInput::Segments(vec![sealed.meta().id]))
     }
 

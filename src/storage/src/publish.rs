@@ -7,7 +7,7 @@ use crate::segment::LookupFile;
 use crate::version::Version;
 use crate::visibility::Deletes;
 use crate::{DeletesRef, SegmentMeta, SegmentSize, StorageEnv};
-use quiver_base::{Error, IndexId, Result, RowId, SegmentId, ShardId, Timestamp, TxnId};
+use quiver_base::{ColumnId, Error, IndexId, Result, RowId, SegmentId, ShardId, Timestamp, TxnId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -72,6 +72,11 @@ impl Publish {
             Change::Flush { add, .. } | Change::Spill { add, .. } | Change::Merge { add, .. } => add,
             Change::Graphs { .. } | Change::Deletes { .. } => &[],
         }
+    }
+
+    /// Whether all segments that it adds are grouped by this partition key.
+    pub fn is_grouped_by(&self, key: Option<ColumnId>) -> bool {
+        self.added().iter().all(|meta| meta.grouped_by == key)
     }
 
     /// Changes a table's list of segments to what it will be once this is applied.

@@ -1,6 +1,7 @@
 //! A segment as one version of a shard has it: with the deletes that its published bitmap does not hold.
 
 use crate::copy_on_write::CopyOnWrite;
+use crate::expiry::ExpiryCache;
 use crate::filter_cache::FilterCache;
 use crate::visibility::{Alive, Deletes};
 use crate::{Segment, SegmentMeta, StorageEnv};
@@ -20,6 +21,8 @@ pub(crate) struct SealedRows {
     pub(crate) deletes: Deletes,
     /// What filters let through. Shared by every version of the segment, so it lives as long as any reader of it.
     pub(crate) filters: Arc<FilterCache>,
+    /// When its rows expire. Shared like `filters`.
+    pub(crate) expiry: Arc<ExpiryCache>,
     /// When this process learnt of the segment.
     pub(crate) known_since: Instant,
 }
@@ -29,7 +32,13 @@ impl CopyOnWrite<SealedRows> {
     pub(crate) fn new(env: &Arc<StorageEnv>, meta: SegmentMeta, deletes: Deletes) -> Sealed {
         let segment = Arc::new(Segment::new(env, Arc::new(meta)));
         let filters = FilterCache::new(&env.memory);
-        CopyOnWrite::from(SealedRows { segment, deletes, filters, known_since: Instant::now() })
+        CopyOnWrite::from(SealedRows {
+            segment,
+            deletes,
+            filters,
+            expiry: Arc::default(),
+            known_since: Instant::now(),
+        })
     }
 
     /// These sealed rows under a new manifest entry.
@@ -38,6 +47,7 @@ impl CopyOnWrite<SealedRows> {
             segment: Arc::new(self.segment.with_meta(Arc::new(meta))),
             deletes: self.deletes.clone(),
             filters: self.filters.clone(),
+            expiry: self.expiry.clone(),
             known_since: self.known_since,
         })
     }

@@ -3,6 +3,7 @@
 
 mod cold;
 mod filter_cost;
+mod key_group;
 mod memory;
 mod memtable_index;
 mod parallel;
@@ -11,6 +12,7 @@ mod segment;
 mod segment_cache;
 mod source;
 
+pub use remote::partitions::{PartitionLayout, remote_partition_segments, search_partitions};
 pub use remote::{
     Blob, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SegmentRequest, SegmentSize, remote_segments,
 };
@@ -329,6 +331,13 @@ impl<'a> Search<'a> {
 
     fn part(&mut self, part: usize) -> Result<()> {
         let container = &self.snapshot.parts()[part];
+        if let Part::Segment(sealed) = container
+            && let Some(hits) = self.of_one_key(part, sealed)?
+        {
+            self.hits.extend(hits);
+            self.shorten();
+            return Ok(());
+        }
         let known = self.known.get_mut(part).and_then(Option::take);
         let allowed = known.map_or_else(|| self.allowed(part, container), Ok)?;
         if allowed.len() > 0 {

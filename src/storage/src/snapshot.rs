@@ -1,6 +1,7 @@
 //! An immutable view of one shard: scan, look up by key, search by vector, fetch winners.
 
 mod candidates;
+mod expired;
 mod in_order;
 mod narrowed;
 pub(crate) mod part;
@@ -20,6 +21,7 @@ use crate::version::Version;
 use crate::visibility::Alive;
 use crate::{RowBatch, RowFilter};
 use arrow::record_batch::RecordBatch;
+use expired::ExpiredRows;
 use hashbrown::HashSet;
 use imbl::OrdMap;
 use part::Part;
@@ -110,6 +112,8 @@ pub struct Snapshot {
     tombstones: OrdMap<RowId, Timestamp>,
     /// Rows that the reading transaction has ended itself.
     hidden: [Arc<HashSet<RowId>>; 2],
+    /// Rows that have outlived the table's time to live.
+    expired: Option<Box<ExpiredRows>>,
     /// What is visible of each part, once asked for: with the hidden rows, and without.
     alive: Vec<[OnceLock<Alive>; 2]>,
     /// Graphs over rows in memory.
@@ -144,8 +148,18 @@ impl Snapshot {
         hidden: [Arc<HashSet<RowId>>; 2],
     ) -> Snapshot {
         let alive = parts.iter().map(|_| Default::default()).collect();
-        let (is_outdated, is_narrowed, memtable_indexes) = Default::default();
-        Snapshot { read_ts, is_outdated, is_narrowed, parts, tombstones, hidden, alive, memtable_indexes }
+        let (is_outdated, is_narrowed, expired, memtable_indexes) = Default::default();
+        Snapshot {
+            read_ts,
+            is_outdated,
+            is_narrowed,
+            parts,
+            tombstones,
+            hidden,
+            expired,
+            alive,
+            memtable_indexes,
+        }
     }
 
     /// A view of a shard that holds nothing: of a table that its own transaction made.
@@ -167,12 +181,13 @@ impl Snapshot {
         memory: &Arc<MemoryBudget>,
     ) -> Arc<Snapshot> {
         let own = inserts.iter().filter(|rows| !rows.row_ids.is_empty()).map(|rows| rows.part(memory));
-        let parts = self.parts.iter().cloned().chain(own).collect();
+        let parts: Vec<Part> = self.parts.iter().cloned().chain(own).collect();
         let hidden = [self.hidden[0].clone(), deletes];
         let memtable_indexes = self.memtable_indexes.clone();
         Arc::new(Snapshot {
             memtable_indexes,
             is_outdated: self.is_outdated,
+            expired: self.expired.as_ref().map(|expired| expired.for_parts(parts.len())),
             ..Snapshot::of(self.read_ts, parts, self.tombstones.clone(), hidden)
         })
     }
@@ -259,7 +274,7 @@ impl Snapshot {
         if let Some(alive) = known.get() {
             return Ok(alive);
         }
-        let alive = self.parts[part].alive(self.read_ts)?;
+        let alive = self.unexpired(part, self.parts[part].alive(self.read_ts)?)?;
         Ok(known.get_or_init(|| alive))
     }
 
@@ -310,7 +325,7 @@ impl Snapshot {
         if self.tombstones.get(&row).is_some_and(|ts| *ts <= self.read_ts) {
             return Ok(false);
         }
-        self.part(at.part)?.is_born(at.row, self.read_ts)
+        Ok(self.part(at.part)?.is_born(at.row, self.read_ts)? && !self.is_expired(at)?)
     }
 
     pub(crate) fn part(&self, part: u32) -> Result<&Part> {

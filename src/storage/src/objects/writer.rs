@@ -61,6 +61,11 @@ impl ObjectWriter {
         &self.written.path
     }
 
+    /// The number of bytes written so far.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.written.bytes
+    }
+
     /// Adds bytes; a failure names the object.
     pub fn append(&mut self, bytes: &[u8]) -> Result<()> {
         self.write_all(bytes).map_err(|e| self.failed(e))

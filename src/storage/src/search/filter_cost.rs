@@ -4,15 +4,26 @@
 use super::filter_key;
 use crate::snapshot::Snapshot;
 use crate::snapshot::part::Part;
-use crate::{RowFilter, TableLayout};
+use crate::{Allowed, Constraint, RowFilter, TableLayout};
 use quiver_base::Result;
 
 /// A sample takes rows from this many places, so that it reads few blocks of a column.
 const SAMPLE_PLACES: usize = 32;
 
 impl Snapshot {
-    /// The number of rows in the parts that have no cached bitmap for a filter.
+    /// The number of rows in the parts that have no cached bitmap for a filter. It is 0 if the filter selects one partition key, whose
+    /// rows are found without looking at others.
     pub fn rows_without_bitmap(&self, filter: &dyn RowFilter) -> u64 {
+        let grouped_by = self.parts().iter().find_map(|part| match part {
+            Part::Segment(sealed) => sealed.meta().grouped_by,
+            Part::Memory(_) => None,
+        });
+        let is_one_key = |Constraint { column, allowed }: &Constraint| {
+            Some(*column) == grouped_by && matches!(allowed, Allowed::Values(keys) if keys.len() == 1)
+        };
+        if grouped_by.is_some() && filter.constraints().iter().any(is_one_key) {
+            return 0;
+        }
         let key = filter_key(filter);
         let has_bitmap = |part: &Part| {
             part.filters().zip(key.as_ref()).is_some_and(|(cache, key)| cache.get(key).is_some())

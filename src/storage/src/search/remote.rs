@@ -4,6 +4,8 @@
 //! therefore knows nothing of timestamps, deletes, transactions or expressions. Manifest entries and bitmaps are named by digests, and travel only
 //! to a node that lacks them.
 
+pub(super) mod partitions;
+
 use super::parallel::side_by_side;
 use super::source::Source;
 use super::{Hit, Search, SearchStats, VectorQuery, WholeSearch};

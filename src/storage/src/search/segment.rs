@@ -35,6 +35,9 @@ impl Search<'_> {
         if let Some(hits) = self.in_cold_segment(part, sealed, allowed)? {
             return Ok(hits);
         }
+        if let Some(hits) = self.in_group_of(part, sealed, allowed)? {
+            return Ok(hits);
+        }
         let Some(vectors) = self.source.flat_file(segment)? else {
             return self.in_rows(part, sealed, allowed);
         };
@@ -47,14 +50,18 @@ impl Search<'_> {
             },
             Some(graph) => self.through_index(&vectors, graph, allowed)?,
         };
+        self.count_outcome(&outcome);
+        let hits = self.hits_of(part, sealed, &vectors, &outcome);
+        graph.map_or(Ok(()), |graph| graph.intact())?;
+        vectors.intact().map(|()| hits)
+    }
+
+    pub(super) fn count_outcome(&mut self, outcome: &SearchOutcome) {
         self.stats.rows_visited += outcome.visited;
         let expected = outcome.expected.unwrap_or_default();
         self.stats.walk_expected += expected.walk;
         self.stats.exact_expected += expected.exact;
         self.stats.strategies.note(outcome.strategy);
-        let hits = self.hits_of(part, sealed, &vectors, &outcome);
-        graph.map_or(Ok(()), |graph| graph.intact())?;
-        vectors.intact().map(|()| hits)
     }
 
     /// Codes of a segment that has not got the index of this search yet. Of what is to have none they would take memory for good.
@@ -93,7 +100,11 @@ impl Search<'_> {
     }
 
     /// Looks at all rows: pieces of many rows side by side.
-    fn exact_outcome(&self, vectors: &VectorColumn, allowed: Option<&RowSet>) -> Result<SearchOutcome> {
+    pub(super) fn exact_outcome(
+        &self,
+        vectors: &VectorColumn,
+        allowed: Option<&RowSet>,
+    ) -> Result<SearchOutcome> {
         let rows = allowed.map_or(vectors.rows(), RowSet::len);
         // As many f32 would be as long.
         let numbers = u64::from(rows) * vectors.element().row_bytes(vectors.dim()) as u64 / 4;
@@ -102,7 +113,7 @@ impl Search<'_> {
 
     /// Searches through an index. If the index would compare all rows that a filter leaves, that runs in parallel pieces;
     /// otherwise the index's walk runs as one piece.
-    fn through_index(
+    pub(super) fn through_index(
         &self,
         vectors: &VectorColumn,
         index: &VectorIndex,
@@ -171,7 +182,7 @@ impl Search<'_> {
         Ok(all)
     }
 
-    fn hits_of(
+    pub(super) fn hits_of(
         &self,
         part: u32,
         sealed: &Sealed,
@@ -246,7 +257,7 @@ impl Search<'_> {
         Ok(all)
     }
 
-    /// The first k rows out of `allowed`, in order of row id, whose vector is NULL.
+    /// The first k rows out of `allowed`, by position, whose vector is NULL.
     pub(super) fn null_rows(&self, container: &Part, allowed: &Alive) -> Result<Vec<u32>> {
         let mut rows = Vec::new();
         if let Part::Segment(sealed) = container {
@@ -254,8 +265,11 @@ impl Search<'_> {
                 return Ok(rows);
             }
             if let Some(vectors) = self.source.flat_file(&sealed.segment)? {
-                let null = |row: &u32| !vectors.is_present(*row) && allowed.contains(*row);
-                let rows = (0..container.rows()).filter(null).take(self.query.k).collect();
+                let null = |row: &u32| !vectors.is_present(*row);
+                let rows = match allowed.as_filter() {
+                    Some(allowed) => allowed.iter().filter(null).take(self.query.k).collect(),
+                    None => (0..allowed.len()).filter(null).take(self.query.k).collect(),
+                };
                 return vectors.intact().map(|()| rows);
             }
             let groups = sealed.segment.row_groups()?.into_iter();

@@ -4,7 +4,7 @@ use super::{RowIds, Segment};
 use crate::segment::reader::Opened;
 use crate::{StorageEnv, VectorIndexDef};
 use quiver_base::{Reservation, Result};
-use quiver_index::{Earlier, EarlierGraph, RowSet, VectorIndex, VectorIndexKind};
+use quiver_index::{Earlier, EarlierGraph, HnswGraph, RowSet, VectorIndex, VectorIndexKind};
 use std::sync::Arc;
 
 /// Rows that an index is built over.
@@ -36,18 +36,24 @@ impl Heritage {
         env: &StorageEnv,
     ) -> Result<Option<Heritage>> {
         let Some(index) = earlier.graph(def.id)? else { return Ok(None) };
-        let is_alike = match (&**index, def.kind) {
-            (VectorIndex::Hnsw(graph), VectorIndexKind::Hnsw(params)) => {
-                graph.metric() == def.metric && graph.params() == params && graph.dim() == dim
-            }
-            _ => false,
-        };
-        if !is_alike {
+        if Heritage::continuable(&index, def, dim).is_none() {
             return Ok(None);
         }
         let memory = env.memory.try_reserve("Building an hnsw index", earlier.meta().rows as usize * 4)?;
         let rows = successors(&earlier.meta().row_ids, ids);
         Ok(Some(Heritage { index, rows, _memory: memory }))
+    }
+
+    /// The graph of an index file, if it was built as the index is declared now.
+    pub(super) fn continuable<'a>(
+        index: &'a VectorIndex,
+        def: &VectorIndexDef,
+        dim: u16,
+    ) -> Option<&'a HnswGraph> {
+        let (VectorIndex::Hnsw(graph), VectorIndexKind::Hnsw(params)) = (index, def.kind) else {
+            return None;
+        };
+        (graph.metric() == def.metric && graph.params() == params && graph.dim() == dim).then_some(graph)
     }
 
     /// XX001 if the graph's file is damaged: to be asked after it has gone on in another one.
@@ -67,6 +73,9 @@ impl Heritage {
 
 /// The position in `new` of each row of `old`.
 fn successors(old: &RowIds, new: &RowIds) -> Vec<u32> {
+    if !old.is_ascending() || !new.is_ascending() {
+        return old.iter().map(|id| new.position(id).unwrap_or(Earlier::NO_ROW)).collect();
+    }
     let mut new = new.iter().zip(0u32..).peekable();
     let position = |id| {
         while new.next_if(|(other, _)| *other < id).is_some() {}

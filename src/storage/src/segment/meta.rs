@@ -7,7 +7,7 @@ use crate::segment::RowIds;
 use quiver_base::{ColumnId, IndexId, SegmentId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// A sealed segment: immutable rows in ascending order of row id, so that a row's position is the rank of its id.
+/// A sealed segment: immutable rows in ascending order of row id, or of their partition key and then their row id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SegmentMeta {
     /// The segment's id in its shard.
@@ -41,6 +41,9 @@ pub struct SegmentMeta {
     /// Files of indexes over one column.
     #[serde(default)]
     pub lookups: Vec<LookupFile>,
+    /// The partition key by which its rows are ordered. Earlier releases refuse a manifest that has this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grouped_by: Option<ColumnId>,
 }
 
 /// A file of an index over one column: the index, its column, how its values are coded.

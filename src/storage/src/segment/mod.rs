@@ -6,6 +6,8 @@ mod cold;
 mod data_file;
 mod deletes;
 mod extend;
+mod group_graphs;
+mod key_groups;
 mod meta;
 mod parts;
 mod read_ahead;
@@ -19,6 +21,7 @@ mod writer;
 
 pub(crate) use cold::{ColdLists, ColdSource, Reading};
 pub use extend::IndexedRows;
+pub(crate) use key_groups::listed_keys;
 pub(crate) use meta::LookupFile;
 pub use meta::{DeletesRef, SegmentMeta};
 pub use parts::{BuiltIndex, KeyMatch};

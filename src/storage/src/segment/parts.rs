@@ -2,13 +2,14 @@
 
 use super::data_file::DataFile;
 use super::extend::{Heritage, IndexedRows};
+use super::group_graphs::{GroupBuild, index_of_all_rows};
 use super::reader::Opened;
 use super::vector_spill::VectorSpill;
 use super::{DeletesRef, LookupFile, Segment, deletes, stored, unique_path};
 use crate::chunk::code_cache::ColumnCodes;
 use crate::key::{KeyEncoder, key_hash};
 use crate::lookup::key_index::{KeyIndex, KeyIndexBuilder};
-use crate::objects::ObjectRef;
+use crate::objects::{ObjectRef, ObjectWriter};
 use crate::ordered::{ORDERED, OrderBuilder, OrderIndex};
 use crate::vectors::sparse_vector;
 use crate::{
@@ -106,7 +107,9 @@ impl Segment {
             |opened| opened.is_whole(),
             || {
                 let map = self.parts.env.objects.map(object)?;
-                let part = VectorIndex::open(map.mapped()).map_err(|e| named(object, e))?;
+                let part = index_of_all_rows(map.mapped())
+                    .and_then(VectorIndex::open)
+                    .map_err(|e| named(object, e))?;
                 self.check_rows(object, part.rows())?;
                 Ok(Arc::new(Opened::new(part, map)))
             },
@@ -306,7 +309,7 @@ impl Segment {
                 let vectors = self
                     .vectors(*column)?
                     .ok_or_else(|| Error::internal(format!("column {column} has no vectors")))?;
-                let graph = self.build_graph(shard, index, &vectors, rows, control)?;
+                let graph = self.build_graph(shard, layout, index, &vectors, rows, control)?;
                 Ok(BuiltIndex { graph, vectors: None })
             }
             Indexed::Computed(computed) if computed.is_sparse() => {
@@ -318,7 +321,7 @@ impl Segment {
                 let object = self.compute(layout, computed.as_ref(), &path, control)?;
                 let built = self
                     .open_vectors(&object)
-                    .and_then(|vectors| self.build_graph(shard, index, &vectors, rows, control));
+                    .and_then(|vectors| self.build_graph(shard, layout, index, &vectors, rows, control));
                 match built {
                     Ok(graph) => Ok(BuiltIndex { graph, vectors: Some(object) }),
                     Err(error) => {
@@ -384,6 +387,7 @@ impl Segment {
     fn build_graph(
         &self,
         shard: ShardId,
+        layout: &TableLayout,
         index: &VectorIndexDef,
         vectors: &Opened<VectorColumn>,
         IndexedRows { only, earlier, memtable_index }: IndexedRows<'_>,
@@ -398,8 +402,13 @@ impl Segment {
             })
         });
         let heritage: Vec<Heritage> = heritage.collect();
+        let groups = self.groups_to_index(layout, index, only)?;
         let done_rows = Arc::<AtomicU64>::default();
-        let total_rows = only.map_or(vectors.present(), |only| only.len().min(vectors.present())).into();
+        let linked = |vectors: &VectorColumn| {
+            u64::from(only.map_or(vectors.present(), |only| only.len().min(vectors.present())))
+        };
+        let total_rows =
+            linked(vectors) + groups.iter().map(|group| linked(&vectors.window(group.clone()))).sum::<u64>();
         let building =
             Building { index: index.id, kind: index.kind, done_rows: done_rows.clone(), total_rows };
         *control.building.lock() = Some(building);
@@ -416,20 +425,28 @@ impl Segment {
         };
         let path = unique_path(shard, self.meta.id, &index.id.to_string(), extension);
         let mut object = self.parts.env.objects.create(&path)?;
-        let earlier = heritage.iter().filter_map(Heritage::earlier).chain(memtable_index.iter().copied());
-        let earlier: Vec<Earlier<'_>> = earlier.collect();
-        let extended =
-            (!earlier.is_empty()).then(|| HnswGraph::extend(&earlier, vectors, only, &control, &mut object));
-        let inherited = heritage.iter().try_for_each(Heritage::intact);
-        drop(heritage);
-        let built = match extended {
-            // It takes more memory, all of which is reserved before anything is written.
-            Some(Err(error)) if error.state() == SqlState::OUT_OF_MEMORY => None,
-            other => other,
+        let mut inherited = Ok(());
+        let write_all_rows = |object: &mut ObjectWriter| {
+            let earlier = heritage.iter().filter_map(Heritage::earlier).chain(memtable_index.iter().copied());
+            let earlier: Vec<Earlier<'_>> = earlier.collect();
+            let extended =
+                (!earlier.is_empty()).then(|| HnswGraph::extend(&earlier, vectors, only, &control, object));
+            inherited = heritage.iter().try_for_each(Heritage::intact);
+            drop(heritage);
+            let built = match extended {
+                // It takes more memory, all of which is reserved before anything is written.
+                Some(Err(error)) if error.state() == SqlState::OUT_OF_MEMORY => None,
+                other => other,
+            };
+            let build = || VectorIndex::build(index.kind, vectors, index.metric, only, &control, object);
+            built.unwrap_or_else(build).map(drop)
         };
-        let built = built.unwrap_or_else(|| {
-            VectorIndex::build(index.kind, vectors, index.metric, only, &control, &mut object)
-        });
+        let built = if groups.is_empty() {
+            write_all_rows(&mut object)
+        } else {
+            let build = GroupBuild { index, vectors, only, earlier, control: &control };
+            self.write_group_graphs(&groups, &build, &mut object, write_all_rows)
+        };
         *watched.building.lock() = None;
         built.map_err(|e| {
             // A canceled or starved build says nothing of the object.
@@ -446,6 +463,7 @@ impl Segment {
         let columns = || parts.vectors.made().into_iter().chain(parts.index_vectors.made());
         data.or_else(|| columns().find_map(|opened| opened.intact().err()))
             .or_else(|| parts.graphs.made().iter().find_map(|opened| opened.intact().err()))
+            .or_else(|| parts.group_graphs.made().iter().find_map(|opened| opened.intact().err()))
             .or_else(|| parts.keys.made().iter().find_map(|index| index.intact().err()))
             .or_else(|| parts.lookups.made().iter().find_map(|index| index.intact().err()))
             .or_else(|| parts.orders.made().iter().find_map(|index| index.intact().err()))
@@ -476,6 +494,8 @@ impl Segment {
         for (index, object) in &self.meta.graphs {
             let Some(graph) = self.graph(*index)? else { continue };
             graph.verify().map_err(|e| named(object, e))?;
+            let Some(groups) = self.group_graphs(*index)? else { continue };
+            groups.verify().map_err(|e| named(object, e))?;
         }
         for (index, object) in &self.meta.index_vectors {
             let Some(vectors) = self.index_vectors(*index)? else { continue };

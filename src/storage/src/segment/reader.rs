@@ -3,6 +3,8 @@
 use super::blocks::Blocks;
 use super::cold::ColdLists;
 use super::data_file::DataFile;
+use super::group_graphs::GroupGraphs;
+use super::key_groups::KeyGroups;
 use super::read_ahead::ReadAhead;
 use super::statistics::SegmentStatistics;
 use super::{SegmentMeta, stored};
@@ -47,6 +49,9 @@ pub(super) struct Parts {
     pub(super) vectors: Files<ColumnId, Opened<VectorColumn>>,
     /// By object path.
     pub(super) graphs: Files<String, Opened<VectorIndex>>,
+    /// The graphs of large groups, by object path.
+    pub(super) group_graphs: Files<String, Opened<GroupGraphs>>,
+    pub(super) key_groups: Lazy<(), Arc<KeyGroups>>,
     /// Vectors of indexes, by object path.
     pub(super) index_vectors: Files<String, Opened<VectorColumn>>,
     /// Lists that are read in parts, by the paths of their object and their vectors'; nothing for a file that cannot be.
@@ -126,6 +131,8 @@ impl Segment {
             data: Files::new(&env.open_files),
             vectors: Files::new(&env.open_files),
             graphs: Files::new(&env.open_files),
+            group_graphs: Files::new(&env.open_files),
+            key_groups: Lazy::default(),
             index_vectors: Files::new(&env.open_files),
             cold: Lazy::default(),
             keys: Files::new(&env.open_files),
@@ -143,6 +150,7 @@ impl Segment {
         let named =
             |objects: &[(IndexId, ObjectRef)], path: &str| objects.iter().any(|(_, o)| o.path == path);
         self.parts.graphs.retain(|path| named(&meta.graphs, path));
+        self.parts.group_graphs.retain(|path| named(&meta.graphs, path));
         self.parts.index_vectors.retain(|path| named(&meta.index_vectors, path));
         self.parts.cold.retain(|(lists, _)| named(&meta.graphs, lists));
         // One that was made in memory gives way to its file.

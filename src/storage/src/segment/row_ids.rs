@@ -1,12 +1,17 @@
-//! The row ids of a segment, in order. Position and id are found from each other; a run without gaps costs two numbers.
+//! The row ids of a segment, by position. Position and id are found from each other; a run without gaps costs two numbers.
 
+mod permuted;
+
+use crate::Blob;
+use permuted::Permuted;
 use quiver_base::RowId;
 use roaring::RoaringTreemap;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::ops::Range;
+use std::sync::Arc;
 
-/// Ascending, distinct row ids.
+/// Distinct row ids. They ascend, unless the segment is grouped by a partition key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RowIds(Form);
 
@@ -14,6 +19,7 @@ pub struct RowIds(Form);
 enum Form {
     Run { first: u64, rows: u32 },
     Set(RoaringTreemap),
+    Permuted(Arc<Permuted>),
 }
 
 impl Eq for RowIds {}
@@ -23,6 +29,26 @@ impl RowIds {
     pub fn from_ascending(ids: impl IntoIterator<Item = RowId>) -> Option<RowIds> {
         let mut builder = RowIdsBuilder::default();
         ids.into_iter().all(|id| builder.push(id)).then(|| builder.finish()).flatten()
+    }
+
+    /// From the id at each position, in any order.
+    pub(super) fn from_positions(ids: Vec<RowId>) -> quiver_base::Result<RowIds> {
+        match RowIds::from_ascending(ids.iter().copied()) {
+            Some(ascending) => Ok(ascending),
+            None => Ok(RowIds(Form::Permuted(Arc::new(Permuted::new(ids)?)))),
+        }
+    }
+
+    /// Whether the position of a row is the rank of its id.
+    pub(super) fn is_ascending(&self) -> bool {
+        !matches!(self.0, Form::Permuted(_))
+    }
+
+    fn sorted(&self) -> &RowIds {
+        match &self.0 {
+            Form::Permuted(permuted) => &permuted.sorted,
+            Form::Run { .. } | Form::Set(_) => self,
+        }
     }
 
     fn from_set(mut set: RoaringTreemap) -> Option<RowIds> {
@@ -42,6 +68,7 @@ impl RowIds {
         match &self.0 {
             Form::Run { rows, .. } => *rows,
             Form::Set(set) => set.len() as u32,
+            Form::Permuted(permuted) => permuted.ids.len() as u32,
         }
     }
 
@@ -52,12 +79,12 @@ impl RowIds {
 
     /// The smallest.
     pub fn first(&self) -> Option<RowId> {
-        self.row_id(0)
+        self.sorted().row_id(0)
     }
 
     /// The largest.
     pub fn last(&self) -> Option<RowId> {
-        self.row_id(self.len().checked_sub(1)?)
+        self.sorted().row_id(self.len().checked_sub(1)?)
     }
 
     /// Where a row is.
@@ -67,6 +94,9 @@ impl RowIds {
                 id.0.checked_sub(*first).filter(|at| *at < u64::from(*rows)).map(|at| at as u32)
             }
             Form::Set(set) => set.contains(id.0).then(|| set.rank(id.0) as u32 - 1),
+            Form::Permuted(permuted) => {
+                permuted.sorted.position(id).map(|rank| permuted.positions[rank as usize])
+            }
         }
     }
 
@@ -75,6 +105,7 @@ impl RowIds {
         match &self.0 {
             Form::Run { first, rows } => (position < *rows).then(|| RowId(first + u64::from(position))),
             Form::Set(set) => set.select(u64::from(position)).map(RowId),
+            Form::Permuted(permuted) => permuted.ids.get(position as usize).copied(),
         }
     }
 
@@ -90,14 +121,19 @@ impl RowIds {
                 ids.advance_to(start);
                 ids.take(positions.len()).map(RowId).collect()
             }
+            Form::Permuted(permuted) => {
+                let end = permuted.ids.len().min(positions.end as usize);
+                permuted.ids.get(positions.start as usize..end).unwrap_or_default().to_vec()
+            }
         }
     }
 
-    /// All of them, ascending.
+    /// All of them, by position.
     pub fn iter(&self) -> Box<dyn Iterator<Item = RowId> + Send + '_> {
         match &self.0 {
             Form::Run { first, rows } => Box::new((*first..*first + u64::from(*rows)).map(RowId)),
             Form::Set(set) => Box::new(set.iter().map(RowId)),
+            Form::Permuted(permuted) => Box::new(permuted.ids.iter().copied()),
         }
     }
 }
@@ -123,6 +159,8 @@ enum Stored {
     Run(u64, u32),
     /// Roaring's portable 64-bit format.
     Set(Vec<u8>),
+    /// The ids in ascending order, and the run of each. Releases that assume ascending ids refuse this variant.
+    Permuted(Box<RowIds>, Blob),
 }
 
 impl Serialize for RowIds {
@@ -133,6 +171,9 @@ impl Serialize for RowIds {
                 let mut bytes = Vec::with_capacity(set.serialized_size());
                 set.serialize_into(&mut bytes).map_err(serde::ser::Error::custom)?;
                 Stored::Set(bytes)
+            }
+            Form::Permuted(permuted) => {
+                Stored::Permuted(Box::new(permuted.sorted.clone()), Blob(permuted.runs.clone()))
             }
         };
         stored.serialize(serializer)
@@ -149,6 +190,12 @@ impl<'de> Deserialize<'de> for RowIds {
             Stored::Set(bytes) => {
                 let set = RoaringTreemap::deserialize_from(&bytes[..]).map_err(D::Error::custom)?;
                 RowIds::from_set(set).ok_or_else(|| D::Error::custom("too many row ids"))
+            }
+            Stored::Permuted(sorted, runs) => {
+                let permuted = sorted.is_ascending().then(|| Permuted::decode(*sorted, runs.0)).flatten();
+                let permuted =
+                    permuted.ok_or_else(|| D::Error::custom("the order of row ids cannot be read"))?;
+                Ok(RowIds(Form::Permuted(Arc::new(permuted))))
             }
         }
     }
@@ -185,6 +232,23 @@ mod tests {
             prop_assert_eq!(row_ids.row_id(list.len() as u32), None);
             let bytes = rmp_serde::to_vec(&row_ids).unwrap();
             prop_assert_eq!(rmp_serde::from_slice::<RowIds>(&bytes).unwrap(), row_ids);
+        }
+
+        #[test]
+        fn ids_in_any_order_survive_their_stored_form(
+            list in proptest::collection::btree_set(prop_oneof![0u64..900, 0u64..1 << 40], 0..700)
+                .prop_map(|ids| ids.into_iter().map(RowId).collect::<Vec<_>>())
+                .prop_shuffle(),
+        ) {
+            let written = RowIds::from_positions(list.clone()).unwrap();
+            let read: RowIds = rmp_serde::from_slice(&rmp_serde::to_vec(&written).unwrap()).unwrap();
+            prop_assert_eq!(&read, &written);
+            prop_assert_eq!(read.slice(0..u32::MAX), list.clone());
+            prop_assert_eq!(read.first(), list.iter().min().copied());
+            for (at, id) in (0..).zip(&list) {
+                prop_assert_eq!((read.position(*id), read.row_id(at)), (Some(at), Some(*id)));
+            }
+            prop_assert_eq!(read.position(RowId(1 << 41)), None);
         }
     }
 

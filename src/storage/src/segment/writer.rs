@@ -1,7 +1,7 @@
 //! Rows become the objects of a segment: Parquet, flat vector files, key indexes. Rows go by once; what must be seen twice
 //! waits in scratch files, so memory holds a row group and the key hashes.
 
-use super::row_ids::RowIdsBuilder;
+use super::row_ids::{RowIds, RowIdsBuilder};
 use super::stored::{convert, stored_field};
 use super::vector_spill::VectorSpill;
 use super::{
@@ -54,6 +54,8 @@ pub struct SegmentWriter {
     orders: Vec<(OrderDef, Vec<usize>, OrderBuilder)>,
     nan_columns: BTreeSet<ColumnId>,
     row_ids: RowIdsBuilder,
+    /// Takes the place of `row_ids` if the layout has a partition key.
+    grouped_row_ids: Vec<RowId>,
     rows: u32,
     timestamps: Option<(Timestamp, Timestamp)>,
     /// For the row group that is being filled. A flush frees more than it takes, so it is not refused.
@@ -124,6 +126,7 @@ impl SegmentWriter {
             orders,
             nan_columns: BTreeSet::new(),
             row_ids: RowIdsBuilder::default(),
+            grouped_row_ids: Vec::new(),
             rows: 0,
             timestamps: None,
             memory: env.memory.empty(),
@@ -131,7 +134,8 @@ impl SegmentWriter {
     }
 
     /// Adds rows. Columns are found by [`quiver_base::FIELD_ID_KEY`]: those that the layout lacks are left out, those that the
-    /// batch lacks get the layout's missing value. Row ids must ascend over all calls.
+    /// batch lacks get the layout's missing value. Row ids must ascend over all calls. If the layout has a partition key, the
+    /// encodings of that key must ascend instead.
     pub fn append(&mut self, batch: &RecordBatch, row_ids: &[RowId], commit_ts: &[Timestamp]) -> Result<()> {
         let rows = batch.num_rows();
         if row_ids.len() != rows || commit_ts.len() != rows {
@@ -140,7 +144,9 @@ impl SegmentWriter {
         if rows > (u32::MAX - self.rows) as usize {
             return Err(Error::internal("too many rows for one segment"));
         }
-        if !row_ids.iter().all(|id| self.row_ids.push(*id)) {
+        if self.layout.partition_key.is_some() {
+            self.grouped_row_ids.extend(row_ids);
+        } else if !row_ids.iter().all(|id| self.row_ids.push(*id)) {
             return Err(Error::internal("row ids of a segment do not ascend"));
         }
         for ts in commit_ts {
@@ -285,8 +291,10 @@ impl SegmentWriter {
             index.write(&mut object)?;
             lookups.push((def.file_id, ORDERED.0, ORDERED.1, keep(object.finish()?)));
         }
-        let row_ids =
-            self.row_ids.finish().ok_or_else(|| Error::internal("too many rows for one segment"))?;
+        let row_ids = match self.layout.partition_key {
+            Some(_) => RowIds::from_positions(self.grouped_row_ids)?,
+            None => self.row_ids.finish().ok_or_else(|| Error::internal("too many rows for one segment"))?,
+        };
         let (min_ts, max_ts) = self.timestamps.unwrap_or_default();
         Ok(SegmentMeta {
             id: segment,
@@ -304,6 +312,7 @@ impl SegmentWriter {
             commit_override: None,
             deletes: None,
             lookups,
+            grouped_by: self.layout.partition_key,
         })
     }
 }

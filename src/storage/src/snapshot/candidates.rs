@@ -4,6 +4,7 @@ use super::part::Part;
 use crate::filter::all_constraints;
 use crate::lookup::{Candidates, Coded, ROWS_PER_CANDIDATE, candidates, count_candidates};
 use crate::ordered::{KeyRanges, OrderIndex};
+use crate::segment::listed_keys;
 use crate::{Constraint, OrderDef, RowFilter, TableLayout};
 use quiver_base::{IndexId, Result, SqlState};
 use std::borrow::Cow;
@@ -58,6 +59,27 @@ impl<'a> IndexedFilter<'a> {
 
     /// How many rows of a part can pass; `None` if no index says.
     pub(super) fn count(&self, part: &Part) -> Result<Option<usize>> {
+        let in_groups = self.groups(part)?.map(|groups| groups.iter().map(Range::len).sum());
+        Ok(self.count_by_indexes(part)?.into_iter().chain(in_groups).min())
+    }
+
+    /// The rows of the partition keys that the filter lists, unless an index names fewer rows.
+    pub(super) fn best_groups(&self, part: &Part) -> Result<Option<Vec<Range<u32>>>> {
+        let Some(groups) = self.groups(part)? else { return Ok(None) };
+        let rows: usize = groups.iter().map(Range::len).sum();
+        let is_fewer = |found: usize| found < rows && found <= part.rows() as usize / ROWS_PER_CANDIDATE;
+        let by_index = || self.count_by_indexes(part).ok().flatten();
+        Ok((rows <= FEW_CANDIDATES || !by_index().is_some_and(is_fewer)).then_some(groups))
+    }
+
+    fn groups(&self, part: &Part) -> Result<Option<Vec<Range<u32>>>> {
+        let (Part::Segment(sealed), Some(keys)) = (part, listed_keys(self.layout, &self.constraints)) else {
+            return Ok(None);
+        };
+        sealed.segment.key_groups(self.layout)?.map(|groups| groups.of_keys(keys)).transpose()
+    }
+
+    fn count_by_indexes(&self, part: &Part) -> Result<Option<usize>> {
         let found = count_candidates(coded(part), self.layout, &self.constraints)?;
         Ok(found.into_iter().chain(self.entries(part)?.map(|entries| entries.len())).min())
     }

@@ -37,6 +37,7 @@ impl Snapshot {
         let alive = |at| if stays(at) { self.alive[at].clone() } else { known(Alive::All(0)) };
         (0..self.parts.len()).any(stays).then(|| Snapshot {
             is_narrowed: true,
+            expired: self.expired.clone(),
             alive: (0..self.parts.len()).map(alive).collect(),
             memtable_indexes: if with_memory { self.memtable_indexes.clone() } else { Arc::default() },
             ..Snapshot::of(self.read_ts, self.parts.clone(), self.tombstones.clone(), self.hidden.clone())

@@ -3,7 +3,7 @@
 use super::candidates::IndexedFilter;
 use super::part::Part;
 use super::{Locator, ScanBatch, ScanPart, ScanRequest, Snapshot};
-use crate::lookup::near_candidates;
+use crate::lookup::{near_candidates, partition_key_candidates};
 use crate::visibility::Alive;
 use crate::{RowFilter, TableLayout};
 use arrow::array::Array;
@@ -186,9 +186,12 @@ fn may_pass(
 ) -> Result<(Vec<Piece>, Option<IndexId>)> {
     let sealed = match container {
         Part::Segment(sealed) => sealed,
-        Part::Memory(_) => {
+        Part::Memory(rows) => {
             let all = 0..container.rows();
-            let found = filter.map(|it| it.candidates(container));
+            let found = filter.map(|it| match it.candidates(container)? {
+                None => partition_key_candidates(&*rows.chunk, layout, &it.constraints),
+                found => Ok(found),
+            });
             return Ok(match found.transpose()?.flatten() {
                 Some(found) => (by_group(&found.rows, vec![all]), found.index),
                 None => (vec![Piece::of((0, all))], None),
@@ -199,6 +202,9 @@ fn may_pass(
     let Some(indexed @ IndexedFilter { filter, constraints, .. }) = filter else {
         return Ok((groups.into_iter().enumerate().map(Piece::of).collect(), None));
     };
+    if let Some(ranges) = indexed.best_groups(container)? {
+        return Ok((ranges_by_group(&ranges, groups), None));
+    }
     let found = match indexed.candidates(container)? {
         Some(found) => Some(found),
         None => near_candidates(&sealed.segment, layout, constraints)?,
@@ -220,6 +226,24 @@ fn by_group(rows: &[u32], groups: Vec<Range<u32>>) -> Vec<Piece> {
     let piece = |(at, group): (usize, Range<u32>)| {
         let own = &rows[place(group.start)..place(group.end)];
         (!own.is_empty()).then(|| Piece { at: at as u32, rows: group, candidates: Some(own.into()) })
+    };
+    groups.into_iter().enumerate().filter_map(piece).collect()
+}
+
+/// Ascending ranges of rows divided by row group; groups without any of the rows are left out.
+fn ranges_by_group(ranges: &[Range<u32>], groups: Vec<Range<u32>>) -> Vec<Piece> {
+    let piece = |(at, group): (usize, Range<u32>)| {
+        let first = ranges.partition_point(|range| range.end <= group.start);
+        let end = ranges.partition_point(|range| range.start < group.end);
+        let within = |range: &Range<u32>| range.start.max(group.start)..range.end.min(group.end);
+        match ranges.get(first..end)? {
+            [] => None,
+            [one] => Some(Piece::of((at, within(one)))),
+            several => {
+                let candidates = Some(several.iter().flat_map(within).collect());
+                Some(Piece { at: at as u32, rows: group, candidates })
+            }
+        }
     };
     groups.into_iter().enumerate().filter_map(piece).collect()
 }
