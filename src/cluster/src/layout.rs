@@ -1,5 +1,7 @@
 //! A catalog table as storage wants it described. Layouts are kept by table, as long as the table stays the same.
 
+mod expiry_rules;
+
 use crate::{Column, Index, IndexMethod, KeyColumn, Table, Usage};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, FixedSizeBinaryArray, StringArray, new_null_array,
@@ -7,6 +9,7 @@ use arrow::array::{
 use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{DataType, Field};
 use arrow::record_batch::RecordBatch;
+use expiry_rules::ExpiryRules;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::numeric::{NumericBuilder, trimmed_documents};
@@ -18,12 +21,13 @@ use quiver_storage::{
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-/// Layouts by table. An entry is used only if the table's columns and indexes are the very same: a rolled-back ALTER may have
+/// Layouts by table. An entry is used only if the table's columns, indexes and options are the very same: a rolled-back ALTER may have
 /// used the same version number. Mostly it is the same table, which is quicker to see.
 #[derive(Debug, Default)]
 pub(crate) struct Layouts {
     entries: Mutex<HashMap<TableId, Entry>>,
     compiler: OnceLock<Arc<dyn IndexCompiler>>,
+    expiry_rules: ExpiryRules,
     /// Whoever reads a table has asked for its layout.
     pub(crate) usage: Usage,
 }
@@ -65,13 +69,21 @@ impl Layouts {
         let _ = self.compiler.set(compiler);
     }
 
+    /// The compiler of expressions, once the server has installed it.
+    pub(crate) fn compiler(&self) -> Option<&Arc<dyn IndexCompiler>> {
+        self.compiler.get()
+    }
+
     /// The table's layout.
     pub(crate) fn of(&self, table: &Arc<Table>) -> Arc<TableLayout> {
         if let Some(entry) = self.entries.lock().get_mut(&table.id) {
             if Arc::ptr_eq(&entry.table, table) {
                 return entry.layout.clone();
             }
-            if entry.table.columns == table.columns && entry.table.indexes == table.indexes {
+            let known = &entry.table;
+            if (&known.columns, &known.indexes, &known.options)
+                == (&table.columns, &table.indexes, &table.options)
+            {
                 entry.table = table.clone();
                 return entry.layout.clone();
             }
@@ -143,7 +155,16 @@ impl Layouts {
             table.indexes.iter().filter_map(|index| self.vector_index(table, index)).collect();
         is_whole &= !vector_indexes.iter().any(|index| matches!(index.of, Indexed::Unknown));
         let columns = live.map(column_def).collect();
-        let mut layout = TableLayout { columns, vector_indexes, keys, lookups, orders: Vec::new(), computed };
+        let mut layout = TableLayout {
+            columns,
+            vector_indexes,
+            keys,
+            lookups,
+            orders: Vec::new(),
+            computed,
+            partition_key: table.partition_key(),
+            expires: table.expiration().is_some(),
+        };
         // After all others: manifests name computed columns by ids that depend on those before them.
         for index in table.indexes.iter().filter(|index| index.method == IndexMethod::BTree) {
             is_whole &= index.is_plain() || self.compiler.get().is_some();

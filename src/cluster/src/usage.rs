@@ -19,6 +19,7 @@ const REPORTED_MAX: usize = 16_384;
 pub struct Usage {
     relations: RwLock<HashMap<u32, Arc<Counters>>>,
     since_us: AtomicI64,
+    expired: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -53,7 +54,7 @@ pub struct RelationUsage {
 
 impl Default for Usage {
     fn default() -> Self {
-        Usage { relations: RwLock::default(), since_us: AtomicI64::new(now_us()) }
+        Usage { relations: RwLock::default(), since_us: AtomicI64::new(now_us()), expired: AtomicU64::new(0) }
     }
 }
 
@@ -103,6 +104,15 @@ impl Usage {
         self.count(table.0, |counters| _ = counters.deleted.fetch_add(rows as u64, Ordering::Relaxed));
     }
 
+    pub(crate) fn expired(&self, rows: usize) {
+        self.expired.fetch_add(rows as u64, Ordering::Relaxed);
+    }
+
+    /// Expired rows of all tables that this node has deleted, whether the deletes were committed or not.
+    pub fn expired_rows(&self) -> u64 {
+        self.expired.load(Ordering::Relaxed)
+    }
+
     fn count(&self, oid: u32, change: impl FnOnce(&Counters)) {
         if let Some(counters) = self.relations.read().get(&oid) {
             return change(counters);
@@ -148,7 +158,8 @@ impl Usage {
     }
 }
 
-fn now_us() -> i64 {
+/// The time of this node, in microseconds since 1970.
+pub(crate) fn now_us() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
 }

@@ -30,6 +30,7 @@ struct Gauges {
     connections_total: IntCounter,
     statements_total: IntCounter,
     errors_total: IntCounter,
+    expired_rows_total: IntCounter,
     busy_polls_total: IntCounter,
     busy_polls_found_total: IntCounter,
     disk_free_bytes: IntGauge,
@@ -83,6 +84,7 @@ impl Health {
             connections_total: counter("quiver_connections_total", "Connections accepted since the start")?,
             statements_total: counter("quiver_statements_total", "Statements completed since the start")?,
             errors_total: counter("quiver_errors_total", "Errors sent to clients since the start")?,
+            expired_rows_total: counter("quiver_expired_rows_total", "Expired rows deleted since the start")?,
             busy_polls_total: counter(
                 "quiver_busy_polls_total",
                 "Times that a session polled its socket since the start",
@@ -112,6 +114,7 @@ impl Health {
         raise(&self.gauges.connections_total, self.sql.connections_total());
         raise(&self.gauges.statements_total, self.sql.statements_total());
         raise(&self.gauges.errors_total, self.sql.errors_total());
+        raise(&self.gauges.expired_rows_total, self.cluster.usage().expired_rows());
         raise(&self.gauges.busy_polls_total, self.sql.busy_polls_total());
         raise(&self.gauges.busy_polls_found_total, self.sql.busy_polls_found_total());
         let (free, reserve) = self.cluster.disk_bytes();

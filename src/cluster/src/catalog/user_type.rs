@@ -72,7 +72,10 @@ impl Table {
             let keys = index.columns.iter_mut().filter_map(|key| key.expression.as_mut());
             keys.chain(&mut index.predicate).map(|text| &mut text.sql)
         });
-        checks.chain(indexed).map(|sql| (sql, None)).chain(generated)
+        let expiration = self.options.iter_mut().filter(|(name, _)| name == crate::EXPIRATION_OPTION);
+        let keys = self.partitioning.iter_mut().flat_map(|it| &mut it.keys);
+        let indexed = indexed.chain(keys.filter_map(|key| Some(&mut key.expression.as_mut()?.sql)));
+        checks.chain(expiration.map(|(_, sql)| sql)).chain(indexed).map(|sql| (sql, None)).chain(generated)
     }
 }
 

@@ -4,6 +4,7 @@
 mod agenda;
 mod disks;
 mod elsewhere;
+mod expiry;
 mod following;
 mod jobs;
 mod orphans;
@@ -11,6 +12,7 @@ mod schedule;
 
 use crate::cluster::Cluster;
 use agenda::Agenda;
+use expiry::ExpiryPasses;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, Error, Result, ShardId, SqlState, TableId};
 use quiver_storage::{Job, JobControl};
@@ -51,6 +53,7 @@ pub struct RunningJob {
 pub(crate) struct Upkeep {
     state: Mutex<State>,
     agenda: Mutex<Agenda>,
+    expiry: ExpiryPasses,
     /// Threads for merges.
     threads: Arc<Semaphore>,
     /// Index builds have half as many of their own: a merge of large segments takes long, and what has no index is searched row by row
@@ -102,6 +105,7 @@ impl Upkeep {
         Upkeep {
             state: Mutex::default(),
             agenda: Mutex::default(),
+            expiry: ExpiryPasses::default(),
             threads: Arc::new(Semaphore::new(thread_count)),
             build_threads: Arc::new(Semaphore::new(thread_count.div_ceil(2))),
             flush_thread: Arc::new(Semaphore::new(1)),
@@ -123,7 +127,7 @@ impl Upkeep {
         let upkeep = cluster.upkeep.clone();
         let weak = Arc::downgrade(cluster);
         let rounds = async move {
-            while !upkeep.stopping.load(Ordering::Acquire) {
+            while !upkeep.is_stopping() {
                 let _ = tokio::time::timeout(ROUND, upkeep.wake.notified()).await;
                 let Some(cluster) = weak.upgrade() else { return };
                 let own = upkeep.clone();
@@ -139,6 +143,10 @@ impl Upkeep {
             }
         };
         *cluster.upkeep.task.lock() = Some(tokio::spawn(rounds));
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Acquire)
     }
 
     /// Looks again soon.
@@ -157,6 +165,7 @@ impl Upkeep {
         for job in &self.state.lock().running {
             job.control.cancel.store(true, Ordering::Release);
         }
+        self.expiry.finish().await;
         let mut ended = self.ended.subscribe();
         while !self.state.lock().running.is_empty() {
             if ended.changed().await.is_err() {
@@ -187,6 +196,7 @@ impl Upkeep {
                 }
             }
         }
+        self.expiry.start_if_due(cluster);
         self.schedule(cluster).await;
         cluster.renew_record_if_due();
         self.sweep_again(cluster);

@@ -89,7 +89,8 @@ impl Txn {
     }
 
     /// Checks a new key over the rows a table has; 23505 naming a duplicate. The caller holds the exclusive lock.
-    pub async fn check_unique(&self, table: &Arc<Table>, index: IndexId) -> Result<()> {
+    pub async fn check_unique(&mut self, table: &Arc<Table>, index: IndexId) -> Result<()> {
+        self.delete_expired(table).await?;
         let Some(index) = unique_indexes(table).find(|candidate| candidate.id == index) else {
             return Err(Error::internal(format!("table {} has no unique index {index}", table.id)));
         };

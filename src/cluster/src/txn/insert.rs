@@ -30,13 +30,16 @@ struct Incoming {
     /// One a key: whether a key's row can be in one shard only.
     routed: Vec<bool>,
     layout: Arc<TableLayout>,
+    /// Which rows have expired already, if the table has a time to live. Such a row takes no key, and is deleted at once.
+    expired: Vec<bool>,
 }
 
 /// For each key, for each row, the row that has the key already.
 type Priors = Vec<Vec<Option<RowRef>>>;
 
 impl Incoming {
-    fn new(table: &Table, layout: Arc<TableLayout>, batch: &RecordBatch) -> Result<Incoming> {
+    fn new(txn: &Txn, table: &Arc<Table>, batch: &RecordBatch) -> Result<Incoming> {
+        let layout = txn.layout(table);
         let fields: Vec<_> = layout.columns.iter().map(|column| column.field.clone()).collect();
         if fields.len() != batch.num_columns() {
             return Err(Error::internal(format!("table {} has {} live columns", table.id, fields.len())));
@@ -50,9 +53,14 @@ impl Incoming {
             shards: table.shards.clone(),
             keys: keys.collect::<Result<_>>()?,
             routed: layout.keys.iter().map(|key| is_routed_by(table, key)).collect(),
+            expired: txn.expired_on_arrival(table, &layout, &batch)?,
             batch,
             layout,
         })
+    }
+
+    fn is_expired(&self, row: usize) -> bool {
+        self.expired.get(row) == Some(&true)
     }
 
     /// Whether every key is over columns of a list, computed ones included.
@@ -138,7 +146,7 @@ impl Txn {
     ) -> Result<InsertOutcome> {
         self.begin_write(table).await?;
         self.cluster.admit_rows(batch_bytes(batch))?;
-        let incoming = Arc::new(Incoming::new(table, self.layout(table), batch)?);
+        let incoming = Arc::new(Incoming::new(self, table, batch)?);
         let verdict = self.check_keys(table, &incoming, &mode).await?;
         let inserted = self.add(&incoming, &verdict.accepted)?;
         self.cluster.usage().inserted(table.id, inserted.len());
@@ -171,7 +179,7 @@ impl Txn {
         if rows.len() != new_rows.num_rows() {
             return Err(Error::internal("an update must bring one new row for each old one"));
         }
-        let incoming = Arc::new(Incoming::new(table, self.layout(table), new_rows)?);
+        let incoming = Arc::new(Incoming::new(self, table, new_rows)?);
         self.end_rows(rows)?;
         let accepted = if incoming.has_keys_over(kept) {
             (0..incoming.rows() as u32).collect()
@@ -191,8 +199,8 @@ impl Txn {
         incoming: &Arc<Incoming>,
         mode: &ConflictMode,
     ) -> Result<Verdict> {
-        let before = self.locks.mark();
-        let checked = self.check_keys_since(before, table, incoming, mode).await;
+        let mut before = self.locks.mark();
+        let checked = self.check_keys_since(&mut before, table, incoming, mode).await;
         match &checked {
             Ok(verdict) => self.release_unneeded(before, incoming, mode, verdict),
             Err(_) => self.release_since(before, |_| true),
@@ -202,7 +210,7 @@ impl Txn {
 
     async fn check_keys_since(
         &mut self,
-        before: usize,
+        before: &mut usize,
         table: &Table,
         incoming: &Arc<Incoming>,
         mode: &ConflictMode,
@@ -214,23 +222,29 @@ impl Txn {
         loop {
             attempts += 1;
             let patient = attempts > TOGETHER_MAX;
-            if !self.lock_together(&keys, before, patient).await? {
+            if !self.lock_together(&keys, *before, patient).await? {
                 continue;
             }
             let priors = self.priors(incoming).await?;
             let mut owners: Vec<RowRef> = priors.iter().flatten().flatten().copied().collect();
             owners.retain(|row| !self.is_own(row));
-            if *mode == ConflictMode::Error {
+            if *mode == ConflictMode::Error && table.expiration().is_none() {
                 owners.truncate(1);
             }
             met_rows |= !owners.is_empty();
             let rows = owners.iter().filter(|_| !alone).map(|row| Resource::Row(row.shard, row.row));
-            if !self.lock_together(&rows.collect::<Vec<_>>(), before, patient).await? {
+            if !self.lock_together(&rows.collect::<Vec<_>>(), *before, patient).await? {
                 continue;
             }
             // A row that its owner has meanwhile deleted or moved takes no key any more.
             if !self.are_live(&owners) {
                 tokio::task::yield_now().await;
+                continue;
+            }
+            let expired = self.expired_among(table, priors.iter().flatten().flatten().copied())?;
+            if !expired.is_empty() {
+                self.free_expired_keys(&expired, *before)?;
+                *before = self.locks.mark();
                 continue;
             }
             if *mode != ConflictMode::Error {
@@ -331,7 +345,7 @@ impl Txn {
                 return Err(duplicate_key(table, &self.schema_name(table), &key, row));
             }
             for (key, taken) in incoming.keys.iter().zip(&mut taken) {
-                if let Some(bytes) = key.bytes(row) {
+                if let Some(bytes) = key.bytes(row).filter(|_| !incoming.is_expired(row)) {
                     taken.insert(bytes, row);
                 }
             }
@@ -373,6 +387,10 @@ impl Txn {
             self.buffer.insert(*shard, RowBatch { batch, row_ids });
         }
         inserted.sort_unstable_by_key(|(row, _)| *row);
+        if incoming.expired.contains(&true) {
+            let expired = inserted.iter().filter(|(row, _)| incoming.is_expired(*row));
+            self.end_expired(&expired.map(|(_, row)| *row).collect::<Vec<_>>())?;
+        }
         Ok(inserted)
     }
 }

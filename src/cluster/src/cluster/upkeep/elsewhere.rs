@@ -51,7 +51,14 @@ pub(super) async fn run_elsewhere(
                 let work = move || {
                     shard.run_job_elsewhere(&running.job, oldest_read_ts, &running.control, |inputs| {
                         let order = JobOrder::new(&table, inputs, running.yields)?;
-                        slot.run(&order, &running.control, &|| cluster.is_serving())
+                        let publish = slot.run(&order, &running.control, &|| cluster.is_serving())?;
+                        // A node of an earlier release ignores the partition key, so the job would become due again and again.
+                        if !publish.is_grouped_by(table.partition_key()) {
+                            return Err(Error::internal(
+                                "the node has not grouped the rows by their partition key",
+                            ));
+                        }
+                        Ok(publish)
                     })
                 };
                 match on_own_thread(work).await {
