@@ -4,11 +4,13 @@ pub(crate) mod buffer;
 mod commit;
 mod edit_locks;
 mod edits;
+mod expiry;
 mod fetch;
 mod insert;
 mod locking;
 pub(crate) mod new_indexes;
 mod own_keys;
+mod partitions;
 pub(crate) mod read;
 mod references;
 
@@ -176,6 +178,8 @@ pub struct Txn {
     database: Arc<Database>,
     lease: Arc<Lease>,
     has_snapshot: bool,
+    /// The time at which rows count as expired, in microseconds since 1970.
+    clock_us: i64,
     /// See [`DataGroup::installs`].
     installs: u64,
     savepoints: Vec<Mark>,
@@ -229,6 +233,7 @@ impl Txn {
             database,
             lease,
             has_snapshot: false,
+            clock_us: crate::usage::now_us(),
             installs,
             savepoints: Vec::new(),
             memory,
@@ -244,6 +249,7 @@ impl Txn {
 
     /// Takes the snapshot that the next statement reads: a new one under READ COMMITTED, the first again otherwise.
     pub async fn begin_statement(&mut self) -> Result<()> {
+        self.advance_clock();
         if self.follows() {
             return self.begin_statement_here().await;
         }
@@ -327,7 +333,7 @@ impl Txn {
 
     fn view(&self, lease: Arc<Lease>) -> ReadView {
         let (catalog, layouts) = (self.catalog.clone(), self.cluster.layouts.clone());
-        ReadView::new(catalog, self.database.clone(), self.source(), lease, layouts)
+        ReadView::new(catalog, self.database.clone(), self.source(), lease, layouts, self.clock_us)
     }
 
     /// The catalog with own DDL.

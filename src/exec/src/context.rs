@@ -77,6 +77,10 @@ pub(crate) trait Statement: Send + Sync + fmt::Debug {
     fn snapshots(&self, table: &Table) -> Result<Vec<Arc<Snapshot>>>;
     /// The table as storage wants it described.
     fn layout(&self, table: &Arc<Table>) -> Arc<TableLayout>;
+    /// The catalog in which partitions are found. A plan fragment has none.
+    fn view(&self) -> Option<&ReadView> {
+        None
+    }
     /// What counts how tables are read, if anything does.
     fn usage(&self) -> Option<&Usage> {
         None
@@ -118,6 +122,10 @@ impl Statement for QueryContext {
 
     fn layout(&self, table: &Arc<Table>) -> Arc<TableLayout> {
         self.view.layout(table)
+    }
+
+    fn view(&self) -> Option<&ReadView> {
+        Some(&self.view)
     }
 
     fn usage(&self) -> Option<&Usage> {

@@ -172,6 +172,9 @@ impl Fixture {
             options: vec![],
             version: 1,
             referrers: Vec::new(),
+            row_security: Default::default(),
+            partitioning: None,
+            partition_of: None,
         }
     }
 

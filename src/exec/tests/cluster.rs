@@ -155,6 +155,9 @@ async fn create(txn: &mut Txn, shards: usize) -> Arc<Table> {
         options: vec![],
         version: 1,
         referrers: Vec::new(),
+        row_security: Default::default(),
+        partitioning: None,
+        partition_of: None,
     });
     txn.edit(vec![CatalogEdit::PutTable(txn.database().id, table.clone())]).await.unwrap();
     table

@@ -27,13 +27,6 @@ pub(super) fn functions() -> Vec<Function> {
         Function::new("numbers_list", Volatility::Immutable, array(SqlType::Int4), |args| {
             Ok(arrow::compute::cast(&ordinals(args)?, &array(SqlType::Int4).arrow_type())?)
         }),
-        Function::new("pg_partition_ancestors_list", Volatility::Stable, array(SqlType::Regclass), |args| {
-            // No table has partitions.
-            let item = Arc::new(SqlType::Regclass.field("item", true));
-            let mut out = ListBuilder::new(PrimitiveBuilder::<Int64Type>::new()).with_field(item);
-            (0..args.rows()).for_each(|_| out.append(true));
-            Ok(Arc::new(out.finish()))
-        }),
         Function::new("option_names_list", Volatility::Immutable, array(SqlType::Text), |args| {
             options(args, |option| Some(option.split_once('=').map_or(option, |(name, _)| name).to_owned()))
         }),

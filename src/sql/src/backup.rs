@@ -57,7 +57,7 @@ pub(crate) fn columns(command: &BackupCommand) -> Option<SchemaRef> {
 
 /// Runs a statement about backups.
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &BackupCommand) -> Result<Outcome> {
-    if !ctx.settings.is_on("is_superuser") {
+    if !crate::privileges::access(ctx).is_superuser() {
         let message = "permission denied: only superusers make, see and restore backups";
         return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     }
@@ -190,9 +190,17 @@ async fn copy_rows(
     let table = ddl::create_restored(ctx, &source, &restore.name).await?;
     let (sender, mut batches) = mpsc::channel(BATCHES_WAITING);
     let reading = tokio::task::spawn_blocking(move || {
-        opened.read_rows(&database, &source, &mut |batch| {
-            let gone = |_| Error::new(SqlState::QUERY_CANCELED, "canceling statement due to user request");
-            sender.blocking_send(batch).map_err(gone)
+        database.leaves(&source).iter().try_for_each(|leaf| {
+            // A partition may have its parent's columns in another order.
+            let own = quiver_catalog::live_columns(leaf);
+            let columns = quiver_catalog::live_columns(&source).into_iter();
+            let order: Vec<usize> =
+                columns.filter_map(|it| own.iter().position(|own| own.name == it.name)).collect();
+            opened.read_rows(&database, leaf, &mut |batch| {
+                let gone =
+                    |_| Error::new(SqlState::QUERY_CANCELED, "canceling statement due to user request");
+                sender.blocking_send(batch.project(&order)?).map_err(gone)
+            })
         })
     });
     let mut rows = 0;

@@ -1,6 +1,7 @@
 //! VACUUM, ANALYZE, CHECKPOINT and REINDEX: asks the cluster to do now what upkeep does by itself.
 
 use crate::outcome::Outcome;
+use crate::privileges::{authorize_maintenance, may_maintain};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_analyzer::bind::{find_table, relation_name};
 use quiver_analyzer::context::StatementContext;
@@ -11,10 +12,14 @@ use std::sync::Arc;
 
 /// Runs a maintenance statement.
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &MaintenanceCommand) -> Result<Outcome> {
+    authorize_maintenance(ctx, command)?;
     match command {
         MaintenanceCommand::Vacuum { full, tables, .. } => {
             let database = ctx.session.database_id;
             for table in named(ctx, tables)? {
+                if !may_maintain(ctx, &table, "vacuum") {
+                    continue;
+                }
                 if has_committed_shards(ctx, &table) {
                     ctx.cluster.compact(database, table.id, *full).await?;
                 }
@@ -23,7 +28,9 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
             Ok(Outcome::Done("VACUUM".to_owned()))
         }
         MaintenanceCommand::Analyze(tables) => {
-            named(ctx, tables)?;
+            for table in named(ctx, tables)? {
+                may_maintain(ctx, &table, "analyze");
+            }
             Ok(Outcome::Done("ANALYZE".to_owned()))
         }
         MaintenanceCommand::Checkpoint => {
@@ -57,16 +64,17 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
 fn has_committed_shards(ctx: &StatementContext<'_>, table: &Table) -> bool {
     let catalog = ctx.cluster.catalog();
     let committed = catalog.databases.get(&ctx.session.database_id).and_then(|it| it.tables.get(&table.id));
-    committed.is_some_and(|committed| committed.shards == table.shards)
+    committed.is_some_and(|committed| committed.shards == table.shards && !table.is_partitioned())
 }
 
-/// The named tables; all if none is named.
+/// The named tables and their partitions; all tables if none is named.
 fn named(ctx: &StatementContext<'_>, names: &[ObjectName]) -> Result<Vec<Arc<Table>>> {
     let database = ctx.txn.database();
     if names.is_empty() {
         return Ok(database.tables.values().cloned().collect());
     }
-    names.iter().map(|name| one(ctx, name)).collect()
+    let tables = names.iter().map(|name| one(ctx, name)).collect::<Result<Vec<_>>>()?;
+    Ok(tables.iter().flat_map(|table| database.with_descendants(table)).collect())
 }
 
 fn one(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<Arc<Table>> {
@@ -86,10 +94,10 @@ fn reindexed(ctx: &StatementContext<'_>, kind: &str, name: Option<&ObjectName>) 
                 let message = format!("\"{name}\" is not a table or materialized view");
                 Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message))
             }
-            None => Ok(vec![one(ctx, name)?]),
+            None => Ok(database.leaves(&one(ctx, name)?)),
         },
         ("INDEX", Some(name)) => match crate::ddl::index_of(ctx, name)? {
-            Some(table) => Ok(vec![table]),
+            Some(table) => Ok(database.leaves(&table)),
             None => {
                 let table = one(ctx, name)?;
                 let message = format!("\"{}\" is not an index", table.name);

@@ -2,6 +2,7 @@
 //! They are derived from the objects, kept up to date by
 //! edits, and never stored, so a catalog that was decoded has to build them first.
 
+use super::partitions::PartitionTrees;
 use super::{Catalog, CatalogObject, Database, Schema, Sequence, Table, View};
 use imbl::OrdSet;
 use quiver_base::{DatabaseId, IndexId, ShardId, TableId};
@@ -13,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// a name, so a look-up compares the objects that it finds. The second set has the name of each relation and constraint, whatever its schema,
 /// with the oid of its table, view or sequence.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Keys(OrdSet<(u64, u32)>, OrdSet<(Arc<str>, u32)>);
+pub(crate) struct Keys(OrdSet<(u64, u32)>, OrdSet<(Arc<str>, u32)>, PartitionTrees);
 
 /// The tables that name each shard.
 #[derive(Clone, Debug, Default)]
@@ -120,6 +121,10 @@ impl Database {
         names.into_iter().map(|name| (name.as_str().into(), oid)).collect()
     }
 
+    pub(super) fn partition_trees(&self) -> &PartitionTrees {
+        &self.keys.2
+    }
+
     fn candidates(&self, key: u64) -> impl Iterator<Item = TableId> + use<'_> {
         self.keys.0.range((key, 0)..=(key, u32::MAX)).map(|(_, oid)| TableId(*oid))
     }
@@ -146,7 +151,9 @@ impl Database {
         let relations = self.tables.keys().chain(self.sequences.keys()).chain(self.views.keys());
         let oids: Vec<u32> = relations.map(|id| id.0).chain(self.schemas.keys().copied()).collect();
         let names = oids.iter().flat_map(|oid| self.name_entries(*oid)).collect();
-        self.keys = Keys(oids.iter().flat_map(|oid| self.entries(*oid)).collect(), names);
+        let mut trees = PartitionTrees::default();
+        self.tables.values().for_each(|table| trees.add(table));
+        self.keys = Keys(oids.iter().flat_map(|oid| self.entries(*oid)).collect(), names, trees);
     }
 
     fn shard_entries<'a>(
@@ -174,6 +181,7 @@ impl Catalog {
 
     /// Builds the indexes of a catalog that was decoded.
     pub(crate) fn build_indexes(&mut self) {
+        self.role_names = self.roles.values().map(|role| (role.name.clone(), role.id)).collect();
         for id in self.databases.keys().copied().collect::<Vec<_>>() {
             self.index_database(id);
         }
@@ -197,6 +205,7 @@ impl Catalog {
     pub(super) fn remove_entries(&mut self, object: CatalogObject) {
         let Some((id, oid)) = indexed(object) else { return };
         let Some(database) = self.databases.get_mut(&id).map(Arc::make_mut) else { return };
+        database.tables.get(&TableId(oid)).into_iter().for_each(|table| database.keys.2.remove(table));
         for entry in database.entries(oid) {
             database.keys.0.remove(&entry);
         }
@@ -218,6 +227,7 @@ impl Catalog {
         let names = database.name_entries(oid);
         database.keys.1.extend(names);
         let table = database.tables.get(&TableId(oid));
+        table.into_iter().for_each(|table| database.keys.2.add(table));
         self.shard_owners.0.extend(table.into_iter().flat_map(|table| database.shard_entries(table)));
     }
 }
@@ -267,13 +277,16 @@ mod tests {
             options: Vec::new(),
             version: 1,
             referrers: Vec::new(),
+            row_security: Default::default(),
+            partitioning: None,
+            partition_of: None,
         };
         CatalogEdit::PutTable(DATABASE, Arc::new(table))
     }
 
     #[test]
     fn indexes_follow_edits_and_equal_those_of_a_decoded_catalog() {
-        let first = Catalog::default().with_edits(&first_edits(1));
+        let first = Catalog::default().with_edits(&first_edits(1, true));
         let made = first.with_edits(&[put(20_000, "a", 1), put(20_010, "b", 2), put(20_020, "c", 3)]);
         // The first two swap their names and shards, so that both have the same ones between the edits.
         let dropped = CatalogEdit::DropTable(DATABASE, TableId(20_020));

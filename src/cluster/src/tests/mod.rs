@@ -135,6 +135,9 @@ pub(crate) async fn create(txn: &mut Txn, name: &str, shards: usize) -> Arc<Tabl
         options: Vec::new(),
         version: 1,
         referrers: Vec::new(),
+        row_security: Default::default(),
+        partitioning: None,
+        partition_of: None,
     });
     txn.edit(vec![CatalogEdit::PutTable(txn.database().id, table.clone())]).await.unwrap();
     table

@@ -88,6 +88,9 @@ impl Txn {
         lock: RowLock,
     ) -> Result<Vec<RowTry>> {
         self.begin_write(table).await?;
+        if !self.lock_partitions(table, rows).await? {
+            return Ok(vec![RowTry::Changed; rows.len()]);
+        }
         let alone = self.holds_exclusively(table);
         let mut tried = Vec::with_capacity(rows.len());
         for row in rows {
@@ -106,7 +109,9 @@ impl Txn {
     }
 
     pub(super) fn holds_exclusively(&self, table: &Table) -> bool {
-        self.locks.holds(Resource::Table(self.database_id, table.id), Mode::Exclusive)
+        // Statements that name a partition write to it without a lock on its parent.
+        !table.is_partitioned()
+            && self.locks.holds(Resource::Table(self.database_id, table.id), Mode::Exclusive)
     }
 
     /// What every write begins with: allowed, admitted, the table locked and still as the caller knows it.
@@ -137,6 +142,9 @@ impl Txn {
         lock: RowLock,
     ) -> Result<LockOutcome> {
         self.begin_write(table).await?;
+        if !self.lock_partitions(table, rows).await? {
+            return Ok(LockOutcome::Changed);
+        }
         let others: Vec<RowRef> = rows.iter().filter(|row| !self.is_own(row)).copied().collect();
         if self.lock_live(table, &others, lock.mode()).await? {
             return Ok(LockOutcome::Unchanged);

@@ -30,7 +30,9 @@ impl Txn {
         });
         let mut found = Vec::new();
         for id in changed.collect::<BTreeSet<_>>() {
-            let Some(table) = self.database.tables.get(&id) else { continue };
+            let Some(table) = self.database.tables.get(&id).filter(|table| !table.is_partitioned()) else {
+                continue;
+            };
             let before = self.committed_table(id).filter(|before| before.shards == table.shards);
             let existed =
                 |index: IndexId| before.is_some_and(|it| it.indexes.iter().any(|old| old.id == index));
@@ -71,8 +73,15 @@ fn differs_only_by_new_indexes(before: &Table, after: &Table) -> bool {
         shard_key,
         options,
         referrers,
+        row_security,
+        partitioning,
+        partition_of,
     } = before;
-    after.indexes.starts_with(indexes)
+    // The indexes of a partition tree are linked, so they are not withdrawn one by one.
+    partitioning.is_none()
+        && *partition_of == after.partition_of
+        && after.indexes.starts_with(indexes)
+        && *row_security == after.row_security
         && (schema, name, owner) == (&after.schema, &after.name, &after.owner)
         && (columns, constraints, referrers) == (&after.columns, &after.constraints, &after.referrers)
         && (shards, shard_key, options) == (&after.shards, &after.shard_key, &after.options)

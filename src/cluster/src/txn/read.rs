@@ -6,11 +6,12 @@ use crate::layout::Layouts;
 use crate::leases::Lease;
 use crate::txn::buffer::Written;
 use crate::{Catalog, Database, Table, Usage};
+use crate::{Index, IndexMethod, KeyColumn, KeyPart, PartitionDirectory};
 use arrow::array::ArrayRef;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{Result, RowId, ShardId, Timestamp, TxnId};
-use quiver_storage::{KeyDef, Snapshot, TableLayout};
+use quiver_storage::{ComputedValues, KeyDef, Snapshot, TableLayout};
 use std::sync::Arc;
 
 /// A catalog and a read timestamp that belong together, with the transaction's own writes laid over. Every snapshot of a
@@ -26,6 +27,8 @@ struct Inner {
     source: SnapshotSource,
     lease: Arc<Lease>,
     layouts: Arc<Layouts>,
+    /// The time at which rows count as expired.
+    clock_us: i64,
     snapshots: Mutex<HashMap<ShardId, Arc<Snapshot>>>,
 }
 
@@ -100,8 +103,17 @@ impl ReadView {
         source: SnapshotSource,
         lease: Arc<Lease>,
         layouts: Arc<Layouts>,
+        clock_us: i64,
     ) -> ReadView {
-        ReadView(Arc::new(Inner { catalog, database, source, lease, layouts, snapshots: Mutex::default() }))
+        ReadView(Arc::new(Inner {
+            catalog,
+            database,
+            source,
+            lease,
+            layouts,
+            clock_us,
+            snapshots: Mutex::default(),
+        }))
     }
 
     /// The catalog, with the transaction's own DDL.
@@ -133,10 +145,39 @@ impl ReadView {
             if source.is_overtaken(*shard, &new) {
                 return Err(outdated());
             }
+            let new = match self.0.layouts.expiry(table, self.0.clock_us)? {
+                Some(expiry) => new.without_expired(&expiry),
+                None => new,
+            };
             taken.insert(*shard, new.clone());
             Ok(new)
         };
         table.shards.iter().map(&mut snapshot).collect()
+    }
+
+    /// For each key of a partitioned table, its expression in the form by which filters recognise it; `None` for a column.
+    pub fn partition_expressions<'a>(
+        &self,
+        table: &Table,
+        directory: &'a PartitionDirectory,
+    ) -> &'a [Option<Arc<dyn ComputedValues>>] {
+        let compile = |key: &KeyColumn| {
+            key.expression.as_ref()?;
+            let index = Index {
+                id: quiver_base::IndexId(0),
+                name: table.name.clone(),
+                method: IndexMethod::BTree,
+                columns: vec![key.clone()],
+                unique: false,
+                options: Vec::new(),
+                predicate: None,
+                include: Vec::new(),
+                nulls_equal: false,
+            };
+            // An expression that cannot be compiled prunes nothing.
+            self.0.layouts.compiler()?.compile_key(table, &index, KeyPart::First).ok()
+        };
+        directory.expressions.get_or_init(|| table.partition_keys().iter().map(compile).collect())
     }
 
     /// Counts what reads tables.

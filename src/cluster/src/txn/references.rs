@@ -66,6 +66,19 @@ impl Txn {
         index: IndexId,
         keys: &[ArrayRef],
     ) -> Result<Vec<bool>> {
+        match table.is_partitioned() {
+            true => self.partitions_have_keys(table, index, keys).await,
+            false => self.stores_keys(table, index, keys).await,
+        }
+    }
+
+    /// [`Txn::has_keys`] for a table that stores rows.
+    pub(super) async fn stores_keys(
+        &mut self,
+        table: &Arc<Table>,
+        index: IndexId,
+        keys: &[ArrayRef],
+    ) -> Result<Vec<bool>> {
         let def = self.key_of(table, index)?;
         let rows = keys.first().map_or(0, |it| it.len());
         let keys = Arc::new(KeyValues::of(&def, keys.to_vec(), rows)?);

@@ -16,6 +16,7 @@ use quiver_storage::{
     Hit, JobControl, Publish, RemoteQuery, SearchStats, SegmentSize, Snapshot, TableLayout, VectorQuery,
     remote_segments,
 };
+use quiver_storage::{PartitionLayout, remote_partition_segments};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -60,6 +61,8 @@ pub struct SpreadSearch<'a> {
     pub layout: &'a TableLayout,
     /// A snapshot of each of its shards.
     pub snapshots: &'a [&'a Arc<Snapshot>],
+    /// The layout of each shard if they belong to several partitions, and otherwise empty.
+    pub partitions: &'a [PartitionLayout],
     /// What is searched for.
     pub query: &'a VectorQuery,
     /// The columns that will be fetched of the rows found.
@@ -120,11 +123,14 @@ impl QueryNodes {
     pub fn search(&self, search: SpreadSearch<'_>) -> Result<Option<(Vec<SpreadHits>, SpreadStats)>> {
         let SpreadSearch { layout, snapshots, query, mode, .. } = search;
         let is_spread = query.k <= K_MAX && self.spreads(snapshots.iter().copied(), mode);
-        let Some(remote) = RemoteQuery::of(layout, query, search.fetched).filter(|_| is_spread) else {
+        let Some(mut remote) = RemoteQuery::of(layout, query, search.fetched).filter(|_| is_spread) else {
             return Ok(None);
         };
         let bytes_min = if mode == SpreadMode::On { 0 } else { SEGMENT_BYTES_MIN };
-        let (segments, stats) = remote_segments(snapshots, layout, query, bytes_min)?;
+        let (segments, stats) = match search.partitions {
+            [] => remote_segments(snapshots, layout, query, bytes_min)?,
+            partitions => remote_partition_segments(snapshots, partitions, query, &mut remote, bytes_min)?,
+        };
         let (found, mut spread) = Fanout::search(self, search, remote, segments)?;
         spread.search.add(&stats);
         Ok(Some((found, spread)))

@@ -45,6 +45,8 @@ pub(super) struct SpreadExec {
     engine: Engine,
     /// The pipeline. EXPLAIN shows it, but only its build sides run as they are.
     root: Plan,
+    /// The table whose shards are read, which stands for several partitions if the scan has several.
+    table: Arc<Table>,
     scan: Arc<SpreadScan>,
     prepared: Arc<OnceLock<Preparing>>,
     answers: Arc<Mutex<Vec<NodeShare>>>,
@@ -65,7 +67,7 @@ struct Prepared {
 }
 
 impl SpreadExec {
-    pub(super) fn new(engine: Engine, root: Plan, scan: Arc<SpreadScan>) -> SpreadExec {
+    pub(super) fn new(engine: Engine, root: Plan, table: Arc<Table>, scan: Arc<SpreadScan>) -> SpreadExec {
         let partitions = Partitioning::UnknownPartitioning(scan.tasks() + 1);
         let equivalences = root.equivalence_properties().clone();
         let properties = Arc::new(PlanProperties::new(
@@ -75,7 +77,7 @@ impl SpreadExec {
             Boundedness::Bounded,
         ));
         let (prepared, answers, metrics) = Default::default();
-        SpreadExec { engine, root, scan, prepared, answers, properties, metrics }
+        SpreadExec { engine, root, table, scan, prepared, answers, properties, metrics }
     }
 
     /// Runs the build sides, and describes the pipeline with the values of this run.
@@ -187,7 +189,7 @@ impl SpreadExec {
         if snapshots.is_empty() {
             return Ok(Box::pin(EmptyRecordBatchStream::new(self.schema())));
         }
-        let (table, cancel) = (prepared.table.clone(), context.cancel.clone());
+        let (table, cancel) = (self.table.clone(), context.cancel.clone());
         let input = FragmentInput {
             layout: context.layout(&table),
             table,

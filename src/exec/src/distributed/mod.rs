@@ -20,7 +20,6 @@ mod fragment;
 mod ipc;
 mod run;
 
-use crate::context::Statement;
 use crate::plan_nodes::{Node, Plan};
 use crate::{Engine, QueryContext};
 use datafusion::common::tree_node::TreeNode;
@@ -122,9 +121,9 @@ impl Divider<'_> {
     /// The operator that runs a pipeline on the query nodes, if the pipeline is one to spread.
     fn fragment(&self, root: &Plan) -> Result<Option<Plan>> {
         let Some(pipeline) = Pipeline::of(root) else { return Ok(None) };
-        let table = &pipeline.scan.table;
-        let snapshots = self.context.snapshots(table).map_err(to_datafusion)?;
-        let Some(scan) = self.nodes.scan(table, snapshots, self.mode) else { return Ok(None) };
+        let stored = pipeline.scan.as_one_table(self.context).map_err(to_datafusion)?;
+        let Some((table, snapshots)) = stored else { return Ok(None) };
+        let Some(scan) = self.nodes.scan(&table, snapshots, self.mode) else { return Ok(None) };
         let is_large = |build: &Plan| {
             let statistics = StatisticsContext::new().compute(build.as_ref(), &StatisticsArgs::new());
             statistics.is_ok_and(|it| it.num_rows.get_value().is_some_and(|rows| *rows > BUILD_ROWS_MAX))
@@ -133,7 +132,7 @@ impl Divider<'_> {
             return Ok(None);
         }
         let root = self.with_spread_build_sides(root.clone())?;
-        Ok(Some(Arc::new(SpreadExec::new(self.engine.clone(), root, scan))))
+        Ok(Some(Arc::new(SpreadExec::new(self.engine.clone(), root, table, scan))))
     }
 
     fn with_spread_build_sides(&self, step: Plan) -> Result<Plan> {

@@ -20,6 +20,8 @@ pub(crate) enum ScanColumn {
     Shard,
     /// The row's id.
     Row,
+    /// The oid of the partition that stores the row.
+    Table,
 }
 
 /// An expression and the name of the column it makes.

@@ -23,6 +23,7 @@ use crate::recursion::short_recursion;
 use crate::scan::CollectionScanExec;
 use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::scan::indexed_expressions::{computed, partial};
+use crate::scan::partitions::rough_rows;
 use crate::search::VectorTopKExec;
 use crate::{Engine, MergeJoins, QueryContext};
 use arrow::datatypes::{Schema, SchemaRef};
@@ -85,7 +86,7 @@ impl GenericPlan {
             return Ok(false);
         }
         for scanned in &self.scanned {
-            let rows = rows_of(context, &scanned.table)?;
+            let rows = rough_rows(context, &scanned.table)?;
             let is_other_size = self.joins && !is_like(rows, scanned.rows);
             let in_parallel = self.tasks > 1 && rows >= PARALLEL_SCAN_ROWS_MIN;
             if is_other_size || scanned.in_parallel != in_parallel {
@@ -150,7 +151,11 @@ impl Engine {
         let context = state.config().get_extension::<QueryContext>();
         let context = context.ok_or_else(|| Error::internal("a statement without its context"))?;
         let scanned = |(table, in_parallel): (Arc<Table>, bool)| {
-            Ok(Scanned { rows: rows_of(&context, &table)?, table, in_parallel })
+            let rows = rough_rows(context.as_ref(), &table)?;
+            // The tasks of a partitioned table were chosen by its pruned size, which `fits` does not know.
+            let is_large = state.config().target_partitions() > 1 && rows >= PARALLEL_SCAN_ROWS_MIN;
+            let in_parallel = if table.is_partitioned() { is_large } else { in_parallel };
+            Ok(Scanned { rows, table, in_parallel })
         };
         let scanned = scans.into_iter().map(scanned).collect::<Result<_>>()?;
         let joins = plan.exists(|node| Ok(role(node) == Role::Joins)).map_err(from_datafusion)?;
@@ -241,10 +246,6 @@ impl Projected {
         let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
         Ok(RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)?)
     }
-}
-
-fn rows_of(context: &QueryContext, table: &Arc<Table>) -> Result<u64> {
-    Ok(context.snapshots(table)?.iter().map(|snapshot| snapshot.rows_estimate()).sum())
 }
 
 /// Whether a join of tables of one size is planned as one of those of the other.

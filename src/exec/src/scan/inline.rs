@@ -27,6 +27,7 @@ impl CollectionScanExec {
             left: self.limit().unwrap_or(usize::MAX),
             scan: Cow::Borrowed(self),
             partition: 0,
+            tasks: 1,
             query,
             snapshots,
             out: Out::Kept(Vec::new()),
@@ -56,12 +57,18 @@ const FOUND_AT_ONCE_MAX: usize = 4_096;
 /// Runs that do not look for few rows after one has found many.
 const SKIPS_AFTER_MANY: u32 = 16;
 
+/// The most table partitions that are read without a thread of their own.
+const PARTITIONS_INLINE_MAX: usize = 8;
+
 /// A snapshot of each shard.
 type Shards = Vec<(ShardId, Arc<Snapshot>)>;
 
 impl CollectionScanExec {
     /// The rows that are needed, if they are few and quickly found; `None` otherwise.
     pub(crate) fn rows_inline(&self, query: Arc<dyn Statement>) -> Result<Option<Vec<RecordBatch>>> {
+        if self.table.is_partitioned() {
+            return self.partitions_inline(&query);
+        }
         if self.lookup.is_some() {
             return self.look_up_inline(query);
         }
@@ -79,6 +86,22 @@ impl CollectionScanExec {
         };
         self.note_time(begun);
         rows
+    }
+
+    fn partitions_inline(&self, query: &Arc<dyn Statement>) -> Result<Option<Vec<RecordBatch>>> {
+        let (scans, mut found, mut left) = (self.partition_scans(query.as_ref())?, Vec::new(), self.limit());
+        if scans.len() > PARTITIONS_INLINE_MAX {
+            return Ok(None);
+        }
+        for scan in scans {
+            if left == Some(0) {
+                break;
+            }
+            let Some(batches) = scan.with_limit(left).rows_inline(query.clone())? else { return Ok(None) };
+            left = left.map(|left| left - batches.iter().map(RecordBatch::num_rows).sum::<usize>());
+            found.extend(batches);
+        }
+        Ok(Some(found))
     }
 
     /// What the scan reads, if no read can wait for another machine.
@@ -165,7 +188,7 @@ pub(super) fn at_hand(
     scan: &CollectionScanExec,
     query: &dyn Statement,
 ) -> Result<Option<Vec<Arc<Snapshot>>>> {
-    if !scan.finds_few_keys() {
+    if !scan.finds_few_keys() || scan.table.is_partitioned() {
         return Ok(None);
     }
     let snapshots = query.snapshots(&scan.table)?;

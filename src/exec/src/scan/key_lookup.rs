@@ -33,6 +33,8 @@ pub(crate) struct KeyLookup {
     types: Vec<DataType>,
     /// Whether the rows that have the keys are all that the predicate lets through.
     is_all: bool,
+    /// The keys of this execution that belong to one partition, in place of `allowed`.
+    routed: Option<Vec<ArrayRef>>,
 }
 
 /// What a key column may be.
@@ -104,19 +106,33 @@ impl KeyLookup {
             types: vec![values.data_type().clone()],
             allowed: vec![vec![KeyValue::AnyOf(values)]],
             is_all: false,
+            routed: None,
         }
+    }
+
+    /// The look-up of some of these keys, one array for each key column, through the index of a partition.
+    pub(crate) fn in_partition(&self, index: IndexId, keys: Vec<ArrayRef>) -> KeyLookup {
+        let (name, allowed, types) = (self.name.clone(), Vec::new(), Vec::new());
+        KeyLookup { index: Some(index), name, allowed, types, is_all: self.is_all, routed: Some(keys) }
     }
 
     /// The row ids that a predicate lists for the column that has them.
     pub(crate) fn of_row_ids(predicate: &Expr, column: &Field) -> Option<KeyLookup> {
         let (allowed, types) =
             (vec![allowed_values(predicate, column, None)?], vec![column.data_type().clone()]);
-        Some(KeyLookup { index: None, name: "row id".to_owned(), allowed, types, is_all: false })
+        Some(KeyLookup {
+            index: None,
+            name: "row id".to_owned(),
+            allowed,
+            types,
+            is_all: false,
+            routed: None,
+        })
     }
 
     /// How many keys.
     pub(crate) fn rows(&self) -> usize {
-        keys_of(&self.allowed)
+        self.routed.iter().flatten().next().map_or_else(|| keys_of(&self.allowed), |keys| keys.len())
     }
 
     /// Whether there are more keys than are worth to be looked up: lists that were not known when it was planned may be long.
@@ -136,6 +152,9 @@ impl KeyLookup {
 
     /// The keys as storage wants them: an array a key column; each key once. `None` if there are none: NULL is no key.
     pub(crate) fn arrays(&self) -> Result<Option<Vec<ArrayRef>>> {
+        if self.routed.is_some() {
+            return Ok(self.routed.clone());
+        }
         let of_column = |(allowed, ty): (&Vec<KeyValue>, &DataType)| match allowed.as_slice() {
             [one] => one.values(ty),
             several => {
@@ -192,7 +211,7 @@ pub(crate) fn find(
     let types: Vec<DataType> = fields.iter().map(|field| field.data_type().clone()).collect();
     // Of other types equal values may have different keys, or unequal ones be written alike.
     let is_all = conjuncts.len() == fields.len() && types.iter().all(DataType::is_integer);
-    Some(KeyLookup { index: Some(index.id), name: index.name.clone(), allowed, types, is_all })
+    Some(KeyLookup { index: Some(index.id), name: index.name.clone(), allowed, types, is_all, routed: None })
 }
 
 /// The constants that a predicate confines a column to: `c = 1`, `c IN (1, 2)`, `c = 1 OR c = 2`.

@@ -10,6 +10,7 @@ pub(crate) mod join_keys;
 pub(crate) mod key_lookup;
 mod ordered;
 pub(crate) mod parameterized;
+pub(crate) mod partitions;
 mod read;
 mod sample;
 pub(crate) mod sort_bound;
@@ -21,6 +22,7 @@ use crate::expressions::columns::{Output, ScanColumn, substitute};
 use crate::scan::filter::{Predicate, indexed_column};
 use crate::scan::key_lookup::KeyLookup;
 use crate::scan::parameterized::ENTRY_COST;
+use crate::scan::partitions::PrunedNames;
 use crate::scan::sample::Sampler;
 use crate::scan::sort_bound::SortBound;
 use crate::{MergeJoins, SearchSettings};
@@ -222,6 +224,10 @@ impl DisplayAs for CollectionScanExec {
         let schema = self.schema();
         let columns: Vec<&str> = schema.fields().iter().map(|field| field.name().as_str()).collect();
         write!(f, "CollectionScan: {} columns=[{}]", self.table.name, columns.join(", "))?;
+        let statement = self.planning_statement().and_then(|statement| statement.upgrade());
+        let pruned =
+            statement.and_then(|it| PrunedNames::of(it.as_ref(), &self.table, self.predicate.as_ref()));
+        pruned.iter().try_for_each(|pruned| write!(f, "{pruned}"))?;
         if let Some(lookup) = &self.lookup {
             write!(f, ", key lookup={} ({} keys)", lookup.name, lookup.rows())?;
         }

@@ -1,6 +1,7 @@
 //! Reads a whole table in the order of a btree index, a batch at a time. Merge joins read their sides this way.
 
 use super::CollectionScanExec;
+use super::partitions::{column_in, index_in};
 use crate::context::{Statement, running_statement};
 use arrow::array::{Array, UInt32Array};
 use arrow::compute::{SortOptions, take_record_batch};
@@ -17,7 +18,7 @@ use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, Sched
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::sorts::streaming_merge::StreamingMergeBuilder;
 use datafusion::physical_plan::statistics::StatisticsArgs;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::stream::{EmptyRecordBatchStream, RecordBatchStreamAdapter};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use futures::{TryStreamExt, stream};
 use quiver_base::{Error, IndexId, Result, RowId, ShardId, batch_bytes};
@@ -79,7 +80,39 @@ impl OrderedScanExec {
             metrics: ExecutionPlanMetricsSet::new(),
         })
     }
+
+    /// The shards to merge: those of the table, or of the partitions that the filter allows.
+    fn shards(&self, statement: &dyn Statement) -> Result<Vec<OrderedShard>> {
+        let root = &self.scan.table;
+        let in_partition = |scan: CollectionScanExec| {
+            let mut wanted = FirstRows::clone(&self.wanted);
+            for key in &mut wanted.order_by {
+                key.column = column_in(&scan.table, root, key.column)?;
+            }
+            let index = index_in(statement, &scan.table, root, self.index)?;
+            Ok(OrderedScanExec { scan, index, wanted: Arc::new(wanted), ..self.clone() })
+        };
+        let tables: Vec<OrderedScanExec> = match root.is_partitioned() {
+            true => {
+                self.scan.partition_scans(statement)?.into_iter().map(in_partition).collect::<Result<_>>()?
+            }
+            false => vec![self.clone()],
+        };
+        let mut shards = Vec::new();
+        for exec in tables.into_iter().map(Arc::new) {
+            let table = &exec.scan.table;
+            statement.count_scan(table, Some(exec.index));
+            let filter = exec.scan.predicate.as_ref().map(|it| it.prepare(statement)).transpose()?;
+            let snapshots = table.shards.iter().zip(statement.snapshots(table)?);
+            shards
+                .extend(snapshots.map(|(shard, snapshot)| (exec.clone(), filter.clone(), *shard, snapshot)));
+        }
+        Ok(shards)
+    }
 }
+
+/// A shard with the operator and the filter that are bound to its table.
+type OrderedShard = (Arc<OrderedScanExec>, Option<Arc<dyn RowFilter>>, ShardId, Arc<Snapshot>);
 
 /// Reads one shard, a fetch at a time. It holds no thread between fetches: a join of many shards would take all that there are.
 struct ShardReader {
@@ -186,30 +219,30 @@ impl ExecutionPlan for OrderedScanExec {
     }
 
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> DfResult<SendableRecordBatchStream> {
-        let (statement, shards) = (running_statement(&task)?, self.scan.table.shards.len());
-        statement.count_scan(&self.scan.table, Some(self.index));
+        let statement = running_statement(&task)?;
+        let shards = self.shards(statement.as_ref()).map_err(to_datafusion)?;
+        if shards.is_empty() {
+            return Ok(Box::pin(EmptyRecordBatchStream::new(self.schema())));
+        }
         let reservation = || MemoryConsumer::new("OrderedScan").register(task.memory_pool());
         let fetch_bytes = match task.memory_pool().memory_limit() {
             MemoryLimit::Finite(limit) => FETCH_BYTES_MAX.min(limit / FETCH_SHARE),
             _ => FETCH_BYTES_MAX,
-        } / shards;
-        let (exec, batch_rows) = (Arc::new(self.clone()), task.session_config().batch_size());
-        let filter = self.scan.predicate.as_ref().map(|predicate| predicate.prepare(statement.as_ref()));
-        let filter = filter.transpose().map_err(to_datafusion)?;
-        let snapshots = statement.snapshots(&self.scan.table).map_err(to_datafusion)?;
-        let reader = |(shard, snapshot): (&ShardId, _)| ShardReader {
-            exec: exec.clone(),
+        } / shards.len();
+        let batch_rows = task.session_config().batch_size();
+        let reader = |(exec, filter, shard, snapshot): OrderedShard| ShardReader {
+            exec,
             statement: statement.clone(),
-            shard: *shard,
+            shard,
             snapshot,
-            filter: filter.clone(),
+            filter,
             position: IndexPosition::default(),
             fetch_rows: FIRST_ROWS,
             fetch_bytes,
             batch_rows,
             memory: reservation(),
         };
-        let readers = self.scan.table.shards.iter().zip(snapshots).map(reader);
+        let readers = shards.into_iter().map(reader);
         StreamingMergeBuilder::new()
             .with_streams(readers.map(ShardReader::into_stream).collect())
             .with_schema(self.schema())

@@ -32,6 +32,8 @@ use tokio::sync::mpsc::Sender;
 
 /// Batches that wait for the reader of a scan.
 const BATCHES_QUEUED_MAX: usize = 2;
+/// With this many table partitions for each task, differences in their sizes even out.
+const PARTITIONS_PER_TASK_MIN: usize = 4;
 
 pub(super) fn start(
     scan: &CollectionScanExec,
@@ -49,6 +51,7 @@ pub(super) fn start(
         left: scan.limit().unwrap_or(usize::MAX),
         scan: Cow::Owned(scan.clone()),
         partition,
+        tasks: scan.partitions(),
         query,
         snapshots: None,
         out,
@@ -108,6 +111,8 @@ pub(super) enum Out {
 pub(super) struct Reader<'a> {
     pub(super) scan: Cow<'a, CollectionScanExec>,
     pub(super) partition: usize,
+    /// The number of tasks that share the rows of `scan`.
+    pub(super) tasks: usize,
     pub(super) query: Arc<dyn Statement>,
     /// If they have been asked for.
     pub(super) snapshots: Option<Vec<Arc<Snapshot>>>,
@@ -148,6 +153,37 @@ impl Reader<'_> {
     pub(super) fn run(mut self) -> Result<Vec<RecordBatch>> {
         let elapsed = self.measured.as_ref().map(|measured| measured.baseline.elapsed_compute().clone());
         let timer = elapsed.as_ref().map(Time::timer);
+        match self.scan.table.is_partitioned() {
+            true => self.read_partitions()?,
+            false => self.read_table()?,
+        }
+        drop(timer);
+        Ok(self.found())
+    }
+
+    /// Reads the leaf partitions one after the other. The tasks of the scan take whole partitions by turns if there are many, or if each
+    /// yields only its first rows, and otherwise share every partition as they would share a table.
+    fn read_partitions(&mut self) -> Result<()> {
+        let mut scans = self.scan.partition_scans(self.query.as_ref())?;
+        if self.scan.wanted.is_some() || scans.len() >= self.tasks * PARTITIONS_PER_TASK_MIN {
+            scans = scans.into_iter().skip(self.partition).step_by(self.tasks).collect();
+            (self.partition, self.tasks) = (0, 1);
+        }
+        // The snapshots keep the rows of a partition that is dropped while an earlier one is read.
+        let snapshots =
+            scans.iter().map(|scan| self.query.snapshots(&scan.table)).collect::<Result<Vec<_>>>()?;
+        for (scan, snapshots) in scans.into_iter().zip(snapshots) {
+            if self.left == 0 || self.is_full || matches!(&self.out, Out::Sent(out) if out.is_closed()) {
+                break;
+            }
+            self.query.check_cancel()?;
+            (self.scan, self.snapshots) = (Cow::Owned(scan), Some(snapshots));
+            self.read_table()?;
+        }
+        Ok(())
+    }
+
+    fn read_table(&mut self) -> Result<()> {
         let snapshots = match self.snapshots.take() {
             Some(snapshots) => snapshots,
             None => self.query.snapshots(&self.scan.table)?,
@@ -168,8 +204,7 @@ impl Reader<'_> {
         } else {
             self.scan_parts(&shards, &layout, filter)?;
         }
-        drop(timer);
-        Ok(self.found())
+        Ok(())
     }
 
     /// The batches that were not sent.
@@ -218,7 +253,7 @@ impl Reader<'_> {
                 self.query.count_scan(&self.scan.table, index);
             }
             // By what no filter changes: another partition may have been told of other indexes, or of none.
-            parts.retain(|it| (it.part + it.piece) as usize % self.scan.partitions() == self.partition);
+            parts.retain(|it| (it.part + it.piece) as usize % self.tasks == self.partition);
             if newest_first {
                 parts.reverse();
             }
@@ -444,7 +479,7 @@ impl CollectionScanExec {
     pub(super) fn stored_columns(&self) -> Vec<ColumnId> {
         let stored = |column| match column {
             ScanColumn::Stored(id) => Some(id),
-            ScanColumn::Shard | ScanColumn::Row => None,
+            ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
         };
         self.outputs().filter_map(stored).collect()
     }
@@ -463,6 +498,7 @@ impl CollectionScanExec {
                 ScanColumn::Shard => {
                     Arc::new(Int64Array::from(vec![shard.0 as i64; row_ids.len()])) as ArrayRef
                 }
+                ScanColumn::Table => Arc::new(Int64Array::from_value(self.table.id.0.into(), row_ids.len())),
                 ScanColumn::Row => Arc::new(row_ids.iter().map(|row| row.0 as i64).collect::<Int64Array>()),
             })
             .collect()

@@ -6,10 +6,12 @@ use crate::context::Statement;
 use crate::expressions::params::Expected;
 use crate::scan::filter::Predicate;
 use crate::scan::join_keys::unique_key;
+use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, SortField};
 use parking_lot::Mutex;
 use quiver_base::ColumnId;
+use quiver_cluster::Table;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -22,15 +24,27 @@ const RUN_ROWS: usize = 64;
 pub(crate) struct Sampler {
     statement: Weak<dyn Statement>,
     expected: Weak<Expected>,
+    /// The tables to take rows from: the scanned one, or some of its partitions.
+    tables: Vec<Arc<Table>>,
     pub(super) passing_share: OnceLock<Option<f64>>,
     distinct: Mutex<HashMap<ColumnId, Option<f64>>>,
 }
 
 impl Sampler {
-    pub(super) fn new(statement: &Arc<dyn Statement>, expected: Option<&Arc<Expected>>) -> Arc<Sampler> {
+    pub(super) fn new(
+        statement: &Arc<dyn Statement>,
+        expected: Option<&Arc<Expected>>,
+        tables: Vec<Arc<Table>>,
+    ) -> Arc<Sampler> {
         let (statement, expected) =
             (Arc::downgrade(statement), expected.map_or_else(Weak::new, Arc::downgrade));
-        Arc::new(Sampler { statement, expected, passing_share: OnceLock::new(), distinct: Mutex::default() })
+        Arc::new(Sampler {
+            statement,
+            expected,
+            tables,
+            passing_share: OnceLock::new(),
+            distinct: Mutex::default(),
+        })
     }
 }
 
@@ -70,11 +84,26 @@ impl CollectionScanExec {
     }
 
     fn sample(&self, statement: &dyn Statement, columns: &[ColumnId]) -> Option<RecordBatch> {
-        // Planning does not wait for another machine.
-        let snapshot =
-            statement.snapshots(&self.table).ok()?.into_iter().next().filter(|it| it.is_local())?;
-        let rows = snapshot.sample_runs(RUNS, RUN_ROWS).ok().filter(|rows| !rows.is_empty())?;
-        snapshot.fetch(&statement.layout(&self.table), &rows, columns).ok()
+        let tables = &self.sampler.as_ref()?.tables;
+        let of_table = |table: &Arc<Table>| {
+            let own = |id: &ColumnId| table.counterpart(&self.table, *id).map(|column| column.id);
+            let columns = columns.iter().map(own).collect::<Option<Vec<_>>>()?;
+            // Planning does not wait for another machine.
+            let snapshot = statement.snapshots(table).ok()?.into_iter().next().filter(|it| it.is_local())?;
+            let rows =
+                snapshot.sample_runs(RUNS / tables.len(), RUN_ROWS).ok().filter(|rows| !rows.is_empty())?;
+            snapshot.fetch(&statement.layout(table), &rows, &columns).ok()
+        };
+        let mut samples: Vec<RecordBatch> = tables.iter().filter_map(of_table).collect();
+        match samples.as_slice() {
+            [first, _, ..] => concat_batches(&first.schema(), &samples).ok(),
+            _ => samples.pop(),
+        }
+    }
+
+    /// The statement that has planned the scan, for as long as it runs.
+    pub(crate) fn planning_statement(&self) -> Option<Weak<dyn Statement>> {
+        self.sampler.as_ref().map(|sampler| sampler.statement.clone())
     }
 }
 

@@ -6,6 +6,7 @@ use crate::expressions::params::Expected;
 use crate::scan::filter::Predicate;
 use crate::scan::join_keys::unique_key;
 use crate::scan::key_lookup::{self, KeyLookup};
+use crate::scan::partitions::{SampledPartitions, rough_rows};
 use crate::scan::sample::Sampler;
 use crate::scan::{CollectionScanExec, PARALLEL_SCAN_ROWS_MIN};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -18,7 +19,7 @@ use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::{BoxFuture, ready};
-use quiver_base::{ColumnId, FIELD_ID_KEY};
+use quiver_base::{ColumnId, FIELD_ID_KEY, SqlType};
 use quiver_cluster::Table;
 use quiver_types::to_datafusion;
 use std::sync::Arc;
@@ -27,6 +28,8 @@ use std::sync::Arc;
 pub const SHARD_COLUMN: &str = "__quiver_shard";
 /// Hidden column (bigint): the row's id in its shard.
 pub const ROW_COLUMN: &str = "__quiver_row";
+/// Hidden column (oid): the partition that stores the row. Only in partitioned tables made with [`CollectionTable::in_query`].
+pub const TABLE_COLUMN: &str = "__quiver_table";
 
 /// A table provider over a catalog table. Holds no snapshot: a scan finds the statement's through the task context.
 #[derive(Debug)]
@@ -42,6 +45,25 @@ pub struct CollectionTable {
 impl CollectionTable {
     /// A provider for `table`.
     pub fn new(table: Arc<Table>, with_row_refs: bool) -> Arc<CollectionTable> {
+        CollectionTable::with_hidden_columns(table, false, with_row_refs)
+    }
+
+    /// A provider for a table that a query names, and of which it may therefore ask for `tableoid`.
+    pub fn in_query(table: Arc<Table>, with_row_refs: bool) -> Arc<CollectionTable> {
+        let with_table = table.is_partitioned();
+        CollectionTable::with_hidden_columns(table, with_table, with_row_refs)
+    }
+
+    fn with_hidden_columns(
+        mut table: Arc<Table>,
+        with_table: bool,
+        with_row_refs: bool,
+    ) -> Arc<CollectionTable> {
+        if table.indexes.iter().any(|index| !table.is_valid_index(index.id)) {
+            let indexes =
+                table.indexes.iter().filter(|index| table.is_valid_index(index.id)).cloned().collect();
+            table = Arc::new(Table { indexes, ..Table::clone(&table) });
+        }
         let mut fields = Vec::new();
         let mut columns = Vec::new();
         for column in table.columns.iter().filter(|column| !column.dropped) {
@@ -49,6 +71,10 @@ impl CollectionTable {
             // makes NULLs of the column.
             fields.push(stored_field(column.ty.field(&column.name, true), column.id));
             columns.push(ScanColumn::Stored(column.id));
+        }
+        if with_table {
+            fields.push(SqlType::Oid.field(TABLE_COLUMN, true));
+            columns.push(ScanColumn::Table);
         }
         if with_row_refs {
             fields.push(Field::new(SHARD_COLUMN, DataType::Int64, false));
@@ -126,15 +152,32 @@ impl TableProvider for CollectionTable {
 }
 
 impl CollectionTable {
-    /// About how many rows pass, if indexes know; what fails does so when the query runs.
-    fn passing_rows(&self, statement: &dyn Statement, predicate: &Predicate) -> Option<u64> {
-        let (filter, layout) = (predicate.prepare(statement).ok()?, statement.layout(&self.table));
-        let snapshots = statement.snapshots(&self.table).ok()?;
-        // A plan does not wait for another machine.
-        if !snapshots.iter().all(|snapshot| snapshot.is_local()) {
-            return None;
+    /// Estimates the rows that a scan reads. `counts_passing`: also those that pass the predicate.
+    fn estimate(
+        &self,
+        statement: &dyn Statement,
+        predicate: Option<&Arc<Predicate>>,
+        counts_passing: bool,
+    ) -> quiver_base::Result<Estimate> {
+        let counted = predicate.filter(|_| counts_passing);
+        if !self.table.is_partitioned() {
+            let passing = counted.and_then(|predicate| passing_rows(statement, &self.table, predicate));
+            return Ok(Estimate {
+                rows: rough_rows(statement, &self.table)?,
+                passing,
+                tables: vec![self.table.clone()],
+            });
         }
-        snapshots.iter().map(|snapshot| snapshot.passing_rows(&layout, filter.as_ref()).ok()?).sum()
+        let sample = SampledPartitions::new(statement, &self.table, &self.columns, predicate)?;
+        let (mut rows, mut passing) = (0, counted.filter(|_| sample.is_resolved).map(|_| 0));
+        for (table, predicate) in &sample.tables {
+            let own = rough_rows(statement, table)?;
+            let own_passing =
+                || predicate.as_ref().map_or(Some(own), |it| passing_rows(statement, table, it));
+            (rows, passing) = (rows + own, passing.and_then(|sum: u64| Some(sum + own_passing()?)));
+        }
+        let (rows, passing) = (sample.scaled(rows), passing.map(|passing| sample.scaled(passing)));
+        Ok(Estimate { rows, passing, tables: sample.tables.into_iter().map(|(table, _)| table).collect() })
     }
 
     /// A scan of some columns of all rows.
@@ -169,34 +212,25 @@ impl CollectionTable {
                 None => None,
             };
         let statement = statement(state.config());
-        let rows_estimate = match &statement {
-            Some(statement) => {
-                let snapshots = statement.snapshots(&self.table).map_err(to_datafusion)?;
-                Some(snapshots.iter().map(|snapshot| snapshot.rows_estimate()).sum())
-            }
-            None => None,
-        };
         let predicate = match predicate {
             Some(expr) => Some(Predicate::new(expr, &self.schema, &self.columns)?),
             None => None,
         };
-        let passing = match (&statement, &predicate) {
-            (Some(statement), Some(predicate)) if lookup.is_none() => {
-                let count = || self.passing_rows(statement.as_ref(), predicate);
-                match state.config().get_extension::<Expected>() {
-                    Some(expected) => expected.with(count),
-                    None => count(),
-                }
-            }
-            _ => None,
+        let expected = state.config().get_extension::<Expected>();
+        let estimate = |statement: &Arc<dyn Statement>| {
+            let estimate = || self.estimate(statement.as_ref(), predicate.as_ref(), lookup.is_none());
+            expected.as_ref().map_or_else(estimate, |expected| expected.with(estimate)).map_err(to_datafusion)
         };
+        let estimate = statement.as_ref().map(estimate).transpose()?;
+        let (rows_estimate, passing) =
+            (estimate.as_ref().map(|it| it.rows), estimate.as_ref().and_then(|it| it.passing));
         let parallel = lookup.is_none() && rows_estimate.is_none_or(|rows| rows >= PARALLEL_SCAN_ROWS_MIN);
         let scan = self.plain_scan(
             projection.cloned().unwrap_or_else(|| (0..self.columns.len()).collect()),
             if parallel { state.config().target_partitions() } else { 1 },
         )?;
-        let expected = state.config().get_extension::<Expected>();
-        let sampler = statement.as_ref().map(|statement| Sampler::new(statement, expected.as_ref()));
+        let sampled = statement.as_ref().zip(estimate);
+        let sampler = sampled.map(|(statement, it)| Sampler::new(statement, expected.as_ref(), it.tables));
         Ok(Arc::new(
             CollectionScanExec { sampler, ..scan }
                 .with_known_predicate(predicate)
@@ -208,6 +242,25 @@ impl CollectionTable {
                 .with_settings(statement.map(|statement| statement.search())),
         ))
     }
+}
+
+/// What planning expects of a scan.
+struct Estimate {
+    rows: u64,
+    passing: Option<u64>,
+    /// The tables that the estimate was made from.
+    tables: Vec<Arc<Table>>,
+}
+
+/// About how many rows pass, if indexes know; what fails does so when the query runs.
+fn passing_rows(statement: &dyn Statement, table: &Arc<Table>, predicate: &Predicate) -> Option<u64> {
+    let (filter, layout) = (predicate.prepare(statement).ok()?, statement.layout(table));
+    let snapshots = statement.snapshots(table).ok()?;
+    // A plan does not wait for another machine.
+    if !snapshots.iter().all(|snapshot| snapshot.is_local()) {
+        return None;
+    }
+    snapshots.iter().map(|snapshot| snapshot.passing_rows(&layout, filter.as_ref()).ok()?).sum()
 }
 
 /// Whether a column of a scanned table is NOT NULL, if it is a unique key by itself.
@@ -226,7 +279,7 @@ fn can_push(filter: &Expr) -> bool {
             Expr::ScalarSubquery(_) | Expr::InSubquery(_) | Expr::Exists(_) | Expr::OuterReferenceColumn(..)
         ))
     });
-    let names_row = |name: &str| name == SHARD_COLUMN || name == ROW_COLUMN;
+    let names_row = |name: &str| matches!(name, SHARD_COLUMN | ROW_COLUMN | TABLE_COLUMN);
     let has_row_ref = filter.column_refs().iter().any(|column| names_row(&column.name));
     !filter.is_volatile() && !has_subquery.unwrap_or(true) && !has_row_ref
 }

@@ -89,14 +89,15 @@ impl FilteredSearch<'_> {
     /// The candidates of the first round and the estimated cost of the bitmap. `None` if the bitmap is cached or cheap, or if the
     /// filter is too selective for a sample to tell how many candidates it needs.
     fn first_round(&self, filter: &dyn RowFilter) -> Option<(usize, u64)> {
-        let (layout, snapshots) = (&self.view.layout, || self.view.shards.iter().map(|(_, it)| it));
+        let (layout, snapshots) = (&self.view.layout, || self.view.snapshots().map(|(snapshot, _)| snapshot));
         let rows: u64 = snapshots().map(|snapshot| snapshot.rows_without_bitmap(filter)).sum();
         if rows == 0 || filter.columns().is_empty() || is_volatile(self.predicate.0.expr()) {
             return None;
         }
         let row_nanos = row_nanos(self.predicate.0.expr(), self.predicate.1);
         let pays = |rows: &u64| rows * row_nanos > ROUND_NANOS;
-        let by_index = || snapshots().map(|it| it.passing_rows(layout, filter).ok()?).sum::<Option<u64>>();
+        let by_index =
+            || self.view.snapshots().map(|(it, own)| it.passing_rows(own, filter).ok()?).sum::<Option<u64>>();
         let rows = Some(rows).filter(pays).map(|rows| by_index().map_or(rows, |found| found.min(rows)));
         let budget = rows.filter(pays)? * row_nanos;
         let sample =

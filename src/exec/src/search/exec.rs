@@ -6,10 +6,11 @@ use super::output::Outputs;
 use super::run::Search;
 use crate::QueryContext;
 use crate::SearchSettings;
-use crate::context::{BATCH_ROWS, running_statement};
+use crate::context::{BATCH_ROWS, Statement, running_statement};
 use crate::expressions::columns::{Output, substitute};
 use crate::operators::rounds::candidates_for;
 use crate::scan::CollectionScanExec;
+use crate::scan::partitions::{PrunedNames, Selected};
 use crate::search::shards::Values;
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
@@ -35,7 +36,7 @@ use quiver_index::{Metric, VectorIndexKind};
 use quiver_storage::TableLayout;
 use quiver_types::to_datafusion;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// The k nearest rows that pass a filter, nearest first.
 #[derive(Clone, Debug)]
@@ -48,6 +49,8 @@ pub(crate) struct VectorTopKExec {
     metrics: SearchMetrics,
     layout: Option<Arc<TableLayout>>,
     pace: Pace,
+    /// The statement by whose catalog EXPLAIN shows partitions.
+    planned_by: Option<Weak<dyn Statement>>,
 }
 
 impl VectorTopKExec {
@@ -61,7 +64,16 @@ impl VectorTopKExec {
         let properties = properties(EquivalenceProperties::new(schema));
         let outputs = Outputs::new(outputs, search.within.clone(), &search.source.table_schema)?;
         let (settings, layout, (metrics, pace)) = (scan.settings, scan.layout.clone(), Default::default());
-        Ok(VectorTopKExec { search, outputs, settings, properties, metrics, layout, pace })
+        Ok(VectorTopKExec {
+            search,
+            outputs,
+            settings,
+            properties,
+            metrics,
+            layout,
+            pace,
+            planned_by: scan.planning_statement(),
+        })
     }
 
     /// The search in place of a sort in this order.
@@ -175,7 +187,20 @@ impl DisplayAs for VectorTopKExec {
     fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let search = &self.search;
         write!(f, "VectorTopK: {} ", search.source.table.name)?;
+        let statement = self.planned_by.as_ref().and_then(Weak::upgrade);
+        let pruned = statement
+            .as_deref()
+            .and_then(|it| PrunedNames::of(it, &search.source.table, search.predicate.as_ref()));
+        let has_index = |partition: &Selected| {
+            statement
+                .as_deref()
+                .is_some_and(|it| matches!(search.source.index_of(it, &partition.table), Ok(Some(_))))
+        };
+        let has_own_indexes = pruned.iter().filter_map(|it| it.selected.as_ref()).flatten().any(has_index);
         match (&search.source.index, self.settings) {
+            (None, Some(settings)) if settings.use_index && has_own_indexes => {
+                write!(f, "indexes of partitions")?
+            }
             (Some(_), Some(settings)) if !settings.use_index => write!(f, "exact")?,
             (Some(index), Some(settings)) => match index.kind {
                 VectorIndexKind::Hnsw(_) => {
@@ -191,6 +216,7 @@ impl DisplayAs for VectorTopKExec {
             (Values::Bit, Metric::L2) => write!(f, ", metric=hamming")?,
             (_, metric) => write!(f, ", metric={metric}")?,
         }
+        pruned.iter().try_for_each(|pruned| write!(f, "{pruned}"))?;
         write!(f, ", k={}", search.wanted.k)?;
         write!(f, "{}", if search.wanted.ties { " with ties" } else { "" })?;
         write!(f, "{}", if search.null_predicate.is_some() { ", nulls first" } else { "" })?;

@@ -15,6 +15,7 @@
 //! | `branches.rs` | finds the tables to search below joins and UNION ALL |
 //! | `pattern.rs`, `index_choice.rs`, `members.rs` | describe the search of one table |
 //! | `exec.rs`, `run.rs`, `shards.rs` | run that search |
+//! | `partitions.rs` | groups the partitions that the search has to read |
 //! | `candidates.rs` | tests its filter on candidates, unless a bitmap is cheaper |
 
 mod branches;
@@ -25,6 +26,7 @@ mod index_choice;
 mod members;
 mod metrics;
 mod output;
+mod partitions;
 mod pattern;
 mod run;
 mod shards;
@@ -42,7 +44,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{CastExpr, Column, IsNullExpr};
-use datafusion::physical_expr::utils::conjunction_opt;
+use datafusion::physical_expr::utils::{collect_columns, conjunction_opt};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
@@ -112,6 +114,17 @@ impl Goal {
         let key = pipeline.over_table(key.clone())?;
         let Pipeline { scan, outputs, mut filters, members } = pipeline;
         let table = &scan.table_schema;
+        // Storage cannot test `tableoid`, or any other column that it does not store.
+        let is_hidden = |column: &Column| {
+            scan.table_columns.get(column.index()).is_some_and(|it| !matches!(it, ScanColumn::Stored(_)))
+        };
+        if filters
+            .iter()
+            .chain(members.as_ref().map(|it| &it.key))
+            .any(|it| collect_columns(it).iter().any(is_hidden))
+        {
+            return Ok(None);
+        }
         let Some(mut order) = NearestOrder::of(&key, self.options.descending) else { return Ok(None) };
         // A join sees each value once, which is quicker than building a set of more values than there are rows to search.
         let has_too_many =
@@ -132,7 +145,7 @@ impl Goal {
         let column = order.measured.downcast_ref::<Column>().map(Column::index);
         let stored = column.and_then(|column| match scan.table_columns[column] {
             ScanColumn::Stored(id) => Some(id),
-            ScanColumn::Shard | ScanColumn::Row => None,
+            ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
         });
         let index =
             scan.layout.as_ref().and_then(|layout| choose(&scan.table, layout, &order, stored, &filters));
@@ -148,6 +161,7 @@ impl Goal {
             table: scan.table.clone(),
             table_schema: table.clone(),
             table_columns: scan.table_columns.clone(),
+            owners: Vec::new(),
             column: column.filter(|_| computed.is_none()),
             index,
             metric: order.metric,

@@ -2,11 +2,12 @@
 
 use super::members::Members;
 use super::metrics::SearchMetrics;
+use super::partitions::{ShardGroup, merged};
 use crate::context::Statement;
 use crate::expressions::resolve::without_rows;
 use crate::scan::filter::Predicate;
 use crate::scan::indexed_expressions::{sparse_vector, zeros_and_ones};
-use crate::search::shards::{Nearest, QueryVector, TableView, Values, VectorSource, Wanted};
+use crate::search::shards::{Nearest, QueryVector, Values, VectorSource, Wanted};
 use arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::Schema;
@@ -43,7 +44,11 @@ pub(super) struct Search {
 impl Search {
     /// Whether all that it reads is in memory or in files of this machine.
     pub(super) fn is_local(&self, statement: &dyn Statement) -> quiver_base::Result<bool> {
-        let snapshots = statement.snapshots(&self.source.table)?;
+        // The values of a subquery prune only once it has run.
+        if self.members.is_some() && self.source.table.is_partitioned() {
+            return Ok(false);
+        }
+        let snapshots = self.snapshots(statement)?;
         let is_spread = statement.query_nodes().is_some_and(|(nodes, mode)| nodes.spreads(&snapshots, mode));
         Ok(!is_spread && snapshots.iter().all(|snapshot| snapshot.is_local()))
     }
@@ -71,17 +76,27 @@ impl Search {
         fetched: &[usize],
     ) -> Result<RecordBatch> {
         statement.check_cancel().map_err(to_datafusion)?;
-        let view = TableView::new(statement, &self.source.table).map_err(to_datafusion)?;
+        let (whole, partitions);
+        let groups: &[ShardGroup<'_>] = if self.source.table.is_partitioned() {
+            partitions = self.partition_groups(statement).map_err(to_datafusion)?;
+            &partitions
+        } else {
+            whole = [self.whole_table(statement).map_err(to_datafusion)?];
+            &whole
+        };
         let memory = MemoryConsumer::new("VectorTopK").register(memory);
-        memory.try_grow(self.wanted.k.min(view.row_count() as usize) * HIT_BYTES)?;
+        let hits = groups.iter().map(|group| self.wanted.k.min(group.view.row_count() as usize));
+        memory.try_grow(hits.sum::<usize>() * HIT_BYTES)?;
         let query = query_vector(&self.query, self.source.values)?;
         let Some(query) = &query else {
             // All distances are NULL, so any rows are the nearest.
-            return self.any_rows(statement, &view, self.predicate.as_ref(), fetched);
+            return self.any_rows(statement, groups, |group| group.predicate.clone(), fetched);
         };
         let mut wanted = self.wanted;
         let nulls = match &self.null_predicate {
-            Some(nulls) => Some(self.any_rows(statement, &view, Some(nulls), fetched)?),
+            Some(_) => {
+                Some(self.any_rows(statement, groups, |group| group.null_predicate.clone(), fetched)?)
+            }
             None => None,
         };
         let null_rows = nulls.as_ref().map_or(0, RecordBatch::num_rows);
@@ -89,25 +104,35 @@ impl Search {
             return Ok(nulls.unwrap_or_else(|| RecordBatch::new_empty(Arc::new(Schema::empty()))));
         }
         wanted.k -= null_rows;
-        let predicate = self.predicate.as_deref();
-        let nearest = self
-            .source
-            .nearest(&view, statement, query, wanted, predicate, fetched)
-            .map_err(to_datafusion)?;
-        if let Some(metrics) = metrics {
-            metrics.record(&nearest);
-        }
-        let Nearest { mut hits, stats, spread, .. } = nearest;
-        let index = self.source.index.as_ref().filter(|_| statement.search().use_index);
-        statement.count_scan(&self.source.table, index.map(|index| index.id));
-        if stats.filtered_by.is_some() {
-            statement.count_scan(&self.source.table, stats.filtered_by);
-        }
-        if nulls.is_some() {
-            hits.retain(|hit| hit.hit.distance.is_some());
-        }
-        let view = spread.map_or(view, |spread| spread.view);
-        let rows = self.source.fetch(&view, &hits, fetched).map_err(to_datafusion)?;
+        let search = |ShardGroup { source, view, predicate, .. }: &ShardGroup<'_>| {
+            let nearest = source.nearest(view, statement, query, wanted, predicate.as_deref(), fetched)?;
+            if let Some(metrics) = metrics {
+                metrics.record(&nearest);
+            }
+            let Nearest { mut hits, stats, spread, .. } = nearest;
+            let index = source.index.as_ref().filter(|_| statement.search().use_index);
+            statement.count_scan(&source.table, index.map(|index| index.id));
+            if stats.filtered_by.is_some() {
+                statement.count_scan(&source.table, stats.filtered_by);
+            }
+            if nulls.is_some() {
+                hits.retain(|hit| hit.hit.distance.is_some());
+            }
+            let rows = source.fetch(spread.as_ref().map_or(view, |spread| &spread.view), &hits, fetched)?;
+            quiver_base::Result::Ok((rows, hits))
+        };
+        let rows = match groups {
+            [only] => search(only).map_err(to_datafusion)?.0,
+            _ => {
+                let found = groups.iter().map(|group| {
+                    search(group)
+                        .map(|(rows, hits)| (rows, hits.iter().map(|hit| hit.hit.distance).collect()))
+                });
+                let found = found.collect::<quiver_base::Result<_>>().map_err(to_datafusion)?;
+                merged(Arc::new(self.source.table_schema.project(fetched)?), found, wanted)
+                    .map_err(to_datafusion)?
+            }
+        };
         let rows = self.in_exact_order(rows, query, fetched)?;
         Ok(match nulls {
             Some(nulls) => concat_batches(&rows.schema(), [&nulls, &rows])?,
@@ -118,13 +143,22 @@ impl Search {
     fn any_rows(
         &self,
         statement: &dyn Statement,
-        view: &TableView,
-        predicate: Option<&Arc<Predicate>>,
+        groups: &[ShardGroup<'_>],
+        predicate: impl Fn(&ShardGroup<'_>) -> Option<Arc<Predicate>>,
         fetched: &[usize],
     ) -> Result<RecordBatch> {
-        let limit = if self.wanted.ties { usize::MAX } else { self.wanted.k };
-        let filter = predicate.map(|it| it.prepare(statement)).transpose().map_err(to_datafusion)?;
-        self.source.any_rows(view, fetched, limit, filter).map_err(to_datafusion)
+        let (mut left, mut batches) = (if self.wanted.ties { usize::MAX } else { self.wanted.k }, Vec::new());
+        for group in groups {
+            let filter =
+                predicate(group).map(|it| it.prepare(statement)).transpose().map_err(to_datafusion)?;
+            let rows = group.source.any_rows(&group.view, fetched, left, filter).map_err(to_datafusion)?;
+            left -= rows.num_rows();
+            batches.push(rows);
+            if left == 0 {
+                break;
+            }
+        }
+        Ok(concat_batches(&Arc::new(self.source.table_schema.project(fetched)?), &batches)?)
     }
 
     /// A cosine's search score has fewer digits than the distance function's result: rows that are shown with it are put in

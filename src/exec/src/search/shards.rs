@@ -10,11 +10,12 @@ use arrow::array::{ArrayRef, Int64Array, UInt32Array};
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, SqlState};
+use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, SqlState, TableId};
 use quiver_cluster::{NodeShare, SpreadSearch, Table};
 use quiver_index::{Effort, Metric, SparseVector, VectorIndexKind};
 use quiver_storage::{
-    Hit, RowFilter, ScanRequest, SearchStats, Snapshot, TableLayout, VectorQuery, search_each,
+    Hit, PartitionLayout, RowFilter, ScanRequest, SearchStats, Snapshot, TableLayout, VectorQuery,
+    search_each, search_partitions,
 };
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -41,6 +42,8 @@ pub(crate) struct VectorSource {
     /// All columns of the table provider.
     pub(crate) table_schema: SchemaRef,
     pub(crate) table_columns: Arc<[ScanColumn]>,
+    /// The further partitions whose shards are searched with those of `table`, by shard in ascending order.
+    pub(crate) owners: Vec<(ShardId, TableId)>,
     /// The vector column, by position in `table_schema`; `None` if an expression is measured.
     pub(crate) column: Option<usize>,
     /// The index to search through.
@@ -118,13 +121,21 @@ pub(crate) struct ShardHit {
 pub(crate) struct TableView {
     pub(crate) shards: Vec<(ShardId, Arc<Snapshot>)>,
     pub(crate) layout: Arc<TableLayout>,
+    /// The layout of each shard if they belong to several partitions, and otherwise empty. Rows are fetched by `layout` in both cases.
+    pub(crate) partitions: Vec<PartitionLayout>,
 }
 
 impl TableView {
     pub(crate) fn new(statement: &dyn Statement, table: &Arc<Table>) -> Result<TableView> {
         let snapshots = statement.snapshots(table)?;
         let shards = table.shards.iter().copied().zip(snapshots).collect();
-        Ok(TableView { shards, layout: statement.layout(table) })
+        Ok(TableView { shards, layout: statement.layout(table), partitions: Vec::new() })
+    }
+
+    /// Each snapshot with the layout that has its indexes.
+    pub(super) fn snapshots(&self) -> impl Iterator<Item = (&Snapshot, &TableLayout)> {
+        let layout = |at: usize| self.partitions.get(at).map_or(&*self.layout, |own| &*own.layout);
+        self.shards.iter().enumerate().map(move |(at, (_, snapshot))| (&**snapshot, layout(at)))
     }
 
     pub(crate) fn row_count(&self) -> u64 {
@@ -191,7 +202,7 @@ impl VectorSource {
     fn column_id(&self) -> Option<ColumnId> {
         match self.table_columns[self.column?] {
             ScanColumn::Stored(id) => Some(id),
-            ScanColumn::Shard | ScanColumn::Row => None,
+            ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
         }
     }
 
@@ -279,8 +290,15 @@ impl VectorSource {
         let stored = self.stored(projection);
         let fetched = stored.iter().chain(tested.iter().filter(|column| !stored.contains(column)));
         let (table, layout, fetched) = (&self.table, &view.layout, &fetched.copied().collect::<Vec<_>>());
-        let Some((found, stats)) =
-            nodes.search(SpreadSearch { table, layout, snapshots, query, fetched, mode })?
+        let Some((found, stats)) = nodes.search(SpreadSearch {
+            table,
+            layout,
+            snapshots,
+            partitions: &view.partitions,
+            query,
+            fetched,
+            mode,
+        })?
         else {
             return Ok(None);
         };
@@ -295,7 +313,7 @@ impl VectorSource {
             compare_distances(a.hit.distance, b.hit.distance).then_with(|| place(a).cmp(&place(b)))
         });
         hits.truncate(query.k);
-        let view = TableView { shards, layout: layout.clone() };
+        let view = TableView { shards, layout: layout.clone(), partitions: Vec::new() };
         let spread = Some(Spread { view, nodes: stats.nodes, asked_again: stats.asked_again });
         Ok(Some(Nearest { hits, stats: stats.search, spread, ..Nearest::default() }))
     }
@@ -315,9 +333,9 @@ impl VectorSource {
             batch_rows: crate::context::BATCH_ROWS.min(limit.max(1)),
         };
         let (mut batches, mut left) = (vec![], limit);
-        'all: for (shard, snapshot) in &view.shards {
-            for part in snapshot.scan_parts(&view.layout, &request)? {
-                for rows in snapshot.read_part(&view.layout, &request, &part)? {
+        'all: for ((shard, _), (snapshot, layout)) in view.shards.iter().zip(view.snapshots()) {
+            for part in snapshot.scan_parts(layout, &request)? {
+                for rows in snapshot.read_part(layout, &request, &part)? {
                     let rows = rows?;
                     let taken = rows.batch.num_rows().min(left);
                     let ids = rows.row_ids[..taken].iter().map(|row| (*shard, row.0));
@@ -348,10 +366,16 @@ impl VectorSource {
         self.assemble(&schema, projection, &rows, ids)
     }
 
+    /// The oid of the table that has a shard.
+    fn owner(&self, shard: ShardId) -> i64 {
+        let found = self.owners.binary_search_by_key(&shard, |(shard, _)| *shard);
+        found.map_or(self.table.id, |at| self.owners[at].1).0.into()
+    }
+
     fn stored(&self, projection: &[usize]) -> Vec<ColumnId> {
         let stored = |index: &usize| match self.table_columns[*index] {
             ScanColumn::Stored(id) => Some(id),
-            ScanColumn::Shard | ScanColumn::Row => None,
+            ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
         };
         projection.iter().filter_map(stored).collect()
     }
@@ -373,6 +397,9 @@ impl VectorSource {
                     Arc::new(rows.clone().map(|(shard, _)| shard.0 as i64).collect::<Int64Array>())
                         as ArrayRef
                 }
+                ScanColumn::Table => {
+                    Arc::new(rows.clone().map(|(shard, _)| self.owner(shard)).collect::<Int64Array>())
+                }
                 ScanColumn::Row => Arc::new(rows.clone().map(|(_, row)| row as i64).collect::<Int64Array>()),
             });
         }
@@ -388,7 +415,10 @@ fn search_shards(view: &TableView, query: &VectorQuery) -> Result<Nearest> {
         return Ok(Nearest { hits, stats: found.stats, ..Nearest::default() });
     }
     let snapshots: Vec<&Snapshot> = view.shards.iter().map(|(_, snapshot)| snapshot.as_ref()).collect();
-    let found = search_each(&snapshots, &view.layout, query)?;
+    let found = match view.partitions.as_slice() {
+        [] => search_each(&snapshots, &view.layout, query)?,
+        partitions => search_partitions(&snapshots.into_iter().zip(partitions).collect::<Vec<_>>(), query)?,
+    };
     let (mut hits, mut stats) = (vec![], SearchStats::default());
     for (shard, result) in found.into_iter().enumerate() {
         hits.extend(result.hits.into_iter().map(|hit| ShardHit { shard, hit }));
@@ -400,7 +430,7 @@ fn search_shards(view: &TableView, query: &VectorQuery) -> Result<Nearest> {
 }
 
 /// Ascending; NaN after numbers and NULL after all, as in PostgreSQL.
-fn compare_distances(a: Option<f64>, b: Option<f64>) -> Ordering {
+pub(super) fn compare_distances(a: Option<f64>, b: Option<f64>) -> Ordering {
     let rank = |distance: Option<f64>| match distance {
         Some(distance) if distance.is_nan() => 1,
         Some(_) => 0,

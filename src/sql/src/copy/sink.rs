@@ -57,6 +57,7 @@ pub(crate) struct CopyIn {
     defaults: Defaults,
     checks: RowChecks,
     references: References,
+    router: Option<crate::dml::Router>,
     filter: Option<Arc<dyn PhysicalExpr>>,
     buffer: BytesMut,
     /// The beginning of a character whose end has not come.
@@ -98,6 +99,7 @@ impl CopyIn {
             defaults: Defaults::new(binder, &table)?,
             checks: RowChecks::new(binder, &table)?,
             references: References::of(&binder.database, &table)?,
+            router: crate::dml::Router::of(&table),
             style: binder.style.clone(),
             header: options.header,
             filter,
@@ -395,6 +397,10 @@ impl CopyIn {
             batch = arrow::compute::filter_record_batch(&batch, keep.as_boolean())?;
         }
         let batch = self.checks.completed(batch)?;
+        if let Some(router) = &self.router {
+            self.rows += Box::pin(router.insert(ctx, &batch)).await?.made.len() as u64;
+            return Ok(());
+        }
         let outcome = ctx.txn.insert(&self.table, &batch, ConflictMode::Error).await?;
         self.references.written(ctx, None, &batch).await?;
         self.rows += outcome.inserted.len() as u64;

@@ -38,7 +38,7 @@ pub(super) fn arbiters(
         (None, None) => return Ok(Vec::new()),
     };
     let mut found = Vec::new();
-    for index in table.indexes.iter().filter(|index| index.unique) {
+    for index in table.indexes.iter().filter(|index| index.unique && table.is_valid_index(index.id)) {
         if wanted.fits(binder, table, index)? {
             found.push(index.id);
         }

@@ -5,6 +5,8 @@
 use super::checks::RowChecks;
 use super::evaluate::Run;
 use super::insert::{batch_of, rows_outcome, take_rows};
+use super::partitions::Router;
+use super::policies::restricted_change;
 use super::references::References;
 use super::returning::Returning;
 use super::target::{column_position, last_ident};
@@ -27,7 +29,7 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, RowId, ShardId, SqlState, SqlType, TableId};
 use quiver_catalog::live_columns;
 use quiver_cluster::{LockOutcome, RowLock, RowRef, Table};
-use quiver_exec::{ROW_COLUMN, Rows, SHARD_COLUMN};
+use quiver_exec::{ROW_COLUMN, Rows, SHARD_COLUMN, TABLE_COLUMN};
 use quiver_functions::quote_ident;
 use quiver_parser::{bare_select, query_of};
 use quiver_parser::{folded, parse_expression};
@@ -56,6 +58,7 @@ pub(crate) struct BoundChange {
     visible: Vec<usize>,
     checks: Option<RowChecks>,
     references: References,
+    router: Option<Router>,
     /// The physical plan of the query that finds the rows.
     kept: Arc<KeptPlan>,
 }
@@ -141,7 +144,7 @@ fn finish(
     plan: LogicalPlan,
     found: Places,
     new: Option<Vec<usize>>,
-    checks: Option<RowChecks>,
+    mut checks: Option<RowChecks>,
     returning: Option<&[SelectItem]>,
 ) -> Result<BoundChange> {
     let returning = match returning {
@@ -151,6 +154,7 @@ fn finish(
         }
         None => None,
     };
+    let plan = restricted_change(analyzer, &table, plan, (new.as_deref(), &found.old), checks.as_mut())?;
     let references = References::of(&analyzer.binder.database, &table)?;
     let references = match &new {
         None => references,
@@ -161,6 +165,7 @@ fn finish(
     };
     Ok(BoundChange {
         references,
+        router: Router::of(&table),
         table,
         returning,
         plan,
@@ -389,6 +394,9 @@ pub(crate) async fn run_change(
             }
         }
     };
+    if let (Some(checks), Some(new)) = (&change.checks, &change.new) {
+        checks.check_updated(ctx, &batch, new).await?;
+    }
     let columns = change.write(ctx, &rows, &batch).await?;
     let word = if change.new.is_some() { "UPDATE" } else { "DELETE" };
     let tag = format!("{word} {}", rows.len());
@@ -470,7 +478,8 @@ impl BoundChange {
         batch_of(&self.table, columns.collect::<Result<_>>()?, batch.num_rows())
     }
 
-    /// Ends the old versions and writes the new ones. Returns the target's columns as RETURNING sees them.
+    /// Ends the old versions and writes the new ones. Returns the target's columns as RETURNING sees them, followed by `tableoid` if
+    /// rows may have moved.
     async fn write(
         &self,
         ctx: &mut StatementContext<'_>,
@@ -490,15 +499,18 @@ impl BoundChange {
         if let Some(modifying_cte) = &mut ctx.modifying_cte {
             modifying_cte.ended.extend(rows);
         }
-        let old_rows = match self.references.is_empty() {
+        let old_rows = match self.references.is_empty() && self.router.is_none() {
             true => None,
             false => Some(self.old_rows(batch)?),
         };
         if self.new.is_none() {
             if let Some(old_rows) = &old_rows {
-                self.references.ending(ctx, &self.table, old_rows, None).await?;
+                self.references.ending(ctx, old_rows, None).await?;
             }
-            ctx.txn.delete(&self.table, rows).await?;
+            match self.router.as_ref().zip(old_rows.as_ref()) {
+                Some((router, old_rows)) => Box::pin(router.delete(ctx, rows, old_rows)).await?,
+                None => drop(ctx.txn.delete(&self.table, rows).await?),
+            }
             return Ok(columns);
         }
         let new_rows = match &self.checks {
@@ -507,7 +519,13 @@ impl BoundChange {
             None => batch_of(&self.table, columns, rows.len())?,
         };
         if let Some(old_rows) = &old_rows {
-            self.references.ending(ctx, &self.table, old_rows, Some(&new_rows)).await?;
+            self.references.ending(ctx, old_rows, Some(&new_rows)).await?;
+        }
+        if let Some((router, old_rows)) = self.router.as_ref().zip(old_rows.as_ref()) {
+            let stored =
+                Box::pin(router.update(ctx, rows, (old_rows, &new_rows), &self.kept_columns())).await?;
+            ctx.modifying_cte.iter_mut().for_each(|modifying_cte| modifying_cte.made.extend(&stored.made));
+            return Ok(stored.with_table_oids(&self.table)?.columns().to_vec());
         }
         let made = ctx.txn.update_in_part(&self.table, rows, &new_rows, &self.kept_columns()).await?;
         self.references.written(ctx, old_rows.as_ref(), &new_rows).await?;
@@ -527,7 +545,8 @@ impl BoundChange {
     /// What RETURNING is evaluated over: the plan's columns with the target's new values in place of the old.
     fn visible_rows(&self, batch: &RecordBatch, new: Vec<ArrayRef>) -> Result<RecordBatch> {
         let mut columns: Vec<ArrayRef> = batch.columns().to_vec();
-        for (place, column) in self.old.iter().zip(new) {
+        let table_oid = self.plan.schema().fields().iter().position(|field| field.name() == TABLE_COLUMN);
+        for (place, column) in self.old.iter().chain(&table_oid).zip(new) {
             columns[*place] = column;
         }
         let columns: Vec<ArrayRef> = self.visible.iter().map(|place| columns[*place].clone()).collect();

@@ -1,7 +1,9 @@
 //! NOT NULL and CHECK, over the rows about to be written.
 
+use super::partitions::PartitionConstraint;
+use super::policies::RowPolicies;
 use super::target::{qualified, row_schema};
-use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray};
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use arrow::compute::{cast, filter_record_batch};
 use arrow::datatypes::SchemaRef;
 use datafusion::physical_plan::PhysicalExpr;
@@ -32,7 +34,10 @@ pub(crate) struct RowChecks {
     indexes: Option<IndexChecks>,
     /// What other indexes are over, with the conditions of those that have some rows only.
     indexed: Vec<IndexedRows>,
+    partition: PartitionConstraint,
     style: Arc<CastStyle>,
+    /// What row-level security demands of the rows, if it restricts the role.
+    pub(super) policies: Option<Box<RowPolicies>>,
 }
 
 impl RowChecks {
@@ -81,7 +86,9 @@ impl RowChecks {
             generated,
             indexes,
             indexed,
+            partition: PartitionConstraint::new(binder, table)?,
             style: binder.style.clone(),
+            policies: None,
         })
     }
 
@@ -96,12 +103,8 @@ impl RowChecks {
         self.completed_in_part(batch, |_| true)
     }
 
-    /// The rows with their generated columns, checked, where some columns keep their values: domains are not checked for kept values.
-    pub(crate) fn completed_in_part(
-        &self,
-        mut batch: RecordBatch,
-        is_set: impl Fn(usize) -> bool,
-    ) -> Result<RecordBatch> {
+    /// The rows with their generated columns.
+    pub(super) fn with_generated(&self, mut batch: RecordBatch) -> Result<RecordBatch> {
         if !self.generated.is_empty() {
             let rows = batch.num_rows();
             let mut columns = batch.columns().to_vec();
@@ -111,11 +114,34 @@ impl RowChecks {
             }
             batch = RecordBatch::try_new(batch.schema(), columns)?;
         }
+        Ok(batch)
+    }
+
+    /// The rows with their generated columns, checked, where some columns keep their values: domains are not checked for kept values.
+    pub(crate) fn completed_in_part(
+        &self,
+        batch: RecordBatch,
+        is_set: impl Fn(usize) -> bool,
+    ) -> Result<RecordBatch> {
+        let batch = self.with_generated(batch)?;
         let is_new = |place: usize| is_set(place) || self.generated.iter().any(|(it, _)| *it == place);
         let mut set = self.domains.iter().filter(|(place, _)| is_new(*place));
         set.try_for_each(|(place, domain)| domain.check(batch.column(*place)))?;
-        self.check_rows(&batch)?;
+        // Each partition checks the rows that it receives, so that errors name it.
+        if !self.table.is_partitioned() {
+            self.check_rows(&batch)?;
+        }
+        self.check_partition(&batch)?;
         Ok(batch)
+    }
+
+    /// 23514, without the name of a constraint, for a row that lies outside the bounds of a partition.
+    fn check_partition(&self, batch: &RecordBatch) -> Result<()> {
+        let Some(row) = self.partition.violating_row(batch)? else { return Ok(()) };
+        let message = format!("new row for relation \"{}\" violates partition constraint", self.table.name);
+        Err(Error::new(SqlState::CHECK_VIOLATION, message)
+            .with_detail(self.failing_row(batch, row))
+            .with_table(&self.schema, &self.table.name))
     }
 
     /// Whether the values of columns of domains are of those.
@@ -189,26 +215,21 @@ impl RowChecks {
 
     fn failing_row(&self, batch: &RecordBatch, row: usize) -> String {
         let row = batch.slice(row, 1);
-        let values: Vec<String> = live_columns(&self.table)
-            .into_iter()
-            .zip(row.columns())
-            .map(|(column, array)| {
-                let text: StringArray = match (&column.ty, to_text_array(array, &column.ty, &self.style)) {
-                    (_, Ok(text)) => text,
-                    (_, Err(_)) => return "?".to_owned(),
-                };
-                if text.is_null(0) {
-                    return "null".to_owned();
-                }
-                let text = match (&column.ty, text.value(0)) {
-                    (SqlType::Bool, "true") => "t",
-                    (SqlType::Bool, "false") => "f",
-                    (_, text) => text,
-                };
-                shortened(text)
-            })
-            .collect();
+        let columns = live_columns(&self.table).into_iter().zip(row.columns());
+        let values: Vec<String> =
+            columns.map(|(column, array)| shown_value(array, &column.ty, &self.style)).collect();
         format!("Failing row contains ({}).", values.join(", "))
+    }
+}
+
+/// The only value of an array as an error shows it.
+pub(super) fn shown_value(array: &ArrayRef, ty: &SqlType, style: &CastStyle) -> String {
+    let Ok(text) = to_text_array(array, ty, style) else { return "?".to_owned() };
+    match (ty, text.is_valid(0).then(|| text.value(0))) {
+        (_, None) => "null".to_owned(),
+        (SqlType::Bool, Some("true")) => "t".to_owned(),
+        (SqlType::Bool, Some("false")) => "f".to_owned(),
+        (_, Some(text)) => shortened(text),
     }
 }
 

@@ -5,6 +5,8 @@ use super::change::new_value;
 use super::checks::RowChecks;
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use super::insert::take_rows;
+use super::partitions::Leaf;
+use super::policies::Written::{Conflicting, Updated};
 use super::references::References;
 use super::target::{column_position, last_ident, row_schema};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
@@ -40,6 +42,15 @@ struct BoundUpdate {
 /// Rows that this statement inserted or updated: none may be changed again.
 #[derive(Debug, Default)]
 pub(super) struct Written(HashSet<RowRef>);
+
+/// The table that an INSERT names, and the partition of it to which some rows were routed.
+#[derive(Clone, Copy)]
+pub(super) struct Target<'a> {
+    pub(super) table: &'a Arc<Table>,
+    pub(super) checks: &'a RowChecks,
+    pub(super) references: &'a References,
+    pub(super) leaf: Option<&'a Leaf>,
+}
 
 /// Binds the clause.
 pub(super) fn bind_conflict(
@@ -114,6 +125,14 @@ fn both_rows(table: &Table, alias: &str) -> Result<DFSchemaRef> {
 }
 
 impl BoundConflict {
+    /// The indexes that its target names, and the positions of the columns that DO UPDATE sets.
+    pub(super) fn keys_and_columns(&self) -> (&[IndexId], Option<Vec<usize>>) {
+        (
+            &self.keys,
+            self.update.as_ref().map(|update| update.assignments.iter().map(|(at, _)| *at).collect()),
+        )
+    }
+
     /// Whether it reads no other tables.
     pub(super) fn is_cacheable(&self) -> bool {
         let exprs = self
@@ -123,20 +142,24 @@ impl BoundConflict {
         !exprs.into_iter().any(RowExpr::has_subquery)
     }
 
-    /// Inserts what has no conflict, updates or leaves the rest. Returns the rows written.
-    #[allow(clippy::too_many_arguments)] // one statement's state
+    /// Inserts what has no conflict, updates or leaves the rest. Returns the rows written, and their ascending positions in `batch`.
     pub(super) async fn write(
         &self,
         ctx: &mut StatementContext<'_>,
         run: Run<'_>,
-        table: &Arc<Table>,
+        target: Target<'_>,
         batch: &RecordBatch,
         written: &mut Written,
-        checks: &RowChecks,
-        references: &References,
-    ) -> Result<RecordBatch> {
+    ) -> Result<(RecordBatch, Vec<usize>)> {
+        let Target { table, references, leaf, .. } = target;
         let mode = if self.update.is_some() { ConflictMode::Report } else { ConflictMode::Skip };
-        let outcome = ctx.txn.insert(table, batch, mode(self.keys.clone())).await?;
+        let outcome = match leaf {
+            Some(leaf) => {
+                let keys = leaf.indexes(ctx, &self.keys)?;
+                leaf.insert(ctx, batch, mode(keys)).await?
+            }
+            None => ctx.txn.insert(table, batch, mode(self.keys.clone())).await?,
+        };
         let positions: Vec<usize> = outcome.inserted.iter().map(|(position, _)| *position).collect();
         written.0.extend(outcome.inserted.iter().map(|(_, row)| *row));
         if let Some(modifying_cte) = &mut ctx.modifying_cte {
@@ -146,9 +169,9 @@ impl BoundConflict {
         }
         let inserted = take_rows(batch, &positions)?;
         references.written(ctx, None, &inserted).await?;
-        let Some(update) = &self.update else { return Ok(inserted) };
+        let Some(update) = &self.update else { return Ok((inserted, positions)) };
         if outcome.conflicts.is_empty() {
-            return Ok(inserted);
+            return Ok((inserted, positions));
         }
         let mut pending = Vec::with_capacity(outcome.conflicts.len());
         for (position, prior) in &outcome.conflicts {
@@ -165,8 +188,7 @@ impl BoundConflict {
                 pending.into_iter().partition(|(row, _)| seen.insert(*row));
             let (rows, proposed): (Vec<_>, Vec<usize>) = round.into_iter().unzip();
             let proposed_rows = take_rows(batch, &proposed)?;
-            let (updated, kept) =
-                update.apply(ctx, run, table, &rows, &proposed_rows, written, checks, references).await?;
+            let (updated, kept) = update.apply(ctx, run, target, &rows, &proposed_rows, written).await?;
             let changed: HashSet<_> = kept.iter().map(|at| rows[*at]).collect();
             if later.iter().any(|(row, _)| changed.contains(row)) {
                 return Err(twice());
@@ -179,9 +201,18 @@ impl BoundConflict {
         let mut order: Vec<(usize, usize)> =
             places.into_iter().enumerate().map(|(at, place)| (place, at)).collect();
         order.sort_unstable();
-        let order: Vec<usize> = order.into_iter().map(|(_, at)| at).collect();
-        take_rows(&arrow::compute::concat_batches(&row_schema(table), &batches)?, &order)
+        let (places, order): (Vec<usize>, Vec<usize>) = order.into_iter().unzip();
+        Ok((take_rows(&arrow::compute::concat_batches(&row_schema(table), &batches)?, &order)?, places))
     }
+}
+
+/// As in PostgreSQL, DO UPDATE cannot move a row to another partition.
+fn moved(error: Error) -> Error {
+    if error.state() != SqlState::CHECK_VIOLATION || error.table().is_none() || error.constraint().is_some() {
+        return error;
+    }
+    Error::new(SqlState::FEATURE_NOT_SUPPORTED, "invalid ON UPDATE specification")
+        .with_detail("The result tuple would appear in a different partition than the original tuple.")
 }
 
 fn twice() -> Error {
@@ -194,22 +225,22 @@ fn twice() -> Error {
 
 impl BoundUpdate {
     /// The rows as they are now, and which of `rows` they are: those that fulfil the condition.
-    #[allow(clippy::too_many_arguments)] // one statement's state
     async fn apply(
         &self,
         ctx: &mut StatementContext<'_>,
         run: Run<'_>,
-        table: &Arc<Table>,
+        target: Target<'_>,
         rows: &[RowRef],
         proposed: &RecordBatch,
         written: &mut Written,
-        checks: &RowChecks,
-        references: &References,
     ) -> Result<(RecordBatch, Vec<usize>)> {
-        let existing = ctx.txn.fetch(table, rows)?;
+        let Target { table, checks, references, leaf } = target;
+        let existing = leaf.map_or_else(|| ctx.txn.fetch(table, rows), |leaf| leaf.fetch(ctx, rows))?;
         let mut rows = rows.to_vec();
         let mut kept_rows: Vec<usize> = (0..rows.len()).collect();
         let mut existing = checks.rows(existing.columns().to_vec(), rows.len())?;
+        // Unlike in PostgreSQL this comes first, because the condition could reveal the values of a hidden row.
+        checks.check_policies(run.binder, Conflicting, &existing).await?;
         let mut both = side_by_side(&existing, proposed)?;
         if let Some(condition) = &self.condition {
             let kept = evaluate_over(run, std::iter::once(condition), &self.schema, &both).await?;
@@ -231,9 +262,17 @@ impl BoundUpdate {
             columns[*position] = arrow::compute::cast(&value, columns[*position].data_type())?;
         }
         let is_set = |at| self.assignments.iter().any(|(position, _)| *position == at);
-        let new_rows = checks.completed_in_part(checks.rows(columns, rows.len())?, is_set)?;
-        references.ending(ctx, table, &existing, Some(&new_rows)).await?;
-        let now = ctx.txn.update(table, &rows, &new_rows).await?;
+        let new_rows = checks.rows(columns, rows.len())?;
+        checks.check_policies(run.binder, Updated, &new_rows).await?;
+        let mut new_rows = checks.completed_in_part(new_rows, is_set).map_err(moved)?;
+        if let Some(leaf) = leaf {
+            new_rows = leaf.completed(&new_rows).map_err(moved)?;
+        }
+        references.ending(ctx, &existing, Some(&new_rows)).await?;
+        let now = match leaf {
+            Some(leaf) => leaf.update(ctx, &rows, (&existing, &new_rows), &[]).await?,
+            None => ctx.txn.update(table, &rows, &new_rows).await?,
+        };
         references.written(ctx, Some(&existing), &new_rows).await?;
         if let Some(modifying_cte) = &mut ctx.modifying_cte {
             modifying_cte.ended.extend(&rows);

@@ -1,12 +1,14 @@
 //! INSERT: rows from VALUES or a query, defaults for what they leave out, checks, keys.
 
 use super::checks::RowChecks;
-use super::conflict::{BoundConflict, bind_conflict};
+use super::conflict::{BoundConflict, Target, bind_conflict};
 use super::defaults::{DefaultValues, Defaults};
 use super::evaluate::Run;
+use super::partitions::{Leaf, Router, StoredRows, returned_columns, rows_at};
+use super::policies::Written;
 use super::references::References;
 use super::returning::Returning;
-use super::target::{last_ident, qualified, row_schema, target_columns};
+use super::target::{last_ident, row_schema, target_columns};
 use super::values::{Cell, Evaluation, bind_cell};
 use crate::dml::Held;
 use crate::dml::target::target;
@@ -16,7 +18,7 @@ use datafusion::physical_plan::PhysicalExpr;
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, SetExpr};
 use futures::StreamExt;
-use quiver_analyzer::bind::{Analyzer, Binder, BoundQuery, LateBinder, can_assign};
+use quiver_analyzer::bind::{Analyzer, Binder, BoundQuery, Insertion, LateBinder, can_assign};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
@@ -43,6 +45,7 @@ pub(crate) struct BoundInsert {
     defaults: Defaults,
     checks: RowChecks,
     references: References,
+    router: Option<Router>,
 }
 
 #[derive(Debug)]
@@ -63,6 +66,10 @@ impl BoundInsert {
             && self.conflict.as_ref().is_none_or(BoundConflict::is_cacheable)
     }
 
+    fn conflict_target<'a>(&'a self, leaf: Option<&'a Leaf>) -> Target<'a> {
+        Target { table: &self.table, checks: &self.checks, references: &self.references, leaf }
+    }
+
     /// The query that rows come from, if they come from one.
     pub(crate) fn query_plan(&self) -> Option<&datafusion::logical_expr::LogicalPlan> {
         match &self.source {
@@ -78,6 +85,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         return Err(Error::unsupported("INSERT into a function"));
     };
     let (table, _) = target(binder, name)?;
+    let binder = &binder.inserting_into(&table);
     let names = insert.columns.iter().map(last_ident).collect::<Result<Vec<_>>>()?;
     let mut positions = target_columns(&table, &names)?;
     let mut source = match &insert.source {
@@ -93,7 +101,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         Some(alias) => folded(&alias.alias),
         None => table.name.clone(),
     };
-    let schema = qualified(&table, &alias)?;
+    let schema = returned_columns(&table, &alias)?;
     let returning = match &insert.returning {
         Some(items) => {
             Some(Returning::bind(&mut Analyzer::over_table(binder, &table, &schema), items, &schema)?)
@@ -104,14 +112,19 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         Some(on) => Some(bind_conflict(binder, on, binder.extensions.index_target(insert), &table, &alias)?),
         None => None,
     };
+    let (arbiters, updated) = conflict.as_ref().map(BoundConflict::keys_and_columns).unwrap_or_default();
+    let insertion = Insertion { columns: &bound_positions, arbiters, updated };
+    let has_default = |at: usize| matches!(&source, Source::Values(rows) if rows.iter().any(|row| matches!(row[at], Cell::Default)));
+    let checks = RowChecks::of_insert(binder, &table, insertion, has_default)?;
     Ok(BoundInsert {
         returning,
         positions: bound_positions,
         source,
         conflict,
         defaults: Defaults::new(binder, &table)?,
-        checks: RowChecks::new(binder, &table)?,
+        checks,
         references: References::of(&binder.database, &table)?,
+        router: Router::of(&table),
         table,
     })
 }
@@ -316,7 +329,11 @@ impl<'a> Writer<'a> {
         if batch.num_rows() == 0 {
             return Ok(());
         }
+        self.insert.checks.check_policies(self.run.binder, Written::Inserted, &batch).await?;
         let batch = self.insert.checks.completed(batch)?;
+        if let Some(router) = &self.insert.router {
+            return Box::pin(self.write_routed(ctx, router, &batch)).await;
+        }
         let table = &self.insert.table;
         let written = match &self.insert.conflict {
             None => {
@@ -329,15 +346,43 @@ impl<'a> Writer<'a> {
                 batch
             }
             Some(conflict) => {
-                let (checks, references) = (&self.insert.checks, &self.insert.references);
-                let written = &mut self.written;
-                let rows = conflict.write(ctx, self.run, table, &batch, written, checks, references).await?;
+                let target = self.insert.conflict_target(None);
+                let (rows, _) = conflict.write(ctx, self.run, target, &batch, &mut self.written).await?;
                 self.rows += rows.num_rows();
                 rows
             }
         };
         if let Some(returning) = &self.insert.returning {
             self.returned.push(returning.evaluate(&self.returning, &written)?)?;
+        }
+        Ok(())
+    }
+
+    /// Writes completed rows to the partitions of the table.
+    async fn write_routed(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        router: &Router,
+        batch: &RecordBatch,
+    ) -> Result<()> {
+        let mut stored = StoredRows::default();
+        if let Some(conflict) = &self.insert.conflict {
+            for (leaf, positions) in router.route(ctx, batch).await? {
+                let (target, rows) =
+                    (self.insert.conflict_target(Some(&leaf)), leaf.completed(&rows_at(batch, &positions)?)?);
+                let (rows, written) = conflict.write(ctx, self.run, target, &rows, &mut self.written).await?;
+                stored.push(&leaf, written.into_iter().map(|at| positions[at]), rows);
+            }
+        } else {
+            stored = router.insert(ctx, batch).await?;
+        }
+        self.rows += stored.count();
+        if let Some(modifying_cte) = &mut ctx.modifying_cte {
+            modifying_cte.made.extend(&stored.made);
+        }
+        if let Some(returning) = &self.insert.returning {
+            self.returned
+                .push(returning.evaluate(&self.returning, &stored.with_table_oids(&self.insert.table)?)?)?;
         }
         Ok(())
     }

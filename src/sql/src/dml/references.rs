@@ -7,12 +7,13 @@ mod settle;
 
 pub(crate) use settle::{settle, settle_transaction, verify};
 
+use super::partitions::{by_partition, picked};
 use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch};
 use arrow::compute::{filter, is_not_null};
 use keys::{converted, differing, in_order};
 use quiver_analyzer::constraints::{Change, Event};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
+use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
 use quiver_catalog::live_columns;
 use quiver_cluster::{Constraint, Database, ForeignKey, Referrer, RowLock, RowRef, Table};
 use std::sync::Arc;
@@ -22,6 +23,8 @@ use std::sync::Arc;
 pub(crate) struct References {
     own: Vec<OwnKey>,
     others: Vec<Referring>,
+    /// Whether the table is partitioned. Each partition then checks its own copies of the table's foreign keys.
+    is_routed: bool,
 }
 
 /// A foreign key of the table.
@@ -34,6 +37,8 @@ struct OwnKey {
     parent: Arc<Table>,
     /// The positions of the key's columns among the table's live columns.
     places: Vec<usize>,
+    /// Whether every UPDATE checks the key. It may renew a row that has expired for a concurrent DELETE of the parent row.
+    is_always_checked: bool,
 }
 
 /// A foreign key that refers to the table.
@@ -41,6 +46,8 @@ struct OwnKey {
 struct Referring {
     referrer: Referrer,
     key: ForeignKey,
+    /// The table that it names: this one, or a partitioned table above it.
+    referenced: Arc<Table>,
     /// The table's columns that it refers to, among the live ones.
     places: Vec<usize>,
 }
@@ -66,6 +73,15 @@ fn some_of(arrays: &[ArrayRef], rows: &BooleanArray) -> Result<Vec<ArrayRef>> {
 impl References {
     /// What is to be looked after when rows of the table are written.
     pub(crate) fn of(database: &Database, table: &Arc<Table>) -> Result<References> {
+        References::below(database, table, None)
+    }
+
+    /// As [`References::of`], without the foreign keys that refer to the ancestor which a statement has `named`, or to a table above that.
+    pub(super) fn below(
+        database: &Database,
+        table: &Arc<Table>,
+        named: Option<TableId>,
+    ) -> Result<References> {
         let mut found = References::default();
         for (constraint, key) in table.foreign_keys() {
             let parent = match key.table == table.id {
@@ -79,12 +95,24 @@ impl References {
                 key: key.clone(),
                 parent: parent.clone(),
                 places: places(table, &key.columns)?,
+                is_always_checked: key.validated
+                    && database.leaves(table).iter().any(|leaf| leaf.expiration().is_some()),
             });
         }
-        for referrer in &table.referrers {
-            let Some((_, key)) = find(database, referrer) else { continue };
-            let places = places(table, &key.referenced)?;
-            found.others.push(Referring { referrer: *referrer, key, places });
+        found.is_routed = table.is_partitioned();
+        let levels = std::iter::once(table).chain(database.ancestors(table));
+        for referenced in levels.take_while(|level| Some(level.id) != named) {
+            for referrer in &referenced.referrers {
+                let Some((_, key)) = find(database, referrer) else { continue };
+                let own = key.referenced.iter().filter_map(|id| Some(table.counterpart(referenced, *id)?.id));
+                let places = places(table, &own.collect::<Vec<_>>())?;
+                found.others.push(Referring {
+                    referrer: *referrer,
+                    key,
+                    referenced: referenced.clone(),
+                    places,
+                });
+            }
         }
         Ok(found)
     }
@@ -92,7 +120,7 @@ impl References {
     /// The references that an UPDATE may break. `is_changed` says which live columns it changes, by position.
     pub(super) fn touched_by(mut self, is_changed: impl Fn(usize) -> bool) -> References {
         let is_touched = |places: &[usize]| places.iter().any(|place| is_changed(*place));
-        self.own.retain(|key| is_touched(&key.places));
+        self.own.retain(|key| key.is_always_checked || is_touched(&key.places));
         self.others.retain(|key| is_touched(&key.places));
         self
     }
@@ -109,10 +137,10 @@ impl References {
         old: Option<&RecordBatch>,
         new: &RecordBatch,
     ) -> Result<()> {
-        for own in &self.own {
+        for own in self.own.iter().filter(|_| !self.is_routed) {
             let values = pick(new, &own.places);
             let mut referring = own.referring(&values)?;
-            if let Some(old) = old {
+            if let Some(old) = old.filter(|_| !own.is_always_checked) {
                 let moved = differing(&pick(old, &own.places), &values)?;
                 referring = arrow::compute::and(&referring, &moved)?;
             }
@@ -133,7 +161,6 @@ impl References {
     pub(crate) async fn ending(
         &self,
         ctx: &mut StatementContext<'_>,
-        table: &Arc<Table>,
         old: &RecordBatch,
         new: Option<&RecordBatch>,
     ) -> Result<()> {
@@ -147,8 +174,8 @@ impl References {
                 continue;
             }
             let from = some_of(&from, &gone)?;
-            let ordered = in_order(table, &other.key, &from)?;
-            ctx.txn.lock_references(table, other.key.index, &ordered, RowLock::Exclusive).await?;
+            let ordered = in_order(&other.referenced, &other.key, &from)?;
+            ctx.txn.lock_references(&other.referenced, other.key.index, &ordered, RowLock::Exclusive).await?;
             let change = match new {
                 None => Change::Gone(from),
                 Some(new) => Change::Moved { from, to: some_of(&pick(new, &other.places), &gone)? },
@@ -170,8 +197,8 @@ pub(crate) async fn hold_off_referrers(
     table: &Arc<Table>,
     rows: &[RowRef],
 ) -> Result<()> {
-    for (index, keys) in referred_keys(ctx, table, rows)? {
-        ctx.txn.lock_references(table, index, &keys, RowLock::Exclusive).await?;
+    for (table, index, keys) in referred_keys(ctx, table, rows)? {
+        ctx.txn.lock_references(&table, index, &keys, RowLock::Exclusive).await?;
     }
     Ok(())
 }
@@ -182,28 +209,42 @@ pub(crate) fn try_hold_off_referrers(
     table: &Arc<Table>,
     rows: &[RowRef],
 ) -> Result<bool> {
-    for (index, keys) in referred_keys(ctx, table, rows)? {
-        if !ctx.txn.try_lock_references(table, index, &keys, RowLock::Exclusive)? {
+    for (table, index, keys) in referred_keys(ctx, table, rows)? {
+        if !ctx.txn.try_lock_references(&table, index, &keys, RowLock::Exclusive)? {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-/// The keys of rows that other tables may refer to, with the index of each.
+/// Keys of a unique index of a table.
+type ReferredKeys = (Arc<Table>, IndexId, Vec<ArrayRef>);
+
+/// The keys of locked rows that other tables may refer to.
 fn referred_keys(
-    ctx: &mut StatementContext<'_>,
+    ctx: &StatementContext<'_>,
     table: &Arc<Table>,
     rows: &[RowRef],
-) -> Result<Vec<(IndexId, Vec<ArrayRef>)>> {
-    if table.referrers.is_empty() || rows.is_empty() {
+) -> Result<Vec<ReferredKeys>> {
+    if table.is_partitioned() {
+        let mut found = Vec::new();
+        for (partition, positions) in by_partition(ctx, rows)? {
+            found.extend(referred_keys(ctx, &partition, &picked(rows, &positions))?);
+        }
+        return Ok(found);
+    }
+    if (table.referrers.is_empty() && table.partition_of.is_none()) || rows.is_empty() {
         return Ok(Vec::new());
     }
     let references = References::of(&ctx.txn.database(), table)?;
+    if references.others.is_empty() {
+        return Ok(Vec::new());
+    }
     let batch = ctx.txn.fetch(table, rows)?;
     let keys_of = |other: &Referring| {
         let keys = pick(&batch, &other.places);
-        Ok((other.key.index, in_order(table, &other.key, &some_of(&keys, &none_null(&keys)?)?)?))
+        let keys = in_order(&other.referenced, &other.key, &some_of(&keys, &none_null(&keys)?)?)?;
+        Ok((other.referenced.clone(), other.key.index, keys))
     };
     references.others.iter().map(keys_of).collect()
 }

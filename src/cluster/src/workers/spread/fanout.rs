@@ -8,7 +8,9 @@ use super::{NodeShare, QueryNodes, SpreadHits, SpreadSearch, SpreadStats};
 use crate::workers::placement::owners;
 use crate::workers::protocol::{SearchReply, SearchRequest};
 use quiver_base::{ColumnId, Error, Result, RowId, check_interrupts};
-use quiver_storage::{Hit, RemoteAnswer, RemoteQuery, RemoteSegment, SegmentSize, Snapshot, search_each};
+use quiver_storage::{
+    Hit, RemoteAnswer, RemoteQuery, RemoteSegment, SegmentSize, Snapshot, search_each, search_partitions,
+};
 use std::collections::HashSet;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -295,7 +297,13 @@ impl<'a> Fanout<'a> {
         };
         let (shards, narrowed): (Vec<usize>, Vec<Snapshot>) =
             snapshots.iter().enumerate().filter_map(narrowed).unzip();
-        let found = search_each(&narrowed.iter().collect::<Vec<_>>(), layout, query)?;
+        let found = match self.search.partitions {
+            [] => search_each(&narrowed.iter().collect::<Vec<_>>(), layout, query)?,
+            partitions => {
+                let layouts = shards.iter().map(|shard| &partitions[*shard]);
+                search_partitions(&narrowed.iter().zip(layouts).collect::<Vec<_>>(), query)?
+            }
+        };
         for (shard, result) in shards.into_iter().zip(found) {
             self.stats.search.add(&result.stats);
             self.add(shard, snapshots[shard], result.hits.into_iter());

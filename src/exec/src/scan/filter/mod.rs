@@ -2,6 +2,7 @@
 
 mod cache_key;
 pub(crate) mod indexed_values;
+mod partitions;
 
 use crate::context::Statement;
 use crate::expressions::columns::{ScanColumn, same, shifted, without_numeric_keys};
@@ -9,6 +10,7 @@ use crate::expressions::implication::implies;
 use crate::expressions::lists::Listed;
 use crate::expressions::resolve::Unknowns;
 use crate::scan::index_conditions::{self, Constraints};
+use crate::short_circuit::has_fence;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, BooleanBufferBuilder};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Field, Schema, SchemaRef};
@@ -64,7 +66,7 @@ impl Predicate {
     pub(crate) fn ids(columns: &[ScanColumn]) -> Vec<Option<ColumnId>> {
         let id = |column: &ScanColumn| match column {
             ScanColumn::Stored(id) => Some(*id),
-            ScanColumn::Shard | ScanColumn::Row => None,
+            ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
         };
         columns.iter().map(id).collect()
     }
@@ -110,6 +112,10 @@ impl Predicate {
 
     /// What storage evaluates for a statement. Scalar subqueries must have run.
     pub(crate) fn prepare(&self, statement: &dyn Statement) -> Result<Arc<dyn RowFilter>> {
+        Ok(self.filter(statement)?)
+    }
+
+    fn filter(&self, statement: &dyn Statement) -> Result<Arc<ExprFilter>> {
         let seen = self.dependence.text(statement);
         match &self.prepared {
             Some(prepared) if seen.is_none() => Ok(prepared.clone()),
@@ -144,6 +150,8 @@ struct Narrow {
     schema: SchemaRef,
     /// Over `schema`.
     predicate: Arc<dyn PhysicalExpr>,
+    /// Whether some conditions must not see the rows that earlier ones reject.
+    is_fenced: bool,
 }
 
 impl Narrow {
@@ -155,7 +163,12 @@ impl Narrow {
         let Some(columns) = used.iter().map(|index| ids[*index]).collect::<Option<Arc<[ColumnId]>>>() else {
             return internal_err!("a pushed filter names a row reference");
         };
-        Ok(Narrow { columns, schema, predicate: renumber(predicate.clone(), &used)? })
+        Ok(Narrow {
+            columns,
+            schema,
+            is_fenced: has_fence(predicate),
+            predicate: renumber(predicate.clone(), &used)?,
+        })
     }
 }
 
@@ -186,7 +199,8 @@ impl ExprFilter {
 
     fn of(of: Narrow, seen: Option<String>) -> ExprFilter {
         let volatile = datafusion::physical_expr_common::physical_expr::is_volatile(&of.predicate);
-        let (pruning, cache_key, constraints, in_turn) = Default::default();
+        let (pruning, cache_key, constraints) = Default::default();
+        let in_turn = AtomicBool::new(of.is_fenced);
         ExprFilter { of, seen, volatile, pruning, cache_key, constraints, in_turn }
     }
 

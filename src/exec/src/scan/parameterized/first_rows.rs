@@ -80,7 +80,9 @@ impl IndexLoop {
     }
 
     fn of_scan(scan: &CollectionScanExec, outer: &[String]) -> Option<IndexLoop> {
-        let rows = scan.wanted.as_ref().filter(|wanted| wanted.group_by.is_empty())?.rows;
+        // The inner query of a partitioned table runs for each outer row, whose values then prune it.
+        let wanted = scan.wanted.as_ref().filter(|_| !scan.table.is_partitioned());
+        let rows = wanted.filter(|wanted| wanted.group_by.is_empty())?.rows;
         let conjuncts = split_conjunction(scan.predicate.as_ref()?.expr()).into_iter().cloned();
         let (correlated, own): (Vec<_>, Vec<_>) = conjuncts.partition(|it| reads_outer(it, outer));
         let comparisons = correlated.iter().map(|it| comparison(it, scan, outer)).collect::<Option<_>>()?;

@@ -6,18 +6,20 @@
 mod aggregated;
 mod condition;
 mod first_rows;
+mod partitions;
 
 pub(crate) use condition::{IndexCondition, fitted, uncast};
 pub(crate) use first_rows::IndexLoop;
 
+use self::partitions::OpenPartitions;
 use super::CollectionScanExec;
 use crate::context::{BATCH_ROWS, Statement};
 use arrow::array::Array;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::metrics::{Count, MetricBuilder};
-use quiver_base::{Result, RowId, batch_bytes};
-use quiver_storage::{IndexProbe, Locator, Matches, RowFilter, TableLayout, batch_of};
+use quiver_base::{Result, RowId, ShardId, batch_bytes};
+use quiver_storage::{Constraint, IndexProbe, Locator, Matches, RowFilter, TableLayout, batch_of};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -35,10 +37,9 @@ const FETCH_BYTES: usize = 4 << 20;
 pub(crate) struct ParameterizedScan {
     scan: CollectionScanExec,
     statement: Arc<dyn Statement>,
-    layout: Arc<TableLayout>,
-    filter: Option<Arc<dyn RowFilter>>,
-    /// For each shard, its indexes and the candidates that wait with the number of their outer row.
-    shards: Vec<(IndexProbe, VecDeque<(u32, Matches)>)>,
+    shards: Vec<ProbedShard>,
+    /// Set for a partitioned table, whose partitions are opened when an outer row first leads to them.
+    partitions: Option<OpenPartitions>,
     fetch_rows: usize,
     outer_row_bytes: usize,
     /// The entries and the rows that EXPLAIN ANALYZE shows.
@@ -46,6 +47,39 @@ pub(crate) struct ParameterizedScan {
     is_counted: bool,
     /// The cost of the work so far.
     pub(crate) spent: usize,
+}
+
+/// The constraints of one side of an OR, with the number of that side.
+type Alternative = (usize, Vec<Constraint>);
+
+/// A table that stores rows, with the scan and the filter that are bound to it.
+struct ProbedTable {
+    scan: CollectionScanExec,
+    layout: Arc<TableLayout>,
+    filter: Option<Arc<dyn RowFilter>>,
+}
+
+/// A shard with its indexes.
+struct ProbedShard {
+    table: Arc<ProbedTable>,
+    id: ShardId,
+    probe: IndexProbe,
+    /// The candidates that have not been fetched, with the number of their outer row.
+    waiting: VecDeque<(u32, Matches)>,
+}
+
+impl ProbedShard {
+    /// Opens the shards of a table that stores rows.
+    fn all_of(scan: CollectionScanExec, statement: &dyn Statement) -> Result<Vec<ProbedShard>> {
+        let (layout, snapshots) = (statement.layout(&scan.table), statement.snapshots(&scan.table)?);
+        let filter = scan.predicate.as_ref().map(|it| it.prepare(statement)).transpose()?;
+        let table = Arc::new(ProbedTable { scan, layout, filter });
+        let open = |(id, snapshot): (&ShardId, _)| {
+            let probe = IndexProbe::new(snapshot, table.layout.clone(), table.filter.as_deref());
+            ProbedShard { table: table.clone(), id: *id, probe, waiting: VecDeque::new() }
+        };
+        Ok(table.scan.table.shards.iter().zip(snapshots).map(open).collect())
+    }
 }
 
 /// Rows of one shard that pass the scan's filter, each found for an outer row.
@@ -62,15 +96,15 @@ impl ParameterizedScan {
         scan: &CollectionScanExec,
         statement: Arc<dyn Statement>,
     ) -> Result<ParameterizedScan> {
-        let layout = statement.layout(&scan.table);
-        let filter = scan.predicate.as_ref().map(|it| it.prepare(statement.as_ref())).transpose()?;
-        let open = |snapshot| (IndexProbe::new(snapshot, layout.clone(), filter.as_deref()), VecDeque::new());
+        let (shards, partitions) = match scan.table.is_partitioned() {
+            true => (Vec::new(), Some(OpenPartitions::new(scan, statement.as_ref())?)),
+            false => (ProbedShard::all_of(scan.clone(), statement.as_ref())?, None),
+        };
         Ok(ParameterizedScan {
-            shards: statement.snapshots(&scan.table)?.into_iter().map(open).collect(),
+            shards,
+            partitions,
             scan: scan.clone(),
             statement,
-            layout,
-            filter,
             fetch_rows: FIRST_ROWS,
             outer_row_bytes: 0,
             counts: None,
@@ -87,12 +121,14 @@ impl ParameterizedScan {
 
     /// Whether no read can wait for another machine.
     pub(crate) fn is_local(&self) -> bool {
-        self.shards.iter().all(|(probe, _)| probe.snapshot().is_local())
+        self.partitions.is_none() && self.shards.iter().all(|shard| shard.probe.snapshot().is_local())
     }
 
     /// The cost of running the scan once without parameters.
     pub(crate) fn cost_of_whole_scan(&self) -> usize {
-        self.scan.cost(self.shards.iter().map(|(probe, _)| probe.snapshot().rows_estimate()).sum()) as usize
+        let stored = || self.shards.iter().map(|shard| shard.probe.snapshot().rows_estimate()).sum();
+        self.scan.cost(self.scan.table_rows().filter(|_| self.partitions.is_some()).unwrap_or_else(stored))
+            as usize
     }
 
     /// Searches for the outer rows in turn, until they have more than `entries_max` candidates. Returns the numbers of outer rows and
@@ -104,22 +140,38 @@ impl ParameterizedScan {
         entries_max: usize,
     ) -> Result<(usize, usize)> {
         self.statement.check_cancel()?;
-        self.shards.iter_mut().for_each(|(_, waiting)| waiting.clear());
+        self.shards.iter_mut().for_each(|shard| shard.waiting.clear());
         self.outer_row_bytes = batch_bytes(outer) / outer.num_rows().max(1);
         let (alternatives_of, mut rows, mut entries) = (condition.bind(outer), 0, 0);
         while rows < outer.num_rows() && entries <= entries_max {
             let alternatives = alternatives_of(rows);
-            for (probe, waiting) in &mut self.shards {
-                let matches = probe.search(&alternatives)?;
-                entries += matches.len();
-                waiting.extend((!matches.is_empty()).then_some((rows as u32, matches)));
+            let mut search = |shards: &mut [ProbedShard], alternatives: &[Alternative]| -> Result<()> {
+                for ProbedShard { probe, waiting, .. } in shards.iter_mut() {
+                    let matches = probe.search(alternatives)?;
+                    entries += matches.len();
+                    waiting.extend((!matches.is_empty()).then_some((rows as u32, matches)));
+                }
+                self.spent += SEARCH_COST * alternatives.len() * shards.len();
+                Ok(())
+            };
+            match &mut self.partitions {
+                None => search(&mut self.shards, &alternatives)?,
+                Some(partitions) => {
+                    let statement = self.statement.as_ref();
+                    for (shards, own) in
+                        partitions.open(&self.scan, statement, &alternatives, &mut self.shards)?
+                    {
+                        search(&mut self.shards[shards], &own)?;
+                    }
+                }
             }
-            self.spent += SEARCH_COST * alternatives.len() * self.shards.len();
             rows += 1;
         }
         if !std::mem::replace(&mut self.is_counted, true) {
-            self.statement
-                .count_scan(&self.scan.table, self.shards.iter().find_map(|(it, _)| it.used_index()));
+            for shards in self.shards.chunk_by(|a, b| Arc::ptr_eq(&a.table, &b.table)) {
+                let index = shards.iter().find_map(|shard| shard.probe.used_index());
+                self.statement.count_scan(&shards[0].table.scan.table, index);
+            }
         }
         Ok((rows, entries))
     }
@@ -130,11 +182,11 @@ impl ParameterizedScan {
         each: usize,
         is_wanted: impl Fn(u32) -> bool,
     ) -> Result<Option<Candidates>> {
-        let Some(shard) = self.shards.iter().position(|(_, waiting)| !waiting.is_empty()) else {
+        let Some(shard) = self.shards.iter().position(|shard| !shard.waiting.is_empty()) else {
             return Ok(None);
         };
         self.statement.check_cancel()?;
-        let (probe, waiting) = &mut self.shards[shard];
+        let ProbedShard { table, id, probe, waiting } = &mut self.shards[shard];
         let (mut outer_rows, mut found, mut taken) = (Vec::new(), Vec::new(), 0);
         for _ in 0..waiting.len() {
             let Some((row, mut matches)) = waiting.pop_front().filter(|(row, _)| is_wanted(*row)) else {
@@ -152,10 +204,10 @@ impl ParameterizedScan {
             }
         }
         self.spent += taken * ENTRY_COST;
-        let (snapshot, layout) = (probe.snapshot(), &self.layout);
+        let (snapshot, layout) = (probe.snapshot(), &table.layout);
         let (mut ids, mut locators): (Vec<RowId>, Vec<Locator>) = found.into_iter().unzip();
         let mut bytes = 0;
-        if let Some(filter) = self.filter.as_ref().filter(|_| !ids.is_empty()) {
+        if let Some(filter) = table.filter.as_ref().filter(|_| !ids.is_empty()) {
             let inputs = snapshot.fetch(layout, &locators, filter.columns())?;
             bytes += batch_bytes(&inputs) / ids.len();
             let passes = filter.evaluate(&inputs)?;
@@ -164,14 +216,14 @@ impl ParameterizedScan {
             (outer_rows, ids, locators) =
                 (picked(&outer_rows, &kept), picked(&ids, &kept), picked(&locators, &kept));
         }
-        let stored = snapshot.fetch(layout, &locators, &self.scan.stored_columns())?;
+        let stored = snapshot.fetch(layout, &locators, &table.scan.stored_columns())?;
         bytes += batch_bytes(&stored) / ids.len().max(1) + self.outer_row_bytes;
         self.fetch_rows = (FETCH_BYTES / bytes.max(1)).clamp(1, BATCH_ROWS.min(self.fetch_rows * 8));
         if let Some([entries, rows]) = &self.counts {
             entries.add(taken);
             rows.add(ids.len());
         }
-        let columns = self.scan.output_columns(&stored, self.scan.table.shards[shard], &ids);
+        let columns = table.scan.output_columns(&stored, *id, &ids);
         Ok(Some(Candidates {
             rows: batch_of(self.scan.schema(), columns, ids.len())?,
             outer_rows,

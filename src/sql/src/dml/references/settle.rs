@@ -5,7 +5,7 @@ use super::keys::{KeySet, as_keys, assigned, converted, in_order, shown};
 use super::{OwnKey, References, find, none_null, places, push, some_of};
 use crate::dml::change::{ATTEMPTS_MAX, outrun};
 use crate::dml::insert::{batch_of, take_rows};
-use crate::dml::{DefaultValues, Defaults, Held, RowChecks};
+use crate::dml::{DefaultValues, Defaults, Held, Router, RowChecks};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, UInt32Array, new_null_array};
 use arrow::compute::take;
 use arrow::datatypes::Int64Type;
@@ -17,7 +17,7 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, RowId, ShardId, SqlState};
 use quiver_catalog::live_columns;
 use quiver_cluster::{
-    Constraint, ForeignKey, LockOutcome, ReferentialAction, Referrer, RowLock, RowRef, Table,
+    Constraint, ForeignKey, LockOutcome, ReferentialAction, Referrer, RowLock, RowRef, Table, TableLock,
 };
 use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
 use quiver_types::from_datafusion;
@@ -50,6 +50,10 @@ pub(crate) async fn verify(
 ) -> Result<()> {
     let references = References::of(&ctx.txn.database(), table)?;
     let Some(own) = references.own.iter().find(|own| own.constraint.id == constraint) else { return Ok(()) };
+    // A statement that names a partition deletes from it without a lock on the referenced table.
+    for partition in ctx.txn.database().descendants(own.parent.id) {
+        ctx.txn.lock_table(partition.id, TableLock::Exclusive).await?;
+    }
     let binder = Binder::of_newest(ctx);
     let mut rows = binder.start(&binder.scan(table)?).await?;
     while let Some(batch) = rows.try_next().await.map_err(from_datafusion)? {
@@ -256,7 +260,15 @@ impl Subject {
         };
         let checks = RowChecks::new(&Binder::new(ctx, &[]), &self.table)?;
         let new = new.map(|new| checks.completed(new)).transpose()?;
-        references.ending(ctx, &self.table, &found.batch, new.as_ref()).await?;
+        references.ending(ctx, &found.batch, new.as_ref()).await?;
+        if let Some(router) = Router::of(&self.table) {
+            return match &new {
+                None => Box::pin(router.delete(ctx, &found.rows, &found.batch)).await,
+                Some(new) => {
+                    Box::pin(router.update(ctx, &found.rows, (&found.batch, new), &[])).await.map(drop)
+                }
+            };
+        }
         match new {
             None => ctx.txn.delete(&self.table, &found.rows).await.map(drop),
             Some(new) => {

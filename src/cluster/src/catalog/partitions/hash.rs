@@ -1,0 +1,130 @@
+//! The hashes by which hash partitioning places rows. They equal PostgreSQL's on a little-endian machine, because a dump loads rows straight
+//! into the partitions that held them. Enums are the exception: PostgreSQL hashes their oids, so its dumps load such rows through the parent.
+
+use super::values::{canonical, significant};
+use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType};
+use quiver_base::numeric::Numerics;
+use quiver_base::{Result, SqlType};
+
+const SEED: u64 = 0x7A5B_2236_7996_DCFD;
+/// PostgreSQL counts dates and timestamps from 2000, and Arrow from 1970.
+const EPOCH_DAYS: i64 = 10_957;
+const DAY_MICROS: i64 = 86_400_000_000;
+
+/// Adds the hash of one key to the hash of a row, which begins as 0. NULLs are left out.
+pub(super) fn combine(row: u64, key: u64) -> u64 {
+    row ^ key.wrapping_add(0x49A0_F4DD_15E5_A8E3).wrapping_add(row << 54).wrapping_add(row >> 7)
+}
+
+/// The hash of each value; `None` for NULL.
+pub(super) fn of_values(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Option<u64>>> {
+    let integers = |shift: i64, infinities: [i64; 2]| -> Result<Vec<Option<u64>>> {
+        let hash = |value: i64| {
+            of_integer(if infinities.contains(&value) { value } else { value.wrapping_sub(shift) })
+        };
+        Ok(cast(values, &DataType::Int64)?
+            .as_primitive::<Int64Type>()
+            .iter()
+            .map(|it| it.map(hash))
+            .collect())
+    };
+    Ok(match (ty, values.data_type()) {
+        (SqlType::Date, _) => integers(EPOCH_DAYS, [i32::MIN.into(), i32::MAX.into()])?,
+        (SqlType::Timestamp(_) | SqlType::Timestamptz(_), _) => {
+            integers(EPOCH_DAYS * DAY_MICROS, [i64::MIN, i64::MAX])?
+        }
+        (SqlType::Float4 | SqlType::Float8, _) => cast(values, &DataType::Float64)?
+            .as_primitive::<Float64Type>()
+            .iter()
+            .map(|it| it.map(of_float))
+            .collect(),
+        (SqlType::Numeric(_), _) => {
+            let numerics = Numerics::new(values)?;
+            (0..values.len()).map(|row| Some(of_decimal(&numerics.get(row)?.to_string()))).collect()
+        }
+        (SqlType::Interval(_), _) => {
+            values.as_primitive::<IntervalMonthDayNanoType>().iter().map(|it| it.map(of_interval)).collect()
+        }
+        (_, DataType::Utf8) => {
+            values.as_string::<i32>().iter().map(|text| Some(of_bytes(significant(text?, ty)))).collect()
+        }
+        (_, DataType::Binary) => values.as_binary::<i32>().iter().map(|it| it.map(of_bytes)).collect(),
+        (_, DataType::FixedSizeBinary(_)) => {
+            values.as_fixed_size_binary().iter().map(|it| it.map(of_bytes)).collect()
+        }
+        _ => integers(0, [0, 0])?,
+    })
+}
+
+/// Equal integers have one hash, whatever their width.
+fn of_integer(value: i64) -> u64 {
+    let (low, high) = (value as u32, (value >> 32) as u32);
+    of_bytes(&(low ^ if value < 0 { !high } else { high }).to_le_bytes())
+}
+
+fn of_float(value: f64) -> u64 {
+    if value == 0.0 { SEED } else { of_bytes(&canonical(value).to_le_bytes()) }
+}
+
+fn of_interval(value: IntervalMonthDayNano) -> u64 {
+    let days = i64::from(value.months) * 30 + i64::from(value.days);
+    of_integer(days.wrapping_mul(DAY_MICROS).wrapping_add(value.nanoseconds / 1_000))
+}
+
+/// Hashes a numeric's digits in base 10,000, without zeros at either end, and the exponent of the first digit. The sign does not count.
+fn of_decimal(text: &str) -> u64 {
+    let text = text.trim_start_matches('-');
+    if !text.starts_with(|first: char| first.is_ascii_digit()) {
+        return SEED;
+    }
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let zeros = |digits: &str| "0".repeat(digits.len().next_multiple_of(4) - digits.len());
+    let padded = format!("{}{whole}{fraction}{}", zeros(whole), zeros(fraction));
+    let digit = |decimal: &[u8]| decimal.iter().fold(0, |sum, next| sum * 10 + u16::from(next - b'0'));
+    let digits: Vec<u16> = padded.as_bytes().chunks(4).map(digit).collect();
+    let is_set = |digit: &u16| *digit != 0;
+    let Some((first, last)) = digits.iter().position(is_set).zip(digits.iter().rposition(is_set)) else {
+        return SEED - 1;
+    };
+    let bytes: Vec<u8> = digits[first..=last].iter().flat_map(|digit| digit.to_le_bytes()).collect();
+    of_bytes(&bytes) ^ (whole.len().div_ceil(4) as i64 - 1 - first as i64).cast_unsigned()
+}
+
+/// Bob Jenkins's lookup3, with PostgreSQL's initial state and treatment of the last block.
+fn of_bytes(bytes: &[u8]) -> u64 {
+    let mut state = [0x9E37_79B9_u32.wrapping_add(bytes.len() as u32).wrapping_add(3_923_095); 3];
+    add(&mut state, [(SEED >> 32) as u32, SEED as u32, 0]);
+    mix(&mut state);
+    let (blocks, rest) = bytes.as_chunks::<12>();
+    for block in blocks {
+        add(&mut state, words(block));
+        mix(&mut state);
+    }
+    let mut last = [0; 12];
+    last[..rest.len()].copy_from_slice(rest);
+    let [first, second, third] = words(&last);
+    add(&mut state, [first, second, third << 8]);
+    for (step, rotation) in [14, 11, 25, 16, 4, 14, 24].into_iter().enumerate() {
+        let (changed, other) = ((step + 2) % 3, state[(step + 1) % 3]);
+        state[changed] = (state[changed] ^ other).wrapping_sub(other.rotate_left(rotation));
+    }
+    (u64::from(state[1]) << 32) | u64::from(state[2])
+}
+
+fn words(block: &[u8; 12]) -> [u32; 3] {
+    std::array::from_fn(|at| u32::from_le_bytes(block.as_chunks().0[at]))
+}
+
+fn add(state: &mut [u32; 3], words: [u32; 3]) {
+    state.iter_mut().zip(words).for_each(|(own, word)| *own = own.wrapping_add(word));
+}
+
+fn mix(state: &mut [u32; 3]) {
+    for (step, rotation) in [4, 6, 8, 16, 19, 4].into_iter().enumerate() {
+        let (changed, next, previous) = (step % 3, (step + 1) % 3, (step + 2) % 3);
+        state[changed] = state[changed].wrapping_sub(state[previous]) ^ state[previous].rotate_left(rotation);
+        state[previous] = state[previous].wrapping_add(state[next]);
+    }
+}

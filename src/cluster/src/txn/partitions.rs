@@ -1,0 +1,75 @@
+//! The parts of a transaction that reach through a partitioned table to its partitions. A statement locks the table that it names, and then
+//! only those partitions in which it locks or writes rows.
+
+use super::{RowRef, Txn};
+use crate::{CatalogEdit, Table};
+use arrow::array::ArrayRef;
+use arrow::compute::take;
+use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, TableId};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Txn {
+    /// The table that stores a row.
+    pub fn table_of_row(&self, row: RowRef) -> Result<Arc<Table>> {
+        let owner = self.catalog.owner_of(row.shard).map(|(_, table)| table.clone());
+        owner.ok_or_else(|| Error::internal(format!("no table has shard {}", row.shard)))
+    }
+
+    /// Locks the partitions that store some rows of a table. Returns false if one of them has changed, so that the rows must be found again.
+    pub(super) async fn lock_partitions(&mut self, table: &Table, rows: &[RowRef]) -> Result<bool> {
+        if !table.is_partitioned() {
+            return Ok(true);
+        }
+        for shard in rows.iter().map(|row| row.shard).collect::<BTreeSet<ShardId>>() {
+            let Some(partition) = self.catalog.owner_of(shard).map(|(_, table)| table.clone()) else {
+                return Ok(false);
+            };
+            if self.lock_for_write(&partition).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// [`Txn::has_keys`] for a partitioned table. Each key is looked up in the partition to which it belongs.
+    pub(super) async fn partitions_have_keys(
+        &mut self,
+        table: &Arc<Table>,
+        index: IndexId,
+        keys: &[ArrayRef],
+    ) -> Result<Vec<bool>> {
+        let database = self.database.clone();
+        // The keys of an index with NULLS NOT DISTINCT arrive as bytes, from which no partition can be told.
+        let plain = table.indexes.iter().filter(|it| it.id == index && !it.nulls_equal);
+        let columns: Vec<ColumnId> = plain.flat_map(|index| &index.columns).map(|key| key.column).collect();
+        let mut found = vec![false; keys.first().map_or(0, |values| values.len())];
+        for (partition, positions) in database.route_keys(table, &columns, keys)? {
+            let own = database.inherited_index(&partition, table.id, index);
+            let own = own.ok_or_else(|| Error::internal("a partition lacks a referenced index"))?;
+            let keys = keys.iter().map(|values| Ok(take(values, &positions, None)?));
+            let keys = keys.collect::<Result<Vec<_>>>()?;
+            for (position, is_found) in
+                positions.values().iter().zip(self.stores_keys(&partition, own, &keys).await?)
+            {
+                found[*position as usize] |= is_found;
+            }
+        }
+        Ok(found)
+    }
+
+    /// The number of catalog edits so far, for [`Txn::tables_edited_since`].
+    pub fn edit_count(&self) -> usize {
+        self.edits.len()
+    }
+
+    /// The tables that later edits have created, changed or dropped.
+    pub fn tables_edited_since(&self, edit_count: usize) -> BTreeSet<TableId> {
+        let table = |edit: &CatalogEdit| match edit {
+            CatalogEdit::PutTable(_, table) => Some(table.id),
+            CatalogEdit::DropTable(_, id) => Some(*id),
+            _ => None,
+        };
+        self.edits.iter().skip(edit_count).filter_map(table).collect()
+    }
+}

@@ -1,0 +1,151 @@
+//! Selects the leaf partitions in which a filter can find rows, by the same constraints through which indexes understand it.
+
+use super::column_in;
+use crate::context::Statement;
+use crate::scan::filter::Predicate;
+use quiver_cluster::{KeyColumn, PartitionDirectory, ReadView, Table};
+use quiver_storage::{Allowed, Constraint, RowFilter};
+use std::fmt;
+use std::sync::Arc;
+
+/// EXPLAIN names at most this many partitions.
+const NAMES_SHOWN_MAX: usize = 8;
+
+/// A leaf partition that has to be read.
+#[derive(Debug)]
+pub(crate) struct Selected {
+    pub(crate) table: Arc<Table>,
+    /// Whether the partition's bounds imply the whole filter.
+    pub(crate) is_covered: bool,
+}
+
+/// The leaf partitions of `root` that can hold a row which passes a [resolved](Predicate::resolved) predicate and meets the constraints of an
+/// `outer` row, in the order of their bounds.
+pub(crate) fn prune(
+    statement: &dyn Statement,
+    root: &Table,
+    predicate: Option<&Arc<Predicate>>,
+    outer: &[Constraint],
+) -> Vec<Selected> {
+    let Some(view) = statement.view() else { return Vec::new() };
+    let filter = predicate.and_then(|predicate| predicate.known());
+    let all: Vec<&Constraint> = filter.iter().flat_map(|it| it.constraints()).chain(outer).collect();
+    let unproven = filter.filter(|it| it.is_exact()).map(|it| it.constraints().iter().collect());
+    let mut pruner = Pruner { view, root, predicate, filter, selected: Vec::new() };
+    pruner.visit(root, &all, unproven.as_ref());
+    pruner.selected
+}
+
+struct Pruner<'a> {
+    view: &'a ReadView,
+    root: &'a Table,
+    predicate: Option<&'a Arc<Predicate>>,
+    filter: Option<&'a dyn RowFilter>,
+    selected: Vec<Selected>,
+}
+
+impl Pruner<'_> {
+    /// `unproven`: if the filter says no more than its constraints, those that the bounds above `level` do not imply.
+    fn visit(&mut self, level: &Table, all: &[&Constraint], unproven: Option<&Vec<&Constraint>>) {
+        let view = self.view;
+        let Some(directory) = view.database().partition_directory(level.id) else { return };
+        let root = self.root;
+        let first_key = level.partition_keys().first().and_then(|key| root.counterpart(level, key.column));
+        for number in self.numbers(level, directory, all) {
+            let is_implied = |it: &Constraint| {
+                first_key.is_some_and(|key| key.id == it.column) && directory.implies(number, &it.allowed)
+            };
+            let left: Option<Vec<&Constraint>> =
+                unproven.map(|unproven| unproven.iter().copied().filter(|it| !is_implied(it)).collect());
+            let table = &directory.members()[number];
+            if table.is_partitioned() {
+                self.visit(table, all, left.as_ref());
+            } else {
+                let is_covered = left.is_some_and(|left| left.is_empty());
+                self.selected.push(Selected { table: table.clone(), is_covered });
+            }
+        }
+    }
+
+    /// The direct partitions of one level that the constraints allow.
+    fn numbers(&self, level: &Table, directory: &PartitionDirectory, all: &[&Constraint]) -> Vec<usize> {
+        let keys = level.partition_keys();
+        let computed: Vec<_> =
+            keys.iter().enumerate().map(|(at, key)| self.on_expression(level, directory, at, key)).collect();
+        let with_alternative = |alternative: &[Constraint]| {
+            let mut by_key: Vec<Vec<&Allowed>> = Vec::with_capacity(keys.len());
+            for (key, computed) in keys.iter().zip(&computed) {
+                let column = self.root.counterpart(level, key.column).map(|column| column.id);
+                let stored = all.iter().copied().chain(alternative).filter(|it| Some(it.column) == column);
+                by_key.push(stored.chain(computed).map(|it| &it.allowed).collect());
+            }
+            directory.prune(&by_key)
+        };
+        let alternatives = self.filter.map_or(&[][..], RowFilter::alternatives);
+        let reads_key = |it: &Constraint| {
+            keys.iter()
+                .any(|key| self.root.counterpart(level, key.column).is_some_and(|own| own.id == it.column))
+        };
+        if !alternatives.iter().flatten().any(reads_key) {
+            return with_alternative(&[]);
+        }
+        let mut numbers: Vec<usize> = alternatives.iter().flat_map(|side| with_alternative(side)).collect();
+        numbers.sort_unstable();
+        numbers.dedup();
+        numbers
+    }
+
+    /// What the filter says of a key that is an expression.
+    fn on_expression(
+        &self,
+        level: &Table,
+        directory: &PartitionDirectory,
+        at: usize,
+        key: &KeyColumn,
+    ) -> Vec<Constraint> {
+        let find = || {
+            let predicate = self.predicate.filter(|_| key.expression.is_some())?;
+            let value = self.view.partition_expressions(level, directory).get(at)?.as_ref()?;
+            let predicate = predicate.renumbered(|id| column_in(level, self.root, id)).ok()?;
+            Some(predicate.known()?.constraints_on(value.as_ref(), key.column))
+        };
+        find().unwrap_or_default()
+    }
+}
+
+/// The partitions of a scan or a search as EXPLAIN shows them: `, partitions=2 of 12 [a, b]`.
+pub(crate) struct PrunedNames {
+    /// `None` if the filter waits for a value that only the execution has.
+    pub(crate) selected: Option<Vec<Selected>>,
+    all: usize,
+}
+
+impl PrunedNames {
+    /// `None` unless the table is partitioned.
+    pub(crate) fn of(
+        statement: &dyn Statement,
+        table: &Arc<Table>,
+        predicate: Option<&Arc<Predicate>>,
+    ) -> Option<PrunedNames> {
+        let all = statement.view().filter(|_| table.is_partitioned())?.database().leaves(table).len();
+        let resolved = predicate.map(|it| it.resolved(statement)).transpose().ok();
+        Some(PrunedNames { selected: resolved.map(|it| prune(statement, table, it.as_ref(), &[])), all })
+    }
+}
+
+impl fmt::Display for PrunedNames {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(selected) = &self.selected else {
+            return write!(f, ", partitions={} before pruning at execution", self.all);
+        };
+        write!(f, ", partitions={} of {}", selected.len(), self.all)?;
+        if (1..=NAMES_SHOWN_MAX).contains(&selected.len()) {
+            write!(
+                f,
+                " [{}]",
+                selected.iter().map(|it| it.table.name.as_str()).collect::<Vec<_>>().join(", ")
+            )?;
+        }
+        Ok(())
+    }
+}

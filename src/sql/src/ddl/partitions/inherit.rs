@@ -1,0 +1,321 @@
+//! Gives a partition the indexes and constraints of its parent. An equivalent one that the partition already has is linked to the parent's, and
+//! any other is copied. The copy of a foreign key is not listed among the referrers of the table that it refers to, because the parent's is.
+
+use crate::ddl::constraint::TableMaker;
+use crate::ddl::drop::drop_referrers_of_index;
+use crate::ddl::foreign_key::forget;
+use crate::ddl::index_key;
+use crate::ddl::names::choose;
+use crate::dml::verify;
+use quiver_analyzer::bind::{Binder, Clause};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
+use quiver_cluster::{
+    Constraint, ConstraintKind, ForeignKey, Index, IndexMethod, IndexText, KeyColumn, PartitionOf, Table,
+};
+use quiver_parser::{column_name, parse_expression};
+use std::mem::discriminant;
+
+/// The constraint that an index enforces.
+pub(super) fn constraint_of(table: &Table, index: IndexId) -> Option<&Constraint> {
+    let kinds = [ConstraintKind::PrimaryKey { index }, ConstraintKind::Unique { index }];
+    table.constraints.iter().find(|constraint| kinds.contains(&constraint.kind))
+}
+
+pub(super) fn place_of(partition: &mut Table) -> Result<&mut PartitionOf> {
+    partition.partition_of.as_deref_mut().ok_or_else(|| Error::internal("a partition without a parent"))
+}
+
+/// The columns of a partition that correspond to some of its parent's. The 0 of an expression stays.
+fn own_columns(partition: &Table, parent: &Table, columns: &[ColumnId]) -> Vec<ColumnId> {
+    columns.iter().map(|id| partition.counterpart(parent, *id).map_or(ColumnId(0), |own| own.id)).collect()
+}
+
+/// An index of the parent over the partition's columns.
+fn own_index(partition: &Table, parent: &Table, index: &Index) -> Index {
+    let text = |text: &IndexText| IndexText {
+        columns: own_columns(partition, parent, &text.columns),
+        ..text.clone()
+    };
+    let key = |key: &KeyColumn| KeyColumn {
+        column: own_columns(partition, parent, &[key.column])[0],
+        expression: key.expression.as_ref().map(text),
+        ..key.clone()
+    };
+    Index {
+        columns: index.columns.iter().map(key).collect(),
+        predicate: index.predicate.as_ref().map(text),
+        include: own_columns(partition, parent, &index.include),
+        ..index.clone()
+    }
+}
+
+/// Whether two texts are the same expression over a table's rows, however they are parenthesised.
+pub(super) fn is_same_expression(ctx: &StatementContext<'_>, table: &Table, one: &str, other: &str) -> bool {
+    let bound = |sql| {
+        let schema = index_key::row(table).ok()?;
+        Binder::new(ctx, &[]).expression(&parse_expression(sql).ok()?, &schema, Clause::IndexExpression).ok()
+    };
+    one == other || bound(one).is_some_and(|one| Some(one) == bound(other))
+}
+
+/// Whether an index of a partition serves the same searches as one of its parent. Build parameters may differ.
+pub(super) fn is_equivalent(
+    ctx: &StatementContext<'_>,
+    partition: &Table,
+    own: &Index,
+    parent: &Table,
+    index: &Index,
+) -> bool {
+    let wanted = own_index(partition, parent, index);
+    let same_text = |one: &Option<IndexText>, other: &Option<IndexText>| match (one, other) {
+        (Some(one), Some(other)) => is_same_expression(ctx, partition, &one.sql, &other.sql),
+        _ => one.is_none() && other.is_none(),
+    };
+    let same_key = |(a, b): (&KeyColumn, &KeyColumn)| {
+        (a.column, a.descending, a.nulls_first, &a.class) == (b.column, b.descending, b.nulls_first, &b.class)
+            && same_text(&a.expression, &b.expression)
+    };
+    let same_method = match (&own.method, &wanted.method) {
+        (IndexMethod::Vector { metric, kind }, IndexMethod::Vector { metric: theirs, kind: their_kind }) => {
+            metric == theirs && discriminant(kind) == discriminant(their_kind)
+        }
+        (one, other) => one == other,
+    };
+    same_method
+        && (own.unique, own.nulls_equal, &own.include) == (wanted.unique, wanted.nulls_equal, &wanted.include)
+        && own.columns.len() == wanted.columns.len()
+        && own.columns.iter().zip(&wanted.columns).all(same_key)
+        && same_text(&own.predicate, &wanted.predicate)
+}
+
+/// Attaches an index of a partition, with its constraint, to an index of the parent.
+pub(super) fn link_index(partition: &mut Table, own: IndexId, parent: &Table, index: IndexId) -> Result<()> {
+    let constraints = constraint_of(parent, index)
+        .zip(constraint_of(partition, own))
+        .map(|(theirs, ours)| (theirs.id, ours.id));
+    let place = place_of(partition)?;
+    place.indexes.push((index, own));
+    place.constraints.extend(constraints);
+    Ok(())
+}
+
+impl TableMaker {
+    /// Inherits the indexes and constraints of `parent` that the partition lacks and whose oids `is_wanted` accepts.
+    pub(super) fn inherit(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        parent: &Table,
+        is_wanted: impl Fn(u32) -> bool,
+    ) -> Result<()> {
+        for column in parent.columns.iter().filter(|column| column.not_null) {
+            if let Some(own) =
+                self.table.counterpart(parent, column.id).filter(|own| !own.not_null).map(|own| own.id)
+            {
+                self.column_mut(own).not_null = true;
+                self.new_not_null.push(own);
+            }
+        }
+        let linked = place_of(&mut self.table)?.clone();
+        for index in parent.indexes.iter().filter(|index| is_wanted(index.id.0)) {
+            if linked.indexes.iter().all(|(theirs, _)| *theirs != index.id) {
+                self.inherit_index(ctx, parent, index)?;
+            }
+        }
+        for constraint in parent.constraints.iter().filter(|constraint| is_wanted(constraint.id)) {
+            let own = match &constraint.kind {
+                _ if linked.constraints.iter().any(|(theirs, _)| *theirs == constraint.id) => continue,
+                ConstraintKind::PrimaryKey { .. } | ConstraintKind::Unique { .. } => continue,
+                ConstraintKind::Check { sql, columns, not_valid } => {
+                    let columns = own_columns(&self.table, parent, columns);
+                    self.inherit_check(ctx, &constraint.name, sql, columns, *not_valid)?
+                }
+                ConstraintKind::ForeignKey(key) => {
+                    self.inherit_foreign_key(ctx, parent, &constraint.name, key)
+                }
+            };
+            place_of(&mut self.table)?.constraints.push((constraint.id, own));
+        }
+        Ok(())
+    }
+
+    fn inherit_index(&mut self, ctx: &mut StatementContext<'_>, parent: &Table, index: &Index) -> Result<()> {
+        let (table, constraint) = (&self.table, constraint_of(parent, index.id));
+        let existing = table.indexes.iter().find(|own| {
+            table.parent_index(own.id).is_none()
+                && table.is_valid_index(own.id)
+                && (constraint.is_none() || constraint_of(table, own.id).is_some())
+                && is_equivalent(ctx, table, own, parent, index)
+        });
+        if let Some(own) = existing.map(|own| own.id) {
+            return link_index(&mut self.table, own, parent, index.id);
+        }
+        let is_primary = |it: &Constraint| matches!(it.kind, ConstraintKind::PrimaryKey { .. });
+        let id = IndexId(ctx.txn.new_oid());
+        let (columns, suffix, kind) = match constraint {
+            Some(it) if is_primary(it) && table.constraints.iter().any(is_primary) => {
+                let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
+                return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
+            }
+            Some(it) if is_primary(it) => {
+                (String::new(), "pkey", Some(ConstraintKind::PrimaryKey { index: id }))
+            }
+            Some(_) => (key_names(parent, index), "key", Some(ConstraintKind::Unique { index: id })),
+            None => (key_names(parent, index), "idx", None),
+        };
+        let name =
+            choose(&table.name, &columns, suffix, |name| self.is_taken(name) || self.has_constraint(name));
+        let own = Index { id, name: name.clone(), ..own_index(table, parent, index) };
+        self.table.indexes.push(own);
+        self.table.constraints.extend(kind.map(|kind| Constraint { id: ctx.txn.new_oid(), name, kind }));
+        self.new_keys.extend(index.unique.then_some(id));
+        link_index(&mut self.table, id, parent, index.id)
+    }
+
+    /// Returns the oid of the partition's constraint.
+    fn inherit_check(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        name: &str,
+        sql: &str,
+        columns: Vec<ColumnId>,
+        not_valid: bool,
+    ) -> Result<u32> {
+        if let Some(own) = self.table.constraints.iter().find(|own| own.name == name) {
+            if matches!(&own.kind, ConstraintKind::Check { sql: ours, .. } if is_same_expression(ctx, &self.table, ours, sql))
+            {
+                return Ok(own.id);
+            }
+            let message =
+                format!("constraint \"{name}\" for relation \"{}\" already exists", self.table.name);
+            return Err(Error::new(SqlState::DUPLICATE_OBJECT, message));
+        }
+        let (id, kind) =
+            (ctx.txn.new_oid(), ConstraintKind::Check { sql: sql.to_owned(), columns, not_valid });
+        self.table.constraints.push(Constraint { id, name: name.to_owned(), kind });
+        self.new_checks.extend((!not_valid).then(|| name.to_owned()));
+        Ok(id)
+    }
+
+    /// Returns the oid of the partition's constraint.
+    fn inherit_foreign_key(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        parent: &Table,
+        name: &str,
+        key: &ForeignKey,
+    ) -> u32 {
+        let table = &self.table;
+        let (columns, set_columns) =
+            (own_columns(table, parent, &key.columns), own_columns(table, parent, &key.set_columns));
+        let kind = ConstraintKind::ForeignKey(ForeignKey { columns, set_columns, ..key.clone() });
+        if let Some(own) =
+            table.constraints.iter().find(|own| own.kind == kind && table.parent_constraint(own.id).is_none())
+        {
+            forget(&mut self.others, table.id, own);
+            return own.id;
+        }
+        let name = match self.has_constraint(name) {
+            true => choose(&table.name, "", "fkey", |name| self.has_constraint(name)),
+            false => name.to_owned(),
+        };
+        let id = ctx.txn.new_oid();
+        self.table.constraints.push(Constraint { id, name, kind });
+        self.new_foreign_keys.push(id);
+        id
+    }
+
+    /// Drops what the partition has inherited from indexes and constraints that `parent` no longer has, and updates the copies of the others.
+    pub(super) fn follow(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        parent: &Table,
+        cascade: bool,
+    ) -> Result<()> {
+        let linked = place_of(&mut self.table)?.clone();
+        let has_index = |id: IndexId| parent.indexes.iter().any(|index| index.id == id);
+        for (_, own) in linked.indexes.iter().filter(|(theirs, _)| !has_index(*theirs)) {
+            let Some(index) = self.table.indexes.iter().find(|index| index.id == *own) else { continue };
+            drop_referrers_of_index(ctx, self, *own, format!("index {}", index.name), cascade)?;
+            let constraint = constraint_of(&self.table, *own).map(|constraint| constraint.id);
+            self.table.constraints.retain(|it| Some(it.id) != constraint);
+            self.table.indexes.retain(|index| index.id != *own);
+        }
+        let of_parent = |id: u32| parent.constraints.iter().find(|constraint| constraint.id == id);
+        for (theirs, own) in linked.constraints {
+            let Some(at) = self.table.constraints.iter().position(|it| it.id == own) else { continue };
+            let Some(theirs) = of_parent(theirs) else {
+                self.table.constraints.remove(at);
+                continue;
+            };
+            let is_name_taken =
+                self.table.constraints.iter().any(|it| it.id != own && it.name == theirs.name);
+            let Constraint { name, kind, .. } = &mut self.table.constraints[at];
+            match (kind, &theirs.kind) {
+                (ConstraintKind::Check { .. }, _) if is_name_taken => {
+                    let message = format!(
+                        "constraint \"{}\" for relation \"{}\" already exists",
+                        theirs.name, self.table.name
+                    );
+                    return Err(Error::new(SqlState::DUPLICATE_OBJECT, message));
+                }
+                (
+                    ConstraintKind::Check { not_valid, .. },
+                    ConstraintKind::Check { not_valid: is_lenient, .. },
+                ) => {
+                    name.clone_from(&theirs.name);
+                    self.new_checks.extend((*not_valid && !is_lenient).then(|| name.clone()));
+                    *not_valid &= *is_lenient;
+                }
+                (ConstraintKind::ForeignKey(own), ConstraintKind::ForeignKey(key)) => {
+                    (own.deferrable, own.deferred) = (key.deferrable, key.deferred);
+                }
+                _ => {}
+            }
+        }
+        let place = place_of(&mut self.table)?;
+        place.indexes.retain(|(theirs, _)| has_index(*theirs));
+        place.constraints.retain(|(theirs, _)| of_parent(*theirs).is_some());
+        Ok(())
+    }
+
+    /// Stores an existing partition, and checks its rows against what it has inherited.
+    pub(super) async fn store_partition(mut self, ctx: &mut StatementContext<'_>) -> Result<()> {
+        let (id, before) = (self.table.id, ctx.txn.database());
+        let (keys, foreign_keys) =
+            (std::mem::take(&mut self.new_keys), std::mem::take(&mut self.new_foreign_keys));
+        let (not_null, checks) =
+            (std::mem::take(&mut self.new_not_null), std::mem::take(&mut self.new_checks));
+        let edits = self.finish(ctx);
+        ctx.txn.edit(edits).await?;
+        let Some(table) = ctx.txn.database().tables.get(&id).filter(|it| !it.is_partitioned()).cloned()
+        else {
+            return Ok(());
+        };
+        crate::ddl::alter::check_rows(ctx, &table, &not_null, &checks, false).await?;
+        let may_fail = |index: &Index| index.columns.iter().any(|key| key.expression.is_some());
+        if table.indexes.iter().any(|index| before.index(index.id).is_none() && may_fail(index)) {
+            crate::ddl::index::check_rows(ctx, &table).await?;
+        }
+        for key in keys {
+            ctx.txn.check_unique(&table, key).await?;
+        }
+        for key in foreign_keys {
+            verify(ctx, &table, key).await?;
+        }
+        Ok(())
+    }
+}
+
+/// What the keys of an index add to the name of its copy.
+fn key_names(table: &Table, index: &Index) -> String {
+    let of_column = |id: &ColumnId| table.columns[usize::from(id.0) - 1].name.clone();
+    let of_key = |key: &KeyColumn| match &key.expression {
+        Some(text) => {
+            let name = parse_expression(&text.sql).ok().map(|expr| column_name(&expr));
+            name.filter(|name| name != "?column?").unwrap_or_else(|| "expr".to_owned())
+        }
+        None => of_column(&key.column),
+    };
+    index.columns.iter().map(of_key).chain(index.include.iter().map(of_column)).collect::<Vec<_>>().join("_")
+}

@@ -1,0 +1,148 @@
+//! PARTITION BY: binds the partition key of a new table, and checks that unique indexes include it.
+
+use crate::ddl::column_checks::is_system_column;
+use crate::ddl::constraint::TableMaker;
+use crate::ddl::index_key;
+use crate::ddl::names::own_text;
+use datafusion::sql::sqlparser::ast::Expr;
+use quiver_analyzer::bind::{Binder, Clause};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
+use quiver_cluster::{
+    Column, ConstraintKind, IndexText, KeyColumn, PartitionStrategy, Partitioning, Table,
+    is_partition_key_type,
+};
+use quiver_parser::ddl::{self, CreateTable, PartitionKey};
+use quiver_parser::{folded, idents};
+use quiver_types::without_modifier;
+
+const KEYS_MAX: usize = 32;
+
+fn invalid(message: impl Into<String>) -> Error {
+    Error::new(SqlState::INVALID_OBJECT_DEFINITION, message)
+}
+
+/// Makes a new table, whose columns are all known, a partitioned one if its statement has PARTITION BY.
+pub(in crate::ddl) fn partition_by(
+    ctx: &StatementContext<'_>,
+    maker: &mut TableMaker,
+    create: &CreateTable,
+) -> Result<()> {
+    let Some(by) = &create.partition_by else { return Ok(()) };
+    if !create.parameters.is_empty() {
+        return Err(no_storage_parameters());
+    }
+    let strategy = match by.strategy {
+        ddl::PartitionStrategy::Range => PartitionStrategy::Range,
+        ddl::PartitionStrategy::List => PartitionStrategy::List,
+        ddl::PartitionStrategy::Hash => PartitionStrategy::Hash,
+    };
+    if by.keys.len() > KEYS_MAX {
+        let message = format!("cannot partition using more than {KEYS_MAX} columns");
+        return Err(Error::new(SqlState::TOO_MANY_COLUMNS, message));
+    }
+    if strategy == PartitionStrategy::List && by.keys.len() > 1 {
+        return Err(invalid("cannot use \"list\" partition strategy with more than one column"));
+    }
+    let keys = by.keys.iter().map(|key| bind_key(ctx, maker, key)).collect::<Result<_>>()?;
+    maker.table.partitioning = Some(Box::new(Partitioning { strategy, keys, invalid_indexes: Vec::new() }));
+    maker.table.shards.clear();
+    maker.table.partition_key_types().iter().try_for_each(|ty| check_type(ty, strategy))
+}
+
+pub(super) fn no_storage_parameters() -> Error {
+    Error::new(SqlState::WRONG_OBJECT_TYPE, "cannot specify storage parameters for a partitioned table")
+        .with_hint("Specify storage parameters for its leaf partitions instead.")
+}
+
+fn bind_key(ctx: &StatementContext<'_>, maker: &TableMaker, key: &PartitionKey) -> Result<KeyColumn> {
+    let collation = key.collation.as_ref().and_then(|name| idents(name).last().map(folded));
+    if key.class.is_some()
+        || collation.is_some_and(|name| !matches!(name.as_str(), "C" | "POSIX" | "default"))
+    {
+        return Err(Error::unsupported("a collation or an operator class in a partition key"));
+    }
+    let mut expr = &key.expr;
+    while let Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    if let Expr::Identifier(name) = expr {
+        return key_column(maker, &folded(name)).map(|column| KeyColumn::ascending(column.id));
+    }
+    let (bound, schema) =
+        index_key::bound(ctx, &maker.table, expr, Clause::IndexExpression).map_err(|error| {
+            Error::new(error.state(), error.message().replace("index expression", "partition key expression"))
+        })?;
+    let read = bound.column_refs().into_iter().map(|column| Ok(key_column(maker, &column.name)?.id));
+    let mut columns = read.collect::<Result<Vec<ColumnId>>>()?;
+    if columns.is_empty() {
+        return Err(invalid("cannot use constant expression as partition key"));
+    }
+    columns.sort_unstable();
+    let ty = Binder::new(ctx, &[]).type_of(&bound, &schema)?;
+    let ty = if matches!(expr, Expr::Cast { .. }) { ty } else { without_modifier(&ty) };
+    let text = IndexText { sql: own_text(ctx, expr, &maker.table.name), ty, columns };
+    Ok(KeyColumn { expression: Some(text), ..KeyColumn::ascending(ColumnId(0)) })
+}
+
+fn key_column<'a>(maker: &'a TableMaker, name: &str) -> Result<&'a Column> {
+    match maker.column(name) {
+        Some(column) if column.generated.is_some() => {
+            Err(invalid("cannot use generated column in partition key")
+                .with_detail(format!("Column \"{name}\" is a generated column.")))
+        }
+        Some(column) => Ok(column),
+        None if is_system_column(name) => {
+            Err(invalid(format!("cannot use system column \"{name}\" in partition key")))
+        }
+        None => {
+            let message = format!("column \"{name}\" named in partition key does not exist");
+            Err(Error::new(SqlState::UNDEFINED_COLUMN, message))
+        }
+    }
+}
+
+fn check_type(ty: &SqlType, strategy: PartitionStrategy) -> Result<()> {
+    if *ty == SqlType::Json {
+        let method = if strategy == PartitionStrategy::Hash { "hash" } else { "btree" };
+        let message = format!("data type json has no default operator class for access method \"{method}\"");
+        return Err(Error::new(SqlState::UNDEFINED_OBJECT, message));
+    }
+    match is_partition_key_type(ty) {
+        true => Ok(()),
+        false => Err(Error::unsupported(format!("partitioning by values of type {}", without_modifier(ty)))),
+    }
+}
+
+/// The columns that a table's partition key reads.
+pub(super) fn key_columns(table: &Table) -> impl Iterator<Item = ColumnId> {
+    let of_key =
+        |key: &KeyColumn| key.expression.as_ref().map_or(vec![key.column], |text| text.columns.clone());
+    table.partition_keys().iter().flat_map(of_key)
+}
+
+/// 0A000 for a unique index that lacks a column of the partition key. Each partition checks only its own rows, so equal keys must meet in one.
+pub(super) fn check_unique_indexes(table: &Table) -> Result<()> {
+    for index in table.indexes.iter().filter(|index| index.unique) {
+        let is_primary =
+            table.constraints.iter().any(|it| it.kind == ConstraintKind::PrimaryKey { index: index.id });
+        let kind = if is_primary { "PRIMARY KEY" } else { "UNIQUE" };
+        for key in table.partition_keys() {
+            if key.expression.is_some() {
+                let message = format!("unsupported {kind} constraint with partition key definition");
+                return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(format!(
+                    "{kind} constraints cannot be used when partition keys include expressions."
+                )));
+            }
+            if index.columns.iter().all(|own| own.column != key.column) {
+                let message = "unique constraint on partitioned table must include all partitioning columns";
+                return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(format!(
+                    "{kind} constraint on table \"{}\" lacks column \"{}\" which is part of the partition key.",
+                    table.name,
+                    table.columns[usize::from(key.column.0) - 1].name
+                )));
+            }
+        }
+    }
+    Ok(())
+}

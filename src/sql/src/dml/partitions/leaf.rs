@@ -1,0 +1,125 @@
+//! One leaf partition as the destination of a statement that names an ancestor. All rows here have the ancestor's column order.
+
+use crate::dml::insert::take_rows;
+use crate::dml::target::{column_position, row_schema};
+use crate::dml::{References, RowChecks};
+use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::datatypes::SchemaRef;
+use quiver_analyzer::bind::Binder;
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{ColumnId, Error, IndexId, Result};
+use quiver_catalog::live_columns;
+use quiver_cluster::{ConflictMode, InsertOutcome, RowRef, Table};
+use std::sync::Arc;
+
+/// A leaf partition with its own checks.
+#[derive(Debug)]
+pub(in crate::dml) struct Leaf {
+    pub(super) table: Arc<Table>,
+    /// The table that the statement names.
+    named: Arc<Table>,
+    named_schema: SchemaRef,
+    checks: RowChecks,
+    /// For each live column of the partition its position in the named table, and the reverse.
+    from_named: Vec<usize>,
+    to_named: Vec<usize>,
+}
+
+impl Leaf {
+    pub(super) fn new(binder: &Binder, named: &Arc<Table>, table: &Arc<Table>) -> Result<Leaf> {
+        let positions = |of: &Table, within: &Table| {
+            live_columns(of).iter().map(|column| column_position(within, &column.name)).collect::<Result<_>>()
+        };
+        Ok(Leaf {
+            table: table.clone(),
+            named: named.clone(),
+            named_schema: row_schema(named),
+            checks: RowChecks::new(binder, table)?,
+            from_named: positions(table, named)?,
+            to_named: positions(named, table)?,
+        })
+    }
+
+    fn in_own_order(&self, rows: &RecordBatch) -> Result<RecordBatch> {
+        self.checks.rows(self.from_named.iter().map(|at| rows.column(*at).clone()).collect(), rows.num_rows())
+    }
+
+    fn in_named_order(&self, rows: &RecordBatch) -> Result<RecordBatch> {
+        let columns = self.to_named.iter().map(|at| rows.column(*at).clone()).collect();
+        let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
+        Ok(RecordBatch::try_new_with_options(self.named_schema.clone(), columns, &options)?)
+    }
+
+    /// The foreign keys that the statement does not already look after through the named table.
+    fn references(&self, ctx: &StatementContext<'_>) -> Result<References> {
+        References::below(&ctx.txn.database(), &self.table, Some(self.named.id))
+    }
+
+    /// The rows with the partition's generated columns, checked against its constraints. Domains have been checked for the named table.
+    pub(in crate::dml) fn completed(&self, rows: &RecordBatch) -> Result<RecordBatch> {
+        self.in_named_order(&self.checks.completed_in_part(self.in_own_order(rows)?, |_| false)?)
+    }
+
+    /// The partition's indexes that belong to some of the named table.
+    pub(in crate::dml) fn indexes(
+        &self,
+        ctx: &StatementContext<'_>,
+        named: &[IndexId],
+    ) -> Result<Vec<IndexId>> {
+        let database = ctx.txn.database();
+        let own = named.iter().map(|index| database.inherited_index(&self.table, self.named.id, *index));
+        own.collect::<Option<_>>().ok_or_else(|| Error::internal("a partition lacks an index of its parent"))
+    }
+
+    /// Inserts [completed](Self::completed) rows.
+    pub(in crate::dml) async fn insert(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        rows: &RecordBatch,
+        mode: ConflictMode,
+    ) -> Result<InsertOutcome> {
+        let mut rows = self.in_own_order(rows)?;
+        let outcome = ctx.txn.insert(&self.table, &rows, mode).await?;
+        if outcome.inserted.len() < rows.num_rows() {
+            rows = take_rows(&rows, &outcome.inserted.iter().map(|(at, _)| *at).collect::<Vec<_>>())?;
+        }
+        let references = self.references(ctx)?;
+        references.written(ctx, None, &rows).await?;
+        Ok(outcome)
+    }
+
+    /// Reads rows that the transaction has locked.
+    pub(in crate::dml) fn fetch(&self, ctx: &StatementContext<'_>, rows: &[RowRef]) -> Result<RecordBatch> {
+        self.in_named_order(&ctx.txn.fetch(&self.table, rows)?)
+    }
+
+    /// Replaces locked rows by [completed](Self::completed) ones that stay in the partition. The named table's columns `kept` keep their values.
+    pub(in crate::dml) async fn update(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        rows: &[RowRef],
+        (old, new): (&RecordBatch, &RecordBatch),
+        kept: &[ColumnId],
+    ) -> Result<Vec<RowRef>> {
+        let (old, new, references) =
+            (self.in_own_order(old)?, self.in_own_order(new)?, self.references(ctx)?);
+        let kept: Vec<ColumnId> =
+            kept.iter().filter_map(|id| Some(self.table.counterpart(&self.named, *id)?.id)).collect();
+        references.ending(ctx, &old, Some(&new)).await?;
+        let made = ctx.txn.update_in_part(&self.table, rows, &new, &kept).await?;
+        references.written(ctx, Some(&old), &new).await?;
+        Ok(made)
+    }
+
+    /// Deletes locked rows, whose values are `old`.
+    pub(super) async fn delete(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        rows: &[RowRef],
+        old: &RecordBatch,
+    ) -> Result<()> {
+        let (old, references) = (self.in_own_order(old)?, self.references(ctx)?);
+        references.ending(ctx, &old, None).await?;
+        ctx.txn.delete(&self.table, rows).await.map(drop)
+    }
+}
