@@ -10,6 +10,7 @@
 //! - `expressions`: the walk over expressions: literals, casts, conditions, rows, calls, subqueries.
 //! - `queries`: the walk over queries: FROM, select lists, grouping, windows, ordering, set operations, WITH.
 //! - `types`, `operators`, `functions`: PostgreSQL's rules over operands that are analysed already. They know no syntax.
+//! - `access`: the privileges that a statement needs, and the policies of row-level security.
 //! - `context`, `statement`: what a statement is analysed against, and what becomes of its plan.
 //! - `legacy`: forms that only released versions accept, not PostgreSQL.
 //!
@@ -20,6 +21,7 @@
 //! Aggregates, window functions and set-returning functions stay inside their expressions until a SELECT has been read whole.
 //! `queries::grouping`, `queries::windows` and `queries::set_returning` then move them into plan nodes, in that order.
 
+mod access;
 mod analyzer;
 mod build;
 mod clause;
@@ -35,6 +37,8 @@ mod reads;
 mod statement;
 mod types;
 
+pub use access::requirements::Requirements;
+pub use access::writes::{Insertion, PolicyCheck, PolicyChecks};
 pub use analyzer::Analyzer;
 pub use build::{has_subquery, with_unique_names};
 pub use clause::Clause;

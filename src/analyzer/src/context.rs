@@ -46,6 +46,13 @@ pub struct StatementContext<'a> {
 }
 
 impl StatementContext<'_> {
+    /// Takes the snapshot of a statement that begins, and lets the search path follow the privileges in its catalog.
+    pub async fn begin_statement(&mut self) -> quiver_base::Result<()> {
+        self.txn.begin_statement().await?;
+        self.settings.see_catalog(&self.txn.catalog(), self.session.database_id);
+        Ok(())
+    }
+
     /// The oid of the role that the session acts as: the owner of what it makes.
     pub fn current_role(&self) -> u32 {
         quiver_backends::current_role(&self.txn.catalog(), self.settings)

@@ -64,6 +64,17 @@ impl Printer<'_> {
     fn print(&self, expr: &Expr) -> Printed {
         match expr {
             Expr::Nested(inner) => self.print(inner),
+            Expr::Identifier(word)
+                if word.quote_style.is_none()
+                    && matches!(
+                        folded(word).as_str(),
+                        "current_role" | "current_schema" | "current_catalog"
+                    ) =>
+            {
+                simple(word.value.to_uppercase(), None)
+            }
+            // Only policies have subqueries.
+            Expr::InSubquery { .. } | Expr::Exists { .. } => self.boolean(quiver_parser::text_of(expr)),
             Expr::Identifier(name) => self.column(&folded(name)),
             Expr::CompoundIdentifier(parts) => self.column(&parts.last().map(folded).unwrap_or_default()),
             Expr::Value(value) => constant(&value.value),

@@ -93,6 +93,24 @@ impl Properties {
         }
     }
 
+    /// Whether a function may see a row that its caller must not: it raises no error at all, and its result is not much larger than its
+    /// arguments. This asks more than [`Fails::Never`], which tolerates errors such as an unknown unit of `date_trunc()`.
+    #[rustfmt::skip]
+    pub fn is_leakproof(function: &ScalarUDF) -> bool {
+        match function.inner().downcast_ref::<Function>().and_then(|own| own.recipe.as_ref()) {
+            Some(Recipe::TypedAs(_) | Recipe::Key(_) | Recipe::Neighbour(..) | Recipe::TrimmedJsonb) => true,
+            Some(Recipe::CompareArray(Symbol(operator), _)) => matches!(*operator, "=" | "<>" | "<" | "<=" | ">" | ">="),
+            _ => matches!(
+                function.name(),
+                "array_key" | "array_length" | "array_or_empty" | "arraycontains" | "arrayoverlap" | "btrim" | "cardinality"
+                | "char_length" | "character_length" | "coalesce" | "interval_key" | "json_get" | "json_get_text" | "json_path"
+                | "json_path_text" | "jsonb_contains" | "jsonb_exists" | "jsonb_exists_all" | "jsonb_exists_any" | "jsonb_key"
+                | "label" | "length" | "lower" | "ltrim" | "md5" | "octet_length" | "one_zero" | "order_key" | "rtrim"
+                | "starts_with" | "upper"
+            ),
+        }
+    }
+
     /// The properties of the functions that the analyser makes for each type or operator.
     fn of_family(recipe: &Recipe) -> Option<Properties> {
         Some(match recipe {
@@ -130,8 +148,9 @@ impl Properties {
             | "jsonb_build_array" | "jsonb_build_object" | "jsonb_object" | "row_to_json" | "to_char" | "to_date" | "to_json"
             | "to_jsonb" | "to_number" | "to_timestamp" => Properties { reads: Reads::Style, ..DEFAULT },
 
-            // The tests of privileges depend on no role while every role may do everything.
-            "col_description" | "current_schema" | "current_schemas" | "format_type" | "has_any_column_privilege"
+            // A statement that calls one of these is analysed again when the current role changes, too.
+            "acl_grant_options_list" | "acl_grantees_list" | "acl_grantors_list" | "acl_privileges_list" | "acldefault"
+            | "makeaclitem" | "col_description" | "current_schema" | "current_schemas" | "format_type" | "has_any_column_privilege"
             | "has_column_privilege" | "has_database_privilege" | "has_function_privilege" | "has_schema_privilege"
             | "has_sequence_privilege" | "has_table_privilege" | "has_type_privilege" | "obj_description"
             | "pg_collation_is_visible" | "pg_encoding_to_char" | "pg_function_is_visible" | "pg_get_constraintdef"
@@ -141,6 +160,7 @@ impl Properties {
             | "pg_index_column_has_property" | "pg_index_has_property" | "pg_indexam_has_property" | "pg_is_other_temp_schema"
             | "pg_my_temp_schema" | "pg_opclass_is_visible" | "pg_operator_is_visible" | "pg_partition_ancestors_list"
             | "pg_relation_is_publishable" | "pg_table_is_visible" | "pg_type_is_visible" | "shobj_description" | "to_regclass"
+            | "row_security_active"
             | "to_regnamespace" | "to_regproc" | "to_regprocedure" | "to_regrole" | "to_regtype" => {
                 Properties { reads: Reads::Style, ..DEFAULT }
             }

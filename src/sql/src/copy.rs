@@ -55,7 +55,9 @@ async fn copy_in(
     let options = Options::parse(&copy.options, false, ctx.settings.client_encoding())?;
     let relation = relation_name(name, &ctx.session.database)?;
     let table = loop {
-        let table = Binder::new(ctx, &[]).table(&relation)?;
+        let binder = Binder::new(ctx, &[]);
+        let table = binder.table(&relation)?;
+        binder.check_copy_into(&table, &copied_columns(&table, columns)?)?;
         if !ctx.txn.lock_for_write(&table).await? {
             break table;
         }
@@ -88,6 +90,11 @@ fn table_query(ctx: &StatementContext<'_>, name: &ast::ObjectName, columns: &[Id
     let relation = relation_name(name, &ctx.session.database)?;
     let mut select = bare_select();
     match binder.table(&relation) {
+        Ok(table) if table.is_partitioned() => {
+            let message = format!("cannot copy from partitioned table \"{}\"", table.name);
+            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_hint("Try the COPY (SELECT ...) TO variant."));
+        }
         Ok(table) => {
             let positions = copied_columns(&table, columns)?;
             let live = live_columns(&table);

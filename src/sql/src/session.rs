@@ -43,7 +43,7 @@ use portal::Portal;
 use prepared::Statements;
 use quiver_backends::{Backends, Registered, SessionInfo};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Cluster, Consistency, Cut, Reads};
+use quiver_cluster::{BOOTSTRAP_ROLE, Cluster, Consistency, Cut, Reads};
 use quiver_settings::{DEFINITIONS, Settings};
 use quiver_stat_statements::Run;
 use quiver_wire::backend;
@@ -53,6 +53,10 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use transaction::Transaction;
+
+/// How old the catalog may be by which a follower checks privileges, whatever the consistency level. A follower that is cut off from the
+/// leader for longer stops answering, because it may have missed a REVOKE.
+const PRIVILEGES_AGE_MAX: std::time::Duration = std::time::Duration::from_secs(30);
 
 /// What all sessions of a server share.
 #[derive(Debug)]
@@ -171,6 +175,13 @@ impl Session {
         if self.reads_newest {
             return Reads { seen: self.seen, ..Reads::STRONG };
         }
+        let consistency = match consistency {
+            Consistency::Strong => Consistency::Strong,
+            // Nothing can be revoked from the bootstrap superuser.
+            _ if self.info.role == BOOTSTRAP_ROLE && self.settings.is_on("is_superuser") => consistency,
+            Consistency::Bounded(bound) => Consistency::Bounded(bound.min(PRIVILEGES_AGE_MAX)),
+            Consistency::Session | Consistency::Eventual => Consistency::Bounded(PRIVILEGES_AGE_MAX),
+        };
         let told = self.settings.with("quiver.session_token", Cut::of_token).unwrap_or_default();
         Reads { consistency, seen: self.seen.max(told), since: Some(self.since) }
     }
@@ -244,6 +255,7 @@ impl Session {
     /// Counts an error and writes it.
     fn tell_error(&mut self, conn: &mut Connection, error: &Error, fatal: bool) {
         self.shared.metrics.count_error();
+        crate::audit::refusal(&self.settings, &self.info, error);
         tracing::debug!(pid = self.info.pid, state = error.state().code(), %error, "statement failed");
         self.tell(conn);
         let refusal = self.quotas.resources.engine.refusal_behind(error);

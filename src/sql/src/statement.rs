@@ -2,12 +2,16 @@
 //! Parsed once; never rewritten as text.
 
 mod do_block;
+mod error_details;
 mod explain;
 mod locked;
 mod long_lists;
 mod modifying_cte;
 mod plan_line;
+mod validity;
 mod with;
+
+pub(crate) use error_details::without_hidden_values;
 
 use crate::conform::{conform, conform_stream};
 use crate::dml::{BoundChange, BoundInsert};
@@ -16,7 +20,8 @@ use crate::plan_cache::{KeptPlan, is_cacheable};
 use crate::statement::explain::ExplainOptions;
 use crate::statement::locked::BoundLocks;
 use crate::statement::modifying_cte::BoundWith;
-use crate::{admin, backup, copy, ddl, dml, maintenance};
+use crate::statement::validity::Validity;
+use crate::{admin, audit, backup, copy, ddl, dml, maintenance};
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::sql::sqlparser::ast;
 use parking_lot::Mutex;
@@ -24,7 +29,7 @@ use quiver_analyzer::bind::{Binder, BoundQuery, Reads, names_time};
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_backends::PlanCounts;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_cluster::{Database, Definitions, Table};
+use quiver_cluster::{Database, Table};
 use quiver_exec::Rows;
 use quiver_parser::{BackupCommand, Parsed, Statement, writes};
 use quiver_settings::StyleMark;
@@ -128,8 +133,7 @@ impl Analyzed {
         }
         let declared: Vec<_> = self.params.iter().cloned().map(Some).collect();
         // As in PostgreSQL, literals keep their values until a change of the catalog or of search_path has the statement read again.
-        let holds =
-            |plan: &&Arc<Plan>| ctx.settings.has_search_path(&plan.search_path) && plan.is_defined_so(ctx);
+        let holds = |plan: &&Arc<Plan>| plan.has_same_names(ctx);
         let literals = self.plan.lock().as_ref().filter(holds).map(|plan| plan.literals);
         let (bound, _, reads) = bind_reading(ctx, statement, &declared, literals)?;
         if self.is_told && !same_columns(columns(&bound).as_deref(), self.columns.as_deref()) {
@@ -146,9 +150,8 @@ impl Analyzed {
 /// A bound statement with the names it was bound by.
 #[derive(Debug)]
 struct Plan {
-    /// Of the catalog in which it was last found to be current.
-    definitions: Mutex<Definitions>,
-    /// The one that it was bound by, and what was looked up there.
+    validity: Mutex<Validity>,
+    /// The database that it was bound by, and what was looked up there.
     database: Arc<Database>,
     reads: Arc<Reads>,
     search_path: Vec<String>,
@@ -168,7 +171,7 @@ struct Plan {
 impl Plan {
     fn new(ctx: &StatementContext<'_>, statement: &ast::Statement, bound: Bound, reads: Arc<Reads>) -> Plan {
         Plan {
-            definitions: Mutex::new(ctx.txn.catalog().definitions),
+            validity: Mutex::new(Validity::new(ctx)),
             database: ctx.txn.database(),
             reads,
             search_path: ctx.settings.search_path(),
@@ -194,27 +197,6 @@ impl Plan {
             let _ = locks.set(BoundLocks::of(ctx, statement, types)?);
         }
         Ok(locks.get())
-    }
-
-    /// Whether it is what binding would give now.
-    fn is_current(&self, ctx: &StatementContext<'_>) -> bool {
-        ctx.settings.has_style(&self.style)
-            && ctx.settings.has_search_path(&self.search_path)
-            && self.is_defined_so(ctx)
-    }
-
-    /// Whether the catalog still says what it was bound by.
-    fn is_defined_so(&self, ctx: &StatementContext<'_>) -> bool {
-        let definitions = ctx.txn.catalog().definitions;
-        let mut known = self.definitions.lock();
-        if *known == definitions {
-            return true;
-        }
-        let holds = self.is_cacheable() && self.reads.hold(&self.database, &ctx.txn.database());
-        if holds {
-            *known = definitions;
-        }
-        holds
     }
 
     /// Whether it means the same whenever it runs, as long as what it was bound by stays.
@@ -304,7 +286,11 @@ fn bind_reading(
     if let ast::Statement::Explain { .. } = statement {
         let (options, inner) = explain::options(statement)?;
         let (bound, params, reads) = bind_reading(ctx, inner, declared, literals)?;
-        return Ok((Bound::Explain(options, Box::new(bound)), params, reads));
+        return Ok((
+            Bound::Explain(options.hiding_counts(reads.requirements.hides_rows()), Box::new(bound)),
+            params,
+            reads,
+        ));
     }
     let binder = Binder::new(ctx, declared).reading_literals(literals);
     let bind_once = || binder.or_with_untyped_columns(|binder| bind_by(binder, statement));
@@ -357,6 +343,7 @@ pub(crate) fn execute_kept(
         analyzed.plan.lock().as_ref().filter(|plan| plan.locks.is_none() && plan.is_current(ctx)).cloned();
     let Some(plan) = plan else { return Ok(None) };
     let Bound::Query(query) = &plan.bound else { return Ok(None) };
+    plan.authorize(ctx)?;
     let rows = plan.kept.run_at_hand(ctx, params, &analyzed.params)?;
     rows.map(|rows| rows_of(query, rows)).transpose()
 }
@@ -394,14 +381,18 @@ pub(crate) async fn execute(
             dml::settle(ctx).await?;
             Ok(outcome)
         }
-        Statement::Ddl(_)
-        | Statement::AlterSequence(_)
-        | Statement::AlterRelation(_)
-        | Statement::Domain(_)
-        | Statement::Admin(_) => change_catalog(ctx, &analyzed.parsed.statement).await,
+        Statement::Ddl(_) | Statement::Admin(_) => {
+            let outcome = change_catalog(ctx, &analyzed.parsed.statement).await?;
+            audit::change(ctx, &analyzed.parsed, &outcome);
+            Ok(outcome)
+        }
         Statement::Copy(copy) => copy::execute(ctx, copy).await,
         Statement::Maintenance(command) => maintenance::execute(ctx, command).await,
-        Statement::Backup(command) => backup::execute(ctx, command).await,
+        Statement::Backup(command) => {
+            let outcome = backup::execute(ctx, command).await?;
+            audit::change(ctx, &analyzed.parsed, &outcome);
+            Ok(outcome)
+        }
         Statement::Do(block) => {
             do_block::run(ctx, block, &mut do_block::Variables::default()).await?;
             Ok(Outcome::Done("DO".to_owned()))
@@ -415,10 +406,7 @@ async fn change_catalog(ctx: &mut StatementContext<'_>, statement: &Statement) -
     let told = ctx.notices.len();
     loop {
         let outcome = match statement {
-            Statement::Ddl(statement) => ddl::execute(ctx, statement).await,
-            Statement::AlterSequence(alter) => ddl::alter_sequence(ctx, alter).await,
-            Statement::AlterRelation(alter) => ddl::alter_relation(ctx, alter).await,
-            Statement::Domain(command) => ddl::domain_command(ctx, command).await,
+            Statement::Ddl(statement) => run_ddl(ctx, statement).await,
             Statement::Admin(command) => admin::execute(ctx, command).await,
             _ => Err(Error::internal("a statement that leaves the catalog alone")),
         };
@@ -429,14 +417,22 @@ async fn change_catalog(ctx: &mut StatementContext<'_>, statement: &Statement) -
     }
 }
 
-/// Locks the tables that a statement writes to, before it reads. Whether one of them was changed first: the statement is bound anew
-/// then, as in PostgreSQL, which knows tables only once it has locked them.
+async fn run_ddl(ctx: &mut StatementContext<'_>, statement: &quiver_parser::ddl::Ddl) -> Result<Outcome> {
+    let before = ctx.txn.database();
+    let outcome = ddl::execute(ctx, statement).await?;
+    ddl::follow_changes(ctx, statement, &before).await?;
+    Ok(outcome)
+}
+
+/// Checks a statement's privileges and locks the tables that it writes to, before it reads. Whether one of them was changed first:
+/// the statement is bound anew then, as in PostgreSQL, which knows tables only once it has locked them.
 async fn lock_targets(
     ctx: &mut StatementContext<'_>,
     statement: &ast::Statement,
     plan: &Plan,
     types: &[SqlType],
 ) -> Result<bool> {
+    plan.authorize(ctx)?;
     let targets =
         plan.locks(ctx, statement, types)?.map_or_else(|| plan.bound.targets(), BoundLocks::targets);
     for table in targets {
@@ -468,11 +464,7 @@ fn writing_command(parsed: &Parsed) -> Option<String> {
             _ => None,
         },
         Statement::Copy(copy) => (!copy.to).then_some("COPY FROM"),
-        Statement::Ddl(_)
-        | Statement::AlterSequence(_)
-        | Statement::AlterRelation(_)
-        | Statement::Domain(_)
-        | Statement::Admin(_) => {
+        Statement::Ddl(_) | Statement::Admin(_) => {
             let words = parsed.sql.split_ascii_whitespace().map(str::to_ascii_uppercase);
             let mut words = words.filter(|word| word != "UNIQUE" && word != "COLLECTION");
             let (verb, kind) = (words.next()?, words.next()?);

@@ -1,5 +1,7 @@
 //! The state of the walk over one statement: a scope for each query level, and the WITH queries that can be read.
 
+use super::access::policy_text::ResolvedNames;
+use super::access::tables::Locked;
 use super::build::UniqueNames;
 use super::clause::Clause;
 use super::context::Binder;
@@ -8,6 +10,7 @@ use super::types::typing::Typing;
 use arrow::datatypes::FieldRef;
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use parking_lot::Mutex;
 use quiver_base::Result;
 use quiver_cluster::Table;
 use std::sync::Arc;
@@ -24,6 +27,12 @@ pub struct Analyzer<'a> {
     pub(super) ctes: Vec<Cte>,
     /// The names that the plan has for relations.
     pub(super) qualifiers: UniqueNames,
+    /// Whether the next table is the target of an UPDATE or a DELETE.
+    pub(super) expects_target: bool,
+    /// The relations that are locked in the next query.
+    pub(super) next_locked: Locked,
+    /// What the names stand for, if the condition of a policy is being defined.
+    pub(super) resolved_names: Option<Mutex<ResolvedNames>>,
 }
 
 /// A query after analysis.
@@ -48,8 +57,16 @@ pub(super) enum Untyped {
 impl<'a> Analyzer<'a> {
     /// An analyser with no columns in scope.
     pub fn new(binder: &'a Binder) -> Analyzer<'a> {
-        let (scope, qualifiers) = (Scope::default(), UniqueNames::default());
-        Analyzer { binder, scope, outer: Vec::new(), ctes: Vec::new(), qualifiers }
+        Analyzer {
+            binder,
+            scope: Scope::default(),
+            outer: Vec::new(),
+            ctes: Vec::new(),
+            qualifiers: UniqueNames::default(),
+            expects_target: false,
+            next_locked: Locked::default(),
+            resolved_names: None,
+        }
     }
 
     /// An analyser with the columns of a schema in scope, each qualifier being a relation.
@@ -78,6 +95,8 @@ impl<'a> Analyzer<'a> {
     /// An analyser with the columns of a schema in scope, of which one relation is a table under its own name.
     pub fn over_table(binder: &'a Binder, table: &Arc<Table>, schema: &DFSchema) -> Analyzer<'a> {
         let mut analyzer = Analyzer::over(binder, schema);
+        // The columns of `excluded` need the same privileges as the table's own.
+        analyzer.scope.relations.iter_mut().for_each(|relation| relation.used = binder.insert_target());
         if let Some(own) =
             analyzer.scope.relations.iter_mut().find(|it| it.name.as_ref() == Some(&table.name))
         {

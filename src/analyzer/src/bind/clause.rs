@@ -40,6 +40,10 @@ pub enum Clause {
     Transform,
     /// The expression of a generated column.
     Generation,
+    /// The time at which a row of a table with a time to live expires.
+    Expiration,
+    /// USING or WITH CHECK of a policy.
+    Policy,
 }
 
 impl Clause {
@@ -69,6 +73,8 @@ impl Clause {
             Clause::IndexPredicate => "index predicates",
             Clause::Transform => "transform expressions",
             Clause::Generation => "column generation expressions",
+            Clause::Expiration => "expiration expressions",
+            Clause::Policy => "policy expressions",
         }
     }
 
@@ -115,7 +121,8 @@ impl Clause {
     pub(super) fn allow_subquery(self) -> Result<()> {
         use Clause::*;
         match self {
-            CopyWhere | Check | Default | IndexExpression | IndexPredicate | Transform | Generation => {
+            CopyWhere | Check | Default | IndexExpression | IndexPredicate | Transform | Generation
+            | Expiration => {
                 let message = format!("cannot use subquery in {}", self.name().trim_end_matches('s'));
                 Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message))
             }

@@ -1,5 +1,6 @@
 //! What one statement is analysed against: the catalog, the session's names and functions, and the types of its parameters.
 
+use crate::bind::access::Viewpoint;
 use crate::bind::names::relations::{RelationName, no_relation};
 use crate::bind::names::types::TypeNames;
 use crate::bind::reads::{Reads, Relation};
@@ -13,7 +14,7 @@ use quiver_backends::SessionInfo;
 use quiver_backends::functions::{FunctionContext, FunctionSet};
 use quiver_base::{Error, Result, SqlType, TableId};
 use quiver_catalog::{CatalogContext, CatalogNames};
-use quiver_cluster::{Cluster, Database, ReadView, Table, View};
+use quiver_cluster::{Access, Cluster, Database, ReadView, Table, View};
 use quiver_exec::{CollectionTable, Engine, GeneratedRows, Methods, QueryContext, RuleSet, SearchSettings};
 use quiver_parser::Extensions;
 use quiver_settings::Settings;
@@ -71,6 +72,9 @@ pub struct Binder {
     pub reads: Arc<Reads>,
     /// Whether a subquery's column of bare NULLs or parameters takes its type from its use.
     pub(super) keeps_untyped_columns: bool,
+    /// The privileges of the current role.
+    pub(super) access: Arc<Access>,
+    pub(super) viewpoint: Viewpoint,
 }
 
 impl Binder {
@@ -172,7 +176,10 @@ impl Binder {
         let state = Arc::new(state);
         let functions = Arc::new(FunctionSet::new(context, engine.functions().clone()));
         let params = Arc::new(Params::new(declared));
+        let role = quiver_backends::current_role(&system.catalog, &system.settings);
         Binder {
+            access: Arc::new(Access::new(system.catalog.clone(), system.database.clone(), role)),
+            viewpoint: Viewpoint::default(),
             engine: engine.clone(),
             state,
             database: system.database.clone(),
@@ -202,6 +209,15 @@ impl Binder {
         }
     }
 
+    pub(super) fn settings(&self) -> &Settings {
+        &self.system.settings
+    }
+
+    /// Whether a scan of some table also gives where each row is.
+    pub(super) fn has_targets(&self) -> bool {
+        !self.targets.is_empty()
+    }
+
     /// What names of types stand for.
     pub fn type_names(&self) -> TypeNames {
         TypeNames::new(self.database.clone(), self.search_path.clone())
@@ -221,6 +237,7 @@ impl Binder {
 
     /// A table or a view by its name in a statement; 42P01.
     fn relation(&self, name: &RelationName) -> Result<Relation> {
+        self.use_schema_of(name)?;
         let found = Relation::find(&self.database, &self.search_path, name);
         let found = found.ok_or_else(|| no_relation(&self.database, name))?;
         self.reads.note(name, &self.search_path, &found);
@@ -243,7 +260,12 @@ impl Binder {
 
     /// The rows of a function that gives those of a system relation.
     pub(super) fn system_function(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        quiver_catalog::table_function(name, &self.system).inspect(|_| self.reads.note_all()).transpose()
+        let rows = quiver_catalog::table_function(name, &self.system).transpose()?;
+        if rows.is_some() {
+            self.reads.note_all();
+            self.use_function(name.strip_prefix("pg_catalog.").unwrap_or(name), None);
+        }
+        Ok(rows)
     }
 
     /// What a name in FROM stands for; 42P01.
@@ -255,11 +277,12 @@ impl Binder {
         }
         if let Some(system) = quiver_catalog::table(name.schema.as_deref(), &name.name, &self.system)? {
             self.reads.note_all();
+            self.use_system_relation(name);
             return Ok(Stored::System(system));
         }
         Ok(match self.relation(name)? {
             Relation::Table(table) => {
-                let rows = CollectionTable::new(table.clone(), self.targets.contains(&table.id));
+                let rows = CollectionTable::in_query(table.clone(), self.targets.contains(&table.id));
                 Stored::Table(table, rows)
             }
             Relation::View(view) => Stored::View(view),

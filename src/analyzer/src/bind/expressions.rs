@@ -8,7 +8,7 @@ pub(super) mod literals;
 pub(super) mod rows;
 pub(super) mod set_returning;
 mod subqueries;
-mod subquery_forms;
+pub(super) mod subquery_forms;
 mod windows;
 
 use super::analyzer::Analyzer;

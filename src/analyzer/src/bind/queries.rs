@@ -16,15 +16,13 @@ mod totals;
 mod values;
 mod windows;
 
+use super::access::tables::Locked;
 use super::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use super::build::filter;
 use super::clause::Clause;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::sql::sqlparser::ast::{
-    self, Ident, OrderByExpr, OrderByKind, Query, SetExpr, TableWithJoins,
-};
+use datafusion::sql::sqlparser::ast::{self, OrderByExpr, OrderByKind, Query, SetExpr, TableWithJoins};
 use quiver_base::{Error, Result, check_interrupts};
-use quiver_parser::{select_all, table_factor};
 
 impl Analyzer<'_> {
     /// Analyses a query, which may read the columns of the levels that are open.
@@ -49,12 +47,14 @@ impl Analyzer<'_> {
             Some(ast::OrderBy { kind: OrderByKind::Expressions(keys), interpolate: None }) => keys,
             Some(other) => return Err(Error::unsupported(other.to_string())),
         };
-        let known = self.ctes.len();
+        let (known, locked) = (self.ctes.len(), std::mem::take(&mut self.next_locked));
         if let Some(with) = &query.with {
             ctes::check_volatile_ctes(query)?;
             self.with(with)?;
         }
+        self.next_locked = locked.with(&query.locks);
         let mut rows = self.body(&query.body, order, untyped)?;
+        self.next_locked = Locked::default();
         rows.plan = self.limited(rows.plan, query)?;
         self.ctes.truncate(known);
         Ok(rows)
@@ -86,15 +86,7 @@ impl Analyzer<'_> {
                     self.in_new_scope(|this| this.sorted_rows(rows, order))
                 }
             }
-            SetExpr::Table(table) => {
-                let path =
-                    table.schema_name.iter().chain(&table.table_name).map(Ident::new).collect::<Vec<_>>();
-                let select = select_all(vec![TableWithJoins {
-                    relation: table_factor(path.into()),
-                    joins: Vec::new(),
-                }]);
-                self.in_new_scope(|this| this.select(&select, order, untyped))
-            }
+            SetExpr::Table(_) => Err(Error::unsupported("TABLE in this place of a query")),
             SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => {
                 Err(Error::unsupported("a statement that writes in the place of a query"))
             }
@@ -111,6 +103,7 @@ impl Analyzer<'_> {
         if let Some(with) = with {
             self.with(with)?;
         }
+        self.expects_target = self.binder.has_targets();
         let rows = self.relations_of(from)?;
         self.filtered(rows, condition)
     }

@@ -1,5 +1,6 @@
 //! What binding has looked up in the catalog, so that a plan outlives changes of everything else.
 
+use super::access::requirements::Requirements;
 use super::names::relations::{RelationName, find_table, find_view};
 use parking_lot::Mutex;
 use quiver_base::TableId;
@@ -15,6 +16,8 @@ pub struct Reads {
     linked: Mutex<Vec<(TableId, Option<Arc<Table>>)>>,
     /// A system relation was read, or something that may look for whatever it likes.
     pub(super) is_all: Arc<AtomicBool>,
+    /// The privileges that the statement needs, and the policies that apply to it.
+    pub requirements: Requirements,
 }
 
 /// What a name stands for.

@@ -39,16 +39,17 @@ impl Binder {
         self.bind_as(query, &[])
     }
 
-    /// Plans a query that is given no parameters: 42P02 if it has one.
+    /// Plans a query that runs at once and is given no parameters: 42P02 if it has one, and 42501 if the current role may not run it.
     pub fn bind_alone(&self, query: &ast::Query) -> Result<BoundQuery> {
-        let bound = self.or_with_untyped_columns(|binder| binder.bind(query));
+        let bind_once = || self.or_with_untyped_columns(|binder| binder.bind(query));
+        let bound = self.functions.assuming_fixed_settings(bind_once);
         let may_have_one = match &bound {
             Ok(_) => true,
             Err(error) => error.state() == SqlState::INDETERMINATE_DATATYPE,
         };
         match may_have_one.then(|| first_parameter(&query.to_string(), 0)).flatten() {
             Some(id) => Err(no_parameter(&id)),
-            None => bound,
+            None => bound.and_then(|bound| self.check_privileges().map(|()| bound)),
         }
     }
 

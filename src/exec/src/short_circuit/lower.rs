@@ -1,5 +1,6 @@
 //! Replaces conditions whose later parts can fail with lazy functions in the finished plan.
 
+use super::barrier::is_fence;
 use super::failure::{Columns, Failure, failure, failure_on_row, reads_rows};
 use super::lazy::{is_lazy, lazy};
 use super::order_mark::{is_mark, unmarked};
@@ -109,7 +110,11 @@ fn of_node(node: LogicalPlan, props: &ExecutionProps) -> Result<Transformed<Logi
 /// Conditions that cannot fail, and those that can.
 fn apart(conditions: Vec<Expr>, columns: &dyn ExprSchema) -> Result<(Vec<Expr>, Vec<Expr>)> {
     let conditions = conditions.into_iter().map(unmarked).collect::<Result<Vec<_>>>()?;
-    Ok(conditions.into_iter().partition(|condition| failure(condition, columns) == Failure::Never))
+    // Nothing may overtake a fence.
+    let is_fixed = conditions.iter().any(is_fence);
+    Ok(conditions
+        .into_iter()
+        .partition(|condition| is_fixed || failure(condition, columns) == Failure::Never))
 }
 
 /// Lowers a filter's conditions to one predicate. Conditions that cannot fail remain visible conjuncts, as they may be pushed

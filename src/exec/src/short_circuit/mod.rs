@@ -8,19 +8,24 @@
 //! |---|---|
 //! | `pushdown.rs`, `order_mark.rs` | A condition that is pushed down stays behind the conditions that precede it. |
 //! | `lower.rs`, `lazy.rs`, `in_order.rs` | In the finished plan, AND and OR evaluate their right side only for undecided rows. |
+//! | `barrier.rs`, `leakproof.rs` | A condition that could reveal a row does not see the rows that a policy hides. |
 //! | `projection.rs` | A computed column stays above the filters below it. |
 //! | `aggregate_filters.rs` | The FILTER of an aggregate is evaluated before its arguments. |
 
 mod aggregate_filters;
+mod barrier;
 mod failure;
 mod in_order;
 mod lazy;
+mod leakproof;
 mod lower;
 mod order_mark;
 mod projection;
 mod pushdown;
 
 pub(crate) use aggregate_filters::FiltersBeforeArguments;
+pub(crate) use barrier::{BelowFences, has_fence, with_fences};
+pub use barrier::{behind_barrier, with_policy};
 pub(crate) use failure::{Columns, Failure, failure, failure_on_row, may_fail_on_ordinary_values};
 pub(crate) use in_order::InOrder;
 pub(crate) use lazy::inlined;

@@ -1,6 +1,7 @@
 //! Extends DataFusion's pushdown of filters to conditions that can fail. Each is marked with the columns of the conditions before
 //! it, so that it neither overtakes them nor moves where they cannot follow.
 
+use super::barrier::split_at_barrier;
 use super::failure::{Columns, Failure, failure};
 use super::order_mark::{is_marked, marked};
 use crate::workarounds::merged_bounds::with_comparable_bounds;
@@ -43,6 +44,14 @@ impl OptimizerRule for PushDownFiltersInOrder {
             LogicalPlan::Join(join) => in_join(join),
             other => return self.0.rewrite(other, config),
         };
+        if let LogicalPlan::Filter(filter) = &plan
+            && let Some([Some(above), below]) = split_at_barrier(filter)
+        {
+            let Some(below) = below else { return Ok(Transformed::no(plan)) };
+            let below =
+                self.0.rewrite(LogicalPlan::Filter(Filter::try_new(below, filter.input.clone())?), config)?;
+            return below.map_data(|below| Filter::try_new(above, Arc::new(below)).map(LogicalPlan::Filter));
+        }
         if let LogicalPlan::Filter(filter) = &plan
             && let Some((volatile, others)) = volatile_above(filter)?
         {

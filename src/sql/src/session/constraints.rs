@@ -1,6 +1,7 @@
 //! SET CONSTRAINTS, and what is left to be checked when a transaction ends.
 
 use super::Session;
+use crate::statement::without_hidden_values;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Database;
 
@@ -36,7 +37,7 @@ impl Session {
         });
         let checked = async {
             ctx.txn.begin_statement().await?;
-            crate::dml::settle(&mut ctx).await
+            crate::dml::settle(&mut ctx).await.map_err(|error| without_hidden_values(&ctx, error))
         };
         Box::pin(checked).await
     }
@@ -50,7 +51,7 @@ impl Session {
         let mut ctx = self.context(&watch, true)?;
         let checked = async {
             ctx.txn.begin_statement().await?;
-            crate::dml::settle_transaction(&mut ctx).await
+            crate::dml::settle_transaction(&mut ctx).await.map_err(|error| without_hidden_values(&ctx, error))
         };
         let checked = Box::pin(checked).await;
         if checked.is_err() {

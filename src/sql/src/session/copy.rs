@@ -3,6 +3,7 @@
 use super::Session;
 use super::guard::{Watch, guarded, waiting};
 use crate::outcome::CopySink;
+use crate::statement::without_hidden_values;
 use quiver_base::{Error, Result, SqlState};
 use quiver_wire::connection::Connection;
 use quiver_wire::frontend::Message;
@@ -32,11 +33,13 @@ impl Session {
             match message {
                 Message::CopyData(bytes) => {
                     let mut ctx = self.context(watch, true)?;
-                    guarded(&mut conn.input, &info, watch, sink.data(&mut ctx, bytes)).await?;
+                    let taken = guarded(&mut conn.input, &info, watch, sink.data(&mut ctx, bytes)).await;
+                    taken.map_err(|error| without_hidden_values(&ctx, error))?;
                 }
                 Message::CopyDone => {
                     let mut ctx = self.context(watch, true)?;
-                    let rows = guarded(&mut conn.input, &info, watch, sink.finish(&mut ctx)).await?;
+                    let rows = guarded(&mut conn.input, &info, watch, sink.finish(&mut ctx)).await;
+                    let rows = rows.map_err(|error| without_hidden_values(&ctx, error))?;
                     return Ok(format!("COPY {rows}"));
                 }
                 Message::CopyFail(reason) => {

@@ -51,9 +51,9 @@ impl Session {
         self.ensure_transaction()?;
         let watch = self.watch();
         let info = self.info.clone();
-        let ctx = self.context(&watch, true)?;
+        let mut ctx = self.context(&watch, true)?;
         let current = async {
-            ctx.txn.begin_statement().await?;
+            ctx.begin_statement().await?;
             Ok(analyzed.is_current(&ctx))
         };
         let current = guarded(&mut conn.input, &info, &watch, Box::pin(current)).await?;

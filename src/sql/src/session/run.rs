@@ -93,7 +93,7 @@ impl Session {
         let mut ctx = self.context(&watch, true)?;
         let statement = parsed.clone();
         let analyze = async {
-            ctx.txn.begin_statement().await?;
+            ctx.begin_statement().await?;
             let analyzed = statement::analyze(&mut ctx, parsed, declared).await;
             analyzed.map_err(|error| placed(located(error, &statement), &statement.sql))
         };
@@ -191,11 +191,14 @@ impl Session {
         let info = self.info.clone();
         let mut ctx = self.context(&watch, in_block)?;
         let execute = async {
-            ctx.txn.begin_statement().await?;
+            ctx.begin_statement().await?;
             match statement::execute_kept(&ctx, analyzed, params)? {
                 Some(outcome) => Ok(outcome),
                 // Apart: room for all that it holds would be made for those with a plan otherwise.
-                None => Box::pin(statement::execute(&mut ctx, analyzed, params)).await,
+                None => {
+                    let outcome = Box::pin(statement::execute(&mut ctx, analyzed, params)).await;
+                    outcome.map_err(|error| statement::without_hidden_values(&ctx, error))
+                }
             }
         };
         let outcome = guarded(&mut conn.input, &info, &watch, execute).await;

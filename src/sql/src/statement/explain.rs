@@ -33,9 +33,16 @@ pub(crate) struct ExplainOptions {
     json: bool,
     /// COSTS OFF: without the rows that are expected.
     hides_estimates: bool,
+    /// The statement reads rows that the role must not see, so neither estimates nor counts may be shown.
+    hides_counts: bool,
 }
 
 impl ExplainOptions {
+    /// These options for a statement that may have hidden rows.
+    pub(crate) fn hiding_counts(self, hides_counts: bool) -> ExplainOptions {
+        ExplainOptions { hides_counts, hides_estimates: self.hides_estimates || hides_counts, ..self }
+    }
+
     /// One column.
     pub(crate) fn schema(self) -> SchemaRef {
         let ty = if self.json { SqlType::Json } else { SqlType::Text };
@@ -125,6 +132,7 @@ struct Explained {
     analyzed: bool,
     verbose: bool,
     hides_estimates: bool,
+    hides_counts: bool,
     planning_ms: f64,
     execution_ms: f64,
     rows: usize,
@@ -146,6 +154,7 @@ async fn explain(
         analyzed: options.analyze,
         verbose: options.verbose,
         hides_estimates: options.hides_estimates,
+        hides_counts: options.hides_counts,
         planning_ms: 0.0,
         execution_ms: 0.0,
         rows: 0,
@@ -179,6 +188,11 @@ async fn run(
         }
     }
     if explained.analyzed {
+        // Operators describe what they have seen, so those that are shown must not run.
+        let physical = match explained.hides_counts {
+            true => binder.engine.spread(&binder.state, binder.engine.plan(&binder.state, &plan).await?)?,
+            false => physical,
+        };
         let start = Instant::now();
         let stream = binder.engine.run(&binder.state, physical)?;
         let batches: Vec<RecordBatch> = stream.try_collect().await.map_err(from_datafusion)?;
@@ -236,7 +250,7 @@ fn describe_windows(node: &Arc<dyn ExecutionPlan>) -> Option<String> {
 
 /// A node's line of the plain text format, and those with what a scan or a search has counted.
 fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize) -> (String, Vec<String>) {
-    let metrics = node.metrics().filter(|_| how.analyzed).unwrap_or_default().aggregate_by_name();
+    let metrics = node.metrics().filter(|_| how.shows_counts()).unwrap_or_default().aggregate_by_name();
     let rows =
         [("expected", expected_rows(node).filter(|_| !how.hides_estimates)), ("rows", metrics.output_rows())];
     let rows: Vec<String> =
@@ -273,6 +287,10 @@ fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize
 }
 
 impl Explained {
+    fn shows_counts(&self) -> bool {
+        self.analyzed && !self.hides_counts
+    }
+
     fn lines(&self, head: Option<&str>) -> Vec<String> {
         let mut lines = Vec::new();
         let mut depth = 0;
@@ -282,6 +300,9 @@ impl Explained {
         }
         if let Some(node) = &self.nodes {
             self.walk(node, depth, &mut lines);
+        }
+        if self.analyzed && self.hides_counts {
+            lines.push(format!("Rows: {}", self.rows));
         }
         if self.analyzed {
             lines.push(format!("Planning Time: {:.3} ms", self.planning_ms));
@@ -305,7 +326,7 @@ impl Explained {
             depth => format!("{}->  ", " ".repeat(if self.verbose { 6 * depth - 4 } else { 2 * depth })),
         };
         let (line, counts) = match self.verbose {
-            true => (describe(node, self.analyzed, true), Vec::new()),
+            true => (describe(node, self.shows_counts(), true), Vec::new()),
             false => describe_briefly(node, self, WIDTH.saturating_sub(indent.len()).max(WIDTH / 2)),
         };
         lines.push(format!("{indent}{line}"));
@@ -343,7 +364,7 @@ impl Explained {
     fn node(&self, node: &Arc<dyn ExecutionPlan>) -> Value {
         let node = shown(node);
         let mut value = json!({ "Node Type": node.name(), "Detail": describe(node, false, self.verbose) });
-        if self.analyzed
+        if self.shows_counts()
             && let Some(metrics) = node.metrics()
         {
             for metric in metrics.aggregate_by_name().iter() {

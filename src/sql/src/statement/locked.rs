@@ -76,15 +76,28 @@ impl BoundLocks {
         };
         // The closure never stops.
         let _ = VisitMut::visit(&mut statement, &mut taken);
-        let (mut binder, mut within) = (taken.binder, Vec::new());
-        for (number, query) in taken.queries.iter().enumerate() {
+        let Taken { binder, queries, .. } = taken;
+        binder
+            .functions
+            .assuming_fixed_settings(|| BoundLocks::of_parts(binder.clone(), &queries, &statement, types))
+    }
+
+    /// Of the queries that were taken out of a statement, and of the rest.
+    fn of_parts(
+        mut binder: Binder,
+        queries: &[Query],
+        statement: &Statement,
+        types: &[SqlType],
+    ) -> Result<BoundLocks> {
+        let mut within = Vec::new();
+        for (number, query) in queries.iter().enumerate() {
             let locking = bind_locking(&binder, query, types.len())?;
             let schema = with_unique_names(&locking.schema);
             let rows = Arc::new(WorkTable::given(number, schema.clone()));
             binder.add_intermediate(format!("locked_{number}"), rows, &locking.schema);
             within.push((locking, schema));
         }
-        let rest = match &statement {
+        let rest = match statement {
             Statement::Query(query) if !query.locks.is_empty() => {
                 Rest::Locking(Box::new(bind_locking(&binder, query, types.len())?))
             }

@@ -146,15 +146,22 @@ fn parameter_names(function: &str) -> Option<(&'static [&'static str], usize)> {
 
 impl Analyzer<'_> {
     pub(super) fn function(&mut self, node: &ast::Function) -> Result<Expr> {
-        let call = Call::of(node)?;
+        let mut call = Call::of(node)?;
+        if let Some(name) = quiver_catalog::vector_function(&self.binder.database, &node.name) {
+            call.name = folded(name);
+        }
         let analyzed = match &node.args {
             FunctionArguments::Subquery(query) => return self.array_subquery(query),
             _ if node.over.is_some()
                 && let Some(function) = self.window_function(&call.name) =>
             {
+                self.binder.use_function(&call.name, None);
                 self.window_call(&call, function)
             }
-            _ if self.is_aggregate(&call) => self.aggregate_call(&call),
+            _ if self.is_aggregate(&call) => {
+                self.binder.use_function(&call.name, None);
+                self.aggregate_call(&call)
+            }
             _ => self.scalar_call(&call),
         };
         // Errors about operators, literals and clauses in the arguments have places of their own.
@@ -273,7 +280,11 @@ impl Analyzer<'_> {
             let message = format!("function {function} with these named arguments does not exist");
             Error::new(SqlState::UNDEFINED_FUNCTION, message)
         };
-        let (names, required) = parameter_names(function).ok_or_else(missing)?;
+        let (names, required) =
+            parameter_names(function).ok_or_else(|| match quiver_types::catalog::is_function(function) {
+                true => Error::unsupported(format!("a call of {function} with named arguments")),
+                false => missing(),
+            })?;
         for (at, name) in names.iter().enumerate().skip(values.len()) {
             values.push(match named.iter().position(|(given, _)| given == name) {
                 Some(given) => named.swap_remove(given).1,

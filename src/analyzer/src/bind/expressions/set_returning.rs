@@ -30,7 +30,20 @@ fn definition(function: &str) -> Option<(&'static [&'static str], &'static [&'st
         "json_each_text" => (&["json_object_keys_list", "json_object_texts_list"], &["key", "value"]),
         "jsonb_each_text" => (&["jsonb_object_keys_list", "jsonb_object_texts_list"], &["key", "value"]),
         "_pg_expandarray" => (&["items_list", "numbers_list"], &["x", "n"]),
+        "pg_partition_tree" => (
+            &[
+                "pg_partition_tree_list",
+                "pg_partition_parents_list",
+                "pg_partition_leaves_list",
+                "pg_partition_levels_list",
+            ],
+            &["relid", "parentrelid", "isleaf", "level"],
+        ),
         "pg_partition_ancestors" => (&["pg_partition_ancestors_list"], &["relid"]),
+        "aclexplode" => (
+            &["acl_grantors_list", "acl_grantees_list", "acl_privileges_list", "acl_grant_options_list"],
+            &["grantor", "grantee", "privilege_type", "is_grantable"],
+        ),
         "pg_options_to_table" => {
             (&["option_names_list", "option_values_list"], &["option_name", "option_value"])
         }

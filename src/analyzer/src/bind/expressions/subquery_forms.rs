@@ -131,7 +131,7 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
 
 /// A filter's condition, such that joins keep the meaning of NULL. A conjunct that is IN stays one, or becomes EXISTS if it reads the
 /// outer row. IN and EXISTS inside anything else become values.
-pub(super) fn in_condition(condition: Expr, schema: &dyn ExprSchema) -> Result<Expr> {
+pub(in crate::bind) fn in_condition(condition: Expr, schema: &dyn ExprSchema) -> Result<Expr> {
     let conjunct = |part| match part {
         Expr::InSubquery(within) => joined(within, schema),
         Expr::Not(inner) => match *inner {

@@ -116,6 +116,7 @@ pub(in crate::bind) fn arguments(name: &str, args: Vec<Expr>, typing: &Typing<'_
         Some(Choice::Undetermined(_)) if all_untyped(&args, &types) => return Err(undetermined()),
         Some(Choice::One(signature) | Choice::Undetermined(signature)) => signature,
     };
+    typing.binder.use_function(name, Some(&signature.args));
     let of_vectors = signature.args.iter().chain([&signature.result]).filter_map(|oid| type_of_oid(*oid));
     let of_vectors = of_vectors.into_iter().any(|ty| is_vector_like(&ty));
     // What takes anything has no form of its own for them.
@@ -172,8 +173,13 @@ pub(in crate::bind) fn check_taken(
     }
 }
 
-/// 42883.
+/// 42883, or 0A000 if PostgreSQL has a function for such a call.
 pub(in crate::bind) fn no_function(name: &str, args: &[SqlType]) -> Error {
+    let oids: Vec<u32> = args.iter().map(type_oid).collect();
+    let is_cast = args.len() == 1 && quiver_parser::is_type_of_postgresql(name);
+    if is_cast || chosen_function(name, &oids).is_some_and(|choice| !matches!(choice, Choice::None)) {
+        return Error::unsupported(format!("function {name}({})", listed(args)));
+    }
     Error::new(SqlState::UNDEFINED_FUNCTION, format!("function {name}({}) does not exist", listed(args))).with_hint(
         "No function matches the given name and argument types. You might need to add explicit type casts.",
     )

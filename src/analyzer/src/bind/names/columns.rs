@@ -10,6 +10,7 @@ use datafusion::common::ExprSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::Ident;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_exec::TABLE_COLUMN;
 use quiver_functions::quote_ident;
 use quiver_parser::folded;
 use std::sync::Arc;
@@ -44,12 +45,12 @@ impl Analyzer<'_> {
         let name = folded(ident);
         for (distance, scope) in self.levels().enumerate() {
             match scope.column(&name) {
-                Match::One(reference) => return self.permitted(distance, &reference, ident),
+                Match::One(reference) => return self.permitted(distance, &reference, (None, ident)),
                 Match::Many => return Err(errors::ambiguous(ident, &name)),
                 Match::None if name == TABLEOID => {
                     let visible = scope.visible.relations.iter().map(|at| &scope.relations[*at]);
-                    if let Match::One(name) = visible.filter_map(stored_name).collect() {
-                        return self.oid_of(name);
+                    if let Match::One(oid) = visible.filter_map(|it| self.table_oid(distance, it)).collect() {
+                        return oid;
                     }
                 }
                 Match::None => {}
@@ -67,11 +68,13 @@ impl Analyzer<'_> {
         let (distance, at) = self.relation(qualifier)?;
         let relation = &self.level(distance).relations[at];
         match relation.find(&name).collect() {
-            Match::One(position) => self.permitted(distance, &Reference::Column(at, position), column),
+            Match::One(position) => {
+                self.permitted(distance, &Reference::Column(at, position), (qualifier.last(), column))
+            }
             Match::Many => Err(errors::ambiguous(column, &name)),
-            Match::None => match stored_name(relation) {
-                Some(stored) if name == TABLEOID => self.oid_of(stored),
-                _ => Err(errors::no_column(self.levels(), Some(relation.label()), &name, &qualifier[0])),
+            Match::None => match (name == TABLEOID).then(|| self.table_oid(distance, relation)).flatten() {
+                Some(oid) => oid,
+                None => Err(errors::no_column(self.levels(), Some(relation.label()), &name, &qualifier[0])),
             },
         }
     }
@@ -118,8 +121,14 @@ impl Analyzer<'_> {
     }
 
     /// The value of a column, unless a RIGHT or FULL JOIN bars its relation.
-    fn permitted(&self, distance: usize, reference: &Reference, ident: &Ident) -> Result<Expr> {
-        let scope = self.level(distance);
+    fn permitted(
+        &self,
+        distance: usize,
+        reference: &Reference,
+        path: (Option<&Ident>, &Ident),
+    ) -> Result<Expr> {
+        self.note_column(distance, reference, path);
+        let (scope, ident) = (self.level(distance), path.1);
         match reference {
             Reference::Column(at, _) if scope.barred.contains(at) => {
                 Err(errors::barred(scope.relations[*at].label(), ident))
@@ -134,6 +143,10 @@ impl Analyzer<'_> {
         let value = match reference {
             Reference::Column(relation, at) => {
                 let relation = &scope.relations[*relation];
+                if let Some(used) = relation.used {
+                    self.binder.reads.requirements.select_column(used, *at);
+                }
+                self.note_read(relation, *at);
                 let untyped = relation.untyped.iter().find(|(position, _)| position == at);
                 untyped.map_or_else(|| Expr::Column(relation.column(*at)), |(_, value)| value.clone())
             }
@@ -174,6 +187,23 @@ impl Analyzer<'_> {
         };
         let oid = id.map(|id| quiver_types::oids::row_type(id.0));
         records::row(self.columns_of(distance, at)?, oid, relation.is_nullable, &self.typing())
+    }
+
+    /// The value of `tableoid`, if the relation has that column. It differs from row to row only in a partitioned table.
+    fn table_oid(&self, distance: usize, relation: &Relation) -> Option<Result<Expr>> {
+        if let Some(at) = relation.find(TABLE_COLUMN).next() {
+            let column = Expr::Column(relation.column(at));
+            return Some(if distance == 0 {
+                Ok(column)
+            } else {
+                seen_from_within(column, self.level(distance))
+            });
+        }
+        match &relation.source {
+            Source::Table(table) if table.is_partitioned() => None,
+            Source::Table(table) => Some(self.oid_of(table.id.to_string())),
+            _ => stored_name(relation).map(|name| self.oid_of(name)),
+        }
     }
 
     fn oid_of(&self, name: String) -> Result<Expr> {

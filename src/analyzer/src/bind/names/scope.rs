@@ -1,6 +1,7 @@
 //! What names can mean at one query level: its relations with their columns, in the order of `*`.
 
 use super::relations::RelationName;
+use crate::bind::access::tables::Locked;
 use crate::bind::analyzer::AnalyzedQuery;
 use crate::bind::clause::Clause;
 use arrow::datatypes::{FieldRef, Fields};
@@ -9,7 +10,7 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{Query, WindowSpec};
 use quiver_cluster::{Table, View};
-use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
+use quiver_exec::{ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
 use quiver_parser::cut;
 use std::sync::Arc;
 
@@ -65,6 +66,8 @@ pub(in crate::bind) struct Relation {
     pub is_nullable: bool,
     /// By position, the NULLs and parameters that stand for columns without a type.
     pub untyped: Vec<(usize, Expr)>,
+    /// Its position among the statement's requirements, if reading its columns needs a privilege.
+    pub used: Option<usize>,
 }
 
 impl Relation {
@@ -84,6 +87,7 @@ impl Relation {
             has_alias: true,
             is_nullable: false,
             untyped: Vec::new(),
+            used: None,
         }
     }
 
@@ -107,7 +111,7 @@ impl Relation {
     }
 
     fn is_hidden(&self, at: usize) -> bool {
-        matches!(self.fields[at].name().as_str(), SHARD_COLUMN | ROW_COLUMN)
+        matches!(self.fields[at].name().as_str(), SHARD_COLUMN | ROW_COLUMN | TABLE_COLUMN)
     }
 
     /// The positions of the columns that have a name.
@@ -170,6 +174,8 @@ pub(in crate::bind) struct Scope {
     pub has: Calls,
     /// The subqueries of its targets, as they are written and as they are planned.
     pub subqueries: Vec<(Query, LogicalPlan)>,
+    /// The relations whose rows it locks.
+    pub locked: Locked,
 }
 
 /// Kinds of calls that need a plan node of their own.
@@ -190,6 +196,7 @@ impl Default for Scope {
             windows: Vec::new(),
             has: Calls::default(),
             subqueries: Vec::new(),
+            locked: Locked::default(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Names of types: those that everybody has, then those that statements made, along search_path.
 
-use super::relations::{RelationName, relation_name};
+use super::relations::{RelationName, find_table, find_view, relation_name};
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, Ident, visit_expressions_mut};
 use quiver_base::{Error, Result, SqlType};
 use quiver_cluster::{Database, Domain, UserType};
@@ -36,6 +36,24 @@ impl TypeNames {
                 None => Some(find_domain(&self.database, &self.search_path, &name)?.base.clone()),
             }
         })
+        .map_err(|error| match self.is_row_type(ty) {
+            true => Error::unsupported(format!("the row type {ty}")),
+            false => error,
+        })
+    }
+
+    /// Whether a type is named after a table or a view.
+    fn is_row_type(&self, ty: &DataType) -> bool {
+        match ty {
+            DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => self.is_row_type(item),
+            DataType::Custom(name, modifiers) if modifiers.is_empty() => {
+                relation_name(name, &self.database.name).is_ok_and(|name| {
+                    find_table(&self.database, &self.search_path, &name).is_some()
+                        || find_view(&self.database, &self.search_path, &name).is_some()
+                })
+            }
+            _ => false,
+        }
     }
 
     /// Gives the types in an expression that statements made the schemas that they are in: a text that is kept means the same under any

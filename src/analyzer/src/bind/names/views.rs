@@ -1,11 +1,11 @@
 //! Views: their queries are kept as text with `*` spelled out, and analysed where they are used.
 
 use super::scope::Reference;
+use crate::bind::access::tables::Locked;
 use crate::bind::analyzer::{Analyzer, Untyped};
 use crate::bind::build::{columns, project};
 use crate::bind::context::Binder;
 use crate::bind::statement::shown_type;
-use crate::bind::types::params::Params;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{self, Ident, SelectItem, SelectItemQualifiedWildcardKind, SetExpr};
 use quiver_base::{Error, Result, SqlType};
@@ -14,7 +14,7 @@ use quiver_parser::{Statement, idents};
 
 impl Analyzer<'_> {
     /// The plan of a view's query, which sees nothing of the statement that uses it.
-    pub(in crate::bind) fn view(&mut self, view: &View) -> Result<LogicalPlan> {
+    pub(in crate::bind) fn view(&mut self, view: &View, locked: &Locked) -> Result<LogicalPlan> {
         let parsed = quiver_parser::parse(&view.sql)?;
         let query = match parsed.first().map(|parsed| &parsed.statement) {
             Some(Statement::Plannable(statement))
@@ -24,10 +24,14 @@ impl Analyzer<'_> {
             }
             _ => return Err(Error::internal("a view is no query")),
         };
-        let binder = self.binder.inside(Params::default(), view.search_path.clone());
+        let binder = self.binder.for_view(view);
         let plan;
         (plan, self.qualifiers) = binder.or_with_untyped_columns(|binder| {
-            let mut inside = Analyzer { qualifiers: self.qualifiers.clone(), ..Analyzer::new(binder) };
+            let mut inside = Analyzer {
+                qualifiers: self.qualifiers.clone(),
+                next_locked: locked.clone(),
+                ..Analyzer::new(binder)
+            };
             Ok((inside.query(query, Untyped::AsText)?.plan, inside.qualifiers))
         })?;
         match plan.schema().fields().len().cmp(&view.columns.len()) {
@@ -46,7 +50,7 @@ impl Analyzer<'_> {
 impl Binder {
     /// The names of a view's columns, with the types that its query gives them.
     pub fn view_columns(&self, view: &View) -> Result<Vec<(String, SqlType)>> {
-        let plan = Analyzer::new(self).view(view)?;
+        let plan = Analyzer::new(&self.clone().for_definition()).view(view, &Locked::default())?;
         let names = view.columns.iter().map(|(name, _)| name.clone());
         Ok(names.zip(plan.schema().fields().iter().map(|field| shown_type(field))).collect())
     }
@@ -60,7 +64,8 @@ impl Binder {
         if !select.projection.iter().any(is_star) {
             return Ok(query);
         }
-        let mut analyzer = Analyzer::new(self);
+        let binder = self.clone().for_definition();
+        let mut analyzer = Analyzer::new(&binder);
         analyzer.rows_of(query.with.as_ref(), &select.from, None)?;
         let scope = &analyzer.scope;
         for item in std::mem::take(&mut select.projection) {

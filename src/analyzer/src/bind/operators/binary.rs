@@ -21,9 +21,10 @@ pub(in crate::bind) fn binary(op: &Op, left: Expr, right: Expr, typing: &Typing<
     let op = match op {
         Op::PGCustomBinaryOperator(parts) => {
             let name = parts.last().map(String::as_str).unwrap_or_default();
-            custom = by_name(name).ok_or_else(|| {
-                Error::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {name}"))
-            })?;
+            let Some(known) = by_name(name) else {
+                return Err(no_operator(name, &typing.of(&left)?, &typing.of(&right)?));
+            };
+            custom = known;
             &custom
         }
         other => other,
@@ -308,6 +309,7 @@ fn json(typing: &Typing<'_>, op: &Op, left: Expr, right: Expr) -> Result<Expr> {
         Op::HashArrow | Op::HashLongArrow | Op::HashMinus | Op::QuestionAnd | Op::QuestionPipe => {
             SqlType::Array(Box::new(SqlType::Text))
         }
+        Op::AtAt | Op::AtQuestion => return Err(no_operator(&symbol, &a, &b)),
         _ => SqlType::Text,
     };
     let right = typing.adapt(right, &operand)?;

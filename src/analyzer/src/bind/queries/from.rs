@@ -93,7 +93,18 @@ impl Analyzer<'_> {
     fn factor(&mut self, factor: &TableFactor, before: &Before<'_>) -> Result<FromItem> {
         match factor {
             TableFactor::Table { sample: Some(_), .. } => Err(Error::unsupported("TABLESAMPLE")),
-            TableFactor::Table { name, alias, args: None, .. } => self.stored(name, alias.as_ref()),
+            TableFactor::Table { name, alias, args: None, .. } => {
+                let FromItem { mut plan, visible } = self.stored(name, alias.as_ref())?;
+                let source = self.scope.relations.last().map(|relation| &relation.source);
+                // A partitioned table has no rows of its own.
+                if quiver_parser::is_only(factor)
+                    && matches!(source, Some(Source::Table(table)) if table.is_partitioned())
+                {
+                    let none = LogicalPlanBuilder::from(plan).filter(datafusion::logical_expr::lit(false));
+                    plan = none.and_then(LogicalPlanBuilder::build).map_err(from_datafusion)?;
+                }
+                Ok(FromItem { plan, visible })
+            }
             TableFactor::NestedJoin { table_with_joins, alias: None } => {
                 self.joined(table_with_joins, before)
             }
@@ -110,6 +121,8 @@ impl Analyzer<'_> {
                 )
             }
             TableFactor::Derived { lateral, subquery, alias, .. } => {
+                self.next_locked =
+                    self.scope.locked.within(alias.as_ref().map(|it| folded(&it.name)).as_deref());
                 let rows = match lateral {
                     true => self.lateral(before, |this| this.relation_query(subquery))?,
                     false => self.relation_query(subquery)?,
@@ -167,23 +180,30 @@ impl Analyzer<'_> {
             return self.derived(cte.rows.clone(), Some(called), given, Source::Query);
         }
         let qualifier = self.qualifier(&called);
-        let (plan, source, names) = match self
-            .binder
-            .stored(&written)
-            .map_err(|error| at_name(error, name))?
-        {
-            Stored::Table(table, rows) => (scan(qualifier.clone(), rows)?, Source::Table(table), Vec::new()),
-            Stored::System(rows) => (scan(qualifier.clone(), rows)?, Source::System, Vec::new()),
-            Stored::Intermediate(made) => (scan(qualifier.clone(), made.rows)?, Source::System, made.columns),
-            Stored::View(view) => {
-                let names = view.columns.iter().map(|(name, _)| name.clone()).collect();
-                (alias(self.view(&view)?, qualifier.clone())?, Source::View(view), names)
-            }
-        };
+        let mut used = None;
+        let (plan, source, names) =
+            match self.binder.stored(&written).map_err(|error| at_name(error, name))? {
+                Stored::Table(table, rows) => {
+                    let (plan, at) = self.table_rows(&table, scan(qualifier.clone(), rows)?, &called)?;
+                    used = Some(at);
+                    (plan, Source::Table(table), Vec::new())
+                }
+                Stored::System(rows) => (scan(qualifier.clone(), rows)?, Source::System, Vec::new()),
+                Stored::Intermediate(made) => {
+                    (scan(qualifier.clone(), made.rows)?, Source::System, made.columns)
+                }
+                Stored::View(view) => {
+                    let names = view.columns.iter().map(|(name, _)| name.clone()).collect();
+                    let (plan, at) = self.view_rows(&view, qualifier.clone(), &called)?;
+                    used = Some(at);
+                    (plan, Source::View(view), names)
+                }
+            };
+        self.note_relation(name, &source);
         let relation = Relation::new(Some(called), Some(qualifier), plan.schema().fields().clone(), source);
         self.add_relation(
             plan,
-            Relation { names, stored: Some(written), has_alias: given.is_some(), ..relation },
+            Relation { names, used, stored: Some(written), has_alias: given.is_some(), ..relation },
             given,
         )
     }

@@ -1,11 +1,12 @@
 //! LIMIT, OFFSET and FETCH FIRST.
 
 use crate::bind::analyzer::Analyzer;
-use crate::bind::build::{boxed, has_subquery};
+use crate::bind::build::{alias, boxed, column, columns, has_subquery, join, one_row, project, subquery};
 use crate::bind::clause::Clause;
+use crate::bind::names::columns::seen_from_within;
 use crate::bind::types::casts::can_assign;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::{Expr, Limit, LogicalPlan, lit};
+use datafusion::logical_expr::{Expr, JoinType, Limit, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{self, LimitClause};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_parser::{at_span, folded};
@@ -48,16 +49,35 @@ impl Analyzer<'_> {
         }
         let limit = Limit { skip: skip.map(boxed), fetch: fetch.map(boxed), input: Arc::new(input) };
         check_counts(&limit)?;
+        if limit.skip.iter().chain(&limit.fetch).any(|count| has_subquery(count)) {
+            return self.limited_by_subquery(limit);
+        }
         Ok(LogicalPlan::Limit(limit))
+    }
+
+    /// The engine cannot run a subquery in a count, but a lateral query can take its counts from the row before it. So the counts become
+    /// the columns of a single row, to which the limited query is joined.
+    fn limited_by_subquery(&mut self, mut limit: Limit) -> Result<LogicalPlan> {
+        let counts = limit.skip.iter().chain(&limit.fetch).enumerate();
+        let counts: Vec<Expr> =
+            counts.map(|(at, count)| (**count).clone().alias(format!("row count {at}"))).collect();
+        let counts = alias(project(one_row(), counts)?, self.qualifier("counts"))?;
+        for (at, count) in limit.skip.iter_mut().chain(&mut limit.fetch).enumerate() {
+            **count = seen_from_within(column(&counts, at), &**counts.schema())?;
+        }
+        let names: Vec<String> =
+            limit.input.schema().fields().iter().map(|field| field.name().clone()).collect();
+        let rows =
+            alias(LogicalPlan::Subquery(subquery(LogicalPlan::Limit(limit))), self.qualifier("limited"))?;
+        let outputs =
+            columns(&rows).into_iter().zip(names).map(|(output, name)| output.alias(name)).collect();
+        project(join(counts, JoinType::Inner, rows, None)?, outputs)
     }
 
     /// A count of rows, as a bigint. It sees no column of the query's own.
     fn row_count(&mut self, count: &ast::Expr, clause: Clause) -> Result<Expr> {
         self.in_new_scope(|this| {
             let count = this.expression(count, clause)?;
-            if has_subquery(&count) {
-                return Err(Error::unsupported(format!("a subquery in {}", clause.name())));
-            }
             let typing = this.typing();
             let count = typing.adapt(count, &SqlType::Int8)?;
             let ty = typing.of(&count)?;

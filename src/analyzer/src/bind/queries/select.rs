@@ -63,6 +63,7 @@ impl Analyzer<'_> {
         untyped: Untyped,
     ) -> Result<AnalyzedQuery> {
         check_clauses(select)?;
+        self.scope.locked = std::mem::take(&mut self.next_locked);
         let plan = self.relations_of(&select.from)?;
         self.define_windows(&select.named_window)?;
         let (names, exprs) = self.select_list(&select.projection, Clause::Select)?.into_iter().unzip();

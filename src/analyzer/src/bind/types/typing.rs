@@ -325,9 +325,12 @@ pub(in crate::bind) fn comparable(operator: &str, a: &SqlType, b: &SqlType) -> b
     matches!(chosen_operator(operator, &[type_oid(&a), type_oid(&b)]), None | Some(Choice::One(_)))
 }
 
-/// 42883 with PostgreSQL's hint.
+/// 42883 with PostgreSQL's hint, or 0A000 if PostgreSQL has such an operator.
 pub(crate) fn no_operator(operator: &str, a: &SqlType, b: &SqlType) -> Error {
     let (a, b) = (without_modifier(a), without_modifier(b));
+    if matches!(chosen_operator(operator, &[type_oid(&a), type_oid(&b)]), Some(Choice::One(_))) {
+        return Error::unsupported(format!("operator {a} {operator} {b}"));
+    }
     Error::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {a} {operator} {b}")).with_hint(
         "No operator matches the given name and argument types. You might need to add explicit type casts.",
     )

@@ -1,0 +1,56 @@
+//! Access control of a statement: the privileges that it needs, and the policies that restrict its rows.
+//!
+//! The analyser only records privileges (`requirements`). They are checked when the statement runs, and again whenever the role or the
+//! catalog has changed, so that a plan outlives SET ROLE. Policies become part of the plan, which is therefore valid only for roles to
+//! which the same policies apply.
+//!
+//! | file | job |
+//! |---|---|
+//! | `requirements.rs` | The recorded privileges and policies, and their check |
+//! | `tables.rs` | Tables and views in a FROM clause |
+//! | `writes.rs` | The targets of INSERT, UPDATE and DELETE |
+//! | `policies.rs` | Chooses the policies of a table and analyses their conditions |
+//! | `policy_text.rs` | The form in which the catalog stores a condition |
+
+mod policies;
+pub(super) mod policy_text;
+pub(super) mod requirements;
+pub(super) mod tables;
+pub(super) mod writes;
+
+use super::context::Binder;
+use quiver_base::TableId;
+use quiver_cluster::Access;
+use std::borrow::Cow;
+
+/// On whose behalf a binder reads.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Viewpoint {
+    /// The owner of the view that is being analysed; `None` for the current role.
+    role: Option<u32>,
+    /// Whether the text comes from the catalog. Its names need no USAGE on their schemas.
+    is_stored_text: bool,
+    /// Whether the query is only being defined, so that neither privileges nor policies apply.
+    is_definition: bool,
+    /// The tables whose policies are being analysed.
+    within_policies: Vec<TableId>,
+    /// The target of the INSERT that is being analysed, by its position among the requirements.
+    inserted: Option<usize>,
+}
+
+impl Binder {
+    /// This binder for a query that is stored instead of being run, as that of CREATE VIEW is.
+    pub fn for_definition(mut self) -> Binder {
+        self.viewpoint.is_definition = true;
+        self
+    }
+
+    /// The privileges of the role as which relations are read here.
+    fn reader(&self) -> Cow<'_, Access> {
+        acting_as(&self.access, self.viewpoint.role)
+    }
+}
+
+fn acting_as(current: &Access, role: Option<u32>) -> Cow<'_, Access> {
+    role.map_or(Cow::Borrowed(current), |role| Cow::Owned(current.of(role)))
+}

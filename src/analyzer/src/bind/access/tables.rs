@@ -1,0 +1,111 @@
+//! Tables and views in a FROM clause. Every query reaches stored rows here, so this is where their privileges are recorded and their
+//! policies are added. Only the relation that the statement names counts, not the partitions below it.
+
+use super::Viewpoint;
+use super::policies::Policies;
+use crate::bind::analyzer::Analyzer;
+use crate::bind::build::alias;
+use crate::bind::context::Binder;
+use crate::bind::reads::Relation;
+use crate::bind::types::params::Params;
+use datafusion::common::TableReference;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::sql::sqlparser::ast::LockClause;
+use quiver_base::{Error, Result};
+use quiver_cluster::{PolicyCommand, Table, View};
+use quiver_parser::{folded, idents};
+use quiver_types::from_datafusion;
+use std::sync::Arc;
+
+/// The relations of a query level that FOR UPDATE or FOR SHARE applies to.
+#[derive(Clone, Debug, Default)]
+pub(in crate::bind) struct Locked {
+    all: bool,
+    names: Vec<String>,
+}
+
+impl Locked {
+    /// Adds the locking clauses of a query.
+    pub(in crate::bind) fn with(mut self, clauses: &[LockClause]) -> Locked {
+        for clause in clauses {
+            self.all |= clause.of.is_none();
+            self.names.extend(clause.of.iter().filter_map(|name| idents(name).last().map(folded)));
+        }
+        self
+    }
+
+    /// The locks within a subquery or a view of this name: all of its relations or none.
+    pub(in crate::bind) fn within(&self, name: Option<&str>) -> Locked {
+        Locked { all: self.all || self.names.iter().any(|own| Some(own.as_str()) == name), names: Vec::new() }
+    }
+}
+
+impl Binder {
+    /// A binder for the query of a view.
+    pub(in crate::bind) fn for_view(&self, view: &View) -> Binder {
+        let mut binder = self.inside(Params::default(), view.search_path.clone());
+        binder.viewpoint =
+            Viewpoint { role: view.reads_as(), is_stored_text: true, inserted: None, ..binder.viewpoint };
+        binder
+    }
+}
+
+impl Analyzer<'_> {
+    /// The visible rows of a table that the statement calls `name`, and the table's position among the requirements.
+    pub(in crate::bind) fn table_rows(
+        &mut self,
+        table: &Arc<Table>,
+        scan: LogicalPlan,
+        name: &str,
+    ) -> Result<(LogicalPlan, usize)> {
+        let relation = Relation::Table(table.clone());
+        // What the target of an UPDATE or a DELETE needs is known only when all clauses have been read.
+        if std::mem::take(&mut self.expects_target) {
+            return Ok((scan, self.binder.use_relation(relation)));
+        }
+        let is_locked = self.scope.locked.within(Some(name)).all;
+        let used = self.read(relation, is_locked);
+        let Some(policies) = self.binder.policies(table)? else { return Ok((scan, used)) };
+        let commands = [PolicyCommand::Update, PolicyCommand::Select];
+        Ok((self.restricted(scan, &policies, &commands[usize::from(!is_locked)..])?, used))
+    }
+
+    /// The rows of a view that the statement calls `name`, and the view's position among the requirements.
+    pub(in crate::bind) fn view_rows(
+        &mut self,
+        view: &Arc<View>,
+        qualifier: TableReference,
+        name: &str,
+    ) -> Result<(LogicalPlan, usize)> {
+        let locked = self.scope.locked.within(Some(name));
+        let used = self.read(Relation::View(view.clone()), locked.all);
+        let rows = self.view(view, &locked)?;
+        if view.options.security_barrier != Some(true) {
+            return Ok((alias(rows, qualifier)?, used));
+        }
+        self.binder.reads.requirements.note_barrier_view();
+        Ok((quiver_exec::behind_barrier(rows, qualifier).map_err(from_datafusion)?, used))
+    }
+
+    fn read(&self, relation: Relation, is_locked: bool) -> usize {
+        let at = self.binder.use_relation(relation);
+        self.binder.reads.requirements.with_use(at, |used| {
+            (used.selected, used.updated) = (Some(Vec::new()), is_locked.then(Vec::new));
+        });
+        at
+    }
+
+    /// A scan without the rows that the policies of any of these commands hide.
+    pub(super) fn restricted(
+        &mut self,
+        scan: LogicalPlan,
+        policies: &Policies<'_>,
+        commands: &[PolicyCommand],
+    ) -> Result<LogicalPlan> {
+        let LogicalPlan::TableScan(scan) = scan else {
+            return Err(Error::internal("a table without a scan"));
+        };
+        let filter = self.policy_filter(policies, commands, &scan.projected_schema)?;
+        quiver_exec::with_policy(scan, filter).map_err(from_datafusion)
+    }
+}

@@ -1,0 +1,194 @@
+//! The target of an INSERT, an UPDATE, a DELETE or a COPY FROM: the privileges that writing needs, and the checks that its policies make
+//! on rows. As in PostgreSQL, the SELECT policies apply too if the statement reads any column of its target.
+
+use super::policies::{Part, Policies};
+use crate::bind::analyzer::Analyzer;
+use crate::bind::clause::Clause;
+use crate::bind::context::Binder;
+use crate::bind::reads::Relation;
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::utils::disjunction;
+use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use quiver_base::{Error, IndexId, Result};
+use quiver_catalog::live_columns;
+use quiver_cluster::{PolicyCommand, Table};
+use quiver_types::{from_datafusion, to_datafusion};
+use std::sync::Arc;
+
+/// A condition that every row has to satisfy.
+#[derive(Debug)]
+pub struct PolicyCheck {
+    /// Over a row of the table.
+    pub condition: Expr,
+    /// The message for a row for which the condition is not true.
+    pub message: String,
+}
+
+/// The checks of a statement. All lists are empty unless row-level security restricts the role.
+#[derive(Debug, Default)]
+pub struct PolicyChecks {
+    /// For the rows that an INSERT proposes.
+    pub inserted: Vec<PolicyCheck>,
+    /// For the existing rows that ON CONFLICT DO UPDATE meets.
+    pub conflicting: Vec<PolicyCheck>,
+    /// For the new versions of updated rows.
+    pub updated: Vec<PolicyCheck>,
+}
+
+/// What an INSERT does to its table. Columns are given by their positions among the live ones.
+#[derive(Debug)]
+pub struct Insertion<'a> {
+    /// The columns that it gives values for.
+    pub columns: &'a [usize],
+    /// The indexes that ON CONFLICT names.
+    pub arbiters: &'a [IndexId],
+    /// The columns that DO UPDATE sets.
+    pub updated: Option<Vec<usize>>,
+}
+
+impl Binder {
+    /// A binder for an INSERT, which records the columns that RETURNING and ON CONFLICT read.
+    pub fn inserting_into(&self, table: &Arc<Table>) -> Binder {
+        let mut binder = self.clone();
+        binder.viewpoint.inserted = Some(self.use_relation(Relation::Table(table.clone())));
+        binder
+    }
+
+    /// The position of the INSERT's target among the requirements.
+    pub(in crate::bind) fn insert_target(&self) -> Option<usize> {
+        self.viewpoint.inserted
+    }
+
+    /// Records the privileges of an INSERT whose clauses have all been analysed by this binder, and returns its checks over `row`.
+    pub fn insert_checks(
+        &self,
+        table: &Arc<Table>,
+        insertion: Insertion<'_>,
+        row: impl FnOnce() -> Result<Arc<DFSchema>>,
+    ) -> Result<PolicyChecks> {
+        let at = self.insert_target().ok_or_else(|| Error::internal("an INSERT without its target"))?;
+        let (requirements, is_upsert) = (&self.reads.requirements, insertion.updated.is_some());
+        for index in table.indexes.iter().filter(|index| insertion.arbiters.contains(&index.id)) {
+            let is_key = |id| index.reads(id) && !index.include.contains(&id);
+            let keys = live_columns(table).into_iter().enumerate().filter(|(_, column)| is_key(column.id));
+            keys.for_each(|(position, _)| requirements.select_column(at, position));
+        }
+        let is_read = requirements.with_use(at, |used| {
+            (used.inserted, used.updated) = (Some(insertion.columns.to_vec()), insertion.updated);
+            used.selected.is_some()
+        });
+        let Some(policies) = self.policies(table)? else { return Ok(PolicyChecks::default()) };
+        let checker = Checker { binder: self, policies: &policies, row: &*row()?, is_read };
+        let mut checks = PolicyChecks {
+            inserted: checker.checks(PolicyCommand::Insert, Part::Check)?,
+            ..PolicyChecks::default()
+        };
+        if is_upsert {
+            checks.conflicting = checker.checks(PolicyCommand::Update, Part::Using)?;
+            checks.updated = checker.checks(PolicyCommand::Update, Part::Check)?;
+        }
+        Ok(checks)
+    }
+
+    /// Raises an error unless the current role may COPY into these columns of a table.
+    pub fn check_copy_into(&self, table: &Arc<Table>, columns: &[usize]) -> Result<()> {
+        let at = self.use_relation(Relation::Table(table.clone()));
+        self.reads.requirements.with_use(at, |used| used.inserted = Some(columns.to_vec()));
+        let omitted = live_columns(table).into_iter().enumerate().filter(|(at, _)| !columns.contains(at));
+        omitted.for_each(|(_, column)| self.use_default(column));
+        self.check_privileges()?;
+        match self.policies(table)? {
+            None => Ok(()),
+            Some(_) => {
+                let message = "COPY FROM not supported with row-level security";
+                Err(Error::new(quiver_base::SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .with_hint("Use INSERT statements instead."))
+            }
+        }
+    }
+}
+
+impl Analyzer<'_> {
+    /// Completes the analysis of an UPDATE that sets the columns `updated`, or of a DELETE, once all its clauses have been read. Returns
+    /// the plan of [`Self::rows_of`] without the target's hidden rows, and the checks over `row`.
+    pub fn restrict_change(
+        &mut self,
+        plan: LogicalPlan,
+        table: &Arc<Table>,
+        updated: Option<Vec<usize>>,
+        row: impl FnOnce() -> Result<Arc<DFSchema>>,
+    ) -> Result<(LogicalPlan, PolicyChecks)> {
+        let no_target = || Error::internal("a change without its target");
+        let target = self.scope.relations.first().ok_or_else(no_target)?;
+        let (at, name) = target.used.zip(target.qualifier.clone()).ok_or_else(no_target)?;
+        let command = if updated.is_some() { PolicyCommand::Update } else { PolicyCommand::Delete };
+        let is_read = self.binder.reads.requirements.with_use(at, |used| {
+            (used.is_deleted, used.updated) = (updated.is_none(), updated);
+            used.selected.is_some()
+        });
+        let Some(policies) = self.binder.policies(table)? else { return Ok((plan, PolicyChecks::default())) };
+        let commands = &[command, PolicyCommand::Select][..1 + usize::from(is_read)];
+        let restricted = plan.transform_down(|node| match &node {
+            LogicalPlan::TableScan(scan) if scan.table_name == name => {
+                let rows = self.restricted(node, &policies, commands).map_err(to_datafusion)?;
+                Ok(Transformed::new(rows, true, TreeNodeRecursion::Stop))
+            }
+            _ => Ok(Transformed::no(node)),
+        });
+        let restricted =
+            Some(restricted.map_err(from_datafusion)?).filter(|it| it.transformed).ok_or_else(no_target)?;
+        let mut checks = PolicyChecks::default();
+        if command == PolicyCommand::Update {
+            let checker = Checker { binder: self.binder, policies: &policies, row: &*row()?, is_read };
+            checks.updated = checker.checks(command, Part::Check)?;
+        }
+        Ok((restricted.data, checks))
+    }
+}
+
+/// Makes the checks of one statement.
+struct Checker<'a> {
+    binder: &'a Binder,
+    policies: &'a Policies<'a>,
+    row: &'a DFSchema,
+    /// Whether the statement reads a column of its target.
+    is_read: bool,
+}
+
+impl Checker<'_> {
+    /// The permissive policies make one check together, and each restrictive policy makes one that names it.
+    fn checks(&self, command: PolicyCommand, part: Part) -> Result<Vec<PolicyCheck>> {
+        let table = self.policies.table;
+        let message = |name: String| {
+            let which = if part == Part::Using { " (USING expression)" } else { "" };
+            format!("new row violates row-level security policy{name}{which} for table \"{}\"", table.name)
+        };
+        let (mut checks, mut done) = (Vec::new(), Vec::new());
+        let select = self.is_read.then_some((PolicyCommand::Select, Part::Using));
+        for (command, part) in std::iter::once((command, part)).chain(select) {
+            let restrictive = self.policies.of(command, part, false).into_iter();
+            let named =
+                restrictive.map(|(policy, condition)| (format!(" \"{}\"", policy.name), vec![condition]));
+            let permissive =
+                self.policies.of(command, part, true).into_iter().map(|(_, condition)| condition);
+            for (name, alternatives) in std::iter::once((String::new(), permissive.collect())).chain(named) {
+                // A policy for ALL comes up for both commands.
+                if done.contains(&alternatives) {
+                    continue;
+                }
+                // The subqueries of the conditions need qualifiers that differ from the row's and from each other.
+                let mut analyzer = Analyzer::over(self.binder, self.row);
+                let analyze =
+                    |condition: &&_| analyzer.policy_condition(table, condition, self.row, Clause::Policy);
+                let condition = disjunction(alternatives.iter().map(analyze).collect::<Result<Vec<_>>>()?);
+                checks.push(PolicyCheck {
+                    condition: condition.unwrap_or_else(|| lit(false)),
+                    message: message(name),
+                });
+                done.push(alternatives);
+            }
+        }
+        Ok(checks)
+    }
+}

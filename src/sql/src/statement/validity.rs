@@ -1,0 +1,83 @@
+//! Decides whether a bound statement is still what binding would give, and whether the current role may run it. Both answers are
+//! remembered, so that an execution costs two comparisons as long as neither the catalog nor a setting has changed.
+
+use super::Plan;
+use quiver_analyzer::context::StatementContext;
+use quiver_base::Result;
+use quiver_cluster::Definitions;
+
+/// The state of the session in which a plan was last found to be current.
+#[derive(Debug)]
+pub(super) struct Validity {
+    definitions: Definitions,
+    settings_version: u64,
+    role: u32,
+    /// Whether the privileges have been checked for this role and these definitions.
+    is_authorized: bool,
+}
+
+impl Validity {
+    /// For a plan that has just been made.
+    pub(super) fn new(ctx: &StatementContext<'_>) -> Validity {
+        let (definitions, settings_version) = (ctx.txn.catalog().definitions, ctx.settings.version());
+        Validity { definitions, settings_version, role: ctx.current_role(), is_authorized: false }
+    }
+}
+
+impl Plan {
+    /// Whether it is what binding would give now.
+    pub(super) fn is_current(&self, ctx: &StatementContext<'_>) -> bool {
+        let now = (ctx.txn.catalog().definitions, ctx.settings.version());
+        let known = self.validity.lock();
+        if (known.definitions, known.settings_version) == now {
+            return true;
+        }
+        drop(known);
+        let is_current = ctx.settings.has_style(&self.style)
+            && (!self.reads.requirements.has_policies() || ctx.settings.is_on("row_security"))
+            && self.has_same_names(ctx);
+        if is_current {
+            self.validity.lock().settings_version = now.1;
+        }
+        is_current
+    }
+
+    /// Whether its names mean what they meant, and the same policies apply.
+    pub(super) fn has_same_names(&self, ctx: &StatementContext<'_>) -> bool {
+        if !self.has_search_path(ctx) {
+            return false;
+        }
+        let (definitions, role) = (ctx.txn.catalog().definitions, ctx.current_role());
+        let mut known = self.validity.lock();
+        if (known.definitions, known.role) == (definitions, role) {
+            return true;
+        }
+        let holds = self.is_cacheable()
+            && self.reads.hold(&self.database, &ctx.txn.database())
+            && self.reads.requirements.suit(&ctx.txn.access(role));
+        if holds {
+            // No version of the settings has been compared with this role yet.
+            *known = Validity { definitions, settings_version: u64::MAX, role, is_authorized: false };
+        }
+        holds
+    }
+
+    /// Schemas that do not exist are ignored, because the default path has one with the name of the current role.
+    fn has_search_path(&self, ctx: &StatementContext<'_>) -> bool {
+        ctx.settings.has_search_path(&self.search_path) || {
+            let (database, path) = (ctx.txn.database(), ctx.settings.search_path());
+            let exists = |name: &&String| database.schema_named(name).is_some();
+            path.iter().filter(exists).eq(self.search_path.iter().filter(exists))
+        }
+    }
+
+    /// Raises 42501 unless the current role may run the plan, which has to be current.
+    pub(super) fn authorize(&self, ctx: &StatementContext<'_>) -> Result<()> {
+        let mut known = self.validity.lock();
+        if !known.is_authorized {
+            self.reads.requirements.check(&ctx.txn.access(known.role))?;
+            known.is_authorized = true;
+        }
+        Ok(())
+    }
+}
