@@ -23,7 +23,7 @@ use datafusion::physical_plan::{ExecutionPlan, collect};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quiver_base::{SqlState, batch_bytes};
-use quiver_types::{from_datafusion, to_datafusion};
+use quiver_types::{from_datafusion, only_value, to_datafusion};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -129,7 +129,7 @@ impl InnerRows {
 }
 
 fn values_of(bindings: &[ArrayRef], row: usize) -> Result<Values> {
-    bindings.iter().map(|values| ScalarValue::try_from_array(values, row)).collect()
+    bindings.iter().map(|values| only_value(&values.slice(row, 1))).collect()
 }
 
 /// The plan for one outer row, and its form that handles many in one run, if it has one.
