@@ -6,7 +6,7 @@ use crate::operators::apply::LateralApplyExec;
 use crate::operators::work_table::WorkTable;
 use crate::plan_cache::inner_query::Template;
 use crate::settings::RuleSet;
-use crate::short_circuit::lowered;
+use crate::short_circuit::{lowered, with_fences};
 use crate::simplify::with_evaluated_counts;
 use crate::system::with_lookups;
 use async_trait::async_trait;
@@ -39,6 +39,8 @@ impl QueryPlanner for EngineQueryPlanner {
         let reduced =
             with_lookups(logical_plan, WorkTable::system_relation, self.0, session.execution_props())?;
         let logical_plan = reduced.as_ref().unwrap_or(logical_plan);
+        let fenced = with_fences(logical_plan)?;
+        let logical_plan = fenced.as_ref().unwrap_or(logical_plan);
         let lowered = lowered(logical_plan, session.execution_props())?;
         let plan = lowered.as_ref().unwrap_or(logical_plan);
         let counted = with_evaluated_counts(plan, session.execution_props())?;

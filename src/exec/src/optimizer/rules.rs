@@ -19,7 +19,9 @@ use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
 use crate::recursion::Recursions;
 use crate::search::VectorTopK;
 use crate::settings::RuleSet;
-use crate::short_circuit::{FiltersBeforeArguments, ProjectionsAboveFilters, PushDownFiltersInOrder};
+use crate::short_circuit::{
+    BelowFences, FiltersBeforeArguments, ProjectionsAboveFilters, PushDownFiltersInOrder,
+};
 use crate::simplify::SimplifyExpressions;
 use crate::workarounds::distinct_aggregates::DistinctAsGroups;
 use crate::workarounds::empty_unions::PruneEmptyUnionInputs;
@@ -134,7 +136,7 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (Basic, Arc::new(PlanJoins(set))),
         (Basic, Arc::new(HideFalseOrders)),
         (All, Arc::new(LimitedDistinctAggregation::new())),
-        (All, Arc::new(CarefulPushdown(FilterPushdown::new()))),
+        (All, Arc::new(BelowFences(CarefulPushdown(FilterPushdown::new())))),
         (Basic, ensure_requirements()),
         (All, Arc::new(CombinePartialFinalAggregate::new())),
         (Basic, Arc::new(OptimizeAggregateOrder::new())),
