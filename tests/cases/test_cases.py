@@ -10,8 +10,6 @@ SECONDS = 120
 
 # Inputs that ask for what is missing, and the area that is to give it. One that passes fails the test here until its name is taken off the list.
 MISSING = {
-    "acl-functions": "privileges",
-    "create-as-no-data": "CREATE TABLE AS",
     "ctid": "system columns",
     "export-snapshot": "transactions",
     "full-text": "full-text search",

@@ -3,26 +3,15 @@
 
 use super::SessionInfo;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{BOOTSTRAP_ROLE, Catalog};
+use quiver_cluster::Catalog;
 use quiver_settings::{SetScope, Settings};
 
-/// The oid of no role. A session that acts as it has no privileges.
-pub const NO_ROLE: u32 = 0;
+pub use quiver_settings::NO_ROLE;
 
 /// The oid of the role that a session acts as: the owner of what it makes. A name that is no role, which loopback lets in, acts as
 /// the bootstrap superuser.
 pub fn current_role(catalog: &Catalog, settings: &Settings) -> u32 {
-    role_of_session(catalog, settings, &settings.current_user())
-}
-
-/// Resolves one of a session's role names. Renaming or dropping a role never gives its open sessions the privileges of another role.
-fn role_of_session(catalog: &Catalog, settings: &Settings, name: &str) -> u32 {
-    let named = || catalog.role(name).map(|role| role.id);
-    match settings.login_role(name) {
-        Some(BOOTSTRAP_ROLE) => named().unwrap_or(BOOTSTRAP_ROLE),
-        Some(role) => role,
-        None => named().unwrap_or(NO_ROLE),
-    }
+    settings.current_role(catalog)
 }
 
 /// Whether `role` exists and is a superuser.
@@ -36,9 +25,11 @@ pub fn set_role(catalog: &Catalog, settings: &Settings, name: Option<&str>, scop
         settings.put_identity("role", "none", scope);
         return Ok(());
     };
-    let role = catalog.role(name).ok_or_else(|| no_role(name))?;
-    let session_user = role_of_session(catalog, settings, &settings.session_user());
-    if !is_superuser(catalog, session_user) && !catalog.can_set_role(session_user, role.id) {
+    let role = catalog.role_id(name).ok_or_else(|| no_role(name))?;
+    let session_user = settings.session_role(catalog);
+    let database = settings.access().map(|access| access.database().clone());
+    let allowed = catalog.roles_of(session_user, database.as_deref(), |membership| membership.set);
+    if !is_superuser(catalog, session_user) && !allowed.contains(&role) {
         return Err(Error::new(
             SqlState::INSUFFICIENT_PRIVILEGE,
             format!("permission denied to set role \"{name}\""),
@@ -57,7 +48,7 @@ pub fn set_authorization(
     scope: SetScope,
 ) -> Result<()> {
     if let Some(name) = name.filter(|name| *name != info.user) {
-        if catalog.role(name).is_none() {
+        if catalog.role_id(name).is_none() {
             return Err(no_role(name));
         }
         if !is_superuser(catalog, info.role) {

@@ -1,7 +1,7 @@
 //! What system relations and their functions are made from.
 
 use quiver_backends::SessionInfo;
-use quiver_cluster::{Catalog, Cluster, Database, Schema, Table};
+use quiver_cluster::{Access, Catalog, Cluster, Database, Schema, Table};
 use quiver_functions::quote_ident;
 use quiver_settings::Settings;
 use std::sync::Arc;
@@ -22,6 +22,16 @@ pub struct CatalogContext {
 }
 
 impl CatalogContext {
+    /// The privileges of the role that the session acts as now, which may be another than when the statement was bound.
+    pub(super) fn access(&self) -> Access {
+        self.access_of(self.settings.current_role(&self.catalog))
+    }
+
+    /// The privileges of a role.
+    pub(super) fn access_of(&self, role: u32) -> Access {
+        Access::new(self.catalog.clone(), self.database.clone(), role)
+    }
+
     /// The schema with this oid.
     pub(super) fn schema(&self, oid: u32) -> Option<&Arc<Schema>> {
         self.database.schemas.get(&oid)
@@ -34,14 +44,7 @@ impl CatalogContext {
 
     /// A role's name; the oid in text if it is gone, as pg_get_userbyid says.
     pub(super) fn role_name(&self, oid: u32) -> String {
-        if let Some(role) = self.catalog.roles.get(&oid) {
-            return role.name.clone();
-        }
-        let fixed = quiver_types::catalog::fixed().tables.get("pg_authid").and_then(|table| {
-            let row = table.rows.iter().find(|row| table.value(row, "oid") == Some(&oid.to_string()))?;
-            table.value(row, "rolname")
-        });
-        fixed.map_or_else(|| format!("unknown (OID={oid})"), str::to_owned)
+        self.catalog.role_name(oid).map_or_else(|| format!("unknown (OID={oid})"), str::to_owned)
     }
 
     /// Oids of the schemas that unqualified names are looked up in, pg_catalog first as it implicitly is.

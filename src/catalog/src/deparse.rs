@@ -55,9 +55,10 @@ pub(super) fn index_definition(
         index.include.iter().map(|column| quote_ident(column_name(table, *column))).collect();
     let included =
         if included.is_empty() { String::new() } else { format!(" INCLUDE ({})", included.join(", ")) };
+    let only = if table.is_partitioned() { "ONLY " } else { "" };
     let nulls = if index.nulls_equal { " NULLS NOT DISTINCT" } else { "" };
     format!(
-        "CREATE {unique}INDEX {} ON {table_name} USING {} ({}){included}{nulls}{options}{predicate}",
+        "CREATE {unique}INDEX {} ON {only}{table_name} USING {} ({}){included}{nulls}{options}{predicate}",
         quote_ident(&index.name),
         access_method(index),
         columns.join(", ")
@@ -82,7 +83,7 @@ fn key_column(table: &Table, index: &Index, key: &KeyColumn, pretty: bool) -> St
 }
 
 /// A column's name, or an expression: in parentheses, unless it is a call.
-fn key_name(table: &Table, key: &KeyColumn, pretty: bool) -> String {
+pub(super) fn key_name(table: &Table, key: &KeyColumn, pretty: bool) -> String {
     let Some(expression) = &key.expression else { return quote_ident(column_name(table, key.column)) };
     let text = expression_text(table, &expression.sql, pretty);
     let is_call = parse_expression(&expression.sql)
@@ -165,11 +166,21 @@ pub(super) fn constraint_definition(
         let names = index.map(|it| it.columns.iter().map(|key| quote_ident(column_name(table, key.column))));
         names.map_or_else(String::new, |names| names.collect::<Vec<_>>().join(", "))
     };
+    let included = |index| {
+        let columns = table.indexes.iter().filter(|it| it.id == index).flat_map(|it| &it.include);
+        let names: Vec<String> = columns.map(|column| quote_ident(column_name(table, *column))).collect();
+        if names.is_empty() { String::new() } else { format!(" INCLUDE ({})", names.join(", ")) }
+    };
     match &constraint.kind {
-        ConstraintKind::PrimaryKey { index } => format!("PRIMARY KEY ({})", keys(*index)),
+        ConstraintKind::PrimaryKey { index } => format!("PRIMARY KEY ({}){}", keys(*index), included(*index)),
         ConstraintKind::Unique { index } => {
             let equal = table.indexes.iter().any(|it| it.id == *index && it.nulls_equal);
-            format!("UNIQUE{} ({})", if equal { " NULLS NOT DISTINCT" } else { "" }, keys(*index))
+            format!(
+                "UNIQUE{} ({}){}",
+                if equal { " NULLS NOT DISTINCT" } else { "" },
+                keys(*index),
+                included(*index)
+            )
         }
         ConstraintKind::Check { sql, not_valid, .. } => {
             let left = if *not_valid { " NOT VALID" } else { "" };

@@ -16,7 +16,6 @@ pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("pg_get_function_arg_default", Returns::Text, |_, args| {
         Ok(function_text(oid(args, 0), int(args, 1).filter(|argument| *argument > 0)))
     }),
-    ("pg_get_partition_constraintdef", Returns::Text, nothing),
     ("pg_get_statisticsobjdef", Returns::Text, nothing),
     ("pg_get_statisticsobjdef_expressions", Returns::Text, nothing),
     ("getdatabaseencoding", Returns::Name, |_, _| Ok(Value::Text("UTF8".to_owned()))),
@@ -40,17 +39,12 @@ pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
     }),
     ("pg_my_temp_schema", Returns::Oid, |_, _| Ok(Value::Int(0))),
     ("pg_is_other_temp_schema", Returns::Bool, |_, _| Ok(Value::Bool(false))),
-    ("row_security_active", Returns::Bool, |_, _| Ok(Value::Bool(false))),
+    ("row_security_active", Returns::Bool, super::policies::row_security_active),
     ("pg_ts_dict_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_ts_dict", "dictnamespace")),
     ("pg_ts_parser_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_ts_parser", "prsnamespace")),
     ("pg_ts_template_is_visible", Returns::Bool, |_, args| {
         is_visible(args, "pg_ts_template", "tmplnamespace")
     }),
-    ("has_tablespace_privilege", Returns::Bool, super::functions::always),
-    ("has_language_privilege", Returns::Bool, super::functions::always),
-    ("has_server_privilege", Returns::Bool, super::functions::always),
-    ("has_foreign_data_wrapper_privilege", Returns::Bool, super::functions::always),
-    ("has_parameter_privilege", Returns::Bool, super::functions::always),
     ("pg_indexam_has_property", Returns::Bool, method_has_property),
 ];
 

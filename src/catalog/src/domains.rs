@@ -3,8 +3,9 @@
 use super::checks::condition_of_value;
 use super::context::CatalogContext;
 use super::fixed_rows::rows_with;
+use super::privileges::acl_cell;
 use super::rows::Rows;
-use quiver_cluster::{Domain, DomainCheck};
+use quiver_cluster::{Domain, DomainCheck, Securable};
 use quiver_types::catalog::fixed;
 use quiver_types::oids::type_oid;
 
@@ -24,6 +25,7 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("typname", it.name.as_str().into()),
             ("typnamespace", it.schema.into()),
             ("typowner", it.owner.into()),
+            acl_cell(context, rows, "typacl", Securable::Type(it.oid)),
             ("typlen", number("typlen").into()),
             ("typbyval", (of_base("typbyval") == "t").into()),
             ("typtype", "d".into()),

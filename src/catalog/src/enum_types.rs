@@ -1,8 +1,9 @@
 //! Enum types as pg_type and pg_enum show them.
 
 use super::context::CatalogContext;
+use super::privileges::acl_cell;
 use super::rows::{Cell, Rows};
-use quiver_cluster::UserType;
+use quiver_cluster::{Securable, UserType};
 use quiver_types::oids::enum_of;
 
 /// The schema and name of an enum type or a domain, and whether the oid is that of arrays of it; `None` for other types.
@@ -55,6 +56,7 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("typname", name.into()),
                 ("typnamespace", it.schema.into()),
                 ("typowner", it.owner.into()),
+                acl_cell(context, rows, "typacl", Securable::Type(it.ty.oid + u32::from(is_array))),
                 ("typlen", if is_array { -1 } else { 4 }.into()),
                 ("typbyval", (!is_array).into()),
                 ("typtype", if is_array { "b" } else { "e" }.into()),

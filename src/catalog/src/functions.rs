@@ -7,7 +7,8 @@ use super::fixed_rows::rows_with;
 use super::names;
 use super::relations::{PG_CLASS, PG_CONSTRAINT};
 use super::selection::Selection;
-use arrow::array::ArrayRef;
+use arrow::array::{Array, ArrayRef, BooleanArray, Int64Array, ListArray, StringArray};
+use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::{DataFusionError, Result as DataFusionResult, ScalarValue};
 use datafusion::logical_expr::{
@@ -25,7 +26,11 @@ use std::sync::Arc;
 /// The catalog function with this name, for one statement.
 pub fn function(name: &str, context: &Arc<CatalogContext>) -> Option<Arc<ScalarUDF>> {
     let known = FUNCTIONS.iter().chain(super::describe::FUNCTIONS).chain(super::index_properties::FUNCTIONS);
-    let mut known = known.chain(super::sizes::FUNCTIONS).chain(super::statistics::FUNCTIONS);
+    let known = known.chain(super::privileges::INQUIRY_FUNCTIONS).chain(super::privileges::ACL_FUNCTIONS);
+    let mut known = known
+        .chain(super::partitions::FUNCTIONS)
+        .chain(super::sizes::FUNCTIONS)
+        .chain(super::statistics::FUNCTIONS);
     let (name, returns, body) = known.find(|(known, _, _)| *known == name)?;
     Some(Arc::new(ScalarUDF::new_from_impl(CatalogFunction {
         name,
@@ -52,6 +57,11 @@ pub(super) enum Value {
     Text(String),
     /// Microseconds since 1970.
     Time(i64),
+    Bools(Vec<bool>),
+    Ints(Vec<i64>),
+    Texts(Vec<String>),
+    /// The items of an array of any type.
+    Items(ArrayRef),
 }
 
 /// What a function returns.
@@ -71,6 +81,11 @@ pub(super) enum Returns {
     Regoperator,
     Oid,
     Timestamptz,
+    Bools,
+    Oids,
+    Int4s,
+    Regclasses,
+    Texts,
 }
 
 impl Returns {
@@ -90,6 +105,11 @@ impl Returns {
             Returns::Regoperator => SqlType::Regoperator,
             Returns::Oid => SqlType::Oid,
             Returns::Timestamptz => SqlType::Timestamptz(None),
+            Returns::Bools => SqlType::Array(Box::new(SqlType::Bool)),
+            Returns::Int4s => SqlType::Array(Box::new(SqlType::Int4)),
+            Returns::Regclasses => SqlType::Array(Box::new(SqlType::Regclass)),
+            Returns::Oids => SqlType::Array(Box::new(SqlType::Oid)),
+            Returns::Texts => SqlType::Array(Box::new(SqlType::Text)),
         }
     }
 }
@@ -146,18 +166,8 @@ const FUNCTIONS: &[(&str, Returns, Body)] = &[
         Ok(view.map_or(Value::Null, |view| Value::Text(super::views::definition(view))))
     }),
     ("pg_get_ruledef", Returns::Text, pg_get_ruledef),
-    ("pg_get_partkeydef", Returns::Text, |_, _| Ok(Value::Null)),
     ("pg_get_serial_sequence", Returns::Text, pg_get_serial_sequence),
     ("pg_tablespace_location", Returns::Text, |_, _| Ok(Value::Text(String::new()))),
-    ("has_database_privilege", Returns::Bool, always),
-    ("has_schema_privilege", Returns::Bool, always),
-    ("has_table_privilege", Returns::Bool, always),
-    ("has_column_privilege", Returns::Bool, always),
-    ("has_any_column_privilege", Returns::Bool, always),
-    ("has_sequence_privilege", Returns::Bool, always),
-    ("has_function_privilege", Returns::Bool, always),
-    ("has_type_privilege", Returns::Bool, always),
-    ("pg_has_role", Returns::Bool, always),
     ("pg_is_in_recovery", Returns::Bool, |context, _| {
         Ok(Value::Bool(context.settings.is_on("in_hot_standby")))
     }),
@@ -219,11 +229,6 @@ pub(super) fn text(args: Arguments<'_>, position: usize) -> Option<&str> {
 
 fn on_oid(args: Arguments<'_>, body: impl FnOnce(u32) -> Value) -> Value {
     oid(args, 0).map_or(Value::Null, body)
-}
-
-/// Every role may do everything, until privileges exist.
-pub(super) fn always(_: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
-    Ok(if args.iter().any(ScalarValue::is_null) { Value::Null } else { Value::Bool(true) })
 }
 
 pub(super) fn user_table(context: &CatalogContext, oid: u32) -> Option<&Arc<Table>> {
@@ -395,8 +400,12 @@ fn obj_description(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
     Ok(comment(context, class, object, 0).map_or(Value::Null, Value::Text))
 }
 
-/// Of the shared objects only databases have comments. Each database stores its own.
+/// Of the shared objects, databases and roles have comments. Each stores its own.
 fn shobj_description(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
+    if let (Some(role), Some("pg_authid")) = (oid(args, 0), text(args, 1)) {
+        let comment = context.catalog.roles.get(&role).and_then(|role| role.comment.clone());
+        return Ok(comment.map_or(Value::Null, Value::Text));
+    }
     let (Some(object), Some("pg_database")) = (oid(args, 0), text(args, 1)) else { return Ok(Value::Null) };
     let class = names::relation_in(context, PG_CATALOG, "pg_database");
     let database = context.catalog.databases.get(&DatabaseId(object));
@@ -480,7 +489,19 @@ impl CatalogFunction {
             Value::Int(it) => ScalarValue::Int64(Some(it)),
             Value::Text(it) => ScalarValue::Utf8(Some(it)),
             Value::Time(us) => ScalarValue::TimestampMicrosecond(Some(us), Some("+00:00".into())),
+            Value::Items(items) => self.list(items)?,
+            Value::Bools(items) => self.list(Arc::new(BooleanArray::from(items)))?,
+            Value::Ints(items) => self.list(Arc::new(Int64Array::from(items)))?,
+            Value::Texts(items) => self.list(Arc::new(StringArray::from(items)))?,
         })
+    }
+
+    fn list(&self, items: ArrayRef) -> DataFusionResult<ScalarValue> {
+        let DataType::List(item) = self.returns.arrow_type() else {
+            return Err(DataFusionError::Internal(format!("{} does not return an array", self.name)));
+        };
+        let offsets = OffsetBuffer::from_lengths([items.len()]);
+        Ok(ScalarValue::List(Arc::new(ListArray::try_new(item, offsets, items, None)?)))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::context::CatalogContext;
 use super::fixed_rows::FixedRows;
+use super::privileges::with_current_acls;
 use super::rows::Rows;
 use super::selection::{Key, Selection};
 use arrow::array::{Array, UInt32Array};
@@ -39,10 +40,13 @@ pub(super) fn keys_of(is_pg_catalog: bool, name: &str) -> Option<Keys> {
             ("conindid", ReferencedOid),
             ("confrelid", ReferencedOid),
         ],
+        (true, "pg_inherits") => &[("inhrelid", Oid), ("inhparent", Key::ParentOid)],
+        (true, "pg_partitioned_table") => &[("partrelid", Oid)],
         (true, "pg_sequence") => &[("seqrelid", Oid)],
         (true, "pg_depend") => &[("objid", Key::Dependent), ("refobjid", Key::DependedOn)],
         (true, "pg_indexes") => &[("tablename", RelationName), ("indexname", RelationName)],
-        (true, "pg_tables") => &[("tablename", RelationName)],
+        (true, "pg_policy") => &[("polrelid", Oid)],
+        (true, "pg_tables" | "pg_policies") => &[("tablename", RelationName)],
         (true, "pg_views") => &[("viewname", RelationName)],
         (true, "pg_rewrite") => &[("oid", Oid), ("ev_class", Oid)],
         (true, "pg_type") => &[
@@ -56,7 +60,7 @@ pub(super) fn keys_of(is_pg_catalog: bool, name: &str) -> Option<Keys> {
         (true, "pg_enum") => &[("enumtypid", Oid)],
         (true, "pg_namespace") => &[("oid", Oid), ("nspname", Key::SchemaName)],
         (true, "pg_description") => &[("objoid", Oid)],
-        (true, "pg_database" | "pg_roles" | "pg_user" | "pg_extension") => &[],
+        (true, "pg_database" | "pg_roles" | "pg_user" | "pg_extension" | "pg_default_acl") => &[],
         (false, "schemata") => &[("schema_name", Key::SchemaName)],
         (
             false,
@@ -179,9 +183,10 @@ impl SystemRelation for IndexedRelation {
             if fixed_count > 0 {
                 let all = fixed.batch(self.columns)?;
                 for (array, column) in arrays.iter_mut().zip(columns) {
+                    let whole = with_current_acls(&self.context, self.name, self.columns, all, *column)?;
                     let first = match &positions {
-                        Some(positions) => take(all.column(*column), positions, None)?,
-                        None => all.column(*column).clone(),
+                        Some(positions) => take(&whole, positions, None)?,
+                        None => whole,
                     };
                     *array = if count == 0 { first } else { concat(&[first.as_ref(), array.as_ref()])? };
                 }

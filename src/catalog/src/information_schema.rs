@@ -3,6 +3,7 @@
 use super::context::CatalogContext;
 use super::deparse::column_name;
 use super::index_text::default_text;
+use super::privileges::Visibility;
 use super::rows::{Cell, Rows};
 use crate::index_text::expression_text;
 use quiver_base::{ColumnId, IndexId, SqlType};
@@ -12,18 +13,19 @@ use std::sync::Arc;
 
 /// information_schema.schemata.
 pub(super) fn schemata(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for schema in rows.selection().schemas(context) {
+    let visible = Visibility::of(context);
+    for schema in rows.selection().schemas(context).into_iter().filter(|it| visible.shows_schema(it.id)) {
         rows.push([
             ("catalog_name", context.database.name.as_str().into()),
             ("schema_name", schema.name.as_str().into()),
-            ("schema_owner", context.role_name(schema.owner).into()),
+            ("schema_owner", context.role_name(context.database.schema_owner(schema)).into()),
         ]);
     }
 }
 
 /// information_schema.tables: user tables, and the system's as PostgreSQL lists them.
 pub(super) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) {
-    let selection = rows.selection();
+    let (selection, visible) = (rows.selection(), Visibility::of(context));
     let mut push = |schema: String, name: &str, kind: &str, insertable: bool| {
         rows.push([
             ("table_catalog", context.database.name.as_str().into()),
@@ -34,25 +36,26 @@ pub(super) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("is_typed", "NO".into()),
         ]);
     };
-    for (schema, name) in
-        quiver_types::catalog::fixed().relations.keys().filter(|(_, name)| selection.contains_name(name))
-    {
+    for (schema, name) in quiver_types::catalog::fixed().relations.keys().filter(|(schema, name)| {
+        selection.contains_name(name) && visible.shows_system_relation(*schema, name)
+    }) {
         let schema =
             if *schema == quiver_types::catalog::PG_CATALOG { "pg_catalog" } else { "information_schema" };
         push(schema.to_owned(), name, "VIEW", false);
     }
-    for table in selection.tables(context) {
+    for table in selection.tables(context).into_iter().filter(|it| visible.shows_relation(it.id)) {
         push(context.schema_name(table.schema), &table.name, "BASE TABLE", true);
     }
-    for view in selection.views(context) {
+    for view in selection.views(context).into_iter().filter(|it| visible.shows_relation(it.id)) {
         push(context.schema_name(view.schema), &view.name, "VIEW", false);
     }
 }
 
 /// information_schema.columns, of user tables and views.
 pub(super) fn columns(context: &CatalogContext, rows: &mut Rows<'_>) {
+    let visible = Visibility::of(context);
     for table in rows.selection().tables(context) {
-        for column in table.columns.iter().filter(|it| !it.dropped) {
+        for column in table.columns.iter().filter(|it| !it.dropped && visible.shows_column(table.id, it.id)) {
             push_column(context, rows, (table.schema, &table.name, true), column);
         }
     }
@@ -70,7 +73,9 @@ pub(super) fn columns(context: &CatalogContext, rows: &mut Rows<'_>) {
                 generated: None,
                 domain: None,
             };
-            push_column(context, rows, (view.schema, &view.name, false), &column);
+            if visible.shows_column(view.id, column.id) {
+                push_column(context, rows, (view.schema, &view.name, false), &column);
+            }
         }
     }
 }
@@ -173,7 +178,8 @@ fn type_names(context: &CatalogContext, ty: &SqlType) -> (String, String, String
             ("ARRAY".to_owned(), schema, udt)
         }
         SqlType::Vector(_) | SqlType::Halfvec(_) | SqlType::Sparsevec(_) => {
-            ("USER-DEFINED".to_owned(), "public".to_owned(), udt)
+            let schema = super::vector_schema::of_type(&context.database, oids::type_oid(ty));
+            ("USER-DEFINED".to_owned(), schema.map_or("public", |schema| &schema.name).to_owned(), udt)
         }
         other => (super::names::format_type(oids::type_oid(other), None), "pg_catalog".to_owned(), udt),
     }
@@ -197,7 +203,7 @@ fn numeric_limits(ty: &SqlType) -> (Cell, Cell, Cell) {
 
 /// information_schema.table_constraints.
 pub(super) fn table_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in rows.selection().tables(context) {
+    for table in Visibility::of(context).constrained_tables(context, rows.selection()) {
         for constraint in &table.constraints {
             let kind = match constraint.kind {
                 ConstraintKind::PrimaryKey { .. } => "PRIMARY KEY",
@@ -244,8 +250,11 @@ pub(super) fn table_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// information_schema.key_column_usage.
 pub(super) fn key_column_usage(context: &CatalogContext, rows: &mut Rows<'_>) {
-    let selection = rows.selection();
+    let (selection, visible) = (rows.selection(), Visibility::of(context));
     let mut push = |table: &Table, name: &str, position: usize, column: &str, of_key: Option<usize>| {
+        if !table.columns.iter().any(|it| it.name == column && visible.shows_column(table.id, it.id)) {
+            return;
+        }
         rows.push([
             ("constraint_catalog", context.database.name.as_str().into()),
             ("constraint_schema", context.schema_name(table.schema).into()),
@@ -283,7 +292,7 @@ pub(super) fn referential_constraints(context: &CatalogContext, rows: &mut Rows<
         ReferentialAction::SetNull => "SET NULL",
         ReferentialAction::SetDefault => "SET DEFAULT",
     };
-    for table in rows.selection().tables(context) {
+    for table in Visibility::of(context).constrained_tables(context, rows.selection()) {
         for (constraint, key) in table.foreign_keys() {
             let parent = context.database.tables.get(&key.table);
             let is_index = |constraint: &&Constraint| matches!(constraint.kind, ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } if index == key.index);
@@ -310,8 +319,11 @@ pub(super) fn referential_constraints(context: &CatalogContext, rows: &mut Rows<
 
 /// information_schema.constraint_column_usage: columns of keys and of checks, and those that foreign keys refer to.
 pub(super) fn constraint_column_usage(context: &CatalogContext, rows: &mut Rows<'_>) {
-    let selection = rows.selection();
+    let (selection, visible) = (rows.selection(), Visibility::of(context));
     let mut push = |table: &Table, name: &str, column: &str| {
+        if !visible.owns(table.id) {
+            return;
+        }
         rows.push([
             ("table_catalog", context.database.name.as_str().into()),
             ("table_schema", context.schema_name(table.schema).into()),
@@ -360,7 +372,9 @@ fn key_columns(table: &Table, index: IndexId) -> impl Iterator<Item = &str> {
 
 /// information_schema.sequences: those that belong to no identity column, as in PostgreSQL.
 pub(super) fn sequences(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for sequence in rows.selection().sequences(context) {
+    let visible = Visibility::of(context);
+    for sequence in rows.selection().sequences(context).into_iter().filter(|it| visible.shows_relation(it.id))
+    {
         let bits = match sequence.ty {
             SqlType::Int2 => 16,
             SqlType::Int4 => 32,

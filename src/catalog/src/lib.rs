@@ -21,7 +21,10 @@ mod names;
 mod nodes;
 mod objects;
 mod oid_names;
+mod partitions;
 mod plans;
+mod policies;
+pub mod privileges;
 mod references;
 mod relations;
 mod routines;
@@ -36,16 +39,18 @@ mod stat_statements;
 mod statistics;
 mod table;
 mod table_options;
+mod vector_schema;
 mod views;
 
 pub use context::CatalogContext;
 pub use functions::function;
 pub use objects::{extension_views, is_of_extension};
 pub use oid_names::CatalogNames;
+pub use partitions::{bound_values_text, partition_key_names};
 pub(crate) use references::{object_name, object_oid};
-pub use shared::predefined_role;
 pub use table::{is_table_function, table, table_function};
 pub use table_options::{COMPRESSION, REPLICA_IDENTITY, STATISTICS, STORAGE, column_key, type_storage};
+pub use vector_schema::vector_function;
 
 /// Columns that exist, in order: what rows of the table consist of.
 pub fn live_columns(table: &Table) -> Vec<&Column> {

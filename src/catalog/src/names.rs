@@ -3,6 +3,7 @@
 use super::context::CatalogContext;
 use super::{enum_types, row_types};
 use quiver_base::{Error, INFORMATION_SCHEMA, IndexId, IntervalModifier, Result, SqlState, SqlType, TableId};
+use quiver_cluster::{Privileges, Securable};
 pub(super) use quiver_functions::quote_ident;
 use quiver_types::catalog::{PG_CATALOG, fixed};
 use quiver_types::oids;
@@ -84,6 +85,9 @@ pub(super) fn regclass(context: &CatalogContext, text: &str) -> Result<Option<u3
         [name] => context.search_path().into_iter().find_map(|schema| relation_in(context, schema, name)),
         [.., schema, name] => {
             let schema = context.database.schema_named(schema);
+            if let Some(schema) = schema {
+                context.access().require(Securable::Schema(schema.id), Privileges::USAGE)?;
+            }
             schema.and_then(|schema| relation_in(context, schema.id, name))
         }
         [] => None,
@@ -208,7 +212,13 @@ pub(super) fn made_type(context: &CatalogContext, oid: u32) -> Option<(u32, Stri
 /// `format_type(oid, typmod)` of any type, relations' own included.
 pub(super) fn type_text(context: &CatalogContext, oid: u32, modifier: Option<i32>) -> String {
     let Some((schema, name, is_array)) = made_type(context, oid) else {
-        return format_type(oid, modifier);
+        let name = format_type(oid, modifier);
+        return match super::vector_schema::of_type(&context.database, oid) {
+            Some(schema) if !context.search_path().contains(&schema.id) => {
+                format!("{}.{name}", quote_ident(&schema.name))
+            }
+            _ => name,
+        };
     };
     let name = match context.is_visible(schema, &name) {
         true => quote_ident(&name),

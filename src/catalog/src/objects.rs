@@ -1,9 +1,10 @@
 //! Schemas, extensions and comments.
 
 use super::context::CatalogContext;
+use super::privileges::acl_cell;
 use super::relations::PG_CLASS;
 use super::rows::Rows;
-use quiver_cluster::{Database, View};
+use quiver_cluster::{Database, Securable, View};
 use quiver_types::catalog::fixed;
 use std::sync::Arc;
 
@@ -13,15 +14,10 @@ pub(super) fn pg_namespace(context: &CatalogContext, rows: &mut Rows<'_>) {
         rows.push([
             ("oid", schema.id.into()),
             ("nspname", schema.name.as_str().into()),
-            ("nspowner", public_owner(schema.owner, &schema.name).into()),
+            ("nspowner", context.database.schema_owner(schema).into()),
+            acl_cell(context, rows, "nspacl", Securable::Schema(schema.id)),
         ]);
     }
-}
-
-/// The schema that comes with a database belongs to whoever owns the database.
-fn public_owner(owner: u32, name: &str) -> u32 {
-    const PG_DATABASE_OWNER: u32 = 6_171;
-    if owner == 10 && name == "public" { PG_DATABASE_OWNER } else { owner }
 }
 
 /// The oid of the extension pg_stat_statements, below those of what is in the packed catalog.

@@ -2,7 +2,7 @@
 
 use super::context::CatalogContext;
 use super::rows::{Cell, Rows};
-use super::shared::acts_as_superuser;
+use super::shared::sees_statements_of;
 use quiver_base::SqlType;
 use quiver_types::catalog::FixedColumn;
 use std::sync::LazyLock;
@@ -27,10 +27,10 @@ pub(super) static PLAN_CACHE: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
 /// The rows of quiver.plan_cache: statements of all sessions, with their texts for users who may see them.
 pub(super) fn plan_cache(context: &CatalogContext, rows: &mut Rows<'_>) {
     let Some(backends) = context.session.backends.upgrade() else { return };
-    let is_superuser = acts_as_superuser(context);
+    let access = context.access();
     let count = |runs: u64| Cell::from(i64::try_from(runs).unwrap_or(i64::MAX));
     for session in backends.list() {
-        let sees = is_superuser || session.user == context.session.user;
+        let sees = sees_statements_of(&access, context, session.role);
         for plan in session.listed_plans() {
             let hidden = || "<insufficient privilege>".to_owned();
             rows.push([

@@ -4,15 +4,17 @@ use super::context::CatalogContext;
 use super::deparse::{constraint_definition, index_key_text, index_predicate_text};
 use super::fixed_rows::rows_with;
 use super::index_text::default_text;
+use super::partitions::{Member, bound_text};
+use super::privileges::{acl_cell, acl_of};
 use super::row_types;
 use super::rows::{Cell, Rows};
 use super::sizes::{index_pages, table_pages};
 use super::table_options::{self, ColumnSettings};
 use crate::index_text::expression_text;
-use quiver_base::{ColumnId, INFORMATION_SCHEMA, SqlType};
+use quiver_base::{ColumnId, INFORMATION_SCHEMA, SqlType, TableId};
 use quiver_cluster::{
     Column, Constraint, ConstraintKind, ForeignKey, Index, IndexMethod, KeyColumn, ReferentialAction,
-    Sequence, Table, View,
+    Securable, Sequence, Table, View,
 };
 use quiver_index::VectorIndexKind;
 use quiver_parser::{column_name, parse_expression};
@@ -47,25 +49,27 @@ pub(super) fn pg_class(context: &CatalogContext, rows: &mut Rows<'_>) {
         }
     }
     for sequence in rows.selection().sequences(context) {
-        push_sequence(rows, sequence);
+        push_sequence(context, rows, sequence);
     }
     for view in rows.selection().views(context) {
-        push_view(rows, view);
+        push_view(context, rows, view);
     }
 }
 
-fn push_view(rows: &mut Rows<'_>, view: &View) {
+fn push_view(context: &CatalogContext, rows: &mut Rows<'_>, view: &View) {
     rows.push([
         ("oid", view.id.0.into()),
         ("relname", view.name.as_str().into()),
         ("relnamespace", view.schema.into()),
         ("reltype", oids::row_type(view.id.0).into()),
         ("relowner", view.owner.into()),
+        acl_cell(context, rows, "relacl", Securable::Relation(view.id)),
         ("reltuples", Cell::Float(-1.0)),
         ("relpersistence", "p".into()),
         ("relkind", "v".into()),
         ("relnatts", view.columns.len().into()),
         ("relhasrules", true.into()),
+        ("reloptions", Some(view.options.texts()).filter(|texts| !texts.is_empty()).into()),
         ("relispopulated", true.into()),
         ("relreplident", "n".into()),
     ]);
@@ -79,21 +83,32 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
     let checks =
         table.constraints.iter().filter(|it| matches!(it.kind, ConstraintKind::Check { .. })).count();
     // psql looks for foreign keys where there are triggers, by which PostgreSQL enforces them.
-    let has_references = !table.referrers.is_empty() || table.foreign_keys().next().is_some();
+    let is_referenced =
+        !table.referrers.is_empty() || context.database.ancestors(table).any(|it| !it.referrers.is_empty());
+    let (has_references, stores_rows) =
+        (is_referenced || table.foreign_keys().next().is_some(), !table.is_partitioned());
     rows.push([
         ("oid", table.id.0.into()),
         ("relname", table.name.as_str().into()),
         ("relnamespace", table.schema.into()),
         ("reltype", oids::row_type(table.id.0).into()),
         ("relowner", table.owner.into()),
-        ("relam", HEAP.into()),
-        ("relfilenode", table.id.0.into()),
+        acl_cell(context, rows, "relacl", Securable::Relation(table.id)),
+        ("relam", if stores_rows { HEAP } else { 0 }.into()),
+        ("relfilenode", if stores_rows { table.id.0 } else { 0 }.into()),
         rows.if_wanted("relpages", || table_pages(&context.cluster, table)),
-        rows.if_wanted("reltuples", || Cell::Float(live_rows(context, table) as f64)),
+        rows.if_wanted("reltuples", || {
+            Cell::Float(if stores_rows { live_rows(context, table) as f64 } else { -1.0 })
+        }),
         ("relhasindex", (!table.indexes.is_empty()).into()),
         ("relhastriggers", has_references.into()),
+        ("relrowsecurity", table.row_security.enabled.into()),
+        ("relforcerowsecurity", table.row_security.forced.into()),
         ("relpersistence", "p".into()),
-        ("relkind", "r".into()),
+        ("relkind", if stores_rows { "r" } else { "p" }.into()),
+        ("relispartition", table.partition_of.is_some().into()),
+        ("relhassubclass", context.database.partitions(table.id).next().is_some().into()),
+        rows.if_wanted("relpartbound", || bound_text(context, table)),
         ("relnatts", table.columns.len().into()),
         ("relchecks", checks.into()),
         ("relispopulated", true.into()),
@@ -111,11 +126,16 @@ fn push_index(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table, inde
         ("relnamespace", table.schema.into()),
         ("relowner", table.owner.into()),
         ("relam", access_method_oid(index).into()),
-        ("relfilenode", index.id.0.into()),
+        ("relfilenode", if table.is_partitioned() { 0 } else { index.id.0 }.into()),
         rows.if_wanted("relpages", || index_pages(&context.cluster, table, index)),
         rows.if_wanted("reltuples", || Cell::Float(entries())),
         ("relpersistence", "p".into()),
-        ("relkind", "i".into()),
+        ("relkind", if table.is_partitioned() { "I" } else { "i" }.into()),
+        ("relispartition", table.parent_index(index.id).is_some().into()),
+        (
+            "relhassubclass",
+            Member { table, index: Some(index.id) }.children(&context.database).next().is_some().into(),
+        ),
         ("relnatts", index.columns.len().into()),
         ("relispopulated", true.into()),
         ("relreplident", "n".into()),
@@ -123,12 +143,13 @@ fn push_index(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table, inde
     ]);
 }
 
-fn push_sequence(rows: &mut Rows<'_>, sequence: &Sequence) {
+fn push_sequence(context: &CatalogContext, rows: &mut Rows<'_>, sequence: &Sequence) {
     rows.push([
         ("oid", sequence.id.0.into()),
         ("relname", sequence.name.as_str().into()),
         ("relnamespace", sequence.schema.into()),
         ("relowner", sequence.owner.into()),
+        acl_cell(context, rows, "relacl", Securable::Relation(sequence.id)),
         ("relfilenode", sequence.id.0.into()),
         ("relpages", 1.into()),
         ("reltuples", Cell::Float(1.0)),
@@ -144,12 +165,26 @@ fn push_sequence(rows: &mut Rows<'_>, sequence: &Sequence) {
 pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
     for table in rows.selection().tables(context) {
         for column in &table.columns {
-            push_column(rows, table.id.0, column.id.0.into(), column, &ColumnSettings::of(table, column.id));
+            push_column(
+                context,
+                rows,
+                table.id.0,
+                column.id.0.into(),
+                column,
+                &ColumnSettings::of(table, column.id),
+            );
         }
         for index in &table.indexes {
             for (position, key) in index.columns.iter().enumerate() {
                 if let Some(column) = index_column(table, key) {
-                    push_column(rows, index.id.0, position as i64 + 1, &column, &ColumnSettings::default());
+                    push_column(
+                        context,
+                        rows,
+                        index.id.0,
+                        position as i64 + 1,
+                        &column,
+                        &ColumnSettings::default(),
+                    );
                 }
             }
         }
@@ -168,7 +203,7 @@ pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
                 generated: None,
                 domain: None,
             };
-            push_column(rows, view.id.0, position as i64 + 1, &column, &ColumnSettings::default());
+            push_column(context, rows, view.id.0, position as i64 + 1, &column, &ColumnSettings::default());
         }
     }
 }
@@ -213,13 +248,22 @@ fn access_method_oid(index: &Index) -> u32 {
     }
 }
 
-fn push_column(rows: &mut Rows<'_>, relation: u32, number: i64, column: &Column, settings: &ColumnSettings) {
+fn push_column(
+    context: &CatalogContext,
+    rows: &mut Rows<'_>,
+    relation: u32,
+    number: i64,
+    column: &Column,
+    settings: &ColumnSettings,
+) {
     let length = oids::type_len(&column.ty);
     let is_text = matches!(column.ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar(_));
     let dropped_name = format!("........pg.dropped.{number}........");
     let identity = column.identity.map_or("", |it| if it.always { "a" } else { "d" });
+    let key = Securable::Column(TableId(relation), column.id);
     rows.push([
         ("attrelid", relation.into()),
+        ("attacl", acl_of(context, context.database.acls.get(&key).map(AsRef::as_ref))),
         ("attname", if column.dropped { dropped_name.as_str() } else { column.name.as_str() }.into()),
         (
             "atttypid",
@@ -241,7 +285,8 @@ fn push_column(rows: &mut Rows<'_>, relation: u32, number: i64, column: &Column,
         ("attidentity", identity.into()),
         ("attgenerated", if column.generated.is_some() { "s" } else { "" }.into()),
         ("attisdropped", column.dropped.into()),
-        ("attislocal", true.into()),
+        ("attislocal", (!settings.is_inherited).into()),
+        ("attinhcount", i32::from(settings.is_inherited).into()),
         ("attstattarget", settings.statistics()),
         ("attoptions", settings.parameters()),
         ("attcollation", if is_text { DEFAULT_COLLATION } else { 0 }.into()),
@@ -332,7 +377,7 @@ pub(super) fn pg_index(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("indnullsnotdistinct", index.nulls_equal.into()),
                 ("indisprimary", (constraint_of(table, index).is_some_and(|(kind, _)| kind == "p")).into()),
                 ("indimmediate", true.into()),
-                ("indisvalid", true.into()),
+                ("indisvalid", table.is_valid_index(index.id).into()),
                 ("indisready", true.into()),
                 ("indislive", true.into()),
                 ("indcollation", vec![0; keys.len()].into()),
@@ -370,6 +415,7 @@ fn push_constraint(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table,
     if let ConstraintKind::ForeignKey(key) = &constraint.kind {
         return push_foreign_key(context, rows, table, constraint, key);
     }
+    let parent = table.parent_constraint(constraint.id);
     rows.push([
         ("oid", constraint.id.into()),
         ("conname", constraint.name.as_str().into()),
@@ -381,8 +427,10 @@ fn push_constraint(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table,
         ("confupdtype", " ".into()),
         ("confdeltype", " ".into()),
         ("confmatchtype", " ".into()),
-        ("conislocal", true.into()),
-        ("connoinherit", (kind != "c").into()),
+        ("conparentid", parent.filter(|_| kind != "c").unwrap_or(0).into()),
+        ("conislocal", parent.is_none().into()),
+        ("coninhcount", i32::from(parent.is_some()).into()),
+        ("connoinherit", (kind != "c" && parent.is_none()).into()),
         ("conkey", keys.into()),
         rows.if_wanted("conbin", expression),
     ]);
@@ -410,6 +458,7 @@ fn push_foreign_key(
         columns.iter().zip(others).map(operator).collect()
     };
     let (own, other) = ((Some(table), &*key.columns), (parent.map(AsRef::as_ref), &*key.referenced));
+    let inherited = table.parent_constraint(constraint.id);
     let set = (!key.set_columns.is_empty()).then(|| numbers(&key.set_columns));
     rows.push([
         ("oid", constraint.id.into()),
@@ -425,8 +474,10 @@ fn push_foreign_key(
         ("confupdtype", action_letter(key.on_update).into()),
         ("confdeltype", action_letter(key.on_delete).into()),
         ("confmatchtype", if key.match_full { "f" } else { "s" }.into()),
-        ("conislocal", true.into()),
-        ("connoinherit", true.into()),
+        ("conparentid", inherited.unwrap_or(0).into()),
+        ("conislocal", inherited.is_none().into()),
+        ("coninhcount", i32::from(inherited.is_some()).into()),
+        ("connoinherit", (inherited.is_none() && !table.is_partitioned()).into()),
         ("conkey", numbers(&key.columns).into()),
         ("confkey", numbers(&key.referenced).into()),
         rows.if_wanted("conpfeqop", || operators([other, own])),
@@ -552,6 +603,7 @@ pub(super) fn pg_tables(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("schemaname", context.schema_name(table.schema).into()),
             ("tablename", table.name.as_str().into()),
             ("tableowner", context.role_name(table.owner).into()),
+            ("rowsecurity", table.row_security.enabled.into()),
             ("hasindexes", (!table.indexes.is_empty()).into()),
         ]);
     }

@@ -1,8 +1,9 @@
-//! information_schema's views of functions, their parameters, privileges, checks and roles.
+//! information_schema's views of functions, their parameters, and checks.
 
 use super::context::CatalogContext;
 use super::names;
-use super::rows::{Cell, Rows};
+use super::privileges::Visibility;
+use super::rows::Rows;
 use quiver_cluster::ConstraintKind;
 use quiver_types::catalog::{PG_CATALOG, fixed};
 
@@ -128,7 +129,7 @@ fn type_names(oid: u32) -> (String, &'static str, String) {
 
 /// information_schema.check_constraints: checks, and the NOT NULLs that the standard takes for checks.
 pub(super) fn check_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in rows.selection().tables(context) {
+    for table in Visibility::of(context).owned_tables(context, rows.selection()) {
         let schema = context.schema_name(table.schema);
         let mut push = |name: String, clause: String| {
             rows.push([
@@ -165,65 +166,4 @@ pub(super) fn character_sets(context: &CatalogContext, rows: &mut Rows<'_>) {
         ("default_collate_schema", "pg_catalog".into()),
         ("default_collate_name", "default".into()),
     ]);
-}
-
-/// information_schema.enabled_roles: the current role, and every role if it is a superuser.
-pub(super) fn enabled_roles(context: &CatalogContext, rows: &mut Rows<'_>) {
-    let current = quiver_backends::current_role(&context.catalog, &context.settings);
-    let own = context.catalog.roles.get(&current);
-    let all = own.is_some_and(|role| role.superuser);
-    for role in context.catalog.roles.values().filter(|role| all || role.id == current) {
-        rows.push([("role_name", role.name.as_str().into())]);
-    }
-    if let (true, Some(table)) = (all, fixed().tables.get("pg_authid")) {
-        for row in &table.rows {
-            rows.push([("role_name", table.value(row, "rolname").into())]);
-        }
-    }
-}
-
-/// What an owner may do with a table.
-const TABLE_PRIVILEGES: [&str; 7] =
-    ["INSERT", "SELECT", "UPDATE", "DELETE", "TRUNCATE", "REFERENCES", "TRIGGER"];
-/// What an owner may do with a column.
-const COLUMN_PRIVILEGES: [&str; 4] = ["INSERT", "SELECT", "UPDATE", "REFERENCES"];
-
-/// information_schema.table_privileges and role_table_grants: the owner's, as nothing else is granted.
-pub(super) fn table_privileges(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in rows.selection().tables(context) {
-        let owner = context.role_name(table.owner);
-        for privilege in TABLE_PRIVILEGES {
-            rows.push([
-                ("grantor", owner.as_str().into()),
-                ("grantee", owner.as_str().into()),
-                ("table_catalog", context.database.name.as_str().into()),
-                ("table_schema", context.schema_name(table.schema).into()),
-                ("table_name", table.name.as_str().into()),
-                ("privilege_type", privilege.into()),
-                ("is_grantable", "YES".into()),
-                ("with_hierarchy", if privilege == "SELECT" { "YES" } else { "NO" }.into()),
-            ]);
-        }
-    }
-}
-
-/// information_schema.column_privileges and role_column_grants.
-pub(super) fn column_privileges(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in rows.selection().tables(context) {
-        let owner = context.role_name(table.owner);
-        for column in table.columns.iter().filter(|column| !column.dropped) {
-            for privilege in COLUMN_PRIVILEGES {
-                rows.push([
-                    ("grantor", owner.as_str().into()),
-                    ("grantee", owner.as_str().into()),
-                    ("table_catalog", context.database.name.as_str().into()),
-                    ("table_schema", context.schema_name(table.schema).into()),
-                    ("table_name", table.name.as_str().into()),
-                    ("column_name", column.name.as_str().into()),
-                    ("privilege_type", privilege.into()),
-                    ("is_grantable", Cell::from("YES")),
-                ]);
-            }
-        }
-    }
 }

@@ -24,6 +24,8 @@ pub(super) enum Key {
     OptionalOid,
     /// The same, or the oid of a table or index to which a foreign key of the object refers.
     ReferencedOid,
+    /// The oid of the table, or of an index of the table, of which the object is a partition.
+    ParentOid,
     /// The name of a relation.
     RelationName,
     /// The same, or the name of a table to which a foreign key of the object refers.
@@ -56,7 +58,15 @@ impl Key {
             let tables = found.iter().filter_map(|oid| database.tables.get(&TableId(*oid)));
             let referrers: Vec<_> =
                 tables.flat_map(|table| &table.referrers).map(|referrer| referrer.table.0).collect();
+            // Partitions have copies of the foreign keys of their ancestors.
+            let partitions = referrers.iter().flat_map(|oid| database.descendants(TableId(*oid)));
+            found.extend(partitions.map(|partition| partition.id.0));
             found.extend(referrers);
+        }
+        if self == Key::ParentOid {
+            return Some(
+                found.iter().flat_map(|oid| database.partitions(TableId(*oid))).map(|it| it.id.0).collect(),
+            );
         }
         Some(found)
     }

@@ -2,14 +2,19 @@
 //! rules, sessions.
 
 use super::context::CatalogContext;
+use super::privileges::acl_of;
 use super::rows::{Cell, Rows};
 use futures::FutureExt;
 use quiver_backends::{Status, is_remote, remote_statuses};
 use quiver_base::Result;
-use quiver_cluster::{BOOTSTRAP_ROLE, DefaultSetting, Role};
+use quiver_cluster::{
+    Access, Acl, AclItem, BOOTSTRAP_ROLE, DefaultSetting, ObjectKind, PUBLIC_ROLE, PredefinedRole,
+    Privileges, Protected, Role, Securable,
+};
 use quiver_parser::string_literals::without_passwords;
 use quiver_types::catalog::fixed;
 use quiver_wire::hba::{Address, Kind, Method, Name, Rule};
+use std::sync::Arc;
 
 /// UTF8's number in pg_encoding.
 const UTF8: i64 = 6;
@@ -20,21 +25,30 @@ const TEMPLATES: [(&str, i64); 2] = [("template1", 1), ("template0", 4)];
 /// What is shown in place of a password.
 const HIDDEN: &str = "********";
 
-/// The oid of one of PostgreSQL's predefined roles, such as pg_read_all_data.
-pub fn predefined_role(name: &str) -> Option<u32> {
-    let table = fixed().tables.get("pg_authid")?;
-    let row = table.rows.iter().find(|row| table.value(row, "rolname") == Some(name))?;
-    table.value(row, "oid")?.parse().ok()
-}
-
 /// Whether a database is one of those that nobody can connect to.
 pub(super) fn is_template(name: &str) -> bool {
     TEMPLATES.iter().any(|(template, _)| *template == name)
 }
 
+/// Whether an oid is that of a template database.
+pub(super) fn is_template_oid(oid: u32) -> bool {
+    TEMPLATES.iter().any(|(_, template)| *template == i64::from(oid))
+}
+
+/// The owner and the ACL that both template databases have.
+pub(super) fn template() -> Protected {
+    let (kind, owner) = (ObjectKind::Database, BOOTSTRAP_ROLE);
+    let items = vec![
+        AclItem::new(PUBLIC_ROLE, owner, Privileges::CONNECT),
+        AclItem::new(owner, owner, kind.all_privileges()),
+    ];
+    let acl = Some(Arc::new(Acl { items }));
+    Protected { securable: Securable::Database, kind, name: String::new(), schema: None, owner, acl }
+}
+
 /// pg_database, the templates that PostgreSQL has included: no one can connect to them here.
 pub(super) fn pg_database(context: &CatalogContext, rows: &mut Rows<'_>) {
-    let mut push = |oid: i64, name: &str, owner: u32, flags: [bool; 2], limit: i32| {
+    let mut push = |oid: i64, name: &str, owner: u32, flags: [bool; 2], limit: i32, acl: Option<Arc<Acl>>| {
         rows.push([
             ("oid", oid.into()),
             ("datname", name.into()),
@@ -47,14 +61,16 @@ pub(super) fn pg_database(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("dattablespace", PG_DEFAULT.into()),
             ("datcollate", "C.UTF-8".into()),
             ("datctype", "C.UTF-8".into()),
+            ("datacl", acl_of(context, acl.as_deref())),
         ]);
     };
     for (name, oid) in TEMPLATES {
-        push(oid, name, BOOTSTRAP_ROLE, [true, false], -1);
+        push(oid, name, BOOTSTRAP_ROLE, [true, false], -1, template().acl);
     }
     for database in context.catalog.databases.values() {
         let flags = [database.is_template, database.allow_connections];
-        push(database.id.0.into(), &database.name, database.owner, flags, database.connection_limit);
+        let acl = database.acl(Securable::Database, ObjectKind::Database, database.owner);
+        push(database.id.0.into(), &database.name, database.owner, flags, database.connection_limit, acl);
     }
 }
 
@@ -98,9 +114,16 @@ fn verifier(role: &Role, is_visible: bool) -> Cell {
     role.password.as_ref().filter(|_| is_visible).map(|verifier| verifier.expose().as_str()).into()
 }
 
-pub(super) fn acts_as_superuser(context: &CatalogContext) -> bool {
-    let role = quiver_backends::current_role(&context.catalog, &context.settings);
-    context.catalog.roles.get(&role).is_some_and(|role| role.superuser)
+fn acts_as_superuser(context: &CatalogContext) -> bool {
+    context.access().is_superuser()
+}
+
+/// Whether the current role may see the statements of the sessions that logged in as `role`. With open access a session also sees those of
+/// its login role after SET ROLE, as in the releases without privileges.
+pub(super) fn sees_statements_of(access: &Access, context: &CatalogContext, role: u32) -> bool {
+    access.has_privileges_of(role)
+        || access.has_privileges_of(PredefinedRole::READ_ALL_STATS)
+        || (context.database.open_access && role == context.session.role)
 }
 
 /// pg_roles.
@@ -154,8 +177,7 @@ fn users(context: &CatalogContext, rows: &mut Rows<'_>, password: impl Fn(&Role)
 pub(super) fn pg_group(context: &CatalogContext, rows: &mut Rows<'_>) {
     predefined_groups(context, rows);
     for group in context.catalog.roles.values().filter(|it| !it.login) {
-        let is_member =
-            |role: &&std::sync::Arc<Role>| role.member_of.iter().any(|grant| grant.role == group.id);
+        let is_member = |role: &&Arc<Role>| role.member_of.iter().any(|grant| grant.role == group.id);
         let members = context.catalog.roles.values().filter(is_member).map(|role| role.id.into());
         rows.push([
             ("groname", group.name.as_str().into()),
@@ -175,7 +197,7 @@ fn predefined_groups(context: &CatalogContext, rows: &mut Rows<'_>) {
         let oid = roles.value(row, "oid").and_then(|it| it.parse::<u32>().ok());
         let own = grants.rows.iter().filter(|grant| grants.value(grant, "roleid") == roles.value(row, "oid"));
         let own = own.filter_map(|grant| grants.value(grant, "member")?.parse::<i64>().ok());
-        let is_member = |role: &&std::sync::Arc<Role>| role.member_of.iter().any(|it| Some(it.role) == oid);
+        let is_member = |role: &&Arc<Role>| role.member_of.iter().any(|it| Some(it.role) == oid);
         let granted = context.catalog.roles.values().filter(is_member).map(|role| role.id.into());
         rows.push([
             ("groname", roles.value(row, "rolname").into()),
@@ -294,10 +316,10 @@ fn shown_address(rule: &Rule) -> (Option<String>, Option<String>) {
     }
 }
 
-/// pg_stat_activity: every session. What others run is for superusers, and for who is the same role.
+/// pg_stat_activity: every session. See [`sees_statements_of`] for who sees their statements.
 pub(super) fn activity(context: &CatalogContext, rows: &mut Rows<'_>) {
     let Some(backends) = context.session.backends.upgrade() else { return };
-    let is_superuser = acts_as_superuser(context);
+    let access = context.access();
     let (sessions, cluster) = (backends.list(), &context.cluster);
     let mut remote = match sessions.iter().any(|session| is_remote(cluster, session.pid)) {
         true => quiver_backends::functions::wait(remote_statuses(cluster).map(Ok)).unwrap_or_default(),
@@ -306,8 +328,9 @@ pub(super) fn activity(context: &CatalogContext, rows: &mut Rows<'_>) {
     for session in sessions {
         let activity = Status::of(&session).or_remote(remote.remove(&session.pid));
         let state = activity.state();
-        let sees = is_superuser || session.user == context.session.user;
+        let sees = sees_statements_of(&access, context, session.role);
         let query = if sees { without_passwords(&activity.query) } else { "<insufficient privilege>".into() };
+        let client = session.client.filter(|_| sees || context.database.open_access);
         let in_transaction = state != "idle";
         rows.push([
             ("datid", session.database_id.0.into()),
@@ -317,8 +340,8 @@ pub(super) fn activity(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("usename", session.user.as_str().into()),
             ("application_name", activity.application_name.into()),
             ("leader_pid", Cell::Null),
-            ("client_addr", session.client.map(|client| client.ip().to_string()).into()),
-            ("client_port", session.client.map(|client| i32::from(client.port())).into()),
+            ("client_addr", client.map(|client| client.ip().to_string()).into()),
+            ("client_port", client.map(|client| i32::from(client.port())).into()),
             ("backend_start", session.started_us.into()),
             ("xact_start", Some(activity.transaction_start_us).filter(|_| sees && in_transaction).into()),
             ("query_start", Some(activity.statement_start_us).filter(|_| sees).into()),

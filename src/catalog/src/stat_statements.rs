@@ -2,7 +2,6 @@
 
 use super::context::CatalogContext;
 use super::rows::{Cell, Rows};
-use super::shared::acts_as_superuser;
 use futures::FutureExt;
 use quiver_backends::statements_of_all_nodes;
 use quiver_base::SqlType;
@@ -48,13 +47,13 @@ fn number(count: u64) -> Cell {
     i64::try_from(count).unwrap_or(i64::MAX).into()
 }
 
-/// Rows of pg_stat_statements(). What others run is for superusers.
+/// Rows of pg_stat_statements(). The statements of other roles are shown to superusers and to pg_read_all_stats.
 pub(super) fn statements(context: &CatalogContext, rows: &mut Rows<'_>) {
     // Blocks and the log's records are not counted by statement.
     rows.leave_null();
     let Some(backends) = context.session.backends.upgrade() else { return };
-    let is_superuser = acts_as_superuser(context);
-    let role = quiver_backends::current_role(&context.catalog, &context.settings);
+    let access = context.access();
+    let sees_all = access.has_privileges_of(quiver_cluster::PredefinedRole::READ_ALL_STATS);
     // Planning is not measured, as with track_planning off, and nothing is compiled just in time.
     let never = COUNTED
         .split_whitespace()
@@ -64,7 +63,7 @@ pub(super) fn statements(context: &CatalogContext, rows: &mut Rows<'_>) {
     let listed =
         quiver_backends::functions::wait(statements_of_all_nodes(&context.cluster, &backends).map(Ok));
     for (key, (text, counts)) in listed.unwrap_or_default() {
-        let sees = is_superuser || key.role == role;
+        let sees = sees_all || key.role == access.role();
         let text = if sees { text.as_str() } else { "<insufficient privilege>" };
         let counted = [
             ("userid", key.role.into()),

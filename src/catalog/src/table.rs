@@ -5,8 +5,8 @@ use super::fixed_rows::FixedRows;
 use super::indexed::{IndexedRelation, keys_of};
 use super::rows::Rows;
 use super::{
-    information_schema as standard, nodes, objects, plans, relations, routines, row_types, sessions,
-    settings, shared, stat_statements, statistics, views,
+    information_schema as standard, nodes, objects, plans, privileges, relations, routines, row_types,
+    sessions, settings, shared, stat_statements, statistics, views,
 };
 use crate::enum_types;
 use arrow::datatypes::SchemaRef;
@@ -154,6 +154,8 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_attrdef" => Source::Made(relations::pg_attrdef),
         "pg_index" => Source::Made(relations::pg_index),
         "pg_constraint" => Source::Made(relations::pg_constraint),
+        "pg_inherits" => Source::Made(super::partitions::pg_inherits),
+        "pg_partitioned_table" => Source::Made(super::partitions::pg_partitioned_table),
         "pg_sequence" => Source::Made(relations::pg_sequence),
         "pg_depend" => Source::Extended(relations::pg_depend),
         "pg_indexes" => Source::Made(relations::pg_indexes),
@@ -161,6 +163,8 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_type" => Source::Extended(row_types::pg_type),
         "pg_enum" => Source::Made(enum_types::pg_enum),
         "pg_namespace" => Source::Made(objects::pg_namespace),
+        "pg_default_acl" => Source::Made(privileges::pg_default_acl),
+        "pg_init_privs" => Source::Made(privileges::pg_init_privs),
         "pg_database" => Source::Made(shared::pg_database),
         "pg_authid" => Source::Tried(shared::pg_authid),
         "pg_roles" => Source::Made(shared::pg_roles),
@@ -188,6 +192,8 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_statio_user_indexes" | "pg_statio_all_indexes" => Source::Made(statistics::index_io),
         "pg_stat_archiver" => Source::Made(statistics::archiver),
         "pg_stat_bgwriter" | "pg_stat_wal" => Source::Made(statistics::one_row),
+        "pg_policy" => Source::Made(super::policies::pg_policy),
+        "pg_policies" => Source::Made(super::policies::pg_policies),
         "pg_views" => Source::Made(views::views),
         "pg_rewrite" => Source::Made(views::rules),
         "pg_sequences" => Source::Awaited(views::sequences),
@@ -197,10 +203,7 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         | "pg_amop" | "pg_amproc" | "pg_collation" | "pg_language" | "pg_aggregate" | "pg_range"
         | "pg_tablespace" | "pg_conversion" | "pg_ts_config" => FixedRows::of(name).map(|_| Source::Fixed)?,
         // Things that cannot be made here, or of which there are none.
-        "pg_inherits"
-        | "pg_trigger"
-        | "pg_policy"
-        | "pg_policies"
+        "pg_trigger"
         | "pg_rules"
         | "pg_matviews"
         | "pg_event_trigger"
@@ -215,7 +218,6 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         | "pg_publication_tables"
         | "pg_subscription"
         | "pg_subscription_rel"
-        | "pg_partitioned_table"
         | "pg_statistic_ext"
         | "pg_statistic_ext_data"
         | "pg_stats_ext"
@@ -223,8 +225,6 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         | "pg_seclabels"
         | "pg_shseclabel"
         | "pg_shdescription"
-        | "pg_default_acl"
-        | "pg_init_privs"
         | "pg_largeobject"
         | "pg_largeobject_metadata"
         | "pg_transform"
@@ -268,9 +268,19 @@ fn standard_source(name: &str) -> Option<Source> {
         "check_constraints" => Source::Made(routines::check_constraints),
         "information_schema_catalog_name" => Source::Made(routines::catalog_name),
         "character_sets" => Source::Made(routines::character_sets),
-        "enabled_roles" => Source::Made(routines::enabled_roles),
-        "table_privileges" | "role_table_grants" => Source::Made(routines::table_privileges),
-        "column_privileges" | "role_column_grants" => Source::Made(routines::column_privileges),
+        "enabled_roles" => Source::Made(privileges::enabled_roles),
+        "applicable_roles" => Source::Made(privileges::applicable_roles::<false>),
+        "administrable_role_authorizations" => Source::Made(privileges::applicable_roles::<true>),
+        "table_privileges" => Source::Made(privileges::table_privileges::<true>),
+        "role_table_grants" => Source::Made(privileges::table_privileges::<false>),
+        "column_privileges" => Source::Made(privileges::column_privileges::<true>),
+        "role_column_grants" => Source::Made(privileges::column_privileges::<false>),
+        "usage_privileges" => Source::Made(privileges::usage_privileges::<true>),
+        "role_usage_grants" => Source::Made(privileges::usage_privileges::<false>),
+        "udt_privileges" => Source::Made(privileges::udt_privileges::<true>),
+        "role_udt_grants" => Source::Made(privileges::udt_privileges::<false>),
+        "routine_privileges" => Source::Made(privileges::routine_privileges::<true>),
+        "role_routine_grants" => Source::Made(privileges::routine_privileges::<false>),
         // Things that cannot be made here.
         "views" => Source::Made(views::standard_views),
         "view_column_usage"
@@ -287,8 +297,6 @@ fn standard_source(name: &str) -> Option<Source> {
         | "user_defined_types"
         | "attributes"
         | "transforms"
-        | "applicable_roles"
-        | "administrable_role_authorizations"
         | "column_options"
         | "user_mappings" => Source::Empty,
         _ => return None,

@@ -59,33 +59,44 @@ fn value_of<'a>(options: &'a [(String, String)], key: &str) -> Option<&'a str> {
 
 /// The storage settings and parameters of one column, by their names. Columns of views and indexes have none.
 #[derive(Debug, Default)]
-pub(super) struct ColumnSettings(Vec<(String, String)>);
+pub(super) struct ColumnSettings {
+    options: Vec<(String, String)>,
+    /// Whether the column is that of a partition.
+    pub(super) is_inherited: bool,
+}
 
 impl ColumnSettings {
     pub(super) fn of(table: &Table, column: ColumnId) -> ColumnSettings {
         let prefix = column_key(column, "");
         let own =
             |(key, value): &(String, String)| Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()));
-        ColumnSettings(table.options.iter().filter_map(own).collect())
+        ColumnSettings {
+            options: table.options.iter().filter_map(own).collect(),
+            is_inherited: table.partition_of.is_some(),
+        }
     }
 
     /// `attstorage`.
     pub(super) fn storage(&self, ty: &SqlType) -> Cell {
-        value_of(&self.0, STORAGE).unwrap_or_else(|| type_storage(ty)).into()
+        value_of(&self.options, STORAGE).unwrap_or_else(|| type_storage(ty)).into()
     }
 
     /// `attcompression`.
     pub(super) fn compression(&self) -> Cell {
-        value_of(&self.0, COMPRESSION).unwrap_or_default().into()
+        value_of(&self.options, COMPRESSION).unwrap_or_default().into()
     }
 
     /// `attstattarget`.
     pub(super) fn statistics(&self) -> Cell {
-        value_of(&self.0, STATISTICS).and_then(|target| target.parse().ok()).unwrap_or(-1_i32).into()
+        value_of(&self.options, STATISTICS).and_then(|target| target.parse().ok()).unwrap_or(-1_i32).into()
     }
 
     /// `attoptions`.
     pub(super) fn parameters(&self) -> Cell {
-        shown(self.0.iter().filter(|(name, _)| ![STORAGE, COMPRESSION, STATISTICS].contains(&name.as_str())))
+        shown(
+            self.options
+                .iter()
+                .filter(|(name, _)| ![STORAGE, COMPRESSION, STATISTICS].contains(&name.as_str())),
+        )
     }
 }

@@ -2,13 +2,14 @@
 
 use super::context::CatalogContext;
 use super::objects::STAT_STATEMENTS_TEXTS;
+use super::privileges::Visibility;
 use super::rows::{Cell, Rows};
 use datafusion::sql::sqlparser::ast::{GroupByExpr, SelectItem, SetExpr};
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use futures::future::BoxFuture;
 use quiver_base::{Result, SqlType};
-use quiver_cluster::View;
+use quiver_cluster::{Privileges, Securable, View};
 use quiver_types::Clock;
 use quiver_types::catalog::fixed;
 use quiver_types::oids;
@@ -22,6 +23,7 @@ pub(super) fn definition(view: &View) -> String {
     let simple = query.with.is_none()
         && query.limit_clause.is_none()
         && query.fetch.is_none()
+        && select.projection.len() == view.columns.len()
         && select.named_window.is_empty()
         && matches!(&select.group_by, GroupByExpr::Expressions(_, modifiers) if modifiers.is_empty());
     if !simple {
@@ -77,12 +79,13 @@ pub(super) fn views(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// information_schema.views.
 pub(super) fn standard_views(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for view in rows.selection().views(context) {
+    let visible = Visibility::of(context);
+    for view in rows.selection().views(context).into_iter().filter(|it| visible.shows_relation(it.id)) {
         rows.push([
             ("table_catalog", context.database.name.as_str().into()),
             ("table_schema", context.schema_name(view.schema).into()),
             ("table_name", view.name.as_str().into()),
-            ("view_definition", definition(view).into()),
+            ("view_definition", visible.owns(view.id).then(|| definition(view)).into()),
             ("check_option", "NONE".into()),
             ("is_updatable", "NO".into()),
             ("is_insertable_into", "NO".into()),
@@ -118,7 +121,9 @@ pub(super) fn sequences<'a>(
             // One that was dropped since has no value.
             let (session, database) = (context.session.owner(), context.database.id);
             let state = context.cluster.sequence_state(session, database, sequence.id).await;
-            let last = state.ok().filter(|(_, is_called)| *is_called).map(|(last, _)| last);
+            let wanted = Privileges::SELECT | Privileges::USAGE;
+            let may_read = context.access().require_any(Securable::Relation(sequence.id), wanted).is_ok();
+            let last = state.ok().filter(|(_, is_called)| *is_called && may_read).map(|(last, _)| last);
             rows.push([
                 ("schemaname", context.schema_name(sequence.schema).into()),
                 ("sequencename", sequence.name.as_str().into()),

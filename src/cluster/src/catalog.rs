@@ -9,7 +9,11 @@ mod edit;
 mod foreign_key;
 mod lookup;
 mod object;
+mod partitions;
+mod predefined_roles;
+mod privileges;
 mod roles;
+mod row_security;
 mod user_type;
 
 use crate::shared_serde::{arc, arc_map};
@@ -21,10 +25,17 @@ pub use foreign_key::{ForeignKey, ReferentialAction, Referrer};
 use imbl::OrdMap;
 use lookup::{Keys, ShardOwners};
 pub(crate) use object::{Basis, CatalogObject};
+pub use partitions::{
+    BoundValue, PartitionBound, PartitionDirectory, PartitionOf, PartitionStrategy, Partitioning, RangeEdge,
+    is_partition_key_type,
+};
+pub use predefined_roles::PredefinedRole;
+pub use privileges::{Access, Acl, AclItem, ObjectKind, PUBLIC_ROLE, Privileges, Protected, Securable};
 use quiver_base::{ColumnId, DatabaseId, GroupId, IndexId, ShardId, SqlType, TableId};
 use quiver_index::{Metric, VectorIndexKind};
 use quiver_storage::LookupKind;
 pub use roles::{DefaultSetting, Membership, Role};
+pub use row_security::{Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 pub use user_type::{UserType, enum_within};
@@ -55,6 +66,9 @@ pub struct Catalog {
     pub definitions: Definitions,
     #[serde(skip)]
     pub(crate) shard_owners: ShardOwners,
+    /// The oid of each role by its name.
+    #[serde(skip)]
+    pub(crate) role_names: OrdMap<String, u32>,
 }
 
 quiver_base::opaque_debug!(Catalog);
@@ -100,8 +114,18 @@ pub struct Database {
     pub extensions: OrdMap<String, u32>,
     /// Comments: (class oid, object oid, column number or 0) to text.
     pub comments: OrdMap<(u32, u32, u32), String>,
+    /// The ACLs and default privileges that statements have changed. [`Database::acl`] knows the others.
+    #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
+    pub acls: OrdMap<Securable, Arc<Acl>>,
+    /// Whether objects without a stored ACL grant everything to PUBLIC, as they do in every database of a release without privileges.
+    #[serde(default = "is_open_unless_stored", skip_serializing_if = "Clone::clone")]
+    pub open_access: bool,
     #[serde(skip)]
     pub(crate) keys: Keys,
+}
+
+fn is_open_unless_stored() -> bool {
+    true
 }
 
 quiver_base::opaque_debug!(Database);
@@ -145,6 +169,15 @@ pub struct Table {
     /// Foreign keys that refer to it, its own among them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub referrers: Vec<Referrer>,
+    /// Row-level security and its policies.
+    #[serde(default, skip_serializing_if = "RowSecurity::is_unused")]
+    pub row_security: RowSecurity,
+    /// PARTITION BY. Such a table has no shards.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partitioning: Option<Box<Partitioning>>,
+    /// PARTITION OF.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition_of: Option<Box<PartitionOf>>,
 }
 
 /// A column.
@@ -392,6 +425,9 @@ pub struct View {
     pub search_path: Vec<String>,
     /// Tables and views that it reads.
     pub reads: Vec<TableId>,
+    /// `WITH (…)` options.
+    #[serde(default, skip_serializing_if = "ViewOptions::is_empty")]
+    pub options: ViewOptions,
 }
 
 /// A change. Whole objects are put, so that applying one needs no look at what was there.
@@ -424,6 +460,8 @@ pub enum CatalogEdit {
     DropType(DatabaseId, u32),
     PutDomain(DatabaseId, #[serde(with = "arc")] Arc<Domain>),
     DropDomain(DatabaseId, u32),
+    /// Stores an ACL. `None` removes it, which gives the object its initial ACL again.
+    PutAcl(DatabaseId, Securable, Option<Arc<Acl>>),
 }
 
 /// Names and types of a view's columns, the types as [`Column`] keeps them.

@@ -58,6 +58,8 @@ pub struct ClusterConfig {
     pub background_threads: usize,
     /// Data groups made when the cluster is first started.
     pub data_groups: u16,
+    /// Whether the first databases of a new cluster grant everything to PUBLIC.
+    pub open_access: bool,
     /// A transaction writes chunk entries ahead of its commit once it holds this much.
     pub txn_stage_bytes: usize,
     /// How long a writer waits for memory before 53400.
@@ -85,6 +87,7 @@ impl ClusterConfig {
         ClusterConfig {
             data_dir: data_dir.into(),
             object_store: None,
+            open_access: false,
             cache_bytes_max: CACHE_BYTES_MAX,
             memory,
             storage: StorageOptions::default(),

@@ -42,6 +42,7 @@ mod simulation;
 mod state_bytes;
 mod stateless;
 mod stats;
+mod table_options;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -57,11 +58,19 @@ pub use backup::{
     ArchiveStatus, BackupInfo, BackupProgress, OpenedBackup, TakenBackup, Wanted, list_backups, show_moment,
 };
 pub use catalog::{
+    Access, Acl, AclItem, ObjectKind, PUBLIC_ROLE, PredefinedRole, Privileges, Protected, Securable,
+};
+pub use catalog::{
     BOOTSTRAP_ROLE, Catalog, CatalogEdit, Column, ColumnDefault, Constraint, ConstraintKind, Database,
     DefaultSetting, Definitions, Domain, DomainCheck, FIRST_USER_OID, ForeignKey, Identity, Index,
     IndexMethod, IndexText, KeyColumn, Membership, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, ReferentialAction,
     Referrer, Role, Schema, Sequence, Table, UserType, View, enum_within,
 };
+pub use catalog::{
+    BoundValue, PartitionBound, PartitionDirectory, PartitionOf, PartitionStrategy, Partitioning, RangeEdge,
+    is_partition_key_type,
+};
+pub use catalog::{Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
 pub use cluster::upkeep::RunningJob;
 pub use cluster::{Cluster, ClusterConfig, ROW_BYTES_MAX};
 pub use cuts::{Consistency, Cut, Reads};
@@ -74,6 +83,7 @@ pub use quiver_rpc::{RpcConfig, TlsConfig};
 pub use quiver_storage::objects::{redact_store_urls, redact_url, redact_urls};
 pub use stateless::StatelessNode;
 pub use stats::{GroupStats, TableStats};
+pub use table_options::{EXPIRATION_OPTION, PARTITION_KEY_OPTION};
 pub use txn::new_indexes::NewIndex;
 pub use txn::read::ReadView;
 pub use txn::{

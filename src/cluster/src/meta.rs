@@ -366,5 +366,5 @@ impl StateMachine for MetaMachine {
     }
 }
 
-const STATE_MAGICS: [&[u8; 4]; 5] = [b"QVM1", b"QVM2", b"QVM3", b"QVM4", b"QVM5"];
-const CONTENT_MAGICS: [&[u8; 4]; 5] = [b"QVE1", b"QVE2", b"QVE3", b"QVE4", b"QVE5"];
+const STATE_MAGICS: [&[u8; 4]; 6] = [b"QVM1", b"QVM2", b"QVM3", b"QVM4", b"QVM5", b"QVM6"];
+const CONTENT_MAGICS: [&[u8; 4]; 6] = [b"QVE1", b"QVE2", b"QVE3", b"QVE4", b"QVE5", b"QVE6"];

@@ -56,6 +56,11 @@ pub(crate) struct Options {
     /// backups and what only they need [default: nothing is deleted]
     #[arg(long, env = "QUIVER_ARCHIVE_RETENTION", value_name = "DURATION")]
     archive_retention: Option<String>,
+    /// Gives a new cluster's databases open access: every role may use, alter and drop every object, as in the releases without
+    /// privileges. Has no effect on a cluster that exists [default: false]
+    #[arg(long, env = "QUIVER_OPEN_ACCESS", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+    open_access: Option<bool>,
     /// Password of the role `quiver`; needed to listen on an address that is not loopback. Clients on loopback give none, unless --hba asks for it
     #[arg(long, env = "QUIVER_PASSWORD", value_name = "TEXT", hide_env_values = true)]
     password: Option<quiver_base::Secret<String>>,
@@ -133,6 +138,7 @@ pub(crate) struct Config {
     pub(crate) object_store: Option<String>,
     pub(crate) archive: Option<String>,
     pub(crate) archive_retention: Option<Duration>,
+    pub(crate) open_access: bool,
     pub(crate) password: Option<quiver_base::Secret<String>>,
     pub(crate) tls: Option<TlsFiles>,
     pub(crate) hba: Option<HbaSource>,
@@ -180,6 +186,7 @@ impl Config {
                 .or(file.archive_retention)
                 .map(|text| parse_duration("archive-retention", &text))
                 .transpose()?,
+            open_access: given.open_access.or(file.open_access).unwrap_or(false),
             password: given.password.or(file.password),
             tls: tls_files(given.tls_cert.or(file.tls_cert), given.tls_key.or(file.tls_key))?,
             hba: match given.hba {

@@ -141,6 +141,7 @@ pub(crate) fn cluster_config(config: &Config, memory: Arc<MemoryBudget>) -> Clus
         },
         background_threads: config.background_threads,
         data_groups: 2,
+        open_access: config.open_access,
         txn_stage_bytes: 4 << 20,
         write_wait_max: Duration::from_secs(30),
         log_bytes_max: 256 << 20,

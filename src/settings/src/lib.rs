@@ -17,6 +17,7 @@ mod value;
 
 pub use carried::CarriedSettings;
 pub use kind::{Definition, Effect, Kind};
+pub use login::NO_ROLE;
 pub use quotas::{Holder, QuotaLimits, check_quota};
 pub use table::{DEFINITIONS, definition};
 
@@ -55,6 +56,8 @@ struct State {
     user: String,
     /// The oid of the role that `user` named at the login.
     login_role: Option<u32>,
+    /// The catalog that the session's statement sees, and the session's database.
+    seen: Option<(Arc<quiver_cluster::Catalog>, quiver_base::DatabaseId)>,
     /// What RESET goes back to where it is not the table's default: what the client asked for when it connected.
     initial: Values,
     /// What counts now.
@@ -128,7 +131,8 @@ const WORDS: [&str; 3] = ["transaction_isolation", "default_transaction_isolatio
 pub struct StyleMark(Style);
 
 /// What a session of a superuser alone may set.
-const SUPERUSER_ONLY: [&str; 6] = [
+const SUPERUSER_ONLY: [&str; 7] = [
+    "quiver.audit_log",
     "session_replication_role",
     "log_duration",
     "log_min_duration_sample",
@@ -136,6 +140,11 @@ const SUPERUSER_ONLY: [&str; 6] = [
     "log_statement",
     "log_statement_sample_rate",
 ];
+
+/// Whether only superusers may change a setting.
+pub fn is_for_superusers(name: &str) -> bool {
+    SUPERUSER_ONLY.iter().any(|only| only.eq_ignore_ascii_case(name))
+}
 
 /// What RESET ALL leaves as it is.
 const NOT_RESET: &[&str] =
@@ -249,8 +258,7 @@ impl Settings {
 
     /// 42501 for what only superusers may set.
     pub fn refuse_unprivileged(&self, name: &str) -> Result<()> {
-        let is_for_superusers = SUPERUSER_ONLY.iter().any(|only| only.eq_ignore_ascii_case(name));
-        if is_for_superusers && !self.is_on("is_superuser") {
+        if is_for_superusers(name) && !self.is_on("is_superuser") {
             let message = format!("permission denied to set parameter \"{name}\"");
             return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
@@ -520,7 +528,7 @@ impl Read {
                 iso_intervals: state.kept("intervalstyle") == "iso_8601",
                 escape_bytea: state.kept("bytea_output") == "escape",
             },
-            search_path: names.into_iter().map(schema).collect(),
+            search_path: state.usable_schemas(names.into_iter().map(schema).collect()),
             timeouts: TIMEOUTS.map(|name| milliseconds(state.kept(name))),
             switches: SWITCHES.map(|name| is_on(state.kept(name))),
             numbers: NUMBERS.map(|name| whole_number(state.kept(name))),

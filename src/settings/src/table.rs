@@ -399,6 +399,7 @@ pub const DEFINITIONS: &[Definition] = &[
         "",
         "Shows what the session has seen; another one that sets it sees no less.",
     ),
+    works("quiver.audit_log", Kind::Bool, "off", "Logs logins, refusals, DDL and changes of privileges."),
     works(
         "quiver.busy_poll_us",
         int(0, 1_000),
@@ -436,7 +437,7 @@ pub const DEFINITIONS: &[Definition] = &[
         "Sets the planner's estimate of the cost of a nonsequentially fetched disk page.",
     ),
     works("role", Kind::Text, "none", "Sets the current role."),
-    ignored("row_security", Kind::Bool, "on", "Enable row security."),
+    works("row_security", Kind::Bool, "on", "Enable row security."),
     told(fixed("scram_iterations", "4096", "Sets the iteration count for SCRAM secret generation.")),
     works(
         "search_path",

@@ -2,6 +2,7 @@
 //! Knows nothing of shards on disk or of Raft.
 
 mod admin;
+mod audit;
 mod backup;
 mod conform;
 mod copy;
@@ -12,6 +13,7 @@ mod maintenance;
 mod metrics;
 mod outcome;
 mod plan_cache;
+mod privileges;
 mod quotas;
 mod server;
 mod session;

@@ -44,7 +44,7 @@ fn each(
     args: &Args<'_>,
     call: impl Fn(u64, bool) -> Result<()>,
 ) -> Result<arrow::array::ArrayRef> {
-    if !context.settings.is_on("is_superuser") {
+    if !context.access().is_superuser() {
         let message = "permission denied: only superusers manage the nodes of the cluster";
         return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     }

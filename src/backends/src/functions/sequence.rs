@@ -4,7 +4,7 @@ use super::session::{FunctionContext, off_the_runtime};
 use arrow::array::{Array, ArrayRef, Int64Array, Int64Builder};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
-use quiver_cluster::Sequence;
+use quiver_cluster::{Access, Privileges, Securable, Sequence};
 use quiver_functions::{Args, Function};
 use std::sync::Arc;
 
@@ -31,6 +31,16 @@ impl FunctionContext {
             }
             None => Err(no_relation(text)),
         }
+    }
+
+    /// The sequence that an argument names, on which the role needs one of `wanted`.
+    fn permitted(&self, access: &Access, text: &str, wanted: Privileges) -> Result<Arc<Sequence>> {
+        let sequence = self.sequence(text)?;
+        if text.contains('.') {
+            access.require(Securable::Schema(sequence.schema), Privileges::USAGE)?;
+        }
+        access.require_any(Securable::Relation(sequence.id), wanted)?;
+        Ok(sequence)
     }
 
     /// 25006 in a transaction that only reads.
@@ -106,11 +116,13 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     vec![
         Function::new("nextval", Volatility::Volatile, SqlType::Int8, move |args| {
             next.check_writable("nextval")?;
-            each(args, |name| next.next_value(next.sequence(name)?.id))
+            let (access, wanted) = (next.access(), Privileges::USAGE | Privileges::UPDATE);
+            each(args, |name| next.next_value(next.permitted(&access, name, wanted)?.id))
         }),
         Function::new("currval", Volatility::Volatile, SqlType::Int8, move |args| {
+            let access = current.access();
             each(args, |name| {
-                let sequence = current.sequence(name)?;
+                let sequence = current.permitted(&access, name, Privileges::USAGE | Privileges::SELECT)?;
                 current.session.current_value(sequence.id).ok_or_else(|| {
                     Error::new(
                         SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -123,7 +135,12 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
             })
         }),
         Function::new("lastval", Volatility::Volatile, SqlType::Int8, move |args| {
-            let sequence = last.session.last_sequence().filter(|id| last.database.sequences.contains_key(id));
+            let access = last.access();
+            let sequence =
+                last.session.last_sequence().filter(|id| access.database().sequences.contains_key(id));
+            if let Some(id) = sequence {
+                access.require_any(Securable::Relation(id), Privileges::USAGE | Privileges::SELECT)?;
+            }
             let value = sequence.and_then(|id| last.session.current_value(id)).ok_or_else(|| {
                 Error::new(
                     SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -138,13 +155,13 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
 
 fn set_value(args: &Args<'_>, context: &FunctionContext) -> Result<ArrayRef> {
     context.check_writable("setval")?;
-    let (names, values) = (args.text(0)?, args.int8(1)?);
+    let (names, values, access) = (args.text(0)?, args.int8(1)?, context.access());
     let called = if args.count() > 2 { Some(args.bool(2)?) } else { None };
     for row in 0..args.rows() {
         if names.is_null(row) || values.is_null(row) {
             continue;
         }
-        let sequence = context.sequence(names.value(row))?;
+        let sequence = context.permitted(&access, names.value(row), Privileges::UPDATE)?;
         let value = values.value(row);
         if value < sequence.min || value > sequence.max {
             return Err(Error::new(

@@ -7,7 +7,7 @@ use arrow::array::{
 };
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_cluster::{Cluster, Database};
+use quiver_cluster::{Access, Cluster, Database};
 use quiver_functions::{Args, Function};
 use quiver_settings::{SetScope, Settings};
 use quiver_types::CastStyle;
@@ -64,6 +64,14 @@ impl Cancel {
 const CANCEL_STEP: Duration = Duration::from_millis(20);
 
 impl FunctionContext {
+    /// The privileges of the current role. A cached plan outlives SET ROLE and REVOKE, so a function asks for them when it runs.
+    pub(super) fn access(&self) -> Access {
+        self.settings.access().unwrap_or_else(|| {
+            let catalog = self.cluster.catalog();
+            Access::new(catalog.clone(), self.database.clone(), self.settings.current_role(&catalog))
+        })
+    }
+
     /// Schemas of the search path that exist.
     fn schemas(&self) -> Vec<String> {
         let exists = |name: &String| self.database.schema_named(name).is_some();

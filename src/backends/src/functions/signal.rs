@@ -2,13 +2,17 @@
 
 use super::FunctionContext;
 use super::sequence::wait;
-use crate::{Stop, stop_anywhere};
+use crate::{Stop, is_superuser, stop_anywhere};
 use arrow::array::BooleanArray;
 use datafusion::logical_expr::Volatility;
 use futures::FutureExt;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_cluster::{PredefinedRole, Privileges, Securable};
 use quiver_functions::Function;
 use std::sync::Arc;
+
+/// The oid of pg_reload_conf in pg_proc.
+const PG_RELOAD_CONF: u32 = 2_621;
 
 pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     vec![
@@ -22,7 +26,12 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
 fn reload_conf(context: &Arc<FunctionContext>) -> Function {
     let context = context.clone();
     Function::new("pg_reload_conf", Volatility::Volatile, SqlType::Bool, move |args| {
-        if !context.settings.is_on("is_superuser") {
+        let access = context.access();
+        let granted = access.database().acls.get(&Securable::Function(PG_RELOAD_CONF));
+        let mut items = granted.iter().flat_map(|acl| &acl.items);
+        let is_granted = items
+            .any(|it| it.privileges.contains(Privileges::EXECUTE) && access.has_privileges_of(it.grantee));
+        if !access.is_superuser() && !is_granted {
             let message = "permission denied for function pg_reload_conf";
             return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
@@ -49,15 +58,28 @@ fn send(context: &FunctionContext, pid: i64, stop: Stop) -> Result<bool> {
         context.session.warn(format!("PID {pid} is not a PostgreSQL backend process"));
         return Ok(false);
     };
-    if other.role != context.session.role && !context.settings.is_on("is_superuser") {
+    let access = context.access();
+    let is_of_superuser = is_superuser(access.catalog(), other.role);
+    // With open access a session may also signal those of its login role after SET ROLE, as in the releases without privileges.
+    let is_own = access.has_privileges_of(other.role)
+        || (access.database().open_access && other.role == context.session.role);
+    let may_signal = is_own || access.has_privileges_of(PredefinedRole::SIGNAL_BACKEND);
+    if !access.is_superuser() && (is_of_superuser || !may_signal) {
         let (what, doing) = match stop {
             Stop::Cancel => ("cancel query", "query is being canceled"),
             Stop::Terminate | Stop::TransactionTimeout => {
                 ("terminate process", "process is being terminated")
             }
         };
-        return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied to {what}"))
-            .with_detail(format!("Only roles with privileges of the role whose {doing} may do so.")));
+        let detail = match is_of_superuser {
+            true => "Only roles with the SUPERUSER attribute may signal roles with the SUPERUSER attribute."
+                .into(),
+            false => format!(
+                "Only roles with privileges of the role whose {doing} or with privileges of the \"pg_signal_backend\" role may do so."
+            ),
+        };
+        let message = format!("permission denied to {what}");
+        return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_detail(detail));
     }
     wait(stop_anywhere(&context.cluster, &other, stop).map(Ok))?;
     Ok(true)

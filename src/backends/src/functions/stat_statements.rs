@@ -32,7 +32,7 @@ fn result(types: &[SqlType]) -> Result<SqlType> {
 
 /// `(userid, dbid, queryid)`: 0, and what is left out, means any.
 fn reset(context: &FunctionContext, args: &Args<'_>) -> Result<arrow::array::ArrayRef> {
-    if !context.settings.is_on("is_superuser") {
+    if !context.access().is_superuser() {
         let message = "permission denied for function pg_stat_statements_reset";
         return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     }

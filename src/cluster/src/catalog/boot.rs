@@ -1,6 +1,6 @@
 //! What exists in a cluster that was just made, and in a database that was just created.
 
-use super::{Catalog, CatalogEdit, Database, FIRST_USER_OID, Keys, Role, Schema};
+use super::{Catalog, CatalogEdit, Database, FIRST_USER_OID, Keys, PredefinedRole, Role, Schema};
 use imbl::OrdMap;
 use quiver_base::{DatabaseId, GroupId, INFORMATION_SCHEMA};
 use std::sync::Arc;
@@ -42,18 +42,30 @@ impl Database {
             domains: OrdMap::new(),
             extensions: OrdMap::unit("vector".to_owned(), PUBLIC_SCHEMA),
             comments: OrdMap::new(),
+            acls: OrdMap::new(),
+            open_access: true,
             keys: Keys::default(),
         };
         database.build_keys();
         database
     }
+
+    /// A new database with the given kind of default privileges: open access, or else PostgreSQL's.
+    #[must_use]
+    pub fn with_open_access(mut self, open_access: bool) -> Database {
+        if !open_access && let Some(public) = self.schemas.get_mut(&PUBLIC_SCHEMA) {
+            Arc::make_mut(public).owner = PredefinedRole::DATABASE_OWNER;
+        }
+        Database { open_access, ..self }
+    }
 }
 
 /// The first edit of a cluster's life: two superusers, and a database for each, spread over the data groups.
-pub(crate) fn first_edits(data_groups: u16) -> Vec<CatalogEdit> {
+pub(crate) fn first_edits(data_groups: u16, open_access: bool) -> Vec<CatalogEdit> {
     let role = |id, name| CatalogEdit::PutRole(Arc::new(Role::superuser(id, name)));
     let database = |id, name: &str, owner, group| {
-        CatalogEdit::PutDatabase(Arc::new(Database::new(id, name, owner, GroupId(group))))
+        let database = Database::new(id, name, owner, GroupId(group)).with_open_access(open_access);
+        CatalogEdit::PutDatabase(Arc::new(database))
     };
     vec![
         role(BOOTSTRAP_ROLE, "postgres"),

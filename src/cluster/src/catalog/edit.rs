@@ -26,6 +26,7 @@ impl Database {
             allow_connections: self.allow_connections,
             is_template: self.is_template,
             settings: self.settings.clone(),
+            open_access: self.open_access,
             ..other.clone()
         }
     }
@@ -56,11 +57,11 @@ impl Catalog {
                 }
             }
             CatalogEdit::PutRole(role) => {
+                self.remove_role(role.id);
+                self.role_names.insert(role.name.clone(), role.id);
                 self.roles.insert(role.id, role.clone());
             }
-            CatalogEdit::DropRole(id) => {
-                self.roles.remove(id);
-            }
+            CatalogEdit::DropRole(id) => self.remove_role(*id),
             CatalogEdit::PutSchema(database, schema) => self.change(*database, |database| {
                 database.schemas.insert(schema.id, schema.clone());
             }),
@@ -115,10 +116,24 @@ impl Catalog {
                     None => database.comments.remove(object),
                 };
             }),
+            CatalogEdit::PutAcl(database, object, acl) => self.change(*database, |database| {
+                match acl {
+                    Some(acl) => database.acls.insert(*object, acl.clone()),
+                    None => database.acls.remove(object),
+                };
+            }),
             CatalogEdit::RaiseCounters { next_oid, next_shard } => {
                 self.next_oid = self.next_oid.max(*next_oid);
                 self.next_shard = self.next_shard.max(*next_shard);
             }
+        }
+    }
+
+    fn remove_role(&mut self, id: u32) {
+        if let Some(role) = self.roles.remove(&id)
+            && self.role_names.get(&role.name) == Some(&id)
+        {
+            self.role_names.remove(&role.name);
         }
     }
 

@@ -1,7 +1,7 @@
 //! What an edit puts or drops as a whole, and in which version each last changed. An edit that was made from an older version of its
 //! object would undo what was done since: it is refused.
 
-use super::{Catalog, CatalogEdit};
+use super::{Catalog, CatalogEdit, Securable};
 use quiver_base::{DatabaseId, TableId};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,8 @@ pub(crate) enum CatalogObject {
     Extensions(DatabaseId),
     /// An enum type or a domain.
     Type(DatabaseId, u32),
+    /// A stored ACL.
+    Acl(DatabaseId, Securable),
 }
 
 /// An object, and the version that somebody knew; `None`: there was none.
@@ -31,6 +33,7 @@ impl CatalogObject {
             CatalogObject::Schema(database, _)
             | CatalogObject::Relation(database, _)
             | CatalogObject::Extensions(database)
+            | CatalogObject::Acl(database, _)
             | CatalogObject::Type(database, _) => Some(database),
         }
     }
@@ -46,6 +49,14 @@ impl std::fmt::Display for CatalogObject {
             CatalogObject::Relation(_, id) => (id.0, 1259),
             CatalogObject::Extensions(_) => (0, 3079),
             CatalogObject::Type(_, id) => (*id, 1247),
+            CatalogObject::Acl(database, securable) => match securable {
+                Securable::Database => (database.0, 1262),
+                Securable::Schema(id) => (*id, 2615),
+                Securable::Relation(id) | Securable::Column(id, _) => (id.0, 1259),
+                Securable::Type(id) => (*id, 1247),
+                Securable::Function(id) => (*id, 1255),
+                Securable::Defaults { role, .. } => (*role, 826),
+            },
         };
         write!(
             f,
@@ -80,6 +91,7 @@ impl CatalogEdit {
             CatalogEdit::DropType(database, id) | CatalogEdit::DropDomain(database, id) => {
                 CatalogObject::Type(*database, *id)
             }
+            CatalogEdit::PutAcl(database, securable, _) => CatalogObject::Acl(*database, *securable),
             CatalogEdit::PutComment(..) | CatalogEdit::RaiseCounters { .. } => return None,
         })
     }
@@ -102,6 +114,7 @@ impl Catalog {
             (CatalogObject::Type(_, id), Some(database)) => {
                 database.types.contains_key(&id) || database.domains.contains_key(&id)
             }
+            (CatalogObject::Acl(_, securable), Some(database)) => database.acls.contains_key(&securable),
             (_, None) => false,
         }
     }
@@ -146,7 +159,7 @@ mod tests {
 
     #[test]
     fn an_object_is_of_the_version_that_last_changed_it() {
-        let first = Catalog::default().with_edits(&first_edits(1));
+        let first = Catalog::default().with_edits(&first_edits(1, true));
         let database = *first.databases.keys().next().unwrap();
         let schema = |id: u32, name: &str| {
             let schema = Schema { id, name: name.to_owned(), owner: 10 };
@@ -182,7 +195,7 @@ mod tests {
             #[serde(with = "arc_map")]
             roles: OrdMap<u32, Arc<Role>>,
         }
-        let catalog = Catalog::default().with_edits(&first_edits(2));
+        let catalog = Catalog::default().with_edits(&first_edits(2, true));
         let read: Catalog = rmp_serde::from_slice(&rmp_serde::to_vec_named(&catalog).unwrap()).unwrap();
         assert_eq!(read.changed_in, catalog.changed_in);
         assert_eq!(read.version_of(CatalogObject::Role(10)), Some(1));

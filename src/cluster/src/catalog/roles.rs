@@ -1,9 +1,9 @@
 //! Roles and what belongs to them: attributes, memberships, settings that their sessions begin with.
 
-use super::Catalog;
+use super::{Catalog, Database, PredefinedRole};
 use quiver_base::Secret;
 use serde::{Deserialize, Serialize};
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 
 /// A role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub struct Role {
     pub login: bool,
     /// Kept and shown; there is no replication protocol.
     pub replication: bool,
-    /// Kept and shown; there is no row security.
+    /// Row security does not apply to it.
     pub bypass_rls: bool,
     /// Sessions at once; -1: any number.
     pub connection_limit: i32,
@@ -36,6 +36,9 @@ pub struct Role {
     pub member_of: Vec<Membership>,
     /// What its sessions begin with.
     pub settings: Vec<DefaultSetting>,
+    /// The text of COMMENT ON ROLE.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 /// A role's membership in another.
@@ -84,6 +87,7 @@ impl Role {
             valid_until: None,
             member_of: Vec::new(),
             settings: Vec::new(),
+            comment: None,
         }
     }
 
@@ -104,39 +108,60 @@ impl Role {
 impl Catalog {
     /// A role by name.
     pub fn role(&self, name: &str) -> Option<&Role> {
-        self.roles.values().find(|role| role.name == name).map(AsRef::as_ref)
+        self.roles.get(self.role_names.get(name)?).map(AsRef::as_ref)
+    }
+
+    /// The oid of a stored or a predefined role.
+    pub fn role_id(&self, name: &str) -> Option<u32> {
+        self.role_names.get(name).copied().or_else(|| PredefinedRole::named(name))
+    }
+
+    /// The name of a stored or a predefined role.
+    pub fn role_name(&self, role: u32) -> Option<&str> {
+        self.roles.get(&role).map(|role| role.name.as_str()).or_else(|| PredefinedRole::name(role))
     }
 
     /// Whether `member` is `role` or, over any number of steps, a member of it.
     pub fn is_member(&self, member: u32, role: u32) -> bool {
-        self.reaches(member, role, |_| true)
+        self.roles_of(member, None, |_| true).contains(&role)
     }
 
     /// Whether `member` may SET ROLE to `role`, as far as memberships go.
     pub fn can_set_role(&self, member: u32, role: u32) -> bool {
-        self.reaches(member, role, |membership| membership.set)
+        self.roles_of(member, None, |membership| membership.set).contains(&role)
     }
 
     /// Whether `member` may grant `role` to others, as far as memberships go.
     pub fn is_admin_of(&self, member: u32, role: u32) -> bool {
-        self.roles.values().any(|holder| {
-            holder.member_of.iter().any(|grant| grant.role == role && grant.admin)
-                && self.is_member(member, holder.id)
-        })
+        member != role
+            && self.roles_of(member, None, |_| true).into_iter().any(|it| self.holds_admin(it, role))
     }
 
-    fn reaches(&self, member: u32, role: u32, counts: impl Fn(&Membership) -> bool) -> bool {
-        let mut seen = HashSet::from([member]);
-        let mut left = vec![member];
-        while let Some(next) = left.pop() {
-            if next == role {
-                return true;
-            }
+    /// Whether `member` itself has been granted `role` with the ADMIN option.
+    pub fn holds_admin(&self, member: u32, role: u32) -> bool {
+        let holder = self.roles.get(&member);
+        holder.is_some_and(|it| it.member_of.iter().any(|grant| grant.role == role && grant.admin))
+    }
+
+    /// `member` and the roles that it reaches over memberships for which `counts` holds, the nearest first. The owner of `database` is a
+    /// member of `pg_database_owner`.
+    pub fn roles_of(
+        &self,
+        member: u32,
+        database: Option<&Database>,
+        counts: impl Fn(&Membership) -> bool,
+    ) -> Vec<u32> {
+        let (mut found, mut seen, mut at) = (vec![member], BTreeSet::from([member]), 0);
+        while let Some(next) = found.get(at).copied() {
             let memberships = self.roles.get(&next).into_iter().flat_map(|role| &role.member_of);
-            let grants = memberships.filter(|membership| counts(membership));
-            left.extend(grants.map(|grant| grant.role).filter(|role| seen.insert(*role)));
+            let granted = memberships.filter(|membership| counts(membership)).map(|grant| grant.role);
+            let owns_database = database.is_some_and(|database| database.owner == next);
+            let implied = PredefinedRole::memberships(next).iter().copied();
+            let all = granted.chain(implied).chain(owns_database.then_some(PredefinedRole::DATABASE_OWNER));
+            found.extend(all.filter(|role| seen.insert(*role)));
+            at += 1;
         }
-        false
+        found
     }
 }
 
@@ -159,7 +184,7 @@ mod tests {
                 set: role != 3,
             };
             role.member_of = of.into_iter().map(grant).collect();
-            catalog.roles.insert(id, Arc::new(role));
+            catalog = catalog.with_edits(&[crate::CatalogEdit::PutRole(Arc::new(role))]);
         }
         assert!(catalog.is_member(1, 3) && catalog.is_member(4, 4));
         assert!(!catalog.is_member(1, 4) && !catalog.is_member(4, 1));

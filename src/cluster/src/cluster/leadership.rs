@@ -97,7 +97,7 @@ impl Cluster {
         self.begin_history(&terms).await?;
         self.raise_bound().await?;
         if self.catalog().version == 0 {
-            let edits = first_edits(self.data_groups());
+            let edits = first_edits(self.data_groups(), self.config.open_access);
             let blobs = vec![(0, Bytes::from(encode_content(&edits, Version::of_edits(&edits))?))];
             let command = Command { blobs, ..Command::new(Kind::Edit, TxnId(0)) };
             self.propose_meta(&command, Stamp::any_term()).await?.into_result()?;

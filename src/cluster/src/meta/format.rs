@@ -26,6 +26,8 @@ pub(crate) enum Version {
     Fourth,
     /// `numeric` with a precision above 76, or with a scale that is negative or above the precision.
     Fifth,
+    /// Privileges, row security, partitions and expiry.
+    Sixth,
 }
 
 impl Version {
@@ -90,6 +92,7 @@ impl Stored for CatalogEdit {
             CatalogEdit::PutType(_, ty) => ty.format(),
             CatalogEdit::PutDomain(_, domain) => domain.format(),
             CatalogEdit::DropType(_, _) | CatalogEdit::DropDomain(_, _) => Version::Second,
+            CatalogEdit::PutAcl(_, _, _) => Version::Sixth,
             CatalogEdit::DropDatabase(_)
             | CatalogEdit::DropRole(_)
             | CatalogEdit::DropSchema(_, _)
@@ -116,6 +119,7 @@ impl Stored for Catalog {
             changed_in,
             definitions: _,
             shard_owners: _,
+            role_names: _,
         } = self;
         newest(databases.values()).max(newest(roles.values())).max(newest(changed_in.keys()))
     }
@@ -130,6 +134,7 @@ impl Stored for CatalogObject {
             | CatalogObject::Relation(_, _)
             | CatalogObject::Extensions(_) => Version::First,
             CatalogObject::Type(_, _) => Version::Second,
+            CatalogObject::Acl(_, _) => Version::Sixth,
         }
     }
 }
@@ -151,8 +156,9 @@ impl Stored for Role {
             valid_until: _,
             member_of,
             settings,
+            comment,
         } = self;
-        newest(member_of).max(newest(settings))
+        Version::Sixth.when(comment.is_some()).max(newest(member_of)).max(newest(settings))
     }
 }
 
@@ -189,9 +195,13 @@ impl Stored for Database {
             domains,
             extensions: _,
             comments: _,
+            acls,
+            open_access,
             keys: _,
         } = self;
-        newest(settings)
+        Version::Sixth
+            .when(!open_access || !acls.is_empty())
+            .max(newest(settings))
             .max(newest(schemas.values()))
             .max(newest(tables.values()))
             .max(newest(sequences.values()))
@@ -220,11 +230,22 @@ impl Stored for Table {
             indexes,
             shards: _,
             shard_key: _,
-            options: _,
+            options,
             version: _,
             referrers,
+            row_security,
+            partitioning,
+            partition_of,
         } = self;
-        newest(columns).max(newest(constraints)).max(newest(indexes)).max(newest(referrers))
+        let is_new = |name: &str| [crate::PARTITION_KEY_OPTION, crate::EXPIRATION_OPTION].contains(&name);
+        Version::Sixth
+            .when(options.iter().any(|(name, _)| is_new(name)))
+            .max(newest(columns))
+            .max(newest(constraints))
+            .max(newest(indexes))
+            .max(newest(referrers))
+            .max(row_security.format())
+            .max(Version::Sixth.when(partitioning.is_some() || partition_of.is_some()))
     }
 }
 
@@ -385,8 +406,30 @@ impl Stored for Sequence {
 
 impl Stored for View {
     fn format(&self) -> Version {
-        let View { id: _, schema: _, name: _, owner: _, columns, sql: _, search_path: _, reads: _ } = self;
-        newest(columns.iter().map(|(_, ty)| ty))
+        let View { id: _, schema: _, name: _, owner: _, columns, sql: _, search_path: _, reads: _, options } =
+            self;
+        newest(columns.iter().map(|(_, ty)| ty)).max(options.format())
+    }
+}
+
+impl Stored for crate::RowSecurity {
+    fn format(&self) -> Version {
+        let crate::RowSecurity { enabled, forced, policies } = self;
+        Version::Sixth.when(*enabled || *forced).max(newest(policies))
+    }
+}
+
+impl Stored for crate::Policy {
+    fn format(&self) -> Version {
+        let crate::Policy { id: _, name: _, command: _, permissive: _, roles: _, using: _, check: _ } = self;
+        Version::Sixth
+    }
+}
+
+impl Stored for crate::ViewOptions {
+    fn format(&self) -> Version {
+        let crate::ViewOptions { security_barrier, security_invoker } = self;
+        Version::Sixth.when(security_barrier.is_some() || security_invoker.is_some())
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::catalog::CatalogObject;
 use crate::locks::Resource;
-use crate::{Catalog, CatalogEdit, Database, enum_within};
+use crate::{Catalog, CatalogEdit, Database, Securable, enum_within};
 use quiver_base::{DatabaseId, IndexId, TableId};
 use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64;
@@ -33,8 +33,13 @@ impl EditLocks {
         let mut needs = BTreeSet::new();
         let objects: BTreeSet<CatalogObject> = edits.iter().filter_map(CatalogEdit::object).collect();
         for object in objects {
-            if before.has(object) {
+            if let CatalogObject::Acl(database, securable) = object {
+                locks.exclusive.insert(acl(database, securable));
+                needs.insert(CatalogObject::Database(database));
+            } else if before.has(object) {
                 locks.exclusive.insert(itself(object));
+                // A concurrent GRANT depends on the object's owner and columns.
+                locks.exclusive.extend(object.securable().map(|(database, it)| acl(database, it)));
                 if !after.has(object) {
                     locks.exclusive.insert(existence(object));
                 }
@@ -57,8 +62,21 @@ impl EditLocks {
         }
         // Nobody knows yet what the edits make, and predefined roles cannot go.
         locks.shared = needs.into_iter().filter(|object| before.has(*object)).map(existence).collect();
+        // A GRANT in a database with open access starts from the grants to PUBLIC, which ALTER DATABASE may be about to remove.
+        for edit in edits {
+            if let CatalogEdit::PutAcl(database, ..) = edit
+                && before.databases.get(database).is_some_and(|it| it.open_access)
+            {
+                locks.shared.insert(itself(CatalogObject::Database(*database)));
+            }
+        }
         locks
     }
+}
+
+/// One lock covers the ACLs of a relation and of its columns.
+fn acl(database: DatabaseId, securable: Securable) -> Resource {
+    Resource::Object(CatalogObject::Acl(database, securable.whole()))
 }
 
 fn itself(object: CatalogObject) -> Resource {
@@ -135,6 +153,15 @@ impl Claims {
                 }
                 if let Some(found) = found.domains.get(&id) {
                     claims.add_named(database, found.schema, found.owner, &found.name);
+                }
+            }
+            CatalogObject::Acl(database, securable) => {
+                let stored = catalog.databases.get(&database).and_then(|found| found.acls.get(&securable));
+                let Some(stored) = stored else { return claims };
+                stored.roles().for_each(|role| claims.needs_role(role));
+                if let Securable::Defaults { role, schema, .. } = securable {
+                    claims.needs_role(role);
+                    claims.needs.insert(CatalogObject::Schema(database, schema));
                 }
             }
             CatalogObject::Extensions(_) => {}

@@ -26,9 +26,9 @@ impl Txn {
 
     /// Changes the catalog inside this transaction, from the catalog as the statement found it when it began. Takes the locks that this needs.
     /// An error may mean that the statement is to be bound anew: ask [`Txn::restart_if_catalog_changed`].
-    pub async fn edit(&mut self, edits: Vec<CatalogEdit>) -> Result<()> {
+    pub async fn edit(&mut self, mut edits: Vec<CatalogEdit>) -> Result<()> {
         self.refuse_read_only()?;
-        let next = self.catalog.with_edits(&edits);
+        let next = self.catalog.with_edits_and_consequences(&mut edits);
         let locks = EditLocks::new(&self.catalog, &next, &edits);
         self.hold(locks.exclusive, Mode::Exclusive).await?;
         self.hold(locks.shared, Mode::Shared).await?;
@@ -70,6 +70,11 @@ impl Txn {
         self.undo_edits(self.edits_before);
         self.begin_statement().await?;
         Ok(true)
+    }
+
+    /// The edits that the current statement has made so far.
+    pub fn statement_edits(&self) -> &[CatalogEdit] {
+        self.edits.get(self.edits_before..).unwrap_or_default()
     }
 
     /// Forgets all edits but the first ones.

@@ -1,6 +1,7 @@
 //! CREATE, ALTER and DROP DATABASE.
 
-use super::{actor, denied, limit, name_of, role_named, skipping};
+use super::{actor, denied, limit, require_set_role, role_oid, skipping};
+use crate::privileges::{access, tightening_edits};
 use quiver_analyzer::context::StatementContext;
 use quiver_backends::ClosedDatabase;
 use quiver_base::{DatabaseId, Error, Result, SqlState};
@@ -23,7 +24,10 @@ pub(super) async fn create(
         return Err(exists(name));
     }
     let group = ctx.txn.catalog().least_used_group(ctx.cluster.data_groups());
-    let mut database = Database::new(DatabaseId(ctx.txn.new_oid()), name, actor.id, group);
+    // In an upgraded cluster, programs that create databases expect these to be as open as the one that they are connected to.
+    let open_access = options.open_access.unwrap_or(ctx.txn.database().open_access);
+    let id = DatabaseId(ctx.txn.new_oid());
+    let mut database = Database::new(id, name, actor.id, group).with_open_access(open_access);
     apply(ctx, &mut database, options)?;
     ctx.txn.edit(vec![CatalogEdit::PutDatabase(Arc::new(database))]).await?;
     Ok("CREATE DATABASE")
@@ -43,7 +47,21 @@ pub(super) async fn alter(
     }
     let mut changed = Database::clone(&found);
     apply(ctx, &mut changed, options)?;
-    ctx.txn.edit(vec![CatalogEdit::PutDatabase(Arc::new(changed))]).await?;
+    if changed.owner != found.owner && !found.open_access {
+        require_may_give_database(ctx, changed.owner)?;
+    }
+    changed.open_access = options.open_access.unwrap_or(found.open_access);
+    let mut edits = match (found.open_access, changed.open_access) {
+        (true, false) => tightening_edits(&found),
+        (false, true) if !actor(ctx).superuser => {
+            return Err(denied("permission denied to give a database open access").with_detail(
+                "Only roles with the SUPERUSER attribute may open the objects of other roles.",
+            ));
+        }
+        _ => Vec::new(),
+    };
+    edits.push(CatalogEdit::PutDatabase(Arc::new(changed)));
+    ctx.txn.edit(edits).await?;
     Ok("ALTER DATABASE")
 }
 
@@ -149,7 +167,7 @@ fn is_template(name: &str) -> bool {
 }
 
 /// A database by name; 3D000.
-pub(super) fn database_named(ctx: &StatementContext<'_>, name: &str) -> Result<Arc<Database>> {
+pub(crate) fn database_named(ctx: &StatementContext<'_>, name: &str) -> Result<Arc<Database>> {
     if is_template(name) {
         return Err(Error::unsupported(format!("changing database \"{name}\"")));
     }
@@ -160,22 +178,30 @@ pub(super) fn database_named(ctx: &StatementContext<'_>, name: &str) -> Result<A
 
 /// 42501 unless the database is the acting role's.
 pub(super) fn require_owner(ctx: &StatementContext<'_>, database: &Database) -> Result<()> {
-    let actor = actor(ctx);
-    if actor.superuser || ctx.txn.catalog().is_member(actor.id, database.owner) {
+    let access = access(ctx);
+    // The releases without privileges did not ask for INHERIT.
+    if access.has_privileges_of(database.owner)
+        || (database.open_access && access.is_member_of(database.owner))
+    {
         return Ok(());
     }
     Err(denied(format!("must be owner of database {}", database.name)))
 }
 
+/// 42501 unless the acting role may give a database to `owner`.
+pub(crate) fn require_may_give_database(ctx: &StatementContext<'_>, owner: u32) -> Result<()> {
+    require_set_role(ctx, owner)?;
+    if actor(ctx).create_database {
+        Ok(())
+    } else {
+        Err(denied("permission denied to change owner of database"))
+    }
+}
+
 fn apply(ctx: &StatementContext<'_>, database: &mut Database, options: &DatabaseOptions) -> Result<()> {
     if let Some(owner) = &options.owner {
-        let name = name_of(ctx, owner);
-        let owner = role_named(ctx, &name)?;
-        let actor = actor(ctx);
-        if !actor.superuser && !ctx.txn.catalog().can_set_role(actor.id, owner.id) {
-            return Err(denied(format!("must be able to SET ROLE \"{name}\"")));
-        }
-        database.owner = owner.id;
+        database.owner = role_oid(ctx, owner)?;
+        require_set_role(ctx, database.owner)?;
     }
     if let Some(given) = options.connection_limit {
         database.connection_limit = limit(given)?;

@@ -1,11 +1,12 @@
 //! CREATE, ALTER and DROP ROLE.
 
-use super::membership::add;
+use super::membership::{add, grant};
 use super::{Actor, actor, denied, is_bootstrap, limit, name_of, put, role_named, skipping};
+use crate::privileges::{access, dependents_of_role};
 use datafusion::scalar::ScalarValue;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, Secret, SqlState, SqlType};
-use quiver_cluster::{CatalogEdit, Role};
+use quiver_cluster::{CatalogEdit, PredefinedRole, Role};
 use quiver_parser::admin::{GrantOptions, RoleOptions, RoleSpec};
 use quiver_types::Clock;
 use quiver_types::decode::value_from_text;
@@ -32,22 +33,17 @@ pub(super) async fn create(
     apply(ctx, &mut role, options)?;
     let id = role.id;
     put(ctx, role).await?;
-    let plain = GrantOptions::default();
-    for of in &options.in_roles {
-        let of = name_of(ctx, of);
-        add(ctx, &of, name, plain).await?;
-    }
-    for (members, admin) in [(&options.members, None), (&options.admins, Some(true))] {
-        for member in members {
-            let member = name_of(ctx, member);
-            add(ctx, name, &member, GrantOptions { admin, ..plain }).await?;
-        }
-    }
+    let (plain, own) = (GrantOptions::default(), [RoleSpec::Named(name.to_owned())]);
+    let groups: Vec<String> = options.in_roles.iter().map(|role| name_of(ctx, role)).collect();
+    grant(ctx, &groups, &own, plain, None).await?;
     // As in PostgreSQL 16, who makes a role without being a superuser may grant it and change it.
     if !actor.superuser {
-        let creator = ctx.settings.current_user();
+        let creator = ctx.txn.catalog().role_name(actor.id).unwrap_or_default().to_owned();
         let admin = GrantOptions { admin: Some(true), inherit: Some(false), set: Some(false) };
-        super::membership::add_granted_by(ctx, id, &creator, admin, quiver_cluster::BOOTSTRAP_ROLE).await?;
+        add(ctx, id, &creator, admin, quiver_cluster::BOOTSTRAP_ROLE).await?;
+    }
+    for (members, admin) in [(&options.members, None), (&options.admins, Some(true))] {
+        grant(ctx, &[name.to_owned()], members, GrantOptions { admin, ..plain }, None).await?;
     }
     Ok("CREATE ROLE")
 }
@@ -59,6 +55,9 @@ pub(super) async fn alter(
     options: &RoleOptions,
 ) -> Result<&'static str> {
     let name = name_of(ctx, spec);
+    if PredefinedRole::named(&name).is_some() {
+        refuse_reserved(&name)?;
+    }
     let mut role = role_named(ctx, &name)?;
     let actor = actor(ctx);
     let denied_here = "permission denied to alter role";
@@ -69,7 +68,10 @@ pub(super) async fn alter(
             "Only roles with the SUPERUSER attribute may alter roles with the SUPERUSER attribute.",
         ));
     }
-    if !own_password && !manages(ctx, &actor, role.id) {
+    let only_members = RoleOptions { members: options.members.clone(), ..RoleOptions::default() };
+    let adds_members =
+        !options.members.is_empty() && options.password.is_none() && are_alike(options, &only_members);
+    if !own_password && !adds_members && !manages(ctx, &actor, role.id) {
         return Err(denied(denied_here).with_detail(format!(
             "Only roles with the CREATEROLE attribute and the ADMIN option on role \"{name}\" may alter this role."
         )));
@@ -83,9 +85,8 @@ pub(super) async fn alter(
     apply(ctx, &mut role, options)?;
     put(ctx, role).await?;
     // ALTER GROUP … ADD USER.
-    for member in &options.members {
-        let member = name_of(ctx, member);
-        add(ctx, &name, &member, GrantOptions::default()).await?;
+    if !options.members.is_empty() {
+        grant(ctx, &[name], &options.members, GrantOptions::default(), None).await?;
     }
     Ok("ALTER ROLE")
 }
@@ -126,6 +127,10 @@ pub(super) async fn drop(
             let message = "cannot use special role specifier in DROP ROLE";
             return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
         };
+        if PredefinedRole::named(name).is_some() {
+            let message = format!("cannot drop role {name} because it is required by the database system");
+            return Err(Error::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+        }
         match role_named(ctx, name) {
             Ok(role) => drop_one(ctx, &actor, &role).await?,
             Err(error) if if_exists && error.state() == SqlState::UNDEFINED_OBJECT => {
@@ -157,7 +162,7 @@ async fn drop_one(ctx: &mut StatementContext<'_>, actor: &Actor, role: &Role) ->
     if is_bootstrap(role.id) {
         return Err(cannot("it is required by the database system"));
     }
-    let owned = owned_by(ctx, role.id);
+    let owned = dependents_of_role(&access(ctx), role.id);
     if !owned.is_empty() {
         let message = format!("role \"{}\" cannot be dropped because some objects depend on it", role.name);
         return Err(
@@ -175,42 +180,6 @@ async fn drop_one(ctx: &mut StatementContext<'_>, actor: &Actor, role: &Role) ->
     ctx.txn.edit(vec![CatalogEdit::DropRole(role.id)]).await
 }
 
-/// What a role owns or has granted, as DETAIL lists it: what is in this database by name.
-fn owned_by(ctx: &StatementContext<'_>, role: u32) -> Vec<String> {
-    let catalog = ctx.txn.catalog();
-    let mut lines = Vec::new();
-    for database in catalog.databases.values() {
-        if database.owner == role {
-            lines.push(format!("owner of database {}", database.name));
-        }
-        let schemas = database.schemas.values().filter(|schema| schema.owner == role);
-        let tables = database.tables.values().filter(|table| table.owner == role);
-        let sequences = database.sequences.values().filter(|sequence| sequence.owner == role);
-        let views = database.views.values().filter(|view| view.owner == role);
-        let names: Vec<String> = schemas
-            .map(|schema| format!("owner of schema {}", schema.name))
-            .chain(tables.map(|table| format!("owner of table {}", table.name)))
-            .chain(sequences.map(|sequence| format!("owner of sequence {}", sequence.name)))
-            .chain(views.map(|view| format!("owner of view {}", view.name)))
-            .collect();
-        if database.id == ctx.session.database_id {
-            lines.extend(names);
-        } else if !names.is_empty() {
-            let objects = if names.len() == 1 { "object" } else { "objects" };
-            lines.push(format!("{} {objects} in database {}", names.len(), database.name));
-        }
-    }
-    for member in catalog.roles.values() {
-        // Memberships in the role go with it.
-        let granted = member.member_of.iter().filter(|grant| grant.grantor == role && grant.role != role);
-        lines.extend(granted.map(|grant| {
-            let of = catalog.roles.get(&grant.role).map_or("", |role| role.name.as_str());
-            format!("privileges for membership of role {} in role {of}", member.name)
-        }));
-    }
-    lines
-}
-
 /// Whether somebody may change a role.
 fn manages(ctx: &StatementContext<'_>, actor: &Actor, role: u32) -> bool {
     actor.superuser || (actor.create_role && ctx.txn.catalog().is_admin_of(actor.id, role))
@@ -220,8 +189,8 @@ fn manages(ctx: &StatementContext<'_>, actor: &Actor, role: u32) -> bool {
 fn may_give(actor: &Actor, options: &RoleOptions, message: &str, verb: &str) -> Result<()> {
     let attributes = [
         (options.superuser, actor.superuser, "SUPERUSER"),
-        (options.replication, actor.superuser, "REPLICATION"),
-        (options.bypass_rls, actor.superuser, "BYPASSRLS"),
+        (options.replication, actor.replication, "REPLICATION"),
+        (options.bypass_rls, actor.bypass_rls, "BYPASSRLS"),
         (options.create_database, actor.create_database, "CREATEDB"),
     ];
     for (given, may, attribute) in attributes {

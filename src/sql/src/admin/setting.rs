@@ -6,7 +6,7 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result};
 use quiver_cluster::{CatalogEdit, Database, DefaultSetting};
 use quiver_parser::admin::{RoleSpec, SettingChange};
-use quiver_settings::{Holder, SetScope, Settings, check_quota};
+use quiver_settings::{Holder, SetScope, Settings, check_quota, is_for_superusers};
 use std::sync::Arc;
 
 /// ALTER ROLE.
@@ -28,7 +28,7 @@ pub(super) async fn of_role(
     };
     let mut role = role_named(ctx, &name)?;
     let actor = actor(ctx);
-    let manages = actor.create_role && ctx.txn.catalog().is_admin_of(actor.id, role.id);
+    let manages = !role.superuser && actor.create_role && ctx.txn.catalog().is_admin_of(actor.id, role.id);
     if !actor.superuser && actor.id != role.id && !manages {
         return Err(denied("permission denied to alter role"));
     }
@@ -61,8 +61,10 @@ fn apply(
     let is_superuser = actor(ctx).superuser;
     let (name, value) = match change {
         SettingChange::ResetAll => {
-            let stays =
-                |setting: &DefaultSetting| !is_superuser && Holder::of_setting(&setting.name).is_some();
+            let stays = |setting: &DefaultSetting| {
+                !is_superuser
+                    && (Holder::of_setting(&setting.name).is_some() || is_for_superusers(&setting.name))
+            };
             settings.retain(|setting| setting.database != database || stays(setting));
             return Ok(());
         }
@@ -71,10 +73,10 @@ fn apply(
         SettingChange::Reset(name) => (name, None),
     };
     let known = quiver_settings::definition(name).map_or(name.as_str(), |definition| definition.name);
+    if !is_superuser && (Holder::of_setting(name).is_some() || is_for_superusers(name)) {
+        return Err(denied(format!("permission denied to set parameter \"{known}\"")));
+    }
     if let Some(of_quota) = Holder::of_setting(name) {
-        if !is_superuser {
-            return Err(denied(format!("permission denied to set parameter \"{known}\"")));
-        }
         if of_quota != holder || database != 0 {
             return Err(of_quota.misplaced(known));
         }

@@ -3,7 +3,7 @@
 use super::listener::Server;
 use super::startup::Startup;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Cluster, Database, Role};
+use quiver_cluster::{Access, Catalog, Cluster, Database, Privileges, Role, Securable};
 use quiver_wire::connection::Connection;
 use quiver_wire::frontend::{Body, Message, violation};
 use quiver_wire::hba::{Candidate, Method};
@@ -46,6 +46,21 @@ pub(crate) fn database_of(cluster: &Cluster, name: &str) -> Result<Arc<Database>
         return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
     Ok(database)
+}
+
+/// Raises 42501 unless the role has CONNECT on the database. A name that is no role acts as a superuser.
+pub(crate) fn require_connect(
+    catalog: &Arc<Catalog>,
+    database: &Arc<Database>,
+    role: Option<&Role>,
+) -> Result<()> {
+    let access = role.map(|role| Access::new(catalog.clone(), database.clone(), role.id));
+    if access.is_none_or(|access| access.has(Securable::Database, Privileges::CONNECT)) {
+        return Ok(());
+    }
+    let message = format!("permission denied for database \"{}\"", database.name);
+    Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+        .with_detail("User does not have CONNECT privilege."))
 }
 
 fn no_login(message: &str) -> Error {

@@ -27,7 +27,7 @@ fn catalog() -> Catalog {
                 set: true,
             });
         }
-        catalog.roles.insert(id, Arc::new(role));
+        catalog = catalog.with_edits(&[quiver_cluster::CatalogEdit::PutRole(Arc::new(role))]);
     }
     catalog
 }

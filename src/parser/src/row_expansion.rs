@@ -1,0 +1,61 @@
+//! `(row).*` in a select list. sqlparser has a node for it, but does not read it in PostgreSQL's dialect. The star is therefore parsed as
+//! the name of a field, and the tree is corrected afterwards.
+
+use datafusion::sql::sqlparser::ast::{
+    AccessExpr, Expr, Select, SelectItem, SelectItemQualifiedWildcardKind, VisitMut, VisitorMut,
+    WildcardAdditionalOptions,
+};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use quiver_base::{Error, Result};
+use std::ops::ControlFlow;
+
+/// Turns the star of each `).*` into a word, and returns whether there was one.
+pub(super) fn disguise_stars(tokens: &mut [TokenWithSpan]) -> bool {
+    let (mut found, mut follows_parenthesis, mut follows_both) = (false, false, false);
+    for token in tokens.iter_mut().filter(|token| !matches!(token.token, Token::Whitespace(_))) {
+        if follows_both && token.token == Token::Mul {
+            token.token = Token::make_word("*", None);
+            found = true;
+        }
+        follows_both = follows_parenthesis && token.token == Token::Period;
+        follows_parenthesis = token.token == Token::RParen;
+    }
+    found
+}
+
+fn is_star(step: &AccessExpr) -> bool {
+    matches!(step, AccessExpr::Dot(Expr::Identifier(name)) if name.quote_style.is_none() && name.value == "*")
+}
+
+/// Turns the disguised stars into items of their select lists; 0A000 for one that stands anywhere else.
+pub(super) fn restore_stars(tree: &mut impl VisitMut) -> Result<()> {
+    struct Restorer;
+    impl VisitorMut for Restorer {
+        type Break = ();
+
+        fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+            for item in &mut select.projection {
+                if let SelectItem::UnnamedExpr(Expr::CompoundFieldAccess { root, access_chain }) = item
+                    && matches!(access_chain.as_slice(), [step] if is_star(step))
+                {
+                    let row = SelectItemQualifiedWildcardKind::Expr(Expr::clone(root));
+                    *item = SelectItem::QualifiedWildcard(row, WildcardAdditionalOptions::default());
+                }
+            }
+            ControlFlow::Continue(())
+        }
+
+        fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+            match expr {
+                Expr::CompoundFieldAccess { access_chain, .. } if access_chain.iter().any(is_star) => {
+                    ControlFlow::Break(())
+                }
+                _ => ControlFlow::Continue(()),
+            }
+        }
+    }
+    match tree.visit(&mut Restorer) {
+        ControlFlow::Continue(()) => Ok(()),
+        ControlFlow::Break(()) => Err(Error::unsupported("(…).* outside a select list")),
+    }
+}

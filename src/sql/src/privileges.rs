@@ -1,0 +1,68 @@
+//! The statements that change privileges, and the authorisation of all utility statements.
+//!
+//! Every DDL statement runs through [`execute_authorized`]. `authorize` checks the objects that a statement names before it locks or reads
+//! anything, and has to list every kind of statement. `effects` then checks the catalog edits that the statement made, which covers the
+//! objects that it creates, moves or reaches indirectly.
+
+mod authorize;
+mod defaults;
+mod effects;
+mod grant;
+mod maintenance;
+mod names;
+mod open_access;
+mod owned;
+
+pub(crate) use defaults::alter_default_privileges;
+pub(crate) use grant::grant;
+pub(crate) use maintenance::{authorize_maintenance, may_maintain};
+pub(crate) use open_access::tightening_edits;
+pub(crate) use owned::{dependents_of_role, drop_owned, reassign_owned};
+
+use crate::outcome::Outcome;
+use names::Names;
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{Error, Result, SqlState};
+use quiver_cluster::Access;
+use quiver_parser::admin::RoleSpec;
+use quiver_parser::ddl::Ddl;
+
+/// Runs a DDL statement if the current role may.
+pub(crate) async fn execute_authorized(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
+    see_catalog(ctx);
+    let (before, done) = (access(ctx), ctx.txn.statement_edits().len());
+    // A session outlives its role, and must not leave objects without an owner behind.
+    crate::admin::role_oid(ctx, &RoleSpec::Current)?;
+    let authority = authorize::statement(ctx, &before, statement)?;
+    let outcome = Box::pin(crate::ddl::execute_unchecked(ctx, statement)).await?;
+    let edits = ctx.txn.statement_edits().get(done..).unwrap_or_default();
+    effects::check(statement, authority, &Names::new(ctx, &before), &ctx.txn.access(before.role()), edits)?;
+    if let Ddl::CreateExtension(_) = statement {
+        let database = ctx.txn.database();
+        if database.extensions != before.database().extensions && !database.open_access {
+            ctx.txn.edit(open_access::extension_grants(&database)).await?;
+        }
+    }
+    see_catalog(ctx);
+    Ok(outcome)
+}
+
+/// The privileges of the current role.
+pub(crate) fn access(ctx: &StatementContext<'_>) -> Access {
+    ctx.txn.access(ctx.current_role())
+}
+
+/// Brings the search path up to date, because the statements of a DO block share one snapshot and may change privileges on schemas.
+pub(crate) fn see_catalog(ctx: &StatementContext<'_>) {
+    ctx.settings.see_catalog(&ctx.txn.catalog(), ctx.session.database_id);
+}
+
+/// 42501.
+pub(crate) fn denied(message: impl Into<String>) -> Error {
+    Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+}
+
+/// 0LP01.
+pub(crate) fn invalid_grant(message: impl Into<String>) -> Error {
+    Error::new(SqlState::INVALID_GRANT_OPERATION, message)
+}

@@ -1,0 +1,170 @@
+//! Finds the objects that statements about privileges name. A qualified name needs USAGE on its schema.
+
+use super::invalid_grant;
+use datafusion::sql::sqlparser::ast::{DataType, ObjectName};
+use quiver_analyzer::bind::{RelationName, TypeNames, find_domain, find_type, relation_name};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{Error, IndexId, Result, SqlState, TableId};
+use quiver_catalog::privileges::{functions_named, protected, system_relation};
+use quiver_cluster::{Access, PG_CATALOG_SCHEMA, Privileges, Protected, Securable};
+use quiver_parser::ddl::Routine;
+use quiver_types::oids::type_oid;
+
+/// Resolves names for the current role.
+pub(super) struct Names<'a> {
+    pub(super) access: &'a Access,
+    search_path: Vec<String>,
+}
+
+/// A table, view, sequence or index.
+pub(super) struct Relation {
+    /// The relation itself, or the table of an index.
+    pub(super) object: Protected,
+    /// The name, if the relation is an index.
+    pub(super) index: Option<String>,
+}
+
+impl<'a> Names<'a> {
+    pub(super) fn new(ctx: &StatementContext<'_>, access: &'a Access) -> Names<'a> {
+        Names { access, search_path: ctx.settings.search_path() }
+    }
+
+    /// Takes a name apart, without a check of its schema.
+    pub(super) fn split(&self, name: &ObjectName) -> Result<RelationName> {
+        let RelationName { schema, name } = relation_name(name, &self.access.database().name)?;
+        Ok(RelationName { schema, name: quiver_parser::cut(&name).to_owned() })
+    }
+
+    /// The schemas in which a name is looked up, in order. The first is the one in which an object of that name is created.
+    pub(super) fn schemas(&self, name: &RelationName) -> Vec<u32> {
+        let path = if name.schema.is_some() { name.schema.as_slice() } else { &self.search_path };
+        path.iter().filter_map(|name| self.access.database().schema_named(name)).map(|it| it.id).collect()
+    }
+
+    /// Takes apart the name of an existing object.
+    pub(super) fn usable(&self, name: &ObjectName) -> Result<RelationName> {
+        let name = self.split(name)?;
+        if let Some(schema) = name.schema.as_ref().and_then(|it| self.access.database().schema_named(it)) {
+            self.access.require(Securable::Schema(schema.id), Privileges::USAGE)?;
+        }
+        Ok(name)
+    }
+
+    /// A schema by name; 3F000.
+    pub(super) fn schema(&self, name: &str) -> Result<Protected> {
+        let database = self.access.database();
+        let found = database.schema_named(name).and_then(|it| database.protected(Securable::Schema(it.id)));
+        found.ok_or_else(|| {
+            Error::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
+        })
+    }
+
+    /// The relations of the database that have this name, in the order of the search path.
+    pub(super) fn relations(&self, name: &ObjectName) -> Result<Vec<Relation>> {
+        let (name, database) = (self.usable(name)?, self.access.database());
+        let found = self.schemas(&name).into_iter().filter_map(|schema| {
+            let oid = database.relation_named(schema, &name.name)?;
+            let table = database.index(IndexId(oid)).map(|(table, _)| table.id);
+            let object = database.protected(Securable::Relation(table.unwrap_or(TableId(oid))))?;
+            Some(Relation { object, index: table.map(|_| name.name.clone()) })
+        });
+        Ok(found.collect())
+    }
+
+    /// The table, view, sequence or system relation that GRANT names.
+    pub(super) fn granted_relation(&self, given: &ObjectName) -> Result<Protected> {
+        let name = self.usable(given)?;
+        let schema = name.schema.as_deref().map(|it| self.schema(it)).transpose()?;
+        let system = schema.map_or(Some(PG_CATALOG_SCHEMA), |_| self.schemas(&name).pop());
+        if let Some(found) = system.and_then(|it| system_relation(self.access.database(), it, &name.name)) {
+            return Ok(found);
+        }
+        match self.relations(given)?.into_iter().next() {
+            Some(Relation { object, index: None }) => Ok(object),
+            Some(_) => Err(Error::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is an index", name.name))),
+            None => Err(Error::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))),
+        }
+    }
+
+    /// The enum type and the domain that have this name.
+    pub(super) fn types(&self, name: &ObjectName) -> Result<Vec<Protected>> {
+        let (name, database) = (self.usable(name)?, self.access.database());
+        let of_enum = find_type(database, &self.search_path, &name).map(|it| it.ty.oid);
+        let of_domain = find_domain(database, &self.search_path, &name).map(|it| it.oid);
+        Ok(of_enum
+            .into_iter()
+            .chain(of_domain)
+            .filter_map(|it| database.protected(Securable::Type(it)))
+            .collect())
+    }
+
+    /// A type under the name that errors give it, which has the schema unless the search path does.
+    pub(super) fn qualified(&self, ty: Protected) -> Protected {
+        let schema = ty.schema.and_then(|id| self.access.database().schemas.get(&id));
+        match schema.filter(|it| it.id != PG_CATALOG_SCHEMA && !self.search_path.contains(&it.name)) {
+            Some(schema) => Protected { name: format!("{}.{}", schema.name, ty.name), ..ty },
+            None => ty,
+        }
+    }
+
+    /// The type that GRANT names, which may be a built-in one.
+    pub(super) fn granted_type(&self, given: &ObjectName) -> Result<Protected> {
+        if let Some(found) = self.types(given)?.into_iter().next() {
+            return Ok(found);
+        }
+        let (name, database) = (self.split(given)?, self.access.database());
+        name.schema.iter().try_for_each(|schema| self.schema(schema).map(drop))?;
+        let built_in = quiver_catalog::privileges::type_named(database, &name.name);
+        match built_in {
+            Some(_) if name.name.starts_with('_') => {
+                Err(invalid_grant("cannot set privileges of array types")
+                    .with_hint("Set the privileges of the element type instead."))
+            }
+            Some(found) => Ok(found),
+            None if self.relations(given)?.is_empty() => {
+                Err(Error::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist")))
+            }
+            None => Err(Error::unsupported("a privilege on the row type of a relation")),
+        }
+    }
+
+    /// The function that GRANT names.
+    pub(super) fn function(&self, routine: &Routine) -> Result<Protected> {
+        let (name, database) = (self.usable(&routine.name)?, self.access.database());
+        let schema = name.schema.as_deref().map(|it| self.schema(it)).transpose()?.map(|it| it.securable);
+        let types = TypeNames::new(database.clone(), self.search_path.clone());
+        let oid_of = |ty: &DataType| types.sql_type(ty).map(|ty| type_oid(&ty));
+        let arguments: Option<Vec<u32>> =
+            routine.arguments.as_ref().map(|all| all.iter().map(oid_of).collect()).transpose()?;
+        let mut found = functions_named(database, &name.name, arguments.as_deref());
+        found.retain(|function| schema.is_none() || function.schema.map(Securable::Schema) == schema);
+        if found.len() > 1 {
+            return Err(Error::new(
+                SqlState::AMBIGUOUS_FUNCTION,
+                format!("function name \"{name}\" is not unique"),
+            )
+            .with_hint("Specify the argument list to select the function unambiguously."));
+        }
+        found.pop().ok_or_else(|| {
+            let message = match &routine.arguments {
+                Some(all) => {
+                    let all: Vec<String> = all.iter().map(|ty| ty.to_string().to_lowercase()).collect();
+                    format!("function {name}({}) does not exist", all.join(", "))
+                }
+                None => format!("could not find a function named \"{name}\""),
+            };
+            Error::new(SqlState::UNDEFINED_FUNCTION, message)
+        })
+    }
+
+    /// Raises 42501 unless the role has USAGE on the type with this oid, which every role has by default.
+    pub(super) fn require_type(&self, oid: u32) -> Result<()> {
+        let (access, key) = (self.access, Securable::Type(oid));
+        match access.database().acls.contains_key(&key).then(|| protected(access.database(), key)).flatten() {
+            Some(ty) if !access.privileges(&ty).contains(Privileges::USAGE) => {
+                Err(self.qualified(ty).denied())
+            }
+            _ => Ok(()),
+        }
+    }
+}
