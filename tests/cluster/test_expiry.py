@@ -142,6 +142,18 @@ def test_one_of_many_writers_gets_the_key_of_an_expired_row(single: nodes.Cluste
         assert stored_rows(single) == 200
 
 
+def test_expired_rows_leave_memory_once_no_reader_needs_them(single: nodes.Cluster) -> None:
+    with single.connect() as reader:
+        reader.execute("CREATE TABLE docs (id int, until timestamptz) WITH (ttl_expiration_expression = until)")
+        reader.execute("INSERT INTO docs SELECT g, now() + interval '1 hour' FROM generate_series(1, 2000) g")
+        reader.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM docs")
+        single.set_clock(1, 2 * HOUR)
+        single.wait_for("expired rows are deleted", lambda: stored_rows(single) == 0)
+        # The table comes to rest a second after its last change.
+        reader.execute("SELECT pg_sleep(1.5); COMMIT")
+    single.wait_for("the memory is freed", lambda: single.execute("SELECT pg_total_relation_size('docs')") == [(0,)])
+
+
 def test_a_new_leader_frees_the_space_and_a_crash_brings_nothing_back(tmp_path: pathlib.Path) -> None:
     rows = 20_000
     with nodes.cluster(nodes.binary(), str(tmp_path)) as cluster:

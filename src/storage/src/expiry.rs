@@ -2,14 +2,14 @@
 //! that a reader only pays for the rows that have expired since the previous reader.
 
 use crate::columns::{batch_of, schema_of};
-use crate::snapshot::part::Part;
 use crate::{ColumnDef, ComputedValues, TableLayout};
 use arrow::array::{ArrayRef, AsArray, TimestampMicrosecondArray};
 use arrow::datatypes::TimestampMicrosecondType;
 use arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
-use quiver_base::{ColumnId, Error, Reservation, Result};
+use quiver_base::{ColumnId, Error, MemoryBudget, Reservation, Result};
 use quiver_index::RowSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -60,14 +60,20 @@ pub struct Expiry {
     pub now_us: i64,
 }
 
+/// The rows of a chunk or a segment, as a schedule reads them.
+pub(crate) trait Expiring {
+    /// The number of rows, including deleted ones.
+    fn row_count(&self) -> u32;
+    /// Some columns of a range of rows.
+    fn inputs(&self, layout: &TableLayout, columns: &[ColumnId], rows: Range<u32>) -> Result<RecordBatch>;
+    /// Where the schedule is kept, and the budget that counts its memory.
+    fn cache(&self) -> (&ExpiryCache, &Arc<MemoryBudget>);
+}
+
 impl Expiry {
     /// The expired rows of a part, including deleted ones. Returns `None` if there are none.
-    pub(crate) fn rows_of(&self, part: &Part) -> Result<Option<Arc<RowSet>>> {
-        let cache = match part {
-            Part::Memory(rows) => rows.chunk.expiry(),
-            Part::Segment(sealed) => &sealed.expiry,
-        };
-        let mut cached = cache.0.lock();
+    pub(crate) fn rows_of(&self, part: &impl Expiring) -> Result<Option<Arc<RowSet>>> {
+        let mut cached = part.cache().0.schedule.lock();
         let schedule = match cached.take().filter(|schedule| schedule.rule == self.rule.number) {
             Some(schedule) => schedule,
             None => Box::new(Schedule::new(part, &self.rule)?),
@@ -78,7 +84,9 @@ impl Expiry {
 
 /// The schedule of one chunk or segment, under the rule that was used last.
 #[derive(Debug, Default)]
-pub(crate) struct ExpiryCache(Mutex<Option<Box<Schedule>>>);
+pub(crate) struct ExpiryCache {
+    schedule: Mutex<Option<Box<Schedule>>>,
+}
 
 /// The order in which the rows of one chunk or segment expire.
 #[derive(Debug)]
@@ -93,27 +101,24 @@ struct Schedule {
 }
 
 impl Schedule {
-    fn new(part: &Part, rule: &ExpiryRule) -> Result<Schedule> {
+    fn new(part: &impl Expiring, rule: &ExpiryRule) -> Result<Schedule> {
         let mut entries: Vec<(i64, u32)> = Vec::new();
-        for start in (0..part.rows()).step_by(BATCH_ROWS as usize) {
-            let range = start..part.rows().min(start.saturating_add(BATCH_ROWS));
-            let times = rule.times(&part.read(&rule.layout, rule.columns(), range.clone())?)?;
+        for start in (0..part.row_count()).step_by(BATCH_ROWS as usize) {
+            let range = start..part.row_count().min(start.saturating_add(BATCH_ROWS));
+            let times = rule.times(&part.inputs(&rule.layout, rule.columns(), range.clone())?)?;
             entries.extend(times.iter().zip(range).filter_map(|(time, row)| Some((time?, row))));
         }
         entries.sort_unstable();
-        let budget = match part {
-            Part::Memory(rows) => rows.chunk.budget(),
-            Part::Segment(sealed) => &sealed.segment.env().memory,
-        };
+        let (_, budget) = part.cache();
         // Expired rows could not be deleted without the schedule, so its memory is counted but never refused.
-        let bytes = entries.len() * (size_of::<i64>() + size_of::<u32>()) + part.rows() as usize / 8;
+        let bytes = entries.len() * (size_of::<i64>() + size_of::<u32>()) + part.row_count() as usize / 8;
         let memory = budget.reserve_unchecked(bytes);
         let (times, rows) = entries.into_iter().unzip();
         Ok(Schedule {
             rule: rule.number,
             times,
             rows,
-            expired: Arc::new(RowSet::new(part.rows())),
+            expired: Arc::new(RowSet::new(part.row_count())),
             _memory: memory,
         })
     }
@@ -142,9 +147,10 @@ impl Schedule {
 mod tests {
     use super::*;
     use crate::chunk::{Born, Chunk};
+    use crate::snapshot::part::Part;
     use crate::testing::{KEY, Row, layout, rows};
     use arrow::datatypes::Int64Type;
-    use quiver_base::{MemoryBudget, Timestamp};
+    use quiver_base::Timestamp;
 
     /// A row expires at the time of its key.
     #[derive(Debug)]

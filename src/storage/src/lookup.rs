@@ -4,7 +4,6 @@
 use crate::key::{KeyEncoder, interval_nanos, key_hash};
 use crate::lazy::Lazy;
 use crate::lookup::key_index::KeyIndex;
-use crate::segment::listed_keys;
 use crate::{Segment, TableLayout};
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{
@@ -335,6 +334,15 @@ pub(crate) fn candidates(
     let index = best.index.clone();
     let rows = best.positions();
     index.intact().map(|()| Some(Candidates { rows, index: Some(id) }))
+}
+
+/// The values to which some constraints confine the table's partition key, if they list any.
+pub(crate) fn listed_keys<'a>(layout: &TableLayout, constraints: &'a [Constraint]) -> Option<&'a ArrayRef> {
+    let column = layout.column(layout.partition_key?)?;
+    constraints.iter().filter(|constraint| constraint.column == column.id).find_map(|it| match &it.allowed {
+        Allowed::Values(keys) if keys.data_type() == column.field.data_type() => Some(keys),
+        _ => None,
+    })
 }
 
 /// The rows in memory that have the partition keys which some constraints list; `None` if it is better to look at all rows.

@@ -98,9 +98,9 @@ fn checked_expiration(ctx: &StatementContext<'_>, table: &Table, text: &str) -> 
     Ok(own_text(ctx, &expr, &table.name))
 }
 
-/// Whether a call reads more than its arguments and the time zone. The time zone is always UTC when the expression is evaluated.
+/// Whether an expression is a parameter, or a call that reads more than its arguments and the time zone, which is always UTC here.
 fn depends_on_session(expr: &Expr, binder: &Binder, schema: &DFSchema) -> bool {
-    let Expr::ScalarFunction(call) = expr else { return false };
+    let Expr::ScalarFunction(call) = expr else { return matches!(expr, Expr::Placeholder(_)) };
     let is_time = |expr: &Expr| binder.type_of(expr, schema).is_ok_and(|ty| ty.arrow_type().is_temporal());
     match Properties::of(&call.func).reads {
         Reads::Arguments => false,

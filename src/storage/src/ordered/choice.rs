@@ -101,7 +101,11 @@ impl FirstRows {
         for wanted in groups {
             let (at, key) = keys.next().filter(|(_, key)| key.column == wanted.column)?;
             let is_in_order = self.groups == usize::MAX || agrees(key, wanted) == (true, true);
-            if !is_in_order || !is_lossless(layout.column(key.column)?.field.data_type()) {
+            // Statements group numerics by value, as the index does.
+            let data_type = layout.column(key.column)?.field.data_type();
+            if !is_in_order
+                || !(is_lossless(data_type) || matches!(Width::of(data_type), Some(Width::Numeric)))
+            {
                 return None;
             }
             places = [start, at + 1, at + 1];

@@ -2,8 +2,8 @@
 //! a segment of their own: through their own graph if they have one, and otherwise exactly.
 
 use super::{Hit, Search};
+use crate::lookup::listed_keys;
 use crate::sealed::Sealed;
-use crate::segment::listed_keys;
 use crate::visibility::Alive;
 use quiver_base::Result;
 use quiver_index::{RowSet, VectorIndex, VectorIndexKind};

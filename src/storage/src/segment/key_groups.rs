@@ -2,8 +2,8 @@
 //! the key column when it is first needed.
 
 use super::Segment;
+use crate::TableLayout;
 use crate::key::KeyEncoder;
-use crate::{Allowed, Constraint, TableLayout};
 use arrow::array::ArrayRef;
 use hashbrown::HashMap;
 use quiver_base::{ColumnId, Error, Reservation, Result, SqlState};
@@ -43,15 +43,6 @@ impl KeyGroups {
         groups.sort_unstable_by_key(|group| group.start);
         groups
     }
-}
-
-/// The values to which some constraints confine the table's partition key, if they list any.
-pub(crate) fn listed_keys<'a>(layout: &TableLayout, constraints: &'a [Constraint]) -> Option<&'a ArrayRef> {
-    let column = layout.column(layout.partition_key?)?;
-    constraints.iter().filter(|constraint| constraint.column == column.id).find_map(|it| match &it.allowed {
-        Allowed::Values(keys) if keys.data_type() == column.field.data_type() => Some(keys),
-        _ => None,
-    })
 }
 
 impl Segment {

@@ -21,7 +21,6 @@ mod writer;
 
 pub(crate) use cold::{ColdLists, ColdSource, Reading};
 pub use extend::IndexedRows;
-pub(crate) use key_groups::listed_keys;
 pub(crate) use meta::LookupFile;
 pub use meta::{DeletesRef, SegmentMeta};
 pub use parts::{BuiltIndex, KeyMatch};

@@ -18,7 +18,8 @@ impl Shard {
     /// every reader sees all deletes.
     pub fn is_at_rest(&self, oldest_read_ts: Timestamp) -> bool {
         let version = self.version();
-        let mut deletes = version.segments.iter().map(|sealed| &sealed.deletes);
+        let in_memory = version.memtable.chunks().iter().map(|entry| &entry.deletes);
+        let mut deletes = version.segments.iter().map(|sealed| &sealed.deletes).chain(in_memory);
         self.pace() == Pace::Settled
             && deletes.all(|deletes| deletes.settled_by(oldest_read_ts) == deletes.len())
     }

@@ -2,9 +2,8 @@
 
 use super::part::Part;
 use crate::filter::all_constraints;
-use crate::lookup::{Candidates, Coded, ROWS_PER_CANDIDATE, candidates, count_candidates};
+use crate::lookup::{Candidates, Coded, ROWS_PER_CANDIDATE, candidates, count_candidates, listed_keys};
 use crate::ordered::{KeyRanges, OrderIndex};
-use crate::segment::listed_keys;
 use crate::{Constraint, OrderDef, RowFilter, TableLayout};
 use quiver_base::{IndexId, Result, SqlState};
 use std::borrow::Cow;

@@ -1,10 +1,14 @@
 //! Hides expired rows from a snapshot in the same way as deleted rows, and lists them for deletion.
 
+use super::part::Part;
 use super::{Locator, Snapshot};
-use crate::Expiry;
+use crate::expiry::{Expiring, ExpiryCache};
 use crate::visibility::Alive;
-use quiver_base::{Result, RowId};
+use crate::{Expiry, TableLayout};
+use arrow::record_batch::RecordBatch;
+use quiver_base::{ColumnId, MemoryBudget, Result, RowId};
 use quiver_index::RowSet;
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 /// The expired rows of a snapshot's parts, each found when the part is first read.
@@ -22,6 +26,23 @@ impl ExpiredRows {
     /// The same expiry for a snapshot with another list of parts.
     pub(super) fn for_parts(&self, parts: usize) -> Box<ExpiredRows> {
         ExpiredRows::new(self.expiry.clone(), parts)
+    }
+}
+
+impl Expiring for Part {
+    fn row_count(&self) -> u32 {
+        self.rows()
+    }
+
+    fn inputs(&self, layout: &TableLayout, columns: &[ColumnId], rows: Range<u32>) -> Result<RecordBatch> {
+        self.read(layout, columns, rows)
+    }
+
+    fn cache(&self) -> (&ExpiryCache, &Arc<MemoryBudget>) {
+        match self {
+            Part::Memory(rows) => (rows.chunk.expiry(), rows.chunk.budget()),
+            Part::Segment(sealed) => (&sealed.expiry, &sealed.segment.env().memory),
+        }
     }
 }
 
