@@ -241,11 +241,12 @@ class Faults:
             self.load.ledger.is_awake.set()
 
     def clocks_jump(self) -> None:
-        for number in [1, 2, 3]:
-            self.cluster.set_clock(number, self.dice.choice([-86_400, -30, 0, 30, 86_400]))
-        time.sleep(2)
-        for number in [1, 2, 3]:
-            self.cluster.set_clock(number, 0)
+        with self.load.tenancy.wrong_clocks():
+            for number in [1, 2, 3]:
+                self.cluster.set_clock(number, self.dice.choice([-86_400, -30, 0, 30, 86_400]))
+            time.sleep(2)
+            for number in [1, 2, 3]:
+                self.cluster.set_clock(number, 0)
 
     def disk_full(self) -> None:
         """A node whose disk is full stops; it comes back once there is room."""
@@ -306,6 +307,7 @@ def round_of_faults(
 
             faults.run(upgraded)
         load.ledger.has_levels.set()
+        load.tenancy.start()
         backups = None
         if backup_pause:
             # Beside the nodes' small disks, not on them.

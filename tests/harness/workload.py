@@ -3,6 +3,7 @@
 Three kinds of work are done at the level strong: registers (reads, writes and compare-and-set, for the checker of `history`), rows that are
 only added, and transfers between accounts whose sum never changes. Each of these clients stays with one node: clients that may choose gather at
 the leader after a fail-over, and all wait together once that one is frozen. The clients of `ledger` run beside them and use all levels.
+Those of `tenancy` change partitions and privileges, and write rows that expire.
 """
 
 import contextlib
@@ -18,6 +19,7 @@ import psycopg
 from harness import nodes
 from harness.history import Event, violations
 from harness.ledger import Ledger
+from harness.tenancy import Tenancy
 
 ACCOUNTS, BALANCE = 8, 1_000
 # A register is left alone after so many requests: a long history takes long to check.
@@ -25,6 +27,8 @@ REQUESTS_OF_KEY = 40
 TIMEOUT_SECONDS = 10
 # Reads that ask nobody would otherwise take all processors, most of all while there is no leader.
 LEDGER_PAUSE_MIN = 0.02
+# Each change of the catalog makes the other clients check their cached plans.
+TENANCY_PAUSE_MIN = 0.1
 # Sessions that end in a transaction are what this is about.
 logging.getLogger("psycopg").setLevel(logging.ERROR)
 
@@ -79,6 +83,9 @@ class Workload:
         self.cluster, self.seed, self.pause = cluster, seed, pause
         # Its requests are not among `successes`, which time fail-overs: some levels are served without a leader.
         self.ledger = Ledger(self.connect, sorted(cluster.nodes), seed, max(pause / 2, LEDGER_PAUSE_MIN))
+        self.tenancy = Tenancy(
+            self.connect, sorted(cluster.nodes), seed, max(pause, TENANCY_PAUSE_MIN), self.ledger.is_awake
+        )
         self.events: list[Event] = []
         self.added: list[int] = []
         self.successes: list[float] = []
@@ -112,6 +119,7 @@ class Workload:
     def stop(self) -> None:
         self.over.set()
         self.ledger.over.set()
+        self.tenancy.over.set()
 
     def _client(self, work: Callable[[psycopg.Connection, random.Random], None], number: int) -> None:
         dice, connection = random.Random(f"{self.seed} {number}"), None
@@ -216,7 +224,8 @@ class Workload:
             f"no order explains what was told of registers {wrong[:5]}: {[it for it in self.events if it.key == wrong[0]]}"
         )
         self.ledger.finish()
+        self.tenancy.finish()
 
     def summary(self) -> str:
         served = f"{len(self.successes):,} requests served, {len(self.added):,} rows added"
-        return f"{served}, {len(self.events):,} events of registers\n{self.ledger.summary()}"
+        return f"{served}, {len(self.events):,} events of registers\n{self.ledger.summary()}\n{self.tenancy.summary()}"
