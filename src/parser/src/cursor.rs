@@ -188,6 +188,11 @@ impl<'a> Cursor<'a> {
         Some(value)
     }
 
+    /// Whether sqlparser's lexer has split the next lexeme, which is then an operator that it does not know.
+    pub(crate) fn is_split(&self) -> bool {
+        self.peek(0).is_some_and(|lexeme| lexeme.tokens.len() > 1)
+    }
+
     /// The number of lexemes that are left.
     pub(crate) fn remaining(&self) -> usize {
         self.lexemes.len().saturating_sub(self.at)

@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use datafusion::sql::sqlparser::tokenizer::Token;
 use std::any::TypeId;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -25,17 +26,74 @@ const ALIASES: [Keyword; 9] = [
     Keyword::VIEW,
 ];
 
+/// Keywords that sqlparser would take for the name of an ordinary function if a parenthesis follows them in an expression.
+const NO_FUNCTIONS: [&str; 11] = [
+    "cube",
+    "current_time",
+    "json_array",
+    "json_arrayagg",
+    "json_objectagg",
+    "normalize",
+    "rollup",
+    "treat",
+    "values",
+    "xmlconcat",
+    "xmlforest",
+];
+
+/// Reserved words that sqlparser would take for the name of a column where an expression may be left out before them.
+const NO_COLUMNS: [Keyword; 12] = [
+    Keyword::DISTINCT,
+    Keyword::EXCEPT,
+    Keyword::FROM,
+    Keyword::GROUP,
+    Keyword::HAVING,
+    Keyword::INTERSECT,
+    Keyword::INTO,
+    Keyword::LIMIT,
+    Keyword::OFFSET,
+    Keyword::ORDER,
+    Keyword::UNION,
+    Keyword::WHERE,
+];
+
+/// Whether sqlparser would read the operand that comes next differently from PostgreSQL.
+fn is_misread(parser: &Parser<'_>) -> bool {
+    let first = parser.peek_token_ref();
+    let Token::Word(word) = &first.token else { return false };
+    match parser.peek_nth_token_ref(1).token {
+        _ if NO_COLUMNS.contains(&word.keyword) => true,
+        Token::LParen => NO_FUNCTIONS.iter().any(|word| super::at_word(first, word)),
+        // `pg_catalog.text 'a'` is a constant, not a column with an alias.
+        Token::Period => {
+            super::at_word(first, "pg_catalog")
+                && matches!(parser.peek_nth_token_ref(3).token, Token::SingleQuotedString(_))
+        }
+        _ => false,
+    }
+}
+
+/// What sqlparser does with an operand that it would read differently from PostgreSQL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reading {
+    /// It fails, which leaves the statement to the check against PostgreSQL's grammar.
+    Strict,
+    /// It reads the operand in its own way, as released versions do.
+    Lenient,
+}
+
 /// The dialect for one statement.
 #[derive(Debug)]
 pub(super) struct Bounded {
     /// How often an operand may still be begun.
     budget: AtomicUsize,
+    reading: Reading,
 }
 
 impl Bounded {
     /// For so many tokens.
-    pub(super) fn new(tokens: usize) -> Bounded {
-        Bounded { budget: AtomicUsize::new(tokens.saturating_mul(32).saturating_add(10_000)) }
+    pub(super) fn new(tokens: usize, reading: Reading) -> Bounded {
+        Bounded { budget: AtomicUsize::new(tokens.saturating_mul(32).saturating_add(10_000)), reading }
     }
 }
 
@@ -58,6 +116,9 @@ impl Dialect for Bounded {
         self.budget.store(left.saturating_sub(1), Ordering::Relaxed);
         if left == 0 {
             return Some(Err(ParserError::RecursionLimitExceeded));
+        }
+        if self.reading == Reading::Strict && is_misread(parser) {
+            return Some(parser.expected_ref("an expression", parser.peek_token_ref()));
         }
         super::operators::prefix(parser, self)
     }
@@ -111,6 +172,10 @@ impl Dialect for Bounded {
     // As PostgreSQL's would have it, every argument would be read twice, and one of a call within a call four times.
     fn supports_named_fn_args_with_expr_name(&self) -> bool {
         false
+    }
+
+    fn supports_named_fn_args_with_assignment_operator(&self) -> bool {
+        true
     }
 
     fn identifier_quote_style(&self, identifier: &str) -> Option<char> {

@@ -22,6 +22,7 @@ mod operators;
 mod place;
 mod query;
 mod query_syntax;
+mod row_expansion;
 mod rows_from;
 pub mod session_command;
 mod statement;
@@ -46,7 +47,7 @@ pub use rows_from::ROWS_FROM;
 pub use statement::{Parsed, Statement, is_write, refuse_writes, writes};
 pub use storage::{ColumnSetting, Parameter, ParameterChange, StorageChange};
 pub use tree::{at_end_of, at_name, at_span, bare_select, idents, query_of, select_all, table_factor};
-pub use types::{is_lost_in_choice, needs_label, serial, sql_type, sql_type_or};
+pub use types::{is_lost_in_choice, is_type_of_postgresql, needs_label, serial, sql_type, sql_type_or};
 
 use cursor::Source;
 use datafusion::sql::sqlparser::ast;
@@ -258,7 +259,7 @@ fn cast_typed_literals(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         Token::Word(word) if word.quote_style.is_none() => {
             let name = word.value.to_ascii_lowercase();
             matches!(name.as_str(), "vector" | "halfvec" | "sparsevec" | "varbit")
-                || (word.keyword == Keyword::NoKeyword && types::is_type_of_postgresql(&name))
+                || (word.keyword == Keyword::NoKeyword && is_type_of_postgresql(&name))
         }
         _ => false,
     };

@@ -20,8 +20,16 @@ pub(super) fn read(text: &Text<'_>, tokens: Vec<TokenWithSpan>) -> Result<Vec<To
             out.push(token);
             continue;
         }
+        refuse_misread(&out, &token)?;
         let form = as_plain(&mut token.token);
-        let before = last.and_then(|at| out.get_mut(at));
+        // In `DO LANGUAGE 'plpgsql' '…'`, the two strings are separate.
+        let is_language = |at: &usize| {
+            let word = out[..*at].iter().rfind(|token| !matches!(token.token, Token::Whitespace(_)));
+            word.is_some_and(|word| super::at_word(word, "language"))
+        };
+        let is_string = matches!(token.token, Token::SingleQuotedString(_));
+        let before =
+            last.filter(|at| !is_string || line_break || !is_language(at)).and_then(|at| out.get_mut(at));
         match (before, &mut token.token) {
             (
                 Some(TokenWithSpan { token: Token::SingleQuotedString(first), span }),
@@ -72,6 +80,24 @@ pub(super) fn read(text: &Text<'_>, tokens: Vec<TokenWithSpan>) -> Result<Vec<To
     Ok(out)
 }
 
+/// 0A000 for the tokens of PostgreSQL that sqlparser's lexer takes for others. `before` holds the tokens before this one.
+fn refuse_misread(before: &[TokenWithSpan], token: &TokenWithSpan) -> Result<()> {
+    match (before, &token.token) {
+        ([.., prefix, sign], Token::Word(name))
+            if name.quote_style.is_some()
+                && sign.token == Token::Ampersand
+                && super::at_word(prefix, "u") =>
+        {
+            Err(Error::unsupported("an identifier with Unicode escapes"))
+        }
+        (_, Token::CustomBinaryOperator(operator)) if operator.contains("/*") || operator.contains("--") => {
+            Err(Error::unsupported("a comment directly after an operator")
+                .with_hint("Put a space before the comment."))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// How a string was written.
 #[derive(Clone, Copy, PartialEq)]
 enum Form {
@@ -95,6 +121,10 @@ fn as_plain(token: &mut Token) -> Form {
 
 /// `0b11`, `0o17` and `0X1F`, which come as the number 0 and a word.
 fn in_base(number: &str, word: &str) -> Result<Option<String>> {
+    // sqlparser ends an exponent at its first underscore.
+    if number.contains(['e', 'E']) && word.strip_prefix('_').is_some_and(|rest| rest.parse::<u32>().is_ok()) {
+        return Ok(Some(format!("{number}{}", &word[1..])));
+    }
     let mut digits = word.chars();
     let base = match (number, digits.next()) {
         ("0", Some('b' | 'B')) => 2,

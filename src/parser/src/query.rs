@@ -2,8 +2,10 @@
 //! and a missing feature.
 
 use crate::cursor::{Cursor, Source};
+use crate::dialect::{Bounded, Reading};
 use crate::extensions::Extensions;
-use crate::{at_word, cast_typed_literals, depth, dialect, errors, foreign, known_forms, locking, only};
+use crate::row_expansion;
+use crate::{at_word, cast_typed_literals, depth, errors, foreign, known_forms, locking, only};
 use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Query, VisitMut};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -57,14 +59,17 @@ fn parse<'a, T: VisitMut>(
     rule: Rule<T>,
     check: Check<'a>,
 ) -> Result<T> {
-    match attempt(source, source.tokens.to_vec(), extensions, rule) {
+    match attempt(source, source.tokens.to_vec(), extensions, rule, Reading::Strict) {
         Err(error) if errors::is_unexpected_token(&error) => {}
         result => return result,
     }
     let mut cursor = Cursor::new(source);
-    check(&mut cursor)?;
-    cursor.expect_end()?;
-    match attempt(source, cursor.findings.respelled(source.tokens), extensions, rule) {
+    if let Err(error) = check(&mut cursor).and_then(|()| cursor.expect_end()) {
+        // Released versions accept reserved words as the names of columns.
+        return attempt(source, source.tokens.to_vec(), extensions, rule, Reading::Lenient)
+            .map_err(|_| error);
+    }
+    match attempt(source, cursor.findings.respelled(source.tokens), extensions, rule, Reading::Strict) {
         Err(error) if errors::is_unexpected_token(&error) => Err(missing_form(&cursor, source, &error)),
         result => result,
     }
@@ -76,6 +81,7 @@ pub(crate) fn attempt<T: VisitMut>(
     tokens: Vec<TokenWithSpan>,
     extensions: &mut Extensions,
     rule: Rule<T>,
+    reading: Reading,
 ) -> Result<T> {
     let text = source.text;
     let mut tokens = known_forms(cast_typed_literals(tokens));
@@ -85,8 +91,9 @@ pub(crate) fn attempt<T: VisitMut>(
     locking::say_plain_strengths(&mut tokens);
     locking::move_behind_limits(&mut tokens);
     let taken = Extensions::take(text, &mut tokens)?;
+    let expands_rows = row_expansion::disguise_stars(&mut tokens);
     depth::check(&tokens)?;
-    let dialect = dialect::Bounded::new(tokens.len());
+    let dialect = Bounded::new(tokens.len(), reading);
     let mut parser =
         Parser::new(&dialect).with_recursion_limit(RECURSION_LIMIT).with_tokens_with_locations(tokens);
     let mut tree = match rule(&mut parser) {
@@ -95,6 +102,9 @@ pub(crate) fn attempt<T: VisitMut>(
         Err(error) => return Err(errors::from_parser(text, source.tokens, &parser, &error)),
     };
     only::mark(&mut tree, &only_tables);
+    if expands_rows {
+        row_expansion::restore_stars(&mut tree)?;
+    }
     *extensions = taken;
     Ok(tree)
 }

@@ -96,6 +96,13 @@ impl Cursor<'_> {
         self.findings.respellings.push((range, replacement));
     }
 
+    /// Records parentheses around the lexemes from a position up to the cursor, and other tokens before the opening one.
+    fn enclose(&mut self, start: usize, mut before: Vec<Token>) {
+        before.push(Token::LParen);
+        self.findings.respellings.push((self.token_range(start..start), before));
+        self.respell(self.at, vec![Token::RParen]);
+    }
+
     /// Takes any word or quoted identifier as a name.
     fn skip_label(&mut self) -> Result<()> {
         let token = self.token_range(self.at..self.at).start;

@@ -34,6 +34,24 @@ fn syntax_errors_are_those_of_postgresql() {
 }
 
 #[test]
+fn a_form_that_sqlparser_lacks_is_respelled_or_named() {
+    for (sql, expected) in [
+        ("SELECT exists, trim match FROM t", "SELECT exists, trim AS match FROM t"),
+        (
+            "SELECT 1 ORDER BY a USING > FETCH FIRST (1 + 1) ROWS ONLY",
+            "SELECT 1 ORDER BY a DESC LIMIT (1 + 1)",
+        ),
+        ("SELECT 1 FROM a LEFT JOIN b JOIN c ON x ON y", "SELECT 1 FROM a LEFT JOIN (b JOIN c ON x) ON y"),
+        ("SELECT (VALUES (1))", "SELECT (SELECT * FROM (VALUES (1)))"),
+        ("SELECT trim(TRAILING FROM a)", "SELECT rtrim(a)"),
+    ] {
+        let Statement::Plannable(tree) = parse(sql).unwrap().remove(0).statement else { panic!("{sql}") };
+        assert_eq!(text_of(&*tree), expected);
+    }
+    assert_eq!(error("SELECT f(VARIADIC a)"), ("0A000".into(), "VARIADIC is not supported".into(), Some(10)));
+}
+
+#[test]
 fn statements_are_sorted_by_who_handles_them() {
     let kind = |sql: &str| format!("{:?}", parse(sql).unwrap().remove(0).statement);
     for sql in [

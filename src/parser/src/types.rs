@@ -119,6 +119,7 @@ fn custom(name: &ObjectName, modifiers: &[String], made: Made<'_>) -> Result<Sql
         "name" => SqlType::Name,
         "oid" | "xid" | "cid" => SqlType::Oid,
         "bpchar" => SqlType::Bpchar(None),
+        "nchar" if !quoted => SqlType::Bpchar(Some(1)),
         "bool" => SqlType::Bool,
         "int2" => SqlType::Int2,
         "int4" => SqlType::Int4,
@@ -164,7 +165,7 @@ fn with_modifiers(name: &str, modifiers: &[String]) -> Option<Result<SqlType>> {
         modifiers.iter().map(|it| it.trim_matches('\'').parse().ok()).collect::<Option<Vec<u64>>>()?;
     let characters = |length| Some(CharacterLength::IntegerLength { length, unit: None });
     let keyword = match (name, numbers.as_slice()) {
-        ("bpchar", &[length]) => DataType::Char(characters(length)),
+        ("bpchar" | "nchar", &[length]) => DataType::Char(characters(length)),
         ("varchar", &[length]) => DataType::Varchar(characters(length)),
         ("bit", &[length]) => DataType::Bit(Some(length)),
         ("varbit", &[length]) => DataType::VarBit(Some(length)),
@@ -181,7 +182,7 @@ fn with_modifiers(name: &str, modifiers: &[String]) -> Option<Result<SqlType>> {
 }
 
 /// Whether PostgreSQL has a built-in type of this name, whether or not Quiver has it, too.
-pub(crate) fn is_type_of_postgresql(name: &str) -> bool {
+pub fn is_type_of_postgresql(name: &str) -> bool {
     static NAMES: LazyLock<HashSet<&str>> = LazyLock::new(|| {
         let Some(types) = fixed().tables.get("pg_type") else { return HashSet::new() };
         let schema = PG_CATALOG.to_string();

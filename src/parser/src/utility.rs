@@ -24,7 +24,7 @@ mod types;
 pub use session::isolation_named;
 
 use crate::admin::AdminCommand;
-use crate::cursor::{Cursor, Kind, Source};
+use crate::cursor::{Cursor, Source};
 use crate::ddl::Ddl;
 use crate::extensions::Extensions;
 use crate::session_command::SessionCommand;
@@ -225,9 +225,8 @@ impl Cursor<'_> {
                 body = Some(self.string()?);
                 continue;
             }
-            let is_string = self.is_kind(0, Kind::String);
             let language = self.name_or_string()?;
-            if language != "plpgsql" && !(is_string && language.eq_ignore_ascii_case("plpgsql")) {
+            if !language.eq_ignore_ascii_case("plpgsql") {
                 return Err(Error::unsupported(format!("DO in language {language}")));
             }
         }

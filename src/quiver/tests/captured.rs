@@ -125,10 +125,9 @@ async fn psql_meta_commands_answer_as_postgresql() {
 }
 
 /// Statements that may fail, and how: what is refused by design, and what PostgreSQL refuses in this order too.
-const MAY_FAIL: [(&str, &str); 11] = [
+const MAY_FAIL: [(&str, &str); 10] = [
     ("CREATE TYPE vector", "0A000"),
     ("CREATE FUNCTION vector_", "0A000"),
-    ("CREATE FUNCTION vector_", "42601"),
     ("CREATE TABLE parent", "42P07"),
     ("CREATE TABLE items", "42P07"),
     ("SAVEPOINT \"_pg3_1\"", "25P01"),

@@ -1,7 +1,7 @@
 //! The syntax of function calls and of window definitions.
 
 use super::words;
-use crate::cursor::Cursor;
+use crate::cursor::{Cursor, Kind};
 use datafusion::sql::sqlparser::tokenizer::Token;
 use quiver_base::Result;
 
@@ -46,6 +46,9 @@ impl Cursor<'_> {
         if self.take_any(&VALUES).is_some() || (!self.is_ahead(1, "(") && self.take("current_schema")) {
             return Ok(true);
         }
+        if self.is("current_time (") {
+            self.lacks(start, "CURRENT_TIME with a precision");
+        }
         if self.take_any(&["current_time", "current_timestamp", "localtime", "localtimestamp"]).is_some() {
             return self.skip_modifiers().map(|()| true);
         }
@@ -70,8 +73,8 @@ impl Cursor<'_> {
             "trim" => Self::skip_trim_arguments,
             _ => return Ok(false),
         };
-        if self.is("treat") {
-            self.lacks(start, "TREAT");
+        if self.is_any(&["treat", "normalize"]) {
+            self.lacks(start, self.keyword(0).to_uppercase());
         }
         self.at += 1;
         self.expect("(")?;
@@ -201,7 +204,12 @@ impl Cursor<'_> {
         if self.take_any(&["current row", "unbounded preceding", "unbounded following"]).is_some() {
             return Ok(());
         }
+        // sqlparser takes a string here for the start of an interval constant.
+        let (start, is_cast) = (self.at, self.is_kind(0, Kind::String) && self.is_ahead(1, "::"));
         self.skip_expression()?;
+        if is_cast {
+            self.enclose(start, Vec::new());
+        }
         self.expect_any(&["preceding", "following"]).map(drop)
     }
 }

@@ -18,6 +18,9 @@ pub(super) enum Place {
 /// Operators that need a left operand.
 const INFIX_ONLY: [&str; 10] = ["*", "/", "%", "^", "<", ">", "=", "<=", ">=", "<>"];
 
+/// The operators that sqlparser always reads before ANY and ALL, and the end of `OPERATOR(…)`.
+const COMPARISONS: [&str; 7] = ["<", ">", "=", "<=", ">=", "<>", ")"];
+
 impl Cursor<'_> {
     /// Any expression.
     pub(crate) fn skip_expression(&mut self) -> Result<()> {
@@ -60,6 +63,9 @@ impl Cursor<'_> {
     pub(super) fn skip_operator(&mut self) -> Result<bool> {
         if !self.take("operator (") {
             let found = is_operator(self.keyword(0)) && !self.is("=>");
+            if found && self.is_split() {
+                self.lacks(self.at, format!("the operator {}", self.keyword(0)));
+            }
             self.at += usize::from(found);
             return Ok(found);
         }
@@ -87,6 +93,9 @@ impl Cursor<'_> {
             if self.take("::") {
                 self.skip_type()?;
             } else if self.skip_operator()? {
+                if self.is_any(&["any", "some", "all"]) && !COMPARISONS.contains(&self.previous()) {
+                    self.lacks(start, format!("the operator {} with ANY or ALL", self.previous()));
+                }
                 self.skip_right_operand(place)?;
             } else if self.take_any(&["is distinct", "is not distinct"]).is_some() {
                 self.expect("from")?;
@@ -168,6 +177,7 @@ impl Cursor<'_> {
     /// A query or a list of expressions in parentheses. Returns whether it is a query.
     pub(super) fn skip_group(&mut self) -> Result<bool> {
         self.expect("(")?;
+        let (start, begins_oddly) = (self.at, self.is_any(&["(", "values"]));
         let is_query = self.nested(|cursor| {
             if cursor.begins_select() {
                 return cursor.skip_select().map(|()| true);
@@ -183,6 +193,10 @@ impl Cursor<'_> {
             }
             cursor.clause(",", Self::skip_expressions).map(|_| false)
         })?;
+        // In an expression, sqlparser knows a query only by SELECT or WITH at its start.
+        if is_query && begins_oddly {
+            self.enclose(start, vec![Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")]);
+        }
         self.expect(")").map(|()| is_query)
     }
 
@@ -269,7 +283,12 @@ impl Cursor<'_> {
             return Ok(());
         }
         if has_arguments {
-            return self.skip_call_clauses();
+            self.skip_call_clauses()?;
+            // sqlparser cannot read COLLATE after the call of a function with a qualified name.
+            if self.is("collate") {
+                self.enclose(start, Vec::new());
+            }
+            return Ok(());
         }
         if !is_column {
             return Err(self.syntax_error());

@@ -165,10 +165,10 @@ impl Cursor<'_> {
 
     fn skip_grouping(&mut self) -> Result<()> {
         let start = self.at;
+        if self.findings.in_grouping_sets && self.is_any(&["grouping sets", "rollup (", "cube ("]) {
+            self.lacks(start, "ROLLUP, CUBE or GROUPING SETS within GROUPING SETS");
+        }
         if self.take("grouping sets") {
-            if self.findings.in_grouping_sets {
-                self.lacks(start, "GROUPING SETS within GROUPING SETS");
-            }
             let outer = std::mem::replace(&mut self.findings.in_grouping_sets, true);
             self.nested(|cursor| cursor.parenthesized(Self::skip_grouping))?;
             self.findings.in_grouping_sets = outer;

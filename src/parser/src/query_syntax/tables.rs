@@ -1,7 +1,6 @@
 //! The syntax of FROM clauses.
 
 use crate::cursor::Cursor;
-use datafusion::sql::sqlparser::tokenizer::Token;
 use quiver_base::Result;
 
 impl Cursor<'_> {
@@ -53,8 +52,7 @@ impl Cursor<'_> {
             }
             // sqlparser reads `a JOIN b JOIN c ON x ON y` only with parentheses around the inner join.
             if self.nested(Self::skip_joins)? {
-                self.findings.respellings.push((self.token_range(right..right), vec![Token::LParen]));
-                self.respell(self.at, vec![Token::RParen]);
+                self.enclose(right, Vec::new());
             }
             if self.expect_any(&["on", "using"])? == "on" {
                 self.skip_expression()?;

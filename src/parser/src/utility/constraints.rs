@@ -242,7 +242,7 @@ impl Cursor<'_> {
             } else if self.take("initially") {
                 (&mut deferred, self.expect_any(&["deferred", "immediate"])? == "deferred")
             } else if let Some(clause) = self.take_any(&["no inherit", "not enforced"]) {
-                return Err(Error::unsupported(clause.to_uppercase()));
+                return Err(Error::unsupported(format!("a constraint with {}", clause.to_uppercase())));
             } else if let Some(clause) = self.take_any(&["not valid", "enforced"]) {
                 not_valid |= clause == "not valid";
                 continue;

@@ -16,6 +16,11 @@ impl Cursor<'_> {
     pub(super) fn default_expression(&mut self) -> Result<Expr> {
         let start = self.at;
         self.skip_restricted_expression()?;
+        // PostgreSQL wants parentheses around these tests, but released versions do not.
+        if self.is_any(&["in", "between", "like", "ilike"]) {
+            self.at = start;
+            self.skip_expression()?;
+        }
         query::expression(self.since(start))
     }
 

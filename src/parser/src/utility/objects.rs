@@ -103,6 +103,8 @@ impl Cursor<'_> {
     }
 
     pub(super) fn alter_schema(&mut self) -> Result<Ddl> {
+        // Released versions accept IF EXISTS here, although the schema must exist.
+        self.take("if exists");
         let name = self.ident()?;
         let verb = self.expect_any(&["rename", "owner"])?;
         self.expect("to")?;

@@ -10,6 +10,7 @@ use crate::ddl::{
     ForeignKeyDefinition, KeyDefinition, LabelPosition, Like, LikeOptions, ObjectKind, RelationKind,
     SequenceOption, TableAction, TableConstraint, TableElement, TableQuery, Truncate, TypeChange,
 };
+use crate::dialect::Reading;
 use crate::extensions::Extensions;
 use crate::{Parameter, at_word, folded, query};
 use datafusion::sql::sqlparser::ast::{self, Expr, Ident, ObjectName, Statement};
@@ -26,8 +27,13 @@ pub(super) fn parse(source: Source<'_>, first_word: &str) -> Option<Ddl> {
     if let Some(kind) = words.nth(1).filter(|token| at_word(token, "collection")) {
         kind.token = Token::make_keyword("TABLE");
     }
-    let statement =
-        query::attempt(source, tokens, &mut Extensions::default(), |parser| parser.parse_statement());
+    let statement = query::attempt(
+        source,
+        tokens,
+        &mut Extensions::default(),
+        |parser| parser.parse_statement(),
+        Reading::Lenient,
+    );
     convert(source, statement.ok()?)
 }
 

@@ -29,12 +29,13 @@ impl Cursor<'_> {
             if column_names.is_none() { self.clause("partition", Self::partition_by)? } else { None };
         self.clause("using", Self::table_access_method)?;
         let parameters = if self.take("without oids") { Vec::new() } else { self.with_parameters()? };
-        if self.take("on commit") {
-            self.expect_any(&["drop", "delete rows", "preserve rows"])?;
+        // PostgreSQL also refuses PRESERVE ROWS and a tablespace that does not exist, but released versions accept both.
+        if !self.take("on commit preserve rows") && self.take("on commit") {
+            self.expect_any(&["drop", "delete rows"])?;
             let message = "ON COMMIT can only be used on temporary tables";
             return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
-        self.clause("tablespace", Self::tablespace)?;
+        self.clause("tablespace", Self::name)?;
         let mut query = None;
         if let Some(column_names) = column_names {
             self.expect("as")?;
