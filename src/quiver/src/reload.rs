@@ -7,8 +7,8 @@ use std::io::{IsTerminal, Write};
 use tokio::sync::watch;
 use tracing_subscriber::EnvFilter;
 
-/// Where statements that are to be logged go, whatever else the log shows.
-const STATEMENTS: &str = "quiver::statement=info";
+/// The targets of the statement log and the audit log. Settings switch these on, so they appear unless the filter names them.
+const SHOWN_TARGETS: [&str; 2] = ["quiver::statement", "quiver::audit"];
 
 /// Sets the log's filter.
 pub(crate) type SetFilter = Box<dyn Fn(&str) -> Result<()> + Send + Sync>;
@@ -49,11 +49,11 @@ fn parse(filter: &str) -> Result<EnvFilter> {
     let invalid = |cause: &dyn std::fmt::Display| {
         Error::new(SqlState::CONFIG_FILE_ERROR, format!("invalid log filter \"{filter}\": {cause}"))
     };
-    let parsed = EnvFilter::try_new(filter).map_err(|cause| invalid(&cause))?;
-    if filter.contains("quiver::statement") {
-        return Ok(parsed);
+    let mut parsed = EnvFilter::try_new(filter).map_err(|cause| invalid(&cause))?;
+    for target in SHOWN_TARGETS.iter().filter(|target| !filter.contains(*target)) {
+        parsed = parsed.add_directive(format!("{target}=info").parse().map_err(|cause| invalid(&cause))?);
     }
-    Ok(parsed.add_directive(STATEMENTS.parse().map_err(|cause| invalid(&cause))?))
+    Ok(parsed)
 }
 
 /// Answers SIGHUP for as long as the server runs. What cannot be read changes nothing, and the log says why.

@@ -159,7 +159,8 @@ impl Settings {
     /// Sets a value that RESET goes back to: from the startup packet or the server's configuration.
     pub fn set_initial(&self, name: &str, value: &str) -> Result<()> {
         // What the server and whoever may alter the role or database have said about the log counts for everybody.
-        if !name.get(..4).is_some_and(|prefix| prefix.eq_ignore_ascii_case("log_")) {
+        let is_of_log = name.get(..4).is_some_and(|prefix| prefix.eq_ignore_ascii_case("log_"));
+        if !is_of_log && !name.eq_ignore_ascii_case("quiver.audit_log") {
             self.refuse_unprivileged(name)?;
         }
         self.assign(name, value, SetScope::Session)?;

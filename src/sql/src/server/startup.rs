@@ -3,6 +3,7 @@
 use super::listener::Server;
 use super::login::{admit, database_of};
 use super::passing::{Passed, pass_on};
+use crate::audit;
 use crate::session::{Follower, Session};
 use bytes::Bytes;
 use quiver_backends::{Identity, NO_ROLE};
@@ -79,17 +80,34 @@ pub(crate) async fn start(server: &Server, conn: &mut Connection) -> Result<Star
         let minor = startup.minor.min(MINOR_MAX);
         backend::negotiate_version(&mut conn.output.buffer, minor, &startup.extensions);
     }
-    let role = admit(server, conn, &startup).await?;
+    let session = log_in(server, conn, &startup, follows).await.inspect_err(|error| {
+        let settings = Settings::new(&startup.user);
+        if server.session_options.read().apply(&settings).is_ok() {
+            audit::failed_login(&settings, conn.peer, &startup.user, &startup.database, error);
+        }
+    })?;
+    Ok(Started::Here(session))
+}
+
+/// Authenticates a client and creates its session. `follows` says that this node serves it as a follower.
+async fn log_in(
+    server: &Server,
+    conn: &mut Connection,
+    startup: &Startup,
+    follows: bool,
+) -> Result<Box<Session>> {
+    let role = admit(server, conn, startup).await?;
     let catalog = server.shared.cluster.catalog();
     let database = database_of(&server.shared.cluster, &startup.database)?;
-    let settings = settings_of(server, &startup, role.as_ref(), &database)?;
+    super::login::require_connect(&catalog, &database, role.as_ref())?;
+    let settings = settings_of(server, startup, role.as_ref(), &database)?;
     if follows {
         settings.set_fixed("in_hot_standby", "on");
     }
     let is_superuser = role.as_ref().is_none_or(|role| role.superuser);
     let identity = Identity {
         role: role.as_ref().map_or(BOOTSTRAP_ROLE, |role| role.id),
-        user: startup.user,
+        user: startup.user.clone(),
         database: database.name.clone(),
         database_id: database.id,
         client: Some(conn.peer),
@@ -118,7 +136,8 @@ pub(crate) async fn start(server: &Server, conn: &mut Connection) -> Result<Star
     backend::authentication_ok(&mut conn.output.buffer);
     backend::backend_key(&mut conn.output.buffer, registered.info.pid, registered.info.secret.expose());
     conn.input.keeps_last = follower.is_some();
-    Ok(Started::Here(Box::new(Session::new(server.shared.clone(), registered, settings, follower))))
+    audit::login(&settings, &registered.info);
+    Ok(Box::new(Session::new(server.shared.clone(), registered, settings, follower)))
 }
 
 /// How long a client waits for this node to hear from the leader before it is passed on there.
