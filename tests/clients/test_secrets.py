@@ -21,8 +21,11 @@ def connect(server: servers.Server, user: str) -> psycopg.Connection:
 @pytest.fixture
 def visitor(server: servers.Server, admin: psycopg.Connection) -> Iterator[psycopg.Connection]:
     admin.execute("CREATE ROLE visitor LOGIN PASSWORD 'unused'")
+    # Even with this grant, only superusers see verifiers.
+    admin.execute("GRANT SELECT ON pg_authid, pg_shadow TO PUBLIC")
     with connect(server, "visitor") as connection:
         yield connection
+    admin.execute("REVOKE SELECT ON pg_authid, pg_shadow FROM PUBLIC")
     admin.execute("DROP ROLE IF EXISTS visitor, renamed")
 
 

@@ -15,7 +15,7 @@ RATE = 3
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[nodes.Cluster]:
     with nodes.cluster(nodes.binary(), str(tmp_path_factory.mktemp("quotas"))) as cluster:
-        cluster.execute("CREATE TABLE written (n int PRIMARY KEY)")
+        cluster.execute("CREATE TABLE written (n int PRIMARY KEY); GRANT ALL ON written TO PUBLIC")
         yield cluster
 
 

@@ -41,6 +41,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[nodes.Cluster]
     with nodes.cluster(nodes.binary(), str(tmp_path_factory.mktemp("random"))) as cluster:
         cluster.execute("CREATE ROLE guest; CREATE SCHEMA other; CREATE TABLE t (id int PRIMARY KEY, note text)")
         cluster.execute("CREATE TABLE other.t (id int PRIMARY KEY, note text)")
+        cluster.execute("GRANT USAGE ON SCHEMA other TO guest; GRANT ALL ON t, other.t TO guest")
         yield cluster
 
 

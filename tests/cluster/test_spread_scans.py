@@ -146,6 +146,7 @@ def test_an_error_on_a_query_node_reaches_the_client(session: psycopg.Connection
 
 def test_a_memory_quota_holds_on_query_nodes(cluster: nodes.Cluster, session: psycopg.Connection) -> None:
     session.execute("CREATE ROLE frugal LOGIN; ALTER ROLE frugal SET quiver.role_memory_limit = '4MB'")
+    session.execute("GRANT pg_read_all_data TO frugal")
     with psycopg.connect(cluster.conninfo(), user="frugal", autocommit=True) as tenant:
         tenant.execute("SET quiver.spread_scans = on")
         assert asked(tenant, GROUPED)

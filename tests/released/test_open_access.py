@@ -68,6 +68,10 @@ def test_the_grants_of_open_access_can_be_revoked_one_by_one():
         for use in ["DELETE FROM s.t", "DROP TABLE s.t", "ALTER TABLE s.t OWNER TO other", "DROP SCHEMA s CASCADE"]:
             assert state(admin, "other", use) == "42501", use
 
+        admin.execute("CREATE VIEW shown AS SELECT id FROM u")
+        assert state(admin, "other", "CREATE OR REPLACE VIEW shown AS SELECT id FROM w") is None
+        assert state(admin, "other", "CREATE OR REPLACE VIEW shown AS SELECT id FROM s.t") == "42501"
+
         admin.execute("ALTER TABLE w ENABLE ROW LEVEL SECURITY")
         assert state(admin, "other", "ALTER TABLE w DISABLE ROW LEVEL SECURITY") == "42501"
 

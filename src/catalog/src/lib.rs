@@ -39,6 +39,7 @@ mod stat_statements;
 mod statistics;
 mod table;
 mod table_options;
+mod table_views;
 mod vector_schema;
 mod views;
 

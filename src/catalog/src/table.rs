@@ -8,7 +8,7 @@ use super::{
     information_schema as standard, nodes, objects, plans, privileges, relations, routines, row_types,
     sessions, settings, shared, stat_statements, statistics, views,
 };
-use crate::enum_types;
+use crate::{enum_types, table_views};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::datasource::memory::{DataSourceExec, MemorySourceConfig};
@@ -158,8 +158,8 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_partitioned_table" => Source::Made(super::partitions::pg_partitioned_table),
         "pg_sequence" => Source::Made(relations::pg_sequence),
         "pg_depend" => Source::Extended(relations::pg_depend),
-        "pg_indexes" => Source::Made(relations::pg_indexes),
-        "pg_tables" => Source::Made(relations::pg_tables),
+        "pg_indexes" => Source::Made(table_views::pg_indexes),
+        "pg_tables" => Source::Made(table_views::pg_tables),
         "pg_type" => Source::Extended(row_types::pg_type),
         "pg_enum" => Source::Made(enum_types::pg_enum),
         "pg_namespace" => Source::Made(objects::pg_namespace),

@@ -122,6 +122,22 @@ SELECT count(*) FROM pg_hba_file_rules()
 -- end
 DROP TABLE numbered
 REVOKE USAGE ON app.s FROM nobody_else
+-- Partitions, and the elements of CREATE SCHEMA.
+SET ROLE keeper
+CREATE TABLE app.whole (id int) PARTITION BY LIST (id)
+CREATE TABLE app.part PARTITION OF app.whole FOR VALUES IN (1)
+GRANT TRUNCATE ON app.whole TO ben
+SET ROLE ben
+CREATE TABLE bens.loose (id int)
+RESET ROLE
+-- for keeper ben
+CREATE TABLE app.made PARTITION OF app.whole FOR VALUES IN (2)
+ALTER TABLE app.whole ATTACH PARTITION bens.loose FOR VALUES IN (2)
+ALTER TABLE app.whole DETACH PARTITION app.part
+TRUNCATE app.whole
+TRUNCATE app.part
+CREATE SCHEMA made CREATE TABLE one (LIKE bens.loose)
+-- end
 -- The search path leaves out the schemas that a role may not use.
 SET search_path = app, bens, public
 -- for keeper ann nobody_else

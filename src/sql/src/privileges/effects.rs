@@ -47,6 +47,9 @@ pub(super) fn check(
                 return Err(old.not_owned());
             }
         }
+        if authority == Authority::OpenAccess {
+            check_redefined_view(statement, before, after.database(), object)?;
+        }
         if let Some(new) = &new {
             check_place(before, after, old.as_ref(), new)?;
             let known = types(before.database(), object);
@@ -95,6 +98,21 @@ fn check_truncated(access: &Access, object: &Protected) -> Result<()> {
     match tables.any(|table| access.has(Securable::Relation(table), Privileges::TRUNCATE)) {
         true => Ok(()),
         false => Err(object.denied()),
+    }
+}
+
+/// A view reads with its owner's privileges. A role that changes another's view through open access must not reach protected relations
+/// that way.
+fn check_redefined_view(statement: &Ddl, before: &Access, after: &Database, object: Securable) -> Result<()> {
+    let views = relation_id(object).and_then(|id| before.database().views.get(&id).zip(after.views.get(&id)));
+    let Some((old, new)) = views else { return Ok(()) };
+    if !matches!(statement, Ddl::CreateView(_)) && old.options == new.options {
+        return Ok(());
+    }
+    let mut read = new.reads.iter().filter_map(|id| before.database().protected(Securable::Relation(*id)));
+    match read.all(|relation| before.may_alter(&relation)) {
+        true => Ok(()),
+        false => Err(super::denied(format!("must be owner of view {}", old.name))),
     }
 }
 
