@@ -12,9 +12,9 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, LogicalPlan, ScalarFunctionArgs, ScalarUDF,
 };
-use quiver_base::Result;
+use quiver_base::{Result, SqlType};
 use quiver_exec::{CollectionTable, WorkTable};
-use quiver_functions::{Properties, Reads};
+use quiver_functions::{PgCast, Properties, Reads};
 use quiver_types::{from_datafusion, only_value};
 use std::sync::{Arc, LazyLock};
 
@@ -54,6 +54,8 @@ pub(super) struct StableCall {
     pub id: String,
     function: Arc<ScalarUDF>,
     args: Vec<ScalarValue>,
+    /// For a cast, the call that gives its argument.
+    input: Option<Box<StableCall>>,
     arg_fields: Vec<FieldRef>,
     return_field: FieldRef,
 }
@@ -70,8 +72,30 @@ impl StableCall {
             id: format!("$call {expr}"),
             function: call.func.clone(),
             args,
+            input: None,
             arg_fields: call.args.iter().map(field).collect::<Option<_>>()?,
             return_field: field(expr)?,
+        })
+    }
+
+    /// A cast of one of these calls to a usual type of keys, as in `current_setting('app.tenant')::int`. With a slot of its own, it
+    /// saves each execution the simplification of the condition around it.
+    fn cast_of(expr: &Expr, calls: &[StableCall]) -> Option<StableCall> {
+        use SqlType::{Int2, Int4, Int8, Text, Uuid};
+        let Expr::ScalarFunction(cast) = expr else { return None };
+        let [Expr::Placeholder(placeholder)] = cast.args.as_slice() else { return None };
+        let input =
+            calls.iter().find(|call| cast.func.inner().is::<PgCast>() && call.id == placeholder.id)?;
+        let return_field = expr.to_field(&DFSchema::empty()).ok()?.1;
+        let ty =
+            SqlType::of_field(&return_field).filter(|ty| matches!(ty, Int2 | Int4 | Int8 | Text | Uuid))?;
+        Some(StableCall {
+            id: format!("{}::{ty}", input.id),
+            function: cast.func.clone(),
+            args: Vec::new(),
+            input: Some(Box::new(input.clone())),
+            arg_fields: vec![input.return_field.clone()],
+            return_field,
         })
     }
 
@@ -79,7 +103,10 @@ impl StableCall {
     pub(super) fn value(&self) -> Option<ScalarValue> {
         static OPTIONS: LazyLock<Arc<ConfigOptions>> = LazyLock::new(Arc::default);
         let args = ScalarFunctionArgs {
-            args: self.args.iter().cloned().map(ColumnarValue::Scalar).collect(),
+            args: match &self.input {
+                Some(input) => vec![ColumnarValue::Scalar(input.value()?)],
+                None => self.args.iter().cloned().map(ColumnarValue::Scalar).collect(),
+            },
             arg_fields: self.arg_fields.clone(),
             number_rows: 1,
             return_field: self.return_field.clone(),
@@ -100,7 +127,8 @@ pub(super) fn without_stable_calls(plan: LogicalPlan) -> Result<(LogicalPlan, Ve
         node.map_expressions(|expr| {
             let name = names.save(&expr);
             let changed = expr.transform_up(|expr| {
-                let Some(call) = StableCall::of(&expr) else { return Ok(Transformed::no(expr)) };
+                let call = StableCall::of(&expr).or_else(|| StableCall::cast_of(&expr, &calls));
+                let Some(call) = call else { return Ok(Transformed::no(expr)) };
                 let placeholder =
                     Placeholder::new_with_field(call.id.clone(), Some(call.return_field.clone()));
                 calls.push(call);
