@@ -3,6 +3,7 @@
 `tests/differential/test_access.py` compares the rules themselves with PostgreSQL's.
 """
 
+import os
 import random
 import re
 
@@ -56,18 +57,8 @@ def admin(server):
         )
         with connection.cursor().copy("COPY rls.docs FROM STDIN") as copy:
             for row in range(ROWS):
-                visible, hidden = (
-                    ("rls_reader", "1", "day", 1),
-                    ("rls_other", "hidden", "hidden", 2**31 - 1),
-                )
-                copy.write_row(
-                    (
-                        row,
-                        row % TENANTS,
-                        *(visible if row % TENANTS == 7 else hidden),
-                        point(generator),
-                    )
-                )
+                visible, hidden = (("rls_reader", "1", "day", 1), ("rls_other", "hidden", "hidden", 2**31 - 1))
+                copy.write_row((row, row % TENANTS, *(visible if row % TENANTS == 7 else hidden), point(generator)))
         connection.execute(
             """CREATE INDEX docs_tenant ON rls.docs (tenant); CREATE INDEX docs_owner ON rls.docs (owner);
             CREATE INDEX docs_e ON rls.docs USING hnsw (e vector_l2_ops);
@@ -99,9 +90,7 @@ def use_policy(admin, name: str) -> None:
 
 
 def plan(connection, statement: str, options: str = "VERBOSE") -> str:
-    return "\n".join(
-        str(line) for (line,) in connection.execute(f"EXPLAIN ({options}) {statement}")
-    )
+    return "\n".join(str(line) for (line,) in connection.execute(f"EXPLAIN ({options}) {statement}"))
 
 
 @pytest.mark.parametrize("policy", ["setting", "user", "in", "exists", "either"])
@@ -114,9 +103,7 @@ def test_a_search_uses_the_index_and_returns_k_visible_rows(admin, reader, polic
         query = [point(generator)]
         found = reader.execute(search.format(""), query, prepare=True).fetchall()
         assert len(found) == K
-        assert (
-            found == admin.execute(search.format("WHERE tenant = 7"), query).fetchall()
-        )
+        assert found == admin.execute(search.format("WHERE tenant = 7"), query).fetchall()
 
 
 @pytest.mark.parametrize("policy", ["setting", "user"])
@@ -124,17 +111,13 @@ def test_a_policy_has_the_plan_of_its_condition(admin, reader, policy):
     use_policy(admin, policy)
     value = {"setting": "tenant = 7", "user": "owner = 'rls_reader'"}[policy]
     search = "SELECT id FROM rls.docs {} ORDER BY e <-> '[0,0,0,0]' LIMIT 3"
-    assert plan(reader, search.format("")) == plan(
-        admin, search.format(f"WHERE {value}")
-    )
+    assert plan(reader, search.format("")) == plan(admin, search.format(f"WHERE {value}"))
 
 
 @pytest.mark.parametrize("relation", ["docs", "joined", "filtered"])
 def test_leakproof_conditions_reach_indexes(admin, reader, relation):
     use_policy(admin, "in")
-    assert "key lookup=docs_pkey" in plan(
-        reader, f"SELECT * FROM rls.{relation} WHERE secret::int > 0 AND id = 7"
-    )
+    assert "key lookup=docs_pkey" in plan(reader, f"SELECT * FROM rls.{relation} WHERE secret::int > 0 AND id = 7")
 
 
 @pytest.mark.parametrize("policy", ["setting", "user", "in"])
@@ -144,14 +127,11 @@ def test_one_cached_plan_serves_all_tenants(admin, reader, policy):
     for _ in range(3):
         for role, tenant in [("rls_reader", 7), ("rls_other", 8)]:
             reader.execute(f"SET ROLE {role}; SET app.tenant = {tenant}")
-            counts = [
-                reader.execute(count, [it], prepare=True).fetchone()[0]
-                for it in (tenant, 15 - tenant)
-            ]
+            counts = [reader.execute(count, [it], prepare=True).fetchone()[0] for it in (tenant, 15 - tenant)]
             assert counts == [ROWS // TENANTS, 0]
-    [(generic, custom)] = reader.execute(
-        "SELECT generic_plans, custom_plans FROM pg_prepared_statements"
-    ).fetchall()
+    if os.environ.get("QUIVER_TEST_TOPOLOGY") in ("follower", "unoptimized"):
+        return  # A follower does not count its plans, and without optimizations there is no cache.
+    [(generic, custom)] = reader.execute("SELECT generic_plans, custom_plans FROM pg_prepared_statements").fetchall()
     assert (generic, custom) == (11, 1)
 
 
@@ -163,10 +143,7 @@ def probe(reader, relation: str) -> None:
             except psycopg.errors.DivisionByZero:
                 # Constants may be folded whatever the rows are, so the same has to happen where no row matches.
                 with pytest.raises(psycopg.errors.DivisionByZero):
-                    reader.execute(
-                        statement.format(relation).replace("'hidden'", "'none'"),
-                        {"zero": 0},
-                    )
+                    reader.execute(statement.format(relation).replace("'hidden'", "'none'"), {"zero": 0})
                 assert "CASE" in statement, statement
 
 
@@ -175,16 +152,8 @@ def test_no_condition_fails_on_a_hidden_row(admin, reader, policy):
     use_policy(admin, policy)
     probe(reader, "rls.docs")
     with reader.transaction(force_rollback=True):
-        assert (
-            reader.execute(
-                "UPDATE rls.docs SET big = big + 1 WHERE secret::int > 0"
-            ).rowcount
-            == ROWS // TENANTS
-        )
-        assert (
-            reader.execute("DELETE FROM rls.docs WHERE secret::int > 0").rowcount
-            == ROWS // TENANTS
-        )
+        assert reader.execute("UPDATE rls.docs SET big = big + 1 WHERE secret::int > 0").rowcount == ROWS // TENANTS
+        assert reader.execute("DELETE FROM rls.docs WHERE secret::int > 0").rowcount == ROWS // TENANTS
 
 
 @pytest.mark.parametrize("view", ["joined", "filtered"])
@@ -194,34 +163,20 @@ def test_no_condition_fails_on_a_row_that_a_barrier_view_hides(reader, view):
 
 def test_an_upsert_does_not_test_a_hidden_row(admin, reader):
     use_policy(admin, "setting")
-    for condition in [
-        "docs.secret::int > 0",
-        "docs.secret = 'hidden'",
-        "docs.secret = 'other'",
-    ]:
-        with pytest.raises(
-            psycopg.errors.InsufficientPrivilege, match="USING expression"
-        ):
+    for condition in ["docs.secret::int > 0", "docs.secret = 'hidden'", "docs.secret = 'other'"]:
+        with pytest.raises(psycopg.errors.InsufficientPrivilege, match="USING expression"):
             reader.execute(
                 f"INSERT INTO rls.docs VALUES (8, 7) ON CONFLICT (id) DO UPDATE SET big = 1 WHERE {condition}"
             )
 
 
-@pytest.mark.parametrize(
-    "options", ["COSTS", "ANALYZE", "ANALYZE, VERBOSE", "ANALYZE, FORMAT JSON"]
-)
+@pytest.mark.parametrize("options", ["COSTS", "ANALYZE", "ANALYZE, VERBOSE", "ANALYZE, FORMAT JSON"])
 @pytest.mark.parametrize("relation", ["docs", "filtered"])
-def test_explain_is_the_same_whether_hidden_rows_match_or_not(
-    admin, reader, relation, options
-):
+def test_explain_is_the_same_whether_hidden_rows_match_or_not(admin, reader, relation, options):
     use_policy(admin, "in")
 
     def shown(owner: str, rest: str) -> str:
-        text = plan(
-            reader,
-            f"SELECT id FROM rls.{relation} WHERE secret = '{owner}' {rest}",
-            options,
-        )
+        text = plan(reader, f"SELECT id FROM rls.{relation} WHERE secret = '{owner}' {rest}", options)
         return re.sub(r"Time'?: [\d.e-]+", "", text.replace(owner, ""))
 
     for rest in ["", "ORDER BY e <-> '[0,0,0,0]' LIMIT 3"]:

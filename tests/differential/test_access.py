@@ -56,30 +56,17 @@ class Client:
         if result.status == pq.ExecStatus.FATAL_ERROR:
             fields = pq.DiagnosticField
             state = result.error_field(fields.SQLSTATE).decode()
-            message = (
-                result.error_field(fields.MESSAGE_PRIMARY) if state in WORDED else b""
-            )
+            message = result.error_field(fields.MESSAGE_PRIMARY) if state in WORDED else b""
             # PostgreSQL uses both words for a table.
             message = message.replace(b"owner of relation", b"owner of table")
-            return (
-                state,
-                message,
-                result.error_field(fields.MESSAGE_DETAIL)
-                if state in DETAILED
-                else None,
-            )
-        rows = [
-            [result.get_value(i, j) for j in range(result.nfields)]
-            for i in range(result.ntuples)
-        ]
+            return (state, message, result.error_field(fields.MESSAGE_DETAIL) if state in DETAILED else None)
+        rows = [[result.get_value(i, j) for j in range(result.nfields)] for i in range(result.ntuples)]
         return result.command_status, sorted(rows + lines, key=repr)
 
     def attempts(self, role: str, text: str) -> list[tuple]:
         answers = []
         # A plan of EXPLAIN is not compared, only whether there is one.
-        for run in [self.run] * 2 + [
-            self.run if text.endswith("-- as text") else self.run_prepared
-        ] * 2:
+        for run in [self.run] * 2 + [self.run if text.endswith("-- as text") else self.run_prepared] * 2:
             self.run(f"BEGIN; SET LOCAL ROLE {role}")
             answer = run(text)
             answers.append(answer[:1] if answer[0] == b"EXPLAIN" else answer)
@@ -94,9 +81,7 @@ def client_of(server: servers.Server):
         for role in ROLES:
             admin.execute(f"CREATE ROLE {role}")
         try:
-            with psycopg.connect(
-                dataclasses.replace(server, database=DATABASE).url(), autocommit=True
-            ) as connection:
+            with psycopg.connect(dataclasses.replace(server, database=DATABASE).url(), autocommit=True) as connection:
                 connection.execute("CREATE EXTENSION IF NOT EXISTS vector")
                 connection.execute(f"GRANT CREATE ON SCHEMA public TO {ROLES[0]}")
                 yield Client(connection)
@@ -120,15 +105,8 @@ def test_the_same_is_allowed_and_refused(reference, tested, script):
                 roles = text.split()[2:]
             elif text and not text.startswith("--"):
                 for role in roles or [None]:
-                    expected, found = (
-                        it.attempts(role, text) if role else [it.run(text)]
-                        for it in (theirs, ours)
-                    )
-                    wrong = [
-                        (at, one, other)
-                        for at, (one, other) in enumerate(zip(expected, found))
-                        if one != other
-                    ]
+                    expected, found = (it.attempts(role, text) if role else [it.run(text)] for it in (theirs, ours))
+                    wrong = [(at, one, other) for at, (one, other) in enumerate(zip(expected, found)) if one != other]
                     for at, one, other in wrong[:1]:
                         differences.append(
                             f"{number} as {role}, run {at}: {text}\n  PostgreSQL: {one}\n  Quiver: {other}"
