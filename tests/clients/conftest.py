@@ -16,8 +16,9 @@ def empty_database(admin):
     admin.execute("CREATE EXTENSION IF NOT EXISTS vector")
     for kind, schema, name in admin.execute(
         "SELECT c.relkind::text, n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace "
-        "WHERE n.nspname NOT IN ('pg_catalog', 'information_schema', 'pg_toast') AND c.relkind IN ('r', 'S') ORDER BY 1 DESC"
+        "WHERE n.nspname NOT IN ('pg_catalog', 'information_schema', 'pg_toast') AND c.relkind IN ('r', 'p', 'S') "
+        "ORDER BY 1 DESC"
     ).fetchall():
         # Dropping a table drops the sequences that it owns.
-        what = "TABLE" if kind == "r" else "SEQUENCE"
+        what = "SEQUENCE" if kind == "S" else "TABLE"
         admin.execute(f'DROP {what} IF EXISTS "{schema}"."{name}" CASCADE')

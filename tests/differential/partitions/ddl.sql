@@ -155,3 +155,16 @@ CREATE INDEX i ON ONLY t2 (a); CREATE INDEX x ON t2x (a); CREATE INDEX d ON t2d 
 CREATE INDEX i ON ONLY t2 (a); CREATE INDEX x ON t2x (b); ALTER INDEX i ATTACH PARTITION x
 ALTER TABLE ONLY t2 ADD UNIQUE (b); ALTER TABLE ONLY t2x ADD UNIQUE (b); ALTER INDEX t2_b_key ATTACH PARTITION t2x_b_key; SELECT * FROM keys
 -- end
+CREATE TYPE mood AS ENUM ('a', 'c')
+CREATE TABLE moods (m mood) PARTITION BY RANGE (m)
+CREATE TABLE moods_1 PARTITION OF moods FOR VALUES FROM ('a') TO ('c')
+ALTER TYPE mood ADD VALUE 'b' BEFORE 'c'
+ALTER TYPE mood RENAME VALUE 'a' TO 'z'
+INSERT INTO moods VALUES ('b'), ('z')
+SELECT m, pg_get_expr(relpartbound, oid) FROM moods, pg_class WHERE m >= 'b' AND oid = moods.tableoid
+ALTER TABLE t ADD m mood
+ALTER TABLE plain ADD m mood
+ALTER TABLE t ATTACH PARTITION plain FOR VALUES FROM (20) TO (30)
+DROP TYPE mood CASCADE
+SELECT * FROM shape
+SELECT to_regclass('moods'), to_regclass('moods_1')

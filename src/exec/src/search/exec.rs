@@ -119,18 +119,25 @@ impl VectorTopKExec {
         memory: &Arc<dyn MemoryPool>,
         run: impl Fn(&Arc<dyn ExecutionPlan>) -> Result<Option<Vec<RecordBatch>>>,
     ) -> Result<Option<Vec<RecordBatch>>> {
-        if !self.pace.is_quick() || !self.search.is_local(statement).map_err(to_datafusion)? {
+        if !self.pace.is_quick() {
             return Ok(None);
         }
-        let began = Moment::now();
-        let find = |search: &Search| search.rows(statement, memory, None, self.outputs.fetched());
+        let (began, fetched) = (Moment::now(), self.outputs.fetched());
         let rows = match &self.search.members {
-            None => find(&self.search)?,
+            None => {
+                let groups = self.search.groups(statement).map_err(to_datafusion)?;
+                if !groups.iter().all(|group| group.is_local(statement)) {
+                    return Ok(None);
+                }
+                self.search.rows_of(&groups, statement, memory, None, fetched)?
+            }
+            Some(_) if !self.search.is_local(statement).map_err(to_datafusion)? => return Ok(None),
             Some((members, _)) => {
                 let Some(batches) = run(&members.plan)? else { return Ok(None) };
-                let memory = MemoryConsumer::new("VectorTopK members").register(memory);
-                let values = batches.iter().map(|batch| members.values(batch, &memory));
-                find(&self.search.clone().among(&values.collect::<Result<Vec<_>>>()?)?)?
+                let reserved = MemoryConsumer::new("VectorTopK members").register(memory);
+                let values = batches.iter().map(|batch| members.values(batch, &reserved));
+                let search = self.search.clone().among(&values.collect::<Result<Vec<_>>>()?)?;
+                search.rows(statement, memory, None, fetched)?
             }
         };
         let rows = self.outputs.evaluate(&rows, &self.schema())?;

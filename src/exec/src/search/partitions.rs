@@ -15,7 +15,7 @@ use arrow::record_batch::RecordBatch;
 use quiver_base::Result;
 use quiver_cluster::{Index, IndexMethod, Table};
 use quiver_index::VectorIndexKind;
-use quiver_storage::{PartitionLayout, Snapshot};
+use quiver_storage::PartitionLayout;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -28,32 +28,21 @@ pub(super) struct ShardGroup<'a> {
 }
 
 impl Search {
-    /// The snapshots that the search reads.
-    pub(super) fn snapshots(&self, statement: &dyn Statement) -> Result<Vec<Arc<Snapshot>>> {
-        let table = &self.source.table;
-        if !table.is_partitioned() {
-            return statement.snapshots(table);
+    /// The groups that this execution searches.
+    pub(super) fn groups(&self, statement: &dyn Statement) -> Result<Vec<ShardGroup<'_>>> {
+        if self.source.table.is_partitioned() {
+            return self.partition_groups(statement);
         }
-        let predicate = self.predicate.as_ref().map(|it| it.resolved(statement)).transpose()?;
-        let mut snapshots = Vec::new();
-        for partition in prune(statement, table, predicate.as_ref(), &[]) {
-            snapshots.extend(statement.snapshots(&partition.table)?);
-        }
-        Ok(snapshots)
-    }
-
-    /// The only group of a table that is not partitioned.
-    pub(super) fn whole_table(&self, statement: &dyn Statement) -> Result<ShardGroup<'_>> {
-        Ok(ShardGroup {
+        Ok(vec![ShardGroup {
             source: Cow::Borrowed(&self.source),
             view: TableView::new(statement, &self.source.table)?,
             predicate: self.predicate.clone(),
             null_predicate: self.null_predicate.clone(),
-        })
+        }])
     }
 
     /// The groups of the partitions that have rows and that the filter allows in this execution.
-    pub(super) fn partition_groups(&self, statement: &dyn Statement) -> Result<Vec<ShardGroup<'_>>> {
+    fn partition_groups(&self, statement: &dyn Statement) -> Result<Vec<ShardGroup<'_>>> {
         let (root, columns) = (&self.source.table, &self.source.table_columns);
         let binding = Binding::new(columns, self.predicate.as_ref(), statement)?;
         let nulls = self.null_predicate.as_ref().map(|it| it.resolved(statement)).transpose()?;
@@ -96,6 +85,14 @@ impl Search {
 }
 
 impl ShardGroup<'_> {
+    /// Whether the group is searched on this machine, in memory or in local files.
+    pub(super) fn is_local(&self, statement: &dyn Statement) -> bool {
+        let snapshots = || self.view.shards.iter().map(|(_, snapshot)| snapshot);
+        let nodes = statement.query_nodes();
+        !nodes.is_some_and(|(nodes, mode)| nodes.spreads(&snapshots().cloned().collect::<Vec<_>>(), mode))
+            && snapshots().all(|snapshot| snapshot.is_local())
+    }
+
     /// Adds the shards of a further partition.
     fn add(&mut self, partition: &Table, view: TableView, index: Option<&ChosenIndex>) {
         let own = &mut self.view;

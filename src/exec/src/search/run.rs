@@ -48,9 +48,7 @@ impl Search {
         if self.members.is_some() && self.source.table.is_partitioned() {
             return Ok(false);
         }
-        let snapshots = self.snapshots(statement)?;
-        let is_spread = statement.query_nodes().is_some_and(|(nodes, mode)| nodes.spreads(&snapshots, mode));
-        Ok(!is_spread && snapshots.iter().all(|snapshot| snapshot.is_local()))
+        Ok(self.groups(statement)?.iter().all(|group| group.is_local(statement)))
     }
 
     /// This search with the `values` of its subquery as a part of its filters.
@@ -75,15 +73,19 @@ impl Search {
         metrics: Option<&SearchMetrics>,
         fetched: &[usize],
     ) -> Result<RecordBatch> {
+        self.rows_of(&self.groups(statement).map_err(to_datafusion)?, statement, memory, metrics, fetched)
+    }
+
+    /// As [`Self::rows`], for a caller that has the [groups](Self::groups) already.
+    pub(super) fn rows_of(
+        &self,
+        groups: &[ShardGroup<'_>],
+        statement: &dyn Statement,
+        memory: &Arc<dyn MemoryPool>,
+        metrics: Option<&SearchMetrics>,
+        fetched: &[usize],
+    ) -> Result<RecordBatch> {
         statement.check_cancel().map_err(to_datafusion)?;
-        let (whole, partitions);
-        let groups: &[ShardGroup<'_>] = if self.source.table.is_partitioned() {
-            partitions = self.partition_groups(statement).map_err(to_datafusion)?;
-            &partitions
-        } else {
-            whole = [self.whole_table(statement).map_err(to_datafusion)?];
-            &whole
-        };
         let memory = MemoryConsumer::new("VectorTopK").register(memory);
         let hits = groups.iter().map(|group| self.wanted.k.min(group.view.row_count() as usize));
         memory.try_grow(hits.sum::<usize>() * HIT_BYTES)?;

@@ -92,7 +92,10 @@ impl Dependents {
         ctx.notices.push(cascades(all.into_iter().map(|(what, _)| what).collect()));
         let said = ctx.notices.len();
         drop_views(ctx, &self.views).await?;
-        for dependent in self.objects {
+        // Tables go first: the key of a partition may keep its parent from dropping a column.
+        let (tables, parts): (Vec<_>, Vec<_>) =
+            self.objects.into_iter().partition(|it| it.what.starts_with("table "));
+        for dependent in tables.into_iter().chain(parts) {
             let parsed = quiver_parser::parse(&dependent.dropped_by)?.pop().map(|parsed| parsed.statement);
             let Some(Statement::Ddl(statement)) = parsed else { continue };
             match &*statement {
@@ -118,30 +121,43 @@ fn of_table(
     let mut push = |what: String, of: &str, dropped_by: String| {
         found.push(Dependent { what, of: of.to_owned(), dropped_by });
     };
+    let mut is_needed_by_key = super::partitions::key_columns(table)
+        .any(|id| of_type(&table.columns[usize::from(id.0) - 1]).is_some());
+    for text in table.partition_keys().iter().filter_map(|key| key.expression.as_ref()) {
+        is_needed_by_key |= names_type(database, name, &text.sql)?;
+    }
+    if is_needed_by_key {
+        push(format!("table {}", table.name), name, format!("DROP TABLE IF EXISTS {full} CASCADE"));
+        return Ok(found);
+    }
+    // A partition loses its columns, and the constraints and indexes that it inherits, with its parent.
     for column in table.columns.iter().filter(|column| !column.dropped) {
+        if table.partition_of.is_some() && (of_type(column).is_some() || column.generated.is_some()) {
+            continue;
+        }
         let quoted = quote_ident(&column.name);
         let what = format!("column {} of table {}", column.name, table.name);
         let is_named =
             |sql: &Option<String>| sql.as_ref().map_or(Ok(false), |sql| names_type(database, name, sql));
         if let Some(ty) = of_type(column) {
-            push(what, &ty, format!("ALTER TABLE {full} DROP COLUMN IF EXISTS {quoted} CASCADE"));
+            push(what, &ty, format!("ALTER TABLE IF EXISTS {full} DROP COLUMN IF EXISTS {quoted} CASCADE"));
         } else if is_named(&column.generated)? {
-            push(what, name, format!("ALTER TABLE {full} DROP COLUMN IF EXISTS {quoted} CASCADE"));
+            push(what, name, format!("ALTER TABLE IF EXISTS {full} DROP COLUMN IF EXISTS {quoted} CASCADE"));
         } else if is_named(&column.default.as_ref().map(|default| default.sql.clone()))? {
-            let dropped_by = format!("ALTER TABLE {full} ALTER COLUMN {quoted} DROP DEFAULT");
+            let dropped_by = format!("ALTER TABLE IF EXISTS {full} ALTER COLUMN {quoted} DROP DEFAULT");
             push(format!("default value for {what}"), name, dropped_by);
         }
     }
-    for constraint in &table.constraints {
+    for constraint in table.constraints.iter().filter(|it| table.parent_constraint(it.id).is_none()) {
         if let ConstraintKind::Check { sql, .. } = &constraint.kind
             && names_type(database, name, sql)?
         {
             let quoted = quote_ident(&constraint.name);
             let what = format!("constraint {} on table {}", constraint.name, table.name);
-            push(what, name, format!("ALTER TABLE {full} DROP CONSTRAINT IF EXISTS {quoted}"));
+            push(what, name, format!("ALTER TABLE IF EXISTS {full} DROP CONSTRAINT IF EXISTS {quoted}"));
         }
     }
-    for index in &table.indexes {
+    for index in table.indexes.iter().filter(|it| table.parent_index(it.id).is_none()) {
         let texts = index.columns.iter().filter_map(|key| key.expression.as_ref()).chain(&index.predicate);
         let named = texts.map(|text| names_type(database, name, &text.sql)).collect::<Result<Vec<_>>>()?;
         if named.contains(&true) {

@@ -10,7 +10,7 @@ mod key;
 
 pub(super) use alter::alter_tree;
 pub(super) use attach::{attach_index, partition_of};
-pub(super) use key::partition_by;
+pub(super) use key::{key_columns, partition_by};
 
 use super::changes::Changes;
 use super::constraint::TableMaker;
@@ -301,7 +301,7 @@ async fn has_stray_row(ctx: &mut StatementContext<'_>, leaf: TableId) -> Result<
     ctx.txn.delete_expired(leaf).await?;
     let mut keys = BTreeSet::new();
     for parent in database.ancestors(leaf) {
-        keys.extend(key::key_columns(parent).map(|id| parent.columns[usize::from(id.0) - 1].name.as_str()));
+        keys.extend(key_columns(parent).map(|id| parent.columns[usize::from(id.0) - 1].name.as_str()));
     }
     let binder = Binder::of_newest(ctx);
     let (constraint, scan) = (PartitionConstraint::new(&binder, leaf)?, binder.scan(leaf)?);

@@ -113,7 +113,9 @@ pub(crate) async fn execute(
     if options.analyze && head.is_some() {
         return Err(Error::unsupported("EXPLAIN ANALYZE of a statement that writes"));
     }
-    let explained = explain(ctx, options, logical, params, types).await?;
+    // Scans describe their partitions by the binder's catalog, so it must outlive the rendering.
+    let binder = Binder::new(ctx, &[]);
+    let explained = explain(ctx, &binder, options, logical, params, types).await?;
     let text: Vec<String> = if options.json {
         vec![serde_json::to_string_pretty(&explained.json(head.as_deref())).unwrap_or_default()]
     } else {
@@ -142,12 +144,12 @@ struct Explained {
 
 async fn explain(
     ctx: &StatementContext<'_>,
+    binder: &Binder,
     options: &ExplainOptions,
     logical: Option<&LogicalPlan>,
     params: &[ParamValue],
     types: &[SqlType],
 ) -> Result<Explained> {
-    let binder = Binder::new(ctx, &[]);
     let mut explained = Explained {
         nodes: None,
         inner: Vec::new(),
@@ -161,7 +163,7 @@ async fn explain(
         answered_by: Some((ctx.cluster.own_number(), ctx.cluster.is_serving())).filter(|(node, _)| *node > 0),
     };
     let Some(logical) = logical else { return Ok(explained) };
-    run(&binder, logical, params, types, &mut explained).await?;
+    run(binder, logical, params, types, &mut explained).await?;
     Ok(explained)
 }
 

@@ -26,8 +26,8 @@ const HIDDEN: [&str; 9] = [
     "aggr=[]",
     "skip=0",
 ];
-/// Details that are never cut: they name indexes.
-const KEPT: [&str; 5] = ["in order of=", "rows by=", "key lookup=", "index=", "join keys="];
+/// Details that are never cut: they name indexes or count partitions.
+const KEPT: [&str; 6] = ["partitions=", "in order of=", "rows by=", "key lookup=", "index=", "join keys="];
 /// Details that are the first to be cut.
 const LEAST: [&str; 3] = ["columns=", "output=", "metric="];
 

@@ -113,7 +113,7 @@ impl Pruner<'_> {
     }
 }
 
-/// The partitions of a scan or a search as EXPLAIN shows them: `, partitions=2 of 12 [a, b]`.
+/// The partitions of a scan or a search as EXPLAIN shows them: `, partitions=2 of 12, selected=[a, b]`.
 pub(crate) struct PrunedNames {
     /// `None` if the filter waits for a value that only the execution has.
     pub(crate) selected: Option<Vec<Selected>>,
@@ -142,7 +142,7 @@ impl fmt::Display for PrunedNames {
         if (1..=NAMES_SHOWN_MAX).contains(&selected.len()) {
             write!(
                 f,
-                " [{}]",
+                ", selected=[{}]",
                 selected.iter().map(|it| it.table.name.as_str()).collect::<Vec<_>>().join(", ")
             )?;
         }

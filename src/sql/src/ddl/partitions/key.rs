@@ -115,7 +115,7 @@ fn check_type(ty: &SqlType, strategy: PartitionStrategy) -> Result<()> {
 }
 
 /// The columns that a table's partition key reads.
-pub(super) fn key_columns(table: &Table) -> impl Iterator<Item = ColumnId> {
+pub(in crate::ddl) fn key_columns(table: &Table) -> impl Iterator<Item = ColumnId> {
     let of_key =
         |key: &KeyColumn| key.expression.as_ref().map_or(vec![key.column], |text| text.columns.clone());
     table.partition_keys().iter().flat_map(of_key)
