@@ -50,9 +50,7 @@ def plan(db: psycopg.Connection, sql: str, *values) -> str:
     return "\n".join(column(db, f"EXPLAIN VERBOSE {sql}", *values))
 
 
-def after_commit(
-    db: psycopg.Connection, first: str, other: psycopg.Connection, second: str
-) -> psycopg.Cursor:
+def after_commit(db: psycopg.Connection, first: str, other: psycopg.Connection, second: str) -> psycopg.Cursor:
     """Runs `second` while the transaction of `first` is open, which commits once `second` waits for it."""
     with concurrent.futures.ThreadPoolExecutor() as pool:
         with db.transaction():
@@ -70,25 +68,16 @@ def test_explain_names_the_partitions_that_are_read(db):
         ("tenant = current_setting('app.tenant')::int", "1 of 3, selected=[docs_2]"),
         ("id > 5", "3 of 3"),
     ]:
-        assert f"partitions={shown}" in plan(
-            db, f"SELECT * FROM docs WHERE {condition}"
-        )
+        assert f"partitions={shown}" in plan(db, f"SELECT * FROM docs WHERE {condition}")
         searched = plan(db, NEAREST.format(condition))
         assert f"partitions={shown}" in searched and searched.count("VectorTopK") == 1
     assert "selected=[docs_2]" in plan(db, NEAREST.format("tenant = %s"), 2)
-    assert "key lookup=docs_pkey" in plan(
-        db, "SELECT * FROM docs WHERE tenant = 2 AND id = 1"
-    )
-    assert "partitions=1 of 3" in "".join(
-        column(db, f"EXPLAIN {NEAREST.format('tenant = 1')}")
-    )
+    assert "key lookup=docs_pkey" in plan(db, "SELECT * FROM docs WHERE tenant = 2 AND id = 1")
+    assert "partitions=1 of 3" in "".join(column(db, f"EXPLAIN {NEAREST.format('tenant = 1')}"))
 
 
 def test_a_cached_plan_prunes_at_each_execution(db, other):
-    by_parameter, by_setting = (
-        NEAREST.format(f"tenant = {it}")
-        for it in ["%s", "current_setting('app.tenant')::int"]
-    )
+    by_parameter, by_setting = (NEAREST.format(f"tenant = {it}") for it in ["%s", "current_setting('app.tenant')::int"])
 
     def check(expected: dict[int, list[int]]) -> None:
         for tenant in [*expected] * 8:
@@ -97,25 +86,17 @@ def test_a_cached_plan_prunes_at_each_execution(db, other):
             assert column(db, by_setting, prepare=True) == expected[tenant]
 
     check({1: [99, 102, 96], 2: [100, 103, 97], 3: [101, 98, 104], 4: []})
-    other.execute(
-        "CREATE TABLE docs_4 PARTITION OF docs FOR VALUES IN (4); INSERT INTO docs VALUES (4, 7, '[0,0]')"
-    )
+    other.execute("CREATE TABLE docs_4 PARTITION OF docs FOR VALUES IN (4); INSERT INTO docs VALUES (4, 7, '[0,0]')")
     other.execute("ALTER TABLE docs DETACH PARTITION docs_2; TRUNCATE docs_1")
     check({1: [], 2: [], 3: [101, 98, 104], 4: [7]})
 
 
 def test_a_prepared_insert_follows_the_bounds(db, other):
-    into = (
-        "INSERT INTO {} (tenant, id) VALUES (4, %s) RETURNING tableoid::regclass::text"
-    )
+    into = "INSERT INTO {} (tenant, id) VALUES (4, %s) RETURNING tableoid::regclass::text"
     for id_ in range(8):
         assert column(db, into.format("docs"), id_, prepare=True) == ["docs_rest"]
-        assert column(db, into.format("docs_rest"), -1 - id_, prepare=True) == [
-            "docs_rest"
-        ]
-    other.execute(
-        "DELETE FROM docs WHERE tenant = 4; CREATE TABLE docs_4 PARTITION OF docs FOR VALUES IN (4)"
-    )
+        assert column(db, into.format("docs_rest"), -1 - id_, prepare=True) == ["docs_rest"]
+    other.execute("DELETE FROM docs WHERE tenant = 4; CREATE TABLE docs_4 PARTITION OF docs FOR VALUES IN (4)")
     assert column(db, into.format("docs"), 1, prepare=True) == ["docs_4"]
     with pytest.raises(psycopg.errors.CheckViolation):
         column(db, into.format("docs_rest"), 2, prepare=True)
@@ -124,9 +105,7 @@ def test_a_prepared_insert_follows_the_bounds(db, other):
 def test_copy_routes_rows_and_checks_bounds(db):
     with db.cursor().copy("COPY docs (tenant, id) FROM STDIN") as copy:
         copy.write("".join(f"{i % 4}\t{i}\n" for i in range(1000, 21_000)))
-    counts = db.execute(
-        "SELECT tableoid::regclass::text, count(*) FROM docs WHERE id >= 1000 GROUP BY 1 ORDER BY 1"
-    )
+    counts = db.execute("SELECT tableoid::regclass::text, count(*) FROM docs WHERE id >= 1000 GROUP BY 1 ORDER BY 1")
     assert counts.fetchall() == [
         ("docs_1", 5000),
         ("docs_2", 5000),
@@ -144,16 +123,12 @@ def test_copy_routes_rows_and_checks_bounds(db):
 def test_a_new_partition_waits_for_rows_on_their_way_to_the_default(db, other, table):
     insert = f"INSERT INTO {table} (tenant, id) VALUES (4, 1)"
     with pytest.raises(psycopg.errors.CheckViolation):
-        after_commit(
-            db, insert, other, "CREATE TABLE docs_4 PARTITION OF docs FOR VALUES IN (4)"
-        )
+        after_commit(db, insert, other, "CREATE TABLE docs_4 PARTITION OF docs FOR VALUES IN (4)")
 
 
 def test_a_waiting_insert_sees_the_new_partition(db, other):
     create = "CREATE TABLE docs_{0} PARTITION OF docs FOR VALUES IN ({0})"
-    insert = (
-        "INSERT INTO docs (tenant, id) VALUES (4, 1) RETURNING tableoid::regclass::text"
-    )
+    insert = "INSERT INTO docs (tenant, id) VALUES (4, 1) RETURNING tableoid::regclass::text"
     assert after_commit(db, create.format(4), other, insert).fetchall() == [("docs_4",)]
     with pytest.raises(psycopg.errors.CheckViolation):
         after_commit(
@@ -179,9 +154,7 @@ def test_attach_waits_for_writers_of_the_table(db, other):
 
 
 def test_a_waiting_insert_sees_that_its_partition_was_emptied(db, other):
-    after_commit(
-        db, "TRUNCATE docs_1", other, "INSERT INTO docs (tenant, id) VALUES (1, 3)"
-    )
+    after_commit(db, "TRUNCATE docs_1", other, "INSERT INTO docs (tenant, id) VALUES (1, 3)")
     assert column(db, "SELECT id FROM docs WHERE tenant = 1") == [3]
 
 
@@ -199,9 +172,7 @@ def test_a_waiting_update_sees_the_newest_row(db, other):
 
 def test_a_waiting_update_follows_a_row_that_has_moved(db, other):
     update = "UPDATE docs SET v = NULL WHERE id = 1 RETURNING tenant"
-    assert after_commit(
-        db, "UPDATE docs SET tenant = 1 WHERE id = 1", other, update
-    ).fetchall() == [(1,)]
+    assert after_commit(db, "UPDATE docs SET tenant = 1 WHERE id = 1", other, update).fetchall() == [(1,)]
 
 
 def test_rows_stay_within_their_bounds_while_partitions_come_and_go(server, db):
@@ -257,9 +228,7 @@ def test_a_tree_survives_a_restart_and_a_backup(tmp_path: pathlib.Path):
     ):
         db.execute(f"CREATE EXTENSION IF NOT EXISTS vector; {TREE}")
         db.execute("CHECKPOINT")
-        db.execute(
-            "CREATE TABLE docs_4 PARTITION OF docs FOR VALUES IN (4); UPDATE docs SET tenant = 4 WHERE id = 100"
-        )
+        db.execute("CREATE TABLE docs_4 PARTITION OF docs FOR VALUES IN (4); UPDATE docs SET tenant = 4 WHERE id = 100")
         db.execute(f"BACKUP TO '{tmp_path}/backup'")
         rows = db.execute(everything.format("docs")).fetchall()
     with (
@@ -269,19 +238,9 @@ def test_a_tree_survives_a_restart_and_a_backup(tmp_path: pathlib.Path):
         assert db.execute(everything.format("docs")).fetchall() == rows
         assert column(db, NEAREST.format("tenant IN (2, 4)")) == [100, 103, 97]
         db.execute("DROP TABLE docs")
-        assert (
-            db.execute(
-                f"RESTORE TABLE docs FROM '{tmp_path}/backup' AS whole"
-            ).statusmessage
-            == "RESTORE 300"
-        )
+        assert db.execute(f"RESTORE TABLE docs FROM '{tmp_path}/backup' AS whole").statusmessage == "RESTORE 300"
         assert db.execute(everything.format("whole")).fetchall() == rows
-        assert (
-            db.execute(
-                f"RESTORE TABLE docs_2 FROM '{tmp_path}/backup' AS part"
-            ).statusmessage
-            == "RESTORE 99"
-        )
+        assert db.execute(f"RESTORE TABLE docs_2 FROM '{tmp_path}/backup' AS part").statusmessage == "RESTORE 99"
         kinds = "SELECT relkind::text, relispartition FROM pg_class WHERE relname IN ('whole', 'part')"
         assert db.execute(kinds).fetchall() == [("r", False)] * 2
 
@@ -299,9 +258,7 @@ def test_one_search_of_several_partitions_spreads_over_query_nodes():
             ("SELECT sum(id) FROM docs WHERE tenant IN (1, 3)", [30_200]),
         ]:
             deadline = time.monotonic() + 30
-            while "query node" not in (
-                shown := "\n".join(column(db, f"EXPLAIN ANALYZE {query}"))
-            ):
+            while "query node" not in (shown := "\n".join(column(db, f"EXPLAIN ANALYZE {query}"))):
                 assert time.monotonic() < deadline, shown
                 time.sleep(0.1)
             assert column(db, query) == expected

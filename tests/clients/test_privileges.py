@@ -38,7 +38,13 @@ def test_what_a_role_may_not_do_in_full_is_a_warning(connect):
     connect().execute("GRANT SELECT ON t TO alice WITH GRANT OPTION")
     alice, warnings = connect("alice"), []
     alice.add_notice_handler(lambda notice: warnings.append((notice.sqlstate, notice.message_primary)))
-    for statement in ["GRANT SELECT, INSERT ON t TO bob", "GRANT DELETE ON t TO bob", "REVOKE DELETE ON t FROM bob", "VACUUM t", "ANALYZE t"]:
+    for statement in [
+        "GRANT SELECT, INSERT ON t TO bob",
+        "GRANT DELETE ON t TO bob",
+        "REVOKE DELETE ON t FROM bob",
+        "VACUUM t",
+        "ANALYZE t",
+    ]:
         alice.execute(statement)
     assert warnings == [
         ("01007", 'not all privileges were granted for "t"'),

@@ -52,16 +52,9 @@ class Client:
 
 def answer(result: pq.PGresult, text: str) -> tuple:
     if result.status == pq.ExecStatus.FATAL_ERROR:
-        message = (
-            None
-            if text.endswith("-- SQLSTATE only")
-            else result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY)
-        )
+        message = None if text.endswith("-- SQLSTATE only") else result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY)
         return result.error_field(pq.DiagnosticField.SQLSTATE), message
-    rows = [
-        [result.get_value(i, j) for j in range(result.nfields)]
-        for i in range(result.ntuples)
-    ]
+    rows = [[result.get_value(i, j) for j in range(result.nfields)] for i in range(result.ntuples)]
     return result.command_status, rows if "ORDER BY" in text else sorted(rows, key=repr)
 
 
@@ -70,12 +63,8 @@ def client_of(server: servers.Server) -> Iterator[Client]:
     with psycopg.connect(server.url(), autocommit=True) as admin:
         admin.execute(f"CREATE DATABASE {DATABASE}")
         try:
-            with psycopg.connect(
-                dataclasses.replace(server, database=DATABASE).url(), autocommit=True
-            ) as connection:
-                connection.execute(
-                    "CREATE EXTENSION IF NOT EXISTS vector; SET timezone = 'UTC'"
-                )
+            with psycopg.connect(dataclasses.replace(server, database=DATABASE).url(), autocommit=True) as connection:
+                connection.execute("CREATE EXTENSION IF NOT EXISTS vector; SET timezone = 'UTC'")
                 yield Client(connection)
         finally:
             admin.execute(f"DROP DATABASE {DATABASE} WITH (FORCE)")
@@ -90,9 +79,7 @@ def steps(script: pathlib.Path) -> Iterator[tuple[str, str, bool]]:
         elif text == "-- end":
             yield from ((f"{number}", text, True) for number, text in tried)
             yield f"{number}", "VACUUM", False
-            yield from (
-                (f"{number}, in segments", text, True) for number, text in tried
-            )
+            yield from ((f"{number}, in segments", text, True) for number, text in tried)
             tried = None
         elif not text or text.startswith("--"):
             continue
@@ -113,15 +100,8 @@ def test_answers_are_those_of_postgresql(reference, tested, script):
     differences = {}
     with client_of(servers.at(reference.url)) as theirs, client_of(tested) as ours:
         for place, text, is_tried in steps(script):
-            expected, found = (
-                it.attempts(text) if is_tried else [it.run(text)]
-                for it in (theirs, ours)
-            )
-            assert (
-                is_tried
-                or isinstance(expected[0][1], list)
-                or text.endswith("-- fails")
-            ), f"{text}: {expected}"
+            expected, found = (it.attempts(text) if is_tried else [it.run(text)] for it in (theirs, ours))
+            assert is_tried or isinstance(expected[0][1], list) or text.endswith("-- fails"), f"{text}: {expected}"
             for run, (one, other) in enumerate(zip(expected, found, strict=True)):
                 if one != other:
                     shown = f"line {place}, run {run}: {text}\n  PostgreSQL: {one!s:.600}\n  Quiver: {other!s:.600}"
@@ -156,17 +136,11 @@ def random_bounds(rng: random.Random, types: dict[str, str]) -> tuple[str, list[
     keys = rng.sample(sorted(types), 1 if strategy == "LIST" else rng.randint(1, 2))
     values = [[f"'{it}'" for it in VALUES[types[key]]] for key in keys]
     if strategy == "HASH":
-        bounds = [
-            f"FOR VALUES WITH (MODULUS {m}, REMAINDER {r})"
-            for m, r in [(2, 0), (4, 1), (4, 3)]
-        ]
+        bounds = [f"FOR VALUES WITH (MODULUS {m}, REMAINDER {r})" for m, r in [(2, 0), (4, 1), (4, 3)]]
     elif strategy == "LIST":
         listed = rng.sample([*values[0], "NULL"], 6)
         bounds = [
-            *(
-                f"FOR VALUES IN ({', '.join(it)})"
-                for it in [listed[:1], listed[1:3], listed[3:]]
-            ),
+            *(f"FOR VALUES IN ({', '.join(it)})" for it in [listed[:1], listed[1:3], listed[3:]]),
             "DEFAULT",
         ]
     else:
@@ -176,9 +150,7 @@ def random_bounds(rng: random.Random, types: dict[str, str]) -> tuple[str, list[
             *itertools.product(values[0], *later),
             ("MAXVALUE",) * len(keys),
         ]
-        chosen = [
-            ", ".join(edges[at]) for at in sorted(rng.sample(range(len(edges)), 5))
-        ]
+        chosen = [", ".join(edges[at]) for at in sorted(rng.sample(range(len(edges)), 5))]
         ranges = rng.sample(list(itertools.pairwise(chosen)), 3)
         bounds = [
             *(f"FOR VALUES FROM ({low}) TO ({high})" for low, high in ranges),
@@ -190,9 +162,7 @@ def random_bounds(rng: random.Random, types: dict[str, str]) -> tuple[str, list[
 def random_condition(rng: random.Random, types: dict[str, str], depth: int = 2) -> str:
     if depth and rng.random() < 0.6:
         one, other = (random_condition(rng, types, depth - 1) for _ in range(2))
-        return rng.choice(
-            [f"({one} AND {other})"] * 3 + [f"({one} OR {other})", f"NOT ({one})"]
-        )
+        return rng.choice([f"({one} AND {other})"] * 3 + [f"({one} OR {other})", f"NOT ({one})"])
     key = rng.choice(sorted(types))
     one, other = (f"'{it}'" for it in rng.choices(VALUES[types[key]], k=2))
     compared = f"{key} {rng.choice(['=', '=', '<', '<=', '>', '>=', '<>'])} {one}"
@@ -214,38 +184,24 @@ def test_pruning_loses_no_row(request, reference, quiver):
     ):
         for _ in range(TREES):
             types = {name: rng.choice(sorted(VALUES)) for name in "ab"}
-            (top, bounds), (below, lower_bounds) = (
-                random_bounds(rng, types) for _ in range(2)
-            )
+            (top, bounds), (below, lower_bounds) = (random_bounds(rng, types) for _ in range(2))
             divided = rng.randrange(len(bounds))
             setup = [
                 "DROP TABLE IF EXISTS t",
                 f"CREATE TABLE t (a {types['a']}, b {types['b']}) {top}",
             ]
             setup += [
-                f"CREATE TABLE t{at} PARTITION OF t {it} {below * (at == divided)}"
-                for at, it in enumerate(bounds)
+                f"CREATE TABLE t{at} PARTITION OF t {it} {below * (at == divided)}" for at, it in enumerate(bounds)
             ]
-            setup += [
-                f"CREATE TABLE u{at} PARTITION OF t{divided} {it}"
-                for at, it in enumerate(lower_bounds)
-            ]
-            rows = itertools.product(
-                *([*(f"'{it}'" for it in VALUES[ty]), "NULL"] for ty in types.values())
-            )
-            setup.append(
-                f"INSERT INTO t VALUES {', '.join(f'({a}, {b})' for a, b in rows)}"
-            )
+            setup += [f"CREATE TABLE u{at} PARTITION OF t{divided} {it}" for at, it in enumerate(lower_bounds)]
+            rows = itertools.product(*([*(f"'{it}'" for it in VALUES[ty]), "NULL"] for ty in types.values()))
+            setup.append(f"INSERT INTO t VALUES {', '.join(f'({a}, {b})' for a, b in rows)}")
             made = "; ".join(setup)
-            assert ours.run(made) == theirs.run(made) and isinstance(
-                theirs.run("TABLE t")[1], list
-            ), made
+            assert ours.run(made) == theirs.run(made) and isinstance(theirs.run("TABLE t")[1], list), made
             for _ in range(CONDITIONS):
                 query = f"SELECT tableoid::regclass, count(*) FROM t WHERE {random_condition(rng, types)} GROUP BY 1"
                 # The reference prunes nothing, so it cannot share a mistake.
                 expected = theirs.run(f"SET enable_partition_pruning = off; {query}")
                 if expected != (found := ours.run(query)):
-                    differences.append(
-                        f"{made}\n{query}\n  PostgreSQL: {expected}\n  Quiver: {found}"
-                    )
+                    differences.append(f"{made}\n{query}\n  PostgreSQL: {expected}\n  Quiver: {found}")
     assert not differences, "\n".join(differences[:3])

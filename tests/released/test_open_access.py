@@ -43,7 +43,9 @@ def test_roles_keep_their_access_until_the_database_is_tightened(tmp_path, versi
         admin.execute("SET ROLE maker; CREATE TABLE fresh (id serial, body text); RESET ROLE")
         for role in ["reader", "later"]:
             assert [state(admin, role, use) for use in USES] == [None] * len(USES)
-        assert admin.execute("SELECT relacl FROM pg_class WHERE relname = 'fresh'").fetchone() == (["maker=arwdDxt/maker", "=arwdDxt/maker"],)
+        assert admin.execute("SELECT relacl FROM pg_class WHERE relname = 'fresh'").fetchone() == (
+            ["maker=arwdDxt/maker", "=arwdDxt/maker"],
+        )
         admin.execute("CREATE DATABASE still_open")
 
         admin.execute("GRANT SELECT ON fresh TO reader")
@@ -52,7 +54,11 @@ def test_roles_keep_their_access_until_the_database_is_tightened(tmp_path, versi
     with servers.quiver(os.environ["QUIVER_BIN"], str(tmp_path)) as server, connect(server) as admin:
         for role in ["reader", "later"]:
             assert [state(admin, role, use) for use in USES] == ["42501"] * len(USES)
-        assert [state(admin, role, "SELECT * FROM fresh") for role in ["reader", "maker", "later"]] == [None, None, "42501"]
+        assert [state(admin, role, "SELECT * FROM fresh") for role in ["reader", "maker", "later"]] == [
+            None,
+            None,
+            "42501",
+        ]
         assert admin.execute("SELECT count(*) FROM pg_default_acl").fetchone() == (0,)
         for database, expected in [("still_open", None), ("closed", "42501")]:
             with connect(server, database) as other:
@@ -61,7 +67,9 @@ def test_roles_keep_their_access_until_the_database_is_tightened(tmp_path, versi
 
 def test_the_grants_of_open_access_can_be_revoked_one_by_one():
     with servers.quiver(os.environ["QUIVER_BIN"], options=["--open-access"]) as server, connect(server) as admin:
-        admin.execute("CREATE ROLE other; CREATE SCHEMA s; CREATE TABLE s.t (id int); CREATE TABLE u (id int); CREATE TABLE w (id int)")
+        admin.execute(
+            "CREATE ROLE other; CREATE SCHEMA s; CREATE TABLE s.t (id int); CREATE TABLE u (id int); CREATE TABLE w (id int)"
+        )
         assert state(admin, "other", "DROP SCHEMA s CASCADE") is None
         admin.execute("REVOKE DELETE ON s.t FROM PUBLIC")
         assert state(admin, "other", "SELECT * FROM s.t") is None
