@@ -5,9 +5,14 @@ use crate::cursor::{Cursor, Kind};
 use datafusion::sql::sqlparser::tokenizer::Token;
 use quiver_base::Result;
 
-const NUMERIC: [&str; 10] =
-    ["int", "integer", "smallint", "bigint", "real", "float", "decimal", "dec", "numeric", "boolean"];
+/// Released versions accept a modifier after the integer types, too.
+const WITH_MODIFIERS: [&str; 9] =
+    ["int", "integer", "smallint", "bigint", "float", "decimal", "dec", "numeric", "varchar"];
 const NATIONAL: [&str; 3] = ["national character", "national char", "nchar"];
+
+/// The types after whose names sqlparser reads no modifiers, and which have none in PostgreSQL.
+const WITHOUT_MODIFIERS: [&str; 10] =
+    ["bool", "bytea", "date", "float4", "float8", "json", "jsonb", "regclass", "text", "uuid"];
 
 impl Cursor<'_> {
     /// A type name with its modifiers and array bounds.
@@ -20,6 +25,10 @@ impl Cursor<'_> {
         } else if !self.skip_keyword_type()? {
             if !self.is_function_name() {
                 return Err(self.syntax_error());
+            }
+            if self.is_ahead(1, "(") && WITHOUT_MODIFIERS.contains(&self.keyword(0)) {
+                let message = format!("type modifier is not allowed for type \"{}\"", self.keyword(0));
+                return Err(self.invalid_at(self.at, message));
             }
             self.object_name()?;
             self.skip_modifiers()?;
@@ -50,9 +59,9 @@ impl Cursor<'_> {
                 self.expect("zone")?;
             }
             return Ok(true);
-        } else if self.take_any(&NUMERIC).is_none()
-            && self.take_any(&["double precision", "varchar"]).is_none()
-        {
+        } else if self.take_any(&["boolean", "real", "double precision"]).is_some() {
+            return Ok(true);
+        } else if self.take_any(&WITH_MODIFIERS).is_none() {
             return Ok(false);
         }
         self.skip_modifiers()?;
