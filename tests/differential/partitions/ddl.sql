@@ -168,3 +168,10 @@ ALTER TABLE t ATTACH PARTITION plain FOR VALUES FROM (20) TO (30)
 DROP TYPE mood CASCADE
 SELECT * FROM shape
 SELECT to_regclass('moods'), to_regclass('moods_1')
+CREATE DOMAIN positive AS int NOT NULL CHECK (VALUE > 0)
+CREATE TABLE counts (n positive) PARTITION BY LIST (n)
+-- try
+CREATE TABLE counts_1 PARTITION OF counts FOR VALUES IN (1, 2)
+CREATE TABLE counts_1 PARTITION OF counts FOR VALUES IN (1, -1)
+CREATE TABLE counts_1 PARTITION OF counts FOR VALUES IN (NULL)
+-- end

@@ -1,15 +1,15 @@
 //! FOR VALUES: evaluates the bound of a new partition, and checks it against the parent's key and the other partitions.
 
-use arrow::array::{Array, RecordBatch, RecordBatchOptions};
+use arrow::array::{Array, RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::datatypes::Schema;
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::Expr;
-use quiver_analyzer::bind::{Binder, Clause};
+use quiver_analyzer::bind::{Binder, Clause, DomainChecks};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::numeric::convert;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{bound_values_text, partition_key_names};
-use quiver_cluster::{BoundValue, PartitionBound, PartitionStrategy, RangeEdge, Table};
+use quiver_cluster::{BoundValue, KeyColumn, PartitionBound, PartitionStrategy, RangeEdge, Table};
 use quiver_parser::ddl::{self, RangeBound};
 use quiver_types::{CastContext, CastStyle, from_datafusion, to_text_array, without_modifier};
 use std::sync::Arc;
@@ -30,8 +30,20 @@ pub(super) fn bind_bound(
     written: &ddl::PartitionBound,
 ) -> Result<PartitionBound> {
     let binder = Binder::new(ctx, &[]);
-    let keys =
-        Keys { binder: &binder, types: parent.partition_key_types(), names: partition_key_names(parent) };
+    let domain_of = |key: &KeyColumn| {
+        let domain = parent.columns.iter().find(|column| column.id == key.column)?.domain?;
+        Some(DomainChecks::new(&binder, binder.database.domains.get(&domain)?))
+    };
+    let keys = Keys {
+        binder: &binder,
+        types: parent.partition_key_types(),
+        names: partition_key_names(parent),
+        domains: parent
+            .partition_keys()
+            .iter()
+            .map(|key| domain_of(key).transpose())
+            .collect::<Result<_>>()?,
+    };
     let strategy =
         parent.partitioning.as_ref().ok_or_else(|| Error::internal("a parent without a key"))?.strategy;
     let bound = keys.bound(strategy, written)?;
@@ -70,6 +82,7 @@ struct Keys<'a> {
     binder: &'a Binder,
     types: Vec<SqlType>,
     names: Vec<String>,
+    domains: Vec<Option<DomainChecks>>,
 }
 
 impl Keys<'_> {
@@ -151,11 +164,15 @@ impl Keys<'_> {
         let nothing = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &one_row)?;
         let value = binder.engine.bind_expr(&binder.state, typed, &schema)?.evaluate(&nothing);
         let mut value = value.and_then(|value| value.into_array(1)).map_err(from_datafusion)?;
-        if value.logical_null_count() > 0 {
-            return Ok(None);
-        }
-        if *value.data_type() != ty.arrow_type() {
+        let is_null = value.logical_null_count() > 0;
+        if is_null {
+            value = new_null_array(&ty.arrow_type(), 1);
+        } else if *value.data_type() != ty.arrow_type() {
             value = convert(&value, &ty.arrow_type())?;
+        }
+        self.domains[key].iter().try_for_each(|domain| domain.check(&value))?;
+        if is_null {
+            return Ok(None);
         }
         let text = to_text_array(&value, ty, &CastStyle::utc())?.value(0).to_owned();
         BoundValue::new(&value, ty, text).map(Some)
