@@ -1,9 +1,10 @@
 """Partitioned tables where one session cannot show it: plans, concurrent sessions, restarts, backups and query nodes.
 
-tests/differential/test_partitions.py compares their rows and errors with PostgreSQL's.
+tests/differential/test_partition_trees.py compares their rows and errors with PostgreSQL's.
 """
 
 import concurrent.futures
+import contextlib
 import os
 import pathlib
 import random
@@ -50,13 +51,16 @@ def plan(db: psycopg.Connection, sql: str, *values) -> str:
     return "\n".join(column(db, f"EXPLAIN VERBOSE {sql}", *values))
 
 
-def after_commit(db: psycopg.Connection, first: str, other: psycopg.Connection, second: str) -> psycopg.Cursor:
-    """Runs `second` while the transaction of `first` is open, which commits once `second` waits for it."""
+def after_commit(
+    db: psycopg.Connection, first: str, other: psycopg.Connection, second: str, last: str = "SELECT 1"
+) -> psycopg.Cursor:
+    """Runs `second` while the transaction of `first` is open, which runs `last` and commits once `second` waits for it."""
     with concurrent.futures.ThreadPoolExecutor() as pool:
         with db.transaction():
             db.execute(first)
             waiting = pool.submit(other.execute, second)
             assert concurrent.futures.wait([waiting], timeout=0.3).not_done
+            db.execute(last)
         return waiting.result()
 
 
@@ -175,6 +179,66 @@ def test_a_waiting_update_follows_a_row_that_has_moved(db, other):
     assert after_commit(db, "UPDATE docs SET tenant = 1 WHERE id = 1", other, update).fetchall() == [(1,)]
 
 
+LEVELS = """
+    CREATE TABLE owners (id int PRIMARY KEY);
+    INSERT INTO owners VALUES (1);
+    CREATE TABLE older (a int, b int, owner int);
+    CREATE TABLE top (a int, b int, owner int REFERENCES owners ON DELETE {}) PARTITION BY LIST (a);
+    CREATE TABLE middle PARTITION OF top FOR VALUES IN (1) PARTITION BY LIST (b);
+    CREATE TABLE leaf PARTITION OF middle FOR VALUES IN (1);
+    ALTER TABLE top ATTACH PARTITION older FOR VALUES IN (0);
+    INSERT INTO top VALUES (0, 0), (1, 1)
+"""
+
+
+@pytest.mark.parametrize(
+    "write",
+    [
+        "CREATE TABLE fresh PARTITION OF top FOR VALUES IN (2); INSERT INTO top VALUES (2, 2, 1)",
+        "CREATE TABLE fresh PARTITION OF middle FOR VALUES IN (2); INSERT INTO top VALUES (1, 2, 1)",
+        "TRUNCATE leaf; INSERT INTO leaf VALUES (1, 1, 1)",
+    ],
+)
+@pytest.mark.parametrize("action", ["NO ACTION", "CASCADE"])
+def test_a_waiting_delete_finds_the_rows_that_reference_its_key(db, other, write, action):
+    db.execute(LEVELS.format(action))
+    with contextlib.suppress(psycopg.errors.ForeignKeyViolation):
+        after_commit(db, write, other, "DELETE FROM owners")
+    left = [1] if action == "NO ACTION" else []
+    assert column(db, "SELECT id FROM owners") == column(db, "SELECT owner FROM top WHERE owner = 1") == left
+
+
+def test_a_waiting_insert_finds_a_referenced_key_in_its_new_partition(db, other):
+    db.execute("CREATE TABLE notes (tenant int, id int, FOREIGN KEY (tenant, id) REFERENCES docs)")
+    db.execute("INSERT INTO docs VALUES (4, 1)")
+    move = """
+        DELETE FROM docs WHERE tenant = 4;
+        CREATE TABLE docs_4 PARTITION OF docs FOR VALUES IN (4);
+        INSERT INTO docs VALUES (4, 1)"""
+    assert after_commit(db, move, other, "INSERT INTO notes VALUES (4, 1)").rowcount == 1
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "last"),
+    [
+        ("INSERT INTO top VALUES (1, 1)", "DROP TABLE older", "INSERT INTO top VALUES (0, 1)"),
+        ("INSERT INTO top VALUES (1, 1)", "TRUNCATE top", "INSERT INTO top VALUES (0, 1)"),
+        ("CREATE TABLE fresh PARTITION OF middle FOR VALUES IN (2)", "UPDATE top SET owner = 1", "DROP TABLE leaf"),
+    ],
+)
+def test_writers_and_ddl_lock_a_tree_in_the_same_order(db, other, first, second, last):
+    db.execute(LEVELS.format("CASCADE"))
+    assert after_commit(db, first, other, second, last).statusmessage.split()[0] == second.split()[0]
+
+
+def test_dropping_a_partition_does_not_wait_for_writers_of_a_referenced_table(db, other):
+    db.execute(LEVELS.format("CASCADE"))
+    with db.transaction():
+        db.execute("INSERT INTO owners VALUES (2)")
+        other.execute("SET lock_timeout = '1s'; DROP TABLE older")
+    assert column(db, "SELECT a FROM top") == [1]
+
+
 def test_rows_stay_within_their_bounds_while_partitions_come_and_go(server, db):
     deadline = time.monotonic() + 3
     retried = (
@@ -243,6 +307,23 @@ def test_a_tree_survives_a_restart_and_a_backup(tmp_path: pathlib.Path):
         assert db.execute(f"RESTORE TABLE docs_2 FROM '{tmp_path}/backup' AS part").statusmessage == "RESTORE 99"
         kinds = "SELECT relkind::text, relispartition FROM pg_class WHERE relname IN ('whole', 'part')"
         assert db.execute(kinds).fetchall() == [("r", False)] * 2
+
+
+@needs_binary
+def test_restoring_a_tree_leaves_out_the_expired_rows_of_its_partitions(tmp_path: pathlib.Path):
+    with (
+        servers.quiver(BINARY, str(tmp_path)) as started,
+        psycopg.connect(started.url(), autocommit=True) as db,
+    ):
+        db.execute("""
+            CREATE TABLE leases (id int, until timestamptz) PARTITION BY LIST (id);
+            CREATE TABLE leases_rest PARTITION OF leases DEFAULT WITH (ttl_expiration_expression = until);
+            INSERT INTO leases VALUES (1, NULL), (2, clock_timestamp() + interval '1 second')""")
+        db.execute(f"BACKUP TO '{tmp_path}/backup'")
+        db.execute("SELECT pg_sleep(1)")
+        for table in ["leases", "leases_rest"]:
+            restored = db.execute(f"RESTORE TABLE {table} FROM '{tmp_path}/backup' AS {table}_copy")
+            assert (restored.statusmessage, column(db, f"SELECT id FROM {table}_copy")) == ("RESTORE 1", [1])
 
 
 @needs_binary

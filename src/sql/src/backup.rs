@@ -189,6 +189,7 @@ async fn copy_rows(
     })?;
     let table = ddl::create_restored(ctx, &source, &restore.name).await?;
     let (sender, mut batches) = mpsc::channel(BATCHES_WAITING);
+    let cluster = Arc::clone(ctx.cluster);
     let reading = tokio::task::spawn_blocking(move || {
         database.leaves(&source).iter().try_for_each(|leaf| {
             // A partition may have its parent's columns in another order.
@@ -196,7 +197,7 @@ async fn copy_rows(
             let columns = quiver_catalog::live_columns(&source).into_iter();
             let order: Vec<usize> =
                 columns.filter_map(|it| own.iter().position(|own| own.name == it.name)).collect();
-            opened.read_rows(&database, leaf, &mut |batch| {
+            opened.read_rows(&cluster, &database, leaf, &mut |batch| {
                 let gone =
                     |_| Error::new(SqlState::QUERY_CANCELED, "canceling statement due to user request");
                 sender.blocking_send(batch.project(&order)?).map_err(gone)

@@ -9,7 +9,8 @@ use crate::data::{DataGroup, DataMachine};
 use crate::layout::Layouts;
 use crate::meta::{MetaGroup, MetaMachine};
 use crate::oracle::Oracle;
-use crate::{Catalog, Database, Table};
+use crate::usage::now_us;
+use crate::{Catalog, Cluster, Database, Table};
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use quiver_base::{Error, GroupId, MemoryBudget, Result, SqlState, Timestamp};
@@ -196,9 +197,11 @@ impl OpenedBackup {
         self.meta.catalog()
     }
 
-    /// Hands out the rows of a table, all that had committed, with the columns that it had. Blocks.
+    /// Hands out the rows of a table, all that had committed and have not expired by now, with the columns that it had. `cluster` compiles
+    /// the time to live. Blocks.
     pub fn read_rows(
         &mut self,
+        cluster: &Cluster,
         database: &Database,
         table: &Arc<Table>,
         take: &mut dyn FnMut(RecordBatch) -> Result<()>,
@@ -206,6 +209,7 @@ impl OpenedBackup {
         self.finish_decided(database.group)?;
         let Some(group) = self.data.get(&database.group) else { return Ok(()) };
         let layout = Layouts::default().of(table);
+        let expiry = cluster.layouts.expiry(table, now_us())?;
         let live = table.columns.iter().filter(|column| !column.dropped);
         let request = ScanRequest {
             columns: live.map(|column| column.id).collect(),
@@ -213,7 +217,10 @@ impl OpenedBackup {
             batch_rows: BATCH_ROWS,
         };
         for shard in table.shards.iter().filter_map(|id| group.shard(*id)) {
-            let snapshot = shard.snapshot(group.last_commit(), None);
+            let mut snapshot = shard.snapshot(group.last_commit(), None);
+            if let Some(expiry) = &expiry {
+                snapshot = snapshot.without_expired(expiry);
+            }
             for part in snapshot.scan_parts(&layout, &request)? {
                 snapshot.read_part(&layout, &request, &part)?.try_for_each(|rows| take(rows?.batch))?;
             }

@@ -30,6 +30,7 @@ impl Txn {
         self.refuse_read_only()?;
         let next = self.catalog.with_edits_and_consequences(&mut edits);
         let locks = EditLocks::new(&self.catalog, &next, &edits);
+        self.hold(self.tree_locks(&edits), Mode::Exclusive).await?;
         self.hold(locks.exclusive, Mode::Exclusive).await?;
         self.hold(locks.shared, Mode::Shared).await?;
         for edit in &edits {
@@ -70,6 +71,15 @@ impl Txn {
         self.undo_edits(self.edits_before);
         self.begin_statement().await?;
         Ok(true)
+    }
+
+    /// Goes on with the newest catalog, and with a new snapshot unless the first one stays, if another transaction has changed the catalog.
+    /// The statement must have finished its own reads and edits.
+    pub async fn refresh_catalog(&mut self) -> Result<()> {
+        match self.cluster.meta.catalog().version == self.base.version {
+            true => Ok(()),
+            false => self.begin_statement().await,
+        }
     }
 
     /// The edits that the current statement has made so far.

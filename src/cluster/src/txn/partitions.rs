@@ -1,7 +1,8 @@
 //! The parts of a transaction that reach through a partitioned table to its partitions. A statement locks the table that it names, and then
-//! only those partitions in which it locks or writes rows.
+//! only those partitions in which it locks or writes rows. Writers and DDL both lock a tree from the top down, so that they do not deadlock.
 
 use super::{RowRef, Txn};
+use crate::locks::Resource;
 use crate::{CatalogEdit, Table};
 use arrow::array::ArrayRef;
 use arrow::compute::take;
@@ -16,7 +17,25 @@ impl Txn {
         owner.ok_or_else(|| Error::internal(format!("no table has shard {}", row.shard)))
     }
 
-    /// Locks the partitions that store some rows of a table. Returns false if one of them has changed, so that the rows must be found again.
+    /// The locks that edits take before all others: those of the partitioned tables that they change, or from which they drop a partition.
+    pub(super) fn tree_locks(&self, edits: &[CatalogEdit]) -> Vec<Resource> {
+        let (database, mut levels) = (&self.database, BTreeSet::new());
+        for edit in edits {
+            let (id, is_dropped) = match edit {
+                CatalogEdit::PutTable(_, table) => (table.id, false),
+                CatalogEdit::DropTable(_, id) => (*id, true),
+                _ => continue,
+            };
+            let Some(table) = database.tables.get(&id) else { continue };
+            let parent = database.ancestors(table).next().filter(|_| is_dropped);
+            let partitioned = parent.into_iter().chain([table]).filter(|it| it.is_partitioned());
+            levels.extend(partitioned.map(|it| (database.ancestors(it).count(), it.id)));
+        }
+        levels.into_iter().map(|(_, id)| Resource::Table(self.database_id, id)).collect()
+    }
+
+    /// Locks the partitions that store some rows of a table, and the levels between. Returns false if one of them has changed, so that the
+    /// rows must be found again.
     pub(super) async fn lock_partitions(&mut self, table: &Table, rows: &[RowRef]) -> Result<bool> {
         if !table.is_partitioned() {
             return Ok(true);
@@ -25,8 +44,14 @@ impl Txn {
             let Some(partition) = self.catalog.owner_of(shard).map(|(_, table)| table.clone()) else {
                 return Ok(false);
             };
-            if self.lock_for_write(&partition).await? {
-                return Ok(false);
+            let ancestors = self.database.ancestors(&partition).cloned();
+            let levels: Vec<Arc<Table>> = std::iter::once(partition).chain(ancestors).collect();
+            // A part of a WITH reads by an older catalog, in which a detached table was still a partition.
+            let Some(depth) = levels.iter().position(|it| it.id == table.id) else { return Ok(false) };
+            for level in levels[..depth].iter().rev() {
+                if self.lock_for_write(level).await? {
+                    return Ok(false);
+                }
             }
         }
         Ok(true)

@@ -171,7 +171,9 @@ pub(super) async fn drop_views(ctx: &mut StatementContext<'_>, views: &[Arc<View
 
 /// The table, the sequences that its columns own, its comments.
 fn table_edits(ctx: &StatementContext<'_>, changes: &mut Changes, table: &Table) -> Vec<CatalogEdit> {
-    table.constraints.iter().for_each(|constraint| forget(changes, table.id, constraint));
+    // An inherited foreign key is not among the referrers of the table that it references, so that table needs no lock.
+    let own = table.constraints.iter().filter(|it| table.parent_constraint(it.id).is_none());
+    own.for_each(|constraint| forget(changes, table.id, constraint));
     let database = ctx.session.database_id;
     let mut edits = owned(ctx, table.id, None);
     edits.extend(drop_comments(ctx, table.id.0));

@@ -90,6 +90,8 @@ impl Subject {
 }
 
 async fn act(ctx: &mut StatementContext<'_>, event: Event) -> Result<()> {
+    // A transaction that held these keys until now may have put rows into a new partition, or into a table that it has truncated.
+    ctx.txn.refresh_catalog().await?;
     let Some(subject) = Subject::find(ctx, event.referrer) else { return Ok(()) };
     let (keys, to, action) = match event.change {
         Change::Missing(keys) => return subject.check_missing(ctx, &keys).await,
