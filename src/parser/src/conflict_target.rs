@@ -1,7 +1,6 @@
 //! Finds the parts of `ON CONFLICT (lower(a)) WHERE b` among tokens: sqlparser reads names of columns only.
 
-use super::at_word;
-use super::extensions::solid;
+use super::{at_word, solid};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use std::ops::Range;
 

@@ -2,8 +2,8 @@
 
 use crate::errors;
 use crate::extensions::Extensions;
-use crate::query_syntax::Findings;
-use crate::text::Text;
+use crate::findings::Findings;
+use crate::text::Source;
 use crate::{cut, folded};
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -38,16 +38,6 @@ pub(crate) struct Lexeme {
     tokens: Range<usize>,
 }
 
-/// The tokens of one statement.
-#[derive(Clone, Copy)]
-pub(crate) struct Source<'a> {
-    /// The whole query string.
-    pub(crate) text: &'a Text<'a>,
-    pub(crate) tokens: &'a [TokenWithSpan],
-    /// The token that follows, for an error at the end.
-    pub(crate) next: Option<&'a TokenWithSpan>,
-}
-
 /// A position in a statement. A phrase is a list of keywords and symbols, separated by spaces.
 pub(crate) struct Cursor<'a> {
     source: Source<'a>,
@@ -56,6 +46,9 @@ pub(crate) struct Cursor<'a> {
     pub(crate) at: usize,
     /// Whether the statement is CREATE SCHEMA, whose elements follow each other without a separator.
     pub(crate) in_schema: bool,
+    /// Whether the statement is being parsed a second time, with the forms that only released versions accept: a string constant as a
+    /// name, and any expression of sqlparser after DEFAULT.
+    pub(crate) lenient: bool,
     /// What the check of a query's syntax has found.
     pub(crate) findings: Findings,
     /// The clauses of embedded queries that their trees lack.
@@ -108,6 +101,7 @@ impl<'a> Cursor<'a> {
             lexemes,
             at: 0,
             in_schema: false,
+            lenient: false,
             findings: Findings::default(),
             extensions: Extensions::default(),
         }
@@ -216,10 +210,14 @@ impl<'a> Cursor<'a> {
     /// An identifier. It may be a reserved word, because released versions have accepted such names.
     pub(crate) fn ident(&mut self) -> Result<Ident> {
         let token = self.peek(0).map(|lexeme| &self.source.tokens[lexeme.tokens.start]);
-        let Some(TokenWithSpan { token: Token::Word(word), span }) = token else {
-            return Err(self.syntax_error());
+        let (value, quote_style, span) = match token.map(|token| (&token.token, token.span)) {
+            Some((Token::Word(word), span)) => (&word.value, word.quote_style, span),
+            Some((Token::SingleQuotedString(text), span)) if self.lenient && !text.is_empty() => {
+                (text, Some('"'), span)
+            }
+            _ => return Err(self.syntax_error()),
         };
-        let ident = Ident { value: cut(&word.value).to_owned(), quote_style: word.quote_style, span: *span };
+        let ident = Ident { value: cut(value).to_owned(), quote_style, span };
         self.at += 1;
         Ok(ident)
     }
@@ -358,14 +356,5 @@ impl<'a> Cursor<'a> {
         let mut whole = tokens[lexeme.tokens.start].clone();
         whole.span.end = tokens[lexeme.tokens.end - 1].span.end;
         errors::near(text, &whole)
-    }
-}
-
-impl<'a> Source<'a> {
-    /// The byte offset of the first token in the query string, and the text up to the end of the last one.
-    pub(crate) fn sql(&self) -> (usize, &'a str) {
-        let (Some(first), Some(last)) = (self.tokens.first(), self.tokens.last()) else { return (0, "") };
-        let start = self.text.byte(first.span.start);
-        (start, &self.text.sql[start..self.text.byte(last.span.end)])
     }
 }

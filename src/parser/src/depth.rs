@@ -5,6 +5,8 @@ use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quiver_base::{Error, Result, SqlState};
 
+/// How deep sqlparser may recurse into expressions and queries before 54001.
+pub(crate) const RECURSION_LIMIT: usize = 200;
 /// The deepest tree that is built. The server's threads have the stack for it, in a debug build too.
 const MAX_DEPTH: usize = 1_500;
 /// The longest chain of operators and casts.

@@ -1,11 +1,10 @@
 //! Clauses of PostgreSQL that sqlparser's tree has no node for. They are taken out of a statement's tokens before sqlparser reads them, and
 //! kept beside the tree, each with the place in the text of the node that it belongs to.
 
-use super::cursor::Source;
-use super::text::Text;
-use super::{at_word, conflict_target, query};
+use super::text::{Source, Text};
+use super::{at_word, conflict_target, solid};
 use datafusion::sql::sqlparser::ast::{Expr, Insert};
-use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan};
+use datafusion::sql::sqlparser::tokenizer::{Location, TokenWithSpan};
 use quiver_base::Result;
 use std::ops::Range;
 
@@ -37,8 +36,12 @@ pub struct Extensions {
 }
 
 impl Extensions {
-    /// Takes the clauses out of the tokens.
-    pub(super) fn take(text: &Text<'_>, tokens: &mut Vec<TokenWithSpan>) -> Result<Extensions> {
+    /// Takes the clauses out of the tokens. `expression` parses the expressions in them.
+    pub(super) fn take(
+        text: &Text<'_>,
+        tokens: &mut Vec<TokenWithSpan>,
+        expression: fn(Source<'_>) -> Result<Expr>,
+    ) -> Result<Extensions> {
         let mut taken = Extensions::default();
         for (word, kind) in [("system", Overriding::System), ("user", Overriding::User)] {
             while let Some(words) = find(tokens, 0, &["overriding", word, "value"]) {
@@ -53,7 +56,7 @@ impl Extensions {
             let target = conflict_target::find(tokens, from).zip(insert_before(tokens, from));
             let Some((target, insert)) = target else { continue };
             let read = |part: Range<usize>| {
-                query::expression(Source { text, next: tokens.get(part.end), tokens: &tokens[part] })
+                expression(Source { text, next: tokens.get(part.end), tokens: &tokens[part] })
             };
             let keys = target.keys.into_iter().map(read).collect::<Result<_>>()?;
             let condition = target.condition.map(read).transpose()?;
@@ -76,11 +79,6 @@ impl Extensions {
 
 fn at<T>(clauses: &[(Location, T)], place: Location) -> Option<&T> {
     clauses.iter().find(|(of, _)| *of == place).map(|(_, clause)| clause)
-}
-
-/// The positions of the tokens that are not white space, from one on.
-pub(super) fn solid(tokens: &[TokenWithSpan], from: usize) -> impl Iterator<Item = usize> + '_ {
-    (from..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_)))
 }
 
 /// The tokens of these words, if they begin at a position.

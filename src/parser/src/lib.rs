@@ -13,6 +13,7 @@ mod depth;
 mod dialect;
 mod errors;
 mod extensions;
+mod findings;
 mod foreign;
 mod literals;
 mod locking;
@@ -49,7 +50,6 @@ pub use storage::{ColumnSetting, Parameter, ParameterChange, StorageChange};
 pub use tree::{at_end_of, at_name, at_span, bare_select, idents, query_of, select_all, table_factor};
 pub use types::{is_lost_in_choice, is_type_of_postgresql, needs_label, serial, sql_type, sql_type_or};
 
-use cursor::Source;
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -57,7 +57,7 @@ use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenize
 use quiver_base::Result;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use text::Text;
+use text::{Source, Text};
 
 const DIALECT: PostgreSqlDialect = PostgreSqlDialect {};
 
@@ -178,6 +178,11 @@ fn parse_one(source: Source<'_>) -> Result<Parsed> {
 fn at_word(token: &TokenWithSpan, expected: &str) -> bool {
     matches!(&token.token, Token::Word(word)
         if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(expected))
+}
+
+/// The positions of the tokens that are not white space, from one on.
+fn solid(tokens: &[TokenWithSpan], from: usize) -> impl Iterator<Item = usize> + '_ {
+    (from..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_)))
 }
 
 /// pgvector's operators as single tokens that bind like other operators: sqlparser reads `<+>` as three, and gives `<=>` the

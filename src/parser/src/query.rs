@@ -1,19 +1,18 @@
 //! Parses queries, expressions and type names with sqlparser. If sqlparser refuses one, PostgreSQL's grammar decides between a syntax error
 //! and a missing feature.
 
-use crate::cursor::{Cursor, Source};
+use crate::cursor::Cursor;
+use crate::depth::RECURSION_LIMIT;
 use crate::dialect::{Bounded, Reading};
 use crate::extensions::Extensions;
 use crate::row_expansion;
+use crate::text::Source;
 use crate::{at_word, cast_typed_literals, depth, errors, foreign, known_forms, locking, only};
 use datafusion::sql::sqlparser::ast::{self, DataType, Expr, Query, VisitMut};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use quiver_base::{Error, Result, SqlState};
-
-/// How deep expressions and queries may nest before 54001.
-pub(crate) const RECURSION_LIMIT: usize = 200;
 
 /// A rule of sqlparser.
 type Rule<T> = fn(&mut Parser<'_>) -> std::result::Result<T, ParserError>;
@@ -90,7 +89,7 @@ pub(crate) fn attempt<T: VisitMut>(
     let only_tables = only::take_out(&mut tokens);
     locking::say_plain_strengths(&mut tokens);
     locking::move_behind_limits(&mut tokens);
-    let taken = Extensions::take(text, &mut tokens)?;
+    let taken = Extensions::take(text, &mut tokens, expression)?;
     let expands_rows = row_expansion::disguise_stars(&mut tokens);
     depth::check(&tokens)?;
     let dialect = Bounded::new(tokens.len(), reading);

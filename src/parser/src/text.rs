@@ -1,6 +1,6 @@
 //! Finds byte and character positions of sqlparser's (line, column) locations in a query string.
 
-use datafusion::sql::sqlparser::tokenizer::Location;
+use datafusion::sql::sqlparser::tokenizer::{Location, TokenWithSpan};
 
 /// A query string with its line starts.
 pub(super) struct Text<'a> {
@@ -50,5 +50,24 @@ impl<'a> Text<'a> {
     fn line(&self, location: Location) -> Option<(usize, usize)> {
         let line = usize::try_from(location.line).ok()?.checked_sub(1)?;
         self.lines.get(line).copied()
+    }
+}
+
+/// The tokens of one statement.
+#[derive(Clone, Copy)]
+pub(crate) struct Source<'a> {
+    /// The whole query string.
+    pub(crate) text: &'a Text<'a>,
+    pub(crate) tokens: &'a [TokenWithSpan],
+    /// The token that follows, for an error at the end.
+    pub(crate) next: Option<&'a TokenWithSpan>,
+}
+
+impl<'a> Source<'a> {
+    /// The byte offset of the first token in the query string, and the text up to the end of the last one.
+    pub(crate) fn sql(&self) -> (usize, &'a str) {
+        let (Some(first), Some(last)) = (self.tokens.first(), self.tokens.last()) else { return (0, "") };
+        let start = self.text.byte(first.span.start);
+        (start, &self.text.sql[start..self.text.byte(last.span.end)])
     }
 }

@@ -24,11 +24,12 @@ mod types;
 pub use session::isolation_named;
 
 use crate::admin::AdminCommand;
-use crate::cursor::{Cursor, Source};
+use crate::cursor::Cursor;
 use crate::ddl::Ddl;
 use crate::extensions::Extensions;
 use crate::session_command::SessionCommand;
-use crate::{Statement, block, errors};
+use crate::text::Source;
+use crate::{Statement, at_word, block, errors, solid};
 use quiver_base::{Error, Result};
 
 type Rule = fn(&mut Cursor<'_>) -> Result<Statement>;
@@ -89,17 +90,31 @@ fn rule(word: &str) -> Option<Rule> {
 /// Parses a utility statement. Returns `None` for any other statement.
 pub(crate) fn parse(source: Source<'_>, first_word: &str) -> Result<Option<(Statement, Extensions)>> {
     let Some(rule) = rule(first_word) else { return Ok(None) };
-    let mut cursor = Cursor::new(source);
-    cursor.at = 1;
-    match rule(&mut cursor).and_then(|statement| cursor.expect_end().map(|()| statement)) {
-        Ok(statement) => Ok(Some((statement, cursor.extensions))),
-        Err(error) if errors::is_unexpected_token(&error) => {
-            match other_dialects::parse(source, first_word) {
-                Some(ddl) => Ok(Some((ddl.into(), Extensions::default()))),
-                None => Err(error),
-            }
-        }
-        Err(error) => Err(error),
+    let attempt = |lenient| -> Result<(Statement, Extensions)> {
+        let mut cursor = Cursor::new(source);
+        (cursor.at, cursor.lenient) = (1, lenient);
+        let statement = rule(&mut cursor)?;
+        cursor.expect_end()?;
+        Ok((statement, cursor.extensions))
+    };
+    match attempt(false) {
+        Err(error) if errors::is_unexpected_token(&error) => other_dialects::parse(source, first_word)
+            .map(|ddl| (ddl.into(), Extensions::default()))
+            .or_else(|| was_lenient(source, first_word).then(|| attempt(true).ok())?)
+            .ok_or(error)
+            .map(Some),
+        result => result.map(Some),
+    }
+}
+
+/// Whether released versions read the names and defaults in a statement of this kind with sqlparser.
+fn was_lenient(source: Source<'_>, first_word: &str) -> bool {
+    let kinds = ["table", "collection", "view", "index", "sequence", "schema", "type", "domain"];
+    match first_word {
+        "create" | "alter" | "drop" => solid(source.tokens, 1)
+            .next()
+            .is_some_and(|at| kinds.iter().any(|kind| at_word(&source.tokens[at], kind))),
+        word => matches!(word, "copy" | "vacuum" | "analyze" | "analyse" | "reindex" | "restore"),
     }
 }
 

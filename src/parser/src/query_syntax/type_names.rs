@@ -10,9 +10,10 @@ const WITH_MODIFIERS: [&str; 9] =
     ["int", "integer", "smallint", "bigint", "float", "decimal", "dec", "numeric", "varchar"];
 const NATIONAL: [&str; 3] = ["national character", "national char", "nchar"];
 
-/// The types after whose names sqlparser reads no modifiers, and which have none in PostgreSQL.
-const WITHOUT_MODIFIERS: [&str; 10] =
-    ["bool", "bytea", "date", "float4", "float8", "json", "jsonb", "regclass", "text", "uuid"];
+/// The types after whose names sqlparser reads no modifiers, and which have none in PostgreSQL. Released versions accept and ignore
+/// a modifier after `text`.
+const WITHOUT_MODIFIERS: [&str; 9] =
+    ["bool", "bytea", "date", "float4", "float8", "json", "jsonb", "regclass", "uuid"];
 
 impl Cursor<'_> {
     /// A type name with its modifiers and array bounds.

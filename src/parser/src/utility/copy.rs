@@ -19,6 +19,10 @@ impl Cursor<'_> {
             (CopySource::Query(Box::new(statement)), true)
         } else {
             options.extend(self.take("binary").then(|| option("format", Some("binary"))));
+            // Released versions accept ONLY, which PostgreSQL refuses here.
+            if self.is_name(1) && !matches!(self.keyword(1), "to" | "from") {
+                self.take("only");
+            }
             let table = CopySource::Table(self.object_name()?, self.optional_names()?);
             (table, self.expect_any(&["to", "from"])? == "to")
         };

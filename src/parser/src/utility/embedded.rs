@@ -15,6 +15,10 @@ impl Cursor<'_> {
     /// The expression after DEFAULT, which other constraints may follow.
     pub(super) fn default_expression(&mut self) -> Result<Expr> {
         let start = self.at;
+        if self.lenient {
+            self.skip_to_next_constraint();
+            return query::expression(self.since(start));
+        }
         self.skip_restricted_expression()?;
         // PostgreSQL wants parentheses around these tests, but released versions do not.
         if self.is_any(&["in", "between", "like", "ilike"]) {
@@ -22,6 +26,35 @@ impl Cursor<'_> {
             self.skip_expression()?;
         }
         query::expression(self.since(start))
+    }
+
+    /// Moves past at least one lexeme, to the next constraint of a column or a domain, or to the end of its definition.
+    fn skip_to_next_constraint(&mut self) {
+        let ends = [
+            ",",
+            ")",
+            "constraint",
+            "not null",
+            "null",
+            "check",
+            "unique",
+            "primary",
+            "references",
+            "generated",
+        ];
+        let (start, mut depth) = (self.at, 0_usize);
+        while !self.at_end() {
+            let is_operand = self.at == start || matches!(self.previous(), "is" | "not");
+            if depth == 0 && !is_operand && self.is_any(&ends) {
+                return;
+            }
+            match self.keyword(0) {
+                "(" | "[" | "case" => depth += 1,
+                ")" | "]" | "end" => depth = depth.saturating_sub(1),
+                _ => {}
+            }
+            self.at += 1;
+        }
     }
 
     /// An expression that ends where the statement or the current parentheses end.

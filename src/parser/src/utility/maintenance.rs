@@ -3,7 +3,7 @@
 use crate::cursor::Cursor;
 use crate::{CopyOption, MaintenanceCommand};
 use datafusion::sql::sqlparser::ast::ObjectName;
-use quiver_base::{Error, Result};
+use quiver_base::Result;
 
 /// Whether a list has an option, without a value that turns it off.
 fn is_on(options: &[CopyOption], name: &str) -> bool {
@@ -31,10 +31,8 @@ impl Cursor<'_> {
 
     fn maintained_tables(&mut self) -> Result<Vec<ObjectName>> {
         let table = |cursor: &mut Self| {
-            let (name, only) = cursor.relation()?;
-            if only {
-                return Err(Error::unsupported("ONLY in VACUUM and ANALYZE"));
-            }
+            // Released versions accept ONLY, which PostgreSQL 16 refuses here.
+            let (name, _) = cursor.relation()?;
             cursor.optional_names().map(|_| name)
         };
         if self.at_end() { Ok(Vec::new()) } else { self.list(table) }

@@ -3,7 +3,6 @@
 
 use super::drop::column_target;
 use crate::admin::RoleSpec;
-use crate::cursor::Source;
 use crate::ddl::{
     AlterRelation, ColumnAction, ColumnConstraint, ColumnDefinition, CommentTarget, ConstraintDefinition,
     CreateExtension, CreateIndex, CreateSchema, CreateTable, CreateView, Ddl, DropObjects,
@@ -12,6 +11,7 @@ use crate::ddl::{
 };
 use crate::dialect::Reading;
 use crate::extensions::Extensions;
+use crate::text::Source;
 use crate::{Parameter, at_word, folded, query};
 use datafusion::sql::sqlparser::ast::{self, Expr, Ident, ObjectName, Statement};
 use datafusion::sql::sqlparser::tokenizer::Token;
