@@ -6,14 +6,13 @@ mod membership;
 mod role;
 mod setting;
 
-pub(crate) use database::{database_named, require_may_give_database};
-
 use crate::outcome::Outcome;
+use crate::privileges::shared_objects::{name_of, no_role, require_set_role, role_id, role_oid};
 use crate::privileges::{denied, see_catalog};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{BOOTSTRAP_ROLE, CatalogEdit, Role};
-use quiver_parser::admin::{AdminCommand, RoleSpec};
+use quiver_parser::admin::AdminCommand;
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
@@ -67,56 +66,9 @@ fn actor(ctx: &StatementContext<'_>) -> Actor {
     }
 }
 
-/// 42704.
-fn no_role(name: &str) -> Error {
-    Error::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
-}
-
-fn name_of(ctx: &StatementContext<'_>, spec: &RoleSpec) -> String {
-    match spec {
-        RoleSpec::Named(name) => name.clone(),
-        RoleSpec::Current => ctx.settings.current_user(),
-        RoleSpec::Session => ctx.settings.session_user(),
-    }
-}
-
 /// A role that was made by somebody, or is one of the first two.
 fn role_named(ctx: &StatementContext<'_>, name: &str) -> Result<Role> {
     ctx.txn.catalog().role(name).cloned().ok_or_else(|| no_role(name))
-}
-
-/// The oid of a role, be it one of PostgreSQL's predefined ones.
-fn role_id(ctx: &StatementContext<'_>, name: &str) -> Result<u32> {
-    ctx.txn.catalog().role_id(name).ok_or_else(|| no_role(name))
-}
-
-/// The oid of the role that a statement names.
-pub(crate) fn role_oid(ctx: &StatementContext<'_>, spec: &RoleSpec) -> Result<u32> {
-    let catalog = ctx.txn.catalog();
-    let role = match spec {
-        RoleSpec::Named(name) => return role_id(ctx, name),
-        RoleSpec::Current => ctx.settings.current_role(&catalog),
-        RoleSpec::Session => ctx.settings.session_role(&catalog),
-    };
-    // The role of an open session may have been dropped.
-    catalog.role_name(role).map(|_| role).ok_or_else(|| no_role(&name_of(ctx, spec)))
-}
-
-/// The role that an object is given to. The current role must be able to act as it.
-pub(crate) fn new_owner(ctx: &StatementContext<'_>, spec: &RoleSpec) -> Result<u32> {
-    let owner = role_oid(ctx, spec)?;
-    require_set_role(ctx, owner).map(|()| owner)
-}
-
-fn require_set_role(ctx: &StatementContext<'_>, role: u32) -> Result<()> {
-    let access = crate::privileges::access(ctx);
-    if access.can_set_role(role) {
-        return Ok(());
-    }
-    Err(denied(format!(
-        "must be able to SET ROLE \"{}\"",
-        access.catalog().role_name(role).unwrap_or_default()
-    )))
 }
 
 async fn put(ctx: &mut StatementContext<'_>, role: Role) -> Result<()> {

@@ -38,21 +38,29 @@ mod types;
 mod view;
 mod view_options;
 
-pub(crate) use crate::privileges::execute_authorized as execute;
 pub(crate) use policy_dependencies::follow_changes;
 pub(crate) use restored::create_restored;
 
 use crate::outcome::Outcome;
-use crate::privileges;
+use crate::privileges::{self, Authorization, DropOwned};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Table;
+use quiver_parser::admin::RoleSpec;
 use quiver_parser::ddl::{Ddl, DropObjects, ObjectKind};
 use std::sync::Arc;
 
+/// Runs a DDL statement if the current role may.
+pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
+    let authorization = Authorization::begin(ctx, statement)?;
+    let outcome = Box::pin(execute_unchecked(ctx, statement)).await?;
+    authorization.finish(ctx, statement).await?;
+    Ok(outcome)
+}
+
 /// Runs a DDL statement that has been authorised.
-pub(crate) async fn execute_unchecked(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
+async fn execute_unchecked(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
     let trees = partitions::Trees::before(ctx, statement);
     let outcome = Box::pin(dispatch(ctx, statement)).await?;
     Box::pin(trees.reconcile(ctx)).await?;
@@ -82,11 +90,25 @@ async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Out
         Ddl::Grant(grant) => privileges::grant(ctx, grant).await,
         Ddl::DefaultPrivileges(alter) => privileges::alter_default_privileges(ctx, alter).await,
         Ddl::ReassignOwned { roles, to } => privileges::reassign_owned(ctx, roles, to).await,
-        Ddl::DropOwned { roles, cascade } => privileges::drop_owned(ctx, roles, *cascade).await,
+        Ddl::DropOwned { roles, cascade } => drop_owned(ctx, roles, *cascade).await,
         Ddl::CreatePolicy(create) => policy::create_policy(ctx, create).await,
         Ddl::AlterPolicy(alter) => policy::alter_policy(ctx, alter).await,
         Ddl::DropPolicy(drop) => policy::drop_policy(ctx, drop).await,
     }
+}
+
+/// DROP OWNED.
+async fn drop_owned(ctx: &mut StatementContext<'_>, roles: &[RoleSpec], cascade: bool) -> Result<Outcome> {
+    let owned = DropOwned::begin(ctx, roles).await?;
+    while let Some(drop) = owned.next_statement(&ctx.txn.database(), cascade) {
+        let before = ctx.txn.catalog().definitions;
+        Box::pin(execute_unchecked(ctx, &drop)).await.map_err(|error| owned.refusal(error))?;
+        if ctx.txn.catalog().definitions == before {
+            return Err(Error::internal("DROP OWNED did not find an object by its name"));
+        }
+    }
+    owned.finish(ctx).await?;
+    done("DROP OWNED")
 }
 
 async fn drop_statement(ctx: &mut StatementContext<'_>, objects: &DropObjects) -> Result<Outcome> {

@@ -1,6 +1,6 @@
 //! The statements that change privileges, and the authorisation of all utility statements.
 //!
-//! Every DDL statement runs through [`execute_authorized`]. `authorize` checks the objects that a statement names before it locks or reads
+//! Every DDL statement needs an [`Authorization`]. `authorize` checks the objects that a statement names before it locks or reads
 //! anything, and has to list every kind of statement. `effects` then checks the catalog edits that the statement made, which covers the
 //! objects that it creates, moves or reaches indirectly.
 
@@ -12,14 +12,15 @@ mod maintenance;
 mod names;
 mod open_access;
 mod owned;
+pub(crate) mod shared_objects;
 
 pub(crate) use defaults::alter_default_privileges;
 pub(crate) use grant::grant;
 pub(crate) use maintenance::{authorize_maintenance, may_maintain};
 pub(crate) use open_access::tightening_edits;
-pub(crate) use owned::{dependents_of_role, drop_owned, reassign_owned};
+pub(crate) use owned::{DropOwned, dependents_of_role, reassign_owned};
 
-use crate::outcome::Outcome;
+use authorize::Authority;
 use names::Names;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
@@ -27,24 +28,47 @@ use quiver_cluster::Access;
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::ddl::Ddl;
 
-/// Runs a DDL statement if the current role may.
-pub(crate) async fn execute_authorized(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
-    see_catalog(ctx);
-    let (before, done) = (access(ctx), ctx.txn.statement_edits().len());
-    // A session outlives its role, and must not leave objects without an owner behind.
-    crate::admin::role_oid(ctx, &RoleSpec::Current)?;
-    let authority = authorize::statement(ctx, &before, statement)?;
-    let outcome = Box::pin(crate::ddl::execute_unchecked(ctx, statement)).await?;
-    let edits = ctx.txn.statement_edits().get(done..).unwrap_or_default();
-    effects::check(statement, authority, &Names::new(ctx, &before), &ctx.txn.access(before.role()), edits)?;
-    if let Ddl::CreateExtension(_) = statement {
-        let database = ctx.txn.database();
-        if database.extensions != before.database().extensions && !database.open_access {
-            ctx.txn.edit(open_access::extension_grants(&database)).await?;
-        }
+/// The permission to start a DDL statement.
+#[must_use = "the statement's edits are checked by `finish`"]
+pub(crate) struct Authorization {
+    /// The privileges of the current role before the statement.
+    before: Access,
+    authority: Authority,
+    /// The number of catalog edits that were made before the statement.
+    done: usize,
+}
+
+impl Authorization {
+    /// Raises 42501 unless the current role may run the statement on the objects that it names.
+    pub(crate) fn begin(ctx: &StatementContext<'_>, statement: &Ddl) -> Result<Authorization> {
+        see_catalog(ctx);
+        let (before, done) = (access(ctx), ctx.txn.statement_edits().len());
+        // A session outlives its role, and must not leave objects without an owner behind.
+        shared_objects::role_oid(ctx, &RoleSpec::Current)?;
+        let authority = authorize::statement(ctx, &before, statement)?;
+        Ok(Authorization { before, authority, done })
     }
-    see_catalog(ctx);
-    Ok(outcome)
+
+    /// Checks the catalog edits that the statement has made.
+    pub(crate) async fn finish(self, ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<()> {
+        let Authorization { before, authority, done } = self;
+        let edits = ctx.txn.statement_edits().get(done..).unwrap_or_default();
+        effects::check(
+            statement,
+            authority,
+            &Names::new(ctx, &before),
+            &ctx.txn.access(before.role()),
+            edits,
+        )?;
+        if let Ddl::CreateExtension(_) = statement {
+            let database = ctx.txn.database();
+            if database.extensions != before.database().extensions && !database.open_access {
+                ctx.txn.edit(open_access::extension_grants(&database)).await?;
+            }
+        }
+        see_catalog(ctx);
+        Ok(())
+    }
 }
 
 /// The privileges of the current role.

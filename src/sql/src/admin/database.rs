@@ -1,6 +1,9 @@
 //! CREATE, ALTER and DROP DATABASE.
 
 use super::{actor, denied, limit, require_set_role, role_oid, skipping};
+use crate::privileges::shared_objects::{
+    database_named, find_database, is_template, require_may_give_database,
+};
 use crate::privileges::{access, tightening_edits};
 use quiver_analyzer::context::StatementContext;
 use quiver_backends::ClosedDatabase;
@@ -20,7 +23,7 @@ pub(super) async fn create(
     if !actor.create_database {
         return Err(denied("permission denied to create database"));
     }
-    if by_name(ctx, name).is_some() || is_template(name) {
+    if find_database(ctx, name).is_some() || is_template(name) {
         return Err(exists(name));
     }
     let group = ctx.txn.catalog().least_used_group(ctx.cluster.data_groups());
@@ -72,7 +75,7 @@ pub(super) async fn rename(ctx: &mut StatementContext<'_>, name: &str, to: &str)
     if !actor(ctx).create_database {
         return Err(denied("permission denied to rename database"));
     }
-    if by_name(ctx, to).is_some() || is_template(to) {
+    if find_database(ctx, to).is_some() || is_template(to) {
         return Err(exists(to));
     }
     if found.id == ctx.session.database_id {
@@ -157,25 +160,6 @@ fn in_use(database: &Database, others: usize) -> Error {
     Error::new(SqlState::OBJECT_IN_USE, message).with_detail(detail)
 }
 
-fn by_name(ctx: &StatementContext<'_>, name: &str) -> Option<Arc<Database>> {
-    ctx.txn.catalog().databases.values().find(|database| database.name == name).cloned()
-}
-
-/// The names of the two template databases, which are shown and cannot be connected to.
-fn is_template(name: &str) -> bool {
-    matches!(name, "template0" | "template1")
-}
-
-/// A database by name; 3D000.
-pub(crate) fn database_named(ctx: &StatementContext<'_>, name: &str) -> Result<Arc<Database>> {
-    if is_template(name) {
-        return Err(Error::unsupported(format!("changing database \"{name}\"")));
-    }
-    by_name(ctx, name).ok_or_else(|| {
-        Error::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
-    })
-}
-
 /// 42501 unless the database is the acting role's.
 pub(super) fn require_owner(ctx: &StatementContext<'_>, database: &Database) -> Result<()> {
     let access = access(ctx);
@@ -186,16 +170,6 @@ pub(super) fn require_owner(ctx: &StatementContext<'_>, database: &Database) -> 
         return Ok(());
     }
     Err(denied(format!("must be owner of database {}", database.name)))
-}
-
-/// 42501 unless the acting role may give a database to `owner`.
-pub(crate) fn require_may_give_database(ctx: &StatementContext<'_>, owner: u32) -> Result<()> {
-    require_set_role(ctx, owner)?;
-    if actor(ctx).create_database {
-        Ok(())
-    } else {
-        Err(denied("permission denied to change owner of database"))
-    }
 }
 
 fn apply(ctx: &StatementContext<'_>, database: &mut Database, options: &DatabaseOptions) -> Result<()> {

@@ -1,7 +1,7 @@
 //! Settings that sessions begin with: ALTER ROLE … SET and ALTER DATABASE … SET.
 
-use super::database::database_named;
 use super::{actor, denied, name_of, put, role_named};
+use crate::privileges::shared_objects::database_named;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result};
 use quiver_cluster::{CatalogEdit, Database, DefaultSetting};
@@ -81,8 +81,8 @@ fn apply(
             return Err(of_quota.misplaced(known));
         }
         value.iter().try_for_each(|value| check_quota(name, value))?;
-    } else if let Some(value) = &value {
-        // Checked as a session of whoever asks would check it.
+    } else if let Some(value) = value.as_ref().filter(|_| known != "role") {
+        // Checked as a session of whoever asks would check it. Whether a session may take a role is known only at its login.
         let settings = Settings::new("");
         settings.set_fixed("is_superuser", if is_superuser { "on" } else { "off" });
         settings.set(name, value, SetScope::Session)?;

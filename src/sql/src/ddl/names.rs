@@ -1,6 +1,6 @@
 //! Finding what a DDL statement names, and making up the names that PostgreSQL would.
 
-pub(super) use crate::admin::new_owner;
+pub(super) use crate::privileges::shared_objects::new_owner;
 
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName, visit_expressions_mut};
 use quiver_analyzer::bind::TypeNames;

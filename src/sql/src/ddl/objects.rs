@@ -17,8 +17,14 @@ use std::sync::Arc;
 
 /// CREATE SCHEMA.
 pub(super) async fn create_schema(ctx: &mut StatementContext<'_>, create: &CreateSchema) -> Result<Outcome> {
-    let owner =
-        create.owner.as_ref().map_or_else(|| Ok(ctx.current_role()), |owner| new_owner(ctx, owner))?;
+    let owner = match &create.owner {
+        None => ctx.current_role(),
+        // The releases without privileges let any role create an empty schema for another.
+        Some(owner) if ctx.txn.database().open_access && create.elements.is_empty() => {
+            crate::privileges::shared_objects::role_oid(ctx, owner)?
+        }
+        Some(owner) => new_owner(ctx, owner)?,
+    };
     let name = create.name.as_ref().map(folded).or_else(|| Some(role_name(ctx, create.owner.as_ref()?)));
     let name = name.unwrap_or_default();
     check_name(&name)?;
@@ -31,10 +37,6 @@ pub(super) async fn create_schema(ctx: &mut StatementContext<'_>, create: &Creat
         return Err(Error::new(SqlState::DUPLICATE_SCHEMA, message));
     }
     let elements = elements_in_order(&create.elements, &name)?;
-    if !elements.is_empty() && owner != ctx.current_role() {
-        return Err(Error::unsupported("CREATE SCHEMA with elements for another role")
-            .with_hint("Create the schema first, and then its objects after SET ROLE."));
-    }
     let made = Schema { id: ctx.txn.new_oid(), name: name.clone(), owner };
     ctx.txn.edit(vec![CatalogEdit::PutSchema(ctx.session.database_id, Arc::new(made))]).await?;
     if !elements.is_empty() {
@@ -42,7 +44,13 @@ pub(super) async fn create_schema(ctx: &mut StatementContext<'_>, create: &Creat
         let path = ctx.settings.show("search_path")?;
         let others = if path.trim().is_empty() { String::new() } else { format!(", {path}") };
         ctx.settings.set("search_path", &format!("{}{others}", quote_ident(&name)), SetScope::Local)?;
+        // As in PostgreSQL, the owner of the schema creates them. `new_owner` has checked that the current role may act as that owner.
+        let role = ctx.settings.show("role")?;
+        if let Some(owner) = create.owner.as_ref().map(|owner| role_name(ctx, owner)) {
+            ctx.settings.put_identity("role", &owner, SetScope::Local);
+        }
         let created = create_elements(ctx, &elements).await;
+        ctx.settings.put_identity("role", &role, SetScope::Local);
         ctx.settings.set("search_path", &path, SetScope::Local)?;
         created?;
     }

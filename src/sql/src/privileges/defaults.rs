@@ -2,8 +2,8 @@
 
 use super::grant::{Request, object_kind};
 use super::names::Names;
+use super::shared_objects::role_oid;
 use super::{access, denied, invalid_grant};
-use crate::admin::role_oid;
 use crate::outcome::Outcome;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;

@@ -1,8 +1,8 @@
 //! GRANT and REVOKE on objects.
 
 use super::names::Names;
+use super::shared_objects::{database_named, role_oid};
 use super::{access, denied, invalid_grant};
-use crate::admin::{database_named, role_oid};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_analyzer::context::StatementContext;

@@ -1,7 +1,7 @@
 //! Everything that depends on a role: REASSIGN OWNED, DROP OWNED, and the list with which DROP ROLE refuses.
 
+use super::shared_objects::{require_may_give_database, role_oid};
 use super::{access, denied};
-use crate::admin::role_oid;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::context::StatementContext;
@@ -63,7 +63,7 @@ pub(crate) async fn reassign_owned(
     let mut edits: Vec<_> =
         owned_by(database, &roles).iter().filter_map(|it| given_to(database, it.securable, owner)).collect();
     for owned in access.catalog().databases.values().filter(|it| roles.contains(&it.owner)) {
-        crate::admin::require_may_give_database(ctx, owner)?;
+        require_may_give_database(ctx, owner)?;
         let mut changed = Database::clone(owned);
         changed.owner = owner;
         edits.push(CatalogEdit::PutDatabase(Arc::new(changed)));
@@ -108,38 +108,47 @@ fn given_to(database: &Database, object: Securable, owner: u32) -> Option<Catalo
     }
 }
 
-/// Runs DROP OWNED: drops the roles' objects in the current database, and revokes their privileges there and on all databases.
-pub(crate) async fn drop_owned(
-    ctx: &mut StatementContext<'_>,
-    specs: &[RoleSpec],
-    cascade: bool,
-) -> Result<Outcome> {
-    let roles = old_owners(ctx, specs, "drop", "objects")?;
-    let edits = without_policies(&ctx.txn.database(), &roles);
-    edit(ctx, edits).await?;
-    let are_several = owned_by(&ctx.txn.database(), &roles).len() > 1;
-    while let Some((kind, names)) = next_to_drop(&ctx.txn.database(), &roles) {
-        let drop = Ddl::Drop(DropObjects { kind, names, if_exists: true, cascade, concurrently: false });
-        let before = ctx.txn.catalog().definitions;
-        Box::pin(crate::ddl::execute_unchecked(ctx, &drop)).await.map_err(|error| match are_several {
-            true => about_all_objects(error),
-            false => error,
-        })?;
-        if ctx.txn.catalog().definitions == before {
-            return Err(Error::internal("DROP OWNED did not find an object by its name"));
-        }
+/// The steps of DROP OWNED. Its caller runs the DROP statements, between [`Self::begin`] and [`Self::finish`].
+pub(crate) struct DropOwned {
+    roles: Vec<u32>,
+    /// Whether the roles own more than one object.
+    are_several: bool,
+}
+
+impl DropOwned {
+    /// Checks that the current role may drop the roles' objects, and takes the roles out of policies.
+    pub(crate) async fn begin(ctx: &mut StatementContext<'_>, specs: &[RoleSpec]) -> Result<DropOwned> {
+        let roles = old_owners(ctx, specs, "drop", "objects")?;
+        let edits = without_policies(&ctx.txn.database(), &roles);
+        edit(ctx, edits).await?;
+        Ok(DropOwned { are_several: owned_by(&ctx.txn.database(), &roles).len() > 1, roles })
     }
-    let access = access(ctx);
-    let mut edits = without_grants(&access, &roles)?;
-    for member in access.catalog().roles.values() {
-        if member.member_of.iter().any(|membership| roles.contains(&membership.grantor)) {
-            let mut changed = Role::clone(member);
-            changed.member_of.retain(|membership| !roles.contains(&membership.grantor));
-            edits.push(CatalogEdit::PutRole(Arc::new(changed)));
-        }
+
+    /// The statement that drops the next objects, if any are left.
+    pub(crate) fn next_statement(&self, database: &Database, cascade: bool) -> Option<Ddl> {
+        let (kind, names) = next_to_drop(database, &self.roles)?;
+        Some(Ddl::Drop(DropObjects { kind, names, if_exists: true, cascade, concurrently: false }))
     }
-    edit(ctx, edits).await?;
-    Ok(Outcome::Done("DROP OWNED".to_owned()))
+
+    /// The error of the whole statement for that of one DROP.
+    pub(crate) fn refusal(&self, error: Error) -> Error {
+        if self.are_several { about_all_objects(error) } else { error }
+    }
+
+    /// Revokes the roles' privileges in the current database and on all databases.
+    pub(crate) async fn finish(self, ctx: &mut StatementContext<'_>) -> Result<()> {
+        let roles = self.roles;
+        let access = access(ctx);
+        let mut edits = without_grants(&access, &roles)?;
+        for member in access.catalog().roles.values() {
+            if member.member_of.iter().any(|membership| roles.contains(&membership.grantor)) {
+                let mut changed = Role::clone(member);
+                changed.member_of.retain(|membership| !roles.contains(&membership.grantor));
+                edits.push(CatalogEdit::PutRole(Arc::new(changed)));
+            }
+        }
+        edit(ctx, edits).await
+    }
 }
 
 /// Words the refusal to drop one object as that of the whole statement.
