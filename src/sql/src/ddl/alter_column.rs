@@ -38,13 +38,7 @@ pub(super) fn alter_column(
                 ));
             }
             if column.identity.is_some() {
-                return Err(Error::new(
-                    SqlState::SYNTAX_ERROR,
-                    format!(
-                        "column \"{}\" of relation \"{}\" is an identity column",
-                        column.name, maker.table.name
-                    ),
-                ));
+                return Err(is_identity(maker, place));
             }
             maker.table.columns[place].not_null = false;
             Ok(())
@@ -56,6 +50,9 @@ pub(super) fn alter_column(
                 column.name, maker.table.name
             );
             Err(Error::new(SqlState::SYNTAX_ERROR, message))
+        }
+        ColumnAction::SetDefault(_) if maker.table.columns[place].identity.is_some() => {
+            Err(is_identity(maker, place))
         }
         ColumnAction::SetDefault(value) => maker.set_default(ctx, id, value),
         ColumnAction::DropDefault => {
@@ -92,4 +89,13 @@ pub(super) fn alter_column(
         ColumnAction::DropIdentity { if_exists } => maker.drop_identity(ctx, id, *if_exists),
         ColumnAction::DropExpression { if_exists } => maker.drop_expression(ctx, id, *if_exists),
     }
+}
+
+/// 42601 for an action that an identity column does not allow.
+fn is_identity(maker: &TableMaker, place: usize) -> Error {
+    let (column, table) = (&maker.table.columns[place].name, &maker.table.name);
+    Error::new(
+        SqlState::SYNTAX_ERROR,
+        format!("column \"{column}\" of relation \"{table}\" is an identity column"),
+    )
 }

@@ -386,6 +386,7 @@ async fn drop_schema(
         edits.extend(drop_comments(ctx, it.oid));
         edits.push(CatalogEdit::DropDomain(ctx.session.database_id, it.oid));
     }
+    edits.extend(super::extension::leave_schema(&database, found.id));
     edits.push(CatalogEdit::DropSchema(ctx.session.database_id, found.id));
     ctx.txn.edit(edits).await
 }

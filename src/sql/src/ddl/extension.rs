@@ -148,6 +148,18 @@ pub(super) async fn drop_extension(
     done("DROP EXTENSION")
 }
 
+/// The edits for the extensions in a schema that is being dropped. They are dropped with it, except `vector`: its types stay usable, so
+/// it returns to the schema `public`.
+pub(super) fn leave_schema(database: &Database, schema: u32) -> Vec<CatalogEdit> {
+    let public = database.schema_named("public").map(|public| public.id).filter(|id| *id != schema);
+    let inside = database.extensions.iter().filter(|(_, home)| **home == schema);
+    let edit = |(name, _): (&String, &u32)| match name.as_str() {
+        "vector" => public.map(|public| CatalogEdit::PutExtension(database.id, name.clone(), public)),
+        _ => Some(CatalogEdit::DropExtension(database.id, name.clone())),
+    };
+    inside.filter_map(edit).collect()
+}
+
 fn column_of_vectors(database: &Database) -> Option<String> {
     database.tables.values().find_map(|table| {
         let is_vector =
