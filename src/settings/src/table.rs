@@ -21,6 +21,19 @@ pub const DEFINITIONS: &[Definition] = &[
         "",
         "Sets the application name to be reported in statistics and logs.",
     )),
+    ignored("autovacuum_naptime", seconds(), "60", "Time to sleep between autovacuum runs."),
+    ignored(
+        "autovacuum_vacuum_scale_factor",
+        Kind::Real { min: 0.0, max: 100.0 },
+        "0.2",
+        "Number of tuple updates or deletes prior to vacuum as a fraction of reltuples.",
+    ),
+    ignored(
+        "autovacuum_vacuum_threshold",
+        int(0, INT_MAX),
+        "50",
+        "Minimum number of tuple updates or deletes prior to vacuum.",
+    ),
     works(
         "backslash_quote",
         Kind::Enum(&["safe_encoding", "on", "off"]),

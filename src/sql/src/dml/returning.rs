@@ -8,7 +8,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable};
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast::SelectItem;
 use quiver_analyzer::bind::{Analyzer, Clause, of_expression};
-use quiver_base::{Result, SqlType};
+use quiver_base::{Error, Result, SqlType};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
@@ -48,6 +48,9 @@ impl Returning {
 
     /// Ready to evaluate, parameters filled in.
     pub(super) fn prepare(&self, run: Run<'_>) -> Result<Vec<Arc<dyn PhysicalExpr>>> {
+        if self.exprs.iter().any(RowExpr::has_subquery) {
+            return Err(Error::unsupported("a subquery in RETURNING"));
+        }
         self.exprs.iter().map(|expr| expr.ready(run, &self.input)).collect()
     }
 

@@ -6,7 +6,7 @@ use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{boxed, collect, subquery_of, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::functions::aggregates;
-use crate::bind::functions::resolve::no_function;
+use crate::bind::functions::resolve::{no_function, undefined_function};
 use crate::bind::names::scope::{Reference, Source};
 use crate::bind::operators::binary::binary;
 use crate::bind::types::keys;
@@ -163,6 +163,10 @@ impl Analyzer<'_> {
     fn counted_row(&self, name: &ast::ObjectName) -> Result<Expr> {
         let (distance, at) = self.relation(&idents(name))?;
         let relation = &self.level(distance).relations[at];
+        // The whole row needs the privileges of all columns, although none of them is read.
+        if let Some(used) = relation.used {
+            (0..relation.fields.len()).for_each(|at| self.binder.reads.requirements.select_column(used, at));
+        }
         if !relation.is_nullable {
             return Ok(lit(1_i64));
         }
@@ -193,7 +197,7 @@ impl Analyzer<'_> {
         let AggregateFunctionParams { args: values, order_by, filter, .. } = params;
         if values.len() != order_by.len() {
             let all: Vec<Expr> = values.into_iter().chain(order_by.into_iter().map(|key| key.expr)).collect();
-            return Err(no_function(name, &typing.all_of(&all)?));
+            return Err(undefined_function(name, &typing.all_of(&all)?));
         }
         let mut args = Vec::new();
         for (value, key) in values.into_iter().zip(order_by) {

@@ -209,6 +209,12 @@ impl Analyzer<'_> {
     /// A call of a function that returns one value, or of the operator behind its name.
     pub(in crate::bind) fn named_call(&self, name: &str, args: Vec<Expr>) -> Result<Expr> {
         let typing = self.typing();
+        // DataFusion's functions of these names know neither the session's transaction nor its time zone.
+        let name = match name {
+            "today" => "current_date",
+            "current_time" => "localtime",
+            name => name,
+        };
         if name == "row" {
             return records::anonymous_row(args, &typing);
         }

@@ -180,6 +180,11 @@ pub(in crate::bind) fn no_function(name: &str, args: &[SqlType]) -> Error {
     if is_cast || chosen_function(name, &oids).is_some_and(|choice| !matches!(choice, Choice::None)) {
         return Error::unsupported(format!("function {name}({})", listed(args)));
     }
+    undefined_function(name, args)
+}
+
+/// 42883.
+pub(in crate::bind) fn undefined_function(name: &str, args: &[SqlType]) -> Error {
     Error::new(SqlState::UNDEFINED_FUNCTION, format!("function {name}({}) does not exist", listed(args))).with_hint(
         "No function matches the given name and argument types. You might need to add explicit type casts.",
     )
