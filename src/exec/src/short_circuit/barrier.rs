@@ -28,6 +28,7 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
+use std::collections::HashSet;
 use std::sync::{Arc, LazyLock};
 
 /// The schema in the name of an alias that is a barrier. The aliases of a statement have no schema.
@@ -137,6 +138,10 @@ pub(crate) fn with_fences(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
     }
     let fenced = plan.clone().transform_down_with_subqueries(|node| match node {
         LogicalPlan::TableScan(_) => Ok(without_mark(node, false)),
+        // A physical rule may move such a condition through the projection, and then into any scan below it.
+        node if reads_leaky_value(&node) => {
+            node.map_children(|input| input.transform_down(|it| without_mark(it, true).transform_data(fence)))
+        }
         node if has_leaky_condition(&node) => {
             // A physical rule may still move a filter into the scan below it.
             let is_filter = matches!(node, LogicalPlan::Filter(_));
@@ -154,6 +159,40 @@ fn has_leaky_condition(node: &LogicalPlan) -> bool {
         let columns = Columns::of(node);
         node.expressions().iter().any(|it| !is_fence(it) && !is_leakproof(it, &columns))
     }
+}
+
+/// Whether a filter or a join reads a column that a projection below it computes by a leaky expression. The elimination of common
+/// subexpressions turns a leaky condition into this form.
+fn reads_leaky_value(node: &LogicalPlan) -> bool {
+    fn names_in(expr: &Expr) -> impl Iterator<Item = String> {
+        expr.column_refs().into_iter().map(|column| column.name.clone())
+    }
+    if !matches!(node, LogicalPlan::Filter(_) | LogicalPlan::Join(_)) {
+        return false;
+    }
+    let mut read: HashSet<String> = node.expressions().iter().flat_map(names_in).collect();
+    let found = node.apply(|below| {
+        match below {
+            // No condition moves below a limit.
+            LogicalPlan::Limit(_) => return Ok(TreeNodeRecursion::Jump),
+            LogicalPlan::Sort(sort) if sort.fetch.is_some() => return Ok(TreeNodeRecursion::Jump),
+            LogicalPlan::Projection(list) => {
+                let columns = Columns::of(below);
+                for (expr, field) in list.expr.iter().zip(list.schema.fields()) {
+                    if !read.contains(field.name()) {
+                        continue;
+                    }
+                    if !is_leakproof(expr, &columns) {
+                        return Ok(TreeNodeRecursion::Stop);
+                    }
+                    read.extend(names_in(expr));
+                }
+            }
+            _ => {}
+        }
+        Ok(TreeNodeRecursion::Continue)
+    });
+    !matches!(found, Ok(TreeNodeRecursion::Continue | TreeNodeRecursion::Jump))
 }
 
 /// Puts a fence into a node that is a barrier.
