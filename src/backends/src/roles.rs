@@ -19,12 +19,13 @@ pub fn is_superuser(catalog: &Catalog, role: u32) -> bool {
     catalog.roles.get(&role).is_some_and(|role| role.superuser)
 }
 
-/// SET ROLE name, or back to who the session is.
+/// SET ROLE name, or back to the role with which the session began.
 pub fn set_role(catalog: &Catalog, settings: &Settings, name: Option<&str>, scope: SetScope) -> Result<()> {
-    let Some(name) = name.filter(|name| *name != "none") else {
-        settings.put_identity("role", "none", scope);
+    let Some(name) = name else { return settings.reset("role", scope) };
+    if name == "none" {
+        settings.put_identity("role", name, scope);
         return Ok(());
-    };
+    }
     let role = catalog.role_id(name).ok_or_else(|| no_role(name))?;
     let session_user = settings.session_role(catalog);
     let database = settings.access().map(|access| access.database().clone());
@@ -59,8 +60,7 @@ pub fn set_authorization(
         }
     }
     settings.put_identity("session_authorization", name.unwrap_or(&info.user), scope);
-    settings.put_identity("role", "none", scope);
-    Ok(())
+    set_role(catalog, settings, name.map(|_| "none"), scope)
 }
 
 fn no_role(name: &str) -> Error {

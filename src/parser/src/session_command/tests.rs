@@ -44,7 +44,7 @@ fn settings() {
         assert_eq!((name.as_str(), value.as_deref()), (expected_name, expected), "{sql}");
     }
     for (sql, expected) in
-        [("SET ROLE \"X\"", Some("X")), ("set local role none", None), ("SET ROLE 'x'", Some("x"))]
+        [("SET ROLE \"X\"", Some("X")), ("set local role none", Some("none")), ("SET ROLE 'x'", Some("x"))]
     {
         let SessionCommand::SetRole { name, .. } = read(sql) else { panic!("{sql}") };
         assert_eq!(name.as_deref(), expected, "{sql}");

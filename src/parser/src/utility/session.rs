@@ -131,7 +131,8 @@ impl Cursor<'_> {
         if self.is("role") && !matches!(self.keyword(1), "." | "from") {
             self.at += 1;
             self.take_any(&["=", "to"]);
-            return set("role", if self.take("none") { None } else { self.setting_values("role")? });
+            let is_none = self.take("none");
+            return set("role", if is_none { Some("none".to_owned()) } else { self.setting_values("role")? });
         }
         let forms = ["time zone", "names", "schema", "session authorization", "xml option", "catalog"];
         let form = if self.begins_assignment() { None } else { self.take_any(&forms) };

@@ -6,10 +6,10 @@ use super::passing::{Passed, pass_on};
 use crate::audit;
 use crate::session::{Follower, Session};
 use bytes::Bytes;
-use quiver_backends::{Identity, NO_ROLE};
+use quiver_backends::{Identity, NO_ROLE, set_role};
 use quiver_base::{Error, Result, Secret, SqlState};
 use quiver_cluster::{BOOTSTRAP_ROLE, Catalog, Database, Role};
-use quiver_settings::{Holder, Settings};
+use quiver_settings::{Holder, SetScope, Settings};
 use quiver_wire::backend;
 use quiver_wire::client::Login;
 use quiver_wire::connection::Connection;
@@ -333,6 +333,16 @@ fn settings_of(
     settings.set_fixed("max_connections", &server.config.max_connections.to_string());
     settings.set_fixed("ssl", if server.tls.is_some() { "on" } else { "off" });
     server.session_options.read().apply(&settings)?;
+    let set_initial = |name: &str, value: &str| -> Result<()> {
+        if !name.eq_ignore_ascii_case("role") {
+            return settings.set_initial(name, value);
+        }
+        let catalog = server.shared.cluster.catalog();
+        settings.see_catalog(&catalog, database.id);
+        set_role(&catalog, &settings, Some(value), SetScope::Session)?;
+        settings.set_fixed("role", value);
+        Ok(())
+    };
     let of_role = |database: u32| {
         let all = role.into_iter().flat_map(|role| &role.settings);
         all.filter(move |setting| setting.database == database)
@@ -340,13 +350,13 @@ fn settings_of(
     let stored = database.settings.iter().chain(of_role(0)).chain(of_role(database.id.0));
     // The session reads its quotas from the catalog itself.
     for setting in stored.filter(|setting| Holder::of_setting(&setting.name).is_none()) {
-        if let Err(error) = settings.set_initial(&setting.name, &setting.value) {
+        if let Err(error) = set_initial(&setting.name, &setting.value) {
             tracing::warn!(%error, user = startup.user, "a stored setting was left out");
         }
     }
     for (name, value) in &startup.settings {
         settings.refuse_unprivileged(name)?;
-        settings.set_initial(name, value)?;
+        set_initial(name, value)?;
     }
     Ok(settings)
 }
