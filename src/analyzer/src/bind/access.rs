@@ -32,6 +32,8 @@ pub(super) struct Viewpoint {
     is_stored_text: bool,
     /// Whether the query is only being defined, so that neither privileges nor policies apply.
     is_definition: bool,
+    /// The relations that the view that is being analysed read when it was defined.
+    defined_reads: Vec<TableId>,
     /// The tables whose policies are being analysed.
     within_policies: Vec<TableId>,
     /// The target of the INSERT that is being analysed, by its position among the requirements.

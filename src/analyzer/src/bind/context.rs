@@ -238,6 +238,8 @@ impl Binder {
     /// A table or a view by its name in a statement; 42P01.
     fn relation(&self, name: &RelationName) -> Result<Relation> {
         self.use_schema_of(name)?;
+        let defined = self.as_defined(name);
+        let name = defined.as_ref().unwrap_or(name);
         let found = Relation::find(&self.database, &self.search_path, name);
         let found = found.ok_or_else(|| no_relation(&self.database, name))?;
         self.reads.note(name, &self.search_path, &found);

@@ -6,12 +6,13 @@ use super::policies::Policies;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::alias;
 use crate::bind::context::Binder;
+use crate::bind::names::relations::RelationName;
 use crate::bind::reads::Relation;
 use crate::bind::types::params::Params;
 use datafusion::common::TableReference;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::LockClause;
-use quiver_base::{Error, Result};
+use quiver_base::{Error, Result, TableId};
 use quiver_cluster::{PolicyCommand, Table, View};
 use quiver_parser::{folded, idents};
 use quiver_types::from_datafusion;
@@ -44,9 +45,29 @@ impl Binder {
     /// A binder for the query of a view.
     pub(in crate::bind) fn for_view(&self, view: &View) -> Binder {
         let mut binder = self.inside(Params::default(), view.search_path.clone());
-        binder.viewpoint =
-            Viewpoint { role: view.reads_as(), is_stored_text: true, inserted: None, ..binder.viewpoint };
+        binder.viewpoint = Viewpoint {
+            role: view.reads_as(),
+            is_stored_text: true,
+            defined_reads: view.reads.clone(),
+            inserted: None,
+            ..binder.viewpoint
+        };
         binder
+    }
+
+    /// An unqualified name in a view, with the schema of the relation that it meant when the view was defined. Otherwise, any role that
+    /// may create a relation along the view's search path could have the view read that one.
+    pub(in crate::bind) fn as_defined(&self, name: &RelationName) -> Option<RelationName> {
+        let reads = &self.viewpoint.defined_reads;
+        if reads.is_empty() || name.schema.is_some() {
+            return None;
+        }
+        let schema = self.search_path.iter().find(|schema| {
+            let found = self.database.schema_named(schema);
+            let found = found.and_then(|schema| self.database.relation_named(schema.id, &name.name));
+            found.is_some_and(|oid| reads.contains(&TableId(oid)))
+        })?;
+        Some(RelationName { schema: Some(schema.clone()), name: name.name.clone() })
     }
 }
 

@@ -45,26 +45,27 @@ pub fn relation_name(name: &ObjectName, database: &str) -> Result<RelationName> 
     }
 }
 
-/// A table of the database by name, along the search path.
+/// The schema in which a name is looked up: the one that it has, or else the first along the search path with such a table or view.
+fn schema_of(database: &Database, path: &[String], name: &RelationName) -> Option<u32> {
+    let schemas = if name.schema.is_some() { name.schema.as_slice() } else { path };
+    let mut ids = schemas.iter().filter_map(|schema| database.schema_named(schema)).map(|schema| schema.id);
+    ids.find(|id| {
+        database.table_named(*id, &name.name).is_some() || database.view_named(*id, &name.name).is_some()
+    })
+}
+
+/// A table of the database by name, unless a view of that name precedes it in the search path.
 pub fn find_table<'a>(
     database: &'a Database,
     path: &[String],
     name: &RelationName,
 ) -> Option<&'a Arc<Table>> {
-    let in_schema = |schema: &str| database.table_named(database.schema_named(schema)?.id, &name.name);
-    match &name.schema {
-        Some(schema) => in_schema(schema),
-        None => path.iter().find_map(|schema| in_schema(schema)),
-    }
+    database.table_named(schema_of(database, path, name)?, &name.name)
 }
 
-/// A view of the database by name, along the search path.
+/// A view of the database by name, unless a table of that name precedes it in the search path.
 pub fn find_view<'a>(database: &'a Database, path: &[String], name: &RelationName) -> Option<&'a Arc<View>> {
-    let in_schema = |schema: &str| database.view_named(database.schema_named(schema)?.id, &name.name);
-    match &name.schema {
-        Some(schema) => in_schema(schema),
-        None => path.iter().find_map(|schema| in_schema(schema)),
-    }
+    database.view_named(schema_of(database, path, name)?, &name.name)
 }
 
 /// 42P01, or 3F000 if not even the schema exists.
