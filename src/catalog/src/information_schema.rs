@@ -373,8 +373,13 @@ fn key_columns(table: &Table, index: IndexId) -> impl Iterator<Item = &str> {
 /// information_schema.sequences: those that belong to no identity column, as in PostgreSQL.
 pub(super) fn sequences(context: &CatalogContext, rows: &mut Rows<'_>) {
     let visible = Visibility::of(context);
-    for sequence in rows.selection().sequences(context).into_iter().filter(|it| visible.shows_relation(it.id))
-    {
+    for sequence in rows.selection().sequences(context) {
+        let table = sequence.owned_by.and_then(|(table, _)| context.database.tables.get(&table));
+        let mut identities = table.into_iter().flat_map(|table| &table.columns).filter_map(|it| it.identity);
+        if identities.any(|identity| identity.sequence == sequence.id) || !visible.shows_relation(sequence.id)
+        {
+            continue;
+        }
         let bits = match sequence.ty {
             SqlType::Int2 => 16,
             SqlType::Int4 => 32,

@@ -5,6 +5,7 @@
 use quiver_cluster::{Column, Table};
 
 mod checks;
+mod constraints;
 mod context;
 mod deparse;
 mod describe;

@@ -264,7 +264,14 @@ pub(super) fn regtype(context: &CatalogContext, text: &str) -> Result<Option<u32
         1 => context.search_path().into_iter().find_map(in_schema).or_else(|| fixed_type(name)),
         count => {
             let schema = context.database.schema_named(&parts[count - 2]);
-            schema.and_then(|schema| in_schema(schema.id))
+            // The fixed rows list the types of the extension in `public`, wherever it is installed.
+            let of_extension = |schema: u32| {
+                let is_there = |oid: &u32| {
+                    super::vector_schema::of_type(&context.database, *oid).is_some_and(|it| it.id == schema)
+                };
+                fixed_type(name).filter(is_there)
+            };
+            schema.and_then(|schema| in_schema(schema.id).or_else(|| of_extension(schema.id)))
         }
     })
 }

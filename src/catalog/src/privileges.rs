@@ -3,12 +3,14 @@
 
 mod acl_text;
 mod columns;
+mod dependencies;
 mod inquiry;
 mod listing;
 mod visibility;
 
 pub(crate) use acl_text::ACL_FUNCTIONS;
 pub(crate) use columns::{acl_cell, acl_of, pg_default_acl, pg_init_privs, with_current_acls};
+pub(crate) use dependencies::pg_shdepend;
 pub(crate) use inquiry::INQUIRY_FUNCTIONS;
 pub(crate) use listing::*;
 pub(crate) use visibility::Visibility;

@@ -36,12 +36,14 @@ pub(super) fn find(context: &CatalogContext, ty: &SqlType, name: &str) -> Result
         return Ok(Some(oid));
     }
     // Functions and operators are in these schemas only.
+    let is_known = |name: &String| {
+        matches!(name.as_str(), "pg_catalog" | "public" | "information_schema")
+            || super::vector_schema::schema(&context.database).is_some_and(|schema| schema.name == *name)
+    };
     let path = name.split('(').next().and_then(|path| path.rsplit_once('.'));
     if matches!(ty, SqlType::Regproc | SqlType::Regprocedure | SqlType::Regoper | SqlType::Regoperator)
         && let Some((schema, _)) = path
-        && !split_name(schema)?
-            .last()
-            .is_some_and(|schema| matches!(schema.as_str(), "pg_catalog" | "public" | "information_schema"))
+        && !split_name(schema)?.last().is_some_and(is_known)
     {
         return Ok(None);
     }

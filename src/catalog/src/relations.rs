@@ -1,7 +1,7 @@
-//! pg_class and what hangs on it: columns, defaults, indexes, constraints, sequences.
+//! pg_class and what hangs on it: columns, defaults, indexes and sequences.
 
 use super::context::CatalogContext;
-use super::deparse::{constraint_definition, index_key_text, index_predicate_text};
+use super::deparse::{index_key_text, index_predicate_text};
 use super::fixed_rows::rows_with;
 use super::index_text::default_text;
 use super::partitions::{Member, bound_text};
@@ -13,8 +13,7 @@ use super::table_options::{self, ColumnSettings};
 use crate::index_text::expression_text;
 use quiver_base::{ColumnId, SqlType, TableId};
 use quiver_cluster::{
-    Column, Constraint, ConstraintKind, ForeignKey, Index, IndexMethod, KeyColumn, ReferentialAction,
-    Securable, Sequence, Table, View,
+    Column, ConstraintKind, Index, IndexMethod, KeyColumn, Securable, Sequence, Table, View,
 };
 use quiver_index::VectorIndexKind;
 use quiver_parser::{column_name, parse_expression};
@@ -391,131 +390,9 @@ pub(super) fn pg_index(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
-/// pg_constraint.
-pub(super) fn pg_constraint(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in rows.selection().tables(context) {
-        for constraint in &table.constraints {
-            push_constraint(context, rows, table, constraint);
-        }
-    }
-    super::domains::pg_constraint(context, rows);
-}
-
-fn push_constraint(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table, constraint: &Constraint) {
-    let (kind, index, keys) = match &constraint.kind {
-        ConstraintKind::PrimaryKey { index } => ("p", index.0, index_keys(table, index.0)),
-        ConstraintKind::Unique { index } => ("u", index.0, index_keys(table, index.0)),
-        ConstraintKind::Check { columns, .. } => ("c", 0, numbers(columns)),
-        ConstraintKind::ForeignKey(key) => ("f", key.index.0, numbers(&key.columns)),
-    };
-    let expression = || match &constraint.kind {
-        ConstraintKind::Check { .. } => Some(constraint_definition(context, table, constraint, false)),
-        _ => None,
-    };
-    if let ConstraintKind::ForeignKey(key) = &constraint.kind {
-        return push_foreign_key(context, rows, table, constraint, key);
-    }
-    let parent = table.parent_constraint(constraint.id);
-    rows.push([
-        ("oid", constraint.id.into()),
-        ("conname", constraint.name.as_str().into()),
-        ("connamespace", table.schema.into()),
-        ("contype", kind.into()),
-        ("convalidated", (!matches!(constraint.kind, ConstraintKind::Check { not_valid: true, .. })).into()),
-        ("conrelid", table.id.0.into()),
-        ("conindid", index.into()),
-        ("confupdtype", " ".into()),
-        ("confdeltype", " ".into()),
-        ("confmatchtype", " ".into()),
-        ("conparentid", parent.filter(|_| kind != "c").unwrap_or(0).into()),
-        ("conislocal", parent.is_none().into()),
-        ("coninhcount", i32::from(parent.is_some()).into()),
-        ("connoinherit", (kind != "c" && parent.is_none()).into()),
-        ("conkey", keys.into()),
-        rows.if_wanted("conbin", expression),
-    ]);
-}
-
-fn numbers(columns: &[ColumnId]) -> Vec<i64> {
+/// The numbers by which the catalogs list columns.
+pub(super) fn numbers(columns: &[ColumnId]) -> Vec<i64> {
     columns.iter().map(|column| i64::from(column.0)).collect()
-}
-
-fn push_foreign_key(
-    context: &CatalogContext,
-    rows: &mut Rows<'_>,
-    table: &Table,
-    constraint: &Constraint,
-    key: &ForeignKey,
-) {
-    let parent = context.database.tables.get(&key.table);
-    let type_of = |table: Option<&Table>, column: &ColumnId| {
-        let found = table.and_then(|table| table.columns.iter().find(|it| it.id == *column));
-        found.map_or(0, |column| oids::type_oid(&column.ty))
-    };
-    let operators = |sides: [(Option<&Table>, &[ColumnId]); 2]| -> Vec<i64> {
-        let [(one, columns), (other, others)] = sides;
-        let operator = |(a, b)| i64::from(equality(type_of(one, a), type_of(other, b)));
-        columns.iter().zip(others).map(operator).collect()
-    };
-    let (own, other) = ((Some(table), &*key.columns), (parent.map(AsRef::as_ref), &*key.referenced));
-    let inherited = table.parent_constraint(constraint.id);
-    let set = (!key.set_columns.is_empty()).then(|| numbers(&key.set_columns));
-    rows.push([
-        ("oid", constraint.id.into()),
-        ("conname", constraint.name.as_str().into()),
-        ("connamespace", table.schema.into()),
-        ("contype", "f".into()),
-        ("condeferrable", key.deferrable.into()),
-        ("condeferred", key.deferred.into()),
-        ("convalidated", key.validated.into()),
-        ("conrelid", table.id.0.into()),
-        ("conindid", key.index.0.into()),
-        ("confrelid", key.table.0.into()),
-        ("confupdtype", action_letter(key.on_update).into()),
-        ("confdeltype", action_letter(key.on_delete).into()),
-        ("confmatchtype", if key.match_full { "f" } else { "s" }.into()),
-        ("conparentid", inherited.unwrap_or(0).into()),
-        ("conislocal", inherited.is_none().into()),
-        ("coninhcount", i32::from(inherited.is_some()).into()),
-        ("connoinherit", (inherited.is_none() && !table.is_partitioned()).into()),
-        ("conkey", numbers(&key.columns).into()),
-        ("confkey", numbers(&key.referenced).into()),
-        rows.if_wanted("conpfeqop", || operators([other, own])),
-        rows.if_wanted("conppeqop", || operators([other, other])),
-        rows.if_wanted("conffeqop", || operators([own, own])),
-        ("confdelsetcols", set.into()),
-    ]);
-}
-
-/// As pg_constraint has them.
-fn action_letter(action: ReferentialAction) -> &'static str {
-    match action {
-        ReferentialAction::NoAction => "a",
-        ReferentialAction::Restrict => "r",
-        ReferentialAction::Cascade => "c",
-        ReferentialAction::SetNull => "n",
-        ReferentialAction::SetDefault => "d",
-    }
-}
-
-/// The oid of `=` for two types.
-fn equality(one: u32, other: u32) -> u32 {
-    let Some(table) = fixed().tables.get("pg_operator") else { return 0 };
-    let number = |row: &Vec<Option<String>>, column| {
-        table.value(row, column).and_then(|text| text.parse::<u32>().ok())
-    };
-    let is_it = |row: &&Vec<Option<String>>| {
-        table.value(row, "oprname") == Some("=") && number(row, "oprright") == Some(other)
-    };
-    rows_with("pg_operator", "oprleft", &one.to_string())
-        .find(is_it)
-        .and_then(|row| number(row, "oid"))
-        .unwrap_or(0)
-}
-
-fn index_keys(table: &Table, index: u32) -> Vec<i64> {
-    let index = table.indexes.iter().find(|it| it.id.0 == index);
-    index.map_or_else(Vec::new, |it| it.columns.iter().map(|key| i64::from(key.column.0)).collect())
 }
 
 /// pg_sequence.

@@ -2,7 +2,7 @@
 
 use super::context::CatalogContext;
 use super::rows::{Cell, Rows};
-use quiver_settings::{DEFINITIONS, Definition, Holder, Kind, definition};
+use quiver_settings::{DEFINITIONS, Definition, Holder, Kind, definition, is_for_superusers};
 use quiver_types::catalog::fixed;
 
 /// pg_settings.
@@ -57,6 +57,7 @@ fn push_own_setting(context: &CatalogContext, definition: &Definition, rows: &mu
         Kind::Text | Kind::Special(_) => ("string", None, None, Cell::Null),
     };
     let (least, most) = bounds.unzip();
+    let is_reserved = Holder::of_setting(definition.name).is_some() || is_for_superusers(definition.name);
     let (setting, reset, source) = context.settings.described(definition);
     rows.push([
         ("name", definition.name.into()),
@@ -64,7 +65,7 @@ fn push_own_setting(context: &CatalogContext, definition: &Definition, rows: &mu
         ("unit", unit.into()),
         ("category", "Customized Options".into()),
         ("short_desc", definition.description.into()),
-        ("context", if Holder::of_setting(definition.name).is_some() { "superuser" } else { "user" }.into()),
+        ("context", if is_reserved { "superuser" } else { "user" }.into()),
         ("vartype", vartype.into()),
         ("source", source.into()),
         ("min_val", least.as_deref().into()),

@@ -153,7 +153,7 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_attribute" => Source::Extended(relations::pg_attribute),
         "pg_attrdef" => Source::Made(relations::pg_attrdef),
         "pg_index" => Source::Made(relations::pg_index),
-        "pg_constraint" => Source::Made(relations::pg_constraint),
+        "pg_constraint" => Source::Made(super::constraints::pg_constraint),
         "pg_inherits" => Source::Made(super::partitions::pg_inherits),
         "pg_partitioned_table" => Source::Made(super::partitions::pg_partitioned_table),
         "pg_sequence" => Source::Made(relations::pg_sequence),
@@ -164,6 +164,7 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_enum" => Source::Made(enum_types::pg_enum),
         "pg_namespace" => Source::Made(objects::pg_namespace),
         "pg_default_acl" => Source::Made(privileges::pg_default_acl),
+        "pg_shdepend" => Source::Made(privileges::pg_shdepend),
         "pg_init_privs" => Source::Made(privileges::pg_init_privs),
         "pg_database" => Source::Made(shared::pg_database),
         "pg_authid" => Source::Tried(shared::pg_authid),
@@ -228,7 +229,6 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         | "pg_largeobject"
         | "pg_largeobject_metadata"
         | "pg_transform"
-        | "pg_shdepend"
         | "pg_replication_slots"
         | "pg_prepared_xacts"
         | "pg_parameter_acl"

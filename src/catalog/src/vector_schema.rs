@@ -7,7 +7,8 @@ use quiver_functions::extension_function;
 use quiver_parser::folded;
 use quiver_types::oids::type_of_oid;
 
-fn schema(database: &Database) -> Option<&Schema> {
+/// The schema of the extension.
+pub(crate) fn schema(database: &Database) -> Option<&Schema> {
     database.schemas.get(database.extensions.get("vector")?).map(|schema| &**schema)
 }
 

@@ -82,6 +82,13 @@ pub(crate) fn pg_init_privs(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
+/// Default privileges are stored without an oid, so each entry gets one from its key, above those that objects have.
+pub(super) fn default_acl_oid(role: u32, schema: u32, kind: ObjectKind) -> u32 {
+    let mut hasher = DefaultHasher::new();
+    (role, schema, kind).hash(&mut hasher);
+    hasher.finish() as u32 | 1 << 31
+}
+
 /// pg_default_acl. With open access, every role has default privileges for tables, sequences and schemas.
 pub(crate) fn pg_default_acl(context: &CatalogContext, rows: &mut Rows<'_>) {
     let database = &context.database;
@@ -95,7 +102,7 @@ pub(crate) fn pg_default_acl(context: &CatalogContext, rows: &mut Rows<'_>) {
             [ObjectKind::Table, ObjectKind::Sequence, ObjectKind::Schema].map(|kind| (*role, 0, kind)),
         );
     }
-    for key @ (role, schema, kind) in keys {
+    for (role, schema, kind) in keys {
         let acl = database.defaults(role, schema, kind);
         if schema == 0 && acl == Acl::default_for(kind, role).sorted() {
             continue;
@@ -107,11 +114,8 @@ pub(crate) fn pg_default_acl(context: &CatalogContext, rows: &mut Rows<'_>) {
             ObjectKind::Schema => "n",
             _ => "r",
         };
-        // The entries are stored without an oid, so each gets one from its key, above those that objects have.
-        let mut hasher = DefaultHasher::new();
-        key.hash(&mut hasher);
         rows.push([
-            ("oid", (hasher.finish() as u32 | 1 << 31).into()),
+            ("oid", default_acl_oid(role, schema, kind).into()),
             ("defaclrole", role.into()),
             ("defaclnamespace", schema.into()),
             ("defaclobjtype", letter.into()),

@@ -200,6 +200,13 @@ fn of_column(it: &Inquiry<'_>) -> Result<Option<bool>> {
         return Ok(None);
     };
     let database = &it.context.database;
+    let is_system_column = match text(it.object, 1) {
+        Some(name) => ["ctid", "xmin", "cmin", "xmax", "cmax", "tableoid"].contains(&name),
+        None => int(it.object, 1).is_some_and(|number| (-6..0).contains(&number)),
+    };
+    if is_system_column && relation.kind != ObjectKind::View {
+        return Ok(Some(wanted.is_held(&it.access, &relation)));
+    }
     let system = || fixed().relations.get(&(relation.schema?, relation.name.clone()));
     let names: Vec<Option<&str>> = match (database.tables.get(&id), database.views.get(&id)) {
         (Some(table), _) => {

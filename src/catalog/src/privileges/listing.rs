@@ -106,7 +106,9 @@ pub(crate) fn usage_privileges<const WITH_PUBLIC: bool>(context: &CatalogContext
     let domains = database.domains.keys().map(|id| (Securable::Type(*id), "DOMAIN"));
     let sequences = database.sequences.keys().map(|id| (Securable::Relation(*id), "SEQUENCE"));
     for (object, kind) in domains.chain(sequences) {
-        let Some(it) = database.protected(object) else { continue };
+        // PostgreSQL's view takes a table's default ACL for a sequence, which has no USAGE.
+        let is_listed = |it: &Protected| it.kind != ObjectKind::Sequence || it.acl.is_some();
+        let Some(it) = database.protected(object).filter(is_listed) else { continue };
         let mut identity = grants.identity(&it, ["object_catalog", "object_schema", "object_name"]);
         identity.push(("object_type", kind.into()));
         grants.push(rows, it.owner, &it.effective_acl(), Privileges::USAGE, &identity);

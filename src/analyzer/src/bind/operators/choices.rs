@@ -147,6 +147,7 @@ pub(in crate::bind) fn case(case: Case, typing: &Typing<'_>) -> Result<Expr> {
     results.splice(..0, else_expr.map(|result| *result));
     let mut own = results.iter().map(|it| typing.settle(it.clone())).collect::<Vec<_>>();
     let mut results = alike_arrays(typing.unify(results, "CASE")?, typing)?;
+    let first_type = results.first().map(|result| typing.of(result)).transpose()?;
     let otherwise = if has_else { Some((own.remove(0), results.remove(0))) } else { None };
     let branches = whens.into_iter().zip(results).zip(own);
     let mut branches: Vec<Branch> = branches.map(|((when, then), own)| Branch { when, then, own }).collect();
@@ -167,6 +168,9 @@ pub(in crate::bind) fn case(case: Case, typing: &Typing<'_>) -> Result<Expr> {
     let when_then_expr = branches.into_iter().map(|it| (boxed(it.when), boxed(it.then))).collect();
     let else_expr = otherwise.map(|(_, met)| boxed(met));
     let case = Expr::Case(Case { expr, when_then_expr, else_expr });
+    if first_type == Some(SqlType::Char) {
+        return Ok(labelled(case, &SqlType::Char));
+    }
     let ty = typing.of(&case)?;
     Ok(if is_lost_in_choice(&ty) { labelled(case, &ty) } else { case })
 }
