@@ -24,12 +24,13 @@ def test_events_are_recorded_and_text_stays_text(tmp_path):
         with pytest.raises(psycopg.OperationalError):
             psycopg.connect(server.url(), user="barred", sslmode="disable")
         with psycopg.connect(server.url(), user="ana", autocommit=True) as ana:
+            ana.execute("DO $$ BEGIN PERFORM FROM pg_authid; EXCEPTION WHEN OTHERS THEN NULL; END $$")
             for statement in ["SET quiver.audit_log = off", 'DELETE FROM "a\nINFO forged"']:
                 with pytest.raises(psycopg.errors.InsufficientPrivilege):
                     ana.execute(statement)
     found = events(tmp_path)
     kinds = [line.split(" user=")[0] for line in found]
-    expected = ["login", "privileges", "privileges", "ddl", "privileges", "failed login", "login", "refusal", "refusal"]
+    expected = ["login", "privileges", "privileges", "ddl", "privileges", "failed login", "login"] + ["refusal"] * 3
     assert kinds[-len(expected) :] == expected
     assert 'user="ana" role="ana"' in found[-1] and r'statement="DELETE FROM \"a\nINFO forged\""' in found[-1]
     log = (tmp_path / "log").read_text()

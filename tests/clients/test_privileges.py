@@ -12,8 +12,8 @@ def connect(server):
     """Opens sessions in a database of its own, which has the table t. The roles alice and bob have no grants."""
     opened = []
 
-    def session(user: str = server.user) -> psycopg.Connection:
-        opened.append(psycopg.connect(server.url(), dbname="guarded", user=user, autocommit=True))
+    def session(user: str = server.user, options: str = "") -> psycopg.Connection:
+        opened.append(psycopg.connect(server.url(), dbname="guarded", user=user, options=options, autocommit=True))
         return opened[-1]
 
     with psycopg.connect(server.url(), autocommit=True) as admin:
@@ -85,3 +85,43 @@ def test_a_role_cannot_be_dropped_past_an_uncommitted_grant(connect):
             dropped = pool.submit(dropping.execute, "DROP ROLE alice")
             concurrent.futures.wait([dropped], timeout=0.2)
         assert isinstance(dropped.exception(), errors.DependentObjectsStillExist)
+
+
+def test_a_session_can_begin_with_a_role(connect):
+    def role_after(session, statement):
+        session.execute(statement)
+        return session.execute("SELECT current_user").fetchone()[0]
+
+    admin = connect()
+    with pytest.raises(psycopg.OperationalError, match='permission denied to set role "bob"'):
+        connect("alice", "-c role=bob")
+    admin.execute("GRANT bob TO alice; GRANT CREATE ON SCHEMA public TO bob")
+    assert role_after(connect("alice", "-c role=bob"), "SELECT 1") == "bob"
+
+    admin.execute("ALTER ROLE alice SET role = bob")
+    alice = connect("alice")
+    alice.execute("CREATE TABLE made (id int)")
+    assert admin.execute("SELECT tableowner FROM pg_tables WHERE tablename = 'made'").fetchone() == ("bob",)
+    for reset in ["RESET ROLE", "SET ROLE TO DEFAULT", "DISCARD ALL"]:
+        assert [role_after(alice, it) for it in ["SET ROLE NONE", reset]] == ["alice", "bob"], reset
+
+    # The stored setting gives no more than SET ROLE does.
+    admin.execute("REVOKE bob FROM alice")
+    assert role_after(connect("alice"), "RESET ROLE") == "alice"
+
+
+def test_a_superuser_that_begins_with_a_role_has_only_its_privileges(connect):
+    session = connect(options="-c role=bob")
+    assert session.info.parameter_status("is_superuser") == "off"
+    for statement in ["SELECT * FROM t", "SET log_statement = 'none'"]:
+        with pytest.raises(errors.InsufficientPrivilege):
+            session.execute(statement)
+
+
+def test_the_functions_of_pgvector_are_found_in_the_schema_of_the_extension(connect):
+    admin, function = connect(), "extensions.l2_distance(extensions.vector, extensions.vector)"
+    admin.execute("CREATE SCHEMA extensions; CREATE EXTENSION IF NOT EXISTS vector SCHEMA extensions")
+    admin.execute(f"REVOKE ALL ON FUNCTION {function} FROM PUBLIC; GRANT ALL ON FUNCTION {function} TO alice")
+    admin.execute("ALTER EXTENSION vector SET SCHEMA extensions")
+    asked = "SELECT has_function_privilege(%s, %s, 'EXECUTE')"
+    assert [admin.execute(asked, [role, function]).fetchone()[0] for role in ["alice", "bob"]] == [True, False]

@@ -30,6 +30,7 @@ USES = [
     "CREATE TABLE app.another (id int)",
     "CREATE TABLE another (id int)",
     "CREATE SCHEMA another",
+    "CREATE SCHEMA AUTHORIZATION maker",
     "SELECT count(*) FROM pg_authid",
     "CHECKPOINT",
 ]
@@ -71,6 +72,8 @@ def test_the_grants_of_open_access_can_be_revoked_one_by_one():
             "CREATE ROLE other; CREATE SCHEMA s; CREATE TABLE s.t (id int); CREATE TABLE u (id int); CREATE TABLE w (id int)"
         )
         assert state(admin, "other", "DROP SCHEMA s CASCADE") is None
+        assert state(admin, "other", "COMMENT ON DATABASE postgres IS 'open'") is None
+        assert state(admin, "other", "CREATE SCHEMA AUTHORIZATION postgres CREATE VIEW v AS SELECT 1") == "42501"
         admin.execute("REVOKE DELETE ON s.t FROM PUBLIC")
         assert state(admin, "other", "SELECT * FROM s.t") is None
         for use in ["DELETE FROM s.t", "DROP TABLE s.t", "ALTER TABLE s.t OWNER TO other", "DROP SCHEMA s CASCADE"]:

@@ -27,6 +27,10 @@ SELECT name FROM items WHERE id = 1
 SELECT count(*) FROM items
 SELECT id FROM items ORDER BY e <-> '[0,0]' LIMIT 1
 SELECT i IS NULL FROM items i
+SELECT count(i.*) FROM items i
+SELECT has_column_privilege('items', 'tableoid', 'SELECT'), has_column_privilege('items', -1::int2, 'UPDATE')
+SELECT sequence_name FROM information_schema.sequences
+SELECT grantee, object_name FROM information_schema.usage_privileges WHERE object_type = 'SEQUENCE'
 SELECT x FROM items AS i (x, y)
 SELECT 1 FROM items JOIN (SELECT 10 AS cost) c USING (cost)
 SELECT 1 WHERE EXISTS (SELECT FROM items WHERE cost > 0)
@@ -90,6 +94,9 @@ SELECT * FROM vault.items -- as text
 UPDATE items SET name = 'x' WHERE id = 1
 INSERT INTO items (id, name) VALUES (4, 'd')
 CREATE TABLE copied AS SELECT cost FROM items
+CREATE TABLE described AS SELECT cost FROM items WITH NO DATA
+CREATE TABLE own AS SELECT 1 AS id; ALTER TABLE own ADD n bigint DEFAULT nextval('parts_n_seq') -- as text
+CREATE TABLE own AS SELECT 1 AS id; ALTER TABLE own ADD n serial -- as text
 CREATE VIEW defined AS SELECT cost FROM items
 -- end
 SET search_path = vault, public
@@ -114,3 +121,38 @@ INSERT INTO sealed VALUES (1, 1)
 -- for ann
 INSERT INTO sealed VALUES (2, 0)
 -- end
+-- The grants of a dump name functions whose arguments have internal types.
+GRANT ALL ON FUNCTION "public"."vector_in"("cstring", "oid", integer) TO ann
+GRANT ALL ON FUNCTION public.vector_typmod_in(cstring[]), public.hnswhandler(internal) TO ann
+GRANT ALL ON FUNCTION public.hnswhandler(cstring) TO ann
+GRANT ALL ON FUNCTION pg_catalog.hnswhandler(internal) TO ann
+SELECT proname, proacl::text FROM pg_proc WHERE proname IN ('vector_in', 'vector_typmod_in', 'hnswhandler')
+-- The catalogs show why a role cannot be dropped.
+CREATE POLICY listed ON sealed TO ann, ben USING (true)
+ALTER DEFAULT PRIVILEGES FOR ROLE keeper GRANT SELECT ON TABLES TO ben
+SELECT classid::regclass, objsubid, refobjid::regrole, deptype, count(*) FROM pg_shdepend d JOIN pg_database b ON b.oid = d.dbid WHERE datname = current_database() GROUP BY 1, 2, 3, 4
+SELECT acldefault(CASE WHEN relkind = 'S' THEN 's'::"char" ELSE 'r'::"char" END, relowner)::text FROM pg_class WHERE relname IN ('items', 'parts_n_seq')
+-- A relation that comes earlier in a view's search path does not replace the one that the view reads.
+CREATE SCHEMA early AUTHORIZATION ann
+SET search_path = early, public
+CREATE VIEW public.fixed AS SELECT id FROM sealed
+CREATE VIEW public.above AS SELECT id FROM fixed
+GRANT SELECT ON fixed, above TO ann
+RESET search_path
+-- for ann
+CREATE TABLE early.sealed AS SELECT 2 AS id; SELECT * FROM above -- as text
+CREATE TABLE early.fixed AS SELECT 2 AS id; SELECT * FROM above -- as text
+CREATE VIEW early.sealed AS SELECT id + 1 AS id FROM fixed; SELECT * FROM early.sealed -- as text
+-- end
+-- A view hides a table of the same name later in the search path.
+CREATE VIEW early.items AS SELECT id FROM public.items WHERE id = 2
+GRANT SELECT ON early.items TO ann
+SET search_path = early, public
+CREATE VIEW public.through AS SELECT id FROM items
+GRANT SELECT ON through TO ann
+-- for ann
+SELECT * FROM items
+SELECT * FROM through
+-- end
+DROP VIEW early.items
+RESET search_path

@@ -241,6 +241,10 @@ async fn add_missing(
     let own_values =
         column.identity.is_some() || column.default.as_ref().is_some_and(|d| d.sequence.is_some());
     if own_values && has_rows {
+        let sequence = column.default.as_ref().and_then(|default| default.sequence);
+        if let Some(existing) = sequence.filter(|id| ctx.txn.database().sequences.contains_key(id)) {
+            quiver_catalog::privileges::require_sequence_value(&crate::privileges::access(ctx), existing)?;
+        }
         maker.conversions.push(Conversion::of_sequence(&maker.table, column.id)?);
         return Ok(());
     }

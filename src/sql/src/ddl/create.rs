@@ -58,7 +58,7 @@ pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &Create
     let query = create
         .query
         .as_ref()
-        .map(|it| query_columns(ctx, &mut maker, &it.query, &it.column_names))
+        .map(|it| query_columns(ctx, &mut maker, &it.query, &it.column_names, it.with_data))
         .transpose()?;
     for element in &create.elements {
         match element {
@@ -102,8 +102,10 @@ fn query_columns(
     maker: &mut TableMaker,
     query: &ast::Query,
     names: &[ast::Ident],
+    with_data: bool,
 ) -> Result<quiver_analyzer::bind::BoundQuery> {
-    let bound = Binder::new(ctx, &[]).bind_alone(query)?;
+    let binder = Binder::new(ctx, &[]);
+    let bound = if with_data { binder } else { binder.for_definition() }.bind_alone(query)?;
     if names.len() > bound.schema.fields().len() {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "too many column names were specified"));
     }

@@ -6,7 +6,7 @@ use super::names::{Names, Relation};
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Ident, ObjectName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Result};
-use quiver_cluster::{Access, ConstraintKind, ObjectKind, Privileges, Protected, Securable};
+use quiver_cluster::{Access, ConstraintKind, Database, ObjectKind, Privileges, Protected, Securable};
 use quiver_parser::ddl::{
     self, AlterRelation, ColumnAction, ColumnConstraint, ColumnDefinition, CommentTarget,
     ConstraintDefinition, CreateTable, Ddl, DropObjects, RelationKind, TableAction, TableConstraint,
@@ -159,11 +159,16 @@ impl<'a> Check<'a> {
         self.names.schema(name).ok().iter().try_for_each(|schema| self.own(schema))
     }
 
-    /// With open access, CREATE on the database stands in for the ownership of things that have no ACL of their own.
+    /// Whether the role counts as the owner of the current database.
     pub(super) fn manages_database(&self) -> bool {
-        let database = self.access.database();
+        self.manages(self.access.database())
+    }
+
+    /// With open access, CREATE on the database stands in for the ownership of things that have no ACL of their own.
+    fn manages(&self, database: &Database) -> bool {
+        let may_create = |it: Protected| self.access.privileges(&it).contains(Privileges::CREATE);
         self.access.has_privileges_of(database.owner)
-            || (database.open_access && self.access.has(Securable::Database, Privileges::CREATE))
+            || (database.open_access && database.protected(Securable::Database).is_some_and(may_create))
     }
 
     /// An extension has no stored owner, so the owner of the database counts as that.
@@ -342,10 +347,7 @@ impl<'a> Check<'a> {
             CommentTarget::Database(name) => {
                 let name = folded(name);
                 let named = self.access.catalog().databases.values().find(|database| database.name == name);
-                let is_allowed = named.is_none_or(|it| {
-                    self.access.has_privileges_of(it.owner)
-                        || (it.id == self.access.database().id && self.manages_database())
-                });
+                let is_allowed = named.is_none_or(|it| self.manages(it));
                 if is_allowed { Ok(()) } else { Err(denied(format!("must be owner of database {name}"))) }
             }
             CommentTarget::Role(name) => {

@@ -1,12 +1,12 @@
 //! Finds the objects that statements about privileges name. A qualified name needs USAGE on its schema.
 
 use super::invalid_grant;
-use datafusion::sql::sqlparser::ast::{DataType, ObjectName};
+use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectName};
 use quiver_analyzer::bind::{RelationName, TypeNames, find_domain, find_type, relation_name};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, IndexId, Result, SqlState, TableId};
-use quiver_catalog::privileges::{functions_named, protected, system_relation};
-use quiver_cluster::{Access, PG_CATALOG_SCHEMA, Privileges, Protected, Securable};
+use quiver_base::{Error, INFORMATION_SCHEMA, IndexId, Result, SqlState, TableId};
+use quiver_catalog::privileges::{functions_named, protected, system_relation, type_named};
+use quiver_cluster::{Access, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, Privileges, Protected, Securable};
 use quiver_parser::ddl::Routine;
 use quiver_types::oids::type_oid;
 
@@ -114,7 +114,7 @@ impl<'a> Names<'a> {
         }
         let (name, database) = (self.split(given)?, self.access.database());
         name.schema.iter().try_for_each(|schema| self.schema(schema).map(drop))?;
-        let built_in = quiver_catalog::privileges::type_named(database, &name.name);
+        let built_in = type_named(database, &name.name);
         match built_in {
             Some(_) if name.name.starts_with('_') => {
                 Err(invalid_grant("cannot set privileges of array types")
@@ -133,11 +133,19 @@ impl<'a> Names<'a> {
         let (name, database) = (self.usable(&routine.name)?, self.access.database());
         let schema = name.schema.as_deref().map(|it| self.schema(it)).transpose()?.map(|it| it.securable);
         let types = TypeNames::new(database.clone(), self.search_path.clone());
-        let oid_of = |ty: &DataType| types.sql_type(ty).map(|ty| type_oid(&ty));
+        let oid_of = |ty: &DataType| match types.sql_type(ty) {
+            Ok(ty) => Ok(type_oid(&ty)),
+            Err(error) => self.listed_type(ty, "").ok_or(error),
+        };
         let arguments: Option<Vec<u32>> =
             routine.arguments.as_ref().map(|all| all.iter().map(oid_of).collect()).transpose()?;
         let mut found = functions_named(database, &name.name, arguments.as_deref());
-        found.retain(|function| schema.is_none() || function.schema.map(Securable::Schema) == schema);
+        // The functions of pgvector are listed in `public`. Like its types, they are found under the schema that a dump has installed it in.
+        let schema = schema.map(|schema| match schema {
+            Securable::Schema(id @ (PG_CATALOG_SCHEMA | INFORMATION_SCHEMA)) => id,
+            _ => PUBLIC_SCHEMA,
+        });
+        found.retain(|function| schema.is_none() || function.schema == schema);
         if found.len() > 1 {
             return Err(Error::new(
                 SqlState::AMBIGUOUS_FUNCTION,
@@ -155,6 +163,21 @@ impl<'a> Names<'a> {
             };
             Error::new(SqlState::UNDEFINED_FUNCTION, message)
         })
+    }
+
+    /// The oid of a type that pg_type lists although no value can have it here, such as `cstring`. `prefix` precedes its name there.
+    fn listed_type(&self, ty: &DataType, prefix: &str) -> Option<u32> {
+        match ty {
+            DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => self.listed_type(item, "_"),
+            DataType::Custom(name, _) => {
+                let name = format!("{prefix}{}", self.split(name).ok()?.name);
+                match type_named(self.access.database(), &name)?.securable {
+                    Securable::Type(oid) => Some(oid),
+                    _ => None,
+                }
+            }
+            _ => None,
+        }
     }
 
     /// Raises 42501 unless the role has USAGE on the type with this oid, which every role has by default.

@@ -109,6 +109,8 @@ pub(super) fn run<'a>(
             }
         }
         let Some(steps) = handler else { return Err(error) };
+        // The client never gets this error, but a handler must not hide a refusal from the audit log.
+        crate::audit::refusal(ctx.settings, ctx.session, &error);
         ctx.txn.rollback_to(savepoint);
         ctx.txn.release(savepoint);
         *ctx.pending = pending;
