@@ -60,9 +60,18 @@ impl KeyRanges {
             let own = all.iter().enumerate().filter(|(_, constraint)| constraint.column == key.column);
             for (at, constraint) in own.clone() {
                 let values = points(key, ty, &constraint.allowed, RANGES_MAX / prefixes.len().max(1))?;
-                let Some(values) = values.filter(|values| values.iter().all(|it| it.len() < room)) else {
+                let Some(mut values) = values.filter(|values| values.iter().all(|it| it.len() < room)) else {
                     continue;
                 };
+                // In `a = 1 AND (a, b) > (1, 2)`, the alternative `a > 1` leaves no value.
+                for (_, other) in own.clone() {
+                    let bounds = bounds(key, ty, &other.allowed)?;
+                    if let Some(bounds) = bounds.filter(|it| it.start.len().max(it.end.len()) < room) {
+                        values.retain(|value| {
+                            *value < bounds.end && bounds.start < [&value[..], &[PAST]].concat()
+                        });
+                    }
+                }
                 let longer = |prefix: Vec<u8>| values.iter().map(move |value| [&prefix[..], value].concat());
                 prefixes = prefixes.into_iter().flat_map(longer).collect();
                 found.equal += 1;
