@@ -104,6 +104,8 @@ pub(crate) fn logical(set: RuleSet) -> Vec<Logical> {
         (Basic, Arc::new(PushDownLimit::new())),
         (Basic, Arc::new(FiltersBeforeSubqueries)),
         (Basic, Arc::new(PushDownFiltersInOrder::default())),
+        // A filter that has just come down through a join would be behind a new projection in the next pass.
+        (All, Arc::new(FiltersBeforeSubqueries)),
         (All, Arc::new(DistinctAsGroups::default())),
         (All, Arc::new(EliminateGroupByConstant::new())),
         (Basic, Arc::new(FiltersBeforeArguments)),

@@ -11,6 +11,7 @@ use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
 use datafusion::sql::sqlparser::ast::{ObjectName, TableAlias, TableFactor, TableWithJoins};
 use quiver_base::{Error, Result, SqlState};
+use quiver_exec::outer_columns;
 use quiver_parser::{at_name, at_span, folded, select_all};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -60,6 +61,21 @@ pub(super) fn renamed(
     Ok(names)
 }
 
+/// Joins two items of a FROM list. In `t, unnest(t.ids) u JOIN other ON …` only the function is joined laterally, so that the join
+/// with `other` runs once and can use all conditions of the query.
+fn cross_join(left: LogicalPlan, right: LogicalPlan) -> Result<LogicalPlan> {
+    let reads_left = |plan| outer_columns(plan).iter().any(|column| left.schema().has_column(column));
+    if let LogicalPlan::Join(rest) = &right
+        && matches!(rest.join_type, JoinType::Inner | JoinType::Left)
+        && rest.on.is_empty()
+        && reads_left(&rest.left)
+    {
+        let first = cross_join(left, rest.left.as_ref().clone())?;
+        return join(first, rest.join_type, rest.right.as_ref().clone(), rest.filter.clone());
+    }
+    join(left, JoinType::Inner, right, None)
+}
+
 impl Analyzer<'_> {
     /// Reads a FROM clause, and makes its relations visible.
     pub(super) fn relations_of(&mut self, from: &[TableWithJoins]) -> Result<LogicalPlan> {
@@ -69,7 +85,7 @@ impl Analyzer<'_> {
             self.check_names(&visible, &next.visible)?;
             visible.append(next.visible);
             plan = Some(match plan {
-                Some(left) => join(left, JoinType::Inner, next.plan, None)?,
+                Some(left) => cross_join(left, next.plan)?,
                 None => next.plan,
             });
         }
