@@ -12,6 +12,7 @@ use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
+use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
@@ -21,6 +22,7 @@ use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMerge
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+use std::any::{Any, TypeId};
 use std::sync::Arc;
 
 /// A physical operator with its inputs.
@@ -92,37 +94,35 @@ pub(crate) fn is_transparent(plan: &Plan) -> bool {
     matches!(role(plan), Role::Passes | Role::Moves) && plan.fetch().is_none()
 }
 
+/// DataFusion's operators. The inline executor asks for each operator that it runs, so this is a table and not a chain of downcasts.
+static ROLES: [(TypeId, Role); 21] = [
+    (TypeId::of::<ProjectionExec>(), Role::Projects),
+    (TypeId::of::<CooperativeExec>(), Role::Passes),
+    (TypeId::of::<CoalescePartitionsExec>(), Role::Moves),
+    (TypeId::of::<RepartitionExec>(), Role::Moves),
+    (TypeId::of::<FilterExec>(), Role::Filters),
+    (TypeId::of::<SortExec>(), Role::Sorts),
+    (TypeId::of::<SortPreservingMergeExec>(), Role::Sorts),
+    (TypeId::of::<GlobalLimitExec>(), Role::Limits),
+    (TypeId::of::<LocalLimitExec>(), Role::Limits),
+    (TypeId::of::<UnionExec>(), Role::Unites),
+    (TypeId::of::<HashJoinExec>(), Role::Joins),
+    (TypeId::of::<NestedLoopJoinExec>(), Role::Joins),
+    (TypeId::of::<CrossJoinExec>(), Role::Joins),
+    (TypeId::of::<PlaceholderRowExec>(), Role::Constant),
+    (TypeId::of::<EmptyExec>(), Role::Constant),
+    (TypeId::of::<AggregateExec>(), Role::Other),
+    (TypeId::of::<WindowAggExec>(), Role::Other),
+    (TypeId::of::<BoundedWindowAggExec>(), Role::Other),
+    (TypeId::of::<UnnestExec>(), Role::Other),
+    (TypeId::of::<ScalarSubqueryExec>(), Role::Other),
+    (TypeId::of::<LazyMemoryExec>(), Role::Other),
+];
+
 fn role_in_datafusion(plan: &Plan) -> Option<Role> {
+    let operator: &dyn Any = plan.as_ref();
+    let id = operator.type_id();
     let is_values = |source: &DataSourceExec| source.data_source().is::<MemorySourceConfig>();
-    Some(if plan.is::<ProjectionExec>() {
-        Role::Projects
-    } else if plan.is::<CooperativeExec>() {
-        Role::Passes
-    } else if plan.is::<CoalescePartitionsExec>() || plan.is::<RepartitionExec>() {
-        Role::Moves
-    } else if plan.is::<FilterExec>() {
-        Role::Filters
-    } else if plan.is::<SortExec>() || plan.is::<SortPreservingMergeExec>() {
-        Role::Sorts
-    } else if plan.is::<GlobalLimitExec>() || plan.is::<LocalLimitExec>() {
-        Role::Limits
-    } else if plan.is::<UnionExec>() {
-        Role::Unites
-    } else if plan.is::<HashJoinExec>() || plan.is::<NestedLoopJoinExec>() || plan.is::<CrossJoinExec>() {
-        Role::Joins
-    } else if plan.is::<PlaceholderRowExec>()
-        || plan.is::<EmptyExec>()
-        || plan.downcast_ref().is_some_and(is_values)
-    {
-        Role::Constant
-    } else if plan.is::<AggregateExec>()
-        || plan.is::<WindowAggExec>()
-        || plan.is::<BoundedWindowAggExec>()
-        || plan.is::<UnnestExec>()
-        || plan.is::<ScalarSubqueryExec>()
-    {
-        Role::Other
-    } else {
-        return None;
-    })
+    let listed = ROLES.iter().find(|(listed, _)| *listed == id).map(|(_, role)| *role);
+    listed.or_else(|| plan.downcast_ref().is_some_and(is_values).then_some(Role::Constant))
 }

@@ -5,7 +5,9 @@ use crate::QueryContext;
 use crate::context::running_statement;
 use crate::index_plans::sort_bounds::with_sort_bounds;
 use crate::inline::{Run, named, rows};
-use crate::operators::work_table::{StepRows, WorkTableExec};
+use crate::joins::index_join::OpenLoops;
+use crate::operators::rounds::has_effects;
+use crate::operators::work_table::{StepRows, WorkTableExec, coalesced};
 use arrow::array::{ArrayRef, BooleanArray};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{FieldRef, SchemaRef};
@@ -28,7 +30,8 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, InputDistributionRequirements, Partitioning,
     PlanProperties, execute_stream,
 };
-use futures::{StreamExt, stream};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
 use quiver_base::{SqlType, batch_bytes};
 use quiver_functions::in_one_form;
 use quiver_types::to_datafusion;
@@ -43,6 +46,9 @@ const AT_ONCE_BYTES_MAX: usize = 1 << 20;
 const AT_ONCE_TIME_MAX: Duration = Duration::from_millis(1);
 /// After that, so many runs of its plan begin as streams.
 const STREAMED_RUNS: u32 = 64;
+/// A stream returns the rows of up to this many steps together, as long as they have no more bytes.
+const TOGETHER_STEPS_MAX: usize = 256;
+const TOGETHER_BYTES_MAX: usize = 64 << 10;
 
 /// Puts [`RecursionExec`] in the place of DataFusion's operator. The first rule: joins are planned by how many rows a step is expected to have.
 #[derive(Debug)]
@@ -74,6 +80,8 @@ pub(crate) struct RecursionExec {
     query: String,
     /// UNION instead of UNION ALL.
     is_distinct: bool,
+    /// Whether the query may have effects. Each step is then a stream, which runs once and only when its rows are read.
+    has_effects: bool,
     first: Arc<dyn ExecutionPlan>,
     next: Arc<dyn ExecutionPlan>,
     rows: Arc<StepRows>,
@@ -94,6 +102,7 @@ impl RecursionExec {
         Ok(RecursionExec {
             query: query.name().to_owned(),
             is_distinct: query.is_distinct(),
+            has_effects: query.children().into_iter().any(has_effects),
             first: query.static_term().clone(),
             next: query.recursive_term().clone(),
             rows: rows_read(query.recursive_term(), query.name())?,
@@ -105,14 +114,15 @@ impl RecursionExec {
 
     /// All rows of a short recursion whose steps are look-ups. An error is left to the stream, whose reader may stop before the step that fails.
     fn rows_inline(&self, run: &Run<'_>) -> Option<Vec<RecordBatch>> {
-        if self
-            .streamed_runs
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |runs| runs.checked_sub(1))
-            .is_ok()
+        if self.has_effects
+            || self
+                .streamed_runs
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |runs| runs.checked_sub(1))
+                .is_ok()
         {
             return None;
         }
-        let found = self.short_steps(run).ok().flatten();
+        let found = self.short_steps(&Run { loops: Some(&OpenLoops::default()), ..*run }).ok().flatten();
         self.rows.forget();
         if found.is_none() {
             self.streamed_runs.store(STREAMED_RUNS, Ordering::Relaxed);
@@ -148,28 +158,20 @@ impl RecursionExec {
         }
         Ok(None)
     }
-
-    /// Runs the term over the rows of the last step.
-    fn step(&self, task: &Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        if let Some(found) = rows_in_task(&self.next, task)? {
-            let found = stream::iter(found.into_iter().map(Ok));
-            return Ok(Box::pin(RecordBatchStreamAdapter::new(self.next.schema(), found)));
-        }
-        let plan = with_sort_bounds(reset_plan_states(self.next.clone())?)?;
-        execute_stream(plan, task.clone())
-    }
 }
 
 /// All rows of a plan that an operator runs repeatedly, if the inline executor finds them.
 pub(crate) fn rows_in_task(
     plan: &Arc<dyn ExecutionPlan>,
     task: &Arc<TaskContext>,
+    loops: Option<&OpenLoops>,
 ) -> Result<Option<Vec<RecordBatch>>> {
     let Some(context) = task.session_config().get_extension::<QueryContext>() else { return Ok(None) };
     rows(
         plan,
         &Run {
             others: short_recursion,
+            loops,
             context: &context,
             memory: task.memory_pool(),
             task: &|| task.clone(),
@@ -202,8 +204,13 @@ fn rows_read(term: &Arc<dyn ExecutionPlan>, query: &str) -> Result<Arc<StepRows>
 struct Steps {
     exec: RecursionExec,
     task: Arc<TaskContext>,
+    /// The rows of finished steps that have not been returned.
+    ready: std::vec::IntoIter<RecordBatch>,
     /// What the step that is on makes.
-    made: SendableRecordBatchStream,
+    made: BoxStream<'static, Result<RecordBatch>>,
+    /// How many steps run before their rows are returned. It doubles, so that a LIMIT wastes no more steps than it needs.
+    steps_together: usize,
+    loops: OpenLoops,
     /// The current step's rows so far, which the next step reads.
     kept: Vec<RecordBatch>,
     memory: MemoryReservation,
@@ -214,29 +221,66 @@ struct Steps {
 impl Steps {
     async fn next(mut self) -> Result<Option<(RecordBatch, Steps)>> {
         loop {
-            if let Some(batch) = self.made.next().await {
-                let batch = match &mut self.seen {
-                    Some(seen) => seen.new_rows(&batch?)?,
-                    None => batch?,
-                };
-                if batch.num_rows() == 0 {
-                    continue;
-                }
-                self.memory.try_grow(batch_bytes(&batch))?;
-                self.kept.push(batch.clone());
-                self.metrics.record_output(batch.num_rows());
+            if let Some(batch) = self.ready.next() {
                 return Ok(Some((batch, self)));
-            }
-            if self.kept.is_empty() {
+            } else if let Some(batch) = self.made.next().await {
+                self.ready = Vec::from_iter(self.keep(batch?)?).into_iter();
+            } else if self.kept.is_empty() {
                 self.exec.rows.forget();
                 return Ok(None);
+            } else {
+                self.ready = coalesced(self.run_steps()?)?.into_iter();
             }
-            running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
+        }
+    }
+
+    /// Keeps the new rows of a batch for the next step, and returns them.
+    fn keep(&mut self, batch: RecordBatch) -> Result<Option<RecordBatch>> {
+        let batch = match &mut self.seen {
+            Some(seen) => seen.new_rows(&batch)?,
+            None => batch,
+        };
+        if batch.num_rows() == 0 {
+            return Ok(None);
+        }
+        self.memory.try_grow(batch_bytes(&batch))?;
+        self.metrics.record_output(batch.num_rows());
+        self.kept.push(batch.clone());
+        Ok(Some(batch))
+    }
+
+    /// Returns the rows of some small inline steps together, because each batch is costly to the operators above. A step that needs a
+    /// stream, or that fails, is left in `made`: the reader may stop before it.
+    fn run_steps(&mut self) -> Result<Vec<RecordBatch>> {
+        running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
+        let (mut all, mut bytes, began, steps) = (Vec::new(), 0, Instant::now(), self.steps_together);
+        self.steps_together = TOGETHER_STEPS_MAX.min(steps * 2);
+        self.made = stream::empty().boxed();
+        for _ in 0..steps {
             let rows = std::mem::take(&mut self.kept);
             self.memory.try_resize(rows.iter().map(batch_bytes).sum())?;
             self.exec.rows.set(rows)?;
-            self.made = self.exec.step(&self.task)?;
+            let inline = || rows_in_task(&self.exec.next, &self.task, Some(&self.loops)).transpose();
+            let Some(found) = (!self.exec.has_effects).then(inline).flatten() else {
+                let (next, task) = (self.exec.next.clone(), self.task.clone());
+                let rows = async move { execute_stream(with_sort_bounds(reset_plan_states(next)?)?, task) };
+                self.made = stream::once(rows).try_flatten().boxed();
+                break;
+            };
+            match found {
+                Ok(found) => {
+                    for batch in found {
+                        bytes += batch_bytes(&batch);
+                        all.extend(self.keep(batch)?);
+                    }
+                }
+                Err(error) => self.made = stream::iter([Err(error)]).boxed(),
+            }
+            if self.kept.is_empty() || bytes > TOGETHER_BYTES_MAX || began.elapsed() > AT_ONCE_TIME_MAX {
+                break;
+            }
         }
+        Ok(all)
     }
 }
 
@@ -323,7 +367,10 @@ impl ExecutionPlan for RecursionExec {
 
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let steps = Steps {
-            made: self.first.execute(partition, task.clone())?,
+            ready: Vec::new().into_iter(),
+            made: self.first.execute(partition, task.clone())?.boxed(),
+            steps_together: 1,
+            loops: OpenLoops::default(),
             kept: Vec::new(),
             memory: MemoryConsumer::new("a step of a recursive query").register(task.memory_pool()),
             seen: self.is_distinct.then(|| Seen::new(self.schema(), &task)).transpose()?,

@@ -244,6 +244,14 @@ pub fn operator_of(function: &ScalarUDF) -> Option<&'static str> {
     function.inner().downcast_ref::<Function>()?.operator
 }
 
+/// Whether a function is one that [`typed_as`] makes.
+pub fn is_typed_as(function: &ScalarUDF) -> bool {
+    function
+        .inner()
+        .downcast_ref::<Function>()
+        .is_some_and(|it| matches!(it.recipe, Some(Recipe::TypedAs(_))))
+}
+
 fn types(fields: &[FieldRef]) -> Vec<SqlType> {
     fields
         .iter()
@@ -283,6 +291,13 @@ impl ScalarUDFImpl for Function {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+        // Only floats and values with other labels can change in `typed_as`.
+        if let (Some(Recipe::TypedAs(_)), [ColumnarValue::Array(values)]) = (&self.recipe, &args.args[..])
+            && values.data_type() == args.return_field.data_type()
+            && !values.data_type().is_floating()
+        {
+            return Ok(ColumnarValue::Array(values.clone()));
+        }
         let constant = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
         let once = constant && self.signature.volatility != Volatility::Volatile;
         let rows = if once { 1 } else { args.number_rows };

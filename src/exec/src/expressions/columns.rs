@@ -1,5 +1,6 @@
 //! Traces the columns of a plan back to a table, and substitutes expressions for columns.
 
+use super::one_row::evaluated;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
@@ -69,8 +70,7 @@ pub(crate) fn without_numeric_keys(predicate: &Arc<dyn PhysicalExpr>) -> Result<
 
 /// What a projection makes of some rows.
 pub(crate) fn projected(projection: &ProjectionExec, rows: &RecordBatch) -> Result<RecordBatch> {
-    let values =
-        projection.expr().iter().map(|output| output.expr.evaluate(rows)?.into_array(rows.num_rows()));
+    let values = projection.expr().iter().map(|output| evaluated(&output.expr, rows));
     let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
     let values = values.collect::<Result<Vec<_>>>()?;
     Ok(RecordBatch::try_new_with_options(projection.schema(), values, &options)?)

@@ -17,7 +17,8 @@ pub(super) fn joined(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatc
     let (sides, by_index) = (plan.children(), plan.downcast_ref::<IndexJoinExec>());
     let count = |rows: &[RecordBatch]| rows.iter().map(RecordBatch::num_rows).sum::<usize>();
     let Some(left) = rows(sides[0], run)? else { return Ok(None) };
-    if let Some(found) = by_index.map(|it| it.loop_inline(&left, run.context.clone())).transpose()?.flatten()
+    if let Some(join) = by_index
+        && let Some(found) = join.loop_inline(&left, run.context.clone(), run.loops)?
     {
         return Ok(Some(limited(found, 0, plan.fetch())));
     }

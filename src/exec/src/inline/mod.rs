@@ -7,11 +7,12 @@ use self::joins::joined;
 use crate::QueryContext;
 use crate::expressions::columns::projected;
 use crate::index_plans::first_rows::windows_of;
+use crate::joins::index_join::OpenLoops;
 use crate::operators::apply::LateralApplyExec;
 use crate::operators::found_rows::in_memory;
 use crate::operators::rounds::TopKRoundsExec;
 use crate::operators::work_table::WorkTableExec;
-use crate::plan_nodes::{Role, role};
+use crate::plan_nodes::{Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::filter::passes;
 use crate::search::VectorTopKExec;
@@ -27,7 +28,8 @@ use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::physical_expr::LexOrdering;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
+use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::{SortExec, sort_batch};
@@ -46,32 +48,73 @@ pub(crate) struct Run<'a> {
     pub(crate) memory: &'a Arc<dyn MemoryPool>,
     /// For operators that cannot do without.
     pub(crate) task: &'a dyn Fn() -> Arc<TaskContext>,
+    /// Set if the plan runs again and again with the same parameters.
+    pub(crate) loops: Option<&'a OpenLoops>,
     /// Gives the rows of operators that are built on this module, such as a recursion.
     pub(crate) others: fn(&Arc<dyn ExecutionPlan>, &Run<'_>) -> Option<Vec<RecordBatch>>,
 }
 
 /// All rows; `None` if the plan may take longer, or is to raise an error that its operators know better.
 pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
-    let context = run.context;
-    if !context.methods.inline_execution {
+    if !run.context.methods.inline_execution {
         return Ok(None);
     }
     check_interrupts().map_err(to_datafusion)?;
     if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
-        return scan.rows_inline(context.clone()).map_err(to_datafusion);
+        return scan.rows_inline(run.context.clone()).map_err(to_datafusion);
     }
-    let role = role(plan);
-    if role == Role::Joins {
-        return joined(plan, run);
+    let is_single = |plan: &Plan| plan.output_partitioning().partition_count() == 1;
+    // Such an operator hands on what the first partition has, which is everything when rows are found inline.
+    let handed_on = || match plan.children()[..] {
+        [input] => Ok(rows(input, run)?.map(|rows| limited(rows, 0, plan.fetch()))),
+        _ => Ok(None),
+    };
+    match role(plan) {
+        Role::Other => of_other(plan, run),
+        Role::Joins => joined(plan, run),
+        Role::Constant if is_single(plan) => polled(plan.as_ref(), run),
+        Role::Filters if let Some(filter) = plan.downcast_ref() => filtered(filter, run),
+        Role::Projects if let Some(projection) = plan.downcast_ref::<ProjectionExec>() => {
+            let Some(found) = rows(projection.input(), run)? else { return Ok(None) };
+            let found = found.into_iter().filter(|batch| batch.num_rows() > 0);
+            found.map(|batch| projected(projection, &batch)).collect::<Result<_>>().map(Some)
+        }
+        Role::Unites => {
+            let branches = plan.children().into_iter().map(|branch| rows(branch, run));
+            let branches = branches.collect::<Result<Option<Vec<_>>>>()?;
+            let named = |batch| named(batch, plan.schema());
+            branches.map(|found| found.into_iter().flatten().map(named).collect()).transpose()
+        }
+        Role::Sorts if let Some(sort) = plan.downcast_ref::<SortExec>() => {
+            sorted(sort.input(), sort.expr(), sort.fetch(), run)
+        }
+        Role::Sorts if let Some(merge) = plan.downcast_ref::<SortPreservingMergeExec>() => {
+            match sorts(plan) {
+                true => handed_on(),
+                false => sorted(merge.input(), merge.expr(), merge.fetch(), run),
+            }
+        }
+        Role::Limits if let Some(limit) = plan.downcast_ref::<GlobalLimitExec>() => {
+            Ok(rows(limit.input(), run)?.map(|rows| limited(rows, limit.skip(), limit.fetch())))
+        }
+        Role::Limits if is_single(plan) => handed_on(),
+        Role::Moves if plan.output_ordering().is_none() || is_single(plan.children()[0]) => handed_on(),
+        Role::Passes => handed_on(),
+        _ => Ok(None),
+    }
+}
+
+/// The rows of an operator that has no common role.
+fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
+    let context = run.context;
+    if let Some(work_table) = plan.downcast_ref::<WorkTableExec>() {
+        return work_table.read(Some(context)).map(Some);
     }
     if let Some(search) = plan.downcast_ref::<VectorTopKExec>() {
         return search.rows_inline(context, run.memory, |plan| rows(plan, run));
     }
     if let Some(rounds) = plan.downcast_ref::<TopKRoundsExec>() {
         return rounds.rows_inline(|plan| rows(plan, run));
-    }
-    if let Some(sort) = plan.downcast_ref::<SortExec>() {
-        return sorted(sort.input(), sort.expr(), sort.fetch(), run);
     }
     if let Some(aggregate) = plan.downcast_ref::<AggregateExec>() {
         return aggregated(aggregate, run);
@@ -95,60 +138,19 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
         let Some(found) = rows(unnest.input(), run)? else { return Ok(None) };
         return over(found, plan, run);
     }
-    if role == Role::Constant {
-        return if plan.output_partitioning().partition_count() == 1 {
-            polled(plan.as_ref(), run)
-        } else {
-            Ok(None)
-        };
+    if plan.is::<LazyMemoryExec>() {
+        // The copy has its own metrics, which would otherwise grow with each run of a cached plan.
+        let first = polled(&LocalLimitExec::new(plan.clone().reset_state()?, SERIES_ROWS_MAX + 1), run)?;
+        return Ok(
+            first.filter(|rows| rows.iter().map(RecordBatch::num_rows).sum::<usize>() <= SERIES_ROWS_MAX)
+        );
     }
     if let Some(apply) = plan.downcast_ref::<LateralApplyExec>() {
         let Some(outer) = rows(plan.children()[0], run)? else { return Ok(None) };
         return apply.rows_inline(&outer, (run.task)(), JOINED_BYTES_MAX);
     }
-    if let Some(limit) = plan.downcast_ref::<GlobalLimitExec>() {
-        let found = rows(limit.input(), run)?;
-        return Ok(found.map(|rows| limited(rows, limit.skip(), limit.fetch())));
-    }
     if let Some(scan) = plan.downcast_ref::<SystemScanExec>() {
         return scan.rows_inline(context);
-    }
-    if let Some(work_table) = plan.downcast_ref::<WorkTableExec>() {
-        return work_table.read(Some(context)).map(Some);
-    }
-    if let Some(filter) = plan.downcast_ref::<FilterExec>() {
-        return filtered(filter, run);
-    }
-    if role == Role::Unites {
-        let branches = plan.children().into_iter().map(|branch| rows(branch, run));
-        let branches = branches.collect::<Result<Option<Vec<_>>>>()?;
-        let named = |batch| named(batch, plan.schema());
-        return branches.map(|found| found.into_iter().flatten().map(named).collect()).transpose();
-    }
-    if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
-        let Some(found) = rows(projection.input(), run)? else { return Ok(None) };
-        return found
-            .iter()
-            .filter(|batch| batch.num_rows() > 0)
-            .map(|batch| projected(projection, batch))
-            .collect::<Result<_>>()
-            .map(Some);
-    }
-    if let Some(merge) = plan.downcast_ref::<SortPreservingMergeExec>().filter(|_| !sorts(plan)) {
-        return sorted(merge.input(), merge.expr(), merge.fetch(), run);
-    }
-    // They hand on what the first partition has: all of it, where rows are found at once.
-    let hands_on = match role {
-        Role::Passes | Role::Sorts => true,
-        Role::Moves => {
-            plan.output_ordering().is_none()
-                || plan.children()[0].output_partitioning().partition_count() == 1
-        }
-        Role::Limits => plan.output_partitioning().partition_count() == 1,
-        _ => false,
-    };
-    if hands_on && let [input] = plan.children().as_slice() {
-        return Ok(rows(input, run)?.map(|rows| limited(rows, 0, plan.fetch())));
     }
     let Some(with_values) = plan.downcast_ref::<ScalarSubqueryExec>() else {
         return Ok((run.others)(plan, run));
@@ -186,8 +188,11 @@ fn filtered(filter: &FilterExec, run: &Run<'_>) -> Result<Option<Vec<RecordBatch
         return Ok(None);
     }
     let Some(found) = rows(filter.input(), run)? else { return Ok(None) };
-    let passing = found.iter().map(|batch| {
-        let batch = filter_record_batch(batch, &passes(filter.predicate(), batch)?)?;
+    let passing = found.into_iter().map(|mut batch| {
+        let passes = passes(filter.predicate(), &batch)?;
+        if passes.true_count() < batch.num_rows() {
+            batch = filter_record_batch(&batch, &passes)?;
+        }
         match filter.projection() {
             Some(kept) => Ok(batch.project(kept)?),
             None => Ok(batch),
@@ -254,6 +259,8 @@ fn aggregated(aggregate: &AggregateExec, run: &Run<'_>) -> Result<Option<Vec<Rec
     Ok(Some(vec![row]))
 }
 
+/// A longer `generate_series` runs as a stream.
+const SERIES_ROWS_MAX: usize = 1_000;
 /// Larger results are left to operators that count their memory.
 const JOINED_BYTES_MAX: usize = 16 << 20;
 /// How often an operator over rows in memory is asked to go on: it only pauses to let others have a turn.

@@ -179,6 +179,9 @@ impl LateralApplyExec {
             return Err(several_rows());
         }
         let InnerRows { of, mut columns } = inner;
+        if of.iter().copied().eq(0..rows as u32) {
+            return Ok(Pairs { outer, outer_rows: None, columns });
+        }
         let mut outer_rows = Vec::with_capacity(of.len());
         if self.gives == Gives::Rows {
             outer_rows = of;

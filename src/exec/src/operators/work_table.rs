@@ -105,15 +105,19 @@ impl TableProvider for WorkTable {
 #[derive(Debug, Default)]
 pub(crate) struct StepRows(Mutex<Option<Vec<RecordBatch>>>);
 
+/// The same rows, as one batch if they are few.
+pub(crate) fn coalesced(rows: Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
+    let is_few = rows.len() > 1 && rows.iter().map(RecordBatch::num_rows).sum::<usize>() <= BATCH_ROWS;
+    match is_few && rows.iter().map(batch_bytes).sum::<usize>() <= BATCH_BYTES_MAX {
+        true => Ok(vec![concat_batches(&rows[0].schema(), &rows)?]),
+        false => Ok(rows),
+    }
+}
+
 impl StepRows {
-    /// What the next step reads. Few rows are one batch.
+    /// What the next step reads.
     pub(crate) fn set(&self, rows: Vec<RecordBatch>) -> Result<()> {
-        let is_small = rows.len() > 1 && rows.iter().map(RecordBatch::num_rows).sum::<usize>() <= BATCH_ROWS;
-        let small = || rows.iter().map(batch_bytes).sum::<usize>() <= BATCH_BYTES_MAX;
-        *self.0.lock() = Some(match is_small && small() {
-            true => vec![concat_batches(&rows[0].schema(), &rows)?],
-            false => rows,
-        });
+        *self.0.lock() = Some(coalesced(rows)?);
         Ok(())
     }
 
@@ -153,20 +157,20 @@ impl WorkTableExec {
 
     /// The rows, as the plan above calls them.
     pub(crate) fn read(&self, context: Option<&QueryContext>) -> Result<Vec<RecordBatch>> {
-        let given = self.given.and_then(|place| context?.given.get(place).cloned());
-        let Some(rows) = given.or_else(|| self.rows.0.lock().clone()) else {
+        let (given, of_step) = (self.given.and_then(|place| context?.given.get(place)), self.rows.0.lock());
+        let Some(rows) = given.or(of_step.as_ref()) else {
             // DataFusion takes a term that reads them in a subquery alone for one that is not recursive.
             let query = &self.query;
             let message =
                 format!("recursive reference to query \"{query}\" must not appear within a subquery");
             return Err(to_datafusion(Error::new(SqlState::INVALID_RECURSION, message)));
         };
-        let wanted = |batch: RecordBatch| {
+        let wanted = |batch: &RecordBatch| {
             let columns: Vec<ArrayRef> = self.columns.iter().map(|at| batch.column(*at).clone()).collect();
             let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
             Ok(RecordBatch::try_new_with_options(self.schema(), columns, &options)?)
         };
-        rows.into_iter().map(wanted).collect()
+        rows.iter().map(wanted).collect()
     }
 }
 

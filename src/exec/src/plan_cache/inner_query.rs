@@ -6,6 +6,7 @@ use super::{ReusablePlan, can_run_again};
 use crate::context::running_statement;
 use crate::correlated::{BatchedQuery, LateralApply, OuterRows, is_volatile};
 use crate::operators::apply::{InnerQuery, InnerRows, InnerRuns};
+use crate::operators::rounds::has_effects;
 use crate::recursion::rows_in_task;
 use crate::scan::parameterized::IndexLoop;
 use crate::simplify::has_count;
@@ -219,7 +220,7 @@ impl Runs {
                 return Ok(None);
             }
             plan.bind(&self.template.names, &values_of(bindings, row)?);
-            let Some(batches) = rows_in_task(&plan.plan, &self.task)? else { return Ok(None) };
+            let Some(batches) = rows_in_task(&plan.plan, &self.task, None)? else { return Ok(None) };
             bytes += batches.iter().map(batch_bytes).sum::<usize>();
             found.push(Arc::new(batches));
         }
@@ -316,7 +317,9 @@ impl Runs {
         running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
         if let Some(plan) = self.plan().await? {
             plan.0.bind(&self.template.names, &values);
-            let rows = match rows_in_task(&plan.0.plan, &self.task)? {
+            let needs_stream = self.template.is_volatile && has_effects(&plan.0.plan);
+            let inline = if needs_stream { None } else { rows_in_task(&plan.0.plan, &self.task, None)? };
+            let rows = match inline {
                 Some(rows) => rows,
                 None => collect(plan.0.restarted()?, self.task.clone()).await?,
             };

@@ -6,16 +6,15 @@ pub(crate) mod inner_query;
 pub(crate) mod read_ahead;
 mod reusable;
 mod slots;
-mod sum;
 
 use crate::plan_nodes::{Node, Role, role};
 use reusable::ReusablePlan;
 pub use slots::Slot;
-use sum::Sum;
 
 use crate::context::Statement;
 use crate::correlated::optimized;
 use crate::distributed::spread;
+use crate::expressions::columns::projected;
 use crate::expressions::lists::OneOf;
 use crate::inline::{self, Run};
 use crate::operators::apply::LateralApplyExec;
@@ -26,7 +25,7 @@ use crate::scan::indexed_expressions::{computed, partial};
 use crate::scan::partitions::rough_rows;
 use crate::search::VectorTopKExec;
 use crate::{Engine, MergeJoins, QueryContext};
-use arrow::datatypes::{Schema, SchemaRef};
+use arrow::datatypes::Schema;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -57,8 +56,9 @@ const CONSTANT_BYTES_MAX: usize = 16 << 10;
 #[derive(Debug)]
 pub struct GenericPlan {
     reusable: ReusablePlan,
-    /// What is done with its rows at last.
-    projected: Option<Projected>,
+    /// The projection that was at the top of the plan. Its operator would make metrics for each expression in each run, which takes
+    /// longer than evaluating it.
+    projection: Option<Arc<ProjectionExec>>,
     /// The only row of a query that reads nothing and has no slots, once it was asked for, if it is small.
     constant: OnceLock<RecordBatch>,
     scanned: Vec<Scanned>,
@@ -98,7 +98,7 @@ impl GenericPlan {
 
     /// Whether it is a row of expressions over nothing, as of `SELECT 1`: see [`Self::row`].
     pub fn reads_nothing(&self) -> bool {
-        self.projected.is_some() && self.reusable.plan.is::<PlaceholderRowExec>()
+        self.projection.is_some() && self.reusable.plan.is::<PlaceholderRowExec>()
     }
 
     /// Gives up the values of the last run, which may be long lists.
@@ -108,8 +108,8 @@ impl GenericPlan {
 
     /// All rows of a run, projected.
     fn project(&self, rows: Vec<RecordBatch>) -> Result<Rows> {
-        let Some(projected) = &self.projected else { return Ok(Rows::Batches(rows)) };
-        let rows = rows.iter().map(|batch| projected.evaluate(batch)).collect::<DfResult<_>>();
+        let Some(projection) = &self.projection else { return Ok(Rows::Batches(rows)) };
+        let rows = rows.iter().map(|batch| projected(projection, batch)).collect::<DfResult<_>>();
         rows.map(Rows::Batches).map_err(from_datafusion)
     }
 
@@ -122,8 +122,8 @@ impl GenericPlan {
         self.reusable.fill(values);
         let one = RecordBatchOptions::new().with_row_count(Some(1));
         let nothing = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &one)?;
-        let projected = self.projected.as_ref().ok_or_else(|| Error::internal("a plan of nothing"))?;
-        let row = projected.evaluate(&nothing).map_err(from_datafusion)?;
+        let projection = self.projection.as_ref().ok_or_else(|| Error::internal("a plan of nothing"))?;
+        let row = projected(projection, &nothing).map_err(from_datafusion)?;
         if !has_slots && row.get_array_memory_size() <= CONSTANT_BYTES_MAX {
             // One run at a time: nobody else has set it.
             let _ = self.constant.set(row.clone());
@@ -159,13 +159,13 @@ impl Engine {
         };
         let scanned = scans.into_iter().map(scanned).collect::<Result<_>>()?;
         let joins = plan.exists(|node| Ok(role(node) == Role::Joins)).map_err(from_datafusion)?;
-        let (input, projected) = Projected::of(&plan).unzip();
-        reusable.plan = input.unwrap_or(plan);
+        let projection = plan.downcast_ref::<ProjectionExec>().cloned().map(Arc::new);
+        reusable.plan = projection.as_ref().map_or(plan, |projection| projection.input().clone());
         let wanted = reusable.parameters.clone();
         let constant = OnceLock::new();
         let tasks = state.config().target_partitions();
         let merge_joins = context.merge_joins();
-        Ok(Some((GenericPlan { reusable, projected, constant, scanned, joins, merge_joins, tasks }, wanted)))
+        Ok(Some((GenericPlan { reusable, projection, constant, scanned, joins, merge_joins, tasks }, wanted)))
     }
 
     /// Runs a plan for a statement; one value a slot.
@@ -178,6 +178,7 @@ impl Engine {
         generic.reusable.fill(values);
         let run = Run {
             others: short_recursion,
+            loops: None,
             context: &context,
             memory: &self.runtime().memory_pool,
             task: &|| self.task(context.clone()),
@@ -189,10 +190,9 @@ impl Engine {
         let plan = generic.reusable.restarted().map_err(from_datafusion)?;
         let plan = spread(self, plan, &context).map_err(from_datafusion)?;
         let rows = execute_stream(plan, self.task(context)).map_err(from_datafusion)?;
-        Ok(Rows::Stream(match &generic.projected {
-            Some(projected) => projected.clone().over(rows),
-            None => rows,
-        }))
+        let Some(projection) = generic.projection.clone() else { return Ok(Rows::Stream(rows)) };
+        let (schema, rows) = (projection.schema(), rows.map(move |batch| projected(&projection, &batch?)));
+        Ok(Rows::Stream(Box::pin(RecordBatchStreamAdapter::new(schema, rows))))
     }
 }
 
@@ -202,50 +202,6 @@ pub enum Rows {
     Batches(Vec<RecordBatch>),
     /// As a plan that runs gives them.
     Stream(SendableRecordBatchStream),
-}
-
-/// A projection that was at the top of a plan. The operator for it makes metrics for each of its expressions at each run, which takes longer than
-/// to evaluate them, and nobody sees those of a kept plan.
-#[derive(Clone, Debug)]
-struct Projected {
-    outputs: Arc<[Output]>,
-    schema: SchemaRef,
-}
-
-/// A column of it.
-#[derive(Debug)]
-struct Output {
-    expr: Arc<dyn PhysicalExpr>,
-    /// The expression in a form for a single row, if it is a sum or difference of integers.
-    sum: Option<Sum>,
-}
-
-impl Projected {
-    /// What is below it, and the projection; `None` if there is none.
-    fn of(plan: &Arc<dyn ExecutionPlan>) -> Option<(Arc<dyn ExecutionPlan>, Projected)> {
-        let projection = plan.downcast_ref::<ProjectionExec>()?;
-        let outputs =
-            projection.expr().iter().map(|it| Output { expr: it.expr.clone(), sum: Sum::of(&it.expr) });
-        let projected = Projected { outputs: outputs.collect(), schema: projection.schema() };
-        Some((projection.input().clone(), projected))
-    }
-
-    fn over(self, rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
-        let schema = self.schema.clone();
-        let projected = rows.map(move |batch| self.evaluate(&batch?));
-        Box::pin(RecordBatchStreamAdapter::new(schema, projected))
-    }
-
-    fn evaluate(&self, rows: &RecordBatch) -> DfResult<RecordBatch> {
-        let is_single = rows.num_rows() == 1;
-        let evaluate = |output: &Output| match output.sum.as_ref().filter(|_| is_single) {
-            Some(sum) if let Some(value) = sum.evaluate(rows) => Ok(value),
-            _ => output.expr.evaluate(rows)?.into_array(rows.num_rows()),
-        };
-        let columns = self.outputs.iter().map(evaluate).collect::<DfResult<Vec<_>>>()?;
-        let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
-        Ok(RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)?)
-    }
 }
 
 /// Whether a join of tables of one size is planned as one of those of the other.

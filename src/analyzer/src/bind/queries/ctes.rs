@@ -246,16 +246,20 @@ pub fn check_volatile_ctes(query: &Query) -> Result<()> {
             continue;
         }
         let name = folded(&cte.alias.name);
-        let mut uses = 0;
-        let _ = visit_relations(query, |relation| {
-            if let [part] = relation.0.as_slice()
-                && part.as_ident().is_some_and(|ident| folded(ident) == name)
-            {
-                uses += 1;
-            }
-            ControlFlow::<()>::Continue(())
-        });
-        if uses > 1 {
+        let uses = |query: &Query| {
+            let mut uses = 0;
+            let _ = visit_relations(query, |relation| {
+                if let [part] = relation.0.as_slice()
+                    && part.as_ident().is_some_and(|ident| folded(ident) == name)
+                {
+                    uses += 1;
+                }
+                ControlFlow::<()>::Continue(())
+            });
+            uses
+        };
+        // A recursive query's reference to itself reads the rows of a step, and does not run it again.
+        if uses(query) > uses(&cte.query) + 1 {
             return Err(Error::unsupported(format!(
                 "reading the WITH query \"{name}\", which calls a volatile function, more than once"
             )));

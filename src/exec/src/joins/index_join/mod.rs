@@ -59,6 +59,13 @@ const KEPT_ROWS_MIN: usize = 65_536;
 const INLINE_COST_MAX: usize = 200_000;
 const INLINE_BYTES_MAX: usize = 4 << 20;
 
+/// The most loops that a recursion keeps open. Some operators make new joins in each step.
+const OPEN_LOOPS_MAX: usize = 8;
+
+/// The inline loops that keep their filter and their indexes from one step of a recursion to the next, each with its join.
+#[derive(Default)]
+pub(crate) struct OpenLoops(Mutex<Vec<(Plan, Pairs)>>);
+
 type Batches = BoxStream<'static, Result<RecordBatch>>;
 
 /// The rule. It runs on the finished plan, so that all other rules see DataFusion's joins.
@@ -133,8 +140,16 @@ impl IndexJoinExec {
         &self,
         outer: &[RecordBatch],
         statement: Arc<dyn Statement>,
+        open: Option<&OpenLoops>,
     ) -> Result<Option<Vec<RecordBatch>>> {
-        let pairs = Pairs::open(self, statement)?.filter(|pairs| pairs.scan.is_local());
+        let mut open = open.map(|open| open.0.lock());
+        let known = open
+            .as_mut()
+            .and_then(|open| open.extract_if(.., |(join, _)| Arc::ptr_eq(join, &self.join)).next());
+        let pairs = match known {
+            Some((_, pairs)) => Some(pairs.restarted()),
+            None => Pairs::open(self, statement)?.filter(|pairs| pairs.scan.is_local()),
+        };
         let Some(mut pairs) = pairs else { return Ok(None) };
         pairs.budget = Some(pairs.budget.map_or(INLINE_COST_MAX, |cost| cost.min(INLINE_COST_MAX)));
         outer.iter().for_each(|batch| pairs.pending.push_back(batch.clone()));
@@ -146,7 +161,12 @@ impl IndexJoinExec {
                     bytes += batch_bytes(&rows);
                     found.push(rows);
                 }
-                Step::NeedsRows => return Ok(Some(found)),
+                Step::NeedsRows => {
+                    if let Some(mut open) = open.filter(|open| open.len() < OPEN_LOOPS_MAX) {
+                        open.push((self.join.clone(), pairs));
+                    }
+                    return Ok(Some(found));
+                }
                 Step::TooCostly => break,
             }
         }

@@ -120,6 +120,13 @@ impl Pairs {
         }))
     }
 
+    /// A loop that has finished, ready for other outer rows.
+    pub(super) fn restarted(mut self) -> Pairs {
+        self.returned.clear();
+        (self.scan.spent, self.joined_rows, self.slice_rows) = (0, 0, SLICE_ROWS[0]);
+        self
+    }
+
     /// Whether the first partner of an outer row decides its result.
     fn needs_one_partner(&self) -> bool {
         matches!(self.pairing.join.kind, JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark)
@@ -207,11 +214,18 @@ impl Pairs {
         }
         let inner =
             self.projections.iter().try_fold(rows, |rows, projection| projected(projection, &rows))?;
+        // In a join by a unique key, each outer row often has exactly one candidate.
+        let is_aligned = outer_rows.iter().copied().eq(0..slice.rows.num_rows() as u32);
+        let of_outer = |values: &ArrayRef, rows: &UInt32Array| match is_aligned && rows.len() == values.len()
+        {
+            true => Ok(values.clone()),
+            false => take(values, rows, None),
+        };
         let (join, outer_rows) = (&self.pairing.join, UInt32Array::from(outer_rows));
         let mut kept: Vec<u32> = (0..ids.len() as u32).collect();
         for (values, (_, key)) in slice.keys.iter().zip(&join.on) {
             let (values, key) =
-                (take(values, &outer_rows, None)?, key.evaluate(&inner)?.into_array(ids.len())?);
+                (of_outer(values, &outer_rows)?, key.evaluate(&inner)?.into_array(ids.len())?);
             let equal = compare_with_eq(&values, &key, key.data_type().is_nested())?;
             kept.retain(|at| equal.is_valid(*at as usize) && equal.value(*at as usize));
         }
@@ -222,7 +236,7 @@ impl Pairs {
                 None => outer_rows.clone(),
             };
             batch(schema, columns, kept.len(), |column| match (column.side, &inner_rows) {
-                (JoinSide::Left, _) => Ok(take(slice.rows.column(column.index), &outer_rows, None)?),
+                (JoinSide::Left, _) => Ok(of_outer(slice.rows.column(column.index), &outer_rows)?),
                 (_, Some(rows)) => Ok(take(inner.column(column.index), rows, None)?),
                 (_, None) => Ok(inner.column(column.index).clone()),
             })

@@ -6,7 +6,7 @@
 
 mod step;
 
-pub(crate) use step::{Step, has_volatile};
+pub(crate) use step::{Step, has_effects, has_volatile};
 
 use crate::plan_nodes::Plan;
 use arrow::record_batch::RecordBatch;

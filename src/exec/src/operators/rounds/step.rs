@@ -1,6 +1,7 @@
 //! Traces the keys of a sort down through the operators that handle each row of one input by itself.
 
 use crate::expressions::columns::{outputs_of, shifted, substitute};
+use crate::expressions::effects::calls;
 use crate::operators::apply::LateralApplyExec;
 use crate::plan_nodes::{Expression, Plan};
 use datafusion::common::JoinType;
@@ -12,6 +13,7 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::replace_children_if_necessary;
+use quiver_functions::Effect;
 
 /// An operator each of whose rows stems from one row of the input that the first sort key reads.
 pub(crate) struct Step<'a> {
@@ -74,10 +76,20 @@ impl<'a> Step<'a> {
 
 /// Whether a plan may give other rows, or have effects, when it runs again.
 pub(crate) fn has_volatile(plan: &Plan) -> bool {
+    has_call(plan, is_volatile)
+}
+
+/// Whether a plan may have effects. It must not run inline then, because the inline executor may give up halfway.
+pub(crate) fn has_effects(plan: &Plan) -> bool {
+    has_call(plan, |expr| calls(expr, Effect::Changes))
+}
+
+/// Whether an expression of a plan meets a test, or the plan runs a volatile subquery for each row.
+fn has_call(plan: &Plan, test: fn(&Expression) -> bool) -> bool {
     let calls = |node: &Plan| {
         let mut found = node.downcast_ref().is_some_and(LateralApplyExec::is_volatile);
         node.apply_expressions(&mut |expr| {
-            found |= is_volatile(expr);
+            found |= test(expr);
             Ok(TreeNodeRecursion::Continue)
         })?;
         Ok(found)

@@ -8,10 +8,12 @@ use crate::context::Statement;
 use crate::expressions::columns::{ScanColumn, same, shifted, without_numeric_keys};
 use crate::expressions::implication::implies;
 use crate::expressions::lists::Listed;
+use crate::expressions::one_row::compared;
 use crate::expressions::resolve::Unknowns;
 use crate::scan::index_conditions::{self, Constraints};
 use crate::short_circuit::has_fence;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, BooleanBufferBuilder};
+use arrow::buffer::BooleanBuffer;
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
@@ -348,6 +350,9 @@ impl RowFilter for ExprFilter {
 
 /// Which rows of a batch satisfy a predicate. A bare NULL, which has no type, is none of them.
 pub(crate) fn passes(predicate: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) -> DfResult<BooleanArray> {
+    if let Some(passes) = compared(predicate, batch) {
+        return Ok(BooleanArray::new(BooleanBuffer::collect_bool(1, |_| passes), None));
+    }
     let rows = batch.num_rows();
     let evaluated = predicate.evaluate(batch)?.into_array(rows)?;
     match evaluated.as_boolean_opt() {
