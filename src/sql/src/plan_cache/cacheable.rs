@@ -7,11 +7,13 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::datasource::source_as_provider;
+use datafusion::functions_table::generate_series::GenerateSeriesTable;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, LogicalPlan, ScalarFunctionArgs, ScalarUDF,
 };
+use quiver_analyzer::bind::param_index;
 use quiver_base::{Result, SqlType};
 use quiver_exec::{CollectionTable, WorkTable};
 use quiver_functions::{PgCast, Properties, Reads};
@@ -24,7 +26,9 @@ pub(crate) fn is_cacheable(plan: &LogicalPlan) -> bool {
     let visited = plan.apply_with_subqueries(|node| {
         if let LogicalPlan::TableScan(scan) = node {
             let provider = source_as_provider(&scan.source)?;
-            settled &= provider.is::<CollectionTable>() || provider.is::<WorkTable>();
+            settled &= provider.is::<CollectionTable>()
+                || provider.is::<WorkTable>()
+                || provider.is::<GenerateSeriesTable>();
         }
         node.apply_expressions(|expr| {
             settled &= !expr.exists(|expr| Ok(!is_cacheable_call(expr)))?;
@@ -47,17 +51,24 @@ fn is_cacheable_call(expr: &Expr) -> bool {
     }
 }
 
-/// A call with constant arguments whose result is fixed during a statement.
+/// A call whose result is fixed during a statement. Its arguments are constants or parameters.
 #[derive(Clone, Debug)]
 pub(super) struct StableCall {
     /// The id of the placeholder that stands for the call in a plan.
     pub id: String,
     function: Arc<ScalarUDF>,
-    args: Vec<ScalarValue>,
-    /// For a cast, the call that gives its argument.
-    input: Option<Box<StableCall>>,
+    args: Vec<Argument>,
     arg_fields: Vec<FieldRef>,
     return_field: FieldRef,
+}
+
+#[derive(Clone, Debug)]
+enum Argument {
+    Constant(ScalarValue),
+    /// The parameter at this position.
+    Param(usize),
+    /// The call that a cast is applied to.
+    Call(StableCall),
 }
 
 impl StableCall {
@@ -66,13 +77,16 @@ impl StableCall {
         if Properties::of(&call.func).reads != Reads::Statement {
             return None;
         }
-        let args = call.args.iter().map(|arg| arg.as_literal().cloned()).collect::<Option<_>>()?;
+        let argument = |arg: &Expr| match arg {
+            Expr::Placeholder(Placeholder { id, field: Some(_) }) => param_index(id).map(Argument::Param),
+            _ => arg.as_literal().cloned().map(Argument::Constant),
+        };
+        let args = call.args.iter().map(argument).collect::<Option<_>>()?;
         let field = |expr: &Expr| Some(expr.to_field(&DFSchema::empty()).ok()?.1);
         Some(StableCall {
             id: format!("$call {expr}"),
             function: call.func.clone(),
             args,
-            input: None,
             arg_fields: call.args.iter().map(field).collect::<Option<_>>()?,
             return_field: field(expr)?,
         })
@@ -92,21 +106,25 @@ impl StableCall {
         Some(StableCall {
             id: format!("{}::{ty}", input.id),
             function: cast.func.clone(),
-            args: Vec::new(),
-            input: Some(Box::new(input.clone())),
+            args: vec![Argument::Call(input.clone())],
             arg_fields: vec![input.return_field.clone()],
             return_field,
         })
     }
 
     /// The result in the current statement. `None` if the call fails: the statement may never evaluate it, so it needs a custom plan.
-    pub(super) fn value(&self) -> Option<ScalarValue> {
+    pub(super) fn value(&self, params: &[ScalarValue]) -> Option<ScalarValue> {
         static OPTIONS: LazyLock<Arc<ConfigOptions>> = LazyLock::new(Arc::default);
+        let value = |(arg, field): (&Argument, &FieldRef)| match arg {
+            Argument::Constant(value) => Some(value.clone()),
+            Argument::Param(at) => {
+                params.get(*at).filter(|value| value.data_type() == *field.data_type()).cloned()
+            }
+            Argument::Call(call) => call.value(params),
+        };
+        let values = self.args.iter().zip(&self.arg_fields).map(value);
         let args = ScalarFunctionArgs {
-            args: match &self.input {
-                Some(input) => vec![ColumnarValue::Scalar(input.value()?)],
-                None => self.args.iter().cloned().map(ColumnarValue::Scalar).collect(),
-            },
+            args: values.map(|value| value.map(ColumnarValue::Scalar)).collect::<Option<_>>()?,
             arg_fields: self.arg_fields.clone(),
             number_rows: 1,
             return_field: self.return_field.clone(),

@@ -249,7 +249,7 @@ impl SlotType {
     ) -> Result<Option<ScalarValue>> {
         let (param, wanted) = match self {
             SlotType::Param(param, wanted) => (*param, wanted),
-            SlotType::Call(call) => return Ok(call.value()),
+            SlotType::Call(call) => return Ok(call.value(values)),
         };
         let (value, ty) = (&values[param], &types[param]);
         let value = match (ty, wanted) {
