@@ -21,14 +21,14 @@ from pages import Example
 SECONDS = 300
 PORT = re.compile(r"\b(?:543\d|743\d|843\d)\b")
 # A block that ends with such a line keeps its terminal, and the reader goes on in another one.
-STARTS_SERVER = re.compile(r"^(?:quiver|cargo run --release --) (start|demo)\b.*\n\Z", re.MULTILINE)
+STARTS_SERVER = re.compile(r"^(?:quiver|cargo run --) (start|demo)\b.*\n\Z", re.MULTILINE)
 LAST_WORDS = {"start": "quiver is ready", "demo": "fetchall())"}
 # A Python block whose first line names a file is saved under that name, for later examples to use.
 FILE_NAME = re.compile(r"# (\w+\.py)\n")
 
 CARGO = """#!/bin/sh
 case "$*" in
-    "run --release -- "*) shift 3; exec quiver "$@" ;;
+    "run -- "*) shift 2; exec quiver "$@" ;;
     "install --locked --path src/quiver") ;;
     *) echo "the manual's tests do not know: cargo $*" >&2; exit 1 ;;
 esac
