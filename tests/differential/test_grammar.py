@@ -103,6 +103,8 @@ class Client:
 def client(server) -> Iterator[Client]:
     with psycopg.connect(server.url(), autocommit=True) as connection:
         yield Client(connection)
+        # psycopg would commit what a test has left open, and later tests share the server.
+        connection.rollback()
 
 
 def test_the_synopses_are_valid() -> None:
