@@ -3,8 +3,9 @@
 
 use super::Plan;
 use quiver_analyzer::context::StatementContext;
-use quiver_base::Result;
+use quiver_base::{MemoryBudget, Result};
 use quiver_cluster::Definitions;
+use std::sync::Arc;
 
 /// The state of the session in which a plan was last found to be current.
 #[derive(Debug)]
@@ -14,13 +15,16 @@ pub(super) struct Validity {
     role: u32,
     /// Whether the privileges have been checked for this role and these definitions.
     is_authorized: bool,
+    /// The plan's functions reserve from this budget. A session gets another one when a memory quota changes.
+    memory: Arc<MemoryBudget>,
 }
 
 impl Validity {
     /// For a plan that has just been made.
     pub(super) fn new(ctx: &StatementContext<'_>) -> Validity {
         let (definitions, settings_version) = (ctx.txn.catalog().definitions, ctx.settings.version());
-        Validity { definitions, settings_version, role: ctx.current_role(), is_authorized: false }
+        let (role, memory) = (ctx.current_role(), ctx.memory.clone());
+        Validity { definitions, settings_version, role, is_authorized: false, memory }
     }
 }
 
@@ -29,6 +33,9 @@ impl Plan {
     pub(super) fn is_current(&self, ctx: &StatementContext<'_>) -> bool {
         let now = (ctx.txn.catalog().definitions, ctx.settings.version());
         let known = self.validity.lock();
+        if !Arc::ptr_eq(&known.memory, ctx.memory) {
+            return false;
+        }
         if (known.definitions, known.settings_version) == now {
             return true;
         }
@@ -57,7 +64,8 @@ impl Plan {
             && self.reads.requirements.suit(&ctx.txn.access(role));
         if holds {
             // No version of the settings has been compared with this role yet.
-            *known = Validity { definitions, settings_version: u64::MAX, role, is_authorized: false };
+            let memory = known.memory.clone();
+            *known = Validity { definitions, settings_version: u64::MAX, role, is_authorized: false, memory };
         }
         holds
     }
