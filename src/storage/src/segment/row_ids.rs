@@ -140,17 +140,23 @@ impl RowIds {
 
 /// Collects ids in ascending order.
 #[derive(Debug, Default)]
-pub(super) struct RowIdsBuilder(RoaringTreemap);
+pub(super) struct RowIdsBuilder {
+    ids: RoaringTreemap,
+    last: Option<RowId>,
+}
 
 impl RowIdsBuilder {
     /// Adds an id; false if it is not above all before it.
     pub(super) fn push(&mut self, id: RowId) -> bool {
-        self.0.try_push(id.0).is_ok()
+        // The treemap compares an id only with those that share its upper 32 bits.
+        let ascends = self.last < Some(id) && self.ids.try_push(id.0).is_ok();
+        self.last = self.last.max(Some(id));
+        ascends
     }
 
     /// `None` if there are more than a segment can hold.
     pub(super) fn finish(self) -> Option<RowIds> {
-        RowIds::from_set(self.0)
+        RowIds::from_set(self.ids)
     }
 }
 
@@ -256,6 +262,7 @@ mod tests {
     fn ids_out_of_order_are_refused() {
         assert!(RowIds::from_ascending([RowId(2), RowId(1)]).is_none());
         assert!(RowIds::from_ascending([RowId(2), RowId(2)]).is_none());
+        assert!(RowIds::from_ascending([RowId(1 << 32), RowId(0)]).is_none());
         assert!(RowIds::from_ascending([]).unwrap().is_empty());
     }
 }
