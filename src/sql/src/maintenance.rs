@@ -34,7 +34,7 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
             Ok(Outcome::Done("ANALYZE".to_owned()))
         }
         MaintenanceCommand::Checkpoint => {
-            ctx.cluster.checkpoint().await?;
+            ctx.cluster.checkpoint_making_room().await?;
             Ok(Outcome::Done("CHECKPOINT".to_owned()))
         }
         MaintenanceCommand::Reindex { kind, name, concurrently } => {

@@ -2,11 +2,15 @@
 
 use super::Upkeep;
 use crate::Cluster;
-use quiver_base::{GroupId, Result};
+use quiver_base::{GroupId, Result, SqlState};
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 /// Rows are in the log and in a segment for a while.
 const COPIES: u64 = 2;
+/// How long CHECKPOINT waits for flushes and merges to make room for it, and how long it pauses between attempts.
+const CHECKPOINT_WAIT_MAX: Duration = Duration::from_secs(20);
+const CHECKPOINT_PAUSE: Duration = Duration::from_millis(200);
 
 /// What the leader knows of the other voters' disks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,6 +53,22 @@ impl Cluster {
             return Err(self.disk.refusal("the disks of too many nodes are nearly full"));
         }
         self.disk.admit(bytes as u64 * COPIES)
+    }
+
+    /// Takes a checkpoint for a user. A checkpoint contains the unflushed rows, so if the disk has no room for it, those rows are flushed
+    /// and the smaller state is tried.
+    pub async fn checkpoint_making_room(&self) -> Result<()> {
+        let deadline = Instant::now() + CHECKPOINT_WAIT_MAX;
+        loop {
+            match self.checkpoint().await {
+                Err(error) if error.state() == SqlState::DISK_FULL && Instant::now() < deadline => {
+                    self.upkeep.pressure.store(true, Ordering::Release);
+                    self.upkeep.wake();
+                    tokio::time::sleep(CHECKPOINT_PAUSE).await;
+                }
+                outcome => return outcome,
+            }
+        }
     }
 
     /// Bytes that are free where this node keeps its data, and how many of them rows leave alone.
