@@ -77,6 +77,11 @@ impl FunctionSet {
             self.has_fixed_settings.store(false, Ordering::Relaxed);
         }
         let context = &self.context;
+        if name == "pg_stat_statements_reset"
+            && !context.database.extensions.contains_key("pg_stat_statements")
+        {
+            return None;
+        }
         let (style, session) = (context.style.clone(), context.session.clone());
         let started_us = session.backends.upgrade().map_or(session.started_us, |server| server.started_us);
         if let Some(function) =

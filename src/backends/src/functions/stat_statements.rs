@@ -10,11 +10,7 @@ use quiver_functions::{Args, Function};
 use quiver_stat_statements::KeyPattern;
 use std::sync::Arc;
 
-/// There once the extension is.
 pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
-    if !context.database.extensions.contains_key("pg_stat_statements") {
-        return Vec::new();
-    }
     let context = context.clone();
     vec![Function::typed("pg_stat_statements_reset", Volatility::Volatile, result, move |args| {
         reset(&context, args)
