@@ -1,6 +1,7 @@
 //! Vectors of one immutable segment: distance kernels, codes, the column file, the files of graphs and of lists, and the
-//! choice of how to search them. Knows rows only as positions: no row ids, no SQL, no object store.
+//! choice of how to search them. Also the BM25 index of its texts. Knows rows only as positions: no row ids, no SQL, no object store.
 
+pub mod bm25;
 mod bound_pruning;
 mod bus_errors;
 mod column;
@@ -10,6 +11,7 @@ mod element;
 mod hnsw;
 mod ivf;
 mod mapped;
+mod maxsim;
 mod metric;
 pub mod rabitq;
 mod row_codes;
@@ -29,6 +31,7 @@ pub use hnsw::{
 };
 pub use ivf::{IvfIndex, IvfParams, ListHead, ListSource, WantedList, WantedVector};
 pub use mapped::Mapped;
+pub use maxsim::{ItemRanges, MaxSim, MaxSimIndex};
 pub use metric::Metric;
 pub use row_codes::{AskedCodes, RowCodes};
 pub use rowset::RowSet;

@@ -1,11 +1,12 @@
 //! An index over one segment's vectors, of whichever kind: how it is declared, built, opened and searched.
 
 use crate::ivf::is_list_file;
+use crate::maxsim::is_maxsim_file;
 use crate::segment::exact_outcome;
 use crate::sparse::is_sparse_file;
 use crate::{
-    BuildControl, BuildStats, Expected, HnswGraph, HnswParams, IvfIndex, IvfParams, Mapped, Metric,
-    Quantization, RowSet, SearchOutcome, SparseIndex, VectorColumn,
+    BuildControl, BuildStats, Expected, HnswGraph, HnswParams, IvfIndex, IvfParams, Mapped, MaxSimIndex,
+    Metric, Quantization, RowSet, SearchOutcome, SparseIndex, VectorColumn,
 };
 use quiver_base::Result;
 use serde::{Deserialize, Serialize};
@@ -66,6 +67,8 @@ pub enum VectorIndex {
     IvfFlat(IvfIndex),
     /// Inverted lists of sparse vectors.
     Sparse(SparseIndex),
+    /// Several vectors for each row, with an index over all of them.
+    MaxSim(MaxSimIndex),
 }
 
 impl VectorIndex {
@@ -92,6 +95,9 @@ impl VectorIndex {
         if is_sparse_file(&bytes) {
             return Ok(VectorIndex::Sparse(SparseIndex::open(bytes)?));
         }
+        if is_maxsim_file(&bytes) {
+            return Ok(VectorIndex::MaxSim(MaxSimIndex::open(&bytes)?));
+        }
         Ok(VectorIndex::Hnsw(HnswGraph::open(bytes)?))
     }
 
@@ -101,6 +107,7 @@ impl VectorIndex {
             VectorIndex::Hnsw(graph) => graph.verify(),
             VectorIndex::IvfFlat(lists) => lists.verify(),
             VectorIndex::Sparse(lists) => lists.verify(),
+            VectorIndex::MaxSim(index) => index.verify(),
         }
     }
 
@@ -110,6 +117,7 @@ impl VectorIndex {
             VectorIndex::Hnsw(graph) => Some(graph.metric()),
             VectorIndex::IvfFlat(lists) => Some(lists.metric()),
             VectorIndex::Sparse(_) => None,
+            VectorIndex::MaxSim(_) => Some(Metric::InnerProduct),
         }
     }
 
@@ -119,6 +127,7 @@ impl VectorIndex {
             VectorIndex::Hnsw(graph) => graph.rows(),
             VectorIndex::IvfFlat(lists) => lists.rows(),
             VectorIndex::Sparse(lists) => lists.rows(),
+            VectorIndex::MaxSim(index) => index.rows(),
         }
     }
 
@@ -133,7 +142,7 @@ impl VectorIndex {
     ) -> Option<(f64, Expected)> {
         match self {
             VectorIndex::Hnsw(graph) => graph.exact_cost(vectors, k, effort, allowed),
-            VectorIndex::IvfFlat(_) | VectorIndex::Sparse(_) => None,
+            VectorIndex::IvfFlat(_) | VectorIndex::Sparse(_) | VectorIndex::MaxSim(_) => None,
         }
     }
 
@@ -151,7 +160,9 @@ impl VectorIndex {
         match self {
             VectorIndex::Hnsw(graph) => graph.search(vectors, query, k, effort, allowed),
             VectorIndex::IvfFlat(lists) => lists.search(vectors, query, k, effort.probes, allowed),
-            VectorIndex::Sparse(_) => exact_outcome(vectors, metric, query, k, allowed),
+            VectorIndex::Sparse(_) | VectorIndex::MaxSim(_) => {
+                exact_outcome(vectors, metric, query, k, allowed)
+            }
         }
     }
 }
