@@ -12,9 +12,7 @@ SECONDS = 120
 MISSING = {
     "ctid": "system columns",
     "export-snapshot": "transactions",
-    "full-text": "full-text search",
     "function-and-trigger": "PL/pgSQL",
-    "jsonpath": "JSON paths",
     "lock-table": "locks",
     "merge": "MERGE",
     "queries-upserts-by-merge": "MERGE",
@@ -22,7 +20,6 @@ MISSING = {
     "sequence-as-relation": "sequences",
     "setting-after-its-transaction": "settings",
     "temp-table": "temporary tables",
-    "text-search-catalogs": "full-text search",
 }
 
 

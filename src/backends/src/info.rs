@@ -373,11 +373,16 @@ impl SessionInputs for SessionInfo {
         let now = self.transaction_start_us();
         let day = (now + i64::from(offset_at_s(zone, now)) * 1_000_000).div_euclid(DAY_US);
         let (user, login) = (settings.current_user(), settings.session_user());
-        format!("{style:?} {path:?} {day} {user:?} {login:?} {:?}", self.database_id)
+        let configuration = settings.with("default_text_search_config", str::to_owned);
+        format!("{configuration:?} {style:?} {path:?} {day} {user:?} {login:?} {:?}", self.database_id)
     }
 
     fn now_us(&self) -> i64 {
         self.transaction_start_us()
+    }
+
+    fn role(&self, catalog: &quiver_cluster::Catalog) -> Option<u32> {
+        self.settings.get().map(|settings| settings.current_role(catalog))
     }
 
     fn spread_searches(&self) -> SpreadMode {

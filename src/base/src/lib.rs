@@ -12,10 +12,12 @@ mod intervals;
 mod memory;
 mod message_text;
 pub mod numeric;
+mod qualified_name;
 mod records;
 mod scheduling;
 mod secret;
 pub mod sparse;
+mod text_search_kind;
 mod types;
 
 pub use array_bytes::{array_bytes, batch_bytes};
@@ -32,9 +34,11 @@ pub use interrupts::{
 pub use intervals::{IntervalField, IntervalFields, IntervalModifier};
 pub use memory::{MemoryBudget, MemoryQuota, Reservation};
 pub use message_text::{bounded_field, without_debug_output};
+pub use qualified_name::split_name;
 pub use records::RecordType;
-pub use scheduling::{Turns, allow_blocking, may_block, take_turns, yield_to_others};
+pub use scheduling::{STACK_BYTES, Turns, allow_blocking, may_block, take_turns, yield_to_others};
 pub use secret::Secret;
+pub use text_search_kind::TextSearchKind;
 pub use types::{FIELD_ID_KEY, SQL_TYPE_KEY, SqlType, stored as stored_type};
 
 /// The oid of schema information_schema. PostgreSQL's own differs from build to build; it is below the first user oid.

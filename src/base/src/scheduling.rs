@@ -3,6 +3,10 @@
 
 use std::cell::Cell;
 
+/// The address space for the stack of a thread that may evaluate a statement's expressions, which are walked recursively. The parser
+/// refuses a statement that needs more. Only the part that is used takes memory.
+pub const STACK_BYTES: usize = 64 << 20;
+
 /// How long a thread may go on while others wait that have woken up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turns {

@@ -78,6 +78,16 @@ pub enum SqlType {
     Record(Box<RecordType>),
     /// One of named values, carried by numbers in their order.
     Enum(Box<EnumType>),
+    /// The lexemes of a document, carried by the bytes that the crate `text` defines.
+    Tsvector,
+    /// A full-text query, carried by the bytes that the crate `text` defines.
+    Tsquery,
+    Regconfig,
+    Regdictionary,
+    /// Carried by its normalised text.
+    Jsonpath,
+    /// The words of a BM25 search, optionally after the name of an index and a colon. It is carried by that text.
+    Bm25query,
 }
 
 impl SqlType {
@@ -103,11 +113,18 @@ impl SqlType {
             | SqlType::Bpchar(_)
             | SqlType::Json
             | SqlType::Jsonb
+            | SqlType::Jsonpath
+            | SqlType::Bm25query
             | SqlType::Name
             | SqlType::Char
             | SqlType::Unknown
             | SqlType::Void => DataType::Utf8,
-            SqlType::Bytea | SqlType::Sparsevec(_) | SqlType::Bit(_) | SqlType::Varbit(_) => DataType::Binary,
+            SqlType::Bytea
+            | SqlType::Sparsevec(_)
+            | SqlType::Bit(_)
+            | SqlType::Varbit(_)
+            | SqlType::Tsvector
+            | SqlType::Tsquery => DataType::Binary,
             SqlType::Date => DataType::Date32,
             SqlType::Time(_) => DataType::Time64(TimeUnit::Microsecond),
             SqlType::Timestamp(_) => DataType::Timestamp(TimeUnit::Microsecond, None),
@@ -129,6 +146,8 @@ impl SqlType {
             | SqlType::Regprocedure
             | SqlType::Regoper
             | SqlType::Regoperator
+            | SqlType::Regconfig
+            | SqlType::Regdictionary
             | SqlType::Enum(_) => DataType::Int64,
             SqlType::Int2Vector => DataType::List(Arc::new(SqlType::Int2.field("item", true))),
             SqlType::OidVector => DataType::List(Arc::new(SqlType::Oid.field("item", true))),
@@ -313,6 +332,12 @@ impl SqlType {
             ("regprocedure", None) => SqlType::Regprocedure,
             ("regoper", None) => SqlType::Regoper,
             ("regoperator", None) => SqlType::Regoperator,
+            ("tsvector", None) => SqlType::Tsvector,
+            ("tsquery", None) => SqlType::Tsquery,
+            ("regconfig", None) => SqlType::Regconfig,
+            ("regdictionary", None) => SqlType::Regdictionary,
+            ("jsonpath", None) => SqlType::Jsonpath,
+            ("bm25query", None) => SqlType::Bm25query,
             ("int2vector", None) => SqlType::Int2Vector,
             ("oidvector", None) => SqlType::OidVector,
             ("unknown", None) => SqlType::Unknown,
@@ -441,6 +466,12 @@ impl fmt::Display for SqlType {
             SqlType::Regprocedure => "regprocedure",
             SqlType::Regoper => "regoper",
             SqlType::Regoperator => "regoperator",
+            SqlType::Tsvector => "tsvector",
+            SqlType::Tsquery => "tsquery",
+            SqlType::Regconfig => "regconfig",
+            SqlType::Regdictionary => "regdictionary",
+            SqlType::Jsonpath => "jsonpath",
+            SqlType::Bm25query => "bm25query",
             SqlType::Int2Vector => "int2vector",
             SqlType::OidVector => "oidvector",
             SqlType::Unknown => "unknown",
@@ -509,6 +540,12 @@ mod tests {
             SqlType::Name,
             SqlType::Char,
             SqlType::Regclass,
+            SqlType::Tsvector,
+            SqlType::Tsquery,
+            SqlType::Regconfig,
+            SqlType::Regdictionary,
+            SqlType::Jsonpath,
+            SqlType::Bm25query,
             SqlType::Int2Vector,
             SqlType::OidVector,
             SqlType::Unknown,

@@ -20,7 +20,9 @@ pub(super) fn access_method(index: &Index) -> &'static str {
     match index.method {
         IndexMethod::BTree => "btree",
         IndexMethod::Hash => "hash",
+        IndexMethod::Bm25(_) => "bm25",
         IndexMethod::Gin => "gin",
+        IndexMethod::Gist => "gist",
         IndexMethod::Vector { kind: VectorIndexKind::Hnsw(_), .. } => "hnsw",
         IndexMethod::Vector { kind: VectorIndexKind::IvfFlat(_), .. } => "ivfflat",
     }

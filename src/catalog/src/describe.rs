@@ -2,10 +2,10 @@
 //! properties of indexes, statistics counters, names of roles.
 
 use super::context::CatalogContext;
-use super::functions::{Arguments, Body, Returns, Value, int, is_visible, oid, text, user_table};
+use super::functions::{Arguments, Body, Returns, Value, int, oid, text, user_table};
 use super::names;
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_CONSTRAINT};
-use quiver_base::{Error, IndexId, Result, SqlState, TableId};
+use quiver_base::{Error, IndexId, Result, SqlState, TableId, TextSearchKind};
 use quiver_types::catalog::{FixedTable, fixed};
 
 /// The rest of the catalog's functions.
@@ -40,11 +40,6 @@ pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("pg_my_temp_schema", Returns::Oid, |_, _| Ok(Value::Int(0))),
     ("pg_is_other_temp_schema", Returns::Bool, |_, _| Ok(Value::Bool(false))),
     ("row_security_active", Returns::Bool, super::policies::row_security_active),
-    ("pg_ts_dict_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_ts_dict", "dictnamespace")),
-    ("pg_ts_parser_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_ts_parser", "prsnamespace")),
-    ("pg_ts_template_is_visible", Returns::Bool, |_, args| {
-        is_visible(args, "pg_ts_template", "tmplnamespace")
-    }),
     ("pg_indexam_has_property", Returns::Bool, method_has_property),
 ];
 
@@ -152,6 +147,12 @@ fn describe_object(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
             }
             Some((_, name)) if name == "pg_type" => {
                 Some(format!("type {}", names::type_text(context, object, None)))
+            }
+            Some((_, name)) if name == "pg_ts_config" || name == "pg_ts_dict" => {
+                let is_dictionary = class == TextSearchKind::Dictionary.class();
+                let kind =
+                    if is_dictionary { TextSearchKind::Dictionary } else { TextSearchKind::Configuration };
+                super::text_search::name(context, kind, object).map(|name| format!("{} {name}", kind.noun()))
             }
             Some((_, name)) => describe_fixed(&name, object),
             None => {

@@ -20,6 +20,8 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
         let row = rows_with("pg_type", "oid", &base).next();
         let of_base = |column| row.and_then(|row| types.value(row, column)).unwrap_or_default();
         let number = |column| of_base(column).parse::<i64>().unwrap_or(-1);
+        let collation =
+            it.collation.as_deref().map(|name| quiver_types::catalog::Collation::oid_of(Some(name)));
         rows.push([
             ("oid", it.oid.into()),
             ("typname", it.name.as_str().into()),
@@ -38,7 +40,7 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("typsend", number("typsend").into()),
             ("typalign", of_base("typalign").into()),
             ("typstorage", of_base("typstorage").into()),
-            ("typcollation", number("typcollation").into()),
+            ("typcollation", collation.map_or_else(|| number("typcollation"), i64::from).into()),
             ("typnotnull", it.not_null.into()),
             ("typbasetype", type_oid(&it.base).into()),
             ("typtypmod", i64::from(quiver_types::oids::type_modifier(&it.base)).into()),

@@ -5,6 +5,7 @@ use super::context::CatalogContext;
 use super::deparse::{constraint_definition, index_column_definition, index_definition};
 use super::fixed_rows::rows_with;
 use super::names;
+use super::objects::builtin_comment;
 use super::relations::{PG_CLASS, PG_CONSTRAINT};
 use super::selection::Selection;
 use arrow::array::{Array, ArrayRef, BooleanArray, Int64Array, ListArray, StringArray};
@@ -30,6 +31,7 @@ pub fn function(name: &str, context: &Arc<CatalogContext>) -> Option<Arc<ScalarU
     let mut known = known
         .chain(super::partitions::FUNCTIONS)
         .chain(super::sizes::FUNCTIONS)
+        .chain(super::text_search::FUNCTIONS)
         .chain(super::statistics::FUNCTIONS);
     let (name, returns, body) = known.find(|(known, _, _)| *known == name)?;
     Some(Arc::new(ScalarUDF::new_from_impl(CatalogFunction {
@@ -146,7 +148,6 @@ const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("pg_opfamily_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_opfamily", "opfnamespace")),
     ("pg_collation_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_collation", "collnamespace")),
     ("pg_conversion_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_conversion", "connamespace")),
-    ("pg_ts_config_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_ts_config", "cfgnamespace")),
     ("pg_statistics_obj_is_visible", Returns::Bool, |_, _| Ok(Value::Null)),
     ("pg_get_function_result", Returns::Text, pg_get_function_result),
     ("pg_get_function_arguments", Returns::Text, pg_get_function_arguments),
@@ -362,6 +363,10 @@ fn comment(context: &CatalogContext, class: u32, object: u32, column: u32) -> Op
     if let Some(text) = context.database.comments.get(&(class, object, column)) {
         return Some(text.clone());
     }
+    if let Some((_, text)) = builtin_comment(context, object).filter(|(own, _)| (*own, column) == (class, 0))
+    {
+        return Some(text);
+    }
     let table = fixed().tables.get("pg_description")?;
     let (class, object, column) = (class.to_string(), object.to_string(), column.to_string());
     let row = rows_with("pg_description", "objoid", &object).find(|row| {
@@ -377,6 +382,9 @@ fn comment_of_any_class(context: &CatalogContext, object: u32) -> Option<String>
     let comments = Selection { objects: Some(&BTreeSet::from([object])), names: None }.comments(context);
     if let Some((_, text)) = comments.into_iter().find(|(key, _)| is_wanted(key)) {
         return Some(text.clone());
+    }
+    if let Some((_, text)) = builtin_comment(context, object) {
+        return Some(text);
     }
     let (table, object) = (fixed().tables.get("pg_description")?, object.to_string());
     let row = rows_with("pg_description", "objoid", &object)

@@ -19,7 +19,7 @@ pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
         Ok(match property.to_ascii_lowercase().as_str() {
             "clusterable" => Value::Bool(is_btree),
             "index_scan" => Value::Bool(!is_gin),
-            "bitmap_scan" => Value::Bool(is_btree || is_hash || is_gin),
+            "bitmap_scan" => Value::Bool(is_btree || is_hash || is_gin || index.method == IndexMethod::Gist),
             "backward_scan" => Value::Bool(is_btree || is_hash),
             _ => Value::Null,
         })

@@ -210,20 +210,30 @@ impl Printer<'_> {
         let FunctionArguments::List(list) = &call.args else {
             return simple(call.to_string().to_uppercase(), None);
         };
-        let args: Vec<String> = list
-            .args
-            .iter()
-            .map(|arg| match arg {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => {
-                    let printed = self.print(expr);
-                    // Arguments are set off by commas.
-                    typed(&printed, None, self.pretty)
-                }
-                other => other.to_string(),
-            })
-            .collect();
         let name = call.name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default();
+        let argument = |(position, arg): (usize, &FunctionArg)| match arg {
+            // Arguments are set off by commas.
+            FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => {
+                let printed = self.print(expr);
+                match parameter_type(&name, list.args.len(), position) {
+                    // Which arguments these have depends on the types of the others.
+                    None if printed.constant
+                        && matches!(name.as_str(), "ts_rank" | "ts_rank_cd" | "ts_headline") =>
+                    {
+                        printed.text
+                    }
+                    Some(ty) if printed.ty == Some(SqlType::Unknown) => format!("{}::{ty}", printed.text),
+                    _ => typed(&printed, None, self.pretty),
+                }
+            }
+            other => other.to_string(),
+        };
+        let args: Vec<String> = list.args.iter().enumerate().map(argument).collect();
         let ty = match name.as_str() {
+            "to_tsvector" | "json_to_tsvector" | "jsonb_to_tsvector" | "setweight" | "strip"
+            | "array_to_tsvector" => Some(SqlType::Tsvector),
+            name if name.ends_with("to_tsquery") => Some(SqlType::Tsquery),
+            "jsonb_path_query_first" | "jsonb_path_query_array" => Some(SqlType::Jsonb),
             "lower" | "upper" | "btrim" | "substr" | "md5" => Some(SqlType::Text),
             "length" | "vector_dims" => Some(SqlType::Int4),
             _ => None,
@@ -281,7 +291,17 @@ impl Printer<'_> {
         if right.ty == Some(SqlType::Unknown) && matches!(op, "->" | "->>" | "?") {
             right = Printed { text: format!("{}::text", right.text), constant: false, ..right };
         }
+        // These operators take another type on the right than on the left.
+        if right.ty == Some(SqlType::Unknown) && matches!(op, "@@" | "@@@" | "@?") {
+            let text = match left.ty {
+                Some(SqlType::Tsvector) => format!("{}::tsquery", right.text),
+                Some(SqlType::Jsonb) => format!("{}::jsonpath", right.text),
+                _ => right.text,
+            };
+            right = Printed { text, constant: false, ..right };
+        }
         let result = match op {
+            "@@" | "@@@" | "@?" => Some(SqlType::Bool),
             "=" | "<>" | "<" | "<=" | ">" | ">=" | "~~" | "!~~" | "~~*" | "!~~*" | "@>" | "<@" | "?" => {
                 Some(SqlType::Bool)
             }
@@ -343,6 +363,21 @@ impl Printer<'_> {
         };
         self.wrapped(format!("{side} {op} {word} ({array})"), Some(SqlType::Bool), Shape::Any)
     }
+}
+
+/// The type that a string constant gets as an argument of a function of text search or of JSON paths, where that is not `text`.
+fn parameter_type(function: &str, count: usize, position: usize) -> Option<&'static str> {
+    Some(match (function, position) {
+        ("setweight" | "strip" | "ts_delete" | "ts_filter" | "tsvector_to_array", 0) => "tsvector",
+        ("setweight", 1) => "\"char\"",
+        ("setweight", 2) | ("array_to_tsvector", 0) => "text[]",
+        ("ts_filter", 1) => "\"char\"[]",
+        ("json_to_tsvector" | "jsonb_to_tsvector", _) if position + 1 == count => "jsonb",
+        ("numnode" | "querytree" | "ts_rewrite" | "tsquery_phrase", _) => "tsquery",
+        (name, 1) if name.starts_with("jsonb_path_") => "jsonpath",
+        (name, 0 | 2) if name.starts_with("jsonb_path_") => "jsonb",
+        _ => return None,
+    })
 }
 
 /// The items of `ARRAY[…]`, cast or not.

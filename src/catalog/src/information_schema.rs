@@ -72,6 +72,7 @@ pub(super) fn columns(context: &CatalogContext, rows: &mut Rows<'_>) {
                 dropped: false,
                 generated: None,
                 domain: None,
+                collation: None,
             };
             if visible.shows_column(view.id, column.id) {
                 push_column(context, rows, (view.schema, &view.name, false), &column);
@@ -126,6 +127,9 @@ fn push_column(
         ("numeric_scale", scale),
         ("datetime_precision", datetime),
         ("interval_type", interval_type(&column.ty).into()),
+        ("collation_catalog", column.collation.as_ref().map(|_| context.database.name.clone()).into()),
+        ("collation_schema", column.collation.as_ref().map(|_| "pg_catalog").into()),
+        ("collation_name", column.collation.as_deref().into()),
         ("domain_catalog", domain.map(|_| context.database.name.clone()).into()),
         ("domain_schema", domain.map(|it| context.schema_name(it.schema)).into()),
         ("domain_name", domain.map(|it| it.name.clone()).into()),

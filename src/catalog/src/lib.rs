@@ -11,6 +11,7 @@ mod deparse;
 mod describe;
 mod domains;
 mod enum_types;
+mod extensions;
 mod fixed_rows;
 mod functions;
 mod index_properties;
@@ -22,6 +23,7 @@ mod names;
 mod nodes;
 mod objects;
 mod oid_names;
+mod operator_classes;
 mod partitions;
 mod plans;
 mod policies;
@@ -41,17 +43,19 @@ mod statistics;
 mod table;
 mod table_options;
 mod table_views;
+mod text_search;
 mod vector_schema;
 mod views;
 
 pub use context::CatalogContext;
+pub use extensions::{EXTENSIONS, Extension, extension, extension_version, extension_views, is_of_extension};
 pub use functions::function;
-pub use objects::{extension_views, is_of_extension};
 pub use oid_names::CatalogNames;
 pub use partitions::{bound_values_text, partition_key_names};
 pub(crate) use references::{object_name, object_oid};
 pub use table::{is_table_function, table, table_function};
 pub use table_options::{COMPRESSION, REPLICA_IDENTITY, STATISTICS, STORAGE, column_key, type_storage};
+pub use text_search::templates;
 pub use vector_schema::vector_function;
 
 /// Columns that exist, in order: what rows of the table consist of.

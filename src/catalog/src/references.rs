@@ -1,11 +1,14 @@
-//! What the reg types read and print: oids of relations, types, functions, operators, schemas and roles by name, and names by oid.
+//! What the reg types read and print: oids of relations, types, functions, operators, schemas, roles and text search objects by name,
+//! and names by oid.
 
 use super::context::CatalogContext;
 use super::names::{
     format_type, quote_ident, regclass, regclass_name, regproc, regproc_name, regtype, regtype_name,
     split_name,
 };
+use super::text_search;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_cluster::TextSearchKind;
 use quiver_types::catalog::{FixedTable, PG_CATALOG, fixed};
 
 /// `text::ty` of a reg type: an oid in digits, `-` for none, or a name; an error if there is no such object.
@@ -65,6 +68,8 @@ pub(super) fn find(context: &CatalogContext, ty: &SqlType, name: &str) -> Result
                 |row: &&Vec<Option<String>>| table.value(row, "rolname") == parts.last().map(String::as_str);
             Ok(table.rows.iter().find(known).and_then(|row| number(table, row, "oid")))
         }
+        SqlType::Regconfig => text_search::oid(context, TextSearchKind::Configuration, name).map(Some),
+        SqlType::Regdictionary => text_search::oid(context, TextSearchKind::Dictionary, name).map(Some),
         SqlType::Regprocedure => function_with_arguments(&|name| regtype(context, name), name),
         SqlType::Regoper => operator_named(name),
         SqlType::Regoperator => operator_with_arguments(&|name| regtype(context, name), name),
@@ -84,6 +89,8 @@ pub(crate) fn object_name(context: &CatalogContext, ty: &SqlType, oid: i64) -> O
         SqlType::Regclass => Some(regclass_name(context, oid)),
         SqlType::Regtype => Some(regtype_name(context, oid)),
         SqlType::Regproc => Some(regproc_name(oid)),
+        SqlType::Regconfig => text_search::name(context, TextSearchKind::Configuration, oid),
+        SqlType::Regdictionary => text_search::name(context, TextSearchKind::Dictionary, oid),
         SqlType::Regnamespace => context.schema(oid).map(|schema| quote_ident(&schema.name)),
         SqlType::Regrole => match context.catalog.roles.get(&oid) {
             Some(role) => Some(quote_ident(&role.name)),

@@ -17,6 +17,7 @@ use quiver_cluster::{
 };
 use quiver_index::VectorIndexKind;
 use quiver_parser::{column_name, parse_expression};
+use quiver_types::catalog::Collation;
 use quiver_types::catalog::fixed;
 use quiver_types::oids;
 
@@ -30,14 +31,14 @@ pub(super) const PG_CONSTRAINT: u32 = 2606;
 const HEAP: u32 = 2;
 const BTREE: u32 = 403;
 const HASH: u32 = 405;
-const GIN: u32 = 2742;
+pub(super) const GIN: u32 = 2742;
+pub(super) const GIST: u32 = 783;
 const ANYARRAY: u32 = 2277;
 /// Of any enum.
 const ANYENUM: u32 = 3500;
-const HNSW: u32 = 15_065;
-const IVFFLAT: u32 = 15_063;
-/// The default collation's oid.
-const DEFAULT_COLLATION: u32 = 100;
+pub(super) const HNSW: u32 = 15_065;
+pub(super) const IVFFLAT: u32 = 15_063;
+pub(super) const BM25: u32 = 15_903;
 
 /// pg_class.
 pub(super) fn pg_class(context: &CatalogContext, rows: &mut Rows<'_>) {
@@ -201,6 +202,7 @@ pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
                 dropped: false,
                 generated: None,
                 domain: None,
+                collation: None,
             };
             push_column(context, rows, view.id.0, position as i64 + 1, &column, &ColumnSettings::default());
         }
@@ -234,6 +236,7 @@ fn index_column(table: &Table, key: &KeyColumn) -> Option<Column> {
         dropped: false,
         generated: None,
         domain: None,
+        collation: None,
     })
 }
 
@@ -241,7 +244,9 @@ fn access_method_oid(index: &Index) -> u32 {
     match index.method {
         IndexMethod::BTree => BTREE,
         IndexMethod::Hash => HASH,
+        IndexMethod::Bm25(_) => BM25,
         IndexMethod::Gin => GIN,
+        IndexMethod::Gist => GIST,
         IndexMethod::Vector { kind: VectorIndexKind::Hnsw(_), .. } => HNSW,
         IndexMethod::Vector { kind: VectorIndexKind::IvfFlat(_), .. } => IVFFLAT,
     }
@@ -256,7 +261,8 @@ fn push_column(
     settings: &ColumnSettings,
 ) {
     let length = oids::type_len(&column.ty);
-    let is_text = matches!(column.ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar(_));
+    let is_text = matches!(column.ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar(_))
+        || column.collation.is_some();
     let dropped_name = format!("........pg.dropped.{number}........");
     let identity = column.identity.map_or("", |it| if it.always { "a" } else { "d" });
     let key = Securable::Column(TableId(relation), column.id);
@@ -288,7 +294,7 @@ fn push_column(
         ("attinhcount", i32::from(settings.is_inherited).into()),
         ("attstattarget", settings.statistics()),
         ("attoptions", settings.parameters()),
-        ("attcollation", if is_text { DEFAULT_COLLATION } else { 0 }.into()),
+        ("attcollation", if is_text { Collation::oid_of(column.collation.as_deref()) } else { 0 }.into()),
     ]);
 }
 
@@ -351,7 +357,7 @@ fn operator_class_oid(index: &Index, key: &KeyColumn, ty: &SqlType) -> i64 {
         None => rows_with("pg_opclass", "opcintype", &ty.to_string()),
     };
     let found = candidates.find(fits).and_then(|row| classes.value(row, "oid")?.parse().ok());
-    found.unwrap_or(0)
+    found.or_else(|| super::operator_classes::oid_of(name?, method).map(i64::from)).unwrap_or(0)
 }
 
 /// pg_index.
@@ -414,7 +420,8 @@ pub(super) fn pg_sequence(context: &CatalogContext, rows: &mut Rows<'_>) {
 /// pg_depend: extension members, sequences owned by columns, defaults that take from sequences.
 pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     row_types::pg_depend(context, rows);
-    super::objects::pg_depend(context, rows);
+    super::extensions::pg_depend(context, rows);
+    super::text_search::pg_depend(context, rows);
     for sequence in rows.selection().sequences(context) {
         if let Some((table, column)) = sequence.owned_by {
             let is_identity =

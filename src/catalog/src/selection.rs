@@ -4,7 +4,7 @@
 //! or a row type belong to their table. A selection may contain more objects than necessary, because the scan filters the rows afterwards.
 
 use super::context::CatalogContext;
-use super::{enum_types, objects};
+use super::{enum_types, extensions};
 use quiver_base::TableId;
 use quiver_cluster::{Database, Domain, Schema, Sequence, Table, UserType, View};
 use quiver_exec::KeySet;
@@ -78,9 +78,7 @@ impl Key {
             // The oids of column defaults lie among those of row types, and do not lead back to a table.
             Key::Dependent if relation_of_row_type(oid).is_some() => return None,
             // No index has the defaults that use a sequence, or the members of an extension.
-            Key::DependedOn
-                if database.sequences.contains_key(&id) || i64::from(oid) == objects::STAT_STATEMENTS =>
-            {
+            Key::DependedOn if database.sequences.contains_key(&id) || oid == extensions::STAT_STATEMENTS => {
                 return None;
             }
             Key::DependedOn => found.extend(database.sequences_owned_by(id).map(|sequence| sequence.id.0)),

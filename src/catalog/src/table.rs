@@ -8,7 +8,7 @@ use super::{
     information_schema as standard, nodes, objects, plans, privileges, relations, routines, row_types,
     sessions, settings, shared, stat_statements, statistics, views,
 };
-use crate::{enum_types, table_views};
+use crate::{enum_types, extensions, table_views, text_search};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::datasource::memory::{DataSourceExec, MemorySourceConfig};
@@ -175,8 +175,10 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_auth_members" => Source::Tried(shared::pg_auth_members),
         "pg_db_role_setting" => Source::Made(shared::pg_db_role_setting),
         "pg_hba_file_rules" => Source::Made(shared::pg_hba_file_rules),
-        "pg_extension" => Source::Made(objects::pg_extension),
-        "pg_available_extensions" => Source::Made(objects::pg_available_extensions),
+        "pg_am" => Source::Extended(extensions::pg_am),
+"pg_opclass" => Source::Extended(super::operator_classes::pg_opclass),
+        "pg_extension" => Source::Made(extensions::pg_extension),
+        "pg_available_extensions" => Source::Made(extensions::pg_available_extensions),
         "pg_description" => Source::Extended(objects::pg_description),
         "pg_settings" => Source::Made(settings::pg_settings),
         "pg_stat_progress_basebackup" => Source::Made(statistics::progress_basebackup),
@@ -198,11 +200,16 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_views" => Source::Made(views::views),
         "pg_rewrite" => Source::Made(views::rules),
         "pg_sequences" => Source::Awaited(views::sequences),
-        "pg_available_extension_versions" => Source::Made(views::extension_versions),
+        "pg_available_extension_versions" => Source::Made(extensions::extension_versions),
+        "pg_ts_config" => Source::Extended(text_search::pg_ts_config),
+        "pg_ts_config_map" => Source::Tried(text_search::pg_ts_config_map),
+        "pg_ts_dict" => Source::Made(text_search::pg_ts_dict),
+        "pg_ts_parser" => Source::Made(text_search::pg_ts_parser),
+        "pg_ts_template" => Source::Made(text_search::pg_ts_template),
         "pg_timezone_names" => Source::Made(views::time_zones),
-        "pg_proc" | "pg_operator" | "pg_cast" | "pg_am" | "pg_opclass" | "pg_opfamily"
+        "pg_proc" | "pg_operator" | "pg_cast" | "pg_opfamily"
         | "pg_amop" | "pg_amproc" | "pg_collation" | "pg_language" | "pg_aggregate" | "pg_range"
-        | "pg_tablespace" | "pg_conversion" | "pg_ts_config" => FixedRows::of(name).map(|_| Source::Fixed)?,
+        | "pg_tablespace" | "pg_conversion" => FixedRows::of(name).map(|_| Source::Fixed)?,
         // Things that cannot be made here, or of which there are none.
         "pg_trigger"
         | "pg_rules"

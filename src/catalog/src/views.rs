@@ -1,7 +1,6 @@
 //! System views over what other system relations hold: views, sequences, time zones.
 
 use super::context::CatalogContext;
-use super::objects::STAT_STATEMENTS_TEXTS;
 use super::privileges::Visibility;
 use super::rows::{Cell, Rows};
 use datafusion::sql::sqlparser::ast::{GroupByExpr, SelectItem, SetExpr};
@@ -11,14 +10,16 @@ use futures::future::BoxFuture;
 use quiver_base::{Result, SqlType};
 use quiver_cluster::{Privileges, Securable, View};
 use quiver_types::Clock;
-use quiver_types::catalog::fixed;
 use quiver_types::oids;
 
 /// A view's query as pg_get_viewdef lays it out: a line for each column and clause.
 pub(super) fn definition(view: &View) -> String {
     let parsed =
         Parser::new(&PostgreSqlDialect {}).try_with_sql(&view.sql).and_then(|mut it| it.parse_query());
-    let Ok(query) = parsed else { return format!("{};", view.sql) };
+    // sqlparser alone takes some operators apart, such as `@@@`.
+    let Some(query) = parsed.ok().filter(|query| query.to_string() == view.sql) else {
+        return format!("{};", view.sql);
+    };
     let SetExpr::Select(select) = query.body.as_ref() else { return format!(" {query};") };
     let simple = query.with.is_none()
         && query.limit_clause.is_none()
@@ -140,29 +141,6 @@ pub(super) fn sequences<'a>(
         }
         Ok(rows)
     })
-}
-
-/// pg_available_extension_versions: the one version of each.
-pub(super) fn extension_versions(context: &CatalogContext, rows: &mut Rows<'_>) {
-    let [name, version, comment] = STAT_STATEMENTS_TEXTS;
-    let mut extensions = vec![(name, Some(version), Some(comment))];
-    if let Some(known) = fixed().tables.get("pg_available_extensions") {
-        extensions.extend(known.rows.iter().map(|row| {
-            let value = |column| known.value(row, column);
-            (value("name").unwrap_or_default(), value("default_version"), value("comment"))
-        }));
-    }
-    for (name, version, comment) in extensions {
-        rows.push([
-            ("name", name.into()),
-            ("version", version.into()),
-            ("installed", context.database.extensions.contains_key(name).into()),
-            ("superuser", false.into()),
-            ("trusted", true.into()),
-            ("relocatable", true.into()),
-            ("comment", comment.into()),
-        ]);
-    }
 }
 
 /// pg_timezone_names, with what holds now.

@@ -14,6 +14,8 @@ mod predefined_roles;
 mod privileges;
 mod roles;
 mod row_security;
+mod text_index;
+mod text_search;
 mod user_type;
 
 use crate::shared_serde::{arc, arc_map};
@@ -38,6 +40,11 @@ pub use roles::{DefaultSetting, Membership, Role};
 pub use row_security::{Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+pub use text_index::TextIndex;
+pub use text_search::{
+    TextSearchCopy, TextSearchDefinition, TextSearchObject, TextSearchObjects, TokenMappings,
+    may_name_text_search,
+};
 pub use user_type::{UserType, enum_within};
 
 /// Oids below are PostgreSQL's own (pg_type, pg_proc, …) and those of the vector extension.
@@ -110,6 +117,9 @@ pub struct Database {
     /// Domains by oid.
     #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
     pub domains: OrdMap<u32, Arc<Domain>>,
+    /// The text search configurations and dictionaries that statements have created.
+    #[serde(default, skip_serializing_if = "TextSearchObjects::is_empty")]
+    pub text_search: TextSearchObjects,
     /// Installed extensions: name and the schema's oid. `vector` is there from the start, as template databases have it.
     pub extensions: OrdMap<String, u32>,
     /// Comments: (class oid, object oid, column number or 0) to text.
@@ -206,6 +216,9 @@ pub struct Column {
     /// The domain that its values are of.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<u32>,
+    /// COLLATE, or the collation of its domain: a name in pg_collation other than `default`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub collation: Option<String>,
 }
 
 /// A default expression.
@@ -313,6 +326,9 @@ pub struct IndexText {
     pub ty: SqlType,
     /// Columns it reads.
     pub columns: Vec<ColumnId>,
+    /// The text search objects that it needs. `None` if it can never need one that a statement has created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub text_search: Option<Box<TextSearchCopy>>,
 }
 
 impl KeyColumn {
@@ -323,19 +339,22 @@ impl KeyColumn {
 }
 
 impl Index {
-    /// Whether it cannot do without a column.
-    pub fn reads(&self, column: ColumnId) -> bool {
-        let texts = self.columns.iter().filter_map(|key| key.expression.as_ref()).chain(&self.predicate);
-        self.columns.iter().any(|key| key.column == column)
-            || self.include.contains(&column)
-            || texts.into_iter().any(|text| text.columns.contains(&column))
+    /// The expressions among its keys, and its condition.
+    pub fn texts(&self) -> impl Iterator<Item = &IndexText> {
+        self.columns.iter().filter_map(|key| key.expression.as_ref()).chain(&self.predicate)
     }
 
-    /// How rows of a filter are found by its first column, if they are. A key of one column is looked up as a whole instead.
+    /// Whether it cannot do without a column.
+    pub fn reads(&self, column: ColumnId) -> bool {
+        self.columns.iter().any(|key| key.column == column)
+            || self.include.contains(&column)
+            || self.texts().any(|text| text.columns.contains(&column))
+    }
+
+    /// How a btree or hash index finds rows by its first column. A key of one column is looked up as a whole instead.
     pub fn lookup(&self) -> Option<LookupKind> {
         match self.method {
-            IndexMethod::Vector { .. } => None,
-            IndexMethod::Gin => Some(LookupKind::Items),
+            IndexMethod::Vector { .. } | IndexMethod::Bm25(_) | IndexMethod::Gin | IndexMethod::Gist => None,
             IndexMethod::BTree | IndexMethod::Hash => {
                 let is_key = self.unique && self.columns.len() == 1 && self.is_plain();
                 (!is_key).then_some(LookupKind::Values)
@@ -370,8 +389,12 @@ pub enum IndexMethod {
     },
     /// An index of single values, for equality. Kept as a B-tree is.
     Hash,
-    /// An index of the items of arrays, or of the leaves and keys of jsonb.
+    /// An index of the items of arrays, the leaves and keys of jsonb, the lexemes of tsvectors or the trigrams of texts.
     Gin,
+    /// The terms of texts, for ranking by BM25.
+    Bm25(#[serde(with = "arc")] Arc<TextIndex>),
+    /// An index of lexemes or trigrams. Kept as a gin index is.
+    Gist,
 }
 
 /// A sequence. Its position advances through the log in steps of a cached range.
@@ -462,6 +485,8 @@ pub enum CatalogEdit {
     DropDomain(DatabaseId, u32),
     /// Stores an ACL. `None` removes it, which gives the object its initial ACL again.
     PutAcl(DatabaseId, Securable, Option<Arc<Acl>>),
+    PutTextSearch(DatabaseId, #[serde(with = "arc")] Arc<TextSearchObject>),
+    DropTextSearch(DatabaseId, u32),
 }
 
 /// Names and types of a view's columns, the types as [`Column`] keeps them.

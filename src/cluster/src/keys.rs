@@ -11,6 +11,7 @@ use quiver_base::numeric::Numerics;
 use quiver_base::sparse::SparseRef;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType};
 use quiver_storage::{KeyDef, KeyEncoder, TableLayout, key_hash};
+use quiver_text::{Query, Vector};
 
 /// The values of one key over a batch of rows.
 #[derive(Debug)]
@@ -198,7 +199,7 @@ fn shown_value(array: &ArrayRef, ty: Option<&SqlType>, row: usize) -> String {
         .map_or_else(|_| "?".to_owned(), |formatter| formatter.value(row).to_string())
 }
 
-/// pgvector's types and bit strings; `None` for all others.
+/// pgvector's types, bit strings, tsvector and tsquery; `None` for all others.
 fn shown_vector(array: &ArrayRef, ty: &SqlType, row: usize) -> Option<String> {
     let list = |items: ArrayRef| {
         let items = arrow::compute::cast(&items, &DataType::Float32).ok()?;
@@ -215,6 +216,8 @@ fn shown_vector(array: &ArrayRef, ty: &SqlType, row: usize) -> Option<String> {
             let elements = value.iter().map(|(index, element)| format!("{}:{element}", index + 1));
             Some(format!("{{{}}}/{}", elements.collect::<Vec<_>>().join(","), value.dim()))
         }
+        SqlType::Tsvector => Some(Vector::new(array.as_binary_opt::<i32>()?.value(row)).to_string()),
+        SqlType::Tsquery => Some(Query::decode(array.as_binary_opt::<i32>()?.value(row)).ok()?.to_string()),
         SqlType::Bit(_) | SqlType::Varbit(_) => {
             let value = BitsRef::read(array.as_binary_opt::<i32>()?.value(row)).ok()?;
             Some((0..value.len()).map(|at| if value.bit(at) { '1' } else { '0' }).collect())

@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 use quiver_base::numeric::{NumericBuilder, trimmed_documents};
 use quiver_base::{ColumnId, Error, FIELD_ID_KEY, IndexId, Result, SqlType, TableId};
 use quiver_storage::{
-    ColumnDef, ComputedColumn, ComputedValues, Indexed, KeyDef, LookupDef, OrderDef, OrderKey, TableLayout,
-    VectorIndexDef,
+    ColumnDef, ComputedColumn, ComputedValues, Indexed, KeyDef, LookupDef, LookupKind, OrderDef, OrderKey,
+    TableLayout, TextIndexDef, VectorIndexDef,
 };
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -150,6 +150,14 @@ impl Layouts {
                 };
                 lookups.push(LookupDef { id: index.id, column, kind });
             }
+            let is_inverted = matches!(index.method, IndexMethod::Gin | IndexMethod::Gist);
+            for (at, key) in index.columns.iter().enumerate().filter(|_| is_inverted) {
+                let column = if key.expression.is_some() { column(KeyPart::One(at)) } else { key.column };
+                let def = LookupDef { id: index.id, column, kind: inverted_kind(table, key) };
+                if !lookups.contains(&def) {
+                    lookups.push(def);
+                }
+            }
         }
         let vector_indexes: Vec<VectorIndexDef> =
             table.indexes.iter().filter_map(|index| self.vector_index(table, index)).collect();
@@ -158,6 +166,7 @@ impl Layouts {
         let mut layout = TableLayout {
             columns,
             vector_indexes,
+            text_indexes: Vec::new(),
             keys,
             lookups,
             orders: Vec::new(),
@@ -171,7 +180,32 @@ impl Layouts {
             let order = self.order(table, index, &mut layout);
             layout.orders.extend(order);
         }
+        for index in &table.indexes {
+            is_whole &= self.add_text_index(table, index, &mut layout);
+        }
         (layout, is_whole)
+    }
+
+    /// Declares an index if it is a BM25 index, with the columns that it computes. Returns false if an expression cannot be compiled.
+    fn add_text_index(&self, table: &Table, index: &Index, layout: &mut TableLayout) -> bool {
+        let (Some(definition), Some(key)) = (index.text_index(), index.columns.first()) else { return true };
+        let mut is_whole = true;
+        let mut computed = |part| {
+            let (column, is_read) = self.computed(table, index, part, &layout.computed);
+            let id = column.def.id;
+            is_whole &= is_read;
+            layout.computed.push(column);
+            id
+        };
+        let column = if key.expression.is_some() { computed(KeyPart::First) } else { key.column };
+        let condition = index.predicate.is_some().then(|| computed(KeyPart::Condition));
+        layout.text_indexes.push(TextIndexDef {
+            id: index.id,
+            column,
+            condition,
+            tokenizer: definition.clone(),
+        });
+        is_whole
     }
 
     /// The order that a btree index has its rows in; `None` if there is none, or an expression cannot be compiled. Adds the columns that it computes.
@@ -268,6 +302,17 @@ fn key_type(table: &Table, key: &KeyColumn) -> SqlType {
             let column = table.columns.iter().find(|column| column.id == key.column);
             column.map_or(SqlType::Text, |column| column.ty.clone())
         }
+    }
+}
+
+/// What a key of a gin or gist index has an entry for.
+fn inverted_kind(table: &Table, key: &KeyColumn) -> LookupKind {
+    match (key.class.as_deref(), key_type(table, key)) {
+        (Some("gin_trgm_ops" | "gist_trgm_ops"), _) => LookupKind::Trigrams,
+        (_, SqlType::Tsvector) => LookupKind::Lexemes,
+        (_, SqlType::Array(_) | SqlType::Jsonb) => LookupKind::Items,
+        // The operator classes of btree_gin.
+        _ => LookupKind::Values,
     }
 }
 

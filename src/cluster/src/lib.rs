@@ -64,13 +64,17 @@ pub use catalog::{
     BOOTSTRAP_ROLE, Catalog, CatalogEdit, Column, ColumnDefault, Constraint, ConstraintKind, Database,
     DefaultSetting, Definitions, Domain, DomainCheck, FIRST_USER_OID, ForeignKey, Identity, Index,
     IndexMethod, IndexText, KeyColumn, Membership, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, ReferentialAction,
-    Referrer, Role, Schema, Sequence, Table, UserType, View, enum_within,
+    Referrer, Role, Schema, Sequence, Table, TextIndex, UserType, View, enum_within,
 };
 pub use catalog::{
     BoundValue, PartitionBound, PartitionDirectory, PartitionOf, PartitionStrategy, Partitioning, RangeEdge,
     is_partition_key_type,
 };
 pub use catalog::{Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
+pub use catalog::{
+    TextSearchCopy, TextSearchDefinition, TextSearchObject, TextSearchObjects, TokenMappings,
+    may_name_text_search,
+};
 pub use cluster::upkeep::RunningJob;
 pub use cluster::{Cluster, ClusterConfig, ROW_BYTES_MAX};
 pub use cuts::{Consistency, Cut, Reads};
@@ -79,6 +83,7 @@ pub use locks::advisory::{AdvisoryKey, AdvisoryLocks, AdvisoryMode, LockInfo, Lo
 pub use membership::{NodeStatus, RestoreReport, Served, SessionService, restore};
 pub use nodes::leaderless::Leaderless;
 pub use nodes::{NodesConfig, PassedSession};
+pub use quiver_base::TextSearchKind;
 pub use quiver_rpc::{RpcConfig, TlsConfig};
 pub use quiver_storage::objects::{redact_store_urls, redact_url, redact_urls};
 pub use stateless::StatelessNode;

@@ -122,6 +122,7 @@ impl Drop for Threads {
 impl Threads {
     pub(crate) fn start() -> Result<Threads> {
         let runtime = Builder::new_multi_thread()
+            .thread_stack_size(quiver_base::STACK_BYTES)
             .worker_threads(THREADS)
             .thread_name("quiver-nodes")
             .enable_all()

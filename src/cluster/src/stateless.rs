@@ -240,13 +240,21 @@ impl StatelessNode {
     }
 
     fn answer(&self, request: SearchRequest, interrupt: InterruptFlag) -> Result<SearchReply> {
-        let (columns, query, segments) = match request {
-            SearchRequest::Search { columns, query, segments } => (columns, query, segments),
+        let found = match request {
+            SearchRequest::Search { columns, query, segments } => {
+                self.segments.search(columns.iter().map(column_def).collect(), query, segments, interrupt)?
+            }
+            SearchRequest::SearchText { columns, query, segments } => self.segments.search_text(
+                columns.iter().map(column_def).collect(),
+                query,
+                segments,
+                interrupt,
+            )?,
             SearchRequest::Load(objects) => {
                 return self.segments.load(&objects).map(|()| SearchReply::Loaded);
             }
         };
-        match self.segments.search(columns.iter().map(column_def).collect(), query, segments, interrupt)? {
+        match found {
             None => Ok(SearchReply::UnknownDigest),
             Some(answer) if answer.bytes() > MESSAGE_BYTES_MAX / 2 => Err(Error::new(
                 SqlState::PROGRAM_LIMIT_EXCEEDED,

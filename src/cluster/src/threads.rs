@@ -19,8 +19,10 @@ pub(crate) async fn on_own_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let (done, result) = oneshot::channel();
-    let spawned =
-        std::thread::Builder::new().name("quiver-upkeep".to_owned()).spawn(move || drop(done.send(work())));
+    let spawned = std::thread::Builder::new()
+        .stack_size(quiver_base::STACK_BYTES)
+        .name("quiver-upkeep".to_owned())
+        .spawn(move || drop(done.send(work())));
     spawned.map_err(|cause| Error::io("could not start a thread", cause))?;
     result.await.unwrap_or_else(|_| Err(Error::internal("a storage task failed")))
 }

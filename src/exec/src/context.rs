@@ -7,7 +7,7 @@ use arrow::record_batch::RecordBatch;
 use datafusion::execution::TaskContext;
 use datafusion::prelude::SessionConfig;
 use quiver_base::{Error, IndexId, Result, SqlState};
-use quiver_cluster::{FragmentInput, QueryNodes, ReadView, SpreadMode, Table, Usage};
+use quiver_cluster::{Catalog, FragmentInput, QueryNodes, ReadView, SpreadMode, Table, Usage};
 use quiver_storage::{Snapshot, TableLayout};
 use quiver_types::to_datafusion;
 use std::fmt;
@@ -46,6 +46,10 @@ pub trait SessionInputs: Send + Sync + fmt::Debug {
     fn text(&self) -> String;
     /// What `now` means, in microseconds since 1970.
     fn now_us(&self) -> i64;
+    /// The role that the session acts as.
+    fn role(&self, _catalog: &Catalog) -> Option<u32> {
+        None
+    }
     /// Which searches the session wants spread over query nodes.
     fn spread_searches(&self) -> SpreadMode {
         SpreadMode::default()
@@ -203,6 +207,14 @@ pub(crate) fn statement(config: &SessionConfig) -> Option<Arc<dyn Statement>> {
     match config.get_extension::<QueryContext>() {
         Some(context) => Some(context),
         None => Some(config.get_extension::<FragmentStatement>()?),
+    }
+}
+
+/// Runs something that blocks without holding up the runtime's other tasks.
+pub fn off_the_runtime<T>(work: impl FnOnce() -> T) -> T {
+    match tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor()) {
+        Ok(tokio::runtime::RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
     }
 }
 

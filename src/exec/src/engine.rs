@@ -1,5 +1,6 @@
 //! The query engine, which plans and executes statements. Each process has one.
 
+use crate::bm25::{Scorers, is_bm25_score};
 use crate::context::QueryContext;
 use crate::context::{BATCH_ROWS, Statement};
 use crate::memory::BudgetPool;
@@ -8,12 +9,14 @@ use crate::optimizer::interruptible::Interruptible;
 use crate::optimizer::physical_passes::PhysicalRules;
 use crate::optimizer::query_planner::EngineQueryPlanner;
 use crate::optimizer::rules;
+use crate::search::with_bound_scores;
 use crate::settings::RuleSet;
 use crate::short_circuit::lowered_expr;
 use crate::simplify::Simplifier;
 use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::DFSchema;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
@@ -109,8 +112,23 @@ impl Engine {
 
     /// Optimises and plans.
     pub async fn plan(&self, state: &SessionState, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
+        let bound = self.with_scores(state, plan)?;
+        if let Some((_, scorers)) = &bound {
+            scorers.set_statement(state.config().get_extension::<QueryContext>());
+        }
+        let plan = bound.as_ref().map_or(plan, |(plan, _)| plan);
         let optimized = crate::logical_passes::optimize(state, plan).map_err(from_datafusion)?;
         state.query_planner().create_physical_plan(&optimized, state).await.map_err(from_datafusion)
+    }
+
+    /// The plan with an index for each `<@>`, and what these calls need a statement for. `None` if it has none.
+    pub(crate) fn with_scores(
+        &self,
+        state: &SessionState,
+        plan: &LogicalPlan,
+    ) -> Result<Option<(LogicalPlan, Arc<Scorers>)>> {
+        let compile = |expr: Expr, schema: &DFSchema| self.bind_expr(state, expr, schema).ok();
+        with_bound_scores(plan, state, &compile).map_err(from_datafusion)
     }
 
     /// Moves the joins, aggregates and sorts over a plan's large scans to the statement's query nodes. The result runs once.
@@ -172,6 +190,9 @@ impl Engine {
         expr: Expr,
         schema: &DFSchema,
     ) -> Result<Arc<dyn PhysicalExpr>> {
+        if expr.exists(|part| Ok(is_bm25_score(part))).map_err(from_datafusion)? {
+            return Err(Error::unsupported("the operator <@> outside of a query"));
+        }
         let context = SimplifyContext::builder()
             .with_schema(Arc::new(schema.clone()))
             .with_config_options(state.config_options().clone())

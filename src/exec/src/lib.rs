@@ -10,7 +10,7 @@
 //! | `inline` | The executor for plans that are too short to be worth a task |
 //! | `index_plans` | Rules that let sorts, limits and aggregates use indexes |
 //! | `joins` | The order, the sides and the methods of joins |
-//! | `search` | Vector searches |
+//! | `search` | Vector searches, BM25 searches and rank fusion |
 //! | `operators` | General physical operators that DataFusion lacks |
 //! | `system` | Scans of system relations, with lookups by oid and name |
 //! | `correlated` | Lateral joins and correlated subqueries |
@@ -19,7 +19,9 @@
 //! | `short_circuit` | Short-circuit evaluation of conditions that can fail |
 //! | `workarounds` | Protection against defects of DataFusion |
 //! | `expressions` | Parameters, lists and the inspection of expressions |
+//! | `bm25` | The operator `<@>` and the statistics behind it |
 
+mod bm25;
 mod compile_index;
 mod context;
 mod correlated;
@@ -47,8 +49,9 @@ mod system;
 mod testing;
 mod workarounds;
 
+pub use bm25::{IndexScope, bm25_score, is_bm25_score, to_bm25query};
 pub use compile_index::{compile_index, compile_key};
-pub use context::{QueryContext, SessionInputs};
+pub use context::{QueryContext, SessionInputs, off_the_runtime};
 pub use correlated::{is_correlated, is_volatile, outer_columns};
 pub use engine::{Engine, evaluate};
 pub use expressions::lists::one_of;
@@ -62,6 +65,7 @@ pub use quiver_storage::{ComputedValues, Indexed, KeyEncoder};
 pub use scan::filter::indexed_values::one_key;
 pub use scan::indexed_expressions::{IndexChecks, IndexedType};
 pub use scan::table::{CollectionTable, ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
+pub use search::{FusionOptions, is_rank_fusion, rank_fusion, with_fusion_limit};
 pub use settings::{MergeJoins, Methods, RuleSet, SearchSettings};
 pub use short_circuit::{behind_barrier, with_policy};
 pub use system::{KeySet, Lookup, SystemRelation};

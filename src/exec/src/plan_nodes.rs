@@ -77,8 +77,16 @@ impl Node {
             "UnorderedExec" => plain(Role::Passes),
             "AppendExec" => plain(Role::Moves),
             "IndexJoinExec" => plain(Role::Joins),
-            "CollectionScanExec" | "LateralApplyExec" | "RecursionExec" | "TopKRoundsExec"
-            | "SystemScanExec" | "VectorTopKExec" | "WorkTableExec" => Node { is_reusable: true, ..unknown },
+            "Bm25TopKExec"
+            | "CollectionScanExec"
+            | "FusionCandidatesExec"
+            | "LateralApplyExec"
+            | "RankFusionExec"
+            | "RecursionExec"
+            | "TopKRoundsExec"
+            | "SystemScanExec"
+            | "VectorTopKExec"
+            | "WorkTableExec" => Node { is_reusable: true, ..unknown },
             _ => unknown,
         }
     }

@@ -153,6 +153,7 @@ impl Fixture {
             dropped: false,
             generated: None,
             domain: None,
+            collation: None,
         };
         let columns: Vec<Column> = (1..).zip(columns).map(column).collect();
         let id = self.next_shard as u32 + 20_000;
@@ -260,9 +261,10 @@ fn layout_of(table: &Table) -> TableLayout {
     for index in &table.indexes {
         let columns: Vec<ColumnId> = index.columns.iter().map(|key| key.column).collect();
         match &index.method {
-            IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Gin => {
+            IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Gin | IndexMethod::Gist => {
                 layout.keys.push(KeyDef { id: index.id, columns });
             }
+            IndexMethod::Bm25(_) => unreachable!("fixtures have no bm25 indexes"),
             IndexMethod::Vector { metric, kind } => layout.vector_indexes.push(VectorIndexDef {
                 id: index.id,
                 of: Indexed::Column { column: columns[0], rows: None },

@@ -117,6 +117,7 @@ async fn create(txn: &mut Txn, shards: usize) -> Arc<Table> {
         dropped: false,
         generated: None,
         domain: None,
+        collation: None,
     };
     let index = |id, name: &str, method, column, unique| Index {
         id,

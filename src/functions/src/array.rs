@@ -280,6 +280,7 @@ fn places<T>(
         // Equal values of these types can be stored in different forms.
         SqlType::Interval(_)
         | SqlType::Jsonb
+        | SqlType::Tsquery
         | SqlType::Bpchar(_)
         | SqlType::Record(_)
         | SqlType::Numeric(_) => (comparable(items, &item)?, comparable(wanted, &item)?),

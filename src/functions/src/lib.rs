@@ -8,6 +8,7 @@ mod bits;
 mod bytes;
 mod cast;
 mod checked_sum;
+mod collation;
 mod collect;
 mod containment;
 mod date_parse;
@@ -38,10 +39,12 @@ mod json_edit;
 mod json_key;
 mod json_record;
 mod json_text;
+mod jsonpath;
 mod labelled;
 mod lists;
 mod make_dates;
 mod math;
+mod maxsim;
 mod misc;
 mod nested_arrays;
 mod number_format;
@@ -67,8 +70,10 @@ mod sliding;
 mod steady;
 mod sums;
 mod text;
+pub mod text_search;
 mod time;
 mod to_char;
+mod trigram;
 mod vectors;
 mod zones;
 
@@ -78,7 +83,7 @@ pub use cast::{LABEL, PgCast, beyond_timestamps, first_instant, is_time, label};
 pub use collect::{aggregate, array_agg, bytes_collected, is_collected, on_lines};
 pub use dates::extract;
 pub use each_group::{for_each_group, for_one_group};
-pub use each_item::each_item;
+pub use each_item::{each_item, each_pair};
 pub use empty_array::array_of_nothing;
 pub use framed::{Edge, Frame, framed};
 pub use group_value::group_value;
@@ -88,6 +93,7 @@ pub use item_labels::keeping_item_labels;
 pub use json::json_operator;
 pub use labelled::labelled_aggregate;
 pub use math::{date_math, int_math};
+pub use maxsim::{MAXSIM, VectorItems};
 pub use nested_arrays::{array_of_arrays, matching_arrays};
 pub use numeric::{
     NUMERIC_KEY, Neighbour, is_numeric_neighbour, numeric_aggregate, numeric_function, numeric_neighbour,
@@ -101,12 +107,13 @@ pub use portable::{PortableAggregate, PortableFunction};
 pub use properties::{Effect, Fails, Properties, Reads};
 pub use real_sum::real_sum;
 pub use records::{make_row, row_field, row_is_null, row_values};
-pub use regex::{check_pattern, plain_pattern, regex_operator};
+pub use regex::{check_pattern, plain_pattern, regex_operator, required_texts};
 pub use row_arguments::with_row_arguments;
 pub use sliding::windowed;
 pub use steady::steady;
 pub use sums::called;
 pub use text::quote_literal;
+pub use trigram::unaccent_by_dictionary;
 pub use zones::interval_math;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, ListArray, StringArray, StructArray};
@@ -436,6 +443,7 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
     FIXED.get_or_init(|| {
         let lists = [
             array::functions(),
+            collation::functions(),
             containment::functions(),
             bytes::functions(),
             degrees::functions(),
@@ -450,9 +458,13 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             hypothetical::functions(),
             json_edit::functions(),
             json_record::functions(),
+            jsonpath::functions(),
             misc::functions(),
             numeric::functions(),
             ordered_sets::functions(),
+            maxsim::functions(),
+            trigram::functions(),
+            text_search::functions(),
             vec![
                 between::between_once(),
                 pattern::unchecked_like_escape(),
@@ -510,9 +522,10 @@ pub struct SessionContext {
 type SessionList = fn(&Arc<SessionContext>) -> Vec<Function>;
 
 /// The lists of the functions whose results depend on the session's settings or on the time.
-const SESSION_LISTS: [SessionList; 8] = [
+const SESSION_LISTS: [SessionList; 9] = [
     date_parse::functions,
     dates::functions,
+    jsonpath::session_functions,
     make_dates::functions,
     overlaps::functions,
     series::functions,

@@ -1,10 +1,11 @@
-//! Keys by which values compare whose stored form does not sort or equal as they do: intervals, jsonb, arrays, and
-//! numerics in the variable-length form.
+//! Keys by which values compare whose stored form does not sort or equal as they do: intervals, jsonb, tsquery, arrays,
+//! and numerics in the variable-length form.
 
 use super::json_key::document_key;
 use super::numeric::{NUMERIC_KEY, numeric_key, numeric_keys};
 use super::{Args, Function};
 use crate::recipe::{Recipe, Type};
+use crate::text_search::query_keys;
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, Decimal128Builder, Float64Array, ListArray,
     StringArray, StructArray, UInt32Array, make_comparator,
@@ -23,6 +24,7 @@ use std::sync::{Arc, LazyLock};
 const INTERVAL_KEY: &str = "interval_key";
 const JSONB_KEY: &str = "jsonb_key";
 const ARRAY_KEY: &str = "array_key";
+const QUERY_KEY: &str = "tsquery_key";
 const ROW_KEY: &str = "row_key";
 
 /// greatest or least of values that compare by their keys.
@@ -41,7 +43,7 @@ pub fn extreme(greatest: bool, ty: &SqlType) -> Function {
 /// Whether values of the type compare by keys.
 pub fn has_key(ty: &SqlType) -> bool {
     match ty {
-        SqlType::Interval(_) | SqlType::Jsonb | SqlType::Record(_) => true,
+        SqlType::Interval(_) | SqlType::Jsonb | SqlType::Tsquery | SqlType::Record(_) => true,
         SqlType::Array(item) => !quiver_types::is_vector_like(item),
         ty => ty.is_variable_numeric(),
     }
@@ -67,6 +69,9 @@ pub(crate) fn key_function(ty: &SqlType) -> Option<Function> {
     let function = match ty {
         SqlType::Interval(_) => interval_key(),
         SqlType::Jsonb => jsonb_key(),
+        SqlType::Tsquery => {
+            Function::new(QUERY_KEY, Volatility::Immutable, SqlType::Bytea, |args| query_keys(args.array(0)))
+        }
         ty if ty.is_variable_numeric() => numeric_key(),
         SqlType::Record(_) => Function::new(ROW_KEY, Volatility::Immutable, SqlType::Bytea, |args| {
             row_keys(args.array(0), args.ty(0))
@@ -81,7 +86,10 @@ pub(crate) fn key_function(ty: &SqlType) -> Option<Function> {
 pub fn is_key(expr: &Expr) -> bool {
     match expr {
         Expr::ScalarFunction(function) => {
-            matches!(function.func.name(), INTERVAL_KEY | JSONB_KEY | ARRAY_KEY | ROW_KEY | NUMERIC_KEY)
+            matches!(
+                function.func.name(),
+                INTERVAL_KEY | JSONB_KEY | QUERY_KEY | ARRAY_KEY | ROW_KEY | NUMERIC_KEY
+            )
         }
         _ => false,
     }
@@ -115,6 +123,7 @@ pub(crate) fn trimmed_jsonb() -> Function {
 pub fn in_one_form(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     Ok(match ty {
         ty if ty.is_variable_numeric() => numeric_keys(values)?,
+        SqlType::Tsquery => query_keys(values)?,
         SqlType::Jsonb if let Some(documents) = values.as_string_opt() => {
             Arc::new(trimmed_documents(documents))
         }
@@ -141,7 +150,7 @@ pub fn in_one_form(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
 pub fn frame_key(expr: Expr) -> Expr {
     match &expr {
         Expr::ScalarFunction(function)
-            if matches!(function.func.name(), JSONB_KEY | ARRAY_KEY | ROW_KEY | NUMERIC_KEY) =>
+            if matches!(function.func.name(), JSONB_KEY | QUERY_KEY | ARRAY_KEY | ROW_KEY | NUMERIC_KEY) =>
         {
             let digits = Function::new("key_digits", Volatility::Immutable, SqlType::Text, |args| {
                 let keys = arrow::compute::cast(args.array(0), &SqlType::Bytea.arrow_type())?;
@@ -279,6 +288,7 @@ pub(super) fn comparable(values: ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     Ok(match ty {
         SqlType::Interval(_) => lengths(&values)?,
         SqlType::Jsonb => documents(&values)?,
+        SqlType::Tsquery => query_keys(&values)?,
         SqlType::Numeric(_) => numeric_keys(&values)?,
         SqlType::Bpchar(_) => wider(SqlType::Text)?,
         SqlType::Float4 | SqlType::Float8 => {
@@ -325,6 +335,7 @@ fn keys_of(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     match ty {
         SqlType::Interval(_) => lengths(values),
         SqlType::Jsonb => documents(values),
+        SqlType::Tsquery => query_keys(values),
         SqlType::Record(_) => row_keys(values, ty),
         SqlType::Numeric(_) => numeric_keys(values),
         ty => array_keys(values, ty),

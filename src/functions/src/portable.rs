@@ -45,6 +45,7 @@ impl PortableFunction {
         let needs_catalog = match &recipe {
             Recipe::Cast(from, to, ..) => has_names(&from.get()) || has_names(&to.get()),
             Recipe::Session(..) => types.iter().any(has_names),
+            Recipe::TextSearch(_) => true,
             _ => false,
         };
         (!needs_catalog).then(|| PortableFunction { name: name.to_owned(), recipe })
@@ -87,6 +88,7 @@ impl PortableFunction {
             Recipe::Key(ty) => crate::ordering::key_function(&ty.get())?,
             Recipe::TrimmedJsonb => crate::ordering::trimmed_jsonb(),
             Recipe::OneZero => crate::ordering::unsigned_zero(),
+            Recipe::TextSearch(_) => return None,
         };
         Some(function.udf())
     }

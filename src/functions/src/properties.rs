@@ -5,7 +5,7 @@
 
 use crate::pgvector::{Distance, Measure};
 use crate::recipe::{Recipe, Symbol};
-use crate::{Function, PgCast};
+use crate::{Function, MAXSIM, PgCast};
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 
 /// The properties of one function.
@@ -47,6 +47,8 @@ pub enum Reads {
     /// Also state that is fixed during a statement, such as the current user. The function reads that state when it is called, so a
     /// cached plan can call it once for each execution.
     Statement,
+    /// Also the rows of a table at the statement's snapshot, which a cached plan is given for each execution.
+    Snapshot,
     /// Anything else, such as the size of a table.
     Anything,
 }
@@ -79,7 +81,7 @@ impl Properties {
         let recipe = inner.downcast_ref::<Function>().and_then(|own| own.recipe.as_ref());
         let properties = if let Some(of_family) = recipe.and_then(Properties::of_family) {
             of_family
-        } else if inner.is::<Distance>() || inner.is::<Measure>() {
+        } else if inner.is::<Distance>() || inner.is::<Measure>() || inner.name() == MAXSIM {
             Properties { fails: Fails::OutOfRange, ..DEFAULT }
         } else if inner.downcast_ref::<PgCast>().is_some_and(PgCast::is_by_style) {
             Properties { reads: Reads::Style, ..DEFAULT }
@@ -105,7 +107,9 @@ impl Properties {
                 "array_key" | "array_length" | "array_or_empty" | "arraycontains" | "arrayoverlap" | "btrim" | "cardinality"
                 | "char_length" | "character_length" | "coalesce" | "interval_key" | "json_get" | "json_get_text" | "json_path"
                 | "json_path_text" | "jsonb_contains" | "jsonb_exists" | "jsonb_exists_all" | "jsonb_exists_any" | "jsonb_key"
+                | "similarity" | "strict_word_similarity" | "word_similarity"
                 | "label" | "length" | "lower" | "ltrim" | "md5" | "octet_length" | "one_zero" | "order_key" | "rtrim"
+                | "ts_match_vq"
                 | "starts_with" | "upper"
             ),
         }
@@ -139,6 +143,9 @@ impl Properties {
             | "position" | "quote_ident" | "quote_literal" | "replace" | "reverse" | "right" | "rtrim" | "sign" | "starts_with"
             | "strpos" | "translate" | "upper" => INFALLIBLE,
 
+            "collation_compare" | "collation_key" | "collation_value" | "show_trgm" | "similarity" | "strict_word_similarity"
+            | "unaccent" | "word_similarity" => INFALLIBLE,
+
             "abs" | "numeric_uminus" | "round" => Properties { fails: Fails::OutOfRange, ..DEFAULT },
 
             "array_to_string" | "concat" | "concat_ws" | "date_part" | "date_trunc" | "timezone" => {
@@ -169,6 +176,17 @@ impl Properties {
             | "localtimestamp" | "now" | "pg_backend_pid" | "session_user" | "statement_timestamp" | "transaction_timestamp"
             | "user" | "version" => Properties { reads: Reads::Statement, ..INFALLIBLE },
             "current_setting" => Properties { effect: Effect::Observes, reads: Reads::Statement, ..DEFAULT },
+
+            "numnode" | "strip" | "ts_match_vq" | "tsquery_key" | "tsvector_length" => INFALLIBLE,
+            "phraseto_tsquery" | "plainto_tsquery" | "to_tsvector" | "tsvector_concat" | "websearch_to_tsquery" => {
+                Properties { fails: Fails::OutOfRange, ..DEFAULT }
+            }
+            "get_current_ts_config" => Properties { reads: Reads::Statement, ..DEFAULT },
+            // With two arguments, ts_rewrite() waits for a query, as ts_stat() does.
+            "ts_rewrite" | "ts_stat_list" => Properties { waits: true, ..DEFAULT },
+
+            // It fails by its query, not by a row.
+            "bm25_score" => Properties { fails: Fails::OutOfRange, reads: Reads::Snapshot, ..DEFAULT },
 
             "set_config" => Properties { effect: Effect::Changes, ..DEFAULT },
             "pg_sleep" => Properties { effect: Effect::Changes, waits: true, ..DEFAULT },

@@ -39,6 +39,8 @@ pub(crate) enum Recipe {
     Key(Type),
     TrimmedJsonb,
     OneZero,
+    /// A function that reads user-defined text search objects with this fingerprint. Nodes without a catalog cannot make it.
+    TextSearch(u64),
 }
 
 /// A type with the precision of its seconds and the fields of an interval, which its own serialised form leaves out.

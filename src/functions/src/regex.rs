@@ -22,6 +22,12 @@ pub fn plain_pattern(pattern: &str) -> Option<(String, bool)> {
     compiled(pattern, "").ok()?.plain_text()
 }
 
+/// Lists of texts, of which every match of a regular expression contains one each, perhaps in another case. `None` if there are none.
+pub fn required_texts(pattern: &str, ignores_case: bool) -> Option<Vec<Vec<String>>> {
+    let required = compiled(pattern, if ignores_case { "i" } else { "" }).ok()?.required_texts();
+    (!required.is_empty()).then_some(required)
+}
+
 pub(super) fn functions() -> Vec<Function> {
     let list = || SqlType::Array(Box::new(SqlType::Text));
     vec![

@@ -2,11 +2,9 @@
 //! engine looks first; what it cannot tell, looking around, referring back and the longest of several ways, is worked out part by
 //! part (`dissect`) from where it found something.
 
-mod classes;
 mod dissect;
-mod parser;
 mod program;
-mod syntax;
+mod required;
 #[cfg(test)]
 mod tests;
 mod translate;
@@ -14,6 +12,7 @@ mod translate;
 use dissect::Dissector;
 use parking_lot::Mutex;
 use quiver_base::{Error, Result};
+use quiver_types::regexp::{classes, parser, syntax};
 use regex_automata::Input;
 use regex_automata::meta;
 use regex_syntax::hir::Hir;

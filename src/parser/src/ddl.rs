@@ -4,6 +4,7 @@ mod access;
 mod alter;
 mod objects;
 mod table;
+mod text_search;
 
 pub use access::{
     AlterPolicy, CreatePolicy, DefaultPrivileges, DropPolicy, Grant, GrantAction, GrantKind, GrantObjects,
@@ -20,9 +21,11 @@ pub use table::{
     KeyDefinition, Like, LikeOptions, PartitionBound, PartitionBy, PartitionKey, PartitionOf,
     PartitionStrategy, RangeBound, TableConstraint, TableElement, TableQuery,
 };
+pub use text_search::{DefinitionOption, MappingChange, OptionValue, TextSearchChange};
 
 use crate::admin::RoleSpec;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
+use quiver_base::TextSearchKind;
 
 /// A statement that changes the catalog of the session's database.
 #[derive(Clone, Debug)]
@@ -40,6 +43,11 @@ pub enum Ddl {
     },
     CreateDomain(CreateDomain),
     CreateExtension(CreateExtension),
+    CreateTextSearch {
+        kind: TextSearchKind,
+        name: ObjectName,
+        options: Vec<DefinitionOption>,
+    },
     /// ALTER TABLE, ALTER VIEW and ALTER INDEX.
     AlterRelation(AlterRelation),
     AlterSequence(AlterSequence),
@@ -47,6 +55,11 @@ pub enum Ddl {
     AlterType(ObjectName, TypeChange),
     AlterDomain(ObjectName, DomainChange),
     AlterExtension(Ident, ExtensionChange),
+    AlterTextSearch {
+        kind: TextSearchKind,
+        name: ObjectName,
+        change: TextSearchChange,
+    },
     Drop(DropObjects),
     Truncate(Truncate),
     /// COMMENT ON. No text removes the comment.

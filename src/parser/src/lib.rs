@@ -31,6 +31,7 @@ mod storage;
 pub mod string_literals;
 mod substrings;
 mod text;
+mod text_search_names;
 mod tree;
 mod types;
 mod utility;
@@ -47,6 +48,7 @@ pub use place::{first_parameter, located, placed};
 pub use rows_from::ROWS_FROM;
 pub use statement::{Parsed, Statement, is_write, refuse_writes, writes};
 pub use storage::{ColumnSetting, Parameter, ParameterChange, StorageChange};
+pub use text_search_names::visit_text_search_names;
 pub use tree::{at_end_of, at_name, at_span, bare_select, idents, query_of, select_all, table_factor};
 pub use types::{is_lost_in_choice, is_type_of_postgresql, needs_label, serial, sql_type, sql_type_or};
 
@@ -185,14 +187,24 @@ fn solid(tokens: &[TokenWithSpan], from: usize) -> impl Iterator<Item = usize> +
     (from..tokens.len()).filter(|at| !matches!(tokens[*at].token, Token::Whitespace(_)))
 }
 
-/// pgvector's operators as single tokens that bind like other operators: sqlparser reads `<+>` as three, and gives `<=>` the
-/// precedence of a comparison.
+/// The operators of searches as single tokens that bind like other operators: sqlparser reads `<+>` as three, reads `@@@` and `@#` as two,
+/// and gives `<=>` the precedence of a comparison.
 fn join_operators(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut joined: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     for mut token in split_signs(tokens) {
         match token.token {
             Token::Spaceship => token.token = Token::CustomBinaryOperator("<=>".to_owned()),
             Token::TwoWayArrow => token.token = Token::CustomBinaryOperator("<->".to_owned()),
+            Token::AtSign | Token::Sharp => {
+                let is_start = |first: &mut TokenWithSpan| {
+                    let pair = (&first.token, &token.token);
+                    matches!(pair, (Token::AtAt, Token::AtSign) | (Token::AtSign, Token::Sharp))
+                };
+                if let Some(first) = joined.pop_if(is_start) {
+                    token.span.start = first.span.start;
+                    token.token = Token::CustomBinaryOperator(format!("{}{}", first.token, token.token));
+                }
+            }
             Token::Gt => {
                 let count = joined.len();
                 if let [.., first, second] = joined.as_slice()

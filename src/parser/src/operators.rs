@@ -90,7 +90,13 @@ pub(super) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Opt
     let token = &parser.peek_nth_token_ref(0).token;
     let others = matches!(
         token,
-        Token::CustomBinaryOperator(_) | Token::AtArrow | Token::ArrowAt | Token::Overlap | Token::Question
+        Token::CustomBinaryOperator(_)
+            | Token::AtArrow
+            | Token::ArrowAt
+            | Token::AtAt
+            | Token::AtQuestion
+            | Token::Overlap
+            | Token::Question
     );
     if !others || quantifier(parser, 1).is_none() {
         return None;
@@ -203,6 +209,12 @@ pub(super) fn prefix(parser: &mut Parser<'_>, dialect: &dyn Dialect) -> Option<P
             operand.map(|operand| Expr::UnaryOp { op: UnaryOperator::Minus, expr: Box::new(operand) }),
         );
     }
+    // sqlparser binds `!!` tighter than `+`, and PostgreSQL like any other operator.
+    if parser.consume_token(&Token::DoubleExclamationMark) {
+        let operand = parser.parse_subexpr(dialect.prec_value(Precedence::PgOther));
+        let op = UnaryOperator::PGPrefixFactorial;
+        return Some(operand.map(|operand| Expr::UnaryOp { op, expr: Box::new(operand) }));
+    }
     is_named(parser).then(|| {
         let parts = named(parser)?;
         let expr = Box::new(parser.parse_subexpr(dialect.prec_value(Precedence::PgOther))?);
@@ -211,6 +223,7 @@ pub(super) fn prefix(parser: &mut Parser<'_>, dialect: &dyn Dialect) -> Option<P
             Some("+") => UnaryOperator::Plus,
             Some("~") => UnaryOperator::BitwiseNot,
             Some("@") => UnaryOperator::PGAbs,
+            Some("!!") => UnaryOperator::PGPrefixFactorial,
             Some("|/") => UnaryOperator::PGSquareRoot,
             Some("||/") => UnaryOperator::PGCubeRoot,
             _ => return parser.expected("a prefix operator", parser.peek_token()),

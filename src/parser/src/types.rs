@@ -81,6 +81,8 @@ fn named_type(ty: &DataType, made: Made<'_>) -> Result<SqlType> {
         DataType::JSON => SqlType::Json,
         DataType::JSONB => SqlType::Jsonb,
         DataType::Regclass => SqlType::Regclass,
+        DataType::TsVector => SqlType::Tsvector,
+        DataType::TsQuery => SqlType::Tsquery,
         DataType::Array(
             ArrayElemTypeDef::SquareBracket(item, _)
             | ArrayElemTypeDef::AngleBracket(item)
@@ -146,6 +148,12 @@ fn custom(name: &ObjectName, modifiers: &[String], made: Made<'_>) -> Result<Sql
         "regoperator" => SqlType::Regoperator,
         "regnamespace" => SqlType::Regnamespace,
         "regrole" => SqlType::Regrole,
+        "tsvector" => SqlType::Tsvector,
+        "tsquery" => SqlType::Tsquery,
+        "regconfig" => SqlType::Regconfig,
+        "regdictionary" => SqlType::Regdictionary,
+        "jsonpath" => SqlType::Jsonpath,
+        "bm25query" => SqlType::Bm25query,
         "int2vector" => SqlType::Int2Vector,
         "oidvector" => SqlType::OidVector,
         "unknown" => SqlType::Unknown,
@@ -291,6 +299,7 @@ pub fn needs_label(ty: &SqlType) -> bool {
             is_oid(ty)
                 || is_vector_like(ty)
                 || matches!(ty, SqlType::Json | SqlType::Jsonb | SqlType::Enum(_))
+                || matches!(ty, SqlType::Tsvector | SqlType::Tsquery | SqlType::Jsonpath | SqlType::Bm25query)
         }
     }
 }

@@ -19,6 +19,7 @@ mod sequences;
 mod session;
 mod storage;
 mod table;
+mod text_search;
 mod types;
 
 pub use session::isolation_named;
@@ -149,11 +150,12 @@ impl Cursor<'_> {
         if self.take("database") {
             return self.create_database().map(Into::into);
         }
-        let ddl = match self.take_any(&["schema", "type", "domain", "extension", "policy"]) {
+        let ddl = match self.take_any(&["schema", "type", "domain", "extension", "text", "policy"]) {
             Some("schema") => self.create_schema()?,
             Some("type") => self.create_type()?,
             Some("domain") => self.create_domain()?,
             Some("extension") => self.create_extension()?,
+            Some("text") => self.create_text_search()?,
             Some(_) => self.create_policy()?,
             None => self.create_relation()?,
         };
@@ -206,6 +208,7 @@ impl Cursor<'_> {
             "type",
             "domain",
             "extension",
+            "text",
             "policy",
             "default",
         ])? {
@@ -214,6 +217,7 @@ impl Cursor<'_> {
             "type" => self.alter_type(),
             "domain" => self.alter_domain(),
             "extension" => self.alter_extension(),
+            "text" => self.alter_text_search(),
             "policy" => self.alter_policy(),
             _ => self.default_privileges(),
         };

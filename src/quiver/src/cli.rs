@@ -79,7 +79,7 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("quiver")
-        .thread_stack_size(quiver_sql::STACK_BYTES)
+        .thread_stack_size(quiver_base::STACK_BYTES)
         .worker_threads(workers())
         .build()
         .map_err(|cause| Error::io("cannot start threads", cause))?;

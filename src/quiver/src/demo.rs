@@ -32,8 +32,10 @@ const COPY: &str =
 const INDEX: &str =
     "CREATE INDEX ON wordnet USING hnsw (embedding vector_l2_ops) WITH (m = 16, ef_construction = 64)";
 
+const TEXT_INDEX: &str = "CREATE INDEX IF NOT EXISTS wordnet_gloss_idx ON wordnet USING bm25 (gloss) WITH (text_config = 'english')";
+
 /// Searches, each with what it shows.
-const SEARCHES: [(&str, &str); 4] = [
+const SEARCHES: [(&str, &str); 5] = [
     (
         "Nearest neighbours of \"dog\"",
         "SELECT words, category, round((embedding <-> (SELECT embedding FROM wordnet WHERE words LIKE 'dog, %' LIMIT 1))::numeric, 3) AS distance
@@ -60,7 +62,14 @@ FROM (
 GROUP BY category ORDER BY hits DESC, category LIMIT 5",
     ),
     (
-        "How that search runs",
+        "Hybrid search: the best by the word \"hunting\" (BM25) and by nearness to \"dog\", fused by rank",
+        "SELECT words, left(gloss, 60) AS gloss
+FROM wordnet
+ORDER BY rrf(gloss <@> 'hunting', embedding <-> (SELECT embedding FROM wordnet WHERE words LIKE 'dog, %' LIMIT 1))
+LIMIT 6",
+    ),
+    (
+        "How a filtered search runs",
         "EXPLAIN ANALYZE SELECT words FROM wordnet
 WHERE pos = 'noun'
 ORDER BY embedding <-> (SELECT embedding FROM wordnet WHERE words LIKE 'dog, %' LIMIT 1)
@@ -75,6 +84,8 @@ pub(crate) async fn run(address: SocketAddr) -> Result<()> {
         true => println!("\nThe sample is loaded already."),
         false => load(&client).await?,
     }
+    // The sample may have been loaded by a release that has no bm25 indexes.
+    client.batch_execute(TEXT_INDEX).await.map_err(client_error)?;
     for (title, sql) in SEARCHES {
         show(&client, title, sql).await?;
     }

@@ -4,17 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// For each crate, the crates of the workspace it may name. `workspace-hack` holds no code.
-const ALLOWED: [(&str, &[&str]); 19] = [
+const ALLOWED: [(&str, &[&str]); 20] = [
     ("workspace-hack", &[]),
     ("base", &["workspace-hack"]),
-    ("types", &["base"]),
+    ("text", &["base"]),
+    ("types", &["base", "text"]),
     ("index", &["base"]),
-    ("storage", &["base", "index"]),
+    ("storage", &["base", "index", "text"]),
     ("raft", &["base"]),
     ("rpc", &["base"]),
-    ("cluster", &["base", "index", "raft", "rpc", "storage"]),
-    ("functions", &["base", "index", "types"]),
-    ("exec", &["base", "cluster", "functions", "index", "storage", "types"]),
+    ("cluster", &["base", "index", "raft", "rpc", "storage", "text"]),
+    ("functions", &["base", "index", "text", "types"]),
+    ("exec", &["base", "cluster", "functions", "index", "storage", "text", "types"]),
     ("wire", &["base", "cluster", "rpc", "types"]),
     ("settings", &["base", "cluster", "types", "wire"]),
     ("stat-statements", &["base", "cluster", "types"]),
@@ -22,7 +23,19 @@ const ALLOWED: [(&str, &[&str]); 19] = [
     ("backends", &["base", "cluster", "exec", "functions", "settings", "stat-statements", "types", "wire"]),
     (
         "catalog",
-        &["backends", "base", "cluster", "exec", "functions", "index", "parser", "settings", "types", "wire"],
+        &[
+            "backends",
+            "base",
+            "cluster",
+            "exec",
+            "functions",
+            "index",
+            "parser",
+            "settings",
+            "text",
+            "types",
+            "wire",
+        ],
     ),
     (
         "analyzer",
@@ -35,6 +48,7 @@ const ALLOWED: [(&str, &[&str]); 19] = [
             "functions",
             "parser",
             "settings",
+            "text",
             "types",
             "wire",
         ],
@@ -54,6 +68,7 @@ const ALLOWED: [(&str, &[&str]); 19] = [
             "rpc",
             "settings",
             "stat-statements",
+            "text",
             "types",
             "wire",
         ],

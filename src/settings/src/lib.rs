@@ -5,6 +5,7 @@ mod kind;
 mod login;
 mod quotas;
 mod table;
+mod text_search;
 /// Whether a part of a setting's name could be written without quotes.
 fn is_identifier(part: &str) -> bool {
     let is_first = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
@@ -267,7 +268,7 @@ impl Settings {
     }
 
     fn assign(&self, name: &str, value: &str, scope: SetScope) -> Result<String> {
-        let kept = self.checked(name, value)?;
+        let kept = self.with_resolved_name(name, self.checked(name, value)?)?;
         self.state.write().put(name, kept, scope);
         self.show(name)
     }

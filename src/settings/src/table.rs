@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 
 const MESSAGE_LEVELS: &[&str] =
     &["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"];
+const SHARE: Kind = Kind::Real { min: 0.0, max: 1.0 };
 const ISOLATION_LEVELS: &[&str] = &["serializable", "repeatable read", "read committed", "read uncommitted"];
 
 /// `server_version`: the PostgreSQL whose catalogs and protocol are spoken.
@@ -96,6 +97,12 @@ pub const DEFINITIONS: &[Definition] = &[
         Kind::Text,
         "",
         "Sets the default tablespace to create tables and indexes in.",
+    ),
+    works(
+        "default_text_search_config",
+        Kind::Text,
+        "pg_catalog.english",
+        "Sets default text search configuration.",
     ),
     works(
         "default_transaction_deferrable",
@@ -352,6 +359,14 @@ pub const DEFINITIONS: &[Definition] = &[
         "on",
         "Selects whether utility commands are tracked by pg_stat_statements.",
     ),
+    works("pg_trgm.similarity_threshold", SHARE, "0.3", "Sets the threshold used by the % operator."),
+    works(
+        "pg_trgm.strict_word_similarity_threshold",
+        SHARE,
+        "0.5",
+        "Sets the threshold used by the <<% operator.",
+    ),
+    works("pg_trgm.word_similarity_threshold", SHARE, "0.6", "Sets the threshold used by the <% operator."),
     works(
         "plan_cache_mode",
         Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]),

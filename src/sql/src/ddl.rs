@@ -4,6 +4,7 @@ mod alter;
 mod alter_column;
 mod alter_view;
 mod changes;
+mod collations;
 mod column_checks;
 mod comment;
 mod constant;
@@ -18,6 +19,7 @@ mod identity;
 mod index;
 mod index_class;
 mod index_key;
+mod inverted_class;
 mod ivfflat_notices;
 mod keys;
 mod like;
@@ -33,6 +35,8 @@ mod sequence;
 mod storage;
 mod storage_parameters;
 mod table_options;
+mod text_index;
+mod text_search;
 mod type_texts;
 mod types;
 mod view;
@@ -61,9 +65,10 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Ddl) -> 
 
 /// Runs a DDL statement that has been authorised.
 async fn execute_unchecked(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
-    let trees = partitions::Trees::before(ctx, statement);
+    let (before, trees) = (ctx.txn.database(), partitions::Trees::before(ctx, statement));
     let outcome = Box::pin(dispatch(ctx, statement)).await?;
     Box::pin(trees.reconcile(ctx)).await?;
+    Box::pin(text_search::follow_changes(ctx, &before)).await?;
     table_options::refuse_expiring_references(ctx)?;
     Ok(outcome)
 }
@@ -78,12 +83,14 @@ async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Out
         Ddl::CreateEnum { name, labels } => types::create_type(ctx, name, labels).await,
         Ddl::CreateDomain(create) => domains::create_domain(ctx, create).await,
         Ddl::CreateExtension(create) => extension::create_extension(ctx, create).await,
+        Ddl::CreateTextSearch { kind, name, options } => text_search::create(ctx, *kind, name, options).await,
         Ddl::AlterRelation(alter) => relation::alter_relation(ctx, alter).await,
         Ddl::AlterSequence(alter) => sequence::alter_sequence(ctx, alter).await,
         Ddl::AlterSchema(name, change) => objects::alter_schema(ctx, name, change).await,
         Ddl::AlterType(name, change) => types::alter_type(ctx, name, change).await,
         Ddl::AlterDomain(name, change) => domains::alter_domain(ctx, name, change).await,
         Ddl::AlterExtension(name, change) => extension::alter_extension(ctx, name, change).await,
+        Ddl::AlterTextSearch { kind, name, change } => text_search::alter(ctx, *kind, name, change).await,
         Ddl::Drop(objects) => drop_statement(ctx, objects).await,
         Ddl::Truncate(truncate) => drop::truncate(ctx, truncate).await,
         Ddl::Comment(target, text) => comment::comment(ctx, target, text.as_deref()).await,
@@ -117,6 +124,9 @@ async fn drop_statement(ctx: &mut StatementContext<'_>, objects: &DropObjects) -
         let message = "DROP INDEX CONCURRENTLY cannot run inside a transaction block";
         return Err(Error::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
     }
+    if kind == ObjectKind::Schema {
+        text_search::leave_schemas(ctx, names, cascade).await?;
+    }
     if kind == ObjectKind::Schema && cascade {
         types::leave_schemas(ctx, names).await?;
     }
@@ -124,6 +134,7 @@ async fn drop_statement(ctx: &mut StatementContext<'_>, objects: &DropObjects) -
         ObjectKind::Type => types::drop_types(ctx, names, if_exists, cascade).await,
         ObjectKind::Domain => domains::drop_domains(ctx, names, if_exists, cascade).await,
         ObjectKind::Extension => extension::drop_extension(ctx, names, if_exists, cascade).await,
+        ObjectKind::TextSearch(kind) => text_search::drop_objects(ctx, kind, names, if_exists, cascade).await,
         _ => drop::drop_objects(ctx, kind, if_exists, names, cascade).await,
     }
 }

@@ -5,7 +5,7 @@ use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, DataType, visit_expressions_mut};
 use quiver_analyzer::bind::{Binder, Clause};
 use quiver_base::{Error, Result, SqlType};
-use quiver_cluster::{Cluster, Index, IndexCompiler, KeyColumn, KeyPart, Table, enum_within};
+use quiver_cluster::{Cluster, Index, IndexCompiler, KeyColumn, KeyPart, Table, TextSearchCopy, enum_within};
 use quiver_exec::{
     CollectionTable, ComputedValues, Engine, Indexed, IndexedType, compile_index, compile_key,
 };
@@ -30,9 +30,14 @@ impl Compiler {
 }
 
 impl Compiler {
-    fn binder(&self) -> Result<Binder> {
+    fn binder(&self, index: &Index) -> Result<Binder> {
         let cluster = self.cluster.upgrade().ok_or_else(|| Error::internal("the server has stopped"))?;
-        Binder::of_server(&cluster, &self.engine)
+        let mut text_search = TextSearchCopy::default();
+        index
+            .texts()
+            .filter_map(|text| text.text_search.as_deref())
+            .for_each(|copy| text_search.extend(copy));
+        Binder::of_server(&cluster, &self.engine, &text_search)
     }
 }
 
@@ -59,7 +64,7 @@ fn value_of(binder: &Binder, table: &Table, key: &KeyColumn, schema: &DFSchema) 
 
 impl IndexCompiler for Compiler {
     fn compile_key(&self, table: &Table, index: &Index, part: KeyPart) -> Result<Arc<dyn ComputedValues>> {
-        let binder = self.binder()?;
+        let binder = self.binder(index)?;
         let table = Arc::new(Table { indexes: Vec::new(), ..table.clone() });
         let keys = match part {
             KeyPart::One(at) => index.columns.get(at..at + 1).unwrap_or_default(),
@@ -91,7 +96,7 @@ impl IndexCompiler for Compiler {
     }
 
     fn compile(&self, table: &Table, index: &Index) -> Result<Indexed> {
-        let binder = self.binder()?;
+        let binder = self.binder(index)?;
         let key = index.columns.first().ok_or_else(|| Error::internal("an index without a key"))?;
         // Without keys of its own: a condition on one would be looked up and not filtered by.
         let table = Arc::new(Table { indexes: Vec::new(), ..table.clone() });

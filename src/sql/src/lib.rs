@@ -23,4 +23,4 @@ pub use backup::parse_moment;
 pub use metrics::SqlMetrics;
 pub use quiver_wire::tls::end_point as tls_end_point;
 pub use quiver_wire::{HbaSource, TlsFiles};
-pub use server::{Reload, STACK_BYTES, ServerConfig, SqlServer};
+pub use server::{Reload, ServerConfig, SqlServer};

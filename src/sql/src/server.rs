@@ -8,6 +8,5 @@ mod passing;
 mod reload;
 mod startup;
 
-pub use connection_threads::STACK_BYTES;
 pub use listener::{ServerConfig, SqlServer};
 pub use reload::Reload;

@@ -16,6 +16,7 @@ mod index_builds;
 mod measure;
 mod placement;
 mod portal;
+mod prepare_statement;
 mod prepared;
 mod recall;
 mod rows;

@@ -3,9 +3,11 @@
 
 pub(crate) mod code_cache;
 mod lookups;
+mod texts;
 
 use crate::chunk::code_cache::{CodeCache, ColumnCodes};
 use crate::chunk::lookups::ChunkLookups;
+use crate::chunk::texts::ChunkTexts;
 use crate::columns::{ColumnIds, column_ids, conform, definition};
 use crate::expiry::ExpiryCache;
 use crate::few_rows::{self, FEW_ROWS};
@@ -64,6 +66,7 @@ pub(crate) struct Chunk {
     /// Indexes of codes that filters find rows by, once made.
     lookups: ChunkLookups,
     codes: CodeCache,
+    texts: ChunkTexts,
     filters: OnceLock<Arc<FilterCache>>,
     expiry: ExpiryCache,
     bytes: usize,
@@ -90,6 +93,7 @@ impl Chunk {
             keys: KeyCache::default(),
             lookups: ChunkLookups::default(),
             codes: CodeCache::default(),
+            texts: ChunkTexts::default(),
             filters: OnceLock::new(),
             expiry: ExpiryCache::default(),
             rows,
@@ -234,6 +238,7 @@ impl Chunk {
         let (rows, born) = gather(parts)?;
         let mut chunk = Chunk::new(Arc::new(rows), born, memory);
         chunk.codes = CodeCache::of_parts(parts, memory);
+        chunk.texts = ChunkTexts::of_parts(parts);
         Ok(chunk)
     }
 }

@@ -1,6 +1,6 @@
 //! How a predicate or an indexed expression reaches storage without storage knowing what evaluates it.
 
-use crate::{Constraint, TableLayout};
+use crate::{Constraint, LexemeQuery, LookupDef, TableLayout};
 use arrow::array::{ArrayRef, BooleanArray};
 use arrow::record_batch::RecordBatch;
 use quiver_base::{ColumnId, Result};
@@ -8,6 +8,7 @@ use quiver_index::Element;
 use std::any::Any;
 use std::borrow::Cow;
 use std::fmt::Debug;
+use std::sync::Arc;
 
 /// A predicate over rows, evaluated inside a scan before any top-k is taken.
 pub trait RowFilter: Any + Send + Sync + Debug {
@@ -33,12 +34,30 @@ pub trait RowFilter: Any + Send + Sync + Debug {
     fn alternatives(&self) -> &[Vec<Constraint>] {
         &[]
     }
+    /// The [alternatives](RowFilter::alternatives) if the expressions of gin indexes count as columns. Empty if the predicate has none
+    /// of these expressions.
+    fn computed_alternatives(&self, _layout: &TableLayout) -> Vec<Vec<Constraint>> {
+        Vec::new()
+    }
+    /// The predicate divided into the conditions that gin indexes of tsvectors answer and the rest; `None` if they answer none.
+    fn lexemes(&self, _layout: &TableLayout) -> Option<LexemeFilter> {
+        None
+    }
     /// Whether every row that passes meets the condition of a partial index. False when in doubt.
     fn implies(&self, _condition: &dyn ComputedValues) -> bool {
         false
     }
     /// Equal keys mean equal predicates: results may be cached under it. `None`: do not cache (volatile).
     fn cache_key(&self) -> Option<&str>;
+}
+
+/// A filter that has conditions of the form `vector @@ query`. Gin indexes answer these exactly, so that they need no recheck.
+#[derive(Debug)]
+pub struct LexemeFilter {
+    /// The conditions, each with the index of its tsvector.
+    pub matches: Vec<(LookupDef, Arc<LexemeQuery>)>,
+    /// The filter's other conditions.
+    pub rest: Option<Arc<dyn RowFilter>>,
 }
 
 /// What a filter says of stored columns, then of computed ones.
@@ -74,16 +93,31 @@ pub trait ComputedVectors: Any + Send + Sync + Debug {
     fn dim(&self) -> u32;
     /// What dense vectors are made of: what is kept of them.
     fn element(&self) -> Element;
-    /// Whether vectors are sparse.
-    fn is_sparse(&self) -> bool;
+    /// What a row has.
+    fn form(&self) -> VectorForm;
     /// Rows to compute at once, so that their vectors take little memory.
     fn batch_rows(&self) -> u32 {
-        let row_bytes = if self.is_sparse() { 1024 } else { u64::from(self.dim()) * 4 };
+        let row_bytes = match self.form() {
+            VectorForm::Dense => u64::from(self.dim()) * 4,
+            VectorForm::Sparse => 1024,
+            VectorForm::Several => u64::from(self.dim()) * 4 * 64,
+        };
         u32::try_from(COMPUTED_BYTES / row_bytes.max(1)).unwrap_or(u32::MAX).clamp(1, COMPUTED_ROWS_MAX)
     }
-    /// A vector a row, as a fixed-size list of floats, or as the bytes of [`quiver_base::sparse`]. NULL for rows that are not in the index, and for those (dead or not yet
+    /// The value of each row, in its [`VectorForm`]. NULL for rows that are not in the index, and for those (dead or not yet
     /// visible ones may be among them) that the expression fails on. The batch has exactly the columns asked for.
     fn evaluate(&self, batch: &RecordBatch) -> Result<ArrayRef>;
+}
+
+/// What a row of a vector index has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VectorForm {
+    /// One vector, as a fixed-size list of floats.
+    Dense,
+    /// One vector, as the bytes of [`quiver_base::sparse`].
+    Sparse,
+    /// A list of dense vectors, which is compared by MaxSim.
+    Several,
 }
 
 /// Statistics of a list of containers (row groups of a segment), one array element each.

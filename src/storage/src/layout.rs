@@ -2,7 +2,7 @@
 //! stored batches and files carry column ids, and a layout says how to read them today.
 
 use crate::columns::{batch_of, schema_of};
-use crate::{ComputedValues, ComputedVectors, LookupDef, OrderDef, RowFilter};
+use crate::{ComputedValues, ComputedVectors, LookupDef, OrderDef, RowFilter, TextIndexDef};
 use arrow::array::ArrayRef;
 use arrow::datatypes::FieldRef;
 use quiver_base::{ColumnId, IndexId, Result};
@@ -92,6 +92,8 @@ pub struct TableLayout {
     pub columns: Vec<ColumnDef>,
     /// Vector indexes.
     pub vector_indexes: Vec<VectorIndexDef>,
+    /// BM25 indexes.
+    pub text_indexes: Vec<TextIndexDef>,
     /// Keys.
     pub keys: Vec<KeyDef>,
     /// Indexes that rows of a filter are found by.
@@ -110,6 +112,11 @@ impl TableLayout {
     /// The vector index with this id.
     pub fn vector_index(&self, id: IndexId) -> Option<&VectorIndexDef> {
         self.vector_indexes.iter().find(|index| index.id == id)
+    }
+
+    /// The BM25 index with this id.
+    pub fn text_index(&self, id: IndexId) -> Option<&TextIndexDef> {
+        self.text_indexes.iter().find(|index| index.id == id)
     }
 
     /// The live or computed column with this id.

@@ -41,6 +41,7 @@ mod shard;
 mod snapshot;
 #[cfg(test)]
 mod testing;
+mod text_index;
 mod vectors;
 mod version;
 mod visibility;
@@ -48,12 +49,12 @@ mod visibility;
 pub use columns::batch_of;
 pub use env::{StorageEnv, StorageOptions};
 pub use expiry::{Expiry, ExpiryRule};
-pub use filter::{ColumnStats, ComputedValues, ComputedVectors, RowFilter};
+pub use filter::{ColumnStats, ComputedValues, ComputedVectors, LexemeFilter, RowFilter, VectorForm};
 pub use gc::DeletionGuard;
 pub use job::{Building, Job, JobControl, JobKind};
 pub use key::{KeyEncoder, encode_key, key_hash};
 pub use layout::{ColumnDef, ComputedColumn, Indexed, KeyDef, TableLayout, VectorIndexDef};
-pub use lookup::{Allowed, Constraint, LookupCode, LookupDef, LookupKind, Near, Share};
+pub use lookup::{Allowed, Constraint, Formula, LexemeQuery, LookupCode, LookupDef, LookupKind, Near, Share};
 pub use manifest::objects_of_state;
 pub use objects::{ObjectRef, Objects};
 pub use ordered::{FirstRows, IndexScan, OrderDef, OrderKey};
@@ -66,13 +67,17 @@ pub use search::{
     Blob, Hit, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SearchResult, SearchStats,
     SegmentCache, SegmentRequest, SegmentSize, Strategies, VectorQuery, remote_segments, search_each,
 };
-pub use search::{PartitionLayout, remote_partition_segments, search_partitions};
+pub use search::{PartitionLayout, remote_partition_segments, search_partitions, side_by_side};
+pub use search::{
+    RemoteTextQuery, TextQuery, remote_text_segments, search_text_each, search_text_partitions,
+};
 pub use segment::{
     BuiltIndex, DeletesRef, IndexedRows, KeyMatch, Opened, RowIds, Segment, SegmentMeta, SegmentStatistics,
     SegmentWriter,
 };
 pub use shard::{Shard, ShardStats};
 pub use snapshot::{
-    IndexPosition, IndexProbe, IndexReader, Locator, Matches, OwnRows, PartRows, ScanBatch, ScanPart,
-    ScanRequest, Snapshot,
+    BestRanks, IndexPosition, IndexProbe, IndexReader, Locator, Matches, OwnRows, PartRows, ScanBatch,
+    ScanPart, ScanRequest, Snapshot,
 };
+pub use text_index::TextIndexDef;

@@ -3,7 +3,6 @@
 
 use crate::key::{KeyEncoder, interval_nanos, key_hash};
 use crate::lazy::Lazy;
-use crate::lookup::key_index::KeyIndex;
 use crate::{Segment, TableLayout};
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{
@@ -15,20 +14,31 @@ use quiver_base::numeric::{Fixed, bytes};
 use quiver_base::{ColumnId, IndexId, Result, SqlState};
 use quiver_index::{Metric, VectorIndex, VectorIndexKind, range_segment};
 use serde::{Deserialize, Serialize};
-use std::ops::{Bound, Range};
+use std::ops::Bound;
 use std::sync::Arc;
 
+mod file;
+mod found;
 mod items;
 pub(crate) mod key_index;
+mod lexemes;
+mod term_index;
+mod term_query;
+mod trigrams;
 
+pub(crate) use file::{LookupBuilder, LookupIndex};
+use found::Found;
 pub(crate) use items::ItemCoder;
+pub use lexemes::LexemeQuery;
+pub(crate) use lexemes::map_excerpts;
+use term_index::TermIndex;
 
 /// An index over one column, by which rows are found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LookupDef {
     /// The index's oid.
     pub id: IndexId,
-    /// The index's first column.
+    /// The index's first column, or any column of a gin index.
     pub column: ColumnId,
     /// What it has an entry for.
     pub kind: LookupKind,
@@ -41,14 +51,23 @@ pub enum LookupKind {
     Values,
     /// Each item of a list; each leaf and top-level key of a document: gin.
     Items,
+    /// Each lexeme of a tsvector, with its positions: gin.
+    Lexemes,
+    /// Each trigram of a text: gin.
+    Trigrams,
 }
 
 impl LookupKind {
     /// Whether rows of such a constraint are found by it.
     pub fn serves(self, allowed: &Allowed) -> bool {
         match allowed {
-            Allowed::Values(_) | Allowed::Between(..) | Allowed::Null => self == LookupKind::Values,
-            Allowed::Items(..) | Allowed::Document(_) | Allowed::Keys(..) => self == LookupKind::Items,
+            Allowed::Values(_) => matches!(self, LookupKind::Values | LookupKind::Trigrams),
+            Allowed::Between(..) | Allowed::Null => self == LookupKind::Values,
+            Allowed::Items(..) | Allowed::Document(_) | Allowed::Documents(_) | Allowed::Keys(..) => {
+                self == LookupKind::Items
+            }
+            Allowed::Lexemes(_) => self == LookupKind::Lexemes,
+            Allowed::Patterns(_) | Allowed::Similar(..) => self == LookupKind::Trigrams,
             Allowed::NullOr(other) => self == LookupKind::Values && self.serves(other),
             Allowed::Near(_) => false,
         }
@@ -64,13 +83,20 @@ pub enum LookupCode {
     Hash,
     /// Codes are hashes of items, several for a row.
     Items,
+    /// The file is an inverted one, of lexemes.
+    Lexemes,
+    /// The file is an inverted one, of trigrams.
+    Trigrams,
 }
 
 impl LookupCode {
     /// The files that an index over a column of this type has. Hashes beside the order where many values may share a code.
     pub(crate) fn of(kind: LookupKind, data_type: &DataType) -> &'static [LookupCode] {
-        if kind == LookupKind::Items {
-            return &[LookupCode::Items];
+        match kind {
+            LookupKind::Items => return &[LookupCode::Items],
+            LookupKind::Lexemes => return &[LookupCode::Lexemes],
+            LookupKind::Trigrams => return &[LookupCode::Trigrams],
+            LookupKind::Values => {}
         }
         match data_type {
             DataType::Boolean
@@ -116,12 +142,31 @@ pub enum Allowed {
     Document(String),
     /// Documents that have these keys at their top, all of them or one.
     Keys(Vec<String>, Share),
+    /// Documents that contain some combination of these.
+    Documents(Formula<String>),
+    /// Tsvectors that match a query.
+    Lexemes(Arc<LexemeQuery>),
+    /// Texts that match some combination of these patterns of ILIKE.
+    Patterns(Formula<String>),
+    /// Texts whose trigram similarity to this one, or that of some of their words, is at least this.
+    Similar(String, f64),
     /// Vectors inside a radius.
     Near(Near),
     /// NULL alone.
     Null,
     /// NULL, and what this allows.
     NullOr(Box<Allowed>),
+}
+
+/// Conditions that are joined by AND and OR.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Formula<T> {
+    /// One condition.
+    One(T),
+    /// All of these.
+    All(Vec<Formula<T>>),
+    /// At least one of these.
+    Any(Vec<Formula<T>>),
 }
 
 /// Vectors inside a radius of a point.
@@ -156,7 +201,7 @@ impl<'a> Coder<'a> {
         let code = match code {
             LookupCode::Order => order(column),
             LookupCode::Hash => Some(hash(column)?),
-            LookupCode::Items => None,
+            LookupCode::Items | LookupCode::Lexemes | LookupCode::Trigrams => None,
         };
         Ok(code.map(|code| Coder { column, code }))
     }
@@ -259,19 +304,22 @@ fn of_bytes(bytes: &[u8]) -> u64 {
 
 /// Of this many rows of a segment one may be a candidate; if more are, reading all rows is no slower.
 pub(crate) const ROWS_PER_CANDIDATE: usize = 16;
-/// So many values are looked for in any segment: most may be in none.
-const VALUES_MAX: usize = 1_000;
 
 /// Codes by index, column and kind.
-pub(crate) type Lookups = Lazy<(IndexId, ColumnId, LookupCode), Arc<KeyIndex>>;
+pub(crate) type Lookups = Lazy<(IndexId, ColumnId, LookupCode), Arc<LookupIndex>>;
 
 /// Rows that may have indexes of codes.
 pub(crate) trait Coded {
     /// How many rows.
     fn rows(&self) -> usize;
 
-    /// The codes of an index's column; `None` if it is better to look at the rows.
-    fn codes(&self, layout: &TableLayout, def: LookupDef, code: LookupCode) -> Result<Option<Arc<KeyIndex>>>;
+    /// The file of an index's column; `None` if it is better to look at the rows.
+    fn lookup(
+        &self,
+        layout: &TableLayout,
+        def: LookupDef,
+        code: LookupCode,
+    ) -> Result<Option<Arc<LookupIndex>>>;
 }
 
 impl Coded for Segment {
@@ -279,9 +327,32 @@ impl Coded for Segment {
         Segment::rows(self) as usize
     }
 
-    fn codes(&self, layout: &TableLayout, def: LookupDef, code: LookupCode) -> Result<Option<Arc<KeyIndex>>> {
+    fn lookup(
+        &self,
+        layout: &TableLayout,
+        def: LookupDef,
+        code: LookupCode,
+    ) -> Result<Option<Arc<LookupIndex>>> {
         self.lookup_index(layout, def, code).map(Some)
     }
+}
+
+/// The inverted file of an index of lexemes or trigrams; `None` if the rows have to be looked at.
+pub(crate) fn term_index(
+    rows: &dyn Coded,
+    layout: &TableLayout,
+    def: LookupDef,
+) -> Result<Option<Arc<TermIndex>>> {
+    let code = if def.kind == LookupKind::Lexemes { LookupCode::Lexemes } else { LookupCode::Trigrams };
+    Ok(match unless_out_of_memory(rows.lookup(layout, def, code))?.as_deref() {
+        Some(LookupIndex::Terms(index)) => Some(index.clone()),
+        _ => None,
+    })
+}
+
+/// Rows whose index there is no memory for are read instead.
+fn unless_out_of_memory<T>(found: Result<Option<T>>) -> Result<Option<T>> {
+    found.or_else(|error| if error.state() == SqlState::OUT_OF_MEMORY { Ok(None) } else { Err(error) })
 }
 
 /// Rows that can pass a filter.
@@ -301,8 +372,8 @@ pub(crate) fn count_candidates(
     let mut least: Option<usize> = None;
     for constraint in constraints {
         for def in layout.lookups.iter().filter(|def| def.column == constraint.column) {
-            if let Some(found) = find(rows, layout, *def, &constraint.allowed)? {
-                least = Some(least.map_or(found.len(), |least| least.min(found.len())));
+            if let Some(found) = Found::of(rows, layout, *def, &constraint.allowed)? {
+                least = Some(found.bound().min(least.unwrap_or(usize::MAX)));
             }
         }
     }
@@ -315,25 +386,17 @@ pub(crate) fn candidates(
     layout: &TableLayout,
     constraints: &[Constraint],
 ) -> Result<Option<Candidates>> {
-    let enough = rows.rows() / ROWS_PER_CANDIDATE;
-    let mut best: Option<(IndexId, Found)> = None;
+    let mut best: Option<(usize, IndexId, Found)> = None;
     for constraint in constraints {
         for def in layout.lookups.iter().filter(|def| def.column == constraint.column) {
-            let found = match find(rows, layout, *def, &constraint.allowed) {
-                // What there is no memory for is read instead.
-                Err(error) if error.state() == SqlState::OUT_OF_MEMORY => None,
-                found => found?,
-            };
-            let Some(found) = found else { continue };
-            if best.as_ref().is_none_or(|(_, best)| found.len() < best.len()) {
-                best = Some((def.id, found));
+            let found = unless_out_of_memory(Found::of(rows, layout, *def, &constraint.allowed))?;
+            let Some((bound, found)) = found.map(|found| (found.bound(), found)) else { continue };
+            if bound <= found.bound_max(rows.rows()) && best.as_ref().is_none_or(|best| bound < best.0) {
+                best = Some((bound, def.id, found));
             }
         }
     }
-    let Some((id, best)) = best.filter(|(_, best)| best.len() <= enough) else { return Ok(None) };
-    let index = best.index.clone();
-    let rows = best.positions();
-    index.intact().map(|()| Some(Candidates { rows, index: Some(id) }))
+    best.map(|(_, id, found)| Ok(Candidates { rows: found.positions()?, index: Some(id) })).transpose()
 }
 
 /// The values to which some constraints confine the table's partition key, if they list any.
@@ -356,11 +419,9 @@ pub(crate) fn partition_key_candidates(
     };
     // No index has the oid 0.
     let def = LookupDef { id: IndexId(0), column, kind: LookupKind::Values };
-    let found = match find(rows, layout, def, &Allowed::Values(keys.clone())) {
-        Err(error) if error.state() == SqlState::OUT_OF_MEMORY => None,
-        found => found?.filter(|found| found.len() <= rows.rows() / ROWS_PER_CANDIDATE),
-    };
-    Ok(found.map(|found| Candidates { rows: found.positions(), index: None }))
+    let found = unless_out_of_memory(Found::of(rows, layout, def, &Allowed::Values(keys.clone())))?;
+    let found = found.filter(|found| found.bound() <= found.bound_max(rows.rows()));
+    found.map(|found| Ok(Candidates { rows: found.positions()?, index: None })).transpose()
 }
 
 /// The rows of a segment that can pass a filter with these constraints on vectors; `None` if no index narrows them down enough.
@@ -406,124 +467,6 @@ fn inside(
     let mut rows: Vec<u32> = found.into_iter().map(|neighbor| neighbor.row).collect();
     rows.sort_unstable();
     Ok(Some(Candidates { rows, index: graph.map(|(id, _)| id) }))
-}
-
-/// Entries of one file.
-struct Found {
-    index: Arc<KeyIndex>,
-    entries: Vec<Range<usize>>,
-    /// Rows without an entry.
-    absent: Option<Arc<[u32]>>,
-    /// Each of these has to have a row too; positions ascend within one.
-    also: Vec<Range<usize>>,
-}
-
-impl Found {
-    fn of(index: Arc<KeyIndex>, entries: Vec<Range<usize>>) -> Found {
-        Found { index, entries, absent: None, also: Vec::new() }
-    }
-
-    fn len(&self) -> usize {
-        self.entries.iter().map(Range::len).sum::<usize>() + self.absent.as_ref().map_or(0, |rows| rows.len())
-    }
-
-    fn positions(self) -> Vec<u32> {
-        let at = |at| self.index.position(at);
-        let mut positions: Vec<u32> = self.entries.iter().cloned().flatten().map(at).collect();
-        for other in &self.also {
-            positions.retain(|row| self.index.has(other, *row));
-        }
-        positions.extend(self.absent.iter().flat_map(|rows| rows.iter()));
-        positions.sort_unstable();
-        positions.dedup();
-        positions
-    }
-}
-
-fn find(rows: &dyn Coded, layout: &TableLayout, def: LookupDef, allowed: &Allowed) -> Result<Option<Found>> {
-    let Some(column) = layout.column(def.column).filter(|_| def.kind.serves(allowed)) else {
-        return Ok(None);
-    };
-    let codes = LookupCode::of(def.kind, column.field.data_type());
-    let has_type = |array: &ArrayRef| array.data_type() == column.field.data_type();
-    match allowed {
-        // As many values as that would have too many candidates.
-        Allowed::Values(values) if values.len() > VALUES_MAX.max(rows.rows() / ROWS_PER_CANDIDATE) => {
-            Ok(None)
-        }
-        Allowed::Values(values) if has_type(values) => {
-            // Values that share no code with others are found by the order as well.
-            let Some(code) = codes.last().copied() else { return Ok(None) };
-            let Some(index) = rows.codes(layout, def, code)? else { return Ok(None) };
-            let Some(coder) = Coder::new(values, code)? else { return Ok(None) };
-            let wanted = (0..values.len()).filter_map(|row| coder.at(row));
-            let entries = wanted.map(|code| index.between(code, code)).collect();
-            Ok(Some(Found::of(index, entries)))
-        }
-        Allowed::Between(low, high) if codes.contains(&LookupCode::Order) => {
-            let bound = |bound: &Bound<ArrayRef>, otherwise: u64| -> Result<Option<u64>> {
-                // Other values may share the code of one that is excluded.
-                let (Bound::Included(value) | Bound::Excluded(value)) = bound else {
-                    return Ok(Some(otherwise));
-                };
-                Ok(Coder::new(value, LookupCode::Order)?
-                    .and_then(|coder| coder.at(0))
-                    .filter(|_| has_type(value)))
-            };
-            let (Some(low), Some(high)) = (bound(low, 0)?, bound(high, u64::MAX)?) else { return Ok(None) };
-            let Some(index) = rows.codes(layout, def, LookupCode::Order)? else { return Ok(None) };
-            let entries = vec![index.between(low, high)];
-            Ok(Some(Found::of(index, entries)))
-        }
-        Allowed::NullOr(other) => {
-            let Some(found) = find(rows, layout, def, other)? else { return Ok(None) };
-            let absent = found.index.absent(rows.rows() / ROWS_PER_CANDIDATE)?;
-            Ok(absent.map(|rows| Found { absent: Some(rows), ..found }))
-        }
-        Allowed::Null => {
-            let Some(code) = codes.first().copied() else { return Ok(None) };
-            let Some(index) = rows.codes(layout, def, code)? else { return Ok(None) };
-            let absent = index.absent(rows.rows() / ROWS_PER_CANDIDATE)?;
-            Ok(absent.map(|rows| Found { absent: Some(rows), ..Found::of(index, Vec::new()) }))
-        }
-        Allowed::Values(_) | Allowed::Between(..) | Allowed::Near(_) => Ok(None),
-        Allowed::Items(..) | Allowed::Document(_) | Allowed::Keys(..) => {
-            let Some((codes, share)) = item_codes(column.field.data_type(), allowed)? else {
-                return Ok(None);
-            };
-            let index = rows.codes(layout, def, LookupCode::Items)?;
-            Ok(index.map(|index| with_items(index, &codes, share)))
-        }
-    }
-}
-
-/// The codes of which rows must have a share; `None` if nothing can be said.
-fn item_codes(data_type: &DataType, allowed: &Allowed) -> Result<Option<(Vec<u64>, Share)>> {
-    let found = match (data_type, allowed) {
-        (DataType::List(item), Allowed::Items(items, share)) if item.data_type() == items.data_type() => {
-            let code = hash(items)?;
-            let codes = (0..items.len()).filter(|row| items.is_valid(*row)).map(code);
-            Some((codes.collect::<Vec<_>>(), *share))
-        }
-        (DataType::Utf8, Allowed::Document(text)) => items::leaves(text).map(|codes| (codes, Share::All)),
-        (DataType::Utf8, Allowed::Keys(names, share)) => {
-            Some((names.iter().map(|name| items::key(name)).collect(), *share))
-        }
-        _ => None,
-    };
-    Ok(found.filter(|(codes, _)| !codes.is_empty()))
-}
-
-fn with_items(index: Arc<KeyIndex>, codes: &[u64], share: Share) -> Found {
-    let mut entries: Vec<Range<usize>> = codes.iter().map(|code| index.between(*code, *code)).collect();
-    let unreadable = index.between(items::UNREADABLE, items::UNREADABLE);
-    if share == Share::Any || !unreadable.is_empty() {
-        entries.push(unreadable);
-        return Found::of(index, entries);
-    }
-    entries.sort_by_key(Range::len);
-    let also = entries.split_off(1);
-    Found { also, ..Found::of(index, entries) }
 }
 
 #[cfg(test)]

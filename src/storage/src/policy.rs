@@ -2,7 +2,7 @@
 
 use crate::job::{Job, JobInput, JobKind};
 use crate::merge::unknown_columns;
-use crate::run::{undeclared, wanted_graphs, wanted_lookups, wanted_orders};
+use crate::run::{undeclared, wanted_graphs, wanted_lookups, wanted_orders, wanted_texts};
 use crate::sealed::Sealed;
 use crate::snapshot::part::Part;
 use crate::version::Version;
@@ -92,11 +92,12 @@ impl Policy<'_> {
         (has_thread && !self.running.iter().any(|other| other.conflicts(&job))).then_some(job)
     }
 
-    /// Memory is full, or what is in it should have a graph and little or no more is coming.
+    /// Memory is full, or what is in it should have a graph or one BM25 file, and little or no more is coming.
     fn flush(&self) -> Option<Job> {
         let (memtable, options) = (&self.version.memtable, &self.env.options);
         let (bytes, bytes_max) = (memtable.bytes(), options.memtable_bytes_max);
-        let indexed = !self.layout.vector_indexes.is_empty() && memtable.rows() >= options.index_rows_min;
+        let is_searched = !self.layout.vector_indexes.is_empty() || !self.layout.text_indexes.is_empty();
+        let indexed = is_searched && memtable.rows() >= options.index_rows_min;
         let bare = if indexed { memtable.bare(self.layout).bytes } else { bytes };
         // Most rows have a graph: there is time for the segment to get one first, unless far more have come meanwhile.
         let is_linked = bare < bytes / 2 && self.pace != Pace::Load && bytes < OVERFULL * bytes_max;
@@ -268,6 +269,7 @@ impl Policy<'_> {
             !wanted_graphs(self.env, self.layout, sealed).is_empty()
                 || !wanted_lookups(self.env, self.layout, sealed).is_empty()
                 || !wanted_orders(self.env, self.layout, sealed).is_empty()
+                || !wanted_texts(self.layout, &sealed.segment).is_empty()
                 || !undeclared(self.layout, sealed).is_empty()
         };
         let sealed = self.free_segments().filter(due).find(lacks)?;

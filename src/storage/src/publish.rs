@@ -3,7 +3,7 @@
 use crate::frame::Format;
 use crate::objects::ObjectRef;
 use crate::sealed::Sealed;
-use crate::segment::LookupFile;
+use crate::segment::{LookupFile, is_text_file};
 use crate::version::Version;
 use crate::visibility::Deletes;
 use crate::{DeletesRef, SegmentMeta, SegmentSize, StorageEnv};
@@ -112,8 +112,9 @@ impl Publish {
             Change::Flush { add, .. } | Change::Spill { add, .. } | Change::Merge { add, .. } => {
                 add.iter().flat_map(SegmentMeta::searched_objects).collect()
             }
-            Change::Graphs { add, vectors, .. } => {
-                add.iter().chain(vectors).map(|(_, object)| object).collect()
+            Change::Graphs { add, vectors, lookups, .. } => {
+                let texts = lookups.iter().filter(|file| is_text_file(file)).map(|(.., object)| object);
+                add.iter().chain(vectors).map(|(_, object)| object).chain(texts).collect()
             }
             Change::Deletes { .. } => Vec::new(),
         }

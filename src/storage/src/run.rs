@@ -1,5 +1,9 @@
 //! Doing a job: reads one version of the shard, makes objects durable, and says in a publish what they are.
 
+mod texts;
+
+pub(crate) use texts::wanted_texts;
+
 use crate::job::{Job, JobControl, JobInput, JobKind};
 use crate::memtable::index::LeftLinks;
 use crate::merge::{unknown_columns, write_rows};
@@ -11,13 +15,14 @@ use crate::snapshot::passing;
 use crate::version::Version;
 use crate::{
     BuiltIndex, Indexed, IndexedRows, LookupCode, LookupDef, OrderDef, Segment, SegmentMeta, StorageEnv,
-    TableLayout, VectorIndexDef,
+    TableLayout, VectorForm, VectorIndexDef,
 };
 use quiver_base::{ColumnId, Error, IndexId, Result, SegmentId, ShardId, SqlState, Timestamp, TxnId};
 use quiver_index::{Earlier, RowSet};
 use roaring::RoaringBitmap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use texts::Reuse;
 
 /// What the rows of a new segment were in before.
 #[derive(Clone, Copy)]
@@ -60,7 +65,8 @@ impl Run<'_> {
     fn flush(&self, with_graphs: bool) -> Result<Change> {
         let memtable = &self.version.memtable;
         memtable.memtable_indexes.seal(memtable.numbers().end);
-        let mut add = self.write(memtable.chunks().iter().cloned().map(Part::Memory).collect())?;
+        let mut add =
+            self.write(memtable.chunks().iter().cloned().map(Part::Memory).collect(), Reuse::Indexes)?;
         if with_graphs {
             match add.iter_mut().try_for_each(|meta| self.add_graphs(meta, Origin::Memory)) {
                 // Rows have to leave memory all the more.
@@ -76,31 +82,36 @@ impl Run<'_> {
 
     fn spill(&self, txn: TxnId) -> Result<Change> {
         let staged = self.version.staged.get(&txn).ok_or_else(gone)?;
-        let add = self.write(staged.chunks.iter().cloned().map(Part::own).collect())?;
+        let add = self.write(staged.chunks.iter().cloned().map(Part::own).collect(), Reuse::Indexes)?;
         let from = staged.spilled_batches;
         Ok(Change::Spill { txn, from, to: from + staged.chunks.len() as u64, add })
     }
 
     /// One segment for all rows; more if the layout is older than some of them, since a column that only those have may have
     /// a missing value that it does not know.
-    fn write(&self, parts: Vec<Part>) -> Result<Vec<SegmentMeta>> {
+    fn write(&self, parts: Vec<Part>, reuse: Reuse) -> Result<Vec<SegmentMeta>> {
         let mut groups: BTreeMap<Vec<ColumnId>, Vec<Part>> = BTreeMap::new();
         for part in parts {
             groups.entry(unknown_columns(self.layout, &part)).or_default().push(part);
         }
-        let written = groups.into_values().map(|parts| self.write_group(&parts));
+        let written = groups.into_values().map(|parts| self.write_group(&parts, reuse));
         written.filter_map(Result::transpose).collect()
     }
 
-    fn write_group(&self, parts: &[Part]) -> Result<Option<SegmentMeta>> {
-        write_rows(self.env, self.shard, self.layout, parts, self.as_of, self.control)
+    fn write_group(&self, parts: &[Part], reuse: Reuse) -> Result<Option<SegmentMeta>> {
+        let mut written = write_rows(self.env, self.shard, self.layout, parts, self.as_of, self.control)?;
+        if let Some(meta) = &mut written {
+            self.add_text_indexes(meta, if reuse == Reuse::Indexes { parts } else { &[] })?;
+        }
+        Ok(written)
     }
 
     /// Merges segments. If one of them has graphs the new one gets them before it takes their place: until then exact search
     /// over all its rows would be slow.
     fn compact(&self, segments: &[SegmentId], anew: bool) -> Result<Change> {
         let inputs = segments.iter().map(|id| self.segment(*id)).collect::<Result<Vec<_>>>()?;
-        let mut add = self.write(inputs.iter().map(|sealed| Part::Segment((*sealed).clone())).collect())?;
+        let parts = inputs.iter().map(|sealed| Part::Segment((*sealed).clone())).collect();
+        let mut add = self.write(parts, if anew { Reuse::Nothing } else { Reuse::Indexes })?;
         if inputs.iter().any(|sealed| !sealed.meta().graphs.is_empty()) {
             let origin = Origin::Segments(if anew { &[] } else { &inputs });
             add.iter_mut().try_for_each(|meta| self.add_graphs(meta, origin))?;
@@ -150,6 +161,9 @@ impl Run<'_> {
         for def in wanted_orders(self.env, self.layout, sealed) {
             let object = sealed.segment.write_order(self.shard, self.layout, def)?;
             lookups.push((def.file_id, ORDERED.0, ORDERED.1, object));
+        }
+        for def in wanted_texts(self.layout, &sealed.segment) {
+            lookups.push(self.build_text_index(&sealed.segment, def, &[])?);
         }
         let remove = undeclared(self.layout, sealed);
         Ok(Change::Graphs { segment, add, vectors, remove, lookups })
@@ -205,12 +219,15 @@ pub(crate) fn wanted_graphs<'a>(
     sealed: &Sealed,
 ) -> Vec<&'a VectorIndexDef> {
     let meta = sealed.meta();
-    if (meta.rows as usize) < env.options.index_rows_min {
-        return Vec::new();
-    }
+    let rows_min = env.options.index_rows_min;
+    let is_large = meta.rows as usize >= rows_min;
     let possible = |index: &VectorIndexDef| match &index.of {
-        Indexed::Column { column, .. } => meta.vector_file(*column).is_some(),
-        Indexed::Computed(_) => true,
+        Indexed::Column { column, .. } => is_large && meta.vector_file(*column).is_some(),
+        // A few rows can hold enough vectors.
+        Indexed::Computed(lists) if lists.form() == VectorForm::Several => {
+            is_large || meta.data.bytes / (u64::from(lists.dim()) * 4) >= rows_min as u64
+        }
+        Indexed::Computed(_) => is_large,
         Indexed::Unknown => false,
     };
     let lacks = |index: &&VectorIndexDef| possible(index) && meta.graph(index.id).is_none();
@@ -232,7 +249,12 @@ pub(crate) fn wanted_lookups(
         column.map_or(&[][..], |column| LookupCode::of(def.kind, column.field.data_type()))
     };
     let all = layout.lookups.iter().flat_map(|def| codes(def).iter().map(move |code| (*def, *code)));
-    all.filter(|(def, code)| meta.lookup(def.id, def.column, *code).is_none()).collect()
+    // A publish replaces all files of an index that have one code, and a gin index has one for each column.
+    let lacks = |id: IndexId, code: LookupCode| {
+        all.clone()
+            .any(|(def, own)| (def.id, own) == (id, code) && meta.lookup(id, def.column, code).is_none())
+    };
+    all.clone().filter(|(def, code)| lacks(def.id, *code)).collect()
 }
 
 /// Declared indexes whose order a segment has no file for, and is large enough for.
@@ -252,7 +274,9 @@ pub(crate) fn undeclared(layout: &TableLayout, sealed: &Sealed) -> Vec<IndexId> 
     let graphs = sealed.meta().graphs.iter().map(|(id, _)| *id);
     let gone = graphs.filter(|id| layout.vector_index(*id).is_none());
     let declares = |id: &IndexId| {
-        layout.lookups.iter().any(|def| def.id == *id) || layout.orders.iter().any(|def| def.file_id == *id)
+        layout.lookups.iter().any(|def| def.id == *id)
+            || layout.orders.iter().any(|def| def.file_id == *id)
+            || layout.text_index(*id).is_some()
     };
     let lookups = sealed.meta().lookups.iter().map(|(id, ..)| *id);
     gone.chain(lookups.filter(|id| !declares(id))).collect()

@@ -1,6 +1,7 @@
 //! The k nearest rows of a snapshot: each part finds its own k, then they are merged. Rows whose vector is NULL come
 //! after all others, as PostgreSQL sorts them.
 
+mod allowed;
 mod cold;
 mod filter_cost;
 mod key_group;
@@ -11,23 +12,27 @@ mod remote;
 mod segment;
 mod segment_cache;
 mod source;
+mod text;
 
 pub use remote::partitions::{PartitionLayout, remote_partition_segments, search_partitions};
+pub use remote::text::{RemoteTextQuery, remote_text_segments};
 pub use remote::{
     Blob, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SegmentRequest, SegmentSize, remote_segments,
 };
 pub use segment_cache::SegmentCache;
+pub use text::{TextQuery, search_text_each, search_text_partitions};
 
 use crate::damage::surviving;
-use crate::filter_cache::FilterCache;
 use crate::objects::RemoteReads;
 use crate::snapshot::part::Part;
 use crate::snapshot::{Locator, Snapshot};
 use crate::visibility::Alive;
 use crate::{RowFilter, TableLayout};
-use parallel::{Searching, is_helper, side_by_side};
+use allowed::{allowed_rows, filter_key};
+pub use parallel::side_by_side;
+use parallel::{Searching, is_helper};
 use quiver_base::{ColumnId, Error, IndexId, Result, RowId, SqlState};
-use quiver_index::{AskedCodes, Effort, Metric, RowSet, SparseVector, Strategy};
+use quiver_index::{AskedCodes, Effort, Metric, SparseVector, Strategy};
 use serde::{Deserialize, Serialize};
 use source::Source;
 
@@ -46,7 +51,7 @@ pub struct VectorQuery {
     pub index: Option<IndexId>,
     /// The distance.
     pub metric: Metric,
-    /// The query vector.
+    /// The query vector. For an index over lists of vectors, all query vectors one after another.
     pub query: Vec<f32>,
     /// The query vector, if vectors are sparse; `query` then says nothing.
     pub sparse: Option<SparseVector>,
@@ -339,7 +344,7 @@ impl<'a> Search<'a> {
             return Ok(());
         }
         let known = self.known.get_mut(part).and_then(Option::take);
-        let allowed = known.map_or_else(|| self.allowed(part, container), Ok)?;
+        let allowed = known.map_or_else(|| self.allowed(part), Ok)?;
         if allowed.len() > 0 {
             let hits = match container {
                 Part::Memory(chunk) => {
@@ -356,61 +361,8 @@ impl<'a> Search<'a> {
     }
 
     /// Rows of a part that are visible and pass the filter.
-    fn allowed(&mut self, part: usize, container: &Part) -> Result<Alive> {
-        let alive = self.snapshot.alive(part)?;
-        let Some(filter) = self.query.filter.as_deref() else { return Ok(alive.clone()) };
-        if alive.len() == 0 {
-            return Ok(alive.clone());
-        }
-        let mut passes = match container.filters() {
-            None => self.passing(container, filter, Some(alive))?.0,
-            Some(cache) => self.passing_cached(container, cache, filter, alive)?,
-        };
-        if let Some(alive) = alive.as_filter() {
-            Arc::make_mut(&mut passes).and(alive);
-        }
-        self.stats.rows_passed += u64::from(passes.len());
-        Ok(Alive::Some(passes))
-    }
-
-    /// Looks at all rows, so that the answer serves later readers too, unless the filter fails on one: then only at those that
-    /// this reader sees.
-    fn passing_cached(
-        &mut self,
-        container: &Part,
-        cache: &FilterCache,
-        filter: &dyn RowFilter,
-        alive: &Alive,
-    ) -> Result<Arc<RowSet>> {
-        let key = filter_key(filter);
-        if let Some(rows) = key.as_ref().and_then(|key| cache.get(key)) {
-            self.stats.cache_hits += 1;
-            return Ok(rows);
-        }
-        let all = self.passing(container, filter, None);
-        let cached = all.is_ok();
-        let (rows, pieces) = all.or_else(|_| self.passing(container, filter, Some(alive)))?;
-        self.stats.segments_pruned += u64::from(pieces == 0);
-        if let Some(key) = key.filter(|_| cached) {
-            self.stats.cache_misses += 1;
-            cache.put(&key, rows.clone());
-        }
-        Ok(rows)
-    }
-
-    /// Rows that pass a filter, of those alive or of all, and how many pieces were looked at.
-    fn passing(
-        &mut self,
-        container: &Part,
-        filter: &dyn RowFilter,
-        alive: Option<&Alive>,
-    ) -> Result<(Arc<RowSet>, usize)> {
-        let mut rows = RowSet::new(container.rows());
-        let (pieces, index) = crate::snapshot::passing(container, self.layout, filter, alive, |row| {
-            rows.insert(row);
-        })?;
-        self.stats.filtered_by = self.stats.filtered_by.or(index);
-        Ok((Arc::new(rows), pieces))
+    fn allowed(&mut self, part: usize) -> Result<Alive> {
+        allowed_rows(self.snapshot, self.layout, self.query.filter.as_deref(), part, &mut self.stats)
     }
 
     /// How far the farthest of the best k so far is, once there are k.
@@ -454,21 +406,6 @@ impl<'a> Search<'a> {
         (self.stats.remote_reads, self.stats.remote_bytes) = (requests, bytes);
         SearchResult { hits: self.hits, stats: self.stats }
     }
-}
-
-impl Part {
-    /// The cached bitmaps of the part. Small chunks in memory have none.
-    fn filters(&self) -> Option<&FilterCache> {
-        match self {
-            Part::Memory(rows) => rows.chunk.filters(),
-            Part::Segment(sealed) => Some(&*sealed.filters),
-        }
-    }
-}
-
-/// The key under which a filter's bitmaps are cached. Column ids are part of it: a name may come to mean another column.
-fn filter_key(filter: &dyn RowFilter) -> Option<String> {
-    filter.cache_key().map(|key| format!("{:?} {key}", filter.columns()))
 }
 
 /// Segments before rows in memory, large ones before small: what is found in one tells what is too far in the next.

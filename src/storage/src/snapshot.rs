@@ -7,11 +7,13 @@ mod narrowed;
 pub(crate) mod part;
 mod point;
 mod probe;
+mod ranked;
 mod scan;
 
 pub use in_order::{IndexPosition, IndexReader};
 pub(crate) use point::interleave_batches;
 pub use probe::{IndexProbe, Matches};
+pub use ranked::BestRanks;
 pub use scan::PartRows;
 pub(crate) use scan::passing;
 
@@ -19,7 +21,7 @@ use crate::chunk::{Born, Chunk};
 use crate::memtable::index::MemtableIndex;
 use crate::version::Version;
 use crate::visibility::Alive;
-use crate::{RowBatch, RowFilter};
+use crate::{LexemeFilter, RowBatch, RowFilter};
 use arrow::record_batch::RecordBatch;
 use expired::ExpiredRows;
 use hashbrown::HashSet;
@@ -61,6 +63,8 @@ pub struct ScanPart {
     pub rows: u32,
     /// The rows out of them that an index says can pass the filter; all of them if no index says.
     pub candidates: Option<Arc<[u32]>>,
+    /// The filter in its two halves, if the candidates are known to meet its conditions on tsvectors.
+    pub matched: Option<Arc<LexemeFilter>>,
 }
 
 /// Rows of a scan.

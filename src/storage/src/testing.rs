@@ -2,7 +2,7 @@
 
 use crate::{
     Allowed, ColumnDef, ColumnStats, ComputedVectors, Constraint, KeyDef, LookupDef, LookupKind, RowBatch,
-    RowFilter, TableLayout,
+    RowFilter, TableLayout, VectorForm,
 };
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, FixedSizeListBuilder, Float32Builder, Int64Array, StringArray,
@@ -134,8 +134,8 @@ impl ComputedVectors for Halved {
         quiver_index::Element::F32
     }
 
-    fn is_sparse(&self) -> bool {
-        false
+    fn form(&self) -> VectorForm {
+        VectorForm::Dense
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<ArrayRef> {

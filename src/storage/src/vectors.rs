@@ -1,6 +1,6 @@
 //! Vectors of rows in memory as slices of the arrays that hold them.
 
-use arrow::array::{Array, ArrayRef, AsArray, Float32Array};
+use arrow::array::{Array, ArrayRef, AsArray, Float32Array, ListArray};
 use arrow::datatypes::{DataType, Float32Type};
 use quiver_base::sparse::SparseRef;
 use quiver_base::{Error, Result};
@@ -55,4 +55,9 @@ pub(crate) fn sparse_vector(stored: &[u8]) -> Result<SparseVector> {
     let read = SparseRef::read(stored)?;
     let (places, values) = read.iter().unzip();
     Ok(SparseVector { dim: read.dim(), places, values })
+}
+
+/// A column that has a list of vectors in each row.
+pub(crate) fn vector_lists(column: &ArrayRef) -> Result<&ListArray> {
+    column.as_list_opt().ok_or_else(|| Error::internal("lists of vectors were expected"))
 }

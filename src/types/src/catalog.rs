@@ -1,12 +1,14 @@
 //! What PostgreSQL's catalogs say of types, functions and operators: which there are, which casts, which may stand for which.
 
 mod coercions;
+mod collations;
 mod fixed;
 mod keywords;
 mod operator_functions;
 mod signatures;
 
 pub use coercions::{ANY, Reach, can_coerce, common};
+pub use collations::Collation;
 pub use fixed::{FixedColumn, FixedTable, PG_CATALOG, fixed};
 pub use keywords::{WORDS, is_reserved};
 pub use operator_functions::{function_behind, operator_function};

@@ -48,6 +48,8 @@ pub fn is_oid(ty: &SqlType) -> bool {
             | SqlType::Regprocedure
             | SqlType::Regoper
             | SqlType::Regoperator
+            | SqlType::Regconfig
+            | SqlType::Regdictionary
     )
 }
 

@@ -13,11 +13,13 @@ mod kinds;
 pub mod nan;
 mod numeric_casts;
 pub mod oids;
+pub mod regexp;
 pub mod vector;
 
 pub use casts::{
     CastContext, CastStyle, Clock, OidLookup, can_cast, cast_array, from_text, to_text as to_text_array,
 };
+pub use decode::jsonpath;
 pub use errors::{from_datafusion, out_of_range, to_datafusion};
 pub use kinds::{
     holds_numerics, is_float, is_integer, is_number, is_oid, is_text, is_unknown_field, is_vector_like,

@@ -6,6 +6,8 @@ use quiver_base::SqlType;
 pub const VECTOR: u32 = 15_001;
 /// `vector[]`.
 pub const VECTOR_ARRAY: u32 = 15_007;
+/// `bm25query` of the extension pg_textsearch. The type of its arrays has the next oid.
+pub const BM25QUERY: u32 = 15_901;
 
 /// Where the types of relations' rows begin: above every oid that is given out, below what a signed number of 32 bits holds.
 const ROW_TYPES: u32 = 1 << 30;
@@ -82,6 +84,12 @@ fn base(ty: &SqlType) -> (u32, u32, i16) {
         SqlType::Vector(_) => (VECTOR, VECTOR_ARRAY, -1),
         SqlType::Halfvec(_) => (15_114, 15_120, -1),
         SqlType::Sparsevec(_) => (15_249, 15_255, -1),
+        SqlType::Tsvector => (3614, 3643, -1),
+        SqlType::Tsquery => (3615, 3645, -1),
+        SqlType::Regconfig => (3734, 3735, 4),
+        SqlType::Regdictionary => (3769, 3770, 4),
+        SqlType::Jsonpath => (4072, 4073, -1),
+        SqlType::Bm25query => (BM25QUERY, BM25QUERY + 1, -1),
         SqlType::Enum(it) => (it.oid, it.oid + 1, 4),
         // An array of arrays is the same type in PostgreSQL.
         SqlType::Array(item) => base(item),
@@ -185,6 +193,12 @@ pub fn type_of_oid(oid: u32) -> Option<SqlType> {
         SqlType::Vector(None),
         SqlType::Halfvec(None),
         SqlType::Sparsevec(None),
+        SqlType::Tsvector,
+        SqlType::Tsquery,
+        SqlType::Regconfig,
+        SqlType::Regdictionary,
+        SqlType::Jsonpath,
+        SqlType::Bm25query,
     ];
     if oid == 0 {
         return None;

@@ -3,6 +3,7 @@
 use quiver_base::{Result, SqlType};
 use quiver_types::encoding::Encoding;
 use quiver_types::oids;
+use std::ops::Range;
 
 /// A message's type and length.
 const HEAD_BYTES: usize = 5;
@@ -67,10 +68,11 @@ fn convert(ty: &SqlType, bytes: &[u8], text: &dyn Fn(&[u8]) -> Result<Vec<u8>>) 
         | SqlType::Bpchar(_)
         | SqlType::Name
         | SqlType::Json
+        | SqlType::Bm25query
         | SqlType::Unknown
         | SqlType::Enum(_) => text(bytes),
         // A version goes before it.
-        SqlType::Jsonb => match bytes.split_first() {
+        SqlType::Jsonb | SqlType::Jsonpath => match bytes.split_first() {
             Some((version, json)) => Ok([&[*version], text(json)?.as_slice()].concat()),
             None => Ok(Vec::new()),
         },
@@ -79,8 +81,40 @@ fn convert(ty: &SqlType, bytes: &[u8], text: &dyn Fn(&[u8]) -> Result<Vec<u8>>) 
             items(12 + 8 * dimensions.min(6), Some(element))
         }
         SqlType::Record(_) => items(4, None),
+        // Each lexeme is followed by the number of its positions, and these.
+        SqlType::Tsvector => lexemes(bytes, text, |entry| {
+            let end = entry.iter().position(|byte| *byte == 0)?;
+            let positions = u16::from_be_bytes(*entry.get(end + 1..)?.first_chunk()?);
+            Some((0..end, end + 3 + 2 * usize::from(positions)))
+        }),
+        // An operand has its kind, weights and prefix mark before its lexeme. A phrase operator has a distance.
+        SqlType::Tsquery => lexemes(bytes, text, |node| match node {
+            [1, _, _, lexeme @ ..] => {
+                lexeme.iter().position(|byte| *byte == 0).map(|end| (3..3 + end, 4 + end))
+            }
+            [2, 4, ..] => Some((0..0, 4)),
+            _ => Some((0..0, 2)),
+        }),
         _ => Ok(bytes.to_vec()),
     }
+}
+
+/// Converts a count and the items that follow it. `layout` returns the place of the lexeme in the first item, and the item's length.
+fn lexemes(
+    bytes: &[u8],
+    text: &dyn Fn(&[u8]) -> Result<Vec<u8>>,
+    layout: impl Fn(&[u8]) -> Option<(Range<usize>, usize)>,
+) -> Result<Vec<u8>> {
+    let (count, mut rest) = bytes.split_at(bytes.len().min(4));
+    let mut out = count.to_vec();
+    while let Some((lexeme, length)) = layout(rest).filter(|(_, length)| *length <= rest.len()) {
+        out.extend_from_slice(&rest[..lexeme.start]);
+        out.extend_from_slice(&text(&rest[lexeme.clone()])?);
+        out.extend_from_slice(&rest[lexeme.end..length]);
+        rest = &rest[length..];
+    }
+    out.extend_from_slice(rest);
+    Ok(out)
 }
 
 /// Converts the names in a RowDescription at the end of `out`, from `start` on.

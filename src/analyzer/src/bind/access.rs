@@ -47,6 +47,11 @@ impl Binder {
         self
     }
 
+    /// The owner of the view that is being analysed, unless the view reads as the current role.
+    pub(super) fn view_owner(&self) -> Option<u32> {
+        self.viewpoint.role
+    }
+
     /// The privileges of the role as which relations are read here.
     fn reader(&self) -> Cow<'_, Access> {
         acting_as(&self.access, self.viewpoint.role)

@@ -5,7 +5,8 @@ use super::access::tables::Locked;
 use super::build::UniqueNames;
 use super::clause::Clause;
 use super::context::Binder;
-use super::names::scope::{Cte, Relation, Scope, Source, Visible};
+use super::names::scope::{Cte, Relation, Scope, Source, Visible, collations_in};
+use super::types::collations::Derivation;
 use super::types::typing::Typing;
 use arrow::datatypes::FieldRef;
 use datafusion::common::{DFSchema, TableReference};
@@ -33,6 +34,8 @@ pub struct Analyzer<'a> {
     pub(super) next_locked: Locked,
     /// What the names stand for, if the condition of a policy is being defined.
     pub(super) resolved_names: Option<Mutex<ResolvedNames>>,
+    /// Whether the text is a definition that the catalog stores already, possibly since a version that checked less.
+    pub(super) is_stored: bool,
 }
 
 /// A query after analysis.
@@ -43,6 +46,25 @@ pub(super) struct AnalyzedQuery {
     pub(super) names: Vec<String>,
     /// By position, the literals and parameters that were left without a type. The plan has a NULL in their place.
     pub(super) untyped: Vec<(usize, Expr)>,
+    /// The collations of the first columns. The others have the default.
+    pub(super) collations: Vec<Derivation>,
+}
+
+impl AnalyzedQuery {
+    /// A query whose columns all have a type, and the default collation.
+    pub(super) fn new(plan: LogicalPlan, names: Vec<String>) -> AnalyzedQuery {
+        AnalyzedQuery { plan, names, untyped: Vec::new(), collations: Vec::new() }
+    }
+
+    pub(super) fn collation_at(&self, at: usize) -> &Derivation {
+        self.collations.get(at).unwrap_or(&Derivation::Default)
+    }
+
+    /// The collations of the columns as a query that reads these rows sees them. The list is empty if all have the default.
+    pub(super) fn outer_collations(&self) -> Vec<Derivation> {
+        let has_any = !self.collations.iter().all(Derivation::is_default);
+        self.collations.iter().filter(|_| has_any).map(Derivation::seen_from_outside).collect()
+    }
 }
 
 /// What becomes of an output column that is a literal or a parameter without a type.
@@ -66,6 +88,7 @@ impl<'a> Analyzer<'a> {
             expects_target: false,
             next_locked: Locked::default(),
             resolved_names: None,
+            is_stored: false,
         }
     }
 
@@ -94,7 +117,7 @@ impl<'a> Analyzer<'a> {
 
     /// An analyser with the columns of a schema in scope, of which one relation is a table under its own name.
     pub fn over_table(binder: &'a Binder, table: &Arc<Table>, schema: &DFSchema) -> Analyzer<'a> {
-        let mut analyzer = Analyzer::over(binder, schema);
+        let mut analyzer = Analyzer::over(binder, schema).with_collations_of(table);
         // The columns of `excluded` need the same privileges as the table's own.
         analyzer.scope.relations.iter_mut().for_each(|relation| relation.used = binder.insert_target());
         if let Some(own) =
@@ -105,9 +128,21 @@ impl<'a> Analyzer<'a> {
         analyzer
     }
 
-    /// The rules of types over the columns of this level.
+    /// Gives the columns in scope the collations that a table's columns of the same names have.
+    pub(super) fn with_collations_of(mut self, table: &Table) -> Analyzer<'a> {
+        for relation in &mut self.scope.relations {
+            relation.collations = collations_in(table, &relation.fields);
+        }
+        self
+    }
+
+    /// The rules of types over the columns of this level, for the operands of the current node.
     pub(super) fn typing(&self) -> Typing<'_> {
-        self.binder.typing(&self.scope)
+        Typing {
+            collation: &self.scope.collation,
+            is_stored: self.is_stored,
+            ..self.binder.typing(&self.scope)
+        }
     }
 
     /// Runs `read` in a new query level within this one.

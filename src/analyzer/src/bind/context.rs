@@ -14,7 +14,7 @@ use quiver_backends::SessionInfo;
 use quiver_backends::functions::{FunctionContext, FunctionSet};
 use quiver_base::{Error, Result, SqlType, TableId};
 use quiver_catalog::{CatalogContext, CatalogNames};
-use quiver_cluster::{Access, Cluster, Database, ReadView, Table, View};
+use quiver_cluster::{Access, Cluster, Database, ReadView, Table, TextSearchCopy, View};
 use quiver_exec::{CollectionTable, Engine, GeneratedRows, Methods, QueryContext, RuleSet, SearchSettings};
 use quiver_parser::Extensions;
 use quiver_settings::Settings;
@@ -75,6 +75,8 @@ pub struct Binder {
     /// The privileges of the current role.
     pub(super) access: Arc<Access>,
     pub(super) viewpoint: Viewpoint,
+    /// How many calls of functions that run a query enclose this statement.
+    pub(super) nesting: u8,
 }
 
 impl Binder {
@@ -135,12 +137,21 @@ impl Binder {
         }
     }
 
-    /// A binder of nobody's statement, over no rows: for what the catalog keeps as text.
-    pub fn of_server(cluster: &Arc<Cluster>, engine: &Arc<Engine>) -> Result<Binder> {
+    /// A binder of nobody's statement, over no rows: for what the catalog keeps as text. It has the given text search objects, and
+    /// all extensions, because the text was checked against those of its own database.
+    pub fn of_server(
+        cluster: &Arc<Cluster>,
+        engine: &Arc<Engine>,
+        text_search: &TextSearchCopy,
+    ) -> Result<Binder> {
         let catalog = cluster.catalog();
         let database = catalog.databases.values().next().cloned();
         let database = database.ok_or_else(|| Error::internal("there is no database"))?;
-        let settings = Settings::new("postgres");
+        let mut database = database.with_text_search(text_search);
+        for extension in &quiver_catalog::EXTENSIONS {
+            database.extensions.entry(extension.name.to_owned()).or_insert(quiver_cluster::PUBLIC_SCHEMA);
+        }
+        let (database, settings) = (Arc::new(database), Settings::new("postgres"));
         let system = Arc::new(CatalogContext {
             cluster: cluster.clone(),
             catalog,
@@ -180,6 +191,7 @@ impl Binder {
         Binder {
             access: Arc::new(Access::new(system.catalog.clone(), system.database.clone(), role)),
             viewpoint: Viewpoint::default(),
+            nesting: 0,
             engine: engine.clone(),
             state,
             database: system.database.clone(),
@@ -207,6 +219,22 @@ impl Binder {
             keeps_untyped_columns: false,
             ..self.clone()
         }
+    }
+
+    /// This binder with the names of another version of its database, also in literals such as `'name'::regconfig`.
+    pub(super) fn with_database(self, database: Arc<Database>) -> Binder {
+        let system =
+            Arc::new(CatalogContext { database: database.clone(), ..CatalogContext::clone(&self.system) });
+        let names = Arc::new(CatalogNames { system: system.clone(), is_used: Arc::default() });
+        let style = Arc::new(CastStyle { oids: Some(names), ..CastStyle::clone(&self.style) });
+        Binder { database, system, style, ..self }
+    }
+
+    /// A binder over the same snapshot for a query that a function runs. It acts as the current role, also if a view calls the function.
+    pub(super) fn for_inner_query(&self) -> Binder {
+        let state = SessionState::clone(&self.state);
+        let binder = Binder::over(self.system.clone(), &self.engine, state, self.style.clone(), &[]);
+        Binder { nesting: self.nesting + 1, ..binder }
     }
 
     pub(super) fn settings(&self) -> &Settings {

@@ -3,7 +3,9 @@
 pub(super) mod aggregates;
 pub(super) mod calls;
 mod casts;
+mod collate;
 mod conditions;
+mod fusion;
 pub(super) mod literals;
 pub(super) mod rows;
 pub(super) mod set_returning;
@@ -16,6 +18,7 @@ use super::build::{boxed, call};
 use super::clause::Clause;
 use super::operators::binary::binary;
 use super::operators::{records, unary};
+use super::types::collations::Derivation;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, Operator, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, CastKind, UnaryOperator};
@@ -25,13 +28,30 @@ use quiver_parser::at_end_of;
 impl Analyzer<'_> {
     /// Analyses an expression that stands in a clause.
     pub fn expression(&mut self, expr: &ast::Expr, clause: Clause) -> Result<Expr> {
-        self.in_clause(clause, |this| this.expr(expr))
+        Ok(self.collated_expression(expr, clause)?.0)
+    }
+
+    /// Analyses an expression that stands in a clause, and derives its collation.
+    pub(super) fn collated_expression(
+        &mut self,
+        expr: &ast::Expr,
+        clause: Clause,
+    ) -> Result<(Expr, Derivation)> {
+        self.in_clause(clause, |this| this.collated(expr))
+    }
+
+    /// Analyses an operand whose collation does not meet those of the others.
+    pub(super) fn collated(&mut self, expr: &ast::Expr) -> Result<(Expr, Derivation)> {
+        self.with_collation(|this| this.expr(expr))
     }
 
     /// Analyses an expression of the clause that is being read.
     pub(super) fn expr(&mut self, expr: &ast::Expr) -> Result<Expr> {
         check_interrupts()?;
-        self.node(expr).map_err(|error| literals::placed(error, expr))
+        let siblings = std::mem::take(&mut self.scope.collation);
+        let value = self.node(expr);
+        self.pass_collation(siblings, &value)?;
+        value.map_err(|error| literals::placed(error, expr))
     }
 
     pub(super) fn exprs<'e>(&mut self, exprs: impl IntoIterator<Item = &'e ast::Expr>) -> Result<Vec<Expr>> {
@@ -44,8 +64,8 @@ impl Analyzer<'_> {
             Ast::Identifier(ident) if calls::is_function_word(ident) => {
                 self.typing().call(&ident.value.to_ascii_lowercase(), Vec::new())
             }
-            Ast::Identifier(ident) => self.column(std::slice::from_ref(ident)),
-            Ast::CompoundIdentifier(path) => self.column(path),
+            Ast::Identifier(ident) => self.collated_column(std::slice::from_ref(ident)),
+            Ast::CompoundIdentifier(path) => self.collated_column(path),
             Ast::QualifiedWildcard(name, _) => self.row_named(name),
             Ast::CompoundFieldAccess { root, access_chain } => self.accessed(root, access_chain),
             Ast::Value(value) => self.literal(&value.value),
@@ -59,8 +79,8 @@ impl Analyzer<'_> {
                 format: None,
             } => self.cast(expr, data_type),
             Ast::Cast { kind: CastKind::TryCast, expr, data_type, .. } => self.try_cast(expr, data_type),
-            // There is one collation.
-            Ast::Nested(inner) | Ast::Collate { expr: inner, .. } => self.expr(inner),
+            Ast::Nested(inner) => self.expr(inner),
+            Ast::Collate { expr, collation } => self.collate(expr, collation),
             Ast::Array(array) => self.array(&array.elem, None),
             Ast::Tuple(items) => self.row(items.iter()),
             Ast::UnaryOp { op, expr } => self.unary(*op, expr),
@@ -92,7 +112,10 @@ impl Analyzer<'_> {
             Ast::Subquery(query) => self.scalar_subquery(query),
             Ast::Exists { subquery, negated } => self.exists(subquery, *negated),
             Ast::InSubquery { expr, subquery, negated } => self.in_subquery(expr, subquery, *negated),
-            Ast::Function(function) => self.function(function),
+            Ast::Function(function) => match rows::items(expr) {
+                Some(items) => self.row(items),
+                None => self.function(function),
+            },
             Ast::Extract { field, expr, .. } => self.extract(field, expr),
             other => self.special_form(other),
         }
@@ -113,6 +136,7 @@ impl Analyzer<'_> {
             UnaryOperator::Minus => unary::negative(operand, &typing),
             UnaryOperator::Plus => unary::positive(operand, &typing),
             UnaryOperator::BitwiseNot => unary::bit_not(operand, &typing),
+            UnaryOperator::PGPrefixFactorial => unary::query_not(operand, &typing),
             UnaryOperator::PGAbs => typing.call("abs", vec![operand]),
             UnaryOperator::PGSquareRoot => typing.call("sqrt", vec![typing.cast(operand, &SqlType::Float8)?]),
             UnaryOperator::PGCubeRoot => typing.call("cbrt", vec![operand]),
@@ -124,9 +148,23 @@ impl Analyzer<'_> {
         match op {
             BinaryOperator::And => Ok(self.boolean(left, "AND")?.and(self.boolean(right, "AND")?)),
             BinaryOperator::Or => Ok(self.boolean(left, "OR")?.or(self.boolean(right, "OR")?)),
+            // These clauses are evaluated on new rows, without the statistics of a query.
+            BinaryOperator::Custom(symbol)
+                if symbol == "<@>"
+                    && matches!(
+                        self.scope.clause,
+                        Clause::Check | Clause::Default | Clause::Generation | Clause::Policy
+                    ) =>
+            {
+                Err(Error::unsupported(format!("the operator <@> in {}", self.scope.clause.name())))
+            }
             _ if rows::items(left).is_some() => self.row_operator(left, op, right),
             _ => {
                 let operands = (self.expr(left)?, self.expr(right)?);
+                // `~<~` and its relatives compare bytes under any collation.
+                if !self.scope.collation.is_default() && op.to_string().contains('~') {
+                    self.scope.collation = Derivation::Default;
+                }
                 // The tree has no place for an operator: it is the next one behind its left operand.
                 binary(op, operands.0, operands.1, &self.typing()).map_err(|error| match error.state() {
                     SqlState::UNDEFINED_FUNCTION | SqlState::AMBIGUOUS_FUNCTION => at_end_of(error, left),

@@ -1,8 +1,12 @@
 //! Functions, aggregates and window functions: which one a call means, given the types of its arguments.
 
 pub(super) mod aggregates;
+pub(super) mod bm25;
 mod call;
+pub(super) mod maxsim;
 pub(super) mod nesting;
 pub(super) mod resolve;
+pub(super) mod text_search;
+pub(super) mod trigram;
 pub(super) mod vectors;
 pub(super) mod windows;

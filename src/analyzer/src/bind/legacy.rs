@@ -60,7 +60,8 @@ impl Analyzer<'_> {
                 self.binder.params.defer(&parameter.id);
             }
         }
-        Ok(AnalyzedQuery { plan: rows.typed_as(&[], self.binder)?, names, untyped })
+        let collations = std::mem::take(&mut rows.collations);
+        Ok(AnalyzedQuery { plan: rows.typed_as(&[], self.binder)?, names, untyped, collations })
     }
 
     /// The condition of QUALIFY, which may call window functions and name output columns.
@@ -134,12 +135,14 @@ fn with_columns(arm: AnalyzedQuery, names: &[String]) -> Result<AnalyzedQuery> {
         return Err(quiver_base::Error::new(SqlState::DUPLICATE_COLUMN, message));
     }
     let (mut outputs, mut untyped, mut taken) = (Vec::new(), Vec::new(), UniqueNames::beside(&arm.plan));
+    let mut collations = Vec::new();
     for (at, name) in names.iter().enumerate() {
         let own = arm.names.iter().position(|own| own == name);
+        collations.push(own.map(|own| arm.collation_at(own).clone()).unwrap_or_default());
         untyped.extend(own.map_or(Some(null()), |own| arm.untyped_at(own).cloned()).map(|value| (at, value)));
         outputs.push(own.map_or_else(|| null().alias(taken.claim(name)), |own| column(&arm.plan, own)));
     }
-    Ok(AnalyzedQuery { plan: project(arm.plan, outputs)?, names: names.to_vec(), untyped })
+    Ok(AnalyzedQuery { plan: project(arm.plan, outputs)?, names: names.to_vec(), untyped, collations })
 }
 
 /// The arguments of one of DataFusion's own functions that would compare numerics by their bytes, or take a NaN for a number.

@@ -16,6 +16,8 @@ pub struct Reads {
     linked: Mutex<Vec<(TableId, Option<Arc<Table>>)>>,
     /// A system relation was read, or something that may look for whatever it likes.
     pub(super) is_all: Arc<AtomicBool>,
+    /// A function of the plan holds the snapshot of the statement, so the plan serves only one execution.
+    has_snapshot: AtomicBool,
     /// The privileges that the statement needs, and the policies that apply to it.
     pub requirements: Requirements,
 }
@@ -60,6 +62,15 @@ impl Reads {
         self.linked.lock().extend(linked.map(|id| (id, database.tables.get(&id).cloned())));
     }
 
+    pub(super) fn note_snapshot(&self) {
+        self.has_snapshot.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the statement must be analysed again for each execution, because its plan holds a snapshot.
+    pub fn has_snapshot(&self) -> bool {
+        self.has_snapshot.load(Ordering::Relaxed)
+    }
+
     pub(super) fn note_all(&self) {
         self.is_all.store(true, Ordering::Relaxed);
     }
@@ -74,6 +85,7 @@ impl Reads {
             && now.schemas.ptr_eq(&before.schemas)
             && now.types.ptr_eq(&before.types)
             && now.domains.ptr_eq(&before.domains)
+            && now.text_search.ptr_eq(&before.text_search)
             && now.extensions.ptr_eq(&before.extensions)
             && self.linked.lock().iter().all(|(id, linked)| is_same(id, linked))
             && self.names.lock().iter().all(|(name, path, relation)| {

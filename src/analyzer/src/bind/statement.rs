@@ -19,6 +19,7 @@ use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_cluster::Table;
 use quiver_functions::Properties;
 use quiver_parser::first_parameter;
 use quiver_types::{CastContext, from_datafusion, literal_type, to_datafusion, without_modifier};
@@ -58,20 +59,43 @@ impl Binder {
         let untyped = if columns.is_empty() { Untyped::AsText } else { Untyped::Kept };
         let mut rows = Analyzer::new(self).query(query, untyped)?;
         let names = std::mem::take(&mut rows.names);
+        let mut collations = rows.outer_collations().into_iter();
         let plan = rows.stored_in(columns, self)?;
-        let fields = plan
-            .schema()
-            .fields()
-            .iter()
-            .zip(&names)
-            .map(|(field, name)| shown_type(field).field(name, true));
+        let fields = plan.schema().fields().iter().zip(&names).map(|(field, name)| {
+            collations.next().unwrap_or_default().mark(shown_type(field).field(name, true))
+        });
         let schema = modifiers::marked(Arc::new(Schema::new(fields.collect::<Vec<_>>())), &plan);
         Ok(BoundQuery { plan, schema })
     }
 
-    /// Analyses an expression that stands alone, over the columns of a schema.
+    /// Analyses an expression that stands alone, over the columns of a schema. That of a default or an index is taken to be stored already.
     pub fn expression(&self, expr: &ast::Expr, schema: &DFSchema, clause: Clause) -> Result<Expr> {
-        Analyzer::over(self, schema).expression(expr, clause)
+        let is_stored = clause != Clause::Values;
+        Analyzer { is_stored, ..Analyzer::over(self, schema) }.expression(expr, clause)
+    }
+
+    /// Analyses an expression of a statement over a row of a table, whose columns are in `schema`.
+    pub fn row_expression(
+        &self,
+        expr: &ast::Expr,
+        table: &Table,
+        schema: &DFSchema,
+        clause: Clause,
+    ) -> Result<Expr> {
+        Analyzer::over(self, schema).with_collations_of(table).expression(expr, clause)
+    }
+
+    /// As [`Binder::row_expression`], for an expression that the catalog stores.
+    pub fn stored_row_expression(
+        &self,
+        expr: &ast::Expr,
+        table: &Table,
+        schema: &DFSchema,
+        clause: Clause,
+    ) -> Result<Expr> {
+        Analyzer { is_stored: true, ..Analyzer::over(self, schema) }
+            .with_collations_of(table)
+            .expression(expr, clause)
     }
 
     /// A typed expression cast to the type of the column it is stored in; 42804 if PostgreSQL would not do that unasked.
@@ -190,7 +214,7 @@ impl Binder {
     }
 
     /// All rows of a table, its live columns in order.
-    pub fn scan(&self, table: &Arc<quiver_cluster::Table>) -> Result<LogicalPlan> {
+    pub fn scan(&self, table: &Arc<Table>) -> Result<LogicalPlan> {
         let provider = quiver_exec::CollectionTable::new(table.clone(), false);
         let source = datafusion::datasource::provider_as_source(provider);
         LogicalPlanBuilder::scan(table.name.replace('"', ""), source, None)
@@ -199,7 +223,7 @@ impl Binder {
     }
 
     /// All rows of a table with where each is stored, in two columns at the end.
-    pub fn scan_with_places(&self, table: &Arc<quiver_cluster::Table>) -> Result<LogicalPlan> {
+    pub fn scan_with_places(&self, table: &Arc<Table>) -> Result<LogicalPlan> {
         let provider = quiver_exec::CollectionTable::new(table.clone(), true);
         let source = datafusion::datasource::provider_as_source(provider);
         LogicalPlanBuilder::scan("rows", source, None)

@@ -1,6 +1,6 @@
 //! pg_advisory_lock and its kin: the arguments become a key, the session's locks do the rest.
 
-use super::session::{Cancel, FunctionContext, constant, off_the_runtime};
+use super::session::{Cancel, FunctionContext, constant};
 use arrow::array::{Array, ArrayRef, BooleanArray, Int32Array, ListBuilder, StringArray};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -64,7 +64,7 @@ fn keys(context: &FunctionContext, args: &Args<'_>, name: &str) -> Result<Vec<Op
 fn wait_for<T>(cancel: &Cancel, wait: impl Future<Output = Result<T>>) -> Result<T> {
     let handle = tokio::runtime::Handle::try_current()
         .map_err(|_| Error::internal("an advisory lock outside of the server's threads"))?;
-    off_the_runtime(|| {
+    quiver_exec::off_the_runtime(|| {
         handle.block_on(async {
             tokio::select! {
                 biased;

@@ -1,6 +1,6 @@
 //! nextval, currval, lastval and setval.
 
-use super::session::{FunctionContext, off_the_runtime};
+use super::session::FunctionContext;
 use arrow::array::{Array, ArrayRef, Int64Array, Int64Builder};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
@@ -94,7 +94,7 @@ fn split(text: &str) -> Vec<String> {
 /// Waits for a future from code that is not async.
 pub fn wait<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     match tokio::runtime::Handle::try_current() {
-        Ok(handle) => off_the_runtime(|| handle.block_on(future)),
+        Ok(handle) => quiver_exec::off_the_runtime(|| handle.block_on(future)),
         Err(_) => Err(Error::internal("a function outside of the server's threads")),
     }
 }

@@ -266,7 +266,7 @@ fn sleep(context: &Arc<FunctionContext>) -> Function {
             })
             .unwrap_or(Duration::from_secs(86_400));
             let start = Instant::now();
-            off_the_runtime(|| -> Result<()> {
+            quiver_exec::off_the_runtime(|| -> Result<()> {
                 while start.elapsed() < total {
                     cancel.check()?;
                     std::thread::sleep((total - start.elapsed().min(total)).min(CANCEL_STEP));
@@ -276,12 +276,4 @@ fn sleep(context: &Arc<FunctionContext>) -> Function {
         }
         Ok(constant(args, ""))
     })
-}
-
-/// Runs something that blocks without holding up the runtime's other tasks.
-pub(super) fn off_the_runtime<T>(work: impl FnOnce() -> T) -> T {
-    match tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor()) {
-        Ok(tokio::runtime::RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
-        _ => work(),
-    }
 }

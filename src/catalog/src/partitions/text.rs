@@ -4,9 +4,10 @@ use crate::context::CatalogContext;
 use crate::deparse::{column_name, index_key_text, key_name};
 use crate::names::quote_ident;
 use arrow::array::{ArrayRef, StringArray};
-use quiver_base::SqlType;
-use quiver_cluster::{BoundValue, PartitionBound, PartitionStrategy, RangeEdge, Table};
-use quiver_types::{CastContext, CastStyle, cast_array, to_text_array};
+use quiver_base::{ColumnId, SqlType};
+use quiver_cluster::{BoundValue, KeyColumn, PartitionBound, PartitionStrategy, RangeEdge, Table};
+use quiver_types::catalog::Collation;
+use quiver_types::{CastContext, CastStyle, cast_array, is_text, to_text_array};
 use std::sync::Arc;
 
 /// The keys of a partitioned table as error messages name them.
@@ -21,7 +22,19 @@ pub(super) fn key_definition(table: &Table) -> Option<String> {
         PartitionStrategy::List => "LIST",
         PartitionStrategy::Hash => "HASH",
     };
-    let keys: Vec<String> = table.partition_keys().iter().map(|key| key_name(table, key, false)).collect();
+    // Ranges go by bytes, so a key over a column that is ordered by a language was declared with such a collation.
+    let has_language = |id: &ColumnId| {
+        let collation =
+            table.columns.iter().find(|column| column.id == *id).and_then(|it| it.collation.as_deref());
+        collation.and_then(Collation::named).is_some_and(|it| it.language_tag().is_some())
+    };
+    let shown = |(key, ty): (&KeyColumn, SqlType)| {
+        let read = key.expression.as_ref().map_or(std::slice::from_ref(&key.column), |text| &text.columns);
+        let is_collated = strategy == "RANGE" && is_text(&ty) && read.iter().any(has_language);
+        key_name(table, key, false) + if is_collated { " COLLATE \"C\"" } else { "" }
+    };
+    let keys: Vec<String> =
+        table.partition_keys().iter().zip(table.partition_key_types()).map(shown).collect();
     Some(format!("{strategy} ({})", keys.join(", ")))
 }
 

@@ -64,6 +64,11 @@ pub(crate) fn pg_shdepend(context: &CatalogContext, rows: &mut Rows<'_>) {
             };
             all.extend(acl.roles().filter(|role| Some(*role) != owner).map(|role| (address, role, "a")));
         }
+        for object in database.text_search.iter() {
+            let address =
+                Address { database: database.id.0, class: object.kind().class(), oid: object.oid, column: 0 };
+            all.insert((address, object.owner, "o"));
+        }
         for policy in database.tables.values().flat_map(|table| &table.row_security.policies) {
             let address = Address { database: database.id.0, class: PG_POLICY, oid: policy.id, column: 0 };
             all.extend(policy.roles.iter().map(|role| (address, *role, "r")));

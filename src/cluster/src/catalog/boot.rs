@@ -1,6 +1,8 @@
 //! What exists in a cluster that was just made, and in a database that was just created.
 
-use super::{Catalog, CatalogEdit, Database, FIRST_USER_OID, Keys, PredefinedRole, Role, Schema};
+use super::{
+    Catalog, CatalogEdit, Database, FIRST_USER_OID, Keys, PredefinedRole, Role, Schema, TextSearchObjects,
+};
 use imbl::OrdMap;
 use quiver_base::{DatabaseId, GroupId, INFORMATION_SCHEMA};
 use std::sync::Arc;
@@ -40,6 +42,7 @@ impl Database {
             views: OrdMap::new(),
             types: OrdMap::new(),
             domains: OrdMap::new(),
+            text_search: TextSearchObjects::default(),
             extensions: OrdMap::unit("vector".to_owned(), PUBLIC_SCHEMA),
             comments: OrdMap::new(),
             acls: OrdMap::new(),

@@ -24,6 +24,9 @@ pub struct Domain {
     pub default: Option<String>,
     /// CHECK.
     pub checks: Vec<DomainCheck>,
+    /// COLLATE: a name in pg_collation other than `default`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub collation: Option<String>,
 }
 
 /// A condition of a domain.

@@ -104,6 +104,12 @@ impl Catalog {
             CatalogEdit::DropDomain(database, id) => self.change(*database, |database| {
                 database.domains.remove(id);
             }),
+            CatalogEdit::PutTextSearch(database, object) => self.change(*database, |database| {
+                database.text_search.0.insert(object.oid, object.clone());
+            }),
+            CatalogEdit::DropTextSearch(database, id) => self.change(*database, |database| {
+                database.text_search.0.remove(id);
+            }),
             CatalogEdit::PutExtension(database, name, schema) => self.change(*database, |database| {
                 database.extensions.insert(name.clone(), *schema);
             }),

@@ -121,6 +121,15 @@ impl Database {
         names.into_iter().map(|name| (name.as_str().into(), oid)).collect()
     }
 
+    /// Puts a schema in place of the one that has its name. The objects of the old one stay behind, so this is not for a stored catalog.
+    pub(super) fn replace_schema(&mut self, schema: &Schema) {
+        if let Some(old) = self.schema_named(&schema.name).map(|it| it.id) {
+            self.schemas.remove(&old);
+        }
+        self.schemas.insert(schema.id, Arc::new(schema.clone()));
+        self.keys.0.insert((name_key(0, &schema.name), schema.id));
+    }
+
     pub(super) fn partition_trees(&self) -> &PartitionTrees {
         &self.keys.2
     }

@@ -20,6 +20,8 @@ pub(crate) enum CatalogObject {
     Type(DatabaseId, u32),
     /// A stored ACL.
     Acl(DatabaseId, Securable),
+    /// All text search objects of a database. They change together, because an index may take its configuration from a column.
+    TextSearch(DatabaseId),
 }
 
 /// An object, and the version that somebody knew; `None`: there was none.
@@ -33,6 +35,7 @@ impl CatalogObject {
             CatalogObject::Schema(database, _)
             | CatalogObject::Relation(database, _)
             | CatalogObject::Extensions(database)
+            | CatalogObject::TextSearch(database)
             | CatalogObject::Acl(database, _)
             | CatalogObject::Type(database, _) => Some(database),
         }
@@ -48,6 +51,7 @@ impl std::fmt::Display for CatalogObject {
             CatalogObject::Schema(_, id) => (*id, 2615),
             CatalogObject::Relation(_, id) => (id.0, 1259),
             CatalogObject::Extensions(_) => (0, 3079),
+            CatalogObject::TextSearch(_) => (0, 3602),
             CatalogObject::Type(_, id) => (*id, 1247),
             CatalogObject::Acl(database, securable) => match securable {
                 Securable::Database => (database.0, 1262),
@@ -91,6 +95,9 @@ impl CatalogEdit {
             CatalogEdit::DropType(database, id) | CatalogEdit::DropDomain(database, id) => {
                 CatalogObject::Type(*database, *id)
             }
+            CatalogEdit::PutTextSearch(database, _) | CatalogEdit::DropTextSearch(database, _) => {
+                CatalogObject::TextSearch(*database)
+            }
             CatalogEdit::PutAcl(database, securable, _) => CatalogObject::Acl(*database, *securable),
             CatalogEdit::PutComment(..) | CatalogEdit::RaiseCounters { .. } => return None,
         })
@@ -110,7 +117,7 @@ impl Catalog {
                     || database.sequences.contains_key(&id)
                     || database.views.contains_key(&id)
             }
-            (CatalogObject::Extensions(_), Some(_)) => true,
+            (CatalogObject::Extensions(_) | CatalogObject::TextSearch(_), Some(_)) => true,
             (CatalogObject::Type(_, id), Some(database)) => {
                 database.types.contains_key(&id) || database.domains.contains_key(&id)
             }

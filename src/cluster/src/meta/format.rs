@@ -28,6 +28,8 @@ pub(crate) enum Version {
     Fifth,
     /// Privileges, row security, partitions and expiry.
     Sixth,
+    /// Text search: its types, objects, extensions and indexes. JSON paths.
+    Seventh,
 }
 
 impl Version {
@@ -56,6 +58,11 @@ impl<T: Stored> Stored for Arc<T> {
 
 fn newest<'a, T: Stored + 'a>(values: impl IntoIterator<Item = &'a T>) -> Version {
     values.into_iter().map(T::format).max().unwrap_or(Version::First)
+}
+
+/// Older nodes would list an extension as installed without having its functions.
+fn of_extension(name: &str) -> Version {
+    Version::Seventh.when(!matches!(name, "vector" | "plpgsql" | "pg_stat_statements"))
 }
 
 impl Stored for State {
@@ -93,6 +100,9 @@ impl Stored for CatalogEdit {
             CatalogEdit::PutDomain(_, domain) => domain.format(),
             CatalogEdit::DropType(_, _) | CatalogEdit::DropDomain(_, _) => Version::Second,
             CatalogEdit::PutAcl(_, _, _) => Version::Sixth,
+            CatalogEdit::PutTextSearch(_, object) => object.format(),
+            CatalogEdit::DropTextSearch(_, _) => Version::Seventh,
+            CatalogEdit::PutExtension(_, name, _) => of_extension(name),
             CatalogEdit::DropDatabase(_)
             | CatalogEdit::DropRole(_)
             | CatalogEdit::DropSchema(_, _)
@@ -100,7 +110,6 @@ impl Stored for CatalogEdit {
             | CatalogEdit::DropSequence(_, _)
             | CatalogEdit::RestartSequence(_, _, _)
             | CatalogEdit::DropView(_, _)
-            | CatalogEdit::PutExtension(_, _, _)
             | CatalogEdit::DropExtension(_, _)
             | CatalogEdit::PutComment(_, _, _)
             | CatalogEdit::RaiseCounters { next_oid: _, next_shard: _ } => Version::First,
@@ -135,6 +144,7 @@ impl Stored for CatalogObject {
             | CatalogObject::Extensions(_) => Version::First,
             CatalogObject::Type(_, _) => Version::Second,
             CatalogObject::Acl(_, _) => Version::Sixth,
+            CatalogObject::TextSearch(_) => Version::Seventh,
         }
     }
 }
@@ -193,7 +203,8 @@ impl Stored for Database {
             views,
             types,
             domains,
-            extensions: _,
+            text_search,
+            extensions,
             comments: _,
             acls,
             open_access,
@@ -208,6 +219,8 @@ impl Stored for Database {
             .max(newest(views.values()))
             .max(newest(types.values()))
             .max(newest(domains.values()))
+            .max(newest(text_search.iter()))
+            .max(extensions.keys().map(|name| of_extension(name)).max().unwrap_or(Version::First))
     }
 }
 
@@ -262,8 +275,10 @@ impl Stored for Column {
             dropped: _,
             generated,
             domain,
+            collation,
         } = self;
         let own = Version::Second.when(generated.is_some() || domain.is_some());
+        let own = own.max(Version::Seventh.when(collation.is_some()));
         own.max(ty.format()).max(newest(default)).max(newest(identity))
     }
 }
@@ -339,7 +354,12 @@ impl Stored for Index {
         let is_computed = predicate.is_some() || columns.iter().any(|key| key.expression.is_some());
         let own =
             Version::Second.when(*nulls_equal || !include.is_empty() || (is_computed && !self.is_vector()));
-        own.max(method.format()).max(newest(columns)).max(newest(predicate))
+        let is_new_gin = *method == IndexMethod::Gin
+            && (columns.len() > 1 || columns.iter().any(|key| key.class.as_deref() == Some("gin_trgm_ops")));
+        own.max(Version::Seventh.when(is_new_gin))
+            .max(method.format())
+            .max(newest(columns))
+            .max(newest(predicate))
     }
 }
 
@@ -347,6 +367,7 @@ impl Stored for IndexMethod {
     fn format(&self) -> Version {
         match self {
             IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Gin => Version::First,
+            IndexMethod::Bm25(_) | IndexMethod::Gist => Version::Seventh,
             IndexMethod::Vector {
                 metric: Metric::L2 | Metric::InnerProduct | Metric::Cosine | Metric::L1 | Metric::Jaccard,
                 kind,
@@ -371,15 +392,16 @@ impl Stored for VectorIndexKind {
 
 impl Stored for KeyColumn {
     fn format(&self) -> Version {
-        let KeyColumn { column: _, descending: _, nulls_first: _, expression, class: _ } = self;
-        newest(expression)
+        let KeyColumn { column: _, descending: _, nulls_first: _, expression, class } = self;
+        let is_maxsim = class.as_ref().is_some_and(|class| class.ends_with("_maxsim_ops"));
+        newest(expression).max(Version::Seventh.when(is_maxsim))
     }
 }
 
 impl Stored for IndexText {
     fn format(&self) -> Version {
-        let IndexText { sql: _, ty, columns: _ } = self;
-        ty.format()
+        let IndexText { sql: _, ty, columns: _, text_search } = self;
+        ty.format().max(Version::Seventh.when(text_search.is_some()))
     }
 }
 
@@ -456,8 +478,9 @@ impl Stored for EnumLabel {
 
 impl Stored for Domain {
     fn format(&self) -> Version {
-        let Domain { oid: _, schema: _, name: _, owner: _, base, not_null: _, default: _, checks } = self;
-        Version::Second.max(base.format()).max(newest(checks))
+        let Domain { oid: _, schema: _, name: _, owner: _, base, not_null: _, default: _, checks, collation } =
+            self;
+        Version::Second.max(Version::Seventh.when(collation.is_some())).max(base.format()).max(newest(checks))
     }
 }
 
@@ -468,12 +491,26 @@ impl Stored for DomainCheck {
     }
 }
 
+impl Stored for crate::TextSearchObject {
+    fn format(&self) -> Version {
+        let crate::TextSearchObject { oid: _, schema: _, name: _, owner: _, extension: _, definition: _ } =
+            self;
+        Version::Seventh
+    }
+}
+
 impl Stored for SqlType {
     fn format(&self) -> Version {
         match self {
             SqlType::Array(item) => item.format(),
             SqlType::Enum(ty) => ty.format(),
             SqlType::Numeric(modifier) => Version::Fifth.when(modifier.is_some() && self.fixed().is_none()),
+            SqlType::Tsvector
+            | SqlType::Tsquery
+            | SqlType::Regconfig
+            | SqlType::Regdictionary
+            | SqlType::Jsonpath
+            | SqlType::Bm25query => Version::Seventh,
             SqlType::Bool
             | SqlType::Int2
             | SqlType::Int4
@@ -544,5 +581,11 @@ mod tests {
         assert_eq!(state.format(), Version::Second);
         state.backup_places = Arc::new(vec!["file:///backups".to_owned()]);
         assert_eq!(state.format(), Version::Fourth);
+
+        let extension = |name: &str| [CatalogEdit::PutExtension(database.id, name.to_owned(), 2_200)];
+        assert_eq!(Version::of_edits(&extension("pg_stat_statements")), Version::First);
+        state.catalog = Arc::new(state.catalog.with_edits(&extension("pg_trgm")));
+        assert_eq!(state.format(), Version::Seventh);
+        assert_eq!(SqlType::Array(Box::new(SqlType::Tsvector)).format(), Version::Seventh);
     }
 }

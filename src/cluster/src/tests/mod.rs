@@ -105,6 +105,7 @@ pub(crate) async fn create(txn: &mut Txn, name: &str, shards: usize) -> Arc<Tabl
         dropped: false,
         generated: None,
         domain: None,
+        collation: None,
     };
     let (table, index) = (TableId(txn.new_oid()), IndexId(txn.new_oid()));
     let key = KeyColumn::ascending;

@@ -3,7 +3,7 @@
 
 use crate::catalog::CatalogObject;
 use crate::locks::Resource;
-use crate::{Catalog, CatalogEdit, Database, Securable, enum_within};
+use crate::{Catalog, CatalogEdit, Database, Securable, enum_within, may_name_text_search};
 use quiver_base::{DatabaseId, IndexId, TableId};
 use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64;
@@ -49,6 +49,7 @@ impl EditLocks {
             needs.extend(new.needs.difference(&old.needs).copied());
         }
         for edit in edits {
+            needs.extend(text_search_of(edit));
             match edit {
                 // It was bound to the columns that they have.
                 CatalogEdit::PutView(database, view) => {
@@ -86,9 +87,23 @@ fn itself(object: CatalogObject) -> Resource {
     }
 }
 
-/// Whoever refers to a relation counts on its columns and bounds, too.
+/// The text search objects of a database, if the object that an edit puts may depend on them.
+fn text_search_of(edit: &CatalogEdit) -> Option<CatalogObject> {
+    let (database, may_use) = match edit {
+        CatalogEdit::PutTable(database, table) => (database, table.may_use_text_search()),
+        CatalogEdit::PutView(database, view) => (database, may_name_text_search(&view.sql)),
+        CatalogEdit::PutDomain(database, domain) => {
+            (database, domain.texts().any(|sql| may_name_text_search(sql)))
+        }
+        _ => return None,
+    };
+    may_use.then_some(CatalogObject::TextSearch(*database))
+}
+
+/// Whoever refers to a relation counts on its columns and bounds, too. Likewise, the names and definitions of text search objects count.
 fn existence(object: CatalogObject) -> Resource {
     match object {
+        CatalogObject::TextSearch(_) => itself(object),
         CatalogObject::Relation(database, id) => Resource::Table(database, id),
         other => Resource::Existence(other),
     }
@@ -162,6 +177,12 @@ impl Claims {
                 if let Securable::Defaults { role, schema, .. } = securable {
                     claims.needs_role(role);
                     claims.needs.insert(CatalogObject::Schema(database, schema));
+                }
+            }
+            CatalogObject::TextSearch(database) => {
+                for object in catalog.databases.get(&database).iter().flat_map(|it| it.text_search.iter()) {
+                    claims.needs.insert(CatalogObject::Schema(database, object.schema));
+                    claims.needs_role(object.owner);
                 }
             }
             CatalogObject::Extensions(_) => {}

@@ -4,7 +4,8 @@ use crate::{Column, Table};
 use quiver_base::{Error, IndexId, Result, SqlState, bounded_field};
 use quiver_index::VectorIndexKind;
 use quiver_storage::{
-    Blob, JobInputs, ObjectRef, Publish, RemoteAnswer, RemoteQuery, ScanSegment, SegmentRequest,
+    Blob, JobInputs, ObjectRef, Publish, RemoteAnswer, RemoteQuery, RemoteTextQuery, ScanSegment,
+    SegmentRequest,
 };
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +53,8 @@ pub(crate) enum SearchRequest {
     Search { columns: Vec<Column>, query: RemoteQuery, segments: Vec<SegmentRequest> },
     /// To fetch objects that it will soon be asked to search.
     Load(Vec<ObjectRef>),
+    /// The rows of some segments with the highest BM25 scores.
+    SearchText { columns: Vec<Column>, query: RemoteTextQuery, segments: Vec<SegmentRequest> },
 }
 
 /// What a query node answers.

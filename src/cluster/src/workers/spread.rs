@@ -9,14 +9,16 @@ use super::placement::owners;
 use super::protocol::SearchRequest;
 use super::registry::Link;
 use crate::Table;
-use fanout::Fanout;
+use fanout::{Fanout, Query};
 use quiver_base::{ColumnId, MemoryBudget, Result};
 use quiver_rpc::Endpoint;
 use quiver_storage::{
     Hit, JobControl, Publish, RemoteQuery, SearchStats, SegmentSize, Snapshot, TableLayout, VectorQuery,
     remote_segments,
 };
-use quiver_storage::{PartitionLayout, remote_partition_segments};
+use quiver_storage::{
+    PartitionLayout, RemoteTextQuery, TextQuery, remote_partition_segments, remote_text_segments,
+};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -52,9 +54,9 @@ pub struct QueryNodes {
     pub(super) latencies: Arc<Latencies>,
 }
 
-/// A search of a table.
-#[derive(Clone, Copy, Debug)]
-pub struct SpreadSearch<'a> {
+/// A search of a table, by a vector or by BM25.
+#[derive(Debug)]
+pub struct SpreadSearch<'a, Q = VectorQuery> {
     /// The table.
     pub table: &'a Table,
     /// The table's layout.
@@ -64,11 +66,23 @@ pub struct SpreadSearch<'a> {
     /// The layout of each shard if they belong to several partitions, and otherwise empty.
     pub partitions: &'a [PartitionLayout],
     /// What is searched for.
-    pub query: &'a VectorQuery,
+    pub query: &'a Q,
     /// The columns that will be fetched of the rows found.
     pub fetched: &'a [ColumnId],
     /// The session's setting.
     pub mode: SpreadMode,
+}
+
+impl<'a, Q> SpreadSearch<'a, Q> {
+    fn with_query<R>(&self, query: &'a R) -> SpreadSearch<'a, R> {
+        let SpreadSearch { table, layout, snapshots, partitions, query: _, fetched, mode } = *self;
+        SpreadSearch { table, layout, snapshots, partitions, query, fetched, mode }
+    }
+
+    /// The size from which a segment is searched on a query node.
+    fn segment_bytes_min(&self) -> u64 {
+        if self.mode == SpreadMode::On { 0 } else { SEGMENT_BYTES_MIN }
+    }
 }
 
 /// The rows that some node has found in one shard.
@@ -126,12 +140,30 @@ impl QueryNodes {
         let Some(mut remote) = RemoteQuery::of(layout, query, search.fetched).filter(|_| is_spread) else {
             return Ok(None);
         };
-        let bytes_min = if mode == SpreadMode::On { 0 } else { SEGMENT_BYTES_MIN };
+        let bytes_min = search.segment_bytes_min();
         let (segments, stats) = match search.partitions {
             [] => remote_segments(snapshots, layout, query, bytes_min)?,
             partitions => remote_partition_segments(snapshots, partitions, query, &mut remote, bytes_min)?,
         };
-        let (found, mut spread) = Fanout::search(self, search, remote, segments)?;
+        let query = Query::Vector(query, remote);
+        let (found, mut spread) = Fanout::search(self, search.with_query(&query), segments)?;
+        spread.search.add(&stats);
+        Ok(Some((found, spread)))
+    }
+
+    /// As [`QueryNodes::search`], for the k rows with the highest BM25 scores.
+    pub fn search_text(
+        &self,
+        search: SpreadSearch<'_, TextQuery>,
+    ) -> Result<Option<(Vec<SpreadHits>, SpreadStats)>> {
+        let SpreadSearch { layout, snapshots, partitions, query, fetched, mode, .. } = search;
+        if query.k > K_MAX || !self.spreads(snapshots.iter().copied(), mode) {
+            return Ok(None);
+        }
+        let (segments, stats) =
+            remote_text_segments(snapshots, layout, partitions, query, search.segment_bytes_min())?;
+        let query = Query::Text(query, RemoteTextQuery::of(snapshots.len(), partitions, query, fetched));
+        let (found, mut spread) = Fanout::search(self, search.with_query(&query), segments)?;
         spread.search.add(&stats);
         Ok(Some((found, spread)))
     }

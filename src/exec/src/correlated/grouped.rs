@@ -2,6 +2,7 @@
 //! of `b`, found by the `k` of `a`. Conditions must say that a column of the outer row equals something of the inner row.
 
 use super::flat::{Asked, Flat, column, flat, joined, name, over};
+use crate::expressions::distances::is_distance;
 use crate::short_circuit::{Failure, failure};
 use arrow::array::{Array, AsArray, BooleanArray};
 use arrow::datatypes::{DataType, Int64Type};
@@ -17,7 +18,6 @@ use datafusion::logical_expr::{
     Limit, LogicalPlan, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SkipType,
     Volatility, lit,
 };
-use quiver_functions::pgvector::{Distance, Measure};
 use std::sync::{Arc, LazyLock};
 
 /// An outer plan joined to the groups, and what the subquery's columns are there.
@@ -46,7 +46,7 @@ pub(super) fn only_value(
     // All rows that have a key are looked at, whether an outer row has it or not: there must be nothing to fail.
     let over_source = |expr: &Expr| {
         let found = over(expr, plan.schema(), &rows.outputs).filter(|expr| !expr.contains_outer());
-        found.filter(|expr| failure(expr, &source) < Failure::Common && !measures(expr))
+        found.filter(|expr| failure(expr, &source) < Failure::Common && !is_distance(expr))
     };
     let key = |sort: &Sort| Some(Sort { expr: over_source(&sort.expr)?, ..sort.clone() });
     let order = order.iter().map(key).collect::<Option<Vec<Sort>>>();
@@ -208,15 +208,6 @@ fn wanted(subquery: &LogicalPlan) -> Option<Wanted<'_>> {
         LogicalPlan::Sort(sort) => Wanted { value, plan: &sort.input, first: true, order: sort.expr.clone() },
         _ => Wanted { value: column(&limit.input)?, plan: &limit.input, first: true, order: Vec::new() },
     })
-}
-
-/// A search for the nearest rows is not a matter of groups.
-fn measures(expr: &Expr) -> bool {
-    let distance = |part: &Expr| match part {
-        Expr::ScalarFunction(call) => call.func.inner().is::<Distance>() || call.func.inner().is::<Measure>(),
-        _ => false,
-    };
-    expr.exists(|part| Ok(distance(part))).unwrap_or(true)
 }
 
 /// `outer` with the aggregates of its group; NULLs where there is none. `None` if the conditions are no keys.

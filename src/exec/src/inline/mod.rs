@@ -15,7 +15,7 @@ use crate::operators::work_table::WorkTableExec;
 use crate::plan_nodes::{Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::filter::passes;
-use crate::search::VectorTopKExec;
+use crate::search::SearchExec;
 use crate::system::SystemScanExec;
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::compute::{concat_batches, filter_record_batch};
@@ -110,7 +110,7 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     if let Some(work_table) = plan.downcast_ref::<WorkTableExec>() {
         return work_table.read(Some(context)).map(Some);
     }
-    if let Some(search) = plan.downcast_ref::<VectorTopKExec>() {
+    if let Some(search) = plan.downcast_ref::<SearchExec>() {
         return search.rows_inline(context, run.memory, |plan| rows(plan, run));
     }
     if let Some(rounds) = plan.downcast_ref::<TopKRoundsExec>() {

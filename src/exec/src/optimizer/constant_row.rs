@@ -5,9 +5,10 @@ use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, JoinType};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, Join, LogicalPlan, Projection};
+use datafusion::logical_expr::{Expr, Filter, Join, LogicalPlan, Projection};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use std::sync::Arc;
 
 /// The rule.
 #[derive(Debug)]
@@ -36,7 +37,7 @@ impl OptimizerRule for ConstantsBesideRows {
 }
 
 fn beside(join: &Join) -> Result<Option<LogicalPlan>> {
-    if join.join_type != JoinType::Inner || !join.on.is_empty() || join.filter.is_some() {
+    if join.join_type != JoinType::Inner || !join.on.is_empty() {
         return Ok(None);
     }
     let (constants, rows, is_left) = match (constants(&join.left)?, constants(&join.right)?) {
@@ -56,7 +57,12 @@ fn beside(join: &Join) -> Result<Option<LogicalPlan>> {
             value.alias_qualified_with_metadata(relation.cloned(), field.name(), metadata)
         }
     });
-    Ok(Some(LogicalPlan::Projection(Projection::try_new(named.collect(), rows.clone())?)))
+    let projection = LogicalPlan::Projection(Projection::try_new(named.collect(), rows.clone())?);
+    Ok(Some(match &join.filter {
+        // The next pass moves the condition to the scan.
+        Some(condition) => LogicalPlan::Filter(Filter::try_new(condition.clone(), Arc::new(projection))?),
+        None => projection,
+    }))
 }
 
 /// The values of a plan that puts out one row of them.

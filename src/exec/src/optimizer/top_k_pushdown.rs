@@ -276,11 +276,13 @@ fn whole_order(window: &Window, order: Vec<SortExpr>) -> Option<Vec<SortExpr>> {
     let first_output = window.input.schema().fields().len();
     // To sort by a rank is to sort by what it is of.
     let mut longest = match order.as_slice() {
-        [SortExpr { expr: Expr::Column(column), asc: true, .. }]
-            if !window.input.schema().has_column(column) =>
+        [SortExpr { expr, asc: true, .. }, further @ ..]
+            if let Some(column) = plain_column(expr)
+                && !window.input.schema().has_column(column) =>
         {
             let at = window.schema.index_of_column(column).ok()?.checked_sub(first_output)?;
-            ranked.get(at).filter(|_| function_of(&window.window_expr[at]).is_some_and(is_rank))?.clone()
+            let own = ranked.get(at).filter(|_| function_of(&window.window_expr[at]).is_some_and(is_rank))?;
+            own.iter().chain(further).cloned().collect()
         }
         _ => plain(&order),
     };

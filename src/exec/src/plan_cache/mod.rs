@@ -11,10 +11,12 @@ use crate::plan_nodes::{Node, Role, role};
 use reusable::ReusablePlan;
 pub use slots::Slot;
 
+use crate::bm25::Scorers;
 use crate::context::Statement;
 use crate::correlated::optimized;
 use crate::distributed::spread;
 use crate::expressions::columns::projected;
+use crate::expressions::distances::is_distance_function;
 use crate::expressions::lists::OneOf;
 use crate::inline::{self, Run};
 use crate::operators::apply::LateralApplyExec;
@@ -23,7 +25,7 @@ use crate::scan::CollectionScanExec;
 use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::scan::indexed_expressions::{computed, partial};
 use crate::scan::partitions::rough_rows;
-use crate::search::VectorTopKExec;
+use crate::search::SearchExec;
 use crate::{Engine, MergeJoins, QueryContext};
 use arrow::datatypes::Schema;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
@@ -43,7 +45,6 @@ use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::StreamExt;
 use quiver_base::{Error, Result};
 use quiver_cluster::Table;
-use quiver_functions::pgvector::{Distance, Measure};
 use quiver_storage::{Indexed, TableLayout};
 use quiver_types::from_datafusion;
 
@@ -61,6 +62,8 @@ pub struct GenericPlan {
     projection: Option<Arc<ProjectionExec>>,
     /// The only row of a query that reads nothing and has no slots, once it was asked for, if it is small.
     constant: OnceLock<RecordBatch>,
+    /// What its BM25 scores read their statistics through, if it has any.
+    scorers: Option<Arc<Scorers>>,
     scanned: Vec<Scanned>,
     /// Which side of a join is kept in memory was chosen by the tables' sizes.
     joins: bool,
@@ -98,12 +101,15 @@ impl GenericPlan {
 
     /// Whether it is a row of expressions over nothing, as of `SELECT 1`: see [`Self::row`].
     pub fn reads_nothing(&self) -> bool {
-        self.projection.is_some() && self.reusable.plan.is::<PlaceholderRowExec>()
+        self.projection.is_some() && self.scorers.is_none() && self.reusable.plan.is::<PlaceholderRowExec>()
     }
 
-    /// Gives up the values of the last run, which may be long lists.
+    /// Gives up the values of the last run, which may be long lists, and its snapshots.
     pub fn forget_values(&self) {
         self.reusable.fill(Vec::new());
+        if let Some(scorers) = &self.scorers {
+            scorers.set_statement(None);
+        }
     }
 
     /// All rows of a run, projected.
@@ -141,7 +147,8 @@ impl Engine {
         plan: &LogicalPlan,
         expected: &(dyn Fn(&Slot) -> Option<ScalarValue> + Sync),
     ) -> Result<Option<(GenericPlan, Vec<Slot>)>> {
-        let optimized = optimized(state, plan).map_err(from_datafusion)?;
+        let (bound, scorers) = self.with_scores(state, plan)?.unzip();
+        let optimized = optimized(state, bound.as_ref().unwrap_or(plan)).map_err(from_datafusion)?;
         let mut reusable = ReusablePlan::of(state, optimized, expected).await.map_err(from_datafusion)?;
         let plan = reusable.plan.clone();
         let mut scans = Vec::new();
@@ -165,7 +172,10 @@ impl Engine {
         let constant = OnceLock::new();
         let tasks = state.config().target_partitions();
         let merge_joins = context.merge_joins();
-        Ok(Some((GenericPlan { reusable, projection, constant, scanned, joins, merge_joins, tasks }, wanted)))
+        Ok(Some((
+            GenericPlan { reusable, projection, constant, scorers, scanned, joins, merge_joins, tasks },
+            wanted,
+        )))
     }
 
     /// Runs a plan for a statement; one value a slot.
@@ -176,6 +186,9 @@ impl Engine {
         values: Vec<ScalarValue>,
     ) -> Result<Rows> {
         generic.reusable.fill(values);
+        if let Some(scorers) = &generic.scorers {
+            scorers.set_statement(Some(context.clone()));
+        }
         let run = Run {
             others: short_recursion,
             loops: None,
@@ -220,10 +233,11 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>, scanned: &mut Vec<(Arc<Table>, b
         }
         return true;
     }
-    if let Some(search) = plan.downcast_ref::<VectorTopKExec>() {
+    if let Some(search) = plan.downcast_ref::<SearchExec>() {
         // A parameter's value says whether a partial index has the rows.
         let children = search.children();
         return search.layout().is_none_or(|layout| !has_partial_index(layout))
+            && !search.has_partial_text_index()
             && children.into_iter().all(|child| can_run_again(child, scanned));
     }
     Node::of(plan).is_reusable
@@ -235,7 +249,7 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>, scanned: &mut Vec<(Arc<Table>, b
 /// Whether the nearest rows are sought by a sort alone: with the values of a run there may be a search for them.
 fn sorts_distances(plan: &Arc<dyn ExecutionPlan>) -> bool {
     let is_search = |node: &Arc<dyn ExecutionPlan>| {
-        node.is::<VectorTopKExec>() || node.downcast_ref().is_some_and(LateralApplyExec::searches)
+        node.is::<SearchExec>() || node.downcast_ref().is_some_and(LateralApplyExec::searches)
     };
     let searches = || plan.exists(|node| Ok(is_search(node))).unwrap_or_default();
     plan.downcast_ref::<SortExec>().is_some_and(|sort| sort.fetch().is_some())
@@ -256,13 +270,12 @@ fn asks_lists(plan: &Arc<dyn ExecutionPlan>) -> bool {
 
 fn measures(plan: &Arc<dyn ExecutionPlan>) -> bool {
     // A search has been found there; a bound on a distance is no order.
-    if plan.is::<VectorTopKExec>() || plan.is::<CollectionScanExec>() {
+    if plan.is::<SearchExec>() || plan.is::<CollectionScanExec>() {
         return false;
     }
     let mut found = false;
     let is_measure = |expr: &Arc<dyn PhysicalExpr>| {
-        let fun = expr.downcast_ref::<ScalarFunctionExpr>().map(|call| call.fun().inner());
-        Ok(fun.is_some_and(|fun| fun.is::<Distance>() || fun.is::<Measure>()))
+        Ok(expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| is_distance_function(call.fun())))
     };
     let visited = plan.apply_expressions(&mut |expr| {
         found |= expr.exists(is_measure)?;

@@ -25,6 +25,9 @@ pub(super) struct FirstFound(Arc<OnceLock<Option<Found>>>);
 impl CollectionScanExec {
     /// The scan for some of its rows; `None` if no index can find them.
     pub(crate) fn with_first_rows(&self, needed: FirstRows<PhysicalSortExpr>) -> Option<CollectionScanExec> {
+        if let ranking @ Some(_) = self.ranking_of(&needed) {
+            return Some(CollectionScanExec { ranking, first: FirstFound::default(), ..self.clone() });
+        }
         let layout =
             self.layout.as_ref().filter(|layout| self.lookup.is_none() && !layout.orders.is_empty())?;
         let ids = Predicate::ids(&self.table_columns);
@@ -60,7 +63,9 @@ impl CollectionScanExec {
         layout: &TableLayout,
         filter: Option<&dyn RowFilter>,
     ) -> Option<&Found> {
-        self.wanted.as_ref()?;
+        if self.wanted.is_none() && self.ranking.is_none() {
+            return None;
+        }
         self.first.0.get_or_init(|| self.find_first(shards, layout, filter)).as_ref()
     }
 
@@ -71,7 +76,8 @@ impl CollectionScanExec {
         layout: &TableLayout,
         filter: Option<&dyn RowFilter>,
     ) -> Option<Found> {
-        let scan = IndexScan::choose(layout, self.wanted.as_ref()?, filter, &[]).ok()??;
+        let Some(wanted) = &self.wanted else { return self.find_best(shards, layout, filter) };
+        let scan = IndexScan::choose(layout, wanted, filter, &[]).ok()??;
         let rows = |(_, snapshot): &(ShardId, Arc<Snapshot>)| snapshot.index_reader(&scan)?.first_rows(&scan);
         // The filter may fail on a row that would not be looked at otherwise.
         let rows = shards.iter().map(rows).collect::<Result<Option<_>>>().ok()??;

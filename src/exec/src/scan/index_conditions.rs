@@ -3,6 +3,7 @@
 
 use crate::expressions::columns::without_numeric_keys;
 use crate::expressions::lists::Listed;
+use crate::scan::term_conditions::TermCondition;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{IntervalMonthDayNano, Schema};
 use datafusion::common::ScalarValue;
@@ -15,7 +16,7 @@ use datafusion::physical_expr::utils::split_conjunction;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quiver_base::{ColumnId, SqlType};
 use quiver_functions::pgvector::Distance;
-use quiver_storage::{Allowed, Constraint, Near, Share};
+use quiver_storage::{Allowed, Constraint, LookupKind, Near, Share};
 use quiver_types::vector::Vectors;
 use std::cmp::Ordering;
 use std::ops::Bound;
@@ -47,6 +48,7 @@ pub(crate) fn of(
     let mut ranges: Vec<(usize, Range)> = Vec::new();
     let mut found = Constraints { is_exact: true, ..Constraints::default() };
     for conjunct in split_conjunction(&without_numeric_keys(predicate)?) {
+        found.all.extend(TermCondition::of(conjunct).iter().find_map(|condition| terms(condition, columns)));
         if let Some((column, range)) = range(conjunct, schema) {
             match ranges.iter_mut().find(|(other, _)| *other == column) {
                 Some((_, all)) => all.narrow(range),
@@ -230,8 +232,15 @@ fn null_or(expr: &Arc<dyn PhysicalExpr>, schema: &Schema, columns: &[ColumnId]) 
         (_, Some(column)) => (column, either.left()),
         _ => return None,
     };
-    let own = of(other, schema, columns).ok()?.all.into_iter().find(|other| other.column == column)?;
+    let is_own = |other: &Constraint| other.column == column && LookupKind::Values.serves(&other.allowed);
+    let own = of(other, schema, columns).ok()?.all.into_iter().find(is_own)?;
     Some(Constraint { column, allowed: Allowed::NullOr(Box::new(own.allowed)) })
+}
+
+/// `c @@ 'a & b'`, `c LIKE '%a%'`, `c % 'a'`, `c @? '$.a ? (@ == 1)'`.
+fn terms(condition: &TermCondition, columns: &[ColumnId]) -> Option<Constraint> {
+    let column = *columns.get(condition.indexed.downcast_ref::<Column>()?.index())?;
+    Some(Constraint { column, allowed: condition.allowed(&literal(&condition.value)?)? })
 }
 
 /// `c = ANY (list)`.
@@ -361,7 +370,7 @@ fn interval(nanos: &ScalarValue) -> Option<ScalarValue> {
 }
 
 /// A constant's value, a cast that the planner left on it included.
-fn literal(expr: &Arc<dyn PhysicalExpr>) -> Option<ScalarValue> {
+pub(super) fn literal(expr: &Arc<dyn PhysicalExpr>) -> Option<ScalarValue> {
     if let Some(cast) = expr.downcast_ref::<CastExpr>() {
         return literal(cast.expr())?.cast_to(cast.cast_type()).ok();
     }
@@ -393,6 +402,7 @@ mod tests {
         let allowed = |allowed: &Allowed| match allowed {
             Allowed::Values(values) => shown(values),
             Allowed::Between(low, high) => format!("{}..{}", end(low), end(high)),
+            Allowed::Patterns(quiver_storage::Formula::One(pattern)) => format!("like {pattern}"),
             other => format!("{other:?}"),
         };
         let text = |constraint: &Constraint| match &constraint.allowed {
@@ -409,7 +419,8 @@ mod tests {
         assert_eq!(constraints(lit(5).gt(col("n")).and(col("n").gt_eq(lit(2)))), ["1: 2..(5)"]);
         assert_eq!(constraints(col("n").gt(lit(2)).and(col("n").gt(lit(4)))), ["1: (4).."]);
         assert_eq!(constraints(col("n").lt(lit(2)).and(col("n").lt(lit(4)))), ["1: ..(2)"]);
-        assert_eq!(constraints(col("t").like(lit("ab%c"))), ["2: ab..(ac)"]);
+        assert_eq!(constraints(col("t").like(lit("ab%c"))), ["2: like ab%c", "2: ab..(ac)"]);
+        assert_eq!(constraints(col("t").like(lit("%ab"))), ["2: like %ab"]);
         assert_eq!(constraints(col("t").is_null()), ["2: Null"]);
         let late = col("n").is_null().or(col("n").gt(lit(3)));
         assert_eq!(constraints(late.clone()), ["1: NULL or (3).."]);
@@ -422,7 +433,6 @@ mod tests {
         assert!(constraints(col("n").is_null().or(col("t").eq(lit("x")))).is_empty());
         assert!(constraints(col("n").in_list(vec![lit(1), lit(2)], true)).is_empty());
         assert!(constraints(col("t").not_like(lit("ab%"))).is_empty());
-        assert!(constraints(col("t").like(lit("%ab"))).is_empty());
         assert!(constraints(col("n").lt(lit(ScalarValue::Int32(None)))).is_empty());
     }
 }

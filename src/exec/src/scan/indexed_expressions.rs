@@ -3,7 +3,8 @@
 
 use crate::context::statement;
 use crate::scan::filter::{ExprFilter, passes};
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array, new_null_array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray, UInt32Array, new_null_array};
+use arrow::buffer::OffsetBuffer;
 use arrow::compute::{concat, filter_record_batch, take};
 use arrow::datatypes::{DataType, SchemaRef};
 use arrow::record_batch::RecordBatch;
@@ -16,7 +17,7 @@ use quiver_base::{ColumnId, Error, Result, SqlType};
 use quiver_cluster::{Index, Table};
 use quiver_index::{Element, SparseVector};
 use quiver_storage::{
-    ColumnStats, ComputedVectors, Indexed, RowFilter, TableLayout, VectorIndexDef, batch_of,
+    ColumnStats, ComputedVectors, Indexed, RowFilter, TableLayout, VectorForm, VectorIndexDef, batch_of,
 };
 use quiver_types::from_datafusion;
 use quiver_types::vector::{dense_column, to_vector};
@@ -34,6 +35,8 @@ pub enum IndexedType {
     Bits(u16),
     /// `sparsevec` of so many dimensions.
     Sparse(u32),
+    /// Arrays of `vector` or `halfvec` of so many dimensions.
+    Arrays(u16, Element),
 }
 
 impl IndexedType {
@@ -44,13 +47,21 @@ impl IndexedType {
             SqlType::Halfvec(Some(dim)) => Some(IndexedType::Half(*dim)),
             SqlType::Sparsevec(Some(dim)) => Some(IndexedType::Sparse(*dim)),
             SqlType::Bit(Some(length)) => u16::try_from(*length).ok().map(IndexedType::Bits),
+            SqlType::Array(item) => match **item {
+                SqlType::Vector(Some(dim)) => Some(IndexedType::Arrays(dim, Element::F32)),
+                SqlType::Halfvec(Some(dim)) => Some(IndexedType::Arrays(dim, Element::F16)),
+                _ => None,
+            },
             _ => None,
         }
     }
 
     pub(crate) fn dim(self) -> u32 {
         match self {
-            IndexedType::Dense(dim) | IndexedType::Half(dim) | IndexedType::Bits(dim) => u32::from(dim),
+            IndexedType::Dense(dim)
+            | IndexedType::Half(dim)
+            | IndexedType::Bits(dim)
+            | IndexedType::Arrays(dim, _) => u32::from(dim),
             IndexedType::Sparse(dim) => dim,
         }
     }
@@ -62,6 +73,7 @@ impl IndexedType {
                 SqlType::Vector(Some(dim)).arrow_type()
             }
             IndexedType::Sparse(_) => DataType::Binary,
+            IndexedType::Arrays(dim, _) => SqlType::Array(Box::new(SqlType::Vector(Some(dim)))).arrow_type(),
         }
     }
 
@@ -70,6 +82,7 @@ impl IndexedType {
         match self {
             IndexedType::Dense(dim) | IndexedType::Half(dim) => to_vector(values, Some(dim)),
             IndexedType::Sparse(_) => Ok(values.clone()),
+            IndexedType::Arrays(dim, _) => vector_arrays(values, dim),
             IndexedType::Bits(_) => {
                 let strings = values.as_binary_opt::<i32>();
                 let strings = strings.ok_or_else(|| Error::internal("bits that are no bytes"))?;
@@ -79,6 +92,18 @@ impl IndexedType {
             }
         }
     }
+}
+
+/// Arrays of `vector` or `halfvec` as arrays of `vector`.
+fn vector_arrays(values: &ArrayRef, dim: u16) -> Result<ArrayRef> {
+    let arrays =
+        values.as_list_opt::<i32>().ok_or_else(|| Error::internal("arrays of vectors were expected"))?;
+    // A slice of a column shares the items of all its rows.
+    let (first, end) = (arrays.offsets()[0] as usize, arrays.offsets()[arrays.len()] as usize);
+    let items = to_vector(&arrays.values().slice(first, end - first), Some(dim))?;
+    let field = Arc::new(SqlType::Vector(Some(dim)).field("item", true));
+    let offsets = OffsetBuffer::from_lengths(arrays.offsets().lengths());
+    Ok(Arc::new(ListArray::try_new(field, offsets, items, arrays.nulls().cloned())?))
 }
 
 /// A sparse vector from its stored bytes.
@@ -150,12 +175,17 @@ impl ComputedVectors for IndexedExpr {
         match self.of {
             IndexedType::Half(_) => Element::F16,
             IndexedType::Bits(_) => Element::Bit,
+            IndexedType::Arrays(_, element) => element,
             IndexedType::Dense(_) | IndexedType::Sparse(_) => Element::F32,
         }
     }
 
-    fn is_sparse(&self) -> bool {
-        matches!(self.of, IndexedType::Sparse(_))
+    fn form(&self) -> VectorForm {
+        match self.of {
+            IndexedType::Dense(_) | IndexedType::Half(_) | IndexedType::Bits(_) => VectorForm::Dense,
+            IndexedType::Sparse(_) => VectorForm::Sparse,
+            IndexedType::Arrays(..) => VectorForm::Several,
+        }
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<ArrayRef> {

@@ -7,14 +7,17 @@ pub(crate) mod index_conditions;
 pub(crate) mod indexed_expressions;
 mod inline;
 pub(crate) mod join_keys;
+mod json_paths;
 pub(crate) mod key_lookup;
 mod ordered;
 pub(crate) mod parameterized;
 pub(crate) mod partitions;
+mod ranked;
 mod read;
 mod sample;
 pub(crate) mod sort_bound;
 pub(crate) mod table;
+mod term_conditions;
 
 use self::in_order::FirstFound;
 pub(crate) use self::ordered::{ASCENDING, OrderedScanExec};
@@ -23,6 +26,7 @@ use crate::scan::filter::{Predicate, indexed_column};
 use crate::scan::key_lookup::KeyLookup;
 use crate::scan::parameterized::ENTRY_COST;
 use crate::scan::partitions::PrunedNames;
+use crate::scan::ranked::Ranking;
 use crate::scan::sample::Sampler;
 use crate::scan::sort_bound::SortBound;
 use crate::{MergeJoins, SearchSettings};
@@ -74,6 +78,8 @@ pub(crate) struct CollectionScanExec {
     pub(crate) wanted: Option<Arc<FirstRows>>,
     /// The rows that the operators above need among those with a join partner, for a run in which the join has passed down its keys.
     wanted_partners: Option<Arc<FirstRows>>,
+    /// The rows that the operators above need, if they are the first by a rank.
+    ranking: Option<Arc<Ranking>>,
     /// The rows that come first, by an index, once a partition has looked.
     first: FirstFound,
     /// Runs that are not to try to read its rows at once: an earlier one has found too many.
@@ -121,6 +127,7 @@ impl CollectionScanExec {
             sort_bound: None,
             wanted: None,
             wanted_partners: None,
+            ranking: None,
             first: FirstFound::default(),
             skips: Arc::default(),
             slowness: Arc::default(),
@@ -251,6 +258,11 @@ impl DisplayAs for CollectionScanExec {
             None if self.sort_bound.is_some() => write!(f, ", bounded by the sort")?,
             None => {}
         }
+        if let Some(index) =
+            self.ranking_index().and_then(|id| self.table.indexes.iter().find(|it| it.id == id))
+        {
+            write!(f, ", ranked by={}", index.name)?;
+        }
         if let Some(limit) = self.limit {
             write!(f, ", limit={limit}")?;
         }
@@ -371,6 +383,7 @@ impl CollectionScanExec {
             && self.limit.is_none()
             && (self.wanted_partners.is_none() || self.join_keys.is_none())
             && self.order_index().is_none()
+            && self.ranking.is_none()
             && !self.passing_estimate.zip(self.rows_estimate).is_some_and(is_narrow)
     }
 

@@ -165,7 +165,10 @@ impl Reader<'_> {
     /// yields only its first rows, and otherwise share every partition as they would share a table.
     fn read_partitions(&mut self) -> Result<()> {
         let mut scans = self.scan.partition_scans(self.query.as_ref())?;
-        if self.scan.wanted.is_some() || scans.len() >= self.tasks * PARTITIONS_PER_TASK_MIN {
+        if self.scan.wanted.is_some()
+            || self.scan.ranking.is_some()
+            || scans.len() >= self.tasks * PARTITIONS_PER_TASK_MIN
+        {
             scans = scans.into_iter().skip(self.partition).step_by(self.tasks).collect();
             (self.partition, self.tasks) = (0, 1);
         }

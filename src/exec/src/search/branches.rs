@@ -11,8 +11,9 @@
 //! ```
 
 use super::candidates::CANDIDATES_MAX;
+use super::groups::Grouped;
 use super::members::{Members, expected_rows};
-use super::{Goal, Pipeline, VectorTopKExec};
+use super::{Goal, Pipeline, SearchExec};
 use crate::operators::rounds::{Step, TopKRoundsExec, has_volatile};
 use crate::plan_nodes::{Expression, Plan};
 use datafusion::common::JoinType;
@@ -64,6 +65,19 @@ impl Branch {
         Ok(Branch { all: self.all, first: Some(Arc::new(search)), candidates, fallback_rows })
     }
 
+    /// Prepares the branch for an operator above it that rejects rows.
+    fn loses_rows(&mut self) {
+        let rows = expected_rows(self.all.as_ref());
+        (self.first, self.fallback_rows) = (None, self.fallback_rows.max(rows).or(Some(usize::MAX)));
+    }
+
+    /// Puts an operator on top of each form.
+    fn below(self, over: impl Fn(Plan) -> Result<Plan>) -> Result<Branch> {
+        let (first, candidates) =
+            (self.first.map(&over).transpose()?, self.candidates.map(&over).transpose()?);
+        Ok(Branch { all: over(self.all)?, first, candidates, fallback_rows: self.fallback_rows })
+    }
+
     fn has_search(&self) -> bool {
         self.first.is_some() || self.candidates.is_some()
     }
@@ -98,6 +112,9 @@ fn branches(plan: &Plan, key: &Expression, goal: Goal) -> Result<Vec<Branch>> {
         return Ok(inputs.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect());
     }
     let whole = Branch::of(plan).searched(key, goal)?;
+    if let Some(grouped) = Grouped::of(plan, key, goal)? {
+        return Ok(vec![grouped.branch()?.unwrap_or(whole)]);
+    }
     let is_done = whole.first.is_some() && whole.fallback_rows.is_none();
     let Some(step) = Step::of(plan, std::slice::from_ref(key))?.filter(|_| !is_done) else {
         return Ok(vec![whole]);
@@ -118,21 +135,30 @@ fn branches(plan: &Plan, key: &Expression, goal: Goal) -> Result<Vec<Branch>> {
     below.into_iter().map(|branch| step.above(branch, goal, may_copy)?.searched(key, goal)).collect()
 }
 
+impl Grouped<'_> {
+    /// The one branch of the input with this operator on top. `None` if it has several, because a group may have rows in each.
+    fn branch(&self) -> Result<Option<Branch>> {
+        let Ok([mut branch]) = <[Branch; 1]>::try_from(branches(self.input, &self.key, self.goal)?) else {
+            return Ok(None);
+        };
+        if !self.keeps_rows {
+            branch.loses_rows();
+        }
+        branch.below(|input| self.over(input)).map(Some)
+    }
+}
+
 impl Step<'_> {
     /// A branch of the input with this operator on top.
     fn above(&self, mut branch: Branch, goal: Goal, may_copy: bool) -> Result<Branch> {
         if !self.keeps_rows {
-            let (rows, own) = (expected_rows(branch.all.as_ref()), branch.fallback_rows);
-            (branch.first, branch.fallback_rows) = (None, own.max(rows).or(Some(usize::MAX)));
+            branch.loses_rows();
             if may_copy && let Some((search, members)) = self.among_partners(&branch.all, goal)? {
                 branch.candidates = branch.candidates.filter(|_| finds_by_index(&members));
                 (branch.first, branch.fallback_rows) = (Some(search), Some(members.expected()));
             }
         }
-        let over = |input: Plan| self.over(input);
-        let (first, candidates) =
-            (branch.first.map(over).transpose()?, branch.candidates.map(over).transpose()?);
-        Ok(Branch { all: over(branch.all)?, first, candidates, fallback_rows: branch.fallback_rows })
+        branch.below(|input| self.over(input))
     }
 
     /// A search among the rows of `input` that have a partner in an inner join. Each of them is in the result at least once.
@@ -159,7 +185,7 @@ fn finds_by_index(members: &Members) -> bool {
 /// The plan of a later round.
 fn widened([first_round, _]: [&Plan; 2], [_, candidates]: [usize; 2]) -> Result<Option<Plan>> {
     let widen = |node: Plan| {
-        Ok(match node.downcast_ref().and_then(|search: &VectorTopKExec| search.for_round(candidates)) {
+        Ok(match node.downcast_ref().and_then(|search: &SearchExec| search.for_round(candidates)) {
             Some(search) => Transformed::yes(Arc::new(search) as Plan),
             // The other side of a join may have rounds of its own.
             None if node.is::<TopKRoundsExec>() => Transformed::new(node, false, TreeNodeRecursion::Jump),

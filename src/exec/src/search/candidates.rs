@@ -13,7 +13,7 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use quiver_base::Result;
 use quiver_index::Effort;
-use quiver_storage::{RowFilter, SearchStats, VectorQuery};
+use quiver_storage::{RowFilter, SearchStats};
 use std::sync::Arc;
 
 /// The estimated time to evaluate a simple filter for one row of a bitmap, in nanoseconds.
@@ -47,16 +47,16 @@ pub(super) struct FilteredSearch<'a> {
     pub(super) view: &'a TableView,
     /// The predicate from which the query's filter was prepared, and the columns that it is over.
     pub(super) predicate: (&'a Predicate, &'a Schema),
-    pub(super) query: &'a VectorQuery,
-    /// Searches all shards.
-    pub(super) search: &'a dyn Fn(&VectorQuery) -> Result<Nearest>,
+    pub(super) k: usize,
+    /// Searches all shards: for a number of candidates without the filter, or for k rows with it.
+    pub(super) search: &'a dyn Fn(Option<usize>) -> Result<Nearest>,
 }
 
 impl FilteredSearch<'_> {
     /// The nearest rows that pass `filter`, which is the query's own.
     pub(super) fn run(&self, filter: &dyn RowFilter) -> Result<Nearest> {
-        let (k, shards) = (self.query.k, &self.view.shards);
-        let Some((mut wanted, budget)) = self.first_round(filter) else { return (self.search)(self.query) };
+        let (k, shards) = (self.k, &self.view.shards);
+        let Some((mut wanted, budget)) = self.first_round(filter) else { return (self.search)(None) };
         let (mut stats, mut rounds) = (SearchStats::default(), Vec::new());
         // The first shard keeps the account of the whole table.
         let is_cheaper = |wanted: usize| {
@@ -65,9 +65,7 @@ impl FilteredSearch<'_> {
         };
         let mut found = None;
         while found.is_none() && wanted <= CANDIDATES_MAX && is_cheaper(wanted) {
-            let effort = widened(self.query.effort, k, wanted);
-            let query = VectorQuery { k: wanted, effort, filter: None, ..self.query.clone() };
-            let mut nearest = (self.search)(&query)?;
+            let mut nearest = (self.search)(Some(wanted))?;
             let is_all = nearest.hits.len() < wanted;
             rounds.push(wanted);
             // An index may rule out the row on which the filter has failed, so the bitmap decides whether that is an error.
@@ -81,7 +79,7 @@ impl FilteredSearch<'_> {
                 wanted = next_round(k, nearest.hits.len(), wanted);
             }
         }
-        let mut nearest = found.map_or_else(|| (self.search)(self.query), Ok)?;
+        let mut nearest = found.map_or_else(|| (self.search)(None), Ok)?;
         nearest.stats.add(&stats);
         Ok(Nearest { rounds, ..nearest })
     }
@@ -103,7 +101,7 @@ impl FilteredSearch<'_> {
         let sample =
             |run| snapshots().next()?.sample(layout, filter, run).ok().filter(|(passed, _)| *passed > 1);
         let (passed, tested) = sample(2).or_else(|| (budget > LARGE_SAMPLE_NANOS).then(|| sample(32))?)?;
-        Some((candidates_for(self.query.k, passed, tested), budget))
+        Some((candidates_for(self.k, passed, tested), budget))
     }
 
     /// Keeps the first k hits that pass.
@@ -113,8 +111,8 @@ impl FilteredSearch<'_> {
         for hits in nearest.hits.chunks(TESTED_ROWS) {
             let passes = filter.evaluate(&view.fetch(hits, filter.columns())?)?;
             let passing = (0..hits.len()).filter(|at| passes.is_valid(*at) && passes.value(*at));
-            kept.extend(passing.map(|at| hits[at]).take(self.query.k - kept.len()));
-            if kept.len() == self.query.k {
+            kept.extend(passing.map(|at| hits[at]).take(self.k - kept.len()));
+            if kept.len() == self.k {
                 break;
             }
         }

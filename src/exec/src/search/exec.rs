@@ -3,7 +3,9 @@
 use super::cpu_time::{Moment, Pace};
 use super::metrics::SearchMetrics;
 use super::output::Outputs;
-use super::run::Search;
+use super::run::{Execution, Remaining, Search};
+use super::shards::score_column;
+use super::vectors::VectorRanking;
 use crate::QueryContext;
 use crate::SearchSettings;
 use crate::context::{BATCH_ROWS, Statement, running_statement};
@@ -11,7 +13,6 @@ use crate::expressions::columns::{Output, substitute};
 use crate::operators::rounds::candidates_for;
 use crate::scan::CollectionScanExec;
 use crate::scan::partitions::{PrunedNames, Selected};
-use crate::search::shards::Values;
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::runtime::SpawnedTask;
@@ -31,16 +32,16 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, execute_stream,
 };
-use futures::{Stream, TryStreamExt, stream};
-use quiver_index::{Metric, VectorIndexKind};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use quiver_storage::TableLayout;
 use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 /// The k nearest rows that pass a filter, nearest first.
 #[derive(Clone, Debug)]
-pub(crate) struct VectorTopKExec {
+pub(crate) struct SearchExec {
     search: Search,
     outputs: Outputs,
     /// The settings at planning time, for EXPLAIN only.
@@ -53,18 +54,18 @@ pub(crate) struct VectorTopKExec {
     planned_by: Option<Weak<dyn Statement>>,
 }
 
-impl VectorTopKExec {
+impl SearchExec {
     /// `outputs` are over the columns of the table that `scan` reads, and make the columns of `schema`.
     pub(super) fn new(
         search: Search,
         outputs: Vec<Output>,
         schema: SchemaRef,
         scan: &CollectionScanExec,
-    ) -> Result<VectorTopKExec> {
+    ) -> Result<SearchExec> {
         let properties = properties(EquivalenceProperties::new(schema));
-        let outputs = Outputs::new(outputs, search.within.clone(), &search.source.table_schema)?;
+        let outputs = search.outputs(outputs)?;
         let (settings, layout, (metrics, pace)) = (scan.settings, scan.layout.clone(), Default::default());
-        Ok(VectorTopKExec {
+        Ok(SearchExec {
             search,
             outputs,
             settings,
@@ -77,9 +78,9 @@ impl VectorTopKExec {
     }
 
     /// The search in place of a sort in this order.
-    pub(super) fn in_order(&self, order: LexOrdering) -> VectorTopKExec {
+    pub(super) fn in_order(&self, order: LexOrdering) -> SearchExec {
         let properties = properties(EquivalenceProperties::new_with_orderings(self.schema(), [order]));
-        VectorTopKExec { properties, ..self.clone() }
+        SearchExec { properties, ..self.clone() }
     }
 
     /// The table at planning time, as storage wants it described.
@@ -88,16 +89,21 @@ impl VectorTopKExec {
     }
 
     pub(super) fn has_index(&self) -> bool {
-        self.search.source.index.is_some()
+        self.search.ranking.has_index()
+    }
+
+    /// Whether the table has a bm25 index over only some of its rows.
+    pub(crate) fn has_partial_text_index(&self) -> bool {
+        self.search.has_partial_text_index()
     }
 
     /// The search for the candidates of a first round.
-    pub(super) fn for_first_round(&self) -> VectorTopKExec {
-        VectorTopKExec { pace: Pace::default(), ..self.with_k(candidates_for(self.search.wanted.k, 1, 1)) }
+    pub(super) fn for_first_round(&self) -> SearchExec {
+        SearchExec { pace: Pace::default(), ..self.with_k(candidates_for(self.search.wanted.k, 1, 1)) }
     }
 
     /// The search for the candidates of a later round; `None` unless this is the search of a first round.
-    pub(super) fn for_round(&self, candidates: usize) -> Option<VectorTopKExec> {
+    pub(super) fn for_round(&self, candidates: usize) -> Option<SearchExec> {
         self.is_for_rounds().then(|| self.with_k(candidates))
     }
 
@@ -105,8 +111,8 @@ impl VectorTopKExec {
         self.search.wanted.k > self.search.wanted.results
     }
 
-    fn with_k(&self, k: usize) -> VectorTopKExec {
-        let mut other = VectorTopKExec { metrics: SearchMetrics::default(), ..self.clone() };
+    fn with_k(&self, k: usize) -> SearchExec {
+        let mut other = SearchExec { metrics: SearchMetrics::default(), ..self.clone() };
         other.search.wanted.k = k;
         other
     }
@@ -122,27 +128,39 @@ impl VectorTopKExec {
         if !self.pace.is_quick() {
             return Ok(None);
         }
-        let (began, fetched) = (Moment::now(), self.outputs.fetched());
-        let rows = match &self.search.members {
-            None => {
-                let groups = self.search.groups(statement).map_err(to_datafusion)?;
-                if !groups.iter().all(|group| group.is_local(statement)) {
-                    return Ok(None);
-                }
-                self.search.rows_of(&groups, statement, memory, None, fetched)?
-            }
+        let (began, among) = (Moment::now(), self.search.members.as_ref());
+        let among = match among {
+            None => None,
             Some(_) if !self.search.is_local(statement).map_err(to_datafusion)? => return Ok(None),
             Some((members, _)) => {
                 let Some(batches) = run(&members.plan)? else { return Ok(None) };
                 let reserved = MemoryConsumer::new("VectorTopK members").register(memory);
                 let values = batches.iter().map(|batch| members.values(batch, &reserved));
-                let search = self.search.clone().among(&values.collect::<Result<Vec<_>>>()?)?;
-                search.rows(statement, memory, None, fetched)?
+                Some((self.search.clone().among(&values.collect::<Result<Vec<_>>>()?)?, reserved))
             }
         };
+        let search = among.as_ref().map_or(&self.search, |(search, _)| search);
+        let groups = &search.groups(statement).map_err(to_datafusion)?;
+        if !search.are_local(groups, statement) {
+            return Ok(None);
+        }
+        let execution =
+            Execution { search, statement, groups, metrics: None, fetched: self.outputs.fetched() };
+        let (rows, remaining) = self.found(&execution, memory, began)?;
+        Ok(remaining.is_none().then(|| vec![rows]))
+    }
+
+    /// The first output rows of an execution, and the hits that follow them.
+    fn found(
+        &self,
+        execution: &Execution<'_>,
+        memory: &Arc<dyn MemoryPool>,
+        began: Moment,
+    ) -> Result<(RecordBatch, Option<Remaining>)> {
+        let (rows, remaining) = execution.rows(memory).map_err(to_datafusion)?;
         let rows = self.outputs.evaluate(&rows, &self.schema())?;
-        self.pace.note(began.elapsed());
-        Ok(Some(vec![rows]))
+        self.pace.note(if remaining.is_some() { Duration::MAX } else { began.elapsed() });
+        Ok((rows, remaining))
     }
 
     /// Runs the subquery, if there is one, and then the search. A search that may take long gets a blocking thread.
@@ -158,29 +176,53 @@ impl VectorTopKExec {
         }
         let is_quick =
             self.pace.is_quick() && self.search.is_local(statement.as_ref()).map_err(to_datafusion)?;
-        let find = move || -> Result<RecordBatch> {
+        let (this, later) = (Arc::new(self), baseline.clone());
+        let exec = this.clone();
+        let find = move || {
             let (began, _timer) = (Moment::now(), baseline.elapsed_compute().timer());
-            let (schema, search) = (self.schema(), self.search.among(&values)?);
-            let rows = search.rows(
-                statement.as_ref(),
-                task.memory_pool(),
-                Some(&self.metrics),
-                self.outputs.fetched(),
-            )?;
-            let rows = self.outputs.evaluate(&rows, &schema)?.record_output(&baseline);
-            self.pace.note(began.elapsed());
-            Ok(rows)
+            let (search, statement) = (&exec.search.clone().among(&values)?, statement.as_ref());
+            let groups = &search.groups(statement).map_err(to_datafusion)?;
+            let (metrics, fetched) = (Some(&exec.metrics), exec.outputs.fetched());
+            let execution = Execution { search, statement, groups, metrics, fetched };
+            let (rows, remaining) = exec.found(&execution, task.memory_pool(), began)?;
+            Ok((rows.record_output(&baseline), remaining))
         };
-        let rows = match is_quick {
-            true => find()?,
-            false => {
-                let found = SpawnedTask::spawn_blocking(find).join_unwind().await;
-                found.map_err(|cause| DataFusionError::ExecutionJoin(Box::new(cause)))??
-            }
-        };
+        let (rows, remaining) = if is_quick { find()? } else { blocking(find).await? };
         let starts = (0..rows.num_rows()).step_by(BATCH_ROWS);
-        Ok(stream::iter(starts.map(move |at| Ok(rows.slice(at, BATCH_ROWS.min(rows.num_rows() - at))))))
+        let first =
+            stream::iter(starts.map(move |at| Ok(rows.slice(at, BATCH_ROWS.min(rows.num_rows() - at)))));
+        let rest = stream::try_unfold(remaining, move |remaining| {
+            let exec = this.clone();
+            let fetch = move |remaining: Remaining| {
+                let fetched = remaining.fetch(&exec.search.source, exec.outputs.fetched());
+                let (rows, remaining) = fetched.map_err(to_datafusion)?;
+                Ok(Some((exec.outputs.evaluate(&rows, &exec.schema())?, remaining)))
+            };
+            async move {
+                match remaining {
+                    Some(remaining) => blocking(move || fetch(remaining)).await,
+                    None => Ok(None),
+                }
+            }
+        });
+        Ok(first.chain(rest.map_ok(move |rows: RecordBatch| rows.record_output(&later))))
     }
+}
+
+impl Search {
+    /// The plan of output expressions over the table's columns.
+    fn outputs(&self, outputs: Vec<Output>) -> Result<Outputs> {
+        let score = score_column(&self.source.table_schema);
+        let outputs =
+            outputs.into_iter().map(|(expr, name)| Ok((self.ranking.with_score(expr, &score)?, name)));
+        let within = self.within.clone().map(|within| self.ranking.with_score(within, &score)).transpose()?;
+        Outputs::new(outputs.collect::<Result<_>>()?, within, &self.source.row_schema)
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    let done = SpawnedTask::spawn_blocking(work).join_unwind().await;
+    done.map_err(|cause| DataFusionError::ExecutionJoin(Box::new(cause)))?
 }
 
 pub(super) fn properties(equivalences: EquivalenceProperties) -> Arc<PlanProperties> {
@@ -190,41 +232,24 @@ pub(super) fn properties(equivalences: EquivalenceProperties) -> Arc<PlanPropert
     Arc::new(properties.with_scheduling_type(SchedulingType::Cooperative))
 }
 
-impl DisplayAs for VectorTopKExec {
+impl DisplayAs for SearchExec {
     fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let search = &self.search;
-        write!(f, "VectorTopK: {} ", search.source.table.name)?;
+        write!(f, "{}: {} ", self.name().trim_end_matches("Exec"), search.source.table.name)?;
         let statement = self.planned_by.as_ref().and_then(Weak::upgrade);
         let pruned = statement
             .as_deref()
             .and_then(|it| PrunedNames::of(it, &search.source.table, search.predicate.as_ref()));
-        let has_index = |partition: &Selected| {
-            statement
-                .as_deref()
-                .is_some_and(|it| matches!(search.source.index_of(it, &partition.table), Ok(Some(_))))
+        let has_own_indexes = |vectors: &VectorRanking| {
+            let has_index = |partition: &Selected| {
+                let index = |it| vectors.index_of(it, &search.source, &partition.table);
+                statement.as_deref().is_some_and(|it| matches!(index(it), Ok(Some(_))))
+            };
+            pruned.iter().filter_map(|it| it.selected.as_ref()).flatten().any(has_index)
         };
-        let has_own_indexes = pruned.iter().filter_map(|it| it.selected.as_ref()).flatten().any(has_index);
-        match (&search.source.index, self.settings) {
-            (None, Some(settings)) if settings.use_index && has_own_indexes => {
-                write!(f, "indexes of partitions")?
-            }
-            (Some(_), Some(settings)) if !settings.use_index => write!(f, "exact")?,
-            (Some(index), Some(settings)) => match index.kind {
-                VectorIndexKind::Hnsw(_) => {
-                    write!(f, "index={}, ef_search={}", index.name, settings.ef_search)?
-                }
-                VectorIndexKind::IvfFlat(_) => write!(f, "index={}, probes={}", index.name, settings.probes)?,
-            },
-            (Some(index), None) => write!(f, "index={}", index.name)?,
-            (None, _) => write!(f, "exact")?,
-        }
-        match (search.source.values, search.source.metric) {
-            // What zeros and ones are measured by in its place.
-            (Values::Bit, Metric::L2) => write!(f, ", metric=hamming")?,
-            (_, metric) => write!(f, ", metric={metric}")?,
-        }
+        search.ranking.describe(f, self.settings, &has_own_indexes)?;
         pruned.iter().try_for_each(|pruned| write!(f, "{pruned}"))?;
-        write!(f, ", k={}", search.wanted.k)?;
+        search.wanted.limit().iter().try_for_each(|k| write!(f, ", k={k}"))?;
         write!(f, "{}", if search.wanted.ties { " with ties" } else { "" })?;
         write!(f, "{}", if search.null_predicate.is_some() { ", nulls first" } else { "" })?;
         if let Some(predicate) = &search.predicate {
@@ -246,9 +271,9 @@ impl DisplayAs for VectorTopKExec {
     }
 }
 
-impl ExecutionPlan for VectorTopKExec {
+impl ExecutionPlan for SearchExec {
     fn name(&self) -> &str {
-        "VectorTopKExec"
+        self.search.ranking.operator()
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {
@@ -270,13 +295,13 @@ impl ExecutionPlan for VectorTopKExec {
                 members.plan = plan;
                 Ok(Arc::new(other))
             }
-            _ => internal_err!("VectorTopKExec has a child for each subquery"),
+            _ => internal_err!("SearchExec has a child for each subquery"),
         }
     }
 
     /// With metrics of its own: the same plan may run again.
     fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(VectorTopKExec { metrics: SearchMetrics::default(), ..self.as_ref().clone() }))
+        Ok(Arc::new(SearchExec { metrics: SearchMetrics::default(), ..self.as_ref().clone() }))
     }
 
     fn apply_expressions(
@@ -285,7 +310,9 @@ impl ExecutionPlan for VectorTopKExec {
     ) -> Result<TreeNodeRecursion> {
         let filter = self.search.predicate.iter().map(|predicate| predicate.expr());
         let key = self.search.members.iter().flat_map(|(members, waiting)| [&members.key, waiting]);
-        for expr in [&self.search.query].into_iter().chain(filter).chain(key).chain(self.outputs.exprs()) {
+        for expr in
+            self.search.ranking.arguments().into_iter().chain(filter).chain(key).chain(self.outputs.exprs())
+        {
             if f(expr)? == TreeNodeRecursion::Stop {
                 return Ok(TreeNodeRecursion::Stop);
             }
@@ -308,12 +335,12 @@ impl ExecutionPlan for VectorTopKExec {
         _args: &StatisticsArgs,
     ) -> Result<Arc<Statistics>> {
         let mut statistics = Statistics::new_unknown(&self.schema());
-        statistics.num_rows = Precision::Inexact(self.search.wanted.k);
+        statistics.num_rows = self.search.wanted.limit().map_or(Precision::Absent, Precision::Inexact);
         Ok(Arc::new(statistics))
     }
 
     fn fetch(&self) -> Option<usize> {
-        (!self.search.wanted.ties && !self.is_for_rounds()).then_some(self.search.wanted.k)
+        self.search.wanted.limit().filter(|_| !self.search.wanted.ties && !self.is_for_rounds())
     }
 
     fn with_fetch(&self, limit: Option<usize>) -> Option<Arc<dyn ExecutionPlan>> {
@@ -325,16 +352,15 @@ impl ExecutionPlan for VectorTopKExec {
         &self,
         projection: &ProjectionExec,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-        let table_schema = &self.search.source.table_schema;
-        let below = self.outputs.over_table(table_schema)?;
+        let below = self.outputs.over_table(&self.search.source.row_schema)?;
         let outputs = projection
             .expr()
             .iter()
             .map(|output| Ok((substitute(output.expr.clone(), &below)?, output.alias.clone())))
             .collect::<Result<Vec<Output>>>()?;
-        let outputs = Outputs::new(outputs, self.search.within.clone(), table_schema)?;
+        let outputs = self.search.outputs(outputs)?;
         let properties = properties(projection.properties().eq_properties.clone());
         let metrics = SearchMetrics::default();
-        Ok(Some(Arc::new(VectorTopKExec { outputs, properties, metrics, ..self.clone() })))
+        Ok(Some(Arc::new(SearchExec { outputs, properties, metrics, ..self.clone() })))
     }
 }

@@ -1,10 +1,9 @@
 //! Selects the index for a search. It must be over the same expression and metric, and cover every row that the filter accepts.
 
-use super::pattern::NearestOrder;
+use super::vectors::ChosenIndex;
 use crate::expressions::columns::same;
 use crate::expressions::implication::implies;
 use crate::scan::indexed_expressions::{computed, partial};
-use crate::search::shards::ChosenIndex;
 use arrow::datatypes::Schema;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -16,25 +15,23 @@ use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use quiver_base::ColumnId;
 use quiver_cluster::{IndexMethod, Table};
-use quiver_index::VectorIndexKind;
+use quiver_index::{Metric, VectorIndexKind};
 use quiver_storage::{Indexed, TableLayout};
 use std::sync::Arc;
 
-/// The best index for an order; `column` is what is measured, if that is a column. Of several that would do, a partial one is the
+/// The best index for a value and a metric; `column` is that value, if it is a column. Of several that would do, a partial one is the
 /// smallest, and a graph finds more than lists.
 pub(super) fn choose(
     table: &Table,
     layout: &TableLayout,
-    order: &NearestOrder,
+    (measured, wanted): (&Arc<dyn PhysicalExpr>, Metric),
     column: Option<ColumnId>,
     filters: &[Arc<dyn PhysicalExpr>],
 ) -> Option<ChosenIndex> {
-    let filters: Vec<_> = filters.iter().map(folded).collect();
-    let filters = filters.as_slice();
     let mut best: Option<((bool, bool), ChosenIndex)> = None;
     for index in &table.indexes {
         let IndexMethod::Vector { metric, kind } = index.method else { continue };
-        let Some(def) = layout.vector_index(index.id).filter(|_| metric == order.metric) else { continue };
+        let Some(def) = layout.vector_index(index.id).filter(|_| metric == wanted) else { continue };
         let (fits, is_partial, holds) = match &def.of {
             Indexed::Column { column: own, rows } => {
                 let conjuncts = rows.as_ref().map(|rows| partial(rows.as_ref()));
@@ -46,7 +43,7 @@ pub(super) fn choose(
             }
             Indexed::Computed(_) => match computed(def) {
                 Some(own) => (
-                    same(&own.expr, &order.measured) && implies(filters, &own.conjuncts),
+                    same(&own.expr, measured) && implies(filters, &own.conjuncts),
                     !own.conjuncts.is_empty(),
                     Some(own.of),
                 ),
@@ -64,7 +61,7 @@ pub(super) fn choose(
 }
 
 /// The expression with what reads no column as a constant, as after a parameter's value was put in.
-fn folded(expr: &Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
+pub(super) fn folded(expr: &Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
     let nothing = RecordBatch::new_empty(Arc::new(Schema::empty()));
     let fold = |expr: Arc<dyn PhysicalExpr>| {
         let waits =

@@ -1,7 +1,7 @@
 //! `ORDER BY distance LIMIT k` over a collection as a search. The rule recognises the shape in the physical plan:
 //!
 //! ```text
-//! SortExec: [distance(column, constant) …] fetch=k      VectorTopKExec: k, query, filter, output expressions
+//! SortExec: [distance(column, constant) …] fetch=k      SearchExec: k, query, filter, output expressions
 //!   ProjectionExec, FilterExec, …                   =>
 //!     CollectionScanExec: filter
 //! ```
@@ -10,11 +10,15 @@
 //! expression if there is an index over it. A bound on the same distance needs no filter, because the nearest rows are the ones
 //! within it. If more sort keys follow the distance, the sort stays, over the k nearest rows and all that tie with the last.
 //!
+//! A BM25 score and the result of `rrf` count as distances, and go through the same operator.
+//!
 //! | file | job |
 //! |---|---|
 //! | `branches.rs` | finds the tables to search below joins and UNION ALL |
-//! | `pattern.rs`, `index_choice.rs`, `members.rs` | describe the search of one table |
-//! | `exec.rs`, `run.rs`, `shards.rs` | run that search |
+//! | `groups.rs` | traces a search through `DISTINCT ON`, aggregates and windows |
+//! | `pattern.rs`, `ranking.rs`, `index_choice.rs`, `members.rs` | describe the search of one table |
+//! | `exec.rs`, `run.rs`, `shards.rs`, `hits.rs` | run that search |
+//! | `vectors.rs`, `words`, `fusion` | find the first rows by a distance, by BM25 and by `rrf` |
 //! | `partitions.rs` | groups the partitions that the search has to read |
 //! | `candidates.rs` | tests its filter on candidates, unless a bitmap is cheaper |
 
@@ -22,35 +26,43 @@ mod branches;
 mod candidates;
 mod cpu_time;
 mod exec;
+mod fusion;
+mod groups;
+mod hits;
 mod index_choice;
 mod members;
 mod metrics;
 mod output;
 mod partitions;
 mod pattern;
+mod ranking;
 mod run;
 mod shards;
+mod vectors;
+mod words;
 
-pub(crate) use exec::VectorTopKExec;
+pub(crate) use exec::SearchExec;
+pub use fusion::{FusionOptions, is_rank_fusion, rank_fusion, with_fusion_limit};
 pub(crate) use pattern::Pipeline;
+pub(crate) use words::with_bound_scores;
 
 use crate::expressions::columns::ScanColumn;
 use crate::scan::filter::Predicate;
-use crate::search::shards::{Values, VectorSource, Wanted};
+use crate::search::shards::{Source, Wanted};
 use arrow::compute::SortOptions;
-use arrow::datatypes::{DataType, SchemaRef};
+use arrow::datatypes::SchemaRef;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::{CastExpr, Column, IsNullExpr};
+use datafusion::physical_expr::expressions::{CastExpr, Column, IsNullExpr, lit};
 use datafusion::physical_expr::utils::{collect_columns, conjunction_opt};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
-use index_choice::choose;
 use members::{expected_rows, reads_test};
 use pattern::NearestOrder;
+use ranking::Ranking;
 use run::Search;
 use std::sync::Arc;
 
@@ -64,11 +76,14 @@ impl PhysicalOptimizerRule for VectorTopK {
         plan: Arc<dyn ExecutionPlan>,
         _config: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        plan.transform_up(|plan| match rewrite(&plan)? {
-            Some(better) => Ok(Transformed::yes(better)),
-            None => Ok(Transformed::no(plan)),
+        // A scan that a sort has not claimed may still have a bound on a score.
+        [rewrite, words::matching_rows].into_iter().try_fold(plan, |plan, rewrite| {
+            plan.transform_up(|plan| match rewrite(&plan)? {
+                Some(better) => Ok(Transformed::yes(better)),
+                None => Ok(Transformed::no(plan)),
+            })
+            .data()
         })
-        .data()
     }
 
     fn name(&self) -> &str {
@@ -87,9 +102,13 @@ fn rewrite(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan
         return Ok(None);
     }
     let (first, ties) = (sort.expr().first(), sort.expr().len() > 1);
-    let goal = Goal { options: first.options, wanted: Wanted { k, ties, results: k } };
-    let Some(input) = branches::searched(sort.input(), &first.expr, goal)? else { return Ok(None) };
-    Ok(Some(match input.downcast_ref::<VectorTopKExec>().filter(|_| !ties) {
+    let goal = Goal { options: first.options, wanted: Wanted::first(k, ties), matches_only: false };
+    let input = match fusion::fused(sort.input(), &first.expr, goal)? {
+        None => branches::searched(sort.input(), &first.expr, goal)?,
+        fused => fused,
+    };
+    let Some(input) = input else { return Ok(None) };
+    Ok(Some(match input.downcast_ref::<SearchExec>().filter(|_| !ties) {
         Some(search) => Arc::new(search.in_order(sort.expr().clone())),
         None => replace_children_if_necessary(plan.clone(), vec![input])?,
     }))
@@ -101,6 +120,8 @@ struct Goal {
     /// Those of the first sort key.
     options: SortOptions,
     wanted: Wanted,
+    /// Whether a text search may leave out the rows without a query word.
+    matches_only: bool,
 }
 
 impl Goal {
@@ -110,27 +131,82 @@ impl Goal {
         pipeline: Pipeline,
         key: &Arc<dyn PhysicalExpr>,
         schema: SchemaRef,
-    ) -> Result<Option<VectorTopKExec>> {
-        let key = pipeline.over_table(key.clone())?;
+    ) -> Result<Option<SearchExec>> {
+        let order = NearestOrder::of(&pipeline.over_table(key.clone())?, self.options.descending);
+        let Some(order) = order else { return Ok(None) };
+        let Some((order, ranking)) = pipeline.ranking(order, self.matches_only)? else { return Ok(None) };
+        self.planned(pipeline, ranking, Some(&order), schema).map(Some)
+    }
+
+    /// The operator for a ranking of a pipeline's rows. `order` is that of the ranking, if it has a single one.
+    fn planned(
+        self,
+        pipeline: Pipeline,
+        mut ranking: Ranking,
+        order: Option<&NearestOrder>,
+        schema: SchemaRef,
+    ) -> Result<SearchExec> {
+        let own = pipeline.own_filters().len();
         let Pipeline { scan, outputs, mut filters, members } = pipeline;
-        let table = &scan.table_schema;
+        let (table, waiting) = (&scan.table_schema, filters.split_off(own));
+        let (within, filters): (Vec<_>, Vec<_>) =
+            filters.into_iter().partition(|it| order.is_some_and(|order| order.is_bounded_by(it)));
+        let predicate = |filters: Vec<Arc<dyn PhysicalExpr>>| {
+            let all = conjunction_opt(filters);
+            all.map(|all| Predicate::new(all, table, &scan.table_columns)).transpose()
+        };
+        // NULLs are within no bound.
+        let null_filters = order.filter(|_| self.options.nulls_first && within.is_empty()).map(|order| {
+            let is_null = Arc::new(IsNullExpr::new(order.measured.clone()));
+            filters.iter().cloned().chain([is_null as Arc<dyn PhysicalExpr>]).collect()
+        });
+        let within = conjunction_opt(within);
+        if let Some(at_zero) = within.clone().map(|it| ranking.with_score(it, &lit(0.0))).transpose()?
+            && let Ranking::Words(words) = &mut ranking
+            && !self.matches_only
+        {
+            words.wants_all = at_zero;
+        }
+        let search = Search {
+            ranking,
+            wanted: self.wanted,
+            predicate: predicate(filters)?,
+            null_predicate: null_filters.map(predicate).transpose()?.flatten(),
+            within,
+            members: members.zip(conjunction_opt(waiting)),
+            source: Source::of(&scan),
+        };
+        SearchExec::new(search, outputs, schema, &scan)
+    }
+}
+
+impl Pipeline {
+    /// Conditions keep their order, so those from the subquery's test on wait for its values. These are the ones before it.
+    fn own_filters(&self) -> &[Arc<dyn PhysicalExpr>] {
+        let own = self.filters.iter().position(|filter| reads_test(filter, &self.scan.table_schema));
+        &self.filters[..own.unwrap_or(self.filters.len())]
+    }
+
+    /// How a search finds the pipeline's rows in an order, and that order in the form that indexes have. `None` if none can.
+    fn ranking(
+        &self,
+        mut order: NearestOrder,
+        matches_only: bool,
+    ) -> Result<Option<(NearestOrder, Ranking)>> {
+        let (Pipeline { scan, outputs, filters, members }, table) = (self, &self.scan.table_schema);
         // Storage cannot test `tableoid`, or any other column that it does not store.
         let is_hidden = |column: &Column| {
             scan.table_columns.get(column.index()).is_some_and(|it| !matches!(it, ScanColumn::Stored(_)))
         };
-        if filters
-            .iter()
-            .chain(members.as_ref().map(|it| &it.key))
-            .any(|it| collect_columns(it).iter().any(is_hidden))
-        {
+        let mut tests = filters.iter().chain(members.as_ref().map(|it| &it.key));
+        if tests.any(|it| collect_columns(it).iter().any(is_hidden)) {
             return Ok(None);
         }
-        let Some(mut order) = NearestOrder::of(&key, self.options.descending) else { return Ok(None) };
         // A join sees each value once, which is quicker than building a set of more values than there are rows to search.
         let has_too_many =
-            members.as_ref().zip(expected_rows(&scan)).is_some_and(|(it, rows)| it.expected() > rows);
-        if has_too_many || outputs.iter().map(|(expr, _)| expr).chain([&key]).any(|it| reads_test(it, table))
-        {
+            members.as_ref().is_some_and(|it| expected_rows(scan).is_some_and(|rows| it.expected() > rows));
+        let values = || outputs.iter().map(|(expr, _)| expr).chain([&order.measured]);
+        if has_too_many || values().any(|it| reads_test(it, table)) {
             return Ok(None);
         }
         // A union casts a column that is nullable in only some of its branches.
@@ -139,55 +215,7 @@ impl Goal {
         {
             order.measured = cast.expr().clone();
         }
-        // Conditions keep their order, so those from the subquery's test on wait for its values.
-        let own = filters.iter().position(|filter| reads_test(filter, table)).unwrap_or(filters.len());
-        let waiting = filters.split_off(own);
-        let column = order.measured.downcast_ref::<Column>().map(Column::index);
-        let stored = column.and_then(|column| match scan.table_columns[column] {
-            ScanColumn::Stored(id) => Some(id),
-            ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
-        });
-        let index =
-            scan.layout.as_ref().and_then(|layout| choose(&scan.table, layout, &order, stored, &filters));
-        let computed = index.as_ref().and_then(|index| index.computed);
-        let dim = match (computed, column.map(|column| table.field(column).data_type())) {
-            (Some(of), _) => of.dim() as usize,
-            (None, Some(DataType::FixedSizeList(item, dim))) if *item.data_type() == DataType::Float32 => {
-                *dim as usize
-            }
-            (None, _) => return Ok(None),
-        };
-        let source = VectorSource {
-            table: scan.table.clone(),
-            table_schema: table.clone(),
-            table_columns: scan.table_columns.clone(),
-            owners: Vec::new(),
-            column: column.filter(|_| computed.is_none()),
-            index,
-            metric: order.metric,
-            dim,
-            values: Values::of(computed, &order.measured.data_type(table)?),
-        };
-        let (within, filters): (Vec<_>, Vec<_>) = filters.into_iter().partition(|it| order.is_bounded_by(it));
-        let predicate = |filters: Vec<Arc<dyn PhysicalExpr>>| {
-            let all = conjunction_opt(filters);
-            all.map(|all| Predicate::new(all, table, &scan.table_columns)).transpose()
-        };
-        // NULLs are within no bound.
-        let null_filters = (self.options.nulls_first && within.is_empty()).then(|| {
-            let is_null = Arc::new(IsNullExpr::new(order.measured.clone()));
-            filters.iter().cloned().chain([is_null as Arc<dyn PhysicalExpr>]).collect()
-        });
-        let search = Search {
-            query: order.query,
-            wanted: self.wanted,
-            predicate: predicate(filters)?,
-            null_predicate: null_filters.map(predicate).transpose()?.flatten(),
-            within: conjunction_opt(within),
-            members: members.zip(conjunction_opt(waiting)),
-            source,
-        };
-        VectorTopKExec::new(search, outputs, schema, &scan).map(Some)
+        Ok(Ranking::of(&order, scan, self.own_filters(), matches_only)?.map(|ranking| (order, ranking)))
     }
 }
 

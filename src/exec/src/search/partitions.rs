@@ -2,26 +2,28 @@
 //! group as long as they store their columns alike and have the same kind of index, so that they are searched, and spread over query nodes,
 //! as the shards of one table are. The results of several groups are merged.
 
+use super::ranking::Ranking;
 use super::run::Search;
-use super::shards::{ChosenIndex, TableView, VectorSource, Wanted, compare_distances};
+use super::shards::{Source, TableView};
+use super::vectors::{ChosenIndex, VectorRanking};
 use crate::context::Statement;
 use crate::expressions::columns::ScanColumn;
 use crate::scan::filter::Predicate;
 use crate::scan::partitions::{Binding, column_in, index_in, prune, stores_alike};
-use arrow::array::UInt32Array;
-use arrow::compute::{concat_batches, take_record_batch};
-use arrow::datatypes::SchemaRef;
-use arrow::record_batch::RecordBatch;
 use quiver_base::Result;
 use quiver_cluster::{Index, IndexMethod, Table};
 use quiver_index::VectorIndexKind;
-use quiver_storage::PartitionLayout;
+use quiver_storage::{PartitionLayout, RowFilter};
 use std::borrow::Cow;
 use std::sync::Arc;
 
 /// Shards that one search covers, with the source and the filters by the ids of their columns.
 pub(super) struct ShardGroup<'a> {
-    pub(super) source: Cow<'a, VectorSource>,
+    pub(super) source: Cow<'a, Source>,
+    /// The partitions after that of `source`, in the order of their shards.
+    pub(super) others: Vec<Arc<Table>>,
+    /// The vector index of the first partition.
+    pub(super) index: Option<ChosenIndex>,
     pub(super) view: TableView,
     pub(super) predicate: Option<Arc<Predicate>>,
     pub(super) null_predicate: Option<Arc<Predicate>>,
@@ -30,11 +32,25 @@ pub(super) struct ShardGroup<'a> {
 impl Search {
     /// The groups that this execution searches.
     pub(super) fn groups(&self, statement: &dyn Statement) -> Result<Vec<ShardGroup<'_>>> {
+        match &self.ranking {
+            Ranking::Vectors(vectors) => self.groups_for(statement, Some(vectors)),
+            Ranking::Words(_) | Ranking::Fusion(_) => self.groups_for(statement, None),
+        }
+    }
+
+    /// The groups for a search of some vectors, or for one that uses no vector index.
+    pub(super) fn groups_for(
+        &self,
+        statement: &dyn Statement,
+        vectors: Option<&VectorRanking>,
+    ) -> Result<Vec<ShardGroup<'_>>> {
         if self.source.table.is_partitioned() {
-            return self.partition_groups(statement);
+            return self.partition_groups(statement, vectors);
         }
         Ok(vec![ShardGroup {
             source: Cow::Borrowed(&self.source),
+            others: Vec::new(),
+            index: vectors.and_then(|vectors| vectors.index.clone()),
             view: TableView::new(statement, &self.source.table)?,
             predicate: self.predicate.clone(),
             null_predicate: self.null_predicate.clone(),
@@ -42,14 +58,21 @@ impl Search {
     }
 
     /// The groups of the partitions that have rows and that the filter allows in this execution.
-    fn partition_groups(&self, statement: &dyn Statement) -> Result<Vec<ShardGroup<'_>>> {
+    fn partition_groups(
+        &self,
+        statement: &dyn Statement,
+        vectors: Option<&VectorRanking>,
+    ) -> Result<Vec<ShardGroup<'_>>> {
         let (root, columns) = (&self.source.table, &self.source.table_columns);
         let binding = Binding::new(columns, self.predicate.as_ref(), statement)?;
         let nulls = self.null_predicate.as_ref().map(|it| it.resolved(statement)).transpose()?;
         let selected = prune(statement, root, binding.predicate.as_ref(), &[]);
         // A partial index may be searched only with a filter.
-        let needs_filter = selected.iter().any(|partition| !partition.is_covered)
-            || self.source.index.as_ref().is_some_and(|index| index.is_partial);
+        let is_partial = match vectors {
+            Some(vectors) => vectors.index.as_ref().is_some_and(|index| index.is_partial),
+            None => self.has_partial_text_index(),
+        };
+        let needs_filter = is_partial || selected.iter().any(|partition| !partition.is_covered);
         let binding = Binding { predicate: binding.predicate.filter(|_| needs_filter), ..binding };
         let mut groups: Vec<ShardGroup<'_>> = Vec::new();
         for partition in selected.into_iter().map(|partition| partition.table) {
@@ -57,30 +80,34 @@ impl Search {
             if view.row_count() == 0 {
                 continue;
             }
-            let index = self.source.index_of(statement, &partition)?;
+            let index =
+                vectors.map(|it| it.index_of(statement, &self.source, &partition)).transpose()?.flatten();
             let kind = |index: &Option<ChosenIndex>| index.as_ref().map(|index| index.kind);
             let fits = |group: &&mut ShardGroup<'_>| {
-                kind(&group.source.index) == kind(&index) && stores_alike(&group.source.table, &partition)
+                kind(&group.index) == kind(&index) && stores_alike(&group.source.table, &partition)
             };
             if let Some(group) = groups.iter_mut().find(fits) {
-                group.add(&partition, view, index.as_ref());
+                group.add(partition, view, index.as_ref());
                 continue;
             }
             let Binding { columns, predicate } = binding.to(root, &partition)?;
             let null_predicate =
                 nulls.as_ref().map(|it| it.renumbered(|id| column_in(&partition, root, id))).transpose()?;
-            let source = VectorSource {
-                table: partition,
-                table_schema: self.source.table_schema.clone(),
-                table_columns: columns,
-                index,
-                owners: Vec::new(),
-                ..self.source
-            };
-            groups.push(ShardGroup { source: Cow::Owned(source), view, predicate, null_predicate });
+            let source =
+                Cow::Owned(Source { table: partition, table_columns: columns, ..self.source.clone() });
+            groups.push(ShardGroup { source, others: Vec::new(), index, view, predicate, null_predicate });
         }
         groups.iter_mut().for_each(|group| group.source.to_mut().owners.sort_unstable());
         Ok(groups)
+    }
+
+    /// Whether the table has a bm25 index over only some of its rows.
+    pub(super) fn has_partial_text_index(&self) -> bool {
+        self.source
+            .table
+            .indexes
+            .iter()
+            .any(|index| index.text_index().is_some() && index.predicate.is_some())
     }
 }
 
@@ -93,28 +120,40 @@ impl ShardGroup<'_> {
             && snapshots().all(|snapshot| snapshot.is_local())
     }
 
+    /// Whether the bm25 indexes have all but a few rows, so that a search need not parse many texts first.
+    pub(super) fn has_parsed_texts(&self) -> bool {
+        self.view.snapshots().all(|(snapshot, layout)| {
+            layout.text_indexes.iter().all(|index| snapshot.is_text_indexed(index.id))
+        })
+    }
+
+    /// The filter of this execution.
+    pub(super) fn filter(&self, statement: &dyn Statement) -> Result<Option<Arc<dyn RowFilter>>> {
+        self.predicate.as_ref().map(|predicate| predicate.prepare(statement)).transpose()
+    }
+
     /// Adds the shards of a further partition.
-    fn add(&mut self, partition: &Table, view: TableView, index: Option<&ChosenIndex>) {
+    fn add(&mut self, partition: Arc<Table>, view: TableView, index: Option<&ChosenIndex>) {
         let own = &mut self.view;
         if own.partitions.is_empty() {
-            let first = PartitionLayout {
-                layout: own.layout.clone(),
-                index: self.source.index.as_ref().map(|it| it.id),
-            };
+            let first =
+                PartitionLayout { layout: own.layout.clone(), index: self.index.as_ref().map(|it| it.id) };
             own.partitions = vec![first; own.shards.len()];
         }
         own.shards.extend(view.shards);
         own.partitions
             .resize(own.shards.len(), PartitionLayout { layout: view.layout, index: index.map(|it| it.id) });
         self.source.to_mut().owners.extend(partition.shards.iter().map(|shard| (*shard, partition.id)));
+        self.others.push(partition);
     }
 }
 
-impl VectorSource {
+impl VectorRanking {
     /// The index through which a partition is searched: the one that belongs to the parent's, or else one of its own over the whole column.
     pub(super) fn index_of(
         &self,
         statement: &dyn Statement,
+        root: &Source,
         partition: &Table,
     ) -> Result<Option<ChosenIndex>> {
         let kind_of = |index: &Index| match index.method {
@@ -122,13 +161,13 @@ impl VectorSource {
             _ => None,
         };
         let indexes = partition.indexes.iter().filter_map(|index| Some((index, kind_of(index)?)));
-        let found = match (&self.index, self.column.map(|at| self.table_columns[at])) {
+        let found = match (&self.index, self.column.map(|at| root.table_columns[at])) {
             (Some(parent), _) => {
-                let id = index_in(statement, partition, &self.table, parent.id)?;
+                let id = index_in(statement, partition, &root.table, parent.id)?;
                 indexes.clone().find(|(index, _)| index.id == id)
             }
             (None, Some(ScanColumn::Stored(column))) => {
-                let column = column_in(partition, &self.table, column)?;
+                let column = column_in(partition, &root.table, column)?;
                 let whole =
                     indexes.filter(|(index, _)| index.is_plain() && index.columns[0].column == column);
                 whole.min_by_key(|(_, kind)| !matches!(kind, VectorIndexKind::Hnsw(_)))
@@ -142,26 +181,5 @@ impl VectorSource {
             is_partial: index.predicate.is_some(),
             computed: self.index.as_ref().and_then(|parent| parent.computed),
         }))
-    }
-}
-
-/// The nearest rows of one group, nearest first, with their distances.
-pub(super) type GroupRows = (RecordBatch, Vec<Option<f64>>);
-
-/// The wanted rows among those of any number of groups.
-pub(super) fn merged(schema: SchemaRef, groups: Vec<GroupRows>, wanted: Wanted) -> Result<RecordBatch> {
-    let (batches, distances): (Vec<_>, Vec<_>) = groups.into_iter().unzip();
-    let (rows, distances) = (concat_batches(&schema, &batches)?, distances.concat());
-    let compare = |a: &u32, b: &u32| compare_distances(distances[*a as usize], distances[*b as usize]);
-    let mut order: Vec<u32> = (0..distances.len() as u32).collect();
-    order.sort_by(compare);
-    let count = match order.get(wanted.k - 1) {
-        Some(last) if wanted.ties => order.partition_point(|row| compare(row, last).is_le()),
-        _ => wanted.k,
-    };
-    order.truncate(count);
-    match rows.num_columns() {
-        0 => Ok(rows.slice(0, order.len())),
-        _ => Ok(take_record_batch(&rows, &UInt32Array::from(order))?),
     }
 }

@@ -1,16 +1,18 @@
 //! Recognises what may lie between a sort and a scan, and sort keys that order rows as a distance does.
 
 use super::members::Members;
-use crate::expressions::columns::{Output, same, substitute};
-use crate::expressions::params::Param;
+use crate::bm25::Score;
+use crate::expressions::columns::{Output, outputs_of, same, substitute};
 use crate::scan::CollectionScanExec;
 use arrow::datatypes::DataType;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{JoinType, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{
     BinaryExpr, CastExpr, Column, Literal, NegativeExpr, is_not_null, is_null, not,
 };
+use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
@@ -19,6 +21,7 @@ use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::projection::ProjectionExec;
+use quiver_functions::MAXSIM;
 use quiver_functions::pgvector::{Distance, Measure};
 use quiver_index::Metric;
 use std::sync::Arc;
@@ -39,17 +42,14 @@ impl Pipeline {
     /// `None` if there is anything else than a scan, filters, projections and one join with a subquery.
     pub(crate) fn below(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Pipeline>> {
         if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
-            return Ok(Self::of_scan(scan));
+            return Ok(Self::of_scan(scan).filter(|_| scan.limit().is_none()));
         }
         if let Some(partitions) = plan.downcast_ref::<CoalescePartitionsExec>() {
             return if partitions.fetch().is_none() { Self::below(partitions.input()) } else { Ok(None) };
         }
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             let Some(mut below) = Self::below(projection.input())? else { return Ok(None) };
-            let outputs = projection.expr().iter();
-            below.outputs = outputs
-                .map(|output| Ok((below.over_table(output.expr.clone())?, output.alias.clone())))
-                .collect::<Result<_>>()?;
+            below.project(&outputs_of(projection))?;
             return Ok(Some(below));
         }
         if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
@@ -97,9 +97,10 @@ impl Pipeline {
         Ok(Some(Pipeline { members: Some(members), ..self }))
     }
 
-    fn of_scan(scan: &CollectionScanExec) -> Option<Pipeline> {
+    /// The rows of a scan, whatever its limit.
+    pub(super) fn of_scan(scan: &CollectionScanExec) -> Option<Pipeline> {
         // Rows found by key are few: sorting them is exact and quicker than any search.
-        if scan.lookup.is_some() || scan.limit().is_some() {
+        if scan.lookup.is_some() {
             return None;
         }
         let outputs = scan.projection.iter().map(|index| {
@@ -115,6 +116,13 @@ impl Pipeline {
         })
     }
 
+    /// Puts a projection on top.
+    pub(super) fn project(&mut self, outputs: &[Output]) -> Result<()> {
+        let outputs = outputs.iter().map(|(expr, name)| Ok((self.over_table(expr.clone())?, name.clone())));
+        self.outputs = outputs.collect::<Result<_>>()?;
+        Ok(())
+    }
+
     /// An expression over the top's columns as one over the table's.
     pub(super) fn over_table(&self, expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
         substitute(expr, &self.outputs)
@@ -124,90 +132,116 @@ impl Pipeline {
 /// A sort key that puts nearest rows first.
 #[derive(Debug)]
 pub(super) struct NearestOrder {
-    /// What is compared with the query: the vector column, or an expression over the table.
+    /// What is compared with the query: a column, or an expression over the table.
     pub(super) measured: Arc<dyn PhysicalExpr>,
-    pub(super) metric: Metric,
+    pub(super) by: Measurement,
     /// What it is compared with; reads no column.
     pub(super) query: Arc<dyn PhysicalExpr>,
 }
 
+/// How a row is compared with a query.
+#[derive(Debug, PartialEq)]
+pub(super) enum Measurement {
+    Distance(Metric),
+    /// The distance between arrays of vectors, which is not symmetric.
+    MaxSim,
+    /// The negated BM25 score.
+    Score(Score),
+}
+
 impl NearestOrder {
-    /// Sees through what keeps or turns round an order: `1 - (a <=> b)`, `-d`, `d * 2`, casts between floats.
+    /// The order of a sort key, if it is that of a distance.
     pub(super) fn of(key: &Arc<dyn PhysicalExpr>, descending: bool) -> Option<NearestOrder> {
-        if let Some(call) = key.downcast_ref::<ScalarFunctionExpr>()
-            && let Some(distance) = call.fun().inner().downcast_ref::<Distance>()
-        {
-            let falls = distance.is_negated() == descending;
-            return if falls { Self::of_call(distance.metric(), call) } else { None };
-        }
-        if let Some(call) = key.downcast_ref::<ScalarFunctionExpr>()
-            && let Some(measure) = call.fun().inner().downcast_ref::<Measure>()
-        {
-            let metric = measure.of_zeros_and_ones().filter(|_| !descending)?;
-            return Self::of_call(metric, call);
-        }
-        if let Some(negative) = key.downcast_ref::<NegativeExpr>() {
-            return Self::of(negative.arg(), !descending);
-        }
-        if let Some(cast) = key.downcast_ref::<CastExpr>() {
-            let keeps_order = matches!(cast.cast_type(), DataType::Float64 | DataType::Float32);
-            return if keeps_order { Self::of(cast.expr(), descending) } else { None };
-        }
-        let (op, left, right) = operands(key)?;
-        match (op, number(left), number(right)) {
-            (Operator::Plus | Operator::Minus, None, Some(_)) => Self::of(left, descending),
-            (Operator::Plus, Some(_), None) => Self::of(right, descending),
-            (Operator::Minus, Some(_), None) => Self::of(right, !descending),
-            (Operator::Multiply | Operator::Divide, None, Some(factor)) if factor != 0.0 => {
-                Self::of(left, descending ^ (factor < 0.0))
-            }
-            (Operator::Multiply, Some(factor), None) if factor != 0.0 => {
-                Self::of(right, descending ^ (factor < 0.0))
-            }
-            // 1 / (1 + d): falls as d rises, where the divisor stays positive.
-            (Operator::Divide, Some(numerator), None) if numerator > 0.0 && is_positive(right) => {
-                Self::of(right, !descending)
-            }
-            _ => None,
-        }
+        let (call, descending) = under_order(key, descending);
+        Self::of_call(call, descending)
     }
 
-    /// Whether a filter is an upper bound on the same distance: `a <-> b < 1`, `1 - (a <=> b) >= 0.8`.
+    /// As [`Self::of`], for a key that is the distance itself.
+    pub(super) fn of_call(key: &Arc<dyn PhysicalExpr>, descending: bool) -> Option<NearestOrder> {
+        let call = key.downcast_ref::<ScalarFunctionExpr>()?;
+        let function = call.fun().inner();
+        let (by, falls) = if let Some(distance) = function.downcast_ref::<Distance>() {
+            (Measurement::Distance(distance.metric()), distance.is_negated())
+        } else if let Some(measure) = function.downcast_ref::<Measure>() {
+            (Measurement::Distance(measure.of_zeros_and_ones()?), false)
+        } else if call.name() == MAXSIM {
+            (Measurement::MaxSim, false)
+        } else {
+            (Measurement::Score(Score::of(call.fun())?.clone()), false)
+        };
+        let [left, right] = call.args() else { return None };
+        let (measured, query) = match (is_constant(left), is_constant(right), &by) {
+            (false, true, _) => (left, right),
+            (true, false, Measurement::Distance(_)) => (right, left),
+            _ => return None,
+        };
+        let order = NearestOrder { measured: measured.clone(), by, query: query.clone() };
+        (falls == descending && !is_volatile(measured)).then_some(order)
+    }
+
+    /// Whether both measure the same values against the same query.
+    pub(super) fn is_same(&self, other: &NearestOrder) -> bool {
+        same(&other.measured, &self.measured) && other.by == self.by && other.query.eq(&self.query)
+    }
+
+    /// Whether a filter is an upper bound on the same distance.
     pub(super) fn is_bounded_by(&self, filter: &Arc<dyn PhysicalExpr>) -> bool {
-        let Some(comparison) = filter.downcast_ref::<BinaryExpr>() else { return false };
+        Self::of_bound(filter).is_some_and(|other| self.is_same(&other))
+    }
+
+    /// The order whose first rows a filter accepts: `a <-> b < 1`, `1 - (a <=> b) >= 0.8`.
+    pub(super) fn of_bound(filter: &Arc<dyn PhysicalExpr>) -> Option<NearestOrder> {
+        let comparison = filter.downcast_ref::<BinaryExpr>()?;
         let (left, right) = (comparison.left(), comparison.right());
         let (measured, bound, falls) = match (comparison.op(), is_constant(left), is_constant(right)) {
             (Operator::Lt | Operator::LtEq, false, true) => (left, right, false),
             (Operator::Gt | Operator::GtEq, false, true) => (left, right, true),
             (Operator::Gt | Operator::GtEq, true, false) => (right, left, false),
             (Operator::Lt | Operator::LtEq, true, false) => (right, left, true),
-            _ => return false,
-        };
-        // A bound that has to wait for a subquery is left to the filter.
-        let same = |other: NearestOrder| {
-            same(&other.measured, &self.measured)
-                && other.metric == self.metric
-                && other.query.eq(&self.query)
-        };
-        (bound.is::<Literal>() || Param::of(bound).is_some()) && Self::of(measured, falls).is_some_and(same)
-    }
-
-    fn of_call(metric: Metric, call: &ScalarFunctionExpr) -> Option<NearestOrder> {
-        let [left, right] = call.args() else { return None };
-        let (measured, query) = match (is_constant(left), is_constant(right)) {
-            (false, true) => (left, right),
-            (true, false) => (right, left),
             _ => return None,
         };
-        (!is_volatile(measured)).then(|| NearestOrder {
-            measured: measured.clone(),
-            metric,
-            query: query.clone(),
-        })
+        // A bound that has to wait for a subquery is left to the filter.
+        let waits = bound.exists(|part| Ok(part.is::<ScalarSubqueryExpr>())).unwrap_or(true);
+        Self::of(measured, falls).filter(|_| !waits)
     }
 }
 
-fn is_constant(expr: &Arc<dyn PhysicalExpr>) -> bool {
+/// The expression inside what keeps or turns round an order, such as `1 - d`, `-d`, `d * 2` and casts between floats, and its direction.
+pub(super) fn under_order(key: &Arc<dyn PhysicalExpr>, descending: bool) -> (&Arc<dyn PhysicalExpr>, bool) {
+    if let Some(negative) = key.downcast_ref::<NegativeExpr>() {
+        return under_order(negative.arg(), !descending);
+    }
+    if let Some(cast) = key.downcast_ref::<CastExpr>()
+        && matches!(cast.cast_type(), DataType::Float64 | DataType::Float32)
+    {
+        return under_order(cast.expr(), descending);
+    }
+    // It makes -0 equal to 0, as a search does.
+    if let Some(call) = key.downcast_ref::<ScalarFunctionExpr>()
+        && let ("one_zero", [value]) = (call.name(), call.args())
+    {
+        return under_order(value, descending);
+    }
+    let Some((op, left, right)) = operands(key) else { return (key, descending) };
+    match (op, number(left), number(right)) {
+        (Operator::Plus | Operator::Minus, None, Some(_)) => under_order(left, descending),
+        (Operator::Plus, Some(_), None) => under_order(right, descending),
+        (Operator::Minus, Some(_), None) => under_order(right, !descending),
+        (Operator::Multiply | Operator::Divide, None, Some(factor)) if factor != 0.0 => {
+            under_order(left, descending ^ (factor < 0.0))
+        }
+        (Operator::Multiply, Some(factor), None) if factor != 0.0 => {
+            under_order(right, descending ^ (factor < 0.0))
+        }
+        // 1 / (1 + d): falls as d rises, where the divisor stays positive.
+        (Operator::Divide, Some(numerator), None) if numerator > 0.0 && is_positive(right) => {
+            under_order(right, !descending)
+        }
+        _ => (key, descending),
+    }
+}
+
+pub(super) fn is_constant(expr: &Arc<dyn PhysicalExpr>) -> bool {
     collect_columns(expr).is_empty() && !is_volatile(expr)
 }
 

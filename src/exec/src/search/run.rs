@@ -1,35 +1,34 @@
-//! Runs a search, from the evaluation of its query vector to its rows. It blocks.
+//! Runs a search, from the evaluation of its query to its rows. It blocks.
 
+use super::hits::Hits;
 use super::members::Members;
 use super::metrics::SearchMetrics;
-use super::partitions::{ShardGroup, merged};
-use crate::context::Statement;
-use crate::expressions::resolve::without_rows;
+use super::partitions::ShardGroup;
+use super::ranking::Ranking;
+use super::shards::{Nearest, ShardHit, Source, Wanted};
+use crate::context::{BATCH_ROWS, Statement};
 use crate::scan::filter::Predicate;
-use crate::scan::indexed_expressions::{sparse_vector, zeros_and_ones};
-use crate::search::shards::{Nearest, QueryVector, Values, VectorSource, Wanted};
-use arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
-use arrow::compute::{concat_batches, take_record_batch};
-use arrow::datatypes::Schema;
+use arrow::array::ArrayRef;
+use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
-use datafusion::error::Result;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool};
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::utils::conjunction;
-use quiver_index::Metric;
-use quiver_types::to_datafusion;
-use quiver_types::vector::Vectors;
+use quiver_base::{IndexId, Result};
+use quiver_storage::Hit;
+use quiver_types::from_datafusion;
 use std::sync::Arc;
 
 /// What a hit takes in memory until its columns are fetched.
 const HIT_BYTES: usize = 64;
+/// The rows of a text search that are fetched at once. It may find a whole table, because all texts without a query word tie.
+const FETCHED_ROWS: usize = 1_024;
 
 /// What to search for.
 #[derive(Clone, Debug)]
 pub(super) struct Search {
-    pub(super) source: VectorSource,
-    /// The query vector; reads no column.
-    pub(super) query: Arc<dyn PhysicalExpr>,
+    pub(super) source: Source,
+    pub(super) ranking: Ranking,
     pub(super) wanted: Wanted,
     /// Which rows to choose from.
     pub(super) predicate: Option<Arc<Predicate>>,
@@ -43,18 +42,24 @@ pub(super) struct Search {
 
 impl Search {
     /// Whether all that it reads is in memory or in files of this machine.
-    pub(super) fn is_local(&self, statement: &dyn Statement) -> quiver_base::Result<bool> {
+    pub(super) fn is_local(&self, statement: &dyn Statement) -> Result<bool> {
         // The values of a subquery prune only once it has run.
         if self.members.is_some() && self.source.table.is_partitioned() {
             return Ok(false);
         }
-        Ok(self.groups(statement)?.iter().all(|group| group.is_local(statement)))
+        Ok(self.are_local(&self.groups(statement)?, statement))
+    }
+
+    /// As [`Self::is_local`], for a caller that has the [groups](Self::groups) already. Texts that are yet to be parsed count as remote.
+    pub(super) fn are_local(&self, groups: &[ShardGroup<'_>], statement: &dyn Statement) -> bool {
+        let reads_texts = !matches!(self.ranking, Ranking::Vectors(_));
+        groups.iter().all(|group| group.is_local(statement) && (!reads_texts || group.has_parsed_texts()))
     }
 
     /// This search with the `values` of its subquery as a part of its filters.
-    pub(super) fn among(mut self, values: &[ArrayRef]) -> Result<Search> {
+    pub(super) fn among(mut self, values: &[ArrayRef]) -> datafusion::error::Result<Search> {
         let Some((members, waiting)) = self.members.take() else { return Ok(self) };
-        let VectorSource { table_schema, table_columns, .. } = &self.source;
+        let Source { table_schema, table_columns, .. } = &self.source;
         let rest = members.resolve(&waiting, values, table_schema)?;
         let whole = |own: Option<&Arc<Predicate>>| {
             let all = own.map(|own| own.expr().clone()).into_iter().chain([rest.clone()]);
@@ -64,146 +69,157 @@ impl Search {
         let null_predicate = self.null_predicate.as_ref().map(|nulls| whole(Some(nulls))).transpose()?;
         Ok(Search { predicate, null_predicate, ..self })
     }
+}
 
-    /// Columns `fetched` of the rows found, in order.
-    pub(super) fn rows(
-        &self,
-        statement: &dyn Statement,
-        memory: &Arc<dyn MemoryPool>,
-        metrics: Option<&SearchMetrics>,
+/// One execution of a search.
+#[derive(Clone, Copy)]
+pub(super) struct Execution<'a> {
+    pub(super) search: &'a Search,
+    pub(super) statement: &'a dyn Statement,
+    pub(super) groups: &'a [ShardGroup<'a>],
+    pub(super) metrics: Option<&'a SearchMetrics>,
+    /// The columns that will be fetched.
+    pub(super) fetched: &'a [usize],
+}
+
+/// The hits of a search whose columns are yet to be fetched.
+pub(super) struct Remaining {
+    hits: Hits,
+    next: usize,
+    _memory: MemoryReservation,
+}
+
+impl Remaining {
+    /// Columns `fetched` of the next hits, and the hits after them.
+    pub(super) fn fetch(
+        mut self,
+        table: &Source,
         fetched: &[usize],
-    ) -> Result<RecordBatch> {
-        self.rows_of(&self.groups(statement).map_err(to_datafusion)?, statement, memory, metrics, fetched)
+    ) -> Result<(RecordBatch, Option<Remaining>)> {
+        let end = self.hits.len().min(self.next + FETCHED_ROWS);
+        let rows = self.hits.fetch(table, self.next..end, fetched)?;
+        self.next = end;
+        Ok((rows, (end < self.hits.len()).then_some(self)))
     }
+}
 
-    /// As [`Self::rows`], for a caller that has the [groups](Self::groups) already.
-    pub(super) fn rows_of(
-        &self,
-        groups: &[ShardGroup<'_>],
-        statement: &dyn Statement,
-        memory: &Arc<dyn MemoryPool>,
-        metrics: Option<&SearchMetrics>,
-        fetched: &[usize],
-    ) -> Result<RecordBatch> {
-        statement.check_cancel().map_err(to_datafusion)?;
+impl Execution<'_> {
+    /// The first rows found, in order, and the hits that follow them.
+    pub(super) fn rows(&self, memory: &Arc<dyn MemoryPool>) -> Result<(RecordBatch, Option<Remaining>)> {
+        let (search, source) = (self.search, &self.search.source);
+        self.statement.check_cancel()?;
         let memory = MemoryConsumer::new("VectorTopK").register(memory);
-        let hits = groups.iter().map(|group| self.wanted.k.min(group.view.row_count() as usize));
-        memory.try_grow(hits.sum::<usize>() * HIT_BYTES)?;
-        let query = query_vector(&self.query, self.source.values)?;
-        let Some(query) = &query else {
-            // All distances are NULL, so any rows are the nearest.
-            return self.any_rows(statement, groups, |group| group.predicate.clone(), fetched);
+        // How many rows a bound accepts is known only afterwards.
+        let k = search.wanted.limit().unwrap_or(0);
+        let hits = self.groups.iter().map(|group| k.min(group.view.row_count() as usize));
+        memory.try_grow(hits.sum::<usize>() * HIT_BYTES).map_err(from_datafusion)?;
+        let vector = match &search.ranking {
+            Ranking::Vectors(vectors) => vectors.query()?,
+            Ranking::Words(_) | Ranking::Fusion(_) => None,
         };
-        let mut wanted = self.wanted;
-        let nulls = match &self.null_predicate {
-            Some(_) => {
-                Some(self.any_rows(statement, groups, |group| group.null_predicate.clone(), fetched)?)
+        let mut wanted = search.wanted;
+        // With a NULL query all distances are NULL, so any rows are the nearest.
+        let any_rows = || Ok((self.any_rows(|group| group.predicate.as_ref())?, None));
+        let nulls = match (&search.ranking, &search.null_predicate) {
+            (Ranking::Vectors(_), _) if vector.is_none() => return any_rows(),
+            (Ranking::Words(words), Some(_)) if words.resolved()?.is_none() => return any_rows(),
+            (_, Some(_)) => Some(self.any_rows(|group| group.null_predicate.as_ref())?),
+            (_, None) => None,
+        };
+        match &nulls {
+            Some(nulls) if wanted.stops_at_nulls && nulls.num_rows() > 0 => {
+                return Ok((nulls.slice(0, 0), None));
             }
-            None => None,
-        };
-        let null_rows = nulls.as_ref().map_or(0, RecordBatch::num_rows);
-        if null_rows >= wanted.k {
-            return Ok(nulls.unwrap_or_else(|| RecordBatch::new_empty(Arc::new(Schema::empty()))));
+            Some(nulls) if nulls.num_rows() >= wanted.k => return Ok((nulls.clone(), None)),
+            Some(nulls) => wanted.k -= nulls.num_rows(),
+            None => {}
         }
-        wanted.k -= null_rows;
-        let search = |ShardGroup { source, view, predicate, .. }: &ShardGroup<'_>| {
-            let nearest = source.nearest(view, statement, query, wanted, predicate.as_deref(), fetched)?;
-            if let Some(metrics) = metrics {
-                metrics.record(&nearest);
-            }
-            let Nearest { mut hits, stats, spread, .. } = nearest;
-            let index = source.index.as_ref().filter(|_| statement.search().use_index);
-            statement.count_scan(&source.table, index.map(|index| index.id));
-            if stats.filtered_by.is_some() {
-                statement.count_scan(&source.table, stats.filtered_by);
-            }
-            if nulls.is_some() {
-                hits.retain(|hit| hit.hit.distance.is_some());
-            }
-            let rows = source.fetch(spread.as_ref().map_or(view, |spread| &spread.view), &hits, fetched)?;
-            quiver_base::Result::Ok((rows, hits))
+        let in_batches = |hits: Hits| {
+            memory.try_resize(hits.len() * HIT_BYTES).map_err(from_datafusion)?;
+            Remaining { hits, next: 0, _memory: memory }.fetch(source, self.fetched)
         };
-        let rows = match groups {
-            [only] => search(only).map_err(to_datafusion)?.0,
-            _ => {
-                let found = groups.iter().map(|group| {
-                    search(group)
-                        .map(|(rows, hits)| (rows, hits.iter().map(|hit| hit.hit.distance).collect()))
-                });
-                let found = found.collect::<quiver_base::Result<_>>().map_err(to_datafusion)?;
-                merged(Arc::new(self.source.table_schema.project(fetched)?), found, wanted)
-                    .map_err(to_datafusion)?
+        let (rows, remaining) = match (&search.ranking, &vector) {
+            (Ranking::Vectors(vectors), Some(query)) => {
+                let hits = vectors.hits(self, query, wanted)?;
+                let rows = hits.fetch(source, 0..hits.len(), self.fetched)?;
+                (vectors.in_exact_order(rows, query, self.fetched)?, None)
             }
+            (Ranking::Words(words), _) if let Some(hits) = words.hits(self, wanted)? => in_batches(hits)?,
+            (Ranking::Fusion(fusion), _) => in_batches(fusion.hits(self, wanted)?)?,
+            _ => return any_rows(),
         };
-        let rows = self.in_exact_order(rows, query, fetched)?;
-        Ok(match nulls {
-            Some(nulls) => concat_batches(&rows.schema(), [&nulls, &rows])?,
-            None => rows,
-        })
+        match nulls {
+            Some(nulls) => Ok((concat_batches(&rows.schema(), [&nulls, &rows])?, remaining)),
+            None => Ok((rows, remaining)),
+        }
     }
 
+    /// Counts the search of one group, which has gone through `index`, and adds its hits.
+    pub(super) fn add(
+        &self,
+        hits: &mut Hits,
+        group: &ShardGroup<'_>,
+        nearest: Nearest,
+        index: Option<IndexId>,
+    ) {
+        if let Some(metrics) = self.metrics {
+            metrics.record(&nearest);
+        }
+        self.statement.count_scan(&group.source.table, index);
+        if nearest.stats.filtered_by.is_some() {
+            self.statement.count_scan(&group.source.table, nearest.stats.filtered_by);
+        }
+        let view = nearest.spread.as_ref().map_or(&group.view, |spread| &spread.view);
+        // NULLs that come first have been found already.
+        let is_new = |hit: &ShardHit| hit.hit.distance.is_some() || self.search.null_predicate.is_none();
+        hits.extend(&group.source, view, nearest.hits.into_iter().filter(is_new));
+    }
+
+    /// Adds the rows that pass the filter to `hits`, until `goes_on` returns false after a batch. `distances` computes their distances
+    /// from `columns`.
+    pub(super) fn scan(
+        &self,
+        hits: &mut Hits,
+        columns: &[usize],
+        distances: &dyn Fn(&RecordBatch) -> Result<Vec<Option<f64>>>,
+        mut goes_on: impl FnMut(&mut Hits) -> bool,
+    ) -> Result<()> {
+        for group in self.groups {
+            let (ShardGroup { source, view, .. }, mut is_open) = (group, true);
+            self.statement.count_scan(&source.table, None);
+            source.scan(view, columns, BATCH_ROWS, group.filter(self.statement)?, |shard, rows, ids| {
+                self.statement.check_cancel()?;
+                let rows = view.shards[shard].1.find(ids)?.into_iter().zip(ids).zip(distances(&rows)?);
+                let found = rows.filter_map(|((locator, row_id), distance)| {
+                    Some(ShardHit { shard, hit: Hit { distance, row_id: *row_id, locator: locator? } })
+                });
+                hits.extend(source, view, found);
+                is_open = goes_on(hits);
+                Ok(is_open)
+            })?;
+            if !is_open {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// As many rows that pass a predicate as the search wants.
     fn any_rows(
         &self,
-        statement: &dyn Statement,
-        groups: &[ShardGroup<'_>],
-        predicate: impl Fn(&ShardGroup<'_>) -> Option<Arc<Predicate>>,
-        fetched: &[usize],
+        predicate: for<'a> fn(&'a ShardGroup<'_>) -> Option<&'a Arc<Predicate>>,
     ) -> Result<RecordBatch> {
-        let (mut left, mut batches) = (if self.wanted.ties { usize::MAX } else { self.wanted.k }, Vec::new());
-        for group in groups {
-            let filter =
-                predicate(group).map(|it| it.prepare(statement)).transpose().map_err(to_datafusion)?;
-            let rows = group.source.any_rows(&group.view, fetched, left, filter).map_err(to_datafusion)?;
+        let wanted = self.search.wanted;
+        let (mut left, mut batches) = (if wanted.ties { usize::MAX } else { wanted.k }, Vec::new());
+        for group in self.groups {
+            let filter = predicate(group).map(|it| it.prepare(self.statement)).transpose()?;
+            let rows = group.source.any_rows(&group.view, self.fetched, left, filter)?;
             left -= rows.num_rows();
             batches.push(rows);
             if left == 0 {
                 break;
             }
         }
-        Ok(concat_batches(&Arc::new(self.source.table_schema.project(fetched)?), &batches)?)
+        Ok(concat_batches(&Arc::new(self.search.source.row_schema.project(self.fetched)?), &batches)?)
     }
-
-    /// A cosine's search score has fewer digits than the distance function's result: rows that are shown with it are put in
-    /// its order.
-    fn in_exact_order(
-        &self,
-        rows: RecordBatch,
-        query: &QueryVector,
-        fetched: &[usize],
-    ) -> Result<RecordBatch> {
-        let QueryVector::Dense(query) = query else { return Ok(rows) };
-        let vectors = self.source.column.and_then(|column| fetched.binary_search(&column).ok());
-        let Some(at) = vectors.filter(|_| self.source.metric == Metric::Cosine) else { return Ok(rows) };
-        let vectors = Vectors::from_array(rows.column(at)).map_err(to_datafusion)?;
-        let distances: Vec<f64> = (0..rows.num_rows())
-            .map_while(|row| {
-                vectors.row(row).map(|vector| self.source.metric.distance_between(vector, query))
-            })
-            .take_while(|distance| !distance.is_nan())
-            .collect();
-        if distances.is_sorted() {
-            return Ok(rows);
-        }
-        let mut order: Vec<u32> = (0..rows.num_rows() as u32).collect();
-        order[..distances.len()].sort_by(|a, b| distances[*a as usize].total_cmp(&distances[*b as usize]));
-        Ok(take_record_batch(&rows, &UInt32Array::from(order))?)
-    }
-}
-
-/// The query vector, once scalar subqueries have run.
-fn query_vector(query: &Arc<dyn PhysicalExpr>, values: Values) -> Result<Option<QueryVector>> {
-    let value = without_rows(query)?;
-    if matches!(values, Values::Bit | Values::Sparsevec) {
-        let array = value.to_array()?;
-        let Some(stored) = array.as_binary_opt::<i32>().filter(|stored| stored.is_valid(0)) else {
-            return Ok(None);
-        };
-        let vector = match values {
-            Values::Bit => zeros_and_ones(stored.value(0)).map(QueryVector::Dense),
-            _ => sparse_vector(stored.value(0)).map(QueryVector::Sparse),
-        };
-        return vector.map(Some).map_err(to_datafusion);
-    }
-    let vectors = Vectors::from_scalar(&value).map_err(to_datafusion)?;
-    Ok(vectors.row(0).map(|vector| QueryVector::Dense(vector.to_vec())))
 }

@@ -1,112 +1,39 @@
-//! Runs one nearest-neighbour search over all shards of a table, and reads the columns of the result rows. It blocks, so callers
-//! run it on blocking threads.
+//! The shards that a search reads: their snapshots, the hits of all of them, and the columns of those hits. Everything here blocks, so
+//! callers run it on blocking threads.
 
-use super::candidates::{FilteredSearch, widened};
-use crate::context::Statement;
+use crate::context::{BATCH_ROWS, Statement};
 use crate::expressions::columns::ScanColumn;
-use crate::scan::filter::Predicate;
-use crate::scan::indexed_expressions::IndexedType;
-use arrow::array::{ArrayRef, Int64Array, UInt32Array};
+use crate::plan_nodes::Expression;
+use crate::scan::CollectionScanExec;
+use arrow::array::{ArrayRef, Float64Array, Int64Array, UInt32Array};
 use arrow::compute::{concat_batches, take_record_batch};
-use arrow::datatypes::{DataType, Schema, SchemaRef};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, SqlState, TableId};
-use quiver_cluster::{NodeShare, SpreadSearch, Table};
-use quiver_index::{Effort, Metric, SparseVector, VectorIndexKind};
+use datafusion::physical_expr::expressions::Column;
+use quiver_base::{ColumnId, Result, RowId, ShardId, TableId};
+use quiver_cluster::{NodeShare, QueryNodes, SpreadHits, SpreadSearch, SpreadStats, Table};
 use quiver_storage::{
-    Hit, PartitionLayout, RowFilter, ScanRequest, SearchStats, Snapshot, TableLayout, VectorQuery,
-    search_each, search_partitions,
+    Hit, PartitionLayout, RowFilter, ScanRequest, SearchResult, SearchStats, Snapshot, TableLayout,
 };
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Rows asked for beyond k when equals of the k-th are wanted too; doubled until one is farther.
-const TIES_GUESS: usize = 16;
-
-/// The index that a search goes through.
+/// The table that a search chooses its rows from.
 #[derive(Clone, Debug)]
-pub(crate) struct ChosenIndex {
-    pub(crate) id: IndexId,
-    pub(crate) name: String,
-    pub(crate) kind: VectorIndexKind,
-    /// Whether it holds only the rows that meet a condition.
-    pub(crate) is_partial: bool,
-    /// What it holds, if that is computed.
-    pub(crate) computed: Option<IndexedType>,
-}
-
-/// Which rows a search chooses from and how it measures them.
-#[derive(Clone, Debug)]
-pub(crate) struct VectorSource {
+pub(crate) struct Source {
     pub(crate) table: Arc<Table>,
     /// All columns of the table provider.
     pub(crate) table_schema: SchemaRef,
+    /// The columns that can be fetched for a hit: those of `table_schema`, and its [score](score_column).
+    pub(crate) row_schema: SchemaRef,
     pub(crate) table_columns: Arc<[ScanColumn]>,
     /// The further partitions whose shards are searched with those of `table`, by shard in ascending order.
     pub(crate) owners: Vec<(ShardId, TableId)>,
-    /// The vector column, by position in `table_schema`; `None` if an expression is measured.
-    pub(crate) column: Option<usize>,
-    /// The index to search through.
-    pub(crate) index: Option<ChosenIndex>,
-    pub(crate) metric: Metric,
-    pub(crate) dim: usize,
-    /// What is measured, as errors name it.
-    pub(crate) values: Values,
 }
 
-/// Types of measured values.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Values {
-    Vector,
-    Halfvec,
-    Bit,
-    Sparsevec,
-}
-
-/// What rows are compared with.
-#[derive(Clone, Debug)]
-pub(crate) enum QueryVector {
-    Dense(Vec<f32>),
-    Sparse(SparseVector),
-}
-
-impl QueryVector {
-    fn dim(&self) -> usize {
-        match self {
-            QueryVector::Dense(values) => values.len(),
-            QueryVector::Sparse(vector) => vector.dim as usize,
-        }
-    }
-}
-
-impl Values {
-    /// By what an index holds, or by how Arrow carries them.
-    pub(crate) fn of(computed: Option<IndexedType>, ty: &DataType) -> Values {
-        match computed {
-            Some(IndexedType::Bits(_)) => return Values::Bit,
-            Some(IndexedType::Sparse(_)) => return Values::Sparsevec,
-            Some(IndexedType::Dense(_) | IndexedType::Half(_)) | None => {}
-        }
-        match ty {
-            DataType::FixedSizeList(item, _) | DataType::List(item)
-                if *item.data_type() == DataType::Float16 =>
-            {
-                Values::Halfvec
-            }
-            _ => Values::Vector,
-        }
-    }
-
-    fn check_same(self, a: usize, b: usize) -> Result<()> {
-        let what = match self {
-            _ if a == b => return Ok(()),
-            Values::Vector => "vector dimensions",
-            Values::Halfvec => "halfvec dimensions",
-            Values::Bit => "bit lengths",
-            Values::Sparsevec => "sparsevec dimensions",
-        };
-        Err(Error::new(SqlState::DATA_EXCEPTION, format!("different {what} {a} and {b}")))
-    }
+/// The column behind those of a table that has the value by which a search has ordered each row.
+pub(super) fn score_column(table: &Schema) -> Expression {
+    Arc::new(Column::new("score", table.fields().len()))
 }
 
 /// A hit and its shard's position in the table.
@@ -117,7 +44,7 @@ pub(crate) struct ShardHit {
 }
 
 /// A statement's snapshots of one table.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct TableView {
     pub(crate) shards: Vec<(ShardId, Arc<Snapshot>)>,
     pub(crate) layout: Arc<TableLayout>,
@@ -179,6 +106,20 @@ pub(crate) struct Nearest {
     pub(crate) by_bitmap: bool,
 }
 
+impl Nearest {
+    /// The first k hits among the results of all shards.
+    pub(super) fn of_shards(found: Vec<SearchResult>, k: usize) -> Nearest {
+        let (mut hits, mut stats) = (vec![], SearchStats::default());
+        for (shard, result) in found.into_iter().enumerate() {
+            hits.extend(result.hits.into_iter().map(|hit| ShardHit { shard, hit }));
+            stats.add(&result.stats);
+        }
+        hits.sort_by(|a, b| compare_distances(a.hit.distance, b.hit.distance));
+        hits.truncate(k);
+        Nearest { hits, stats, ..Nearest::default() }
+    }
+}
+
 /// What a search that was spread over query nodes has beside its hits.
 #[derive(Debug)]
 pub(crate) struct Spread {
@@ -196,92 +137,45 @@ pub(crate) struct Wanted {
     pub(crate) ties: bool,
     /// The statement's own limit. It is below k if the rows are candidates that operators above the search may reject.
     pub(crate) results: usize,
+    /// Whether the rows are useless as candidates if any row has a NULL distance. The search then returns none.
+    pub(crate) stops_at_nulls: bool,
 }
 
-impl VectorSource {
-    fn column_id(&self) -> Option<ColumnId> {
-        match self.table_columns[self.column?] {
-            ScanColumn::Stored(id) => Some(id),
-            ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
+impl Wanted {
+    /// The first k rows, or all rows if k is `usize::MAX`.
+    pub(super) fn first(k: usize, ties: bool) -> Wanted {
+        Wanted { k, ties, results: k, stops_at_nulls: false }
+    }
+
+    /// The number of rows, unless all are wanted.
+    pub(super) fn limit(self) -> Option<usize> {
+        (self.k < usize::MAX).then_some(self.k)
+    }
+}
+
+/// Sends a query of one kind to the query nodes.
+type Sender<Q> = fn(&QueryNodes, SpreadSearch<'_, Q>) -> Result<Option<(Vec<SpreadHits>, SpreadStats)>>;
+
+impl Source {
+    pub(super) fn of(scan: &CollectionScanExec) -> Source {
+        let score = Arc::new(Field::new("score", DataType::Float64, true));
+        let fields: Vec<_> = scan.table_schema.fields().iter().cloned().chain([score]).collect();
+        Source {
+            table: scan.table.clone(),
+            table_schema: scan.table_schema.clone(),
+            row_schema: Arc::new(Schema::new(fields)),
+            table_columns: scan.table_columns.clone(),
+            owners: Vec::new(),
         }
     }
 
-    /// Searches all shards. `projection` has the columns that will be fetched.
-    pub(crate) fn nearest(
+    /// Has query nodes share a search for k rows, if there are any and it is one to spread. Their answers have the columns of
+    /// `projection`, and those that a filter is to be `tested` on.
+    pub(super) fn spread<Q>(
         &self,
         view: &TableView,
         statement: &dyn Statement,
-        query: &QueryVector,
-        wanted: Wanted,
-        predicate: Option<&Predicate>,
-        projection: &[usize],
-    ) -> Result<Nearest> {
-        let filter = predicate.map(|predicate| predicate.prepare(statement)).transpose()?;
-        let (rows, settings) = (view.row_count() as usize, statement.search());
-        if rows == 0 {
-            return Ok(Nearest::default());
-        }
-        self.values.check_same(self.dim, query.dim())?;
-        let (dense, sparse) = match query {
-            QueryVector::Dense(values) => (values.clone(), None),
-            QueryVector::Sparse(vector) => (Vec::new(), Some(vector.clone())),
-        };
-        let (k, results) = (wanted.k.min(rows), wanted.results.min(wanted.k).min(rows));
-        let mut query = VectorQuery {
-            column: self.column_id().unwrap_or_default(),
-            index: self.index.as_ref().map(|index| index.id),
-            metric: self.metric,
-            query: dense,
-            sparse,
-            k,
-            effort: widened(Effort::new(settings.ef_search.max(results), settings.probes), results, k),
-            exact: !settings.use_index,
-            filter,
-        };
-        // Candidates from query nodes come with the columns that the filter reads.
-        let tested = query.filter.clone();
-        let all_shards = |query: &VectorQuery| {
-            statement.check_cancel()?;
-            let tested = tested.as_ref().filter(|_| query.filter.is_none()).map(|filter| filter.columns());
-            let spread = self.spread(view, statement, query, projection, tested.unwrap_or_default())?;
-            let nearest = spread.map_or_else(|| search_shards(view, query), Ok)?;
-            Ok(Nearest { by_bitmap: query.filter.is_some(), ..nearest })
-        };
-        // An exact search compares fewer vectors with a bitmap, and a partial index may only be searched with one.
-        let has_candidates = settings.use_index && self.index.as_ref().is_some_and(|index| !index.is_partial);
-        let search = |query: &VectorQuery| match predicate.zip(query.filter.as_deref()) {
-            Some((predicate, filter)) if has_candidates => {
-                let predicate = (predicate, self.table_schema.as_ref());
-                FilteredSearch { view, predicate, query, search: &all_shards }.run(filter)
-            }
-            _ => all_shards(query),
-        };
-        if !wanted.ties {
-            return search(&query);
-        }
-        query.k = wanted.k.saturating_add(TIES_GUESS).min(rows);
-        loop {
-            query.effort.ef = query.effort.ef.max(query.k);
-            let nearest = search(&query)?;
-            let hits = &nearest.hits;
-            let complete = hits.len() < query.k || query.k == rows;
-            let boundary = hits.get(wanted.k - 1);
-            let passed_it = boundary
-                .zip(hits.last())
-                .is_some_and(|(kth, last)| compare_distances(kth.hit.distance, last.hit.distance).is_lt());
-            if complete || passed_it {
-                return Ok(nearest);
-            }
-            query.k = query.k.saturating_mul(2).min(rows);
-        }
-    }
-
-    /// Has query nodes share a search, if there are any and it is one to spread.
-    fn spread(
-        &self,
-        view: &TableView,
-        statement: &dyn Statement,
-        query: &VectorQuery,
+        (send, query, k): (Sender<Q>, &Q, usize),
         projection: &[usize],
         tested: &[ColumnId],
     ) -> Result<Option<Nearest>> {
@@ -290,18 +184,9 @@ impl VectorSource {
         let stored = self.stored(projection);
         let fetched = stored.iter().chain(tested.iter().filter(|column| !stored.contains(column)));
         let (table, layout, fetched) = (&self.table, &view.layout, &fetched.copied().collect::<Vec<_>>());
-        let Some((found, stats)) = nodes.search(SpreadSearch {
-            table,
-            layout,
-            snapshots,
-            partitions: &view.partitions,
-            query,
-            fetched,
-            mode,
-        })?
-        else {
-            return Ok(None);
-        };
+        let search =
+            SpreadSearch { table, layout, snapshots, partitions: &view.partitions, query, fetched, mode };
+        let Some((found, stats)) = send(nodes, search)? else { return Ok(None) };
         let (mut hits, mut shards) = (Vec::new(), Vec::new());
         for (shard, found) in found.into_iter().enumerate() {
             hits.extend(found.hits.into_iter().map(|hit| ShardHit { shard, hit }));
@@ -312,13 +197,38 @@ impl VectorSource {
         hits.sort_by(|a, b| {
             compare_distances(a.hit.distance, b.hit.distance).then_with(|| place(a).cmp(&place(b)))
         });
-        hits.truncate(query.k);
+        hits.truncate(k);
         let view = TableView { shards, layout: layout.clone(), partitions: Vec::new() };
         let spread = Some(Spread { view, nodes: stats.nodes, asked_again: stats.asked_again });
         Ok(Some(Nearest { hits, stats: stats.search, spread, ..Nearest::default() }))
     }
 
-    /// Some `limit` rows that pass: what a search with a NULL query vector finds, all distances being NULL.
+    /// Gives `visit` each batch of the rows that pass, with the position of its shard and the ids of its rows, until it returns false.
+    pub(super) fn scan(
+        &self,
+        view: &TableView,
+        projection: &[usize],
+        batch_rows: usize,
+        filter: Option<Arc<dyn RowFilter>>,
+        mut visit: impl FnMut(usize, RecordBatch, &[RowId]) -> Result<bool>,
+    ) -> Result<()> {
+        let schema = Arc::new(self.row_schema.project(projection)?);
+        let request = ScanRequest { columns: self.stored(projection), filter, batch_rows };
+        for (at, (snapshot, layout)) in view.snapshots().enumerate() {
+            for part in snapshot.scan_parts(layout, &request)? {
+                for rows in snapshot.read_part(layout, &request, &part)? {
+                    let rows = rows?;
+                    let ids = rows.row_ids.iter().map(|row| (view.shards[at].0, row.0, None));
+                    if !visit(at, self.assemble(&schema, projection, &rows.batch, ids)?, &rows.row_ids)? {
+                        return Ok(());
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Some `limit` rows that pass: what a search with a NULL query finds, all distances being NULL.
     pub(crate) fn any_rows(
         &self,
         view: &TableView,
@@ -326,28 +236,14 @@ impl VectorSource {
         limit: usize,
         filter: Option<Arc<dyn RowFilter>>,
     ) -> Result<RecordBatch> {
-        let schema = Arc::new(self.table_schema.project(projection)?);
-        let request = ScanRequest {
-            columns: self.stored(projection),
-            filter,
-            batch_rows: crate::context::BATCH_ROWS.min(limit.max(1)),
-        };
         let (mut batches, mut left) = (vec![], limit);
-        'all: for ((shard, _), (snapshot, layout)) in view.shards.iter().zip(view.snapshots()) {
-            for part in snapshot.scan_parts(layout, &request)? {
-                for rows in snapshot.read_part(layout, &request, &part)? {
-                    let rows = rows?;
-                    let taken = rows.batch.num_rows().min(left);
-                    let ids = rows.row_ids[..taken].iter().map(|row| (*shard, row.0));
-                    batches.push(self.assemble(&schema, projection, &rows.batch.slice(0, taken), ids)?);
-                    left -= taken;
-                    if left == 0 {
-                        break 'all;
-                    }
-                }
-            }
-        }
-        Ok(concat_batches(&schema, &batches)?)
+        self.scan(view, projection, BATCH_ROWS.min(limit.max(1)), filter, |_, rows, _| {
+            let taken = rows.num_rows().min(left);
+            batches.push(rows.slice(0, taken));
+            left -= taken;
+            Ok(left > 0)
+        })?;
+        Ok(concat_batches(&Arc::new(self.row_schema.project(projection)?), &batches)?)
     }
 
     /// Columns of hits, in the hits' order.
@@ -357,12 +253,12 @@ impl VectorSource {
         hits: &[ShardHit],
         projection: &[usize],
     ) -> Result<RecordBatch> {
-        let schema = Arc::new(self.table_schema.project(projection)?);
+        let schema = Arc::new(self.row_schema.project(projection)?);
         if hits.is_empty() {
             return Ok(RecordBatch::new_empty(schema));
         }
         let rows = view.fetch(hits, &self.stored(projection))?;
-        let ids = hits.iter().map(|hit| (view.shards[hit.shard].0, hit.hit.row_id.0));
+        let ids = hits.iter().map(|hit| (view.shards[hit.shard].0, hit.hit.row_id.0, hit.hit.distance));
         self.assemble(&schema, projection, &rows, ids)
     }
 
@@ -372,61 +268,39 @@ impl VectorSource {
         found.map_or(self.table.id, |at| self.owners[at].1).0.into()
     }
 
-    fn stored(&self, projection: &[usize]) -> Vec<ColumnId> {
-        let stored = |index: &usize| match self.table_columns[*index] {
+    pub(super) fn stored(&self, projection: &[usize]) -> Vec<ColumnId> {
+        let stored = |index: &usize| match *self.table_columns.get(*index)? {
             ScanColumn::Stored(id) => Some(id),
             ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
         };
         projection.iter().filter_map(stored).collect()
     }
 
-    /// Puts stored columns and row references into the order of `projection`.
+    /// Puts stored columns, row references and scores into the order of `projection`.
     fn assemble(
         &self,
         schema: &SchemaRef,
         projection: &[usize],
         stored: &RecordBatch,
-        rows: impl Iterator<Item = (ShardId, u64)> + Clone,
+        rows: impl Iterator<Item = (ShardId, u64, Option<f64>)> + Clone,
     ) -> Result<RecordBatch> {
         let mut stored = stored.columns().iter();
         let mut columns = Vec::with_capacity(projection.len());
         for index in projection {
-            columns.push(match self.table_columns[*index] {
-                ScanColumn::Stored(_) => stored.next().expect("a column for each asked for").clone(),
-                ScanColumn::Shard => {
-                    Arc::new(rows.clone().map(|(shard, _)| shard.0 as i64).collect::<Int64Array>())
-                        as ArrayRef
-                }
-                ScanColumn::Table => {
-                    Arc::new(rows.clone().map(|(shard, _)| self.owner(shard)).collect::<Int64Array>())
-                }
-                ScanColumn::Row => Arc::new(rows.clone().map(|(_, row)| row as i64).collect::<Int64Array>()),
+            let number = |of: &dyn Fn(ShardId, u64) -> i64| -> ArrayRef {
+                Arc::new(rows.clone().map(|(shard, row, _)| of(shard, row)).collect::<Int64Array>())
+            };
+            columns.push(match self.table_columns.get(*index) {
+                Some(ScanColumn::Stored(_)) => stored.next().expect("a column for each asked for").clone(),
+                Some(ScanColumn::Shard) => number(&|shard, _| shard.0 as i64),
+                Some(ScanColumn::Table) => number(&|shard, _| self.owner(shard)),
+                Some(ScanColumn::Row) => number(&|_, row| row as i64),
+                None => Arc::new(rows.clone().map(|(.., score)| score).collect::<Float64Array>()),
             });
         }
         let options = RecordBatchOptions::new().with_row_count(Some(rows.count()));
         Ok(RecordBatch::try_new_with_options(schema.clone(), columns, &options)?)
     }
-}
-
-fn search_shards(view: &TableView, query: &VectorQuery) -> Result<Nearest> {
-    if let [(_, snapshot)] = view.shards.as_slice() {
-        let found = snapshot.search(&view.layout, query)?;
-        let hits = found.hits.into_iter().map(|hit| ShardHit { shard: 0, hit }).collect();
-        return Ok(Nearest { hits, stats: found.stats, ..Nearest::default() });
-    }
-    let snapshots: Vec<&Snapshot> = view.shards.iter().map(|(_, snapshot)| snapshot.as_ref()).collect();
-    let found = match view.partitions.as_slice() {
-        [] => search_each(&snapshots, &view.layout, query)?,
-        partitions => search_partitions(&snapshots.into_iter().zip(partitions).collect::<Vec<_>>(), query)?,
-    };
-    let (mut hits, mut stats) = (vec![], SearchStats::default());
-    for (shard, result) in found.into_iter().enumerate() {
-        hits.extend(result.hits.into_iter().map(|hit| ShardHit { shard, hit }));
-        stats.add(&result.stats);
-    }
-    hits.sort_by(|a, b| compare_distances(a.hit.distance, b.hit.distance));
-    hits.truncate(query.k);
-    Ok(Nearest { hits, stats, ..Nearest::default() })
 }
 
 /// Ascending; NaN after numbers and NULL after all, as in PostgreSQL.

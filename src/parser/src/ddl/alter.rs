@@ -106,6 +106,7 @@ pub enum ColumnAction {
     DropDefault,
     SetType {
         data_type: DataType,
+        collation: Option<ObjectName>,
         using: Option<Box<Expr>>,
     },
     AddIdentity {

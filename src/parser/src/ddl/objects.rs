@@ -4,6 +4,7 @@ use super::Ddl;
 use crate::Parameter;
 use crate::admin::RoleSpec;
 use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, IndexColumn, ObjectName, Query};
+use quiver_base::TextSearchKind;
 
 /// CREATE INDEX.
 #[derive(Clone, Debug)]
@@ -142,6 +143,8 @@ pub struct CreateDomain {
     pub name: ObjectName,
     /// The underlying type.
     pub base: DataType,
+    /// The COLLATE clause.
+    pub collation: Option<ObjectName>,
     /// The DEFAULT clause.
     pub default: Option<Expr>,
     /// Whether NOT NULL was given.
@@ -207,6 +210,7 @@ pub enum ObjectKind {
     Type,
     Domain,
     Extension,
+    TextSearch(TextSearchKind),
 }
 
 impl ObjectKind {
@@ -221,6 +225,8 @@ impl ObjectKind {
             ObjectKind::Type => "TYPE",
             ObjectKind::Domain => "DOMAIN",
             ObjectKind::Extension => "EXTENSION",
+            ObjectKind::TextSearch(TextSearchKind::Configuration) => "TEXT SEARCH CONFIGURATION",
+            ObjectKind::TextSearch(TextSearchKind::Dictionary) => "TEXT SEARCH DICTIONARY",
         }
     }
 }

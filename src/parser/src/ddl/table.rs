@@ -64,6 +64,8 @@ pub enum ColumnConstraint {
     Null,
     /// NOT NULL.
     NotNull,
+    /// COLLATE.
+    Collate(ObjectName),
     /// DEFAULT.
     Default(Expr),
     /// `GENERATED ALWAYS AS (…) STORED`.

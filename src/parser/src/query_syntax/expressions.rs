@@ -52,7 +52,7 @@ impl Cursor<'_> {
             if INFIX_ONLY.contains(&symbol.as_str()) || !self.skip_operator()? {
                 break;
             }
-            if !["+", "-", "~", "@", "|/", "||/", "operator"].contains(&symbol.as_str()) {
+            if !["+", "-", "~", "@", "|/", "||/", "!!", "operator"].contains(&symbol.as_str()) {
                 self.lacks(start, format!("the prefix operator {symbol}"));
             }
         }

@@ -215,9 +215,9 @@ impl Cursor<'_> {
             }
             Some(_) => {
                 let data_type = self.data_type()?;
-                self.clause("collate", Self::object_name)?;
                 Ok(ColumnAction::SetType {
                     data_type,
+                    collation: self.clause("collate", Self::object_name)?,
                     using: self.clause("using", Self::expression)?.map(Box::new),
                 })
             }

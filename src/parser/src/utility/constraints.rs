@@ -52,8 +52,8 @@ impl Cursor<'_> {
     pub(super) fn column_constraints(&mut self, column: &Ident) -> Result<Vec<ColumnConstraint>> {
         let mut constraints = Vec::new();
         loop {
-            // Text is always compared by its bytes.
-            if self.clause("collate", Self::object_name)?.is_some() {
+            if let Some(collation) = self.clause("collate", Self::object_name)? {
+                constraints.push(ColumnConstraint::Collate(collation));
                 continue;
             }
             let start = self.at;

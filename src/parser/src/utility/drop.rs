@@ -5,9 +5,9 @@ use crate::cursor::Cursor;
 use crate::ddl::{CommentTarget, Ddl, DropObjects, ObjectKind, Truncate};
 use crate::idents;
 use datafusion::sql::sqlparser::ast::{DataType, ObjectName};
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, Result, SqlState, TextSearchKind};
 
-const KINDS: [(&str, ObjectKind); 9] = [
+const KINDS: [(&str, ObjectKind); 11] = [
     ("table", ObjectKind::Table),
     ("collection", ObjectKind::Table),
     ("view", ObjectKind::View),
@@ -17,6 +17,8 @@ const KINDS: [(&str, ObjectKind); 9] = [
     ("type", ObjectKind::Type),
     ("domain", ObjectKind::Domain),
     ("extension", ObjectKind::Extension),
+    ("text search configuration", ObjectKind::TextSearch(TextSearchKind::Configuration)),
+    ("text search dictionary", ObjectKind::TextSearch(TextSearchKind::Dictionary)),
 ];
 
 impl Cursor<'_> {

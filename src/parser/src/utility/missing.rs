@@ -5,7 +5,7 @@ use crate::cursor::Cursor;
 use quiver_base::{Error, Result};
 
 /// A kind comes before any other kind whose name begins its own.
-const KINDS: [&str; 31] = [
+const KINDS: [&str; 29] = [
     "access method",
     "aggregate",
     "assertion",
@@ -31,8 +31,6 @@ const KINDS: [&str; 31] = [
     "subscription",
     "system",
     "tablespace",
-    "text search configuration",
-    "text search dictionary",
     "text search parser",
     "text search template",
     "transform",

@@ -194,7 +194,7 @@ fn column(definition: ast::ColumnDef) -> Option<ColumnDefinition> {
             })
         };
         constraints.push(match option {
-            O::Collation(_) => continue,
+            O::Collation(collation) => ColumnConstraint::Collate(collation),
             O::Null => ColumnConstraint::Null,
             O::NotNull => ColumnConstraint::NotNull,
             O::Default(value) => ColumnConstraint::Default(value),
@@ -335,7 +335,7 @@ fn column_action(operation: ast::AlterColumnOperation) -> Option<ColumnAction> {
         O::SetDefault { value } => ColumnAction::SetDefault(Box::new(value)),
         O::DropDefault => ColumnAction::DropDefault,
         O::SetDataType { data_type, using, .. } => {
-            ColumnAction::SetType { data_type, using: using.map(Box::new) }
+            ColumnAction::SetType { data_type, collation: None, using: using.map(Box::new) }
         }
         O::AddGenerated { generated_as, sequence_options } => ColumnAction::AddIdentity {
             always: generated_as != Some(ast::GeneratedAs::ByDefault),

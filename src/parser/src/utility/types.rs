@@ -55,6 +55,7 @@ impl Cursor<'_> {
         let mut domain = CreateDomain {
             name,
             base: self.data_type()?,
+            collation: None,
             default: None,
             not_null: false,
             checks: Vec::new(),
@@ -62,6 +63,7 @@ impl Cursor<'_> {
         for constraint in self.column_constraints(&Ident::new("value"))? {
             match constraint {
                 ColumnConstraint::Null => {}
+                ColumnConstraint::Collate(collation) => domain.collation = Some(collation),
                 ColumnConstraint::NotNull => domain.not_null = true,
                 ColumnConstraint::Default(default) => domain.default = Some(default),
                 ColumnConstraint::Table(constraint) => domain.checks.push(domain_check(constraint)?),

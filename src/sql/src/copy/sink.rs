@@ -414,7 +414,7 @@ fn filter(binder: &Binder, table: &Arc<Table>, selection: &ast::Expr) -> Result<
         row_schema(table).as_ref(),
     )
     .map_err(from_datafusion)?;
-    let expr = binder.expression(selection, &schema, Clause::CopyWhere)?;
+    let expr = binder.row_expression(selection, table, &schema, Clause::CopyWhere)?;
     let expr = binder.boolean(expr, &schema, "COPY FROM WHERE")?;
     binder.engine.bind_expr(&binder.state, expr, &schema)
 }

@@ -59,8 +59,9 @@ pub(super) fn alter_column(
             maker.table.columns[place].default = None;
             Ok(())
         }
-        ColumnAction::SetType { data_type, using } => {
-            change_type(ctx, maker, id, data_type, using.as_deref())
+        ColumnAction::SetType { data_type, collation, using } => {
+            change_type(ctx, maker, id, data_type, using.as_deref())?;
+            super::collations::set_with_type(ctx, maker, id, data_type, collation.as_ref())
         }
         ColumnAction::AddIdentity { always, options } => {
             if !maker.table.columns[place].not_null {

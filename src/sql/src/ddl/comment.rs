@@ -99,6 +99,9 @@ fn object(ctx: &StatementContext<'_>, kind: ObjectKind, name: &ObjectName) -> Re
         }
         ObjectKind::Type | ObjectKind::Domain => (PG_TYPE, domains::find(ctx, name)?.oid, 0),
         ObjectKind::Schema => (PG_NAMESPACE, schema(&database, &last_part(name))?.id, 0),
+        ObjectKind::TextSearch(kind) => {
+            (kind.class(), super::text_search::changeable(ctx, kind, name)?.oid, 0)
+        }
         // The built-in extensions keep their own comments, which are the ones that dumps set.
         ObjectKind::Extension => (PG_EXTENSION, 0, 0),
     })

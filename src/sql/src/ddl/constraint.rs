@@ -147,6 +147,7 @@ impl TableMaker {
             dropped: false,
             generated: None,
             domain: None,
+            collation: None,
         });
         Ok(id)
     }
@@ -168,6 +169,7 @@ impl TableMaker {
         let domain = type_names(ctx).domain(&definition.data_type);
         let column = self.column_mut(id);
         (column.not_null, column.domain) = (serial_type.is_some(), domain.as_ref().map(|domain| domain.oid));
+        column.collation = domain.as_ref().and_then(|domain| domain.collation.clone());
         self.new_domains |= domain.is_some();
         if serial_type.is_some() {
             let (sequence, sql) = self.own_sequence(ctx, id, &name, &ty, &SequenceSpec::default())?;
@@ -219,6 +221,10 @@ impl TableMaker {
     ) -> Result<()> {
         match constraint {
             ColumnConstraint::Null => {}
+            ColumnConstraint::Collate(name) => {
+                let column = self.column_mut(id);
+                column.collation = super::collations::stored_name(name, &column.ty)?;
+            }
             ColumnConstraint::NotNull => {
                 self.column_mut(id).not_null = true;
                 self.new_not_null.push(id);
@@ -275,7 +281,7 @@ impl TableMaker {
     ) -> Result<()> {
         let binder = Binder::new(ctx, &[]);
         let schema = DFSchema::empty();
-        let bound = binder.expression(expr, &schema, Clause::Default)?;
+        let bound = binder.row_expression(expr, &self.table, &schema, Clause::Default)?;
         let column = self.column_mut(id);
         let base = literal_type(&column.ty);
         let value = is_string_of(expr, &without_modifier(&base), &type_names(ctx))
@@ -296,6 +302,9 @@ impl TableMaker {
         };
         let sql = match (constant, expr) {
             (Some(constant), _) => constant,
+            (None, ast::Expr::Value(_)) if matches!(base, SqlType::Regconfig | SqlType::Regdictionary) => {
+                own_text(ctx, &quiver_parser::parse_expression(&format!("{expr}::{base}"))?, "")
+            }
             // What a name stands for is looked up each time.
             (None, ast::Expr::Value(_)) if is_oid(&base) => format!("{expr}::{base}"),
             (None, _) => own_text(ctx, &shown(expr), ""),
@@ -436,7 +445,7 @@ impl TableMaker {
             .collect();
         let schema =
             DFSchema::new_with_metadata(fields, std::collections::HashMap::new()).map_err(from_datafusion)?;
-        let bound = binder.expression(expr, &schema, Clause::Check)?;
+        let bound = binder.row_expression(expr, &self.table, &schema, Clause::Check)?;
         let mut columns = Vec::new();
         bound
             .apply(|expr| {

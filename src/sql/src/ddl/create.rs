@@ -111,7 +111,8 @@ fn query_columns(
     }
     for (position, field) in bound.schema.fields().iter().enumerate() {
         let name = names.get(position).map_or_else(|| field.name().clone(), folded);
-        maker.push_column(name, own_type(field))?;
+        let id = maker.push_column(name, own_type(field))?;
+        maker.column_mut(id).collation = quiver_analyzer::bind::collation_of_field(field).map(str::to_owned);
     }
     Ok(bound)
 }

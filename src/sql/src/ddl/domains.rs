@@ -64,6 +64,12 @@ pub(super) async fn create_domain(ctx: &mut StatementContext<'_>, create: &Creat
         name: name.name,
         owner: ctx.current_role(),
         default: create.default.as_ref().map(|it| default_text(ctx, it, &base)).transpose()?.flatten(),
+        collation: create
+            .collation
+            .as_ref()
+            .map(|name| super::collations::stored_name(name, &base))
+            .transpose()?
+            .flatten(),
         base,
         not_null: create.not_null,
         checks: Vec::new(),
@@ -104,9 +110,11 @@ fn add_check(
         Some(name) => name,
         None => super::names::choose(&domain.name, "", "check", is_taken),
     };
-    domain.checks.push(DomainCheck { id: ctx.txn.new_oid(), name, sql: own_text(ctx, condition, "") });
+    let sql = own_text(ctx, condition, "");
     // What cannot be evaluated is said at once.
-    DomainChecks::new(&Binder::new(ctx, &[]), &Arc::new(domain.clone())).map(drop)
+    DomainChecks::validate(&Binder::new(ctx, &[]), domain, &sql)?;
+    domain.checks.push(DomainCheck { id: ctx.txn.new_oid(), name, sql });
+    Ok(())
 }
 
 pub(super) async fn alter_domain(

@@ -1,26 +1,29 @@
-//! Extensions: `vector` and `plpgsql` are built in, `pg_stat_statements` brings its views.
+//! CREATE, ALTER and DROP EXTENSION. All extensions are built in. `pg_stat_statements` brings views, and `unaccent` a dictionary.
 
 use super::alter_view::alter_view;
 use super::constraint::skipping;
-use super::done;
+use super::dependents::{Dependents, Needs};
 use super::drop::drop_views;
 use super::names::{last_part, schema};
 use super::view::create_view;
+use super::{done, text_search};
+use crate::dml::row_condition;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
+use quiver_analyzer::bind::Binder;
+use quiver_analyzer::bind::DomainChecks;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{extension_views, is_of_extension};
-use quiver_cluster::{CatalogEdit, Database, View};
+use quiver_catalog::{EXTENSIONS, extension, extension_version, extension_views, is_of_extension};
+use quiver_cluster::{
+    CatalogEdit, Database, Index, IndexMethod, KeyColumn, Table, TextSearchDefinition, TextSearchObject, View,
+};
 use quiver_functions::quote_ident;
 use quiver_parser::ddl::{CreateExtension, Ddl, ExtensionChange, TableAction};
 use quiver_parser::{Statement, folded};
-use quiver_types::catalog::fixed;
+use quiver_text::Template;
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
-
-/// The version of pg_stat_statements, which the packed catalog does not list.
-const STAT_STATEMENTS_VERSION: &str = "1.10";
 
 /// CREATE EXTENSION.
 pub(super) async fn create_extension(
@@ -33,22 +36,27 @@ pub(super) async fn create_extension(
     if database.extensions.contains_key(&name) {
         let message = format!("extension \"{name}\" already exists");
         // Applications create `vector` first thing, and a database of PostgreSQL would not have it yet.
-        if !create.if_not_exists && !views.is_empty() {
+        if !create.if_not_exists && extension(&name).is_some() {
             return Err(Error::new(SqlState::DUPLICATE_OBJECT, message));
         }
         skipping(ctx, SqlState::DUPLICATE_OBJECT, format!("{message}, skipping"));
         return done("CREATE EXTENSION");
     }
-    if name != "vector" && name != "plpgsql" && views.is_empty() {
-        let detail = "Quiver has \"vector\" and \"pg_stat_statements\" built in, and no other extension.";
+    let Some(version) = extension_version(&name) else {
+        let names: Vec<&str> = EXTENSIONS.iter().map(|extension| extension.name).collect();
+        let detail = format!("Quiver has vector, {} built in, and no other extension.", names.join(", "));
         let message = format!("extension \"{name}\" is not available");
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
-    }
-    let schema = match &create.schema {
-        Some(name) => schema(&database, &folded(name))?,
-        None => schema(&database, "public")?,
     };
-    let version = version_of(&name);
+    let mut path = ctx.settings.search_path().into_iter();
+    let schema = match create.schema.as_ref().map(folded) {
+        Some(name) => schema(&database, &name)?,
+        // The extensions of released versions go to `public`, whatever the search path.
+        None if extension(&name).is_none() || !views.is_empty() => schema(&database, "public")?,
+        None => path.find_map(|name| database.schema_named(&name).cloned()).ok_or_else(|| {
+            Error::new(SqlState::INVALID_SCHEMA_NAME, "no schema has been selected to create in")
+        })?,
+    };
     if let Some(wanted) = create.version.as_ref().filter(|wanted| *wanted != version) {
         let message = format!(
             "installing version \"{version}\" of extension \"{name}\" instead of version \"{wanted}\""
@@ -56,7 +64,10 @@ pub(super) async fn create_extension(
         ctx.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
     }
     let (id, schema) = (schema.id, quote_ident(&schema.name));
-    ctx.txn.edit(vec![CatalogEdit::PutExtension(ctx.session.database_id, name, id)]).await?;
+    ctx.txn.edit(vec![CatalogEdit::PutExtension(ctx.session.database_id, name.clone(), id)]).await?;
+    if name == "unaccent" {
+        text_search::create_unaccent(ctx, id).await?;
+    }
     for view in views {
         let sql = format!("CREATE VIEW {schema}.{view} AS SELECT * FROM {view}()");
         let parsed = quiver_parser::parse(&sql)?.pop().map(|parsed| parsed.statement);
@@ -66,15 +77,6 @@ pub(super) async fn create_extension(
         }
     }
     done("CREATE EXTENSION")
-}
-
-/// The only version that Quiver has of a built-in extension.
-fn version_of(name: &str) -> &'static str {
-    let known = fixed().tables.get("pg_available_extensions");
-    let version = known.and_then(|known| {
-        known.value(known.rows.iter().find(|row| known.value(row, "name") == Some(name))?, "default_version")
-    });
-    version.unwrap_or(STAT_STATEMENTS_VERSION)
 }
 
 /// ALTER EXTENSION.
@@ -87,7 +89,7 @@ pub(super) async fn alter_extension(
     if !database.extensions.contains_key(&name) {
         return Err(Error::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")));
     }
-    let version = version_of(&name);
+    let version = extension_version(&name).unwrap_or_default();
     match change {
         ExtensionChange::Update(Some(wanted)) if wanted != version => {
             let message = format!(
@@ -104,7 +106,14 @@ pub(super) async fn alter_extension(
             for view in database.views.values().filter(|view| is_of_extension(&database, view, &name)) {
                 alter_view(ctx, view, &[TableAction::SetSchema(to.clone())]).await?;
             }
-            ctx.txn.edit(vec![CatalogEdit::PutExtension(database.id, name, schema)]).await?;
+            let mut edits = Vec::new();
+            for object in members(&database, &name).filter(|object| object.schema != schema) {
+                let moved = TextSearchObject { schema, ..TextSearchObject::clone(object) };
+                text_search::refuse_taken_name(&database, &moved)?;
+                edits.push(CatalogEdit::PutTextSearch(database.id, Arc::new(moved)));
+            }
+            edits.push(CatalogEdit::PutExtension(database.id, name, schema));
+            ctx.txn.edit(edits).await?;
         }
     }
     done("ALTER EXTENSION")
@@ -142,10 +151,74 @@ pub(super) async fn drop_extension(
                 .with_detail(user)
                 .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
+        if extension(&name).is_some() && own.is_empty() {
+            dependents(ctx, &name).await?.drop(ctx, cascades).await?;
+        }
+        for object in members(&database, &name) {
+            text_search::drop_object(ctx, object, cascades).await?;
+        }
         drop_views(ctx, &own).await?;
         ctx.txn.edit(vec![CatalogEdit::DropExtension(ctx.session.database_id, name)]).await?;
     }
     done("DROP EXTENSION")
+}
+
+/// The text search objects that an extension has created.
+fn members<'a>(database: &'a Database, name: &'a str) -> impl Iterator<Item = &'a Arc<TextSearchObject>> {
+    database.text_search.iter().filter(move |object| object.extension.as_deref() == Some(name))
+}
+
+/// Whatever needs an extension. Which function or operator an expression uses depends on types, so the expressions and views that need it
+/// are those that no longer bind without it.
+async fn dependents(ctx: &mut StatementContext<'_>, name: &str) -> Result<Dependents> {
+    let database = ctx.txn.database();
+    let schema = database.extensions.get(name).copied().unwrap_or_default();
+    let mut remove = vec![CatalogEdit::DropExtension(database.id, name.to_owned())];
+    let mut restore = vec![CatalogEdit::PutExtension(database.id, name.to_owned(), schema)];
+    for object in members(&database, name) {
+        remove.push(CatalogEdit::DropTextSearch(database.id, object.oid));
+        restore.push(CatalogEdit::PutTextSearch(database.id, object.clone()));
+    }
+    ctx.txn.edit(remove).await?;
+    let without = Binder::new(ctx, &[]);
+    ctx.txn.edit(restore).await?;
+    let with = Binder::new(ctx, &[]);
+    let binds = |binder: &Binder, table: &Arc<Table>, sql: &str| row_condition(binder, table, sql).is_ok();
+    let needs = Needs {
+        column: &|_| None,
+        expression: &|table, sql| Ok(!binds(&without, table, sql) && binds(&with, table, sql)),
+        index: &|table, index| is_index_of(name, table, index),
+        view: &|view| Ok(without.view_columns(view).is_err() && with.view_columns(view).is_ok()),
+    };
+    let mut found = Dependents::find(ctx, "extension", name, &needs, |_| true)?;
+    found.add_domains(&database, |domain, sql| {
+        let binds = |binder| DomainChecks::validate(binder, domain, &format!("({sql}) IS NULL")).is_ok();
+        Ok(!binds(&without) && binds(&with))
+    })?;
+    let own: Vec<u32> = members(&database, name).map(|object| object.oid).collect();
+    text_search::add_dependent_objects(ctx, &mut found, |object| match object.definition {
+        TextSearchDefinition::Configuration(_) => object.dictionaries().any(|oid| own.contains(&oid)),
+        TextSearchDefinition::Dictionary { template, .. } => {
+            name == "unaccent" && template == Template::Unaccent && !own.contains(&object.oid)
+        }
+    });
+    Ok(found)
+}
+
+/// Whether an index has the access method or an operator class of an extension.
+fn is_index_of(extension: &str, table: &Table, index: &Index) -> bool {
+    let is_scalar = |key: &KeyColumn| {
+        let of_column = table.columns.iter().find(|column| column.id == key.column).map(|column| &column.ty);
+        let ty = key.expression.as_ref().map(|text| &text.ty).or(of_column);
+        key.class.is_none() && !matches!(ty, Some(SqlType::Tsvector | SqlType::Array(_) | SqlType::Jsonb))
+    };
+    let mut classes = index.columns.iter().filter_map(|key| key.class.as_deref());
+    match extension {
+        "btree_gin" => index.method == IndexMethod::Gin && index.columns.iter().any(is_scalar),
+        "pg_textsearch" => matches!(index.method, IndexMethod::Bm25(_)),
+        "pg_trgm" => classes.any(|class| class.ends_with("_trgm_ops")),
+        _ => false,
+    }
 }
 
 /// The edits for the extensions in a schema that is being dropped. They are dropped with it, except `vector`: its types stay usable, so

@@ -7,9 +7,11 @@ use super::index_class::{
     Method, check_params, key_class, key_options, options_of, vector_class, vector_options,
 };
 use super::index_key::{Key, key, predicate};
+use super::inverted_class::inverted_class;
 use super::names::{choose, index, is_taken, no_relation, split, table};
 use super::storage::refuse_values;
 use super::storage_parameters::unrecognized_namespace;
+use super::text_index::{check_text_key, text_options};
 use crate::dml::RowChecks;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::Ident;
@@ -50,6 +52,7 @@ pub(super) async fn create_index(ctx: &mut StatementContext<'_>, create: &Create
     }
     ctx.txn.lock_table(found.id, TableLock::Exclusive).await?;
     let (mut index, names) = declared(ctx, &found, create)?;
+    super::collations::check_index(ctx, &found, create)?;
     if index.name.is_empty() {
         let database = ctx.txn.database();
         index.name =
@@ -70,6 +73,10 @@ fn declared(
     let method = Method::named(&create.method)?;
     let (method, options, keys) = if method.is_vector() {
         vector_index(create, method, keys)?
+    } else if method == Method::Bm25 {
+        text_index(ctx, create, keys)?
+    } else if matches!(method, Method::Gin | Method::Gist) {
+        inverted_index(ctx, create, method, keys)?
     } else {
         key_index(create, method, keys)?
     };
@@ -123,6 +130,22 @@ fn vector_index(create: &CreateIndex, method: Method, mut keys: Vec<Key>) -> Res
     Ok((IndexMethod::Vector { metric: class.metric, kind }, options, keys))
 }
 
+fn text_index(ctx: &StatementContext<'_>, create: &CreateIndex, keys: Vec<Key>) -> Result<Declared> {
+    let refused = match (keys.as_slice(), create.columns.as_slice()) {
+        _ if create.unique => "unique indexes",
+        _ if !create.include.is_empty() => "included columns",
+        ([_], [item]) if item.column.options.asc.is_some() => "ASC/DESC options",
+        ([_], [item]) if item.column.options.nulls_first.is_some() => "NULLS FIRST/LAST options",
+        ([key], [item]) => {
+            check_text_key(item.operator_class.as_ref(), &key.ty)?;
+            let (method, options) = text_options(ctx, options_of(&create.parameters)?)?;
+            return Ok((method, options, keys));
+        }
+        _ => "multicolumn indexes",
+    };
+    Err(Method::Bm25.refuses(refused))
+}
+
 /// The most bits that are indexed, as in pgvector.
 const BITS_MAX: u32 = 64_000;
 
@@ -131,6 +154,7 @@ pub(super) fn check_dimensions(method: Method, ty: &SqlType) -> Result<()> {
         SqlType::Vector(None) | SqlType::Halfvec(None) | SqlType::Sparsevec(None) | SqlType::Bit(None) => {
             Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, "column does not have dimensions"))
         }
+        SqlType::Array(item) => check_dimensions(method, item),
         SqlType::Bit(Some(length)) if *length > BITS_MAX => Err(Error::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,
             format!("column cannot have more than {BITS_MAX} dimensions for {} index", method.name()),
@@ -140,10 +164,8 @@ pub(super) fn check_dimensions(method: Method, ty: &SqlType) -> Result<()> {
 }
 
 fn key_index(create: &CreateIndex, method: Method, mut keys: Vec<Key>) -> Result<Declared> {
-    match method {
-        Method::Hash => check_hash(create)?,
-        Method::Gin => check_gin(create)?,
-        _ => {}
+    if method == Method::Hash {
+        check_hash(create)?;
     }
     for (key, item) in keys.iter_mut().zip(&create.columns) {
         key.column.class = key_class(method, item.operator_class.as_ref(), &key.ty)?;
@@ -151,18 +173,14 @@ fn key_index(create: &CreateIndex, method: Method, mut keys: Vec<Key>) -> Result
     if let Some(first) = keys.first().filter(|_| !create.unique) {
         check_used(method, &first.ty)?;
     }
-    let kept = match method {
-        Method::Hash => IndexMethod::Hash,
-        Method::Gin => IndexMethod::Gin,
-        _ => IndexMethod::BTree,
-    };
+    let kept = if method == Method::Hash { IndexMethod::Hash } else { IndexMethod::BTree };
     Ok((kept, key_options(method, options_of(&create.parameters)?)?, keys))
 }
 
 /// 0A000 for an index whose first key has a type that no search finds rows by.
 pub(super) fn check_used(method: Method, ty: &SqlType) -> Result<()> {
     let is_used = match ty {
-        SqlType::Jsonb if method == Method::Gin => true,
+        SqlType::Jsonb | SqlType::Tsvector if matches!(method, Method::Gin | Method::Gist) => true,
         ty => finds_rows(ty),
     };
     if is_used {
@@ -196,17 +214,31 @@ fn check_hash(create: &CreateIndex) -> Result<()> {
     Err(Method::Hash.refuses(refused))
 }
 
-fn check_gin(create: &CreateIndex) -> Result<()> {
-    let options = create.columns.first().map(|item| item.column.options);
-    let refused = match options {
-        _ if create.unique => "unique indexes",
-        _ if !create.include.is_empty() => "included columns",
-        Some(options) if options.asc.is_some() => "ASC/DESC options",
-        Some(options) if options.nulls_first.is_some() => "NULLS FIRST/LAST options",
-        _ if create.columns.len() > 1 => return Err(Error::unsupported("a gin index on several columns")),
-        _ => return Ok(()),
-    };
-    Err(Method::Gin.refuses(refused))
+fn inverted_index(
+    ctx: &StatementContext<'_>,
+    create: &CreateIndex,
+    method: Method,
+    mut keys: Vec<Key>,
+) -> Result<Declared> {
+    if create.unique {
+        return Err(method.refuses("unique indexes"));
+    }
+    if method == Method::Gin && !create.include.is_empty() {
+        return Err(method.refuses("included columns"));
+    }
+    for (key, item) in keys.iter_mut().zip(&create.columns) {
+        key.column.class =
+            inverted_class(&ctx.txn.database(), method, item.operator_class.as_ref(), &key.ty)?;
+        if item.column.options.asc.is_some() {
+            return Err(method.refuses("ASC/DESC options"));
+        }
+        if item.column.options.nulls_first.is_some() {
+            return Err(method.refuses("NULLS FIRST/LAST options"));
+        }
+        check_used(method, &key.ty)?;
+    }
+    let kept = if method == Method::Gin { IndexMethod::Gin } else { IndexMethod::Gist };
+    Ok((kept, key_options(method, options_of(&create.parameters)?)?, keys))
 }
 
 /// Adds the index to the catalog. Its files are built when the transaction commits.
@@ -243,7 +275,7 @@ pub(super) async fn check_rows(ctx: &StatementContext<'_>, table: &Arc<Table>) -
     Ok(())
 }
 
-/// `SET (…)` and `RESET (…)` of an index. The parameters that shape a vector index cannot change, because its files were built with them.
+/// `SET (…)` and `RESET (…)` of an index. The parameters with which its files were built cannot change.
 pub(super) async fn alter_parameters(
     ctx: &mut StatementContext<'_>,
     name: &RelationName,
@@ -265,6 +297,17 @@ pub(super) async fn alter_parameters(
         IndexMethod::BTree => key_options(Method::BTree, options)?,
         IndexMethod::Hash => key_options(Method::Hash, options)?,
         IndexMethod::Gin => key_options(Method::Gin, options)?,
+        IndexMethod::Gist => key_options(Method::Gist, options)?,
+        IndexMethod::Bm25(_) => {
+            let (wanted, options) = text_options(ctx, options)?;
+            let before = std::mem::replace(&mut index.method, wanted);
+            if !matches!((&before, &index.method), (IndexMethod::Bm25(a), IndexMethod::Bm25(b)) if a.configuration == b.configuration)
+            {
+                return Err(Error::unsupported("changing the text search configuration of a bm25 index")
+                    .with_hint("Create a new index with this configuration and drop this one."));
+            }
+            options
+        }
         IndexMethod::Vector { kind, .. } => {
             let (wanted, options) = vector_options(Method::of_kind(kind), options)?;
             if wanted != kind {
@@ -274,8 +317,22 @@ pub(super) async fn alter_parameters(
             options
         }
     };
-    let edit = put(ctx, changed);
-    ctx.txn.edit(vec![edit]).await
+    // A search scores the rows of all partitions with the same parameters.
+    let (database, mut edits) = (ctx.txn.database(), Vec::new());
+    for partition in database
+        .with_descendants(&found)
+        .iter()
+        .filter(|it| it.id != found.id && index.text_index().is_some())
+    {
+        let (id, mut partition) =
+            (database.inherited_index(partition, found.id, index.id), Table::clone(partition));
+        for own in partition.indexes.iter_mut().filter(|own| Some(own.id) == id) {
+            (own.method, own.options) = (index.method.clone(), index.options.clone());
+        }
+        edits.push(put(ctx, partition));
+    }
+    edits.push(put(ctx, changed));
+    ctx.txn.edit(edits).await
 }
 
 /// ALTER INDEX … RENAME TO.

@@ -14,8 +14,12 @@ pub(super) enum Method {
     BTree,
     /// Single values, for equality.
     Hash,
-    /// Items of arrays, leaves and keys of jsonb.
+    /// Items of arrays, leaves and keys of jsonb, lexemes and trigrams.
     Gin,
+    /// Lexemes and trigrams, in the files of gin.
+    Gist,
+    /// Terms of texts, for ranking by BM25.
+    Bm25,
     /// A graph of vectors.
     Hnsw,
     /// Lists of vectors.
@@ -29,10 +33,12 @@ impl Method {
             "btree" => Ok(Method::BTree),
             "hash" => Ok(Method::Hash),
             "gin" => Ok(Method::Gin),
+            "gist" => Ok(Method::Gist),
+            "bm25" => Ok(Method::Bm25),
             "hnsw" => Ok(Method::Hnsw),
             "ivfflat" => Ok(Method::IvfFlat),
-            "gist" | "spgist" | "brin" => Err(Error::unsupported(format!("access method \"{name}\""))
-                .with_hint("Indexes are btree (the default), hash, gin, hnsw or ivfflat.")),
+            "spgist" | "brin" => Err(Error::unsupported(format!("access method \"{name}\""))
+                .with_hint("Indexes are btree (the default), hash, gin, gist, bm25, hnsw or ivfflat.")),
             other => Err(Error::new(
                 SqlState::UNDEFINED_OBJECT,
                 format!("access method \"{other}\" does not exist"),
@@ -54,6 +60,8 @@ impl Method {
             Method::BTree => "btree",
             Method::Hash => "hash",
             Method::Gin => "gin",
+            Method::Gist => "gist",
+            Method::Bm25 => "bm25",
             Method::Hnsw => "hnsw",
             Method::IvfFlat => "ivfflat",
         }
@@ -91,6 +99,8 @@ enum VectorType {
     Halfvec,
     Sparsevec,
     Bit,
+    VectorArray,
+    HalfvecArray,
 }
 
 impl VectorType {
@@ -100,6 +110,8 @@ impl VectorType {
             SqlType::Halfvec(_) => Some(VectorType::Halfvec),
             SqlType::Sparsevec(_) => Some(VectorType::Sparsevec),
             SqlType::Bit(_) => Some(VectorType::Bit),
+            SqlType::Array(item) if matches!(**item, SqlType::Vector(_)) => Some(VectorType::VectorArray),
+            SqlType::Array(item) if matches!(**item, SqlType::Halfvec(_)) => Some(VectorType::HalfvecArray),
             _ => None,
         }
     }
@@ -109,7 +121,7 @@ const fn class(name: &'static str, of: VectorType, metric: Metric, lists: bool) 
     VectorClass { name, of, metric, lists }
 }
 
-const CLASSES: [VectorClass; 14] = [
+const CLASSES: [VectorClass; 16] = [
     class("vector_l2_ops", VectorType::Vector, Metric::L2, true),
     class("vector_ip_ops", VectorType::Vector, Metric::InnerProduct, true),
     class("vector_cosine_ops", VectorType::Vector, Metric::Cosine, true),
@@ -125,10 +137,12 @@ const CLASSES: [VectorClass; 14] = [
     // Bits are indexed as zeros and ones, whose Hamming distance is the square of L2.
     class("bit_hamming_ops", VectorType::Bit, Metric::L2, true),
     class("bit_jaccard_ops", VectorType::Bit, Metric::Jaccard, false),
+    class("vector_maxsim_ops", VectorType::VectorArray, Metric::InnerProduct, true),
+    class("halfvec_maxsim_ops", VectorType::HalfvecArray, Metric::InnerProduct, true),
 ];
 
 /// `operator class "…" does not exist for access method "…"`
-fn no_class(name: &str, method: Method) -> Error {
+pub(super) fn no_class(name: &str, method: Method) -> Error {
     Error::new(
         SqlState::UNDEFINED_OBJECT,
         format!("operator class \"{name}\" does not exist for access method \"{}\"", method.name()),
@@ -136,14 +150,14 @@ fn no_class(name: &str, method: Method) -> Error {
 }
 
 /// `operator class "…" does not accept data type …`
-fn wrong_type(name: &str, ty: &SqlType) -> Error {
+pub(super) fn wrong_type(name: &str, ty: &SqlType) -> Error {
     Error::new(
         SqlState::DATATYPE_MISMATCH,
         format!("operator class \"{name}\" does not accept data type {}", without_modifier(ty)),
     )
 }
 
-fn no_default(ty: &SqlType, method: Method) -> Error {
+pub(super) fn no_default(ty: &SqlType, method: Method) -> Error {
     Error::new(
         SqlState::UNDEFINED_OBJECT,
         format!(
@@ -184,33 +198,15 @@ pub(super) fn vector_class(
     Ok((*found, (!is_default).then_some(name)))
 }
 
-/// The class of a gin index's key, kept if it is not the default one.
-fn gin_class(class: Option<&ObjectName>, ty: &SqlType) -> Result<Option<String>> {
-    let default = match ty {
-        SqlType::Array(_) => Some("array_ops"),
-        SqlType::Jsonb => Some("jsonb_ops"),
-        _ => None,
-    };
-    let Some(class) = class else {
-        return default.map(|_| None).ok_or_else(|| no_default(ty, Method::Gin));
-    };
-    let name = class_name(class);
-    match name.as_str() {
-        "jsonb_path_ops" if *ty == SqlType::Jsonb => Ok(Some(name)),
-        _ if default == Some(&name) => Ok(None),
-        "array_ops" | "jsonb_ops" | "jsonb_path_ops" => Err(wrong_type(&name, ty)),
-        _ => Err(no_class(&name, Method::Gin)),
-    }
-}
-
-/// The class of a btree's, a hash or a gin index's key: checked, and kept if it is one of those that compare text by bytes, which is how text is compared here
+/// The class of a btree's or a hash index's key: checked, and kept if it is one of those that compare text by bytes, which is how text is compared here
 /// in any case.
 pub(super) fn key_class(method: Method, class: Option<&ObjectName>, ty: &SqlType) -> Result<Option<String>> {
-    if method == Method::Gin {
-        return gin_class(class, ty);
-    }
     let Some(class) = class else {
-        return if matches!(ty, SqlType::Json) { Err(no_default(ty, method)) } else { Ok(None) };
+        return if matches!(ty, SqlType::Json | SqlType::Jsonpath | SqlType::Bm25query) {
+            Err(no_default(ty, method))
+        } else {
+            Ok(None)
+        };
     };
     let name = class_name(class);
     match name.as_str() {
@@ -225,9 +221,14 @@ pub(super) fn key_class(method: Method, class: Option<&ObjectName>, ty: &SqlType
             _ => Err(wrong_type(&name, ty)),
         },
         _ if default_key_class(ty).is_some_and(|default| default == name) => Ok(None),
-        _ if KEY_CLASSES.contains(&name.as_str()) => Err(wrong_type(&name, ty)),
+        _ if is_key_class(&name) => Err(wrong_type(&name, ty)),
         _ => Err(no_class(&name, method)),
     }
+}
+
+/// Whether this is the default class of a btree for some type other than text.
+pub(super) fn is_key_class(name: &str) -> bool {
+    KEY_CLASSES.contains(&name)
 }
 
 const KEY_CLASSES: [&str; 18] = [
@@ -251,7 +252,7 @@ const KEY_CLASSES: [&str; 18] = [
     "enum_ops",
 ];
 
-fn default_key_class(ty: &SqlType) -> Option<&'static str> {
+pub(super) fn default_key_class(ty: &SqlType) -> Option<&'static str> {
     Some(match ty {
         SqlType::Bool => "bool_ops",
         SqlType::Int2 => "int2_ops",
@@ -312,7 +313,7 @@ pub(super) fn check_params(kind: VectorIndexKind, metric: Metric, ty: &SqlType) 
     params.check(metric)
 }
 
-/// Reads `WITH (…)` of a btree, a hash or a gin index, whose options change nothing here.
+/// Reads `WITH (…)` of a btree, hash, gin or gist index, whose options change nothing here.
 pub(super) fn key_options(method: Method, options: Options) -> Result<Options> {
     for (name, value) in &options {
         match name.as_str() {
@@ -322,6 +323,12 @@ pub(super) fn key_options(method: Method, options: Options) -> Result<Options> {
             }
             "fillfactor" if method != Method::Gin => {
                 bounded::<i64>(name, value, 10, 100)?;
+            }
+            "buffering" if method == Method::Gist => {
+                if !["on", "off", "auto"].contains(&value.to_ascii_lowercase().as_str()) {
+                    let message = format!("invalid value for enum option \"{name}\": {value}");
+                    return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
+                }
             }
             "deduplicate_items" if method == Method::BTree => {}
             _ => return Err(unrecognized(name)),

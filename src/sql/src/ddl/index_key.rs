@@ -42,7 +42,7 @@ pub(super) fn key(ctx: &StatementContext<'_>, table: &Table, item: &ast::IndexCo
     let bound = Bound::of(ctx, table, expr, Clause::IndexExpression)?;
     // Only a cast says how many dimensions its result has.
     let ty = if matches!(expr, ast::Expr::Cast { .. }) { bound.ty } else { without_modifier(&bound.ty) };
-    let text = IndexText { sql: own_text(ctx, expr, &table.name), ty: ty.clone(), columns: bound.columns };
+    let text = stored(ctx, table, expr, ty.clone(), bound.columns)?;
     let key =
         KeyColumn { descending, nulls_first, expression: Some(text), ..KeyColumn::ascending(ColumnId(0)) };
     let name = match column_name(expr).as_str() {
@@ -56,7 +56,20 @@ pub(super) fn key(ctx: &StatementContext<'_>, table: &Table, item: &ast::IndexCo
 pub(super) fn predicate(ctx: &StatementContext<'_>, table: &Table, expr: &ast::Expr) -> Result<IndexText> {
     let expr = without_parentheses(expr);
     let bound = Bound::of(ctx, table, expr, Clause::IndexPredicate)?;
-    Ok(IndexText { sql: own_text(ctx, expr, &table.name), ty: bound.ty, columns: bound.columns })
+    stored(ctx, table, expr, bound.ty, bound.columns)
+}
+
+/// An expression that has been bound, as the catalog keeps it.
+pub(super) fn stored(
+    ctx: &StatementContext<'_>,
+    table: &Table,
+    expr: &ast::Expr,
+    ty: SqlType,
+    columns: Vec<ColumnId>,
+) -> Result<IndexText> {
+    let sql = own_text(ctx, expr, &table.name);
+    let text_search = super::text_search::copy_for(&ctx.txn.database(), &table.columns, &sql, &columns)?;
+    Ok(IndexText { sql, ty, columns, text_search })
 }
 
 fn find<'a>(table: &'a Table, name: &str) -> Option<&'a Column> {
@@ -82,7 +95,7 @@ impl Bound {
     fn of(ctx: &StatementContext<'_>, table: &Table, expr: &ast::Expr, place: Clause) -> Result<Bound> {
         let binder = Binder::new(ctx, &[]);
         let schema = row(table)?;
-        let bound = binder.expression(expr, &schema, place)?;
+        let bound = binder.row_expression(expr, table, &schema, place)?;
         let mut columns = Vec::new();
         let mut problem = None;
         bound

@@ -213,7 +213,7 @@ impl TableMaker {
                     format!("column \"{name}\" appears twice in unique constraint"),
                 ));
             }
-            if matches!(column.ty, SqlType::Json) {
+            if matches!(column.ty, SqlType::Json | SqlType::Jsonpath | SqlType::Bm25query) {
                 return Err(Error::new(
                     SqlState::UNDEFINED_OBJECT,
                     format!("data type {} has no default operator class for access method \"btree\"", column.ty),

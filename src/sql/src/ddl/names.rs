@@ -192,6 +192,7 @@ fn join(first: &str, second: &str, suffix: &str) -> String {
 pub(super) fn own_text(ctx: &StatementContext<'_>, expr: &Expr, table: &str) -> String {
     let (mut expr, database) = (expr.clone(), ctx.txn.database());
     type_names(ctx).with_schemas(&mut expr);
+    super::text_search::qualify_names(ctx, &mut expr);
     let _ = visit_expressions_mut(&mut expr, |expr| {
         if let Expr::CompoundIdentifier(path) = expr
             && let [.., of, column] = path.as_slice()

@@ -208,8 +208,11 @@ fn conditions(
     written: [&Option<Expr>; 2],
 ) -> Result<[Option<PolicyCondition>; 2]> {
     let binder = Binder::new(ctx, &[]);
-    let [using, check] =
-        written.map(|written| written.as_ref().map(|it| binder.define_condition(table, it)).transpose());
+    let define = |mut condition: Expr| {
+        super::text_search::qualify_names(ctx, &mut condition);
+        binder.define_condition(table, &condition)
+    };
+    let [using, check] = written.map(|written| written.clone().map(define).transpose());
     Ok([using?, check?])
 }
 

@@ -24,7 +24,9 @@ pub(crate) async fn follow_changes(
         Ddl::AlterRelation(alter) => {
             alter.actions.iter().any(|it| matches!(it, TableAction::DropColumn { cascade: true, .. }))
         }
-        Ddl::AlterSchema(..) | Ddl::AlterType(..) | Ddl::AlterDomain(..) => false,
+        Ddl::AlterSchema(..) | Ddl::AlterType(..) | Ddl::AlterDomain(..) | Ddl::AlterTextSearch { .. } => {
+            false
+        }
         _ => return Ok(()),
     };
     let now = ctx.txn.database();
@@ -94,6 +96,8 @@ impl Change<'_> {
         !(now.schemas.ptr_eq(&before.schemas)
             && now.types.ptr_eq(&before.types)
             && now.domains.ptr_eq(&before.domains)
+            && now.text_search.ptr_eq(&before.text_search)
+            && now.extensions.ptr_eq(&before.extensions)
             && relations.all(is_same))
     }
 
@@ -115,7 +119,7 @@ impl Change<'_> {
             *condition = binder.renamed_condition(self.before, earlier, condition)?;
             match binder.still_resolves(table, condition) {
                 true => {}
-                false if self.drops => return Ok(Followed::Lost(self.lost_type())),
+                false if self.drops => return Ok(Followed::Lost(self.lost_object())),
                 false => return Err(Error::unsupported(format!("a change that would make {name} invalid"))),
             }
         }
@@ -146,13 +150,18 @@ impl Change<'_> {
         }
     }
 
-    /// The type that a DROP has removed. Nothing else that it can remove makes a condition invalid while its relations stay.
-    fn lost_type(&self) -> String {
+    /// The type, text search object or extension that a DROP has removed. Nothing else makes a condition invalid while its relations stay.
+    fn lost_object(&self) -> String {
         let Change { before, now, .. } = self;
         let types =
             before.types.iter().filter(|(oid, _)| !now.types.contains_key(*oid)).map(|(_, it)| &it.name);
         let domains =
             before.domains.iter().filter(|(oid, _)| !now.domains.contains_key(*oid)).map(|(_, it)| &it.name);
-        types.chain(domains).next().map_or_else(|| "this object".to_owned(), |name| format!("type {name}"))
+        let extensions = before.extensions.keys().filter(|name| !now.extensions.contains_key(*name));
+        let of_text_search = before.text_search.iter().filter(|it| now.text_search.get(it.oid).is_none());
+        let mut lost = (types.chain(domains).map(|name| format!("type {name}")))
+            .chain(extensions.map(|name| format!("extension {name}")))
+            .chain(of_text_search.map(|it| format!("{} {}", it.kind().noun(), it.name)));
+        lost.next().unwrap_or_else(|| "this object".to_owned())
     }
 }

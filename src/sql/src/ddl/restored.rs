@@ -58,6 +58,7 @@ fn own_parts(ctx: &mut StatementContext<'_>, mut table: Table, old_name: &str) -
         column.domain = column.domain.filter(|oid| database.domains.contains_key(oid));
         (column.identity, column.missing) = (None, None);
     }
+    super::text_search::renew_copies(&database, &mut table)?;
     let mut ids: BTreeMap<IndexId, IndexId> = BTreeMap::new();
     let mut names: BTreeMap<IndexId, String> = BTreeMap::new();
     for index in &mut table.indexes {

@@ -225,15 +225,22 @@ fn check_index(ctx: &StatementContext<'_>, table: &Table, index: &Index) -> Resu
             IndexMethod::BTree => Method::BTree,
             IndexMethod::Hash => Method::Hash,
             IndexMethod::Gin => Method::Gin,
+            IndexMethod::Gist => Method::Gist,
+            IndexMethod::Bm25(_) => Method::Bm25,
             IndexMethod::Vector { kind, .. } => Method::of_kind(kind),
         };
         match index.method {
-            IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Gin => {
+            IndexMethod::Gin | IndexMethod::Gist => {
+                super::inverted_class::inverted_class(&ctx.txn.database(), method, class.as_ref(), ty)?;
+                check_used(method, ty)?;
+            }
+            IndexMethod::BTree | IndexMethod::Hash => {
                 key_class(method, class.as_ref(), ty)?;
                 if !index.unique && index.columns.first() == Some(key) {
                     check_used(method, ty)?;
                 }
             }
+            IndexMethod::Bm25(_) => super::text_index::check_text_key(class.as_ref(), ty)?,
             IndexMethod::Vector { .. } => {
                 vector_class(method, class.as_ref(), ty)?;
                 check_dimensions(method, ty)?;

@@ -40,7 +40,9 @@ pub(super) async fn create_view(ctx: &mut StatementContext<'_>, create: &CreateV
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     // Columns that a table gets later are not those of the view's `*`.
-    let query = Binder::new(ctx, &[]).or_with_untyped_columns(|binder| binder.spelled_out(&create.query))?;
+    let mut query =
+        Binder::new(ctx, &[]).or_with_untyped_columns(|binder| binder.spelled_out(&create.query))?;
+    super::text_search::qualify_names(ctx, &mut query);
     let bound = Binder::new(ctx, &[]).for_definition().bind_alone(&query)?;
     let mut columns: Vec<(String, SqlType)> = bound
         .schema

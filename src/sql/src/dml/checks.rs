@@ -65,7 +65,8 @@ impl RowChecks {
         for (place, column) in live_columns(table).into_iter().enumerate() {
             let Some(sql) = &column.generated else { continue };
             let schema = qualified(table, &table.name)?;
-            let expr = binder.expression(&parse_expression(sql)?, &schema, Clause::Generation)?;
+            let expr =
+                binder.stored_row_expression(&parse_expression(sql)?, table, &schema, Clause::Generation)?;
             let expr = binder.assigned(expr, &schema, &column.ty, &column.name, CastContext::Assignment)?;
             generated.push((place, binder.engine.bind_expr(&binder.state, expr, &schema)?));
         }
@@ -244,6 +245,6 @@ fn shortened(text: &str) -> String {
 /// A condition over a row of the table, from the text that the catalog keeps.
 pub(crate) fn row_condition(binder: &Binder, table: &Arc<Table>, sql: &str) -> Result<Arc<dyn PhysicalExpr>> {
     let schema = qualified(table, &table.name)?;
-    let expr = binder.expression(&parse_expression(sql)?, &schema, Clause::Check)?;
+    let expr = binder.stored_row_expression(&parse_expression(sql)?, table, &schema, Clause::Check)?;
     binder.engine.bind_expr(&binder.state, expr, &schema)
 }

@@ -4,7 +4,7 @@ use super::evaluate::{RowExpr, Run};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::DFSchemaRef;
-use datafusion::logical_expr::{Expr, ExprSchemable};
+use datafusion::logical_expr::ExprSchemable;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast::SelectItem;
 use quiver_analyzer::bind::{Analyzer, Clause, of_expression};
@@ -28,21 +28,19 @@ impl Returning {
         items: &[SelectItem],
         input: &DFSchemaRef,
     ) -> Result<Returning> {
-        let (names, exprs): (Vec<String>, Vec<Expr>) =
-            analyzer.select_list(items, Clause::Returning)?.into_iter().unzip();
-        let fields = exprs
+        let outputs = analyzer.select_list(items, Clause::Returning)?;
+        let fields = outputs
             .iter()
-            .zip(&names)
-            .map(|(expr, name)| {
-                let (_, field) = expr.to_field(input.as_ref()).map_err(from_datafusion)?;
+            .map(|output| {
+                let (_, field) = output.value.to_field(input.as_ref()).map_err(from_datafusion)?;
                 let ty = match SqlType::of_field(&field) {
                     Some(SqlType::Unknown) | None => SqlType::Text,
                     Some(ty) => ty,
                 };
-                Ok(of_expression(ty.field(name, true), expr))
+                Ok(of_expression(output.field(&ty), &output.value))
             })
             .collect::<Result<Vec<_>>>()?;
-        let exprs = exprs.into_iter().map(RowExpr::new).collect();
+        let exprs = outputs.into_iter().map(|output| RowExpr::new(output.value)).collect();
         Ok(Returning { schema: Arc::new(Schema::new(fields)), exprs, input: input.clone() })
     }
 

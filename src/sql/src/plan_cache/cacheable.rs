@@ -42,7 +42,7 @@ pub(crate) fn is_cacheable(plan: &LogicalPlan) -> bool {
 fn is_cacheable_call(expr: &Expr) -> bool {
     match expr {
         Expr::ScalarFunction(call) => match Properties::of(&call.func).reads {
-            Reads::Arguments | Reads::Style => true,
+            Reads::Arguments | Reads::Style | Reads::Snapshot => true,
             Reads::Statement => StableCall::of(expr).is_some(),
             Reads::Anything => false,
         },

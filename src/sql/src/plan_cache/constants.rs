@@ -187,6 +187,8 @@ impl After {
             After::Low if word.eq_ignore_ascii_case("and") => After::Comparison,
             After::Frame if word.eq_ignore_ascii_case("between") => After::Other,
             _ if word.eq_ignore_ascii_case("in") => After::In,
+            // Searches for different words share a plan.
+            _ if word.eq_ignore_ascii_case("to_bm25query") => After::In,
             // Pages share a plan.
             _ if word.eq_ignore_ascii_case("offset") => After::Comparison,
             _ if word.eq_ignore_ascii_case("between") => After::Between,
@@ -209,7 +211,7 @@ impl After {
     fn operator(operator: &str) -> After {
         match operator {
             "<->" | "<=>" | "<#>" | "<+>" => After::Distance,
-            "=" | "<" | ">" | "<=" | ">=" | "<>" | "!=" => After::Comparison,
+            "=" | "<" | ">" | "<=" | ">=" | "<>" | "!=" | "<@>" => After::Comparison,
             "+" | "-" | "*" => After::Arithmetic,
             _ => After::Other,
         }

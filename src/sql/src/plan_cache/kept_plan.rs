@@ -3,8 +3,8 @@
 
 use super::cacheable::{StableCall, is_cacheable, without_stable_calls};
 use super::page::{Page, rows_for, serves, sliced};
-use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result as DfResult;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::expr::Placeholder;
@@ -19,6 +19,7 @@ use quiver_analyzer::context::StatementContext;
 use quiver_backends::PlanCounts;
 use quiver_base::{Result, SqlType};
 use quiver_exec::{GenericPlan, Rows, RuleSet, Slot, bounds_rank, may_read_ahead};
+use quiver_functions::PgCast;
 use quiver_types::{CastContext, from_datafusion, to_datafusion, without_modifier};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -53,7 +54,7 @@ enum State {
 struct Kept {
     ready: GenericPlan,
     slots: Vec<SlotType>,
-    /// Parameters of LIMIT and OFFSET, and bounds of ranks: their values are part of the plan.
+    /// Parameters of LIMIT and OFFSET, bounds of ranks, and text search configurations: their values are part of the plan.
     limits: Vec<(usize, ScalarValue)>,
     /// The query's own OFFSET and LIMIT if they vary, and how many rows the plan gives in their place.
     page: Option<(Page, usize)>,
@@ -281,7 +282,8 @@ async fn make(
         None => (plan.clone(), None),
     };
     let plan = with_one_for_equal(plan, &equal).ok()?;
-    let (plan, limits) = with_limits(&binder, plan, values, types).ok()?;
+    let (plan, mut limits) = with_limits(&binder, plan, values, types).ok()?;
+    let plan = with_configurations(&binder, plan, (values, types), &mut limits).ok()?;
     let (plan, calls) = without_stable_calls(plan).ok()?;
     let slot_type = |slot: &Slot| {
         if let Some(call) = calls.iter().find(|call| call.id == slot.id) {
@@ -350,6 +352,44 @@ fn with_one_for_equal(plan: LogicalPlan, equal: &[(usize, usize)]) -> DfResult<L
 }
 
 type Limits = Vec<(usize, ScalarValue)>;
+
+/// The plan with constants for the parameters that name a text search configuration, so that it can use an index on `to_tsvector()`.
+fn with_configurations(
+    binder: &Binder,
+    plan: LogicalPlan,
+    (values, types): (&[ScalarValue], &[SqlType]),
+    fixed: &mut Limits,
+) -> DfResult<LogicalPlan> {
+    let mut fill = |expr: Expr| {
+        let param = match &expr {
+            Expr::Placeholder(it) => {
+                param_index(&it.id).filter(|at| types.get(*at) == Some(&SqlType::Regconfig))
+            }
+            Expr::ScalarFunction(call) if call.func.inner().is::<PgCast>() => match call.args.as_slice() {
+                [Expr::Placeholder(it)]
+                    if binder.type_of(&expr, &DFSchema::empty()).ok() == Some(SqlType::Regconfig) =>
+                {
+                    param_index(&it.id)
+                }
+                _ => None,
+            },
+            _ => None,
+        };
+        let Some((param, value)) = param.and_then(|at| Some((at, values.get(at)?))) else {
+            return Ok(Transformed::no(expr));
+        };
+        fixed.push((param, value.clone()));
+        binder.fill_in(expr, values, types).map(Transformed::yes).map_err(to_datafusion)
+    };
+    let changed = plan.transform_up_with_subqueries(|node| {
+        let names = NamePreserver::new(&node);
+        node.map_expressions(|expr| {
+            let name = names.save(&expr);
+            Ok(expr.transform_up(&mut fill)?.update_data(|expr| name.restore(expr)))
+        })
+    });
+    Ok(changed?.data)
+}
 
 /// The plan with numbers in LIMIT and OFFSET, and in conditions on ranks that do the same.
 fn with_limits(

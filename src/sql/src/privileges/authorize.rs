@@ -5,8 +5,10 @@ use super::denied;
 use super::names::{Names, Relation};
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Ident, ObjectName};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ColumnId, Result};
-use quiver_cluster::{Access, ConstraintKind, Database, ObjectKind, Privileges, Protected, Securable};
+use quiver_base::{ColumnId, Result, TextSearchKind};
+use quiver_cluster::{
+    Access, BOOTSTRAP_ROLE, ConstraintKind, Database, ObjectKind, Privileges, Protected, Securable,
+};
 use quiver_parser::ddl::{
     self, AlterRelation, ColumnAction, ColumnConstraint, ColumnDefinition, CommentTarget,
     ConstraintDefinition, CreateTable, Ddl, DropObjects, RelationKind, TableAction, TableConstraint,
@@ -71,7 +73,9 @@ impl<'a> Check<'a> {
             }
             Ddl::CreateSchema(_) => self.access.require(Securable::Database, Privileges::CREATE),
             Ddl::CreateSequence(create) => self.create(&create.name),
-            Ddl::CreateEnum { name, labels: _ } => self.create(name),
+            Ddl::CreateEnum { name, labels: _ } | Ddl::CreateTextSearch { name, kind: _, options: _ } => {
+                self.create(name)
+            }
             Ddl::CreateDomain(create) => {
                 self.create(&create.name).and_then(|()| self.name_type(&create.base))
             }
@@ -81,6 +85,7 @@ impl<'a> Check<'a> {
             Ddl::AlterSchema(name, _) => self.own_schema(&folded(name)),
             Ddl::AlterType(name, _) | Ddl::AlterDomain(name, _) => self.own_named(Kind::Type, name),
             Ddl::AlterExtension(name, _) => self.own_extension(&folded(name)),
+            Ddl::AlterTextSearch { kind, name, change: _ } => self.own_text_search(*kind, name),
             Ddl::Drop(objects) => self.drop_objects(objects),
             Ddl::Truncate(truncate) => truncate.tables.iter().try_for_each(|(name, _)| {
                 let tables = self.relations(Kind::Table, name)?;
@@ -152,7 +157,23 @@ impl<'a> Check<'a> {
             Kind::Type | Kind::Domain => self.names.types(name)?.iter().try_for_each(|ty| self.own(ty)),
             Kind::Schema => self.own_schema(&self.names.split(name)?.name),
             Kind::Extension => self.own_extension(&self.names.split(name)?.name),
+            Kind::TextSearch(kind) => self.own_text_search(kind, name),
         }
+    }
+
+    /// These objects have no ACL, so with open access they are as open as the database.
+    fn own_text_search(&mut self, kind: TextSearchKind, name: &ObjectName) -> Result<()> {
+        let database = self.access.database();
+        let Some(oid) = self.names.text_search(kind, name)? else { return Ok(()) };
+        let owner = database.text_search.get(oid).map_or(BOOTSTRAP_ROLE, |object| object.owner);
+        if self.access.has_privileges_of(owner) {
+            return Ok(());
+        }
+        if !database.open_access || !self.manages_database() {
+            return Err(denied(format!("must be owner of {} {}", kind.noun(), self.names.split(name)?.name)));
+        }
+        self.authority = Authority::OpenAccess;
+        Ok(())
     }
 
     fn own_schema(&mut self, name: &str) -> Result<()> {
@@ -179,10 +200,11 @@ impl<'a> Check<'a> {
         Err(denied(format!("must be owner of extension {name}")))
     }
 
-    /// `vector` and `plpgsql` are trusted extensions, which need no superuser.
+    /// A trusted extension needs no superuser.
     fn create_extension(&self, name: &str) -> Result<()> {
         let database = self.access.database();
-        let is_trusted = database.open_access || quiver_catalog::extension_views(name).is_empty();
+        let is_trusted =
+            database.open_access || quiver_catalog::extension(name).is_none_or(|it| it.is_trusted);
         if database.extensions.contains_key(name)
             || (is_trusted && self.access.has(Securable::Database, Privileges::CREATE))
         {
@@ -239,6 +261,7 @@ impl<'a> Check<'a> {
             ColumnConstraint::Table(constraint) => self.constraint(constraint),
             ColumnConstraint::Null
             | ColumnConstraint::NotNull
+            | ColumnConstraint::Collate(_)
             | ColumnConstraint::Default(_)
             | ColumnConstraint::Generated(_)
             | ColumnConstraint::Identity { .. } => Ok(()),
@@ -288,7 +311,7 @@ impl<'a> Check<'a> {
         alter.actions.iter().try_for_each(|action| match action {
             TableAction::AddColumn { definition, if_not_exists: _ } => self.column(definition),
             TableAction::AddConstraint(constraint) => self.constraint(constraint),
-            TableAction::AlterColumn(_, ColumnAction::SetType { data_type, using: _ }) => {
+            TableAction::AlterColumn(_, ColumnAction::SetType { data_type, collation: _, using: _ }) => {
                 self.name_type(data_type)
             }
             TableAction::Rename(_) => found.iter().try_for_each(|relation| self.create_beside(relation)),
@@ -317,10 +340,11 @@ impl<'a> Check<'a> {
     fn drop_objects(&mut self, objects: &DropObjects) -> Result<()> {
         use ddl::ObjectKind as Kind;
         let access = self.access;
-        let is_elsewhere = |object: &Protected| {
-            let schema = object.schema.and_then(|it| access.database().protected(Securable::Schema(it)));
-            schema.is_none_or(|schema| !access.has_privileges_of(schema.owner))
+        let is_own_schema = |schema: u32| {
+            let schema = access.database().protected(Securable::Schema(schema));
+            schema.is_some_and(|schema| access.has_privileges_of(schema.owner))
         };
+        let is_elsewhere = |object: &Protected| !object.schema.is_some_and(is_own_schema);
         objects.names.iter().try_for_each(|name| match objects.kind {
             Kind::Table | Kind::View | Kind::Index | Kind::Sequence => {
                 let found = self.relations(objects.kind, name)?;
@@ -330,6 +354,17 @@ impl<'a> Check<'a> {
             }
             Kind::Type | Kind::Domain => {
                 self.names.types(name)?.iter().filter(|ty| is_elsewhere(ty)).try_for_each(|ty| self.own(ty))
+            }
+            Kind::TextSearch(kind) => {
+                let found = self
+                    .names
+                    .text_search(kind, name)?
+                    .and_then(|oid| access.database().text_search.get(oid));
+                if found.is_some_and(|it| is_own_schema(it.schema)) {
+                    Ok(())
+                } else {
+                    self.own_text_search(kind, name)
+                }
             }
             Kind::Schema | Kind::Extension => self.own_named(objects.kind, name),
         })

@@ -4,7 +4,7 @@ use super::invalid_grant;
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectName};
 use quiver_analyzer::bind::{RelationName, TypeNames, find_domain, find_type, relation_name};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, INFORMATION_SCHEMA, IndexId, Result, SqlState, TableId};
+use quiver_base::{Error, INFORMATION_SCHEMA, IndexId, Result, SqlState, TableId, TextSearchKind};
 use quiver_catalog::privileges::{functions_named, protected, system_relation, type_named};
 use quiver_cluster::{Access, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, Privileges, Protected, Securable};
 use quiver_parser::ddl::Routine;
@@ -96,6 +96,12 @@ impl<'a> Names<'a> {
             .chain(of_domain)
             .filter_map(|it| database.protected(Securable::Type(it)))
             .collect())
+    }
+
+    /// The oid of the text search configuration or dictionary that has this name.
+    pub(super) fn text_search(&self, kind: TextSearchKind, name: &ObjectName) -> Result<Option<u32>> {
+        let RelationName { schema, name } = self.usable(name)?;
+        Ok(self.access.database().find_text_search(kind, &self.search_path, schema.as_deref(), &name))
     }
 
     /// A type under the name that errors give it, which has the schema unless the search path does.

@@ -5,11 +5,11 @@ use super::{access, denied};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, Result, SqlState, TextSearchKind};
 use quiver_catalog::privileges::protected;
 use quiver_cluster::{
     Access, Acl, BOOTSTRAP_ROLE, CatalogEdit, Database, Domain, ObjectKind, PUBLIC_ROLE, PredefinedRole,
-    Protected, Role, Schema, Securable, Sequence, Table, UserType, View,
+    Protected, Role, Schema, Securable, Sequence, Table, TextSearchObject, UserType, View,
 };
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::ddl::{self, Ddl, DropObjects};
@@ -22,6 +22,14 @@ const LISTED_MAX: usize = 100;
 fn owned_by(database: &Database, roles: &[u32]) -> Vec<Protected> {
     let all = database.securables().filter_map(|object| database.protected(object));
     all.filter(|object| roles.contains(&object.owner)).collect()
+}
+
+/// The text search objects in a database that one of `roles` owns. They have no ACL, so [`owned_by`] does not list them.
+fn text_search_of<'a>(
+    database: &'a Database,
+    roles: &'a [u32],
+) -> impl Iterator<Item = &'a Arc<TextSearchObject>> {
+    database.text_search.iter().filter(|object| roles.contains(&object.owner))
 }
 
 /// The roles of REASSIGN OWNED or DROP OWNED. `verb` and `kind` are for the errors.
@@ -62,6 +70,12 @@ pub(crate) async fn reassign_owned(
     let database = access.database();
     let mut edits: Vec<_> =
         owned_by(database, &roles).iter().filter_map(|it| given_to(database, it.securable, owner)).collect();
+    edits.extend(text_search_of(database, &roles).map(|object| {
+        CatalogEdit::PutTextSearch(
+            database.id,
+            Arc::new(TextSearchObject { owner, ..TextSearchObject::clone(object) }),
+        )
+    }));
     for owned in access.catalog().databases.values().filter(|it| roles.contains(&it.owner)) {
         require_may_give_database(ctx, owner)?;
         let mut changed = Database::clone(owned);
@@ -121,7 +135,9 @@ impl DropOwned {
         let roles = old_owners(ctx, specs, "drop", "objects")?;
         let edits = without_policies(&ctx.txn.database(), &roles);
         edit(ctx, edits).await?;
-        Ok(DropOwned { are_several: owned_by(&ctx.txn.database(), &roles).len() > 1, roles })
+        let database = ctx.txn.database();
+        let count = owned_by(&database, &roles).len() + text_search_of(&database, &roles).count();
+        Ok(DropOwned { are_several: count > 1, roles })
     }
 
     /// The statement that drops the next objects, if any are left.
@@ -177,17 +193,29 @@ fn next_to_drop(database: &Database, roles: &[u32]) -> Option<(ddl::ObjectKind, 
         }
         _ => Some(Kind::Schema),
     };
-    let name = |object: &Protected| {
-        let schema = object.schema.and_then(|id| database.schemas.get(&id)).map(|schema| &schema.name);
-        let parts = schema.into_iter().chain([&object.name]).map(|part| Ident::with_quote('"', part));
+    let name = |schema: Option<u32>, name: &String| {
+        let schema = schema.and_then(|id| database.schemas.get(&id)).map(|schema| &schema.name);
+        let parts = schema.into_iter().chain([name]).map(|part| Ident::with_quote('"', part));
         ObjectName::from(parts.collect::<Vec<_>>())
     };
-    [Kind::View, Kind::Table, Kind::Sequence, Kind::Domain, Kind::Type, Kind::Schema].into_iter().find_map(
-        |kind| {
-            let names: Vec<_> = owned.iter().filter(|it| kind_of(it) == Some(kind)).map(name).collect();
-            (!names.is_empty()).then_some((kind, names))
-        },
-    )
+    let order = [
+        Kind::View,
+        Kind::Table,
+        Kind::Sequence,
+        Kind::Domain,
+        Kind::Type,
+        Kind::TextSearch(TextSearchKind::Configuration),
+        Kind::TextSearch(TextSearchKind::Dictionary),
+        Kind::Schema,
+    ];
+    order.into_iter().find_map(|kind| {
+        let protected =
+            owned.iter().filter(|it| kind_of(it) == Some(kind)).map(|it| name(it.schema, &it.name));
+        let of_text_search = text_search_of(database, roles).filter(|it| Kind::TextSearch(it.kind()) == kind);
+        let names: Vec<_> =
+            protected.chain(of_text_search.map(|it| name(Some(it.schema), &it.name))).collect();
+        (!names.is_empty()).then_some((kind, names))
+    })
 }
 
 /// Removes roles from the policies that apply to them, and drops the policies that then apply to nobody. The policies of the roles' own
@@ -282,6 +310,9 @@ fn dependents_in(access: &Access, database: &Database, role: u32) -> Vec<String>
     };
     let mut lines: Vec<_> =
         owned_by(database, &[role]).iter().map(|it| format!("owner of {}", describe(it))).collect();
+    lines.extend(
+        text_search_of(database, &[role]).map(|it| format!("owner of {} {}", it.kind().noun(), it.name)),
+    );
     for (key, acl) in &database.acls {
         let is_named = acl.roles().any(|it| it == role);
         match *key {

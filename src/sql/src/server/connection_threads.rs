@@ -9,10 +9,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// Address space for the stack of a thread that runs statements, in bytes: trees of statements are walked recursively, and the parser
-/// lets none pass that needs more. Memory is taken by what is used only.
-pub const STACK_BYTES: usize = 64 << 20;
-
 /// Until there are so many for each processor, every connection has a thread to itself.
 const THREADS_PER_PROCESSOR: usize = 32;
 /// While all of them compute there may be so many times as many: a request to cancel must get through.
@@ -86,7 +82,7 @@ impl ConnectionThread {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("quiver-session")
-            .thread_stack_size(STACK_BYTES)
+            .thread_stack_size(quiver_base::STACK_BYTES)
             .on_thread_start(quiver_base::allow_blocking)
             .enable_io()
             .build()

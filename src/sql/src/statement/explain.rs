@@ -272,7 +272,10 @@ fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize
     let mut searched = searched.split(", query node ");
     let strategies = searched.next().filter(|part| !part.is_empty()).map(str::to_owned);
     let line = brief(node.as_ref(), text, width.saturating_sub(rows.len())) + &rows;
-    let reads_table = matches!(node.name(), "CollectionScanExec" | "VectorTopKExec" | "IndexJoinExec");
+    let reads_table = matches!(
+        node.name(),
+        "CollectionScanExec" | "VectorTopKExec" | "Bm25TopKExec" | "RankFusionExec" | "IndexJoinExec"
+    );
     let metrics = metrics.sorted_for_display();
     let is_told = |value: &&MetricValue| {
         let is_own = matches!(

@@ -33,7 +33,7 @@ impl Plan {
     pub(super) fn is_current(&self, ctx: &StatementContext<'_>) -> bool {
         let now = (ctx.txn.catalog().definitions, ctx.settings.version());
         let known = self.validity.lock();
-        if !Arc::ptr_eq(&known.memory, ctx.memory) {
+        if !Arc::ptr_eq(&known.memory, ctx.memory) || self.reads.has_snapshot() {
             return false;
         }
         if (known.definitions, known.settings_version) == now {

@@ -1,10 +1,9 @@
 //! Indexes over rows in memory: the codes that a segment would have in a file, made once that is worth it.
 
 use super::Chunk;
-use crate::lookup::key_index::{KeyIndex, KeyIndexBuilder};
-use crate::lookup::{Coded, Lookups};
+use crate::lookup::{Coded, LookupBuilder, LookupIndex, Lookups};
 use crate::ordered::{OrderBuilder, OrderIndex, Orders};
-use crate::{LookupCode, LookupDef, OrderDef, TableLayout};
+use crate::{LookupCode, LookupDef, LookupKind, OrderDef, TableLayout};
 use quiver_base::Result;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -28,19 +27,26 @@ impl Coded for Chunk {
         self.len()
     }
 
-    fn codes(&self, layout: &TableLayout, def: LookupDef, code: LookupCode) -> Result<Option<Arc<KeyIndex>>> {
-        if self.len() < ROWS_MIN {
+    fn lookup(
+        &self,
+        layout: &TableLayout,
+        def: LookupDef,
+        code: LookupCode,
+    ) -> Result<Option<Arc<LookupIndex>>> {
+        // Even a few texts take longer to parse than an index takes to search.
+        let is_parsed = code == LookupCode::Lexemes && layout.computed(def.column).is_some();
+        if self.len() < ROWS_MIN && !is_parsed {
             return Ok(None);
         }
         // To look at what is computed takes longer than to index it.
-        let is_cheap = code != LookupCode::Items && layout.computed(def.column).is_none();
+        let is_cheap = def.kind == LookupKind::Values && layout.computed(def.column).is_none();
         if is_cheap && self.lookups.looks.fetch_add(1, Ordering::Relaxed) < LOOKS_PER_INDEX {
             return Ok(None);
         }
         let made = self.lookups.made.get_or_init(Box::default);
         let index = made.get((def.id, def.column, code), || {
-            let mut builder = KeyIndexBuilder::new(self.budget());
-            builder.add_codes(&self.column(layout, def.column, 0..self.len())?, code, 0)?;
+            let mut builder = LookupBuilder::new(self.budget(), code);
+            builder.add(&self.column(layout, def.column, 0..self.len())?, 0)?;
             Ok(Arc::new(builder.build(self.len() as u32)?))
         });
         index.map(Some)

@@ -2,6 +2,7 @@
 //! a segment of their own: through their own graph if they have one, and otherwise exactly.
 
 use super::{Hit, Search};
+use crate::VectorForm;
 use crate::lookup::listed_keys;
 use crate::sealed::Sealed;
 use crate::visibility::Alive;
@@ -18,7 +19,7 @@ impl Search<'_> {
         };
         let is_all_of_filter = filter.is_exact() && filter.constraints().len() == 1;
         let key = listed_keys(self.layout, filter.constraints()).filter(|keys| keys.len() == 1);
-        let Some(key) = key.filter(|_| is_all_of_filter && self.query.sparse.is_none()) else {
+        let Some(key) = key.filter(|_| is_all_of_filter && self.source.form() == VectorForm::Dense) else {
             return Ok(None);
         };
         if self.snapshot.is_known_empty(part) {

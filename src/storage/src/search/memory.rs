@@ -3,14 +3,15 @@
 
 use super::source::Source;
 use super::{Hit, Search, VectorQuery, compare_hits, different_dimensions};
+use crate::VectorForm;
 use crate::chunk::code_cache::ColumnCodes;
 use crate::snapshot::Locator;
 use crate::snapshot::part::Part;
-use crate::vectors::{Vectors, sparse_vector};
+use crate::vectors::{Vectors, sparse_vector, vector_lists};
 use crate::visibility::Alive;
 use arrow::array::{Array, ArrayRef, AsArray};
 use quiver_base::{Error, Result, RowId};
-use quiver_index::{AskedCodes, Metric, SparseVector, TopK};
+use quiver_index::{AskedCodes, MaxSim, Metric, SparseVector, TopK};
 use std::sync::Arc;
 
 impl Search<'_> {
@@ -85,6 +86,11 @@ impl Search<'_> {
     ) -> Result<(Vec<Hit>, u64)> {
         if let Some(query) = &self.query.sparse {
             return self.exact_sparse(query, column, rows, allowed);
+        }
+        if let Source::Computed(_, computed) = self.source
+            && computed.form() == VectorForm::Several
+        {
+            return self.exact_maxsim(computed.dim() as usize, column, rows, allowed);
         }
         let query = self.query.query.as_slice();
         let vectors = Vectors::new(column)?;
@@ -164,12 +170,39 @@ impl Search<'_> {
                 compared += 1;
             }
         }
+        Ok((self.scored_hits(top, rows), compared))
+    }
+
+    fn exact_maxsim(
+        &self,
+        dim: usize,
+        column: &ArrayRef,
+        rows: &Rows<'_>,
+        allowed: &Alive,
+    ) -> Result<(Vec<Hit>, u64)> {
+        let lists = vector_lists(column)?;
+        let (items, offsets) = (Vectors::new(lists.values())?, lists.value_offsets());
+        let mut distance = MaxSim::new(self.query.query.chunks_exact(dim));
+        let (mut top, mut compared) = (TopK::new(self.query.k), 0);
+        for at in
+            (0..lists.len()).filter(|at| lists.is_valid(*at) && allowed.contains(rows.first + *at as u32))
+        {
+            for item in (offsets[at]..offsets[at + 1]).filter_map(|item| items.get(item as usize)) {
+                distance.add(item)?;
+            }
+            top.push(distance.finish_row(), (rows.ids[at], at as u32));
+            compared += 1;
+        }
+        Ok((self.scored_hits(top, rows), compared))
+    }
+
+    fn scored_hits(&self, top: TopK<(RowId, u32)>, rows: &Rows<'_>) -> Vec<Hit> {
         let hit = |(score, (row_id, at)): (f32, (RowId, u32))| Hit {
             distance: Some(self.query.metric.distance(score)),
             row_id,
             locator: Locator { part: rows.part, row: rows.first + at },
         };
-        Ok((top.into_sorted().into_iter().map(hit).collect(), compared))
+        top.into_sorted().into_iter().map(hit).collect()
     }
 }
 

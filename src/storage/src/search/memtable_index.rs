@@ -118,7 +118,7 @@ impl<'a> Search<'a> {
             if let Part::Memory(chunk) = container
                 && chunk.first < u64::MAX
             {
-                let allowed = self.allowed(part, container)?;
+                let allowed = self.allowed(part)?;
                 list.push(Container { part: part as u32, chunk, allowed });
             }
         }

@@ -18,7 +18,7 @@ static PROCESSORS: LazyLock<usize> =
 /// Threads that wait for pieces: to wake one takes a few microseconds, to start one some tens. More than processors, as a search must not wait
 /// for the end of another one's piece; those that have nothing to do cost nothing. `None` if the system gives none.
 static THREADS: LazyLock<Option<ThreadPool>> = LazyLock::new(|| {
-    let builder = ThreadPoolBuilder::new().num_threads(2 * *PROCESSORS);
+    let builder = ThreadPoolBuilder::new().stack_size(quiver_base::STACK_BYTES).num_threads(2 * *PROCESSORS);
     builder.thread_name(|number| format!("quiver-search-{number}")).build().ok()
 });
 
@@ -50,10 +50,7 @@ pub(super) fn idle() -> usize {
 }
 
 /// Does pieces of work, whose results come in their order, on this thread and on others for as many processors as are idle.
-pub(super) fn side_by_side<T: Send>(
-    pieces: usize,
-    work: impl Fn(usize) -> Result<T> + Sync,
-) -> Result<Vec<T>> {
+pub fn side_by_side<T: Send>(pieces: usize, work: impl Fn(usize) -> Result<T> + Sync) -> Result<Vec<T>> {
     on_threads(idle().min(pieces.saturating_sub(1)), pieces, work)
 }
 

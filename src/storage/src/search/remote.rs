@@ -5,6 +5,7 @@
 //! to a node that lacks them.
 
 pub(super) mod partitions;
+pub(super) mod text;
 
 use super::parallel::side_by_side;
 use super::source::Source;
@@ -12,7 +13,7 @@ use super::{Hit, Search, SearchStats, VectorQuery, WholeSearch};
 use crate::damage::surviving;
 use crate::snapshot::part::Part;
 use crate::visibility::Alive;
-use crate::{Indexed, Locator, SegmentMeta, Shard, ShardWrite, Snapshot, TableLayout};
+use crate::{Indexed, Locator, SegmentMeta, Shard, ShardWrite, Snapshot, TableLayout, VectorForm};
 use quiver_base::{ColumnId, Error, IndexId, MemoryBudget, Result, RowId, SegmentId};
 use quiver_index::{Element, Metric, RowSet, VectorIndexKind};
 use serde::{Deserialize, Serialize};
@@ -26,13 +27,14 @@ pub struct SegmentSize {
     pub id: SegmentId,
     /// The segment's row count, dead rows included.
     pub rows: u32,
-    /// Bytes of its vectors and vector indexes.
+    /// Bytes of its vectors, vector indexes and BM25 indexes.
     pub vector_bytes: u64,
 }
 
 impl SegmentSize {
     pub(crate) fn of(meta: &SegmentMeta) -> SegmentSize {
         let indexes = meta.graphs.iter().chain(&meta.index_vectors).map(|(_, object)| object.bytes);
+        let indexes = indexes.chain(meta.text_files().map(|object| object.bytes));
         let vector_bytes = meta.vectors.iter().map(|(_, object)| object.bytes).chain(indexes).sum();
         SegmentSize { id: meta.id, rows: meta.rows, vector_bytes }
     }
@@ -63,15 +65,16 @@ pub(super) struct RemoteIndex {
 }
 
 impl RemoteQuery {
-    /// Describes a search for another node. Returns `None` for sparse vectors, which have no flat files.
+    /// Describes a search for another node. Returns `None` for sparse vectors and lists of vectors, which have no flat files.
     pub fn of(layout: &TableLayout, query: &VectorQuery, fetched: &[ColumnId]) -> Option<RemoteQuery> {
         let def = query.index.and_then(|id| layout.vector_index(id));
         let (column, own_vectors) = match def.map(|def| &def.of) {
             Some(Indexed::Column { column, .. }) => (*column, None),
+            Some(Indexed::Computed(computed)) if computed.form() != VectorForm::Dense => return None,
             Some(Indexed::Computed(computed)) => (query.column, Some((computed.dim(), computed.element()))),
             Some(Indexed::Unknown) | None => (query.column, None),
         };
-        query.sparse.is_none().then(|| RemoteQuery {
+        Some(RemoteQuery {
             column,
             index: def.map(|def| RemoteIndex { id: def.id, kind: def.kind, own_vectors }),
             metric: query.metric,
@@ -191,7 +194,7 @@ impl Snapshot {
         Ok(ScanSegment { meta: sealed.meta().clone(), visible: visible.transpose()? })
     }
 
-    /// Bytes of the vectors and vector indexes of its segments.
+    /// Bytes of the vectors, vector indexes and BM25 indexes of its segments.
     pub fn vector_bytes(&self) -> u64 {
         let bytes = |part: &Part| match part {
             Part::Segment(sealed) => SegmentSize::of(sealed.meta()).vector_bytes,
@@ -225,14 +228,8 @@ pub fn remote_segments(
         let (shard, at, meta, whole) = places[place];
         let snapshot = snapshots[shard];
         let mut search = Search::new(snapshot, layout, query, source, whole);
-        let rows = surviving(|| search.allowed(at, &snapshot.parts()[at]), || snapshot.damage())??;
-        let is_empty = rows.len() == 0;
-        let allowed = match rows {
-            Alive::Some(set) if !is_empty && set.len() < meta.rows => {
-                Some((set.clone(), digest_of_rows(&set)))
-            }
-            _ => None,
-        };
+        let rows = surviving(|| search.allowed(at), || snapshot.damage())??;
+        let (is_empty, allowed) = (rows.len() == 0, allowed_with_digest(rows));
         let (part, meta, meta_digest) = (at as u32, meta.clone(), digest_of_meta(meta));
         Ok((RemoteSegment { shard, part, meta, meta_digest, allowed, is_empty, whole }, search.stats))
     };
@@ -243,6 +240,16 @@ pub fn remote_segments(
     let mut stats = SearchStats::default();
     described.iter().for_each(|(_, own)| stats.add(own));
     Ok((described.into_iter().map(|(segment, _)| segment).collect(), stats))
+}
+
+/// The bitmap that has to travel; `None` if no rows or all rows are allowed.
+fn allowed_with_digest(rows: Alive) -> Option<(Arc<RowSet>, u128)> {
+    match rows {
+        Alive::Some(set) if !set.is_empty() && set.len() < set.rows() => {
+            Some((set.clone(), digest_of_rows(&set)))
+        }
+        _ => None,
+    }
 }
 
 /// Paths are never used twice, and those of the rows and of the vector indexes determine all that a query node reads.

@@ -9,12 +9,12 @@ use crate::sealed::Sealed;
 use crate::snapshot::Locator;
 use crate::snapshot::part::Part;
 use crate::visibility::Alive;
-use crate::{Opened, Segment, VectorIndexDef};
+use crate::{Opened, Segment, VectorForm, VectorIndexDef};
 use arrow::array::Array;
 use quiver_base::{Error, IndexId, Result};
 use quiver_index::{
-    AskedCodes, Effort, Neighbor, Rival, RowSet, SearchOutcome, SparseVector, Strategy, VectorColumn,
-    VectorIndex, compare_scores, search_segment, sifted_search,
+    AskedCodes, Effort, Neighbor, Rival, RowSet, SearchOutcome, Strategy, VectorColumn, VectorIndex,
+    compare_scores, search_segment, sifted_search,
 };
 use std::sync::Arc;
 
@@ -29,8 +29,8 @@ impl Search<'_> {
     pub(super) fn in_segment(&mut self, part: u32, sealed: &Sealed, allowed: &Alive) -> Result<Vec<Hit>> {
         self.stats.segments += 1;
         let segment = &sealed.segment;
-        if let Some(query) = &self.query.sparse {
-            return self.in_sparse_segment(part, sealed, query, allowed);
+        if self.source.form() != VectorForm::Dense {
+            return self.in_index_file(part, sealed, allowed);
         }
         if let Some(hits) = self.in_cold_segment(part, sealed, allowed)? {
             return Ok(hits);
@@ -201,19 +201,19 @@ impl Search<'_> {
         outcome.neighbors.iter().filter_map(|neighbor| hit(neighbor.row)).collect()
     }
 
-    /// Inverted lists are exact, so they serve whoever asks.
-    fn in_sparse_segment(
-        &mut self,
-        part: u32,
-        sealed: &Sealed,
-        query: &SparseVector,
-        allowed: &Alive,
-    ) -> Result<Vec<Hit>> {
+    /// Searches an index whose file holds the vectors too, so that it also serves exact searches.
+    fn in_index_file(&mut self, part: u32, sealed: &Sealed, allowed: &Alive) -> Result<Vec<Hit>> {
         let index = self.graph(&sealed.segment)?;
-        let Some(VectorIndex::Sparse(lists)) = index.as_ref().map(|index| &***index) else {
-            return self.in_rows(part, sealed, allowed);
+        let VectorQuery { metric, query, sparse, k, effort, exact, .. } = self.query;
+        let outcome = match (index.as_ref().map(|index| &***index), sparse) {
+            (Some(VectorIndex::Sparse(lists)), Some(query)) => {
+                lists.search(*metric, query, *k, allowed.as_filter())
+            }
+            (Some(VectorIndex::MaxSim(items)), _) => {
+                items.search(query, *k, (!exact).then_some(*effort), allowed.as_filter())?
+            }
+            _ => return self.in_rows(part, sealed, allowed),
         };
-        let outcome = lists.search(self.query.metric, query, self.query.k, allowed.as_filter());
         index.as_ref().map_or(Ok(()), |index| index.intact())?;
         self.stats.rows_visited += outcome.visited;
         self.stats.strategies.note(outcome.strategy);

@@ -2,13 +2,13 @@
 
 use super::parallel::side_by_side_if_long;
 use super::remote::{Blob, RemoteAnswer, RemoteQuery, ScanSegment, SegmentRequest};
-use super::{Hit, SearchStats, VectorQuery, compare_hits};
+use super::{Hit, RemoteTextQuery, SearchResult, SearchStats, TextQuery, VectorQuery, compare_hits};
 use crate::objects::ObjectRef;
 use crate::sealed::Sealed;
 use crate::visibility::Alive;
 use crate::{
-    ColumnDef, ComputedVectors, Indexed, Locator, RowBatch, ShardWrite, Snapshot, StorageEnv, TableLayout,
-    VectorIndexDef,
+    ColumnDef, ComputedVectors, Indexed, Locator, RowBatch, SegmentMeta, ShardWrite, Snapshot, StorageEnv,
+    TableLayout, VectorForm, VectorIndexDef,
 };
 use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
@@ -34,6 +34,13 @@ pub struct SegmentCache {
     env: Arc<StorageEnv>,
     segments: Lru<Sealed>,
     bitmaps: Lru<Arc<(Arc<RowSet>, Reservation)>>,
+}
+
+/// The rows and columns that an answer has.
+struct Wanted<'a> {
+    layout: &'a TableLayout,
+    k: usize,
+    fetched: &'a [ColumnId],
 }
 
 impl SegmentCache {
@@ -65,18 +72,58 @@ impl SegmentCache {
         requests: Vec<SegmentRequest>,
         interrupt: InterruptFlag,
     ) -> Result<Option<RemoteAnswer>> {
+        let fetched = query.fetched.clone();
+        let (layout, query) = unpack(columns, query);
+        let load = |meta: &SegmentMeta| self.load(meta.vector_search_objects());
+        let search =
+            |shard: &Snapshot, request: &SegmentRequest| shard.search_within(&layout, &query, request.whole);
+        self.answer(
+            &requests,
+            Wanted { layout: &layout, k: query.k, fetched: &fetched },
+            load,
+            search,
+            interrupt,
+        )
+    }
+
+    /// As [`SegmentCache::search`], through BM25 indexes.
+    pub fn search_text(
+        &self,
+        columns: Vec<ColumnDef>,
+        query: RemoteTextQuery,
+        requests: Vec<SegmentRequest>,
+        interrupt: InterruptFlag,
+    ) -> Result<Option<RemoteAnswer>> {
+        let RemoteTextQuery { indexes, scorer, k, fills, fetched } = query;
+        let (layout, scorer) = (TableLayout { columns, ..TableLayout::default() }, Arc::new(scorer));
+        let load = |meta: &SegmentMeta| self.load(meta.text_files());
+        let search = |shard: &Snapshot, request: &SegmentRequest| {
+            let index = indexes.get(request.shard as usize).copied();
+            let index = index.ok_or_else(|| Error::internal("a BM25 search names no index for a shard"))?;
+            shard.search_text(&layout, &TextQuery { index, scorer: scorer.clone(), k, filter: None, fills })
+        };
+        self.answer(&requests, Wanted { layout: &layout, k, fetched: &fetched }, load, search, interrupt)
+    }
+
+    /// Runs `search` on the requested segments of each shard, and fetches the best rows of all. `load` downloads the files of a new segment.
+    fn answer(
+        &self,
+        requests: &[SegmentRequest],
+        Wanted { layout, k, fetched }: Wanted<'_>,
+        load: impl Fn(&SegmentMeta) -> Result<()>,
+        search: impl Fn(&Snapshot, &SegmentRequest) -> Result<SearchResult> + Sync,
+        interrupt: InterruptFlag,
+    ) -> Result<Option<RemoteAnswer>> {
         let (mut segments, mut cached_segments) = (Vec::with_capacity(requests.len()), 0);
-        for request in &requests {
+        for request in requests {
             let known = self.segments.get(request.meta_digest);
             cached_segments += u32::from(known.is_some());
-            let Some(sealed) = known.map(Ok).or_else(|| self.open(request)).transpose()? else {
+            let Some(sealed) = known.map(Ok).or_else(|| self.open(request, &load)).transpose()? else {
                 return Ok(None);
             };
             let Some(allowed) = self.allowed(request, sealed.meta().rows)? else { return Ok(None) };
             segments.push((sealed, allowed));
         }
-        let fetched = query.fetched.clone();
-        let (layout, query) = unpack(columns, query);
         let mut first = 0;
         let of_shard = |requests: &[SegmentRequest]| {
             first += requests.len();
@@ -84,7 +131,7 @@ impl SegmentCache {
         };
         let shards: Vec<(usize, Snapshot)> =
             requests.chunk_by(|a, b| a.shard == b.shard).map(of_shard).collect();
-        let search = |at: usize| shards[at].1.search_within(&layout, &query, requests[shards[at].0].whole);
+        let search = |at: usize| search(&shards[at].1, &requests[shards[at].0]);
         let found = interruptible(Some(interrupt), || side_by_side_if_long(shards.len(), search))?;
         let (mut hits, mut stats) = (Vec::<Hit>::new(), SearchStats::default());
         for ((first, _), result) in shards.iter().zip(found) {
@@ -96,9 +143,9 @@ impl SegmentCache {
             stats.add(&result.stats);
         }
         hits.sort_unstable_by(compare_hits);
-        hits.truncate(query.k);
+        hits.truncate(k);
         let locators: Vec<Locator> = hits.iter().map(|hit| hit.locator).collect();
-        let batch = Snapshot::of_segments(segments).fetch(&layout, &locators, &fetched)?;
+        let batch = Snapshot::of_segments(segments).fetch(layout, &locators, fetched)?;
         let rows = Arc::new(RowBatch { batch, row_ids: hits.iter().map(|hit| hit.row_id).collect() });
         Ok(Some(RemoteAnswer {
             hits: hits.iter().map(|hit| (requests[hit.locator.part as usize].shard, hit.distance)).collect(),
@@ -131,9 +178,13 @@ impl SegmentCache {
     }
 
     /// Opens the segment that a request describes, if it does.
-    fn open(&self, request: &SegmentRequest) -> Option<Result<Sealed>> {
+    fn open(
+        &self,
+        request: &SegmentRequest,
+        load: impl Fn(&SegmentMeta) -> Result<()>,
+    ) -> Option<Result<Sealed>> {
         let meta = request.meta.as_ref()?;
-        Some(self.load(meta.searched_objects()).map(|()| {
+        Some(load(meta).map(|()| {
             let sealed = Sealed::new(&self.env, meta.clone(), Default::default());
             let bytes = meta.data.bytes + super::SegmentSize::of(meta).vector_bytes;
             self.segments.put(request.meta_digest, sealed.clone(), bytes);
@@ -201,8 +252,8 @@ impl ComputedVectors for StoredVectors {
         self.element
     }
 
-    fn is_sparse(&self) -> bool {
-        false
+    fn form(&self) -> VectorForm {
+        VectorForm::Dense
     }
 
     fn evaluate(&self, _batch: &RecordBatch) -> Result<ArrayRef> {

@@ -3,7 +3,7 @@
 use super::{VectorQuery, different_dimensions};
 use crate::objects::ObjectRef;
 use crate::snapshot::part::Part;
-use crate::{ComputedVectors, Indexed, Opened, Segment, SegmentMeta, TableLayout};
+use crate::{ComputedVectors, Indexed, Opened, Segment, SegmentMeta, TableLayout, VectorForm};
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use quiver_base::{ColumnId, Error, IndexId, Result};
@@ -33,7 +33,7 @@ impl<'a> Source<'a> {
 
     /// The query must have as many dimensions as every vector, where that is known.
     pub(super) fn check_dimensions(&self, layout: &TableLayout, query: &VectorQuery) -> Result<()> {
-        if query.sparse.is_some() != self.is_sparse() {
+        if query.sparse.is_some() != (self.form() == VectorForm::Sparse) {
             return Err(Error::internal("a sparse search over dense vectors, or the other way round"));
         }
         let asked = query.sparse.as_ref().map_or(query.query.len(), |sparse| sparse.dim as usize);
@@ -48,13 +48,17 @@ impl<'a> Source<'a> {
             },
         };
         match stored {
+            Some(stored) if self.form() == VectorForm::Several && asked.is_multiple_of(stored) => Ok(()),
             Some(stored) if stored != asked => Err(different_dimensions(stored, asked)),
             _ => Ok(()),
         }
     }
 
-    fn is_sparse(&self) -> bool {
-        matches!(self, Source::Computed(_, computed) if computed.is_sparse())
+    pub(super) fn form(&self) -> VectorForm {
+        match self {
+            Source::Column(_) => VectorForm::Dense,
+            Source::Computed(_, computed) => computed.form(),
+        }
     }
 
     /// A range of rows in pieces whose vectors can be had at once.

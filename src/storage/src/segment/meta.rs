@@ -75,9 +75,14 @@ impl SegmentMeta {
             .chain(self.deletes.iter().map(|deletes| &deletes.object))
     }
 
-    /// Files that any search reads: of vectors and of indexes over them, and that of rows, unless it is so large that a search reads little
-    /// of it.
+    /// Files that searches by vectors or by BM25 read.
     pub(crate) fn searched_objects(&self) -> impl Iterator<Item = &ObjectRef> {
+        self.vector_search_objects().chain(self.text_files())
+    }
+
+    /// Files that any vector search reads: of vectors and of indexes over them, and that of rows, unless it is so large that a search reads
+    /// little of it.
+    pub(crate) fn vector_search_objects(&self) -> impl Iterator<Item = &ObjectRef> {
         let rows = (self.data.bytes <= SEARCHED_DATA_BYTES_MAX).then_some(&self.data);
         let indexes = self.graphs.iter().chain(&self.index_vectors).map(|(_, object)| object);
         rows.into_iter().chain(self.vectors.iter().map(|(_, object)| object)).chain(indexes)

@@ -8,6 +8,7 @@ mod deletes;
 mod extend;
 mod group_graphs;
 mod key_groups;
+mod maxsim;
 mod meta;
 mod parts;
 mod read_ahead;
@@ -16,6 +17,7 @@ mod row_ids;
 mod source;
 mod statistics;
 mod stored;
+mod texts;
 mod vector_spill;
 mod writer;
 
@@ -27,6 +29,7 @@ pub use parts::{BuiltIndex, KeyMatch};
 pub use reader::{Opened, Segment};
 pub use row_ids::RowIds;
 pub use statistics::SegmentStatistics;
+pub(crate) use texts::is_text_file;
 pub use writer::SegmentWriter;
 
 use parquet::errors::ParquetError;

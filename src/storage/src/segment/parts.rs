@@ -5,18 +5,19 @@ use super::extend::{Heritage, IndexedRows};
 use super::group_graphs::{GroupBuild, index_of_all_rows};
 use super::reader::Opened;
 use super::vector_spill::VectorSpill;
-use super::{DeletesRef, LookupFile, Segment, deletes, stored, unique_path};
+use super::{DeletesRef, LookupFile, Segment, deletes, is_text_file, stored, unique_path};
 use crate::chunk::code_cache::ColumnCodes;
 use crate::key::{KeyEncoder, key_hash};
 use crate::lookup::key_index::{KeyIndex, KeyIndexBuilder};
+use crate::lookup::{LookupBuilder, LookupIndex};
 use crate::objects::{ObjectRef, ObjectWriter};
 use crate::ordered::{ORDERED, OrderBuilder, OrderIndex};
 use crate::vectors::sparse_vector;
 use crate::{
     Building, ColumnDef, ComputedVectors, Indexed, JobControl, KeyDef, LookupCode, LookupDef, OrderDef,
-    TableLayout, VectorIndexDef,
+    TableLayout, VectorForm, VectorIndexDef,
 };
-use arrow::array::{Array, AsArray};
+use arrow::array::{Array, ArrayRef, AsArray};
 use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, SqlState, Timestamp};
 use quiver_index::{
     BuildControl, Earlier, HnswGraph, SparseBuilder, VectorColumn, VectorIndex, VectorIndexKind,
@@ -192,7 +193,7 @@ impl Segment {
         layout: &TableLayout,
         def: LookupDef,
         code: LookupCode,
-    ) -> Result<Arc<KeyIndex>> {
+    ) -> Result<Arc<LookupIndex>> {
         self.parts.lookups.get_while(
             (def.id, def.column, code),
             |index| index.is_whole(),
@@ -200,10 +201,18 @@ impl Segment {
                 let Some(object) = self.meta.lookup(def.id, def.column, code) else {
                     return Ok(Arc::new(self.lookup_codes(layout, def, code)?.build(self.meta.rows)?));
                 };
-                let index = self.open_key_index(object);
-                Ok(Arc::new(index.map_err(|e| named(object, e))?))
+                self.open_lookup(object, code).map(Arc::new)
             },
         )
+    }
+
+    fn open_lookup(&self, object: &ObjectRef, code: LookupCode) -> Result<LookupIndex> {
+        let env = &self.parts.env;
+        let index = env
+            .objects
+            .map(object)
+            .and_then(|map| LookupIndex::open(&map, code, self.meta.rows, &env.memory));
+        index.map_err(|e| named(object, e))
     }
 
     /// Makes the file of an index's codes durable; not in the meta until a publish puts it there.
@@ -221,17 +230,12 @@ impl Segment {
         object.finish()
     }
 
-    fn lookup_codes(
-        &self,
-        layout: &TableLayout,
-        def: LookupDef,
-        code: LookupCode,
-    ) -> Result<KeyIndexBuilder> {
-        let mut builder = KeyIndexBuilder::new(&self.parts.env.memory);
+    fn lookup_codes(&self, layout: &TableLayout, def: LookupDef, code: LookupCode) -> Result<LookupBuilder> {
+        let mut builder = LookupBuilder::new(&self.parts.env.memory, code);
         for start in (0..self.meta.rows).step_by(KEY_BATCH_ROWS as usize) {
             let end = self.meta.rows.min(start.saturating_add(KEY_BATCH_ROWS));
             let values = self.read(layout, &[def.column], start..end)?;
-            builder.add_codes(values.column(0), code, start)?;
+            builder.add(values.column(0), start)?;
         }
         Ok(builder)
     }
@@ -312,7 +316,11 @@ impl Segment {
                 let graph = self.build_graph(shard, layout, index, &vectors, rows, control)?;
                 Ok(BuiltIndex { graph, vectors: None })
             }
-            Indexed::Computed(computed) if computed.is_sparse() => {
+            Indexed::Computed(computed) if computed.form() == VectorForm::Several => {
+                let graph = self.build_maxsim(shard, layout, index, computed.as_ref(), control)?;
+                Ok(BuiltIndex { graph, vectors: None })
+            }
+            Indexed::Computed(computed) if computed.form() == VectorForm::Sparse => {
                 let graph = self.build_sparse(shard, layout, index, computed.as_ref(), control)?;
                 Ok(BuiltIndex { graph, vectors: None })
             }
@@ -344,9 +352,8 @@ impl Segment {
         control: &JobControl,
     ) -> Result<ObjectRef> {
         let mut builder = SparseBuilder::new(&self.parts.env.memory);
-        for start in (0..self.meta.rows).step_by(computed.batch_rows() as usize) {
-            let end = self.meta.rows.min(start.saturating_add(computed.batch_rows()));
-            let vectors = computed.evaluate(&self.read(layout, computed.columns(), start..end)?)?;
+        for vectors in self.computed_batches(layout, computed) {
+            let vectors = vectors?;
             let vectors = vectors.as_binary_opt::<i32>();
             let vectors = vectors.ok_or_else(|| Error::internal("sparse vectors that are no bytes"))?;
             for vector in vectors {
@@ -372,16 +379,39 @@ impl Segment {
         control: &JobControl,
     ) -> Result<ObjectRef> {
         let objects = &self.parts.env.objects;
-        let dim = u16::try_from(computed.dim());
-        let dim = dim.map_err(|_| Error::internal("too many dimensions for a flat file"))?;
-        let mut spill = VectorSpill::new(objects, dim, computed.element())?;
-        for start in (0..self.meta.rows).step_by(computed.batch_rows() as usize) {
-            let end = self.meta.rows.min(start.saturating_add(computed.batch_rows()));
-            let batch = self.read(layout, computed.columns(), start..end)?;
-            spill.append(&computed.evaluate(&batch)?)?;
+        let mut spill = VectorSpill::of_computed(objects, computed)?;
+        for vectors in self.computed_batches(layout, computed) {
+            spill.append(&vectors?)?;
             control.advance(0)?;
         }
         spill.finish(objects, path)
+    }
+
+    /// Computes the vectors of all rows, a few rows at a time.
+    pub(super) fn computed_batches(
+        &self,
+        layout: &TableLayout,
+        computed: &dyn ComputedVectors,
+    ) -> impl Iterator<Item = Result<ArrayRef>> {
+        (0..self.meta.rows).step_by(computed.batch_rows() as usize).map(move |start| {
+            let end = self.meta.rows.min(start.saturating_add(computed.batch_rows()));
+            computed.evaluate(&self.read(layout, computed.columns(), start..end)?)
+        })
+    }
+
+    /// Shows a build over `total_rows` vectors in the progress of its job.
+    pub(super) fn begin_build(
+        &self,
+        index: &VectorIndexDef,
+        total_rows: u64,
+        job: &JobControl,
+    ) -> BuildControl {
+        let done_rows = Arc::<AtomicU64>::default();
+        let building =
+            Building { index: index.id, kind: index.kind, done_rows: done_rows.clone(), total_rows };
+        *job.building.lock() = Some(building);
+        let memory = self.parts.env.memory.clone();
+        BuildControl { cancel: job.cancel.clone(), done_rows, threads: job.threads, memory }
     }
 
     fn build_graph(
@@ -403,22 +433,13 @@ impl Segment {
         });
         let heritage: Vec<Heritage> = heritage.collect();
         let groups = self.groups_to_index(layout, index, only)?;
-        let done_rows = Arc::<AtomicU64>::default();
         let linked = |vectors: &VectorColumn| {
             u64::from(only.map_or(vectors.present(), |only| only.len().min(vectors.present())))
         };
         let total_rows =
             linked(vectors) + groups.iter().map(|group| linked(&vectors.window(group.clone()))).sum::<u64>();
-        let building =
-            Building { index: index.id, kind: index.kind, done_rows: done_rows.clone(), total_rows };
-        *control.building.lock() = Some(building);
         let watched = control;
-        let control = BuildControl {
-            cancel: control.cancel.clone(),
-            done_rows,
-            threads: control.threads,
-            memory: self.parts.env.memory.clone(),
-        };
+        let control = self.begin_build(index, total_rows, watched);
         let extension = match index.kind {
             VectorIndexKind::Hnsw(_) => "hnsw",
             VectorIndexKind::IvfFlat(_) => "ivf",
@@ -466,6 +487,7 @@ impl Segment {
             .or_else(|| parts.group_graphs.made().iter().find_map(|opened| opened.intact().err()))
             .or_else(|| parts.keys.made().iter().find_map(|index| index.intact().err()))
             .or_else(|| parts.lookups.made().iter().find_map(|index| index.intact().err()))
+            .or_else(|| parts.texts.made().iter().find_map(|file| file.intact().err()))
             .or_else(|| parts.orders.made().iter().find_map(|index| index.intact().err()))
     }
 
@@ -501,13 +523,20 @@ impl Segment {
             let Some(vectors) = self.index_vectors(*index)? else { continue };
             vectors.verify().map_err(|e| named(object, e))?;
         }
+        for object in self.meta.text_files() {
+            self.open_text_file(object)?.verify().map_err(|e| named(object, e))?;
+        }
         let is_order = |file: &&LookupFile| (file.1, file.2) == ORDERED;
         for (.., object) in self.meta.lookups.iter().filter(is_order) {
             let map = self.parts.env.objects.map(object)?;
             OrderIndex::open(&map, self.meta.rows).map_err(|e| named(object, e))?;
         }
-        let lookups = self.meta.lookups.iter().filter(|file| !is_order(file)).map(|(.., object)| object);
-        for object in self.meta.keys.iter().map(|(.., object)| object).chain(lookups) {
+        for (_, _, code, object) in
+            self.meta.lookups.iter().filter(|file| !is_order(file) && !is_text_file(file))
+        {
+            self.open_lookup(object, *code)?;
+        }
+        for (.., object) in &self.meta.keys {
             self.open_key_index(object).map_err(|e| named(object, e))?;
         }
         Ok(())

@@ -99,7 +99,9 @@ impl Ahead {
         }
         waiting.columns.truncate(WAITING_MAX);
         if !waiting.is_read {
-            let thread = std::thread::Builder::new().name("quiver-read-ahead".to_owned());
+            let thread = std::thread::Builder::new()
+                .stack_size(quiver_base::STACK_BYTES)
+                .name("quiver-read-ahead".to_owned());
             waiting.is_read = thread.spawn(read_waiting).is_ok();
         }
     }

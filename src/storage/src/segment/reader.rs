@@ -11,10 +11,12 @@ use super::{SegmentMeta, stored};
 use crate::chunk::code_cache::CodeCache;
 use crate::columns::{batch_of, conform, definition, schema_of};
 use crate::lazy::Lazy;
+use crate::lookup::LookupIndex;
 use crate::lookup::key_index::KeyIndex;
 use crate::objects::{ObjectMap, ObjectRef};
 use crate::open_files::Files;
 use crate::ordered::OrderIndex;
+use crate::text_index::TextFile;
 use crate::{LookupCode, StorageEnv, TableLayout};
 use arrow::array::{ArrayRef, AsArray, FixedSizeListArray, Float32Array};
 use arrow::buffer::NullBuffer;
@@ -57,8 +59,9 @@ pub(super) struct Parts {
     /// Lists that are read in parts, by the paths of their object and their vectors'; nothing for a file that cannot be.
     pub(super) cold: Lazy<(String, String), Option<Arc<ColdLists>>>,
     pub(super) keys: Files<(IndexId, Vec<ColumnId>), KeyIndex>,
-    pub(super) lookups: Files<(IndexId, ColumnId, LookupCode), KeyIndex>,
+    pub(super) lookups: Files<(IndexId, ColumnId, LookupCode), LookupIndex>,
     pub(super) orders: Files<IndexId, OrderIndex>,
+    pub(super) texts: Files<IndexId, TextFile>,
 }
 
 impl Drop for Parts {
@@ -138,6 +141,7 @@ impl Segment {
             keys: Files::new(&env.open_files),
             lookups: Files::new(&env.open_files),
             orders: Files::new(&env.open_files),
+            texts: Files::new(&env.open_files),
         });
         Segment { meta, parts, deletes: Arc::default(), codes: Arc::default() }
     }
@@ -159,6 +163,7 @@ impl Segment {
         };
         self.parts.lookups.retain(|key| has(&meta, key) == has(&self.meta, key));
         self.parts.orders.retain(|id| meta.order(*id).is_some() == self.meta.order(*id).is_some());
+        self.parts.texts.retain(|id| meta.text_file(*id) == self.meta.text_file(*id));
         let deletes = if meta.deletes == self.meta.deletes { self.deletes.clone() } else { Arc::default() };
         // They go with the last reader of a version that waits for an index.
         let codes = if meta.graphs == self.meta.graphs { self.codes.clone() } else { Arc::default() };

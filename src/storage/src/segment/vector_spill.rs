@@ -1,5 +1,6 @@
 //! The vectors of a segment being written: its file begins with which rows have one, so they wait in a scratch file.
 
+use crate::ComputedVectors;
 use crate::objects::{ObjectRef, Objects};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanBufferBuilder};
 use arrow::datatypes::Float32Type;
@@ -21,6 +22,12 @@ impl VectorSpill {
     pub(super) fn new(objects: &Objects, dim: u16, element: Element) -> Result<VectorSpill> {
         let file = BufWriter::with_capacity(1 << 20, objects.scratch_file()?);
         Ok(VectorSpill { dim, element, file, present: BooleanBufferBuilder::new(0) })
+    }
+
+    pub(super) fn of_computed(objects: &Objects, computed: &dyn ComputedVectors) -> Result<VectorSpill> {
+        let dim = u16::try_from(computed.dim());
+        let dim = dim.map_err(|_| Error::internal("too many dimensions for a flat file"))?;
+        VectorSpill::new(objects, dim, computed.element())
     }
 
     /// Adds rows, given as lists of f32 that the element can be.
@@ -46,8 +53,15 @@ impl VectorSpill {
         Ok(())
     }
 
+    /// Stores the column's file as an object.
+    pub(super) fn finish(self, objects: &Arc<Objects>, path: &str) -> Result<ObjectRef> {
+        let mut object = objects.create(path)?;
+        self.write(&mut object).map_err(|e| e.context(format!("object \"{path}\"")))?;
+        object.finish()
+    }
+
     /// Writes the column's file.
-    pub(super) fn finish(mut self, objects: &Arc<Objects>, path: &str) -> Result<ObjectRef> {
+    pub(super) fn write(mut self, out: &mut dyn Write) -> Result<()> {
         let rows = self.present.len();
         let file = self
             .file
@@ -58,12 +72,10 @@ impl VectorSpill {
         let (row_bytes, present) = (self.element.row_bytes(self.dim), self.present.finish());
         let vectors =
             (0..rows).map(|row| present.value(row).then(|| &mapped[row * row_bytes..(row + 1) * row_bytes]));
-        let mut object = objects.create(path)?;
-        VectorColumn::write_packed(&mut object, self.dim, self.element, vectors)
-            .map_err(|e| e.context(format!("object \"{path}\"")))?;
+        VectorColumn::write_packed(out, self.dim, self.element, vectors)?;
         if !mapped.is_whole() {
             return Err(Error::new(SqlState::IO_ERROR, "vectors in a scratch file could not be read back"));
         }
-        object.finish()
+        Ok(())
     }
 }

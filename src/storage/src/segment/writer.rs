@@ -10,6 +10,7 @@ use super::{
 use crate::columns::numerics::released_type;
 use crate::columns::{column_ids, conform};
 use crate::key::{KeyEncoder, key_hash};
+use crate::lookup::LookupBuilder;
 use crate::lookup::key_index::KeyIndexBuilder;
 use crate::objects::{ObjectRef, ObjectWriter};
 use crate::ordered::{ORDERED, OrderBuilder};
@@ -50,7 +51,7 @@ pub struct SegmentWriter {
     parquet: ArrowWriter<ObjectWriter>,
     vectors: Vec<(usize, VectorSpill)>,
     keys: Vec<(KeyDef, Vec<usize>, KeyIndexBuilder)>,
-    lookups: Vec<(LookupDef, LookupCode, usize, KeyIndexBuilder)>,
+    lookups: Vec<(LookupDef, LookupCode, usize, LookupBuilder)>,
     orders: Vec<(OrderDef, Vec<usize>, OrderBuilder)>,
     nan_columns: BTreeSet<ColumnId>,
     row_ids: RowIdsBuilder,
@@ -104,7 +105,7 @@ impl SegmentWriter {
             let at = place(def.column)?;
             let column = crate::columns::definition(layout, def.column)?;
             for code in LookupCode::of(def.kind, column.field.data_type()) {
-                lookups.push((*def, *code, at, KeyIndexBuilder::new(&env.memory)));
+                lookups.push((*def, *code, at, LookupBuilder::new(&env.memory, *code)));
             }
         }
         let mut orders = Vec::new();
@@ -199,7 +200,7 @@ impl SegmentWriter {
             Ok(()) => true,
         };
         let first = self.rows;
-        self.lookups.retain_mut(|(_, code, at, index)| is_kept(index.add_codes(&arrays[*at], *code, first)));
+        self.lookups.retain_mut(|(_, _, at, index)| is_kept(index.add(&arrays[*at], first)));
         self.orders.retain_mut(|(def, places, index)| {
             let columns: Vec<ArrayRef> = places.iter().map(|at| arrays[*at].clone()).collect();
             is_kept(index.add(def, &columns))

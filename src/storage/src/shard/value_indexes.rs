@@ -1,9 +1,9 @@
-//! Finds the segments that lack the files of a btree, hash or gin index, for a statement that waits for that index.
+//! Finds the segments that lack the files of a btree, hash, gin or BM25 index, for a statement that waits for that index.
 
 use super::Shard;
 use crate::TableLayout;
 use crate::job::{Job, JobInput, JobKind};
-use crate::run::{wanted_lookups, wanted_orders};
+use crate::run::{wanted_lookups, wanted_orders, wanted_texts};
 use crate::sealed::Sealed;
 use quiver_base::IndexId;
 
@@ -13,6 +13,7 @@ impl Shard {
         let lacks_file = |sealed: &&Sealed| {
             wanted_lookups(&self.env, layout, sealed).iter().any(|(lookup, _)| lookup.id == index)
                 || wanted_orders(&self.env, layout, sealed).iter().any(|order| order.id == index)
+                || wanted_texts(layout, &sealed.segment).iter().any(|text| text.id == index)
         };
         let job = |sealed: &Sealed| Job {
             kind: JobKind::BuildIndex,

@@ -2,9 +2,11 @@
 
 use super::part::Part;
 use crate::filter::all_constraints;
-use crate::lookup::{Candidates, Coded, ROWS_PER_CANDIDATE, candidates, count_candidates, listed_keys};
+use crate::lookup::{
+    Candidates, Coded, ROWS_PER_CANDIDATE, candidates, count_candidates, listed_keys, term_index,
+};
 use crate::ordered::{KeyRanges, OrderIndex};
-use crate::{Constraint, OrderDef, RowFilter, TableLayout};
+use crate::{Allowed, Constraint, LexemeFilter, OrderDef, RowFilter, TableLayout};
 use quiver_base::{IndexId, Result, SqlState};
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -19,7 +21,8 @@ pub(super) struct IndexedFilter<'a> {
     layout: &'a TableLayout,
     pub(super) filter: &'a dyn RowFilter,
     pub(super) constraints: Cow<'a, [Constraint]>,
-    alternatives: &'a [Vec<Constraint>],
+    alternatives: Cow<'a, [Vec<Constraint>]>,
+    pub(super) lexemes: Option<Arc<LexemeFilter>>,
     /// Ordered indexes of which the filter leaves out something.
     orders: OnceCell<Vec<(&'a OrderDef, KeyRanges)>>,
 }
@@ -47,13 +50,47 @@ impl Entries {
 impl<'a> IndexedFilter<'a> {
     pub(super) fn new(filter: &'a dyn RowFilter, layout: &'a TableLayout) -> IndexedFilter<'a> {
         let constraints = all_constraints(filter, layout);
-        IndexedFilter {
-            layout,
-            filter,
-            constraints,
-            alternatives: filter.alternatives(),
-            orders: OnceCell::new(),
+        let computed = filter.computed_alternatives(layout);
+        let alternatives = if computed.is_empty() { filter.alternatives().into() } else { computed.into() };
+        let lexemes = filter.lexemes(layout).map(Arc::new);
+        IndexedFilter { layout, filter, constraints, alternatives, lexemes, orders: OnceCell::new() }
+    }
+
+    /// The rows of a part that meet the filter's [conditions on tsvectors](LexemeFilter), ascending, without those that another index
+    /// rules out cheaply. `None` if the filter has no such conditions, or the part lacks an index for one.
+    pub(super) fn matches(&self, part: &Part) -> Result<Option<Vec<u32>>> {
+        let mut searches = Vec::new();
+        for (def, query) in self.lexemes.iter().flat_map(|it| &it.matches) {
+            let Some(index) = term_index(coded(part), self.layout, *def)? else { return Ok(None) };
+            searches.push((query.bound(&index), index, query));
         }
+        searches.sort_by_key(|(bound, ..)| *bound);
+        let Some((bound, ..)) = searches.first() else { return Ok(None) };
+        let mut rows = if *bound > FEW_CANDIDATES { self.fewer_by_values(part, *bound)? } else { None };
+        for (_, index, query) in &searches {
+            rows = Some(query.rows(index, rows.as_deref())?);
+        }
+        Ok(rows)
+    }
+
+    /// The rows that the conditions on other values than tsvectors leave, if an index names fewer than `bound`.
+    fn fewer_by_values(&self, part: &Part, bound: usize) -> Result<Option<Vec<u32>>> {
+        let others = self.constraints.iter().filter(|it| !matches!(it.allowed, Allowed::Lexemes(_)));
+        let others = self.with_constraints(others.cloned().collect());
+        if others.constraints.is_empty() || others.count(part).ok().flatten().is_none_or(|rows| rows >= bound)
+        {
+            return Ok(None);
+        }
+        match others.best_groups(part)? {
+            Some(groups) => Ok(Some(groups.into_iter().flatten().collect())),
+            None => Ok(others.candidates(part)?.map(|found| found.rows)),
+        }
+    }
+
+    /// A filter of which only these constraints are known.
+    fn with_constraints<'b>(&'b self, constraints: Cow<'b, [Constraint]>) -> IndexedFilter<'b> {
+        let (layout, filter, alternatives) = (self.layout, self.filter, Cow::default());
+        IndexedFilter { layout, filter, constraints, alternatives, lexemes: None, orders: OnceCell::new() }
     }
 
     /// How many rows of a part can pass; `None` if no index says.
@@ -103,13 +140,8 @@ impl<'a> IndexedFilter<'a> {
     /// The rows that can pass any side of an OR; `None` unless an index names those of each.
     fn of_alternatives(&self, part: &Part) -> Result<Option<Candidates>> {
         let mut all: Option<Candidates> = None;
-        for constraints in self.alternatives {
-            let side = IndexedFilter {
-                constraints: constraints.into(),
-                alternatives: &[],
-                orders: OnceCell::new(),
-                ..*self
-            };
+        for constraints in self.alternatives.iter() {
+            let side = self.with_constraints(constraints.into());
             let Some(found) = side.candidates(part)? else { return Ok(None) };
             all.get_or_insert(Candidates { rows: Vec::new(), index: found.index }).rows.extend(found.rows);
         }
@@ -147,7 +179,7 @@ impl<'a> IndexedFilter<'a> {
         }
         let mut orders = Vec::new();
         for order in self.layout.orders.iter().filter(|order| order.covers(self.layout, Some(self.filter))) {
-            let ranges = KeyRanges::of(self.layout, order, &self.constraints, self.alternatives)?;
+            let ranges = KeyRanges::of(self.layout, order, &self.constraints, &self.alternatives)?;
             if ranges.is_confined() || order.condition.is_some() {
                 orders.push((order, ranges));
             }

@@ -5,7 +5,7 @@ use super::part::Part;
 use super::{Locator, ScanBatch, ScanPart, ScanRequest, Snapshot};
 use crate::lookup::{near_candidates, partition_key_candidates};
 use crate::visibility::Alive;
-use crate::{RowFilter, TableLayout};
+use crate::{LexemeFilter, RowFilter, TableLayout};
 use arrow::array::Array;
 use quiver_base::{ColumnId, Error, IndexId, Result, batch_bytes};
 use std::ops::Range;
@@ -33,12 +33,13 @@ impl Snapshot {
             let (found, index) = may_pass(container, layout, filter.as_ref())?;
             by = by.or(index);
             let seen = found.into_iter().filter(|piece| alive.any(piece.rows.clone()));
-            pieces.extend(seen.map(|Piece { at, rows, candidates }| ScanPart {
+            pieces.extend(seen.map(|Piece { at, rows, candidates, matched }| ScanPart {
                 part: part as u32,
                 piece: at,
                 start: rows.start,
                 rows: rows.len() as u32,
                 candidates,
+                matched,
             }));
         }
         Ok((pieces, by))
@@ -85,7 +86,7 @@ impl Snapshot {
             None => (self.alive(part.part as usize)?, None),
         };
         let range = part.start..part.start.saturating_add(part.rows).min(container.rows());
-        let piece = Piece { at: part.piece, rows: range.clone(), candidates };
+        let piece = Piece { at: part.piece, rows: range.clone(), candidates, matched: part.matched.clone() };
         let chosen = choose(container, layout, alive, request.filter.as_deref(), &piece)?;
         let range = match &chosen {
             Some(chosen) => 0..u32::try_from(chosen.len()).unwrap_or(u32::MAX),
@@ -166,11 +167,13 @@ struct Piece {
     rows: Range<u32>,
     /// The piece's rows that can pass the filter; `None` if that is unknown, and any row can.
     candidates: Option<Arc<[u32]>>,
+    /// The filter in its two halves, if the candidates are known to meet its conditions on tsvectors.
+    matched: Option<Arc<LexemeFilter>>,
 }
 
 impl Piece {
     fn of((at, rows): (usize, Range<u32>)) -> Piece {
-        Piece { at: at as u32, rows, candidates: None }
+        Piece { at: at as u32, rows, candidates: None, matched: None }
     }
 }
 
@@ -184,6 +187,17 @@ fn may_pass(
     layout: &TableLayout,
     filter: Option<&IndexedFilter<'_>>,
 ) -> Result<(Vec<Piece>, Option<IndexId>)> {
+    if let Some(indexed @ IndexedFilter { lexemes: Some(lexemes), .. }) = filter
+        && let Some(rows) = indexed.matches(container)?
+    {
+        let groups = match container {
+            Part::Segment(sealed) => sealed.segment.row_groups()?,
+            Part::Memory(_) => std::iter::once(0..container.rows()).collect(),
+        };
+        let pieces = by_group(&rows, groups).into_iter();
+        let pieces = pieces.map(|piece| Piece { matched: Some(lexemes.clone()), ..piece });
+        return Ok((pieces.collect(), lexemes.matches.first().map(|(def, _)| def.id)));
+    }
     let sealed = match container {
         Part::Segment(sealed) => sealed,
         Part::Memory(rows) => {
@@ -225,7 +239,7 @@ fn by_group(rows: &[u32], groups: Vec<Range<u32>>) -> Vec<Piece> {
     let place = |row: u32| rows.partition_point(|other| *other < row);
     let piece = |(at, group): (usize, Range<u32>)| {
         let own = &rows[place(group.start)..place(group.end)];
-        (!own.is_empty()).then(|| Piece { at: at as u32, rows: group, candidates: Some(own.into()) })
+        (!own.is_empty()).then(|| Piece { candidates: Some(own.into()), ..Piece::of((at, group)) })
     };
     groups.into_iter().enumerate().filter_map(piece).collect()
 }
@@ -241,7 +255,7 @@ fn ranges_by_group(ranges: &[Range<u32>], groups: Vec<Range<u32>>) -> Vec<Piece>
             [one] => Some(Piece::of((at, within(one)))),
             several => {
                 let candidates = Some(several.iter().flat_map(within).collect());
-                Some(Piece { at: at as u32, rows: group, candidates })
+                Some(Piece { candidates, ..Piece::of((at, group)) })
             }
         }
     };
@@ -263,6 +277,7 @@ fn choose(
             (!alive.all(range.clone())).then(|| range.clone().filter(|row| alive.contains(*row)).collect())
         }
     };
+    let filter = piece.matched.as_ref().map_or(filter, |matched| matched.rest.as_deref());
     let Some(filter) = filter else { return Ok(seen) };
     let rows = evaluate(container, layout, filter, range.clone(), seen.as_deref())?;
     Ok((rows.len() < range.len()).then_some(rows))

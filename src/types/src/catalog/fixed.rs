@@ -8,6 +8,20 @@ use std::sync::OnceLock;
 
 const PACKED: &[u8] = include_bytes!("../../data/catalog.tsv.zst");
 
+/// The rows of pg_type for `bm25query` and its arrays, which the dumped server does not have. Values are read and written as text is.
+const BM25QUERY_ROWS: [&str; 2] = [
+    r"15901 bm25query 11 10 -1 f b U f t , 0 0 0 15902 46 47 2414 2415 0 0 0 i x f 0 -1 0 0 \N \N \N",
+    r"15902 _bm25query 11 10 -1 f b A f t , 0 6179 15901 0 750 751 2400 2401 0 0 3816 i x f 0 -1 0 0 \N \N \N",
+];
+
+/// The comment, the operator family and the classes of the access method `bm25`, which the dumped server does not have.
+const BM25_ROWS: [(&str, &str); 4] = [
+    ("pg_description", "15903\t2601\t0\tbm25 index access method"),
+    ("pg_opfamily", "15904\t15903\tbm25_ops\t11\t10"),
+    ("pg_opclass", "15905\t15903\ttext_bm25_ops\t11\t10\t15904\t25\tt\t0"),
+    ("pg_opclass", "15906\t15903\ttext_array_bm25_ops\t11\t10\t15904\t2277\tt\t0"),
+];
+
 /// A column of a system relation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FixedColumn {
@@ -75,7 +89,16 @@ fn read(text: &str) -> Fixed {
         }
     }
     fixed.tables.insert(current.0, current.1);
+    if let Some(types) = fixed.tables.get_mut("pg_type") {
+        types.rows.extend(BM25QUERY_ROWS.map(|row| row.split(' ').map(unescape).collect()));
+    }
+    for (name, row) in BM25_ROWS {
+        fixed.tables.entry(name.to_owned()).or_default().rows.push(row.split('\t').map(unescape).collect());
+    }
     renumber_information_schema(&mut fixed.tables);
+    if let Some(collations) = fixed.tables.get_mut("pg_collation") {
+        super::collations::add_locales(collations);
+    }
     fixed.relations = relations(&fixed.tables);
     fixed
 }

@@ -18,6 +18,7 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::scalar::ScalarValue;
 use quiver_base::numeric::NumericBuilder;
 use quiver_base::{EnumType, Error, Result, SqlState, SqlType};
+use quiver_text::{Query, Vector};
 use std::sync::Arc;
 
 /// In which order a date's numbers come when nothing else tells.
@@ -186,9 +187,16 @@ impl ColumnBuilder {
                     values.append_value(text);
                 }
                 SqlType::Jsonb => values.append_value(json::canonical_jsonb(text)?),
+                SqlType::Jsonpath => values.append_value(super::jsonpath::normalize(text)?),
                 _ => values.append_value(fitting_text(&self.ty, text)?),
             },
-            Values::Bytes(values) => values.append_value(parse_bytea(text)?),
+            Values::Bytes(values) => match self.ty {
+                SqlType::Tsvector => append_carrier(values, |out| Vector::parse(text, out))?,
+                SqlType::Tsquery => {
+                    append_carrier(values, |out| Query::parse(text).map(|query| query.encode(out)))?
+                }
+                _ => values.append_value(parse_bytea(text)?),
+            },
             Values::Uuid(values) => values.append_value(parse_uuid(text)?)?,
             Values::Date(values) => values.append_value(datetime::parse_date(text, style)?),
             Values::Time(values) => values.append_value(datetime::parse_time(text, style)?),
@@ -234,7 +242,13 @@ impl ColumnBuilder {
             Values::Numeric(values) => values.push(&read_numeric(bytes)?)?,
             Values::Text(_) if self.ty == SqlType::Char && bytes == [0] => self.append_text_bytes(&[])?,
             Values::Text(_) => self.append_text_bytes(bytes)?,
-            Values::Bytes(values) => values.append_value(bytes),
+            Values::Bytes(values) => match self.ty {
+                SqlType::Tsvector => append_carrier(values, |out| Vector::receive(bytes, out))?,
+                SqlType::Tsquery => {
+                    append_carrier(values, |out| Query::receive(bytes).map(|query| query.encode(out)))?
+                }
+                _ => values.append_value(bytes),
+            },
             Values::Uuid(values) => values.append_value(word::<16>(bytes)?)?,
             Values::Date(values) => {
                 let sent = i32::from_be_bytes(word(bytes)?);
@@ -276,11 +290,11 @@ impl ColumnBuilder {
     /// Appends text that need not be parsed: strings and the types carried by them.
     fn append_text_bytes(&mut self, bytes: &[u8]) -> Result<()> {
         let bytes = match (&self.ty, bytes) {
-            (SqlType::Jsonb, [1, text @ ..]) => text,
-            (SqlType::Jsonb, [version, ..]) => {
-                return Err(Error::internal(format!("unsupported jsonb version number {version}")));
+            (SqlType::Jsonb | SqlType::Jsonpath, [1, text @ ..]) => text,
+            (ty @ (SqlType::Jsonb | SqlType::Jsonpath), [version, ..]) => {
+                return Err(Error::internal(format!("unsupported {ty} version number {version}")));
             }
-            (SqlType::Jsonb, []) => return Err(too_short()),
+            (SqlType::Jsonb | SqlType::Jsonpath, []) => return Err(too_short()),
             _ => bytes,
         };
         self.append_text(utf8(bytes)?, &InputStyle::default())
@@ -386,6 +400,14 @@ impl ColumnBuilder {
             Values::Record(values) => values.finish(&self.ty),
         }
     }
+}
+
+/// Appends the bytes that `write` produces, unless it fails.
+fn append_carrier(values: &mut BinaryBuilder, write: impl FnOnce(&mut Vec<u8>) -> Result<()>) -> Result<()> {
+    let mut carrier = Vec::new();
+    write(&mut carrier)?;
+    values.append_value(carrier);
+    Ok(())
 }
 
 fn item_field(ty: &SqlType) -> Arc<Field> {

@@ -56,8 +56,8 @@ fn without_underscores(digits: &str, after_prefix: bool) -> Option<String> {
     Some(digits.replace('_', ""))
 }
 
-/// float8.
-pub(super) fn parse_float8(text: &str) -> Result<f64> {
+/// Reads a `double precision` as its input function does.
+pub fn parse_float8(text: &str) -> Result<f64> {
     parse_float(text, "double precision", |trimmed| trimmed.parse::<f64>().ok(), |value| value)
 }
 

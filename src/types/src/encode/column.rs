@@ -8,6 +8,7 @@ use arrow::array::*;
 use arrow::datatypes::{DataType, TimeUnit};
 use quiver_base::numeric::{Numerics, convert};
 use quiver_base::{Error, Result, SqlType};
+use quiver_text::{Query, Vector};
 use std::fmt;
 use std::io::Write;
 use std::sync::Arc;
@@ -109,6 +110,8 @@ impl ColumnEncoder {
             Source::Bytes(array) => match self.ty {
                 SqlType::Sparsevec(_) => vector::put_sparse(array.value(row), out)?,
                 SqlType::Bit(_) | SqlType::Varbit(_) => vector::put_bits(array.value(row), out)?,
+                SqlType::Tsvector => write!(out, "{}", Vector::new(array.value(row))).expect(VEC_WRITES),
+                SqlType::Tsquery => write!(out, "{}", Query::decode(array.value(row))?).expect(VEC_WRITES),
                 _ => self.put_bytes(array.value(row), out),
             },
             Source::Fixed(array) if self.ty == SqlType::Uuid => put_uuid(array.value(row), out),
@@ -153,7 +156,7 @@ impl ColumnEncoder {
             // Always one byte: an empty one is zero.
             Source::Text(array) if self.ty == SqlType::Char && array.value(row).is_empty() => out.push(0),
             Source::Text(array) => {
-                if self.ty == SqlType::Jsonb {
+                if matches!(self.ty, SqlType::Jsonb | SqlType::Jsonpath) {
                     out.push(1);
                 }
                 out.extend_from_slice(array.value(row).as_bytes());
@@ -161,6 +164,8 @@ impl ColumnEncoder {
             Source::Bytes(array) => match self.ty {
                 SqlType::Sparsevec(_) => vector::send_sparse(array.value(row), out)?,
                 SqlType::Bit(_) | SqlType::Varbit(_) => vector::send_bits(array.value(row), out)?,
+                SqlType::Tsvector => Vector::new(array.value(row)).send(out),
+                SqlType::Tsquery => Query::decode(array.value(row))?.send(out),
                 _ => out.extend_from_slice(array.value(row)),
             },
             Source::Fixed(array) => out.extend_from_slice(array.value(row)),

@@ -119,7 +119,8 @@ impl<'a> Analyzer<'a> {
         binder.viewpoint.within_policies.push(table.id);
         let written = parse_expression(&condition.sql)?;
         let qualifiers = std::mem::take(&mut self.qualifiers);
-        let mut inside = Analyzer { qualifiers, ..Analyzer::new(&binder) }.with_row_of(table, row);
+        let mut inside =
+            Analyzer { qualifiers, is_stored: true, ..Analyzer::new(&binder) }.with_row_of(table, row);
         let analyzed = match clause {
             Clause::Where => inside.filter_condition(&written, clause),
             _ => inside.in_clause(clause, |this| this.boolean(&written, "POLICY")),

@@ -119,8 +119,7 @@ impl Binder {
         table: &Arc<Table>,
         condition: &PolicyCondition,
     ) -> Result<PolicyCondition> {
-        let mut earlier = self.for_stored_condition().for_definition();
-        earlier.database = before.clone();
+        let earlier = self.for_stored_condition().for_definition().with_database(before.clone());
         earlier.requalified(table, &condition.sql, &self.database)
     }
 

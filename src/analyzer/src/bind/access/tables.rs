@@ -3,7 +3,7 @@
 
 use super::Viewpoint;
 use super::policies::Policies;
-use crate::bind::analyzer::Analyzer;
+use crate::bind::analyzer::{AnalyzedQuery, Analyzer};
 use crate::bind::build::alias;
 use crate::bind::context::Binder;
 use crate::bind::names::relations::RelationName;
@@ -97,15 +97,16 @@ impl Analyzer<'_> {
         view: &Arc<View>,
         qualifier: TableReference,
         name: &str,
-    ) -> Result<(LogicalPlan, usize)> {
+    ) -> Result<(AnalyzedQuery, usize)> {
         let locked = self.scope.locked.within(Some(name));
         let used = self.read(Relation::View(view.clone()), locked.all);
         let rows = self.view(view, &locked)?;
         if view.options.security_barrier != Some(true) {
-            return Ok((alias(rows, qualifier)?, used));
+            return Ok((AnalyzedQuery { plan: alias(rows.plan, qualifier)?, ..rows }, used));
         }
         self.binder.reads.requirements.note_barrier_view();
-        Ok((quiver_exec::behind_barrier(rows, qualifier).map_err(from_datafusion)?, used))
+        let plan = quiver_exec::behind_barrier(rows.plan, qualifier).map_err(from_datafusion)?;
+        Ok((AnalyzedQuery { plan, ..rows }, used))
     }
 
     fn read(&self, relation: Relation, is_locked: bool) -> usize {

@@ -9,7 +9,9 @@ use crate::bind::functions::aggregates;
 use crate::bind::functions::resolve::{no_function, undefined_function};
 use crate::bind::names::scope::{Reference, Source};
 use crate::bind::operators::binary::binary;
+use crate::bind::types::collations::{Derivation, is_collatable, keyed_like, without_key};
 use crate::bind::types::keys;
+use crate::bind::types::typing::Typing;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{AggregateFunctionParams, Sort};
 use datafusion::logical_expr::{AggregateUDF, Expr, lit};
@@ -86,6 +88,12 @@ impl Analyzer<'_> {
             return Err(Error::unsupported("an aggregate of columns of an outer query"));
         }
         let aggregate = match (&call.node.within_group[..], self.aggregate_named(&call.name)) {
+            ([], Some(function)) if let Some(ty) = self.collated_extreme(&call.name, &params.args)? => {
+                let choose = |args, typing: &Typing<'_>| {
+                    aggregates::typed(function, AggregateFunctionParams { args, ..params.clone() }, typing)
+                };
+                self.typing().chosen_by_keys(params.args.clone(), &ty, choose)?
+            }
             ([], Some(function)) if call.name != "percentile_cont" || params.args.len() == 2 => {
                 aggregates::typed(function, params, &self.typing())?
             }
@@ -95,6 +103,15 @@ impl Analyzer<'_> {
         self.scope.clause.allow_aggregate()?;
         self.scope.has.aggregates = true;
         Ok(aggregate)
+    }
+
+    /// The type of the argument, if a call is `min` or `max` in the order of a language.
+    pub(super) fn collated_extreme(&self, name: &str, args: &[Expr]) -> Result<Option<SqlType>> {
+        let ("min" | "max", [argument]) = (name, args) else { return Ok(None) };
+        let typing = self.typing();
+        let ty = typing.of(argument)?;
+        let is_collated = is_collatable(&ty) && typing.is_collated("<", &ty)?;
+        Ok(is_collated.then(|| if ty == SqlType::Unknown { SqlType::Text } else { ty }))
     }
 
     /// The arguments, the order and the filter of an aggregate or a window function.
@@ -109,7 +126,15 @@ impl Analyzer<'_> {
             }
             (name, args) => self.arguments(name, args)?,
         };
-        let mut order_by = self.sort_keys(call.order_by.iter().chain(&call.node.within_group))?;
+        let mut order_by = self.sort_keys(call.order_by)?;
+        for key in &call.node.within_group {
+            let (key, collation) = self.sort_key(key)?;
+            order_by.push(key);
+            // The result of an ordered-set aggregate is one of the values that it sorts.
+            if call.node.within_group.len() == 1 {
+                self.meet(collation)?;
+            }
+        }
         let filter =
             |condition| self.in_clause(Clause::Filter, |this| this.boolean(condition, "FILTER")).map(boxed);
         let filter = call.node.filter.as_deref().map(filter).transpose()?;
@@ -119,7 +144,8 @@ impl Analyzer<'_> {
             args.iter().try_for_each(|arg| keys::check_equality(&typing.of(arg)?))?;
             let is_argument = |key: &Sort| {
                 args.iter().any(|arg| {
-                    *arg == key.expr || matches!(arg, Expr::Literal(..)) && !key.expr.any_column_refs()
+                    arg == without_key(&key.expr)
+                        || matches!(arg, Expr::Literal(..)) && !key.expr.any_column_refs()
                 })
             };
             if !order_by.iter().all(is_argument) {
@@ -128,9 +154,14 @@ impl Analyzer<'_> {
                 return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));
             }
             // PostgreSQL finds equal values by sorting, and so gives them in order.
-            if order_by.is_empty() && (collector.is_some() || call.name == "string_agg") {
-                let keys = args.iter().filter(|arg| !matches!(arg, Expr::Literal(..) | Expr::Placeholder(_)));
-                order_by = keys.map(|arg| arg.clone().sort(true, false)).collect();
+            let is_collated = call.name == "array_agg" && !typing.collation.is_default();
+            if order_by.is_empty() && (collector.is_some() || call.name == "string_agg" || is_collated) {
+                for arg in args.iter().filter(|arg| !matches!(arg, Expr::Literal(..) | Expr::Placeholder(_)))
+                {
+                    let is_collated = typing.is_collated("<", &typing.of(arg)?)?;
+                    let key = if is_collated { typing.collation.key(arg.clone())? } else { arg.clone() };
+                    order_by.push(key.sort(true, false));
+                }
             }
         }
         if let Some(collector) = collector {
@@ -150,13 +181,15 @@ impl Analyzer<'_> {
         &mut self,
         keys: impl IntoIterator<Item = &'k OrderByExpr>,
     ) -> Result<Vec<Sort>> {
-        let key = |key: &OrderByExpr| {
-            let value = self.expr(&key.expr)?;
-            let typing = self.typing();
-            keys::check_order(&typing.of(&value)?)?;
-            Ok(sort(typing.adapt(value, &SqlType::Text)?, &key.options))
-        };
-        keys.into_iter().map(key).collect()
+        keys.into_iter().map(|key| Ok(self.sort_key(key)?.0)).collect()
+    }
+
+    fn sort_key(&mut self, key: &OrderByExpr) -> Result<(Sort, Derivation)> {
+        let (value, collation) = self.collated(&key.expr)?;
+        let typing = self.typing();
+        keys::check_order(&typing.of(&value)?)?;
+        collation.check_conflict()?;
+        Ok((sort(collation.key(typing.adapt(value, &SqlType::Text)?)?, &key.options), collation))
     }
 
     /// What `count(t.*)` counts: a value that is NULL only where an outer join has no row of the relation.
@@ -201,7 +234,8 @@ impl Analyzer<'_> {
         }
         let mut args = Vec::new();
         for (value, key) in values.into_iter().zip(order_by) {
-            let mut both = typing.unify(vec![key.expr, value], "WITHIN GROUP")?;
+            let both = typing.unify(vec![without_key(&key.expr).clone(), value], "WITHIN GROUP")?;
+            let mut both: Vec<Expr> = both.into_iter().map(|value| keyed_like(&key.expr, value)).collect();
             let value = both.pop().unwrap_or_default();
             if matches!(typing.of(&value)?, SqlType::Array(_)) {
                 return Err(Error::unsupported(format!("{name} WITHIN GROUP of arrays")));
@@ -253,7 +287,7 @@ impl Analyzer<'_> {
             }
             _ => "",
         };
-        let direct = std::mem::replace(&mut params.args, vec![key.expr.clone()]);
+        let direct = std::mem::replace(&mut params.args, vec![without_key(&key.expr).clone()]);
         if !of_array.is_empty() {
             let values = aggregates::typed(array_agg(), params, &typing)?;
             let fractions = direct.into_iter().map(|fraction| typing.adapt(fraction, &SqlType::Float8));

@@ -2,6 +2,7 @@
 
 use super::{literals, set_returning};
 use crate::bind::analyzer::Analyzer;
+use crate::bind::build::untyped;
 use crate::bind::functions::resolve::no_function;
 use crate::bind::operators::binary::binary;
 use crate::bind::operators::{choices, records};
@@ -17,7 +18,7 @@ use quiver_types::catalog::operator_function;
 use quiver_types::oids::type_of_oid;
 
 /// Types whose names are called to cast: `date(at)`.
-const CALLED_TYPES: [&str; 16] = [
+const CALLED_TYPES: [&str; 20] = [
     "bool",
     "bpchar",
     "date",
@@ -27,17 +28,31 @@ const CALLED_TYPES: [&str; 16] = [
     "int4",
     "int8",
     "jsonb",
+    "jsonpath",
     "numeric",
+    "regconfig",
     "text",
     "time",
     "timestamp",
     "timestamptz",
+    "tsquery",
+    "tsvector",
     "uuid",
     "varchar",
 ];
 
 /// Functions behind operators that the engine has by these names.
 const OF_ENGINE: [&str; 4] = ["starts_with", "array_append", "array_prepend", "array_cat"];
+
+/// Functions that only the analyser may call, because they do not check their arguments.
+const INTERNAL: [&str; 6] = [
+    "collation_compare",
+    "collation_key",
+    "collation_value",
+    quiver_functions::MAXSIM,
+    "tsquery_key",
+    "tsvector_length",
+];
 
 /// A call as it is written.
 pub(super) struct Call<'t> {
@@ -133,15 +148,27 @@ pub(in crate::bind) fn plain_argument(arg: &FunctionArg) -> Option<&ast::Expr> {
     }
 }
 
-/// The names of a function's parameters, and how many of them must be given. The others are 0.
+/// The names of a function's parameters, and how many of them must be given.
 fn parameter_names(function: &str) -> Option<(&'static [&'static str], usize)> {
     Some(match function {
         "make_interval" => (&["years", "months", "weeks", "days", "hours", "mins", "secs"], 0),
         "make_date" => (&["year", "month", "day"], 3),
         "make_time" => (&["hour", "min", "sec"], 3),
         "make_timestamp" => (&["year", "month", "mday", "hour", "min", "sec"], 6),
+        _ if function.starts_with("jsonb_path_") && !function.ends_with("_opr") => {
+            (&["target", "path", "vars", "silent"], 2)
+        }
         _ => return None,
     })
+}
+
+/// The value of a parameter of [`parameter_names`] that a call leaves out.
+fn default_value(parameter: &str) -> Expr {
+    match parameter {
+        "vars" => untyped("{}"),
+        "silent" => lit(false),
+        _ => lit(0),
+    }
 }
 
 impl Analyzer<'_> {
@@ -180,6 +207,10 @@ impl Analyzer<'_> {
 
     fn scalar_call(&mut self, call: &Call<'_>) -> Result<Expr> {
         let name = call.name.as_str();
+        if name == "rrf" {
+            call.check_plain()?;
+            return self.rank_fusion(call.args);
+        }
         if self.binder.engine.functions().window_functions().contains_key(name) {
             let message = format!("window function {name} requires an OVER clause");
             return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
@@ -215,6 +246,9 @@ impl Analyzer<'_> {
             "current_time" => "localtime",
             name => name,
         };
+        if INTERNAL.contains(&name) {
+            return Err(crate::bind::functions::resolve::undefined_function(name, &typing.all_of(&args)?));
+        }
         if name == "row" {
             return records::anonymous_row(args, &typing);
         }
@@ -294,7 +328,7 @@ impl Analyzer<'_> {
         for (at, name) in names.iter().enumerate().skip(values.len()) {
             values.push(match named.iter().position(|(given, _)| given == name) {
                 Some(given) => named.swap_remove(given).1,
-                None if at >= required => lit(0),
+                None if at >= required => default_value(name),
                 None => return Err(missing()),
             });
         }

@@ -5,6 +5,7 @@ use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{boxed, call, untyped};
 use crate::bind::legacy::{as_released_decimal, of_released_decimal};
 use crate::bind::types::casts::labelled;
+use crate::bind::types::collations::Derivation;
 use crate::bind::types::domains::checking_function;
 use crate::bind::types::intervals::Fields;
 use datafusion::logical_expr::{Expr, TryCast};
@@ -35,7 +36,12 @@ impl Analyzer<'_> {
         }
         let value = self.cast_to(operand, &to)?;
         Ok(match types.domain(written) {
-            Some(domain) => call(checking_function(self.binder, &domain)?, vec![value]),
+            Some(domain) => {
+                if domain.collation.is_some() {
+                    self.scope.collation = Derivation::stored(domain.collation.as_deref());
+                }
+                call(checking_function(self.binder, &domain)?, vec![value])
+            }
             None => value,
         })
     }

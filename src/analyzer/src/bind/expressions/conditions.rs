@@ -36,7 +36,7 @@ impl Analyzer<'_> {
                 Ok(self.conjuncts(left, "AND")?.and(self.conjuncts(right, "AND")?))
             }
             ast::Expr::InSubquery { expr, subquery, negated } if let Some(items) = rows::items(expr) => {
-                self.row_in_subquery_as_filter(&items, subquery, *negated)
+                Ok(self.with_collation(|this| this.row_in_subquery_as_filter(&items, subquery, *negated))?.0)
             }
             other => self.boolean(other, construct),
         }
@@ -90,13 +90,14 @@ impl Analyzer<'_> {
             let inside = low.and(self.row_operator(operand, &BinaryOperator::LtEq, high)?);
             return Ok(if negated { !inside } else { inside });
         }
-        let (operand, low) = (self.expr(operand)?, self.expr(low)?);
+        let ((operand, own), (low, of_low)) = (self.collated(operand)?, self.collated(low)?);
         // A parameter gets its type from the first comparison, before the upper bound uses it again.
         if [&operand, &low].iter().any(|it| matches!(it, Expr::Placeholder(_))) {
             self.typing().pair(operand.clone(), low.clone(), ">=")?;
         }
-        let high = self.expr(high)?;
-        between::between(operand, negated, low, high, &self.typing())
+        let (high, of_high) = self.collated(high)?;
+        let collations = [own.clone().merge(of_low, self.is_stored)?, own.merge(of_high, self.is_stored)?];
+        between::between(operand, negated, [low, high], &collations, &self.typing())
     }
 
     pub(super) fn in_list(&mut self, operand: &ast::Expr, list: &[ast::Expr], negated: bool) -> Result<Expr> {
@@ -179,10 +180,12 @@ impl Analyzer<'_> {
         branches: &[ast::CaseWhen],
         otherwise: Option<&ast::Expr>,
     ) -> Result<Expr> {
-        let operand = operand.map(|operand| self.expr(operand).map(boxed)).transpose()?;
+        // Only the results give the choice its collation.
+        let operand =
+            operand.map(|operand| self.collated(operand)).transpose()?.map(|(value, _)| boxed(value));
         let mut when_then = Vec::with_capacity(branches.len());
         for ast::CaseWhen { condition, result } in branches {
-            let when = if operand.is_some() { self.expr(condition)? } else { self.when(condition)? };
+            let when = if operand.is_some() { self.collated(condition)?.0 } else { self.when(condition)? };
             when_then.push((boxed(when), boxed(self.expr(result)?)));
         }
         let otherwise = otherwise.map(|result| self.expr(result).map(boxed)).transpose()?;

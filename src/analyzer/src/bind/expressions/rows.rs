@@ -6,13 +6,14 @@ use crate::bind::analyzer::Analyzer;
 use crate::bind::operators::binary::binary;
 use crate::bind::operators::conditions::in_turns;
 use crate::bind::operators::{records, subscripts};
+use crate::bind::types::collations::Derivation;
 use crate::bind::types::typing::Typing;
 use datafusion::logical_expr::utils::{conjunction, disjunction};
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast::{
     self, AccessExpr, BinaryOperator, FunctionArg, FunctionArgExpr, Ident, Subscript,
 };
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_parser::{folded, idents};
 
 /// The most items of a row, as in PostgreSQL.
@@ -74,8 +75,10 @@ fn is_comparison(op: &BinaryOperator) -> bool {
 
 /// `(a, b) < (c, d)` and its kin.
 pub(super) fn compared(pairs: Vec<(Expr, Expr)>, op: &BinaryOperator, typing: &Typing<'_>) -> Result<Expr> {
-    let test =
-        |op: &BinaryOperator, (left, right): &(Expr, Expr)| binary(op, left.clone(), right.clone(), typing);
+    let pairs: Vec<_> = pairs.into_iter().enumerate().collect();
+    let test = |op: &BinaryOperator, (at, (left, right)): &(usize, (Expr, Expr))| {
+        binary(op, left.clone(), right.clone(), &typing.collating(typing.collation.field(*at)))
+    };
     let none = || Error::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot compare rows of zero length");
     let strict = match op {
         BinaryOperator::Lt | BinaryOperator::LtEq => BinaryOperator::Lt,
@@ -105,14 +108,19 @@ impl Analyzer<'_> {
         let mut values = Vec::new();
         for item in items {
             match item.into() {
-                Item::Columns(name) => values.extend(self.values_named(name)?),
-                Item::Value(item) => values.push(self.expr(item)?),
+                Item::Columns(name) => values.extend(self.values_named(name)?.into_iter().map(|value| {
+                    let collation = self.collation_of(&value);
+                    (value, collation)
+                })),
+                Item::Value(item) => values.push(self.collated(item)?),
             }
             if values.len() > ITEMS_MAX {
                 let message = format!("ROW expressions can have at most {ITEMS_MAX} entries");
                 return Err(Error::new(SqlState::TOO_MANY_COLUMNS, message));
             }
         }
+        let (values, collations): (Vec<Expr>, Vec<Derivation>) = values.into_iter().unzip();
+        self.meet(Derivation::of_row(collations))?;
         Ok(values)
     }
 
@@ -175,7 +183,7 @@ impl Analyzer<'_> {
                     path.push(name.clone());
                     steps = rest;
                 }
-                self.column(&path)?
+                self.collated_column(&path)?
             }
             ast::Expr::Array(_) => {
                 return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"[\""));
@@ -185,7 +193,13 @@ impl Analyzer<'_> {
         for step in steps {
             value = match step {
                 AccessExpr::Dot(ast::Expr::Identifier(name)) => {
-                    records::field(value, &folded(name), &self.typing())?
+                    let name = folded(name);
+                    if let SqlType::Record(record) = self.typing().of(&value)?
+                        && let Some(at) = record.fields.iter().position(|(field, _)| *field == name)
+                    {
+                        self.scope.collation = self.scope.collation.field(at).clone();
+                    }
+                    records::field(value, &name, &self.typing())?
                 }
                 AccessExpr::Subscript(Subscript::Index { index }) => {
                     let index = self.expr(index)?;

@@ -29,6 +29,13 @@ fn definition(function: &str) -> Option<(&'static [&'static str], &'static [&'st
         "jsonb_each" => (&["jsonb_object_keys_list", "jsonb_object_values_list"], &["key", "value"]),
         "json_each_text" => (&["json_object_keys_list", "json_object_texts_list"], &["key", "value"]),
         "jsonb_each_text" => (&["jsonb_object_keys_list", "jsonb_object_texts_list"], &["key", "value"]),
+        // These give one list of records.
+        "ts_debug" => (&["ts_debug_list"], &[]),
+        "ts_parse" => (&["ts_parse_list"], &[]),
+        "ts_stat" => (&["ts_stat_list"], &[]),
+        "ts_token_type" => (&["ts_token_type_list"], &[]),
+        "jsonb_path_query" => (&["jsonb_path_query_list"], &[]),
+        "jsonb_path_query_tz" => (&["jsonb_path_query_tz_list"], &[]),
         "_pg_expandarray" => (&["items_list", "numbers_list"], &["x", "n"]),
         "pg_partition_tree" => (
             &[
@@ -68,8 +75,11 @@ pub(in crate::bind) fn lists(
     lists.iter().enumerate().map(column).collect()
 }
 
-/// The items of an array of any dimensions as one list.
+/// The items of an array of any dimensions, or the entries of a tsvector, as one list.
 fn all_items(mut array: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    if typing.of(&array)? == SqlType::Tsvector {
+        return typing.call("tsvector_entries_list", vec![array]);
+    }
     while matches!(typing.of(&array)?, SqlType::Array(item) if matches!(*item, SqlType::Array(_))) {
         array = typing.call("flatten", vec![array])?;
     }

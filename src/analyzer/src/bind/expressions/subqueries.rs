@@ -1,7 +1,7 @@
 //! Subqueries in expressions: as a value, EXISTS, IN, ARRAY, and compared with a row.
 
 use super::{rows, subquery_forms};
-use crate::bind::analyzer::{Analyzer, Untyped};
+use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{
     UniqueNames, alias, call, column, columns, contains, filter, null, project, subquery,
 };
@@ -9,6 +9,7 @@ use crate::bind::clause::Clause;
 use crate::bind::functions::aggregates;
 use crate::bind::names::columns::seen_from_within;
 use crate::bind::queries::grouping::total;
+use crate::bind::types::collations::Derivation;
 use datafusion::common::Column;
 use datafusion::logical_expr::expr::{AggregateFunctionParams, Case, Exists};
 use datafusion::logical_expr::{Distinct, DistinctOn, Expr, LogicalPlan, lit};
@@ -19,9 +20,9 @@ use quiver_types::from_datafusion;
 use std::sync::Arc;
 
 impl Analyzer<'_> {
-    /// The plan of a subquery. One that is written twice among the targets of a level has the same plan twice, so that GROUP BY, ORDER BY
+    /// The rows of a subquery. One that is written twice among the targets of a level has the same plan twice, so that GROUP BY, ORDER BY
     /// and DISTINCT find it equal to itself.
-    fn subquery_plan(&mut self, query: &ast::Query) -> Result<LogicalPlan> {
+    fn subquery_rows(&mut self, query: &ast::Query) -> Result<AnalyzedQuery> {
         self.scope.clause.allow_subquery()?;
         if !matches!(
             self.scope.clause,
@@ -32,21 +33,23 @@ impl Analyzer<'_> {
                 | Clause::DistinctOn
                 | Clause::AggregateArgument
         ) {
-            return Ok(self.query(query, Untyped::AsText)?.plan);
+            return self.query(query, Untyped::AsText);
         }
-        if let Some((_, plan)) = self.scope.subqueries.iter().find(|(known, _)| known == query) {
-            return Ok(plan.clone());
+        if let Some((_, rows)) = self.scope.subqueries.iter().find(|(known, _)| known == query) {
+            return Ok(rows.clone());
         }
-        let plan = self.query(query, Untyped::AsText)?.plan;
-        if !quiver_exec::is_volatile(&plan) {
-            self.scope.subqueries.push((query.clone(), plan.clone()));
+        let rows = self.query(query, Untyped::AsText)?;
+        if !quiver_exec::is_volatile(&rows.plan) {
+            self.scope.subqueries.push((query.clone(), rows.clone()));
         }
-        Ok(plan)
+        Ok(rows)
     }
 
     /// The plan of a subquery that has to have so many columns.
     fn subplan(&mut self, query: &ast::Query, width: usize) -> Result<LogicalPlan> {
-        let plan = self.subquery_plan(query)?;
+        let rows = self.subquery_rows(query)?;
+        self.meet(Derivation::of_row(rows.outer_collations()))?;
+        let plan = rows.plan;
         let message = match plan.schema().fields().len().cmp(&width) {
             std::cmp::Ordering::Equal => return Ok(plan),
             std::cmp::Ordering::Greater => "subquery has too many columns",
@@ -56,9 +59,10 @@ impl Analyzer<'_> {
     }
 
     fn one_column(&mut self, query: &ast::Query) -> Result<LogicalPlan> {
-        let plan = self.subquery_plan(query)?;
-        match plan.schema().fields().len() {
-            1 => Ok(plan),
+        let rows = self.subquery_rows(query)?;
+        self.meet(rows.collation_at(0).seen_from_outside())?;
+        match rows.plan.schema().fields().len() {
+            1 => Ok(rows.plan),
             _ => Err(Error::new(SqlState::SYNTAX_ERROR, "subquery must return only one column")),
         }
     }
@@ -68,7 +72,7 @@ impl Analyzer<'_> {
     }
 
     pub(super) fn exists(&mut self, query: &ast::Query, negated: bool) -> Result<Expr> {
-        let plan = self.subquery_plan(query)?;
+        let plan = self.subquery_rows(query)?.plan;
         self.for_clause(subquery_forms::existence(plan, negated))
     }
 
@@ -151,7 +155,7 @@ impl Analyzer<'_> {
         let test = rows::compared(
             rows::paired(own, columns(&plan))?,
             op,
-            &self.binder.typing(plan.schema().as_ref()),
+            &self.binder.typing(plan.schema().as_ref()).collating(&self.scope.collation),
         )?;
         Ok((plan, test))
     }

@@ -123,13 +123,23 @@ impl Analyzer<'_> {
             null_treatment,
             distinct,
         };
-        windows::typed(WindowFunction { fun, params }, own_frame, &self.typing())
+        let Some(ty) = self.collated_extreme(&call.name, &params.args)? else {
+            return windows::typed(WindowFunction { fun, params }, own_frame, &self.typing());
+        };
+        self.typing().chosen_by_keys(params.args.clone(), &ty, |args, typing| {
+            windows::typed(
+                WindowFunction { fun, params: WindowFunctionParams { args, ..params } },
+                own_frame,
+                typing,
+            )
+        })
     }
 
     fn window_keys(&mut self, spec: &WindowSpec) -> Result<(Vec<Expr>, Vec<Sort>)> {
         let order_by = self.sort_keys(&spec.order_by)?;
         let mut partition_by = Vec::with_capacity(spec.partition_by.len());
-        for key in self.exprs(&spec.partition_by)? {
+        for key in &spec.partition_by {
+            let (key, _) = self.collated(key)?;
             let key = self.typing().adapt(key, &SqlType::Text)?;
             keys::check_equality(&self.typing().of(&key)?)?;
             // A constant parts no rows.

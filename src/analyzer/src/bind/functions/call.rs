@@ -1,6 +1,6 @@
 //! Calls of functions whose arguments are analysed: the function that their types mean, with its arguments as it takes them.
 
-use super::{nesting, resolve, vectors};
+use super::{nesting, resolve, text_search, vectors};
 use crate::bind::build::{boxed, call, null};
 use crate::bind::legacy::{as_released_decimal, numerics_by_value, of_released_decimal};
 use crate::bind::operators::choices;
@@ -18,6 +18,18 @@ use quiver_parser::{is_lost_in_choice, needs_label};
 use quiver_types::catalog::is_function;
 use quiver_types::{holds_numerics, is_integer, is_number, is_vector_like, without_modifier};
 use std::sync::Arc;
+
+/// Returns the call that a name and its arguments stand for, or `None` if the function is not one of the module's.
+type Resolver = fn(&str, &[Expr], &Typing<'_>) -> Result<Option<Expr>>;
+
+/// The modules that resolve their own functions, before the general rules apply.
+#[rustfmt::skip]
+const RESOLVERS: &[Resolver] = &[
+    text_search::function,
+    super::bm25::function,
+    super::trigram::function,
+    crate::bind::types::collations::function,
+];
 
 /// greatest or least of values that are compared by a function: the best so far against each that follows.
 fn extreme_of_vectors(name: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
@@ -74,6 +86,9 @@ fn exact_form(
 impl Typing<'_> {
     /// A call of the function that a name means for these arguments; 42883 if there is none.
     pub(in crate::bind) fn call(&self, name: &str, args: Vec<Expr>) -> Result<Expr> {
+        if let Some(call) = RESOLVERS.iter().find_map(|resolver| resolver(name, &args, self).transpose()) {
+            return call;
+        }
         let Some(func) = self.binder.function(name) else {
             let types: Vec<SqlType> = self.all_of(&args)?.iter().map(without_modifier).collect();
             return Err(resolve::no_function(name, &types));

@@ -47,7 +47,7 @@ fn is_unpadded(from: &SqlType, to: &SqlType) -> bool {
     matches!(from, SqlType::Bpchar(_)) && *to == SqlType::Text
 }
 
-/// The function that a name of text functions stands for where the first argument is bytes, or the second a pattern.
+/// The function that a name of text functions stands for where the first argument is bytes or a tsvector, or the second a pattern.
 pub(in crate::bind) fn of_bytes_or_pattern(
     name: &str,
     args: &[Expr],
@@ -56,6 +56,7 @@ pub(in crate::bind) fn of_bytes_or_pattern(
     let types = typing.all_of(args)?;
     Ok(match (name, types.as_slice()) {
         ("substring", [SqlType::Bytea, ..]) => exact("bytea_substr"),
+        ("length", [SqlType::Tsvector]) => exact("tsvector_length"),
         ("width_bucket", [_, SqlType::Array(item)]) if is_text(item) => exact("width_bucket_text"),
         (name, [SqlType::Bytea, ..]) => exact(&format!("bytea_{name}")),
         ("substring", [_, pattern]) if is_text(pattern) => exact("substring_pattern"),

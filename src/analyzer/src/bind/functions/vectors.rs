@@ -1,7 +1,7 @@
 //! Calls of functions, aggregates and operators of vectors and bit strings, and how their values are compared and sorted.
 
 use crate::bind::functions::resolve::{ambiguous_function, argument, no_function};
-use crate::bind::types::casts::cast_expr;
+use crate::bind::types::casts::{cast_expr, labelled};
 use crate::bind::types::typing::{Typing, no_operator};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::expr::{Cast, ScalarFunction, Sort};
@@ -160,6 +160,7 @@ pub(in crate::bind) fn frame_key(expr: Expr, typing: &Typing<'_>) -> Result<Expr
         // Texts of them sort as they do.
         SqlType::Uuid => typing.cast(expr, &SqlType::Text),
         SqlType::Bytea => typing.call("encode", vec![expr, crate::bind::build::untyped("hex")]),
+        SqlType::Tsvector => frame_key(labelled(expr, &SqlType::Bytea), typing),
         // Microseconds, since the engine knows no frames of times.
         SqlType::Time(_) => Ok(Expr::Cast(Cast::new(Box::new(expr), DataType::Int64))),
         _ => Ok(expr),

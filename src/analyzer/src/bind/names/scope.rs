@@ -4,10 +4,11 @@ use super::relations::RelationName;
 use crate::bind::access::tables::Locked;
 use crate::bind::analyzer::AnalyzedQuery;
 use crate::bind::clause::Clause;
+use crate::bind::types::collations::Derivation;
 use arrow::datatypes::{FieldRef, Fields};
 use datafusion::common::{Column, ExprSchema, TableReference, internal_datafusion_err};
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{Query, WindowSpec};
 use quiver_cluster::{Table, View};
 use quiver_exec::{ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
@@ -68,6 +69,18 @@ pub(in crate::bind) struct Relation {
     pub untyped: Vec<(usize, Expr)>,
     /// Its position among the statement's requirements, if reading its columns needs a privilege.
     pub used: Option<usize>,
+    /// The collations of the first columns. The others have the default.
+    pub collations: Vec<Derivation>,
+}
+
+/// The collations that a table's columns with the names of these fields have. The list is empty if all have the default.
+pub(in crate::bind) fn collations_in(table: &Table, fields: &Fields) -> Vec<Derivation> {
+    let collated: Vec<_> = table.columns.iter().filter(|it| it.collation.is_some() && !it.dropped).collect();
+    let of_field = |field: &FieldRef| {
+        let column = collated.iter().find(|column| column.name == *field.name());
+        Derivation::stored(column.and_then(|column| column.collation.as_deref()))
+    };
+    fields.iter().filter(|_| !collated.is_empty()).map(of_field).collect()
 }
 
 impl Relation {
@@ -78,6 +91,10 @@ impl Relation {
         source: Source,
     ) -> Relation {
         Relation {
+            collations: match &source {
+                Source::Table(table) => collations_in(table, &fields),
+                _ => Vec::new(),
+            },
             name,
             qualifier,
             fields,
@@ -173,9 +190,11 @@ pub(in crate::bind) struct Scope {
     /// Which kinds of calls its expressions have.
     pub has: Calls,
     /// The subqueries of its targets, as they are written and as they are planned.
-    pub subqueries: Vec<(Query, LogicalPlan)>,
+    pub subqueries: Vec<(Query, AnalyzedQuery)>,
     /// The relations whose rows it locks.
     pub locked: Locked,
+    /// The collation under which the operands of the expression that is being read have met so far.
+    pub collation: Derivation,
 }
 
 /// Kinds of calls that need a plan node of their own.
@@ -197,6 +216,7 @@ impl Default for Scope {
             has: Calls::default(),
             subqueries: Vec::new(),
             locked: Locked::default(),
+            collation: Derivation::Default,
         }
     }
 }

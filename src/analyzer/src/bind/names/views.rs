@@ -2,19 +2,18 @@
 
 use super::scope::Reference;
 use crate::bind::access::tables::Locked;
-use crate::bind::analyzer::{Analyzer, Untyped};
+use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{columns, project};
 use crate::bind::context::Binder;
 use crate::bind::statement::shown_type;
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{self, Ident, SelectItem, SelectItemQualifiedWildcardKind, SetExpr};
 use quiver_base::{Error, Result, SqlType};
 use quiver_cluster::View;
 use quiver_parser::{Statement, idents};
 
 impl Analyzer<'_> {
-    /// The plan of a view's query, which sees nothing of the statement that uses it.
-    pub(in crate::bind) fn view(&mut self, view: &View, locked: &Locked) -> Result<LogicalPlan> {
+    /// The rows of a view's query, which sees nothing of the statement that uses it.
+    pub(in crate::bind) fn view(&mut self, view: &View, locked: &Locked) -> Result<AnalyzedQuery> {
         let parsed = quiver_parser::parse(&view.sql)?;
         let query = match parsed.first().map(|parsed| &parsed.statement) {
             Some(Statement::Plannable(statement))
@@ -25,23 +24,24 @@ impl Analyzer<'_> {
             _ => return Err(Error::internal("a view is no query")),
         };
         let binder = self.binder.for_view(view);
-        let plan;
-        (plan, self.qualifiers) = binder.or_with_untyped_columns(|binder| {
+        let rows;
+        (rows, self.qualifiers) = binder.or_with_untyped_columns(|binder| {
             let mut inside = Analyzer {
                 qualifiers: self.qualifiers.clone(),
                 next_locked: locked.clone(),
+                is_stored: true,
                 ..Analyzer::new(binder)
             };
-            Ok((inside.query(query, Untyped::AsText)?.plan, inside.qualifiers))
+            Ok((inside.query(query, Untyped::AsText)?, inside.qualifiers))
         })?;
-        match plan.schema().fields().len().cmp(&view.columns.len()) {
+        match rows.plan.schema().fields().len().cmp(&view.columns.len()) {
             std::cmp::Ordering::Less => {
                 Err(Error::internal(format!("view \"{}\" has lost columns", view.name)))
             }
-            std::cmp::Ordering::Equal => Ok(plan),
+            std::cmp::Ordering::Equal => Ok(rows),
             std::cmp::Ordering::Greater => {
-                let own = columns(&plan).into_iter().take(view.columns.len()).collect();
-                project(plan, own)
+                let own = columns(&rows.plan).into_iter().take(view.columns.len()).collect();
+                Ok(AnalyzedQuery { plan: project(rows.plan, own)?, ..rows })
             }
         }
     }
@@ -50,7 +50,7 @@ impl Analyzer<'_> {
 impl Binder {
     /// The names of a view's columns, with the types that its query gives them.
     pub fn view_columns(&self, view: &View) -> Result<Vec<(String, SqlType)>> {
-        let plan = Analyzer::new(&self.clone().for_definition()).view(view, &Locked::default())?;
+        let plan = Analyzer::new(&self.clone().for_definition()).view(view, &Locked::default())?.plan;
         let names = view.columns.iter().map(|(name, _)| name.clone());
         Ok(names.zip(plan.schema().fields().iter().map(|field| shown_type(field))).collect())
     }

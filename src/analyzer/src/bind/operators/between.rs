@@ -2,6 +2,7 @@
 
 use crate::bind::build::native;
 use crate::bind::functions::vectors;
+use crate::bind::types::collations::Derivation;
 use crate::bind::types::typing::Typing;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, Operator};
@@ -14,17 +15,18 @@ const COPIED_NODES_MAX: usize = 128;
 /// The limit for the few types that `between_once` cannot compare.
 const NODES_MAX: usize = 1 << 17;
 
-/// `operand [NOT] BETWEEN low AND high`.
+/// `operand [NOT] BETWEEN low AND high`, with the collation of each comparison.
 pub(in crate::bind) fn between(
     operand: Expr,
     negated: bool,
-    low: Expr,
-    high: Expr,
+    [low, high]: [Expr; 2],
+    collations: &[Derivation; 2],
     typing: &Typing<'_>,
 ) -> Result<Expr> {
     let (nodes, is_vector) = (count_nodes(&operand), is_vector_like(&typing.of(&operand)?));
     if nodes > COPIED_NODES_MAX
         && !is_vector
+        && collations.iter().all(Derivation::is_default)
         && let Ok(args) = typing.unify(vec![operand.clone(), low.clone(), high.clone()], "BETWEEN")
     {
         // This refuses a type that has no order.
@@ -36,16 +38,17 @@ pub(in crate::bind) fn between(
         return Err(Error::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
             .with_hint("The statement nests BETWEEN too deeply; write it in smaller parts."));
     }
-    let compare = |op: Operator, bound: Expr| -> Result<Expr> {
+    let compare = |op: Operator, bound: Expr, side: usize| -> Result<Expr> {
         if is_vector {
             return vectors::comparison(op, operand.clone(), typing.settle(bound), typing);
         }
-        let (operand, bound, ..) = typing.pair(operand.clone(), bound, &op.to_string())?;
+        let (operand, bound, ..) =
+            typing.collating(&collations[side]).pair(operand.clone(), bound, &op.to_string())?;
         Ok(native(operand, op, bound))
     };
     Ok(match negated {
-        false => compare(Operator::GtEq, low)?.and(compare(Operator::LtEq, high)?),
-        true => compare(Operator::Lt, low)?.or(compare(Operator::Gt, high)?),
+        false => compare(Operator::GtEq, low, 0)?.and(compare(Operator::LtEq, high, 1)?),
+        true => compare(Operator::Lt, low, 0)?.or(compare(Operator::Gt, high, 1)?),
     })
 }
 

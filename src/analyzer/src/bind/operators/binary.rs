@@ -1,6 +1,6 @@
 //! Binary operators with PostgreSQL's types.
 
-use super::{numbers, patterns};
+use super::{hooks, numbers, patterns};
 use crate::bind::build::{call, native};
 use crate::bind::functions::resolve;
 use crate::bind::functions::vectors::{comparison, operator_call};
@@ -17,12 +17,20 @@ use quiver_types::{
 
 /// `left op right`, with the operator that PostgreSQL chooses for the operands' types.
 pub(in crate::bind) fn binary(op: &Op, left: Expr, right: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    let name = match op {
+        Op::PGCustomBinaryOperator(parts) => parts.last().cloned().unwrap_or_default(),
+        other => other.to_string(),
+    };
+    let operands = [typing.settle(left), typing.settle(right)];
+    if let Some(call) = hooks::resolved(&name, &operands, typing)? {
+        return Ok(call);
+    }
+    let [left, right] = operands;
     let custom;
     let op = match op {
-        Op::PGCustomBinaryOperator(parts) => {
-            let name = parts.last().map(String::as_str).unwrap_or_default();
-            let Some(known) = by_name(name) else {
-                return Err(no_operator(name, &typing.of(&left)?, &typing.of(&right)?));
+        Op::PGCustomBinaryOperator(_) => {
+            let Some(known) = by_name(&name) else {
+                return Err(no_operator(&name, &typing.of(&left)?, &typing.of(&right)?));
             };
             custom = known;
             &custom
@@ -309,7 +317,7 @@ fn json(typing: &Typing<'_>, op: &Op, left: Expr, right: Expr) -> Result<Expr> {
         Op::HashArrow | Op::HashLongArrow | Op::HashMinus | Op::QuestionAnd | Op::QuestionPipe => {
             SqlType::Array(Box::new(SqlType::Text))
         }
-        Op::AtAt | Op::AtQuestion => return Err(no_operator(&symbol, &a, &b)),
+        Op::AtAt | Op::AtQuestion | Op::Custom(_) => return Err(no_operator(&symbol, &a, &b)),
         _ => SqlType::Text,
     };
     let right = typing.adapt(right, &operand)?;

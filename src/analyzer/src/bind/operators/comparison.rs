@@ -7,7 +7,7 @@ use crate::bind::types::keys;
 use crate::bind::types::typing::{Typing, comparable, no_operator, operand_type, wider};
 use datafusion::logical_expr::Expr;
 use quiver_base::{Error, Result, SqlType};
-use quiver_types::{is_float, is_number, is_vector_like};
+use quiver_types::{is_float, is_number, is_text, is_vector_like};
 
 impl Typing<'_> {
     /// Makes two operands of a comparison comparable: an untyped one takes the other's type.
@@ -71,6 +71,10 @@ impl Typing<'_> {
                 (date_bounds::as_bound(left, &both, self)?, date_bounds::as_bound(right, &both, self)?);
             return Ok((left, right, both.clone(), both));
         }
+        let is_collated = self.is_collated(operator, &a)?;
+        if is_collated && !is_text(&a) {
+            return Ok((self.collation.key(left)?, self.collation.key(right)?, a, b));
+        }
         if let Some((left, right)) = keys::both(&left, &right, operator, (&a, &b)) {
             return Ok((left, right, a, b));
         }
@@ -86,6 +90,7 @@ impl Typing<'_> {
         let ((left, a), (right, b)) = (like(left, a, b_padded)?, like(right, b, a_padded)?);
         let (left, a) = self.without_padding(left, a)?;
         let (right, b) = self.without_padding(right, b)?;
+        let (left, right) = if is_collated { self.collated_texts(left, right)? } else { (left, right) };
         Ok((left, right, a, b))
     }
 }

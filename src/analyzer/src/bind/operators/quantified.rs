@@ -3,6 +3,7 @@
 use super::{conditions, numeric_comparison};
 use crate::bind::build::{boxed, call};
 use crate::bind::types::casts::literal;
+use crate::bind::types::collations::Derivation;
 use crate::bind::types::typing::{Typing, operand_type};
 use arrow::array::{Array, ArrayRef, ListArray};
 use arrow::buffer::OffsetBuffer;
@@ -29,6 +30,9 @@ pub(in crate::bind) fn quantified(
     right: Expr,
     typing: &Typing<'_>,
 ) -> Result<Expr> {
+    if super::pairwise::applies(operator) {
+        return super::pairwise::quantified(left, operator, quantifier, right, typing);
+    }
     let left_type = typing.of(&left)?;
     let right = match &left_type {
         SqlType::Unknown => typing.adapt(right, &SqlType::Array(Box::new(SqlType::Text)))?,
@@ -160,7 +164,11 @@ fn comparable(
         ITEM.to_owned(),
         Some(Arc::new(item.field(ITEM, true))),
     ));
-    let (mut left, mut each, ..) = typing.pair(left, any.clone(), operator)?;
+    let (mut left, mut each, ..) =
+        typing.collating(&Derivation::Default).pair(left, any.clone(), operator)?;
+    if typing.is_collated(operator, item)? {
+        (left, each) = (typing.collation.key(left)?, typing.collation.key(each)?);
+    }
     let carried = |expr: &Expr| expr.get_type(typing.schema).map_err(from_datafusion);
     let (own, other) = (carried(&left)?, carried(&each)?);
     // As the engine does for two operands.

@@ -1,4 +1,4 @@
-//! Operators of one operand: `-x`, `+x` and `~x`.
+//! Operators of one operand: `-x`, `+x`, `~x` and `!! x`.
 
 use crate::bind::build::{boxed, call};
 use crate::bind::functions::vectors;
@@ -63,6 +63,14 @@ fn is_nan(expr: &Expr) -> bool {
         Expr::Literal(ScalarValue::Float64(Some(value)), _) => value.is_nan(),
         Expr::Literal(ScalarValue::Float32(Some(value)), _) => value.is_nan(),
         _ => false,
+    }
+}
+
+/// `!! query`.
+pub(in crate::bind) fn query_not(operand: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    match typing.of(&operand)? {
+        SqlType::Tsquery | SqlType::Unknown => typing.call("tsquery_not", vec![operand]),
+        ty => Err(no_operator("!!", &ty)),
     }
 }
 

@@ -78,7 +78,9 @@ impl Analyzer<'_> {
         };
         let (types, names) =
             ((0..first.names.len()).map(own_scales).collect::<Vec<_>>(), first.names.clone());
-        first = AnalyzedQuery { plan: first.typed_as(&types, self.binder)?, names, untyped: Vec::new() };
+        let collations = first.outer_collations();
+        first =
+            AnalyzedQuery { collations, ..AnalyzedQuery::new(first.typed_as(&types, self.binder)?, names) };
         let has_union = first.plan.exists(|node| Ok(matches!(node, LogicalPlan::Union(_)))).unwrap_or(true);
         first.plan = with_plain_fields(first.plan, has_union)?;
         // Later rounds may have NULL where the first has none.
@@ -89,8 +91,8 @@ impl Analyzer<'_> {
         let plan =
             scan(table, Arc::new(WorkTable::new(&own, Arc::new(Schema::new(fields.collect::<Vec<_>>())))))?;
         let names = renamed(first.names.clone(), first.names.len(), &cte.alias, "WITH query")?;
-        self.ctes
-            .push(Cte { name: name.to_owned(), rows: AnalyzedQuery { plan, names, untyped: Vec::new() } });
+        let rows = AnalyzedQuery { collations: first.collations.clone(), ..AnalyzedQuery::new(plan, names) };
+        self.ctes.push(Cte { name: name.to_owned(), rows });
         let next = self.body(right, &[], Untyped::Kept)?;
         if !check_term(&next.plan, &own, name).map_err(from_datafusion)? {
             // The name meant a WITH query further in.
@@ -269,7 +271,7 @@ pub fn check_volatile_ctes(query: &Query) -> Result<()> {
 }
 
 fn is_volatile(function: &Function) -> bool {
-    const NAMES: [&str; 9] = [
+    const NAMES: [&str; 10] = [
         "random",
         "random_normal",
         "gen_random_uuid",
@@ -279,6 +281,7 @@ fn is_volatile(function: &Function) -> bool {
         "clock_timestamp",
         "timeofday",
         "set_config",
+        "set_limit",
     ];
     let name = function.name.0.last().map(|part| part.to_string().to_ascii_lowercase());
     name.is_some_and(|name| NAMES.contains(&name.as_str()))

@@ -5,6 +5,7 @@ use crate::bind::build::{alias, join, one_row, subquery};
 use crate::bind::context::Stored;
 use crate::bind::names::relations::relation_name;
 use crate::bind::names::scope::{Relation, Source, Visible};
+use crate::bind::types::collations::{Derivation, is_collatable};
 use datafusion::catalog::TableProvider;
 use datafusion::common::{JoinType, TableReference};
 use datafusion::datasource::provider_as_source;
@@ -152,8 +153,15 @@ impl Analyzer<'_> {
             }
             functions => {
                 let functions = super::from_functions::Functions::of(functions)?;
-                let rows =
-                    self.lateral(before, |this| this.in_new_scope(|this| this.function_rows(&functions)))?;
+                let read = |this: &mut Self| -> Result<AnalyzedQuery> {
+                    let (mut rows, of_args) = this.with_collation(|this| this.function_rows(&functions))?;
+                    let has_it =
+                        |at| is_collatable(&rows.type_at(at)) && !matches!(of_args, Derivation::Fields(_));
+                    let collation = |at| if has_it(at) { of_args.clone() } else { Derivation::Default };
+                    rows.collations = (0..rows.names.len()).map(collation).collect();
+                    Ok(rows)
+                };
+                let rows = self.lateral(before, |this| this.in_new_scope(read))?;
                 let source = if rows.names.len() == 1 && !functions.give_records() {
                     Source::Value
                 } else {
@@ -196,7 +204,7 @@ impl Analyzer<'_> {
             return self.derived(cte.rows.clone(), Some(called), given, Source::Query);
         }
         let qualifier = self.qualifier(&called);
-        let mut used = None;
+        let (mut used, mut collations) = (None, Vec::new());
         let (plan, source, names) =
             match self.binder.stored(&written).map_err(|error| at_name(error, name))? {
                 Stored::Table(table, rows) => {
@@ -206,17 +214,21 @@ impl Analyzer<'_> {
                 }
                 Stored::System(rows) => (scan(qualifier.clone(), rows)?, Source::System, Vec::new()),
                 Stored::Intermediate(made) => {
+                    collations =
+                        made.rows.schema().fields().iter().map(|it| Derivation::of_field(it)).collect();
                     (scan(qualifier.clone(), made.rows)?, Source::System, made.columns)
                 }
                 Stored::View(view) => {
                     let names = view.columns.iter().map(|(name, _)| name.clone()).collect();
-                    let (plan, at) = self.view_rows(&view, qualifier.clone(), &called)?;
-                    used = Some(at);
-                    (plan, Source::View(view), names)
+                    let (rows, at) = self.view_rows(&view, qualifier.clone(), &called)?;
+                    (used, collations) = (Some(at), rows.outer_collations());
+                    (rows.plan, Source::View(view), names)
                 }
             };
         self.note_relation(name, &source);
-        let relation = Relation::new(Some(called), Some(qualifier), plan.schema().fields().clone(), source);
+        let mut relation =
+            Relation::new(Some(called), Some(qualifier), plan.schema().fields().clone(), source);
+        relation.collations.extend(collations);
         self.add_relation(
             plan,
             Relation { names, used, stored: Some(written), has_alias: given.is_some(), ..relation },
@@ -233,9 +245,14 @@ impl Analyzer<'_> {
         source: Source,
     ) -> Result<FromItem> {
         let qualifier = self.qualifier(name.as_deref().unwrap_or("unnamed_subquery"));
+        let collations = rows.outer_collations();
         let plan = alias(rows.plan, qualifier.clone())?;
         let relation = Relation::new(name, Some(qualifier), plan.schema().fields().clone(), source);
-        self.add_relation(plan, Relation { names: rows.names, untyped: rows.untyped, ..relation }, given)
+        self.add_relation(
+            plan,
+            Relation { names: rows.names, untyped: rows.untyped, collations, ..relation },
+            given,
+        )
     }
 
     fn add_relation(

@@ -7,7 +7,7 @@ use crate::bind::build::{UniqueNames, boxed, column, one_row, project, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::expressions::calls::{function_name, plain_argument};
 use crate::bind::expressions::set_returning::{lists, returns_set, unnested};
-use crate::bind::operators::choices;
+use crate::bind::operators::{choices, records};
 use crate::bind::types::casts::cast_expr;
 use datafusion::catalog::TableFunctionArgs;
 use datafusion::common::ScalarValue;
@@ -18,6 +18,7 @@ use datafusion::sql::sqlparser::ast::{
     TableAlias, TableFactor,
 };
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::fixed_type;
 use quiver_parser::{ROWS_FROM, folded, idents};
 use quiver_types::{CastContext, from_datafusion};
 use std::borrow::Cow;
@@ -53,6 +54,13 @@ fn syntax_error<T>(message: impl Into<String>) -> Result<T> {
 
 fn returns_records(function: &str) -> bool {
     matches!(function, "json_to_recordset" | "jsonb_to_recordset" | "json_to_record" | "jsonb_to_record")
+}
+
+/// Whether a list holds whole rows of a function's result, whose fields are the function's columns.
+fn lists_records(list: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = list else { return false };
+    matches!(fixed_type(&call.func), Some(SqlType::Array(item)) if matches!(**item, SqlType::Record(_)))
+        && call.func.name().ends_with("_list")
 }
 
 impl<'t> Call<'t> {
@@ -173,7 +181,7 @@ impl Analyzer<'_> {
                     [_] if call.name == "generate_series" => vec![functions.relation_name()],
                     fields => fields.iter().map(|field| field.name().clone()).collect(),
                 };
-                return Ok(AnalyzedQuery { plan, names, untyped: Vec::new() });
+                return Ok(AnalyzedQuery::new(plan, names));
             }
             let Outputs { mut columns, mut lists } = self.outputs(call, args)?;
             if lists.is_empty() {
@@ -202,7 +210,7 @@ impl Analyzer<'_> {
         let mut taken = UniqueNames::beside(&input);
         let values =
             values.into_iter().zip(&names).map(|(value, name)| value.alias(taken.claim(name))).collect();
-        Ok(AnalyzedQuery { plan: project(input, values)?, names, untyped: Vec::new() })
+        Ok(AnalyzedQuery::new(project(input, values)?, names))
     }
 
     /// The rows of a function that is read as a table: a system relation, or a series of integers, which is made as it is read.
@@ -251,10 +259,18 @@ impl Analyzer<'_> {
             false => Outputs { columns: vec![(None, self.named_call(name, args)?)], lists: Vec::new() },
             true => {
                 let lists = lists(name, args, &typing)?;
-                let column = |(name, list): &(Option<&str>, Expr)| {
-                    Ok((name.map(str::to_owned), unnested(list.clone(), &typing)?))
-                };
-                let columns = lists.iter().map(column).collect::<Result<_>>()?;
+                let mut columns = Vec::new();
+                for (name, list) in &lists {
+                    let item = unnested(list.clone(), &typing)?;
+                    match lists_records(list) {
+                        true => columns.extend(
+                            records::fields(item, &typing)?
+                                .into_iter()
+                                .map(|(name, value)| (Some(name), value)),
+                        ),
+                        false => columns.push((name.map(str::to_owned), item)),
+                    }
+                }
                 Outputs { columns, lists: lists.into_iter().map(|(_, list)| list).collect() }
             }
         };

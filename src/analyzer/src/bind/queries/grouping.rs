@@ -103,7 +103,7 @@ impl Analyzer<'_> {
 
     fn group_keys(&mut self, written: &[ast::Expr], targets: &mut Targets) -> Result<Vec<usize>> {
         let key = |key| {
-            let at = self.target_of(key, targets, Clause::GroupBy)?;
+            let (at, _) = self.target_of(key, targets, Clause::GroupBy)?;
             let expr = &targets.exprs[at];
             // An output column was analysed as a part of the select list, which allows more.
             if contains(expr, is_aggregate) {

@@ -49,6 +49,7 @@ impl Analyzer<'_> {
         }
         let limit = Limit { skip: skip.map(boxed), fetch: fetch.map(boxed), input: Arc::new(input) };
         check_counts(&limit)?;
+        let limit = super::scores::with_limited_fusions(limit)?;
         if limit.skip.iter().chain(&limit.fetch).any(|count| has_subquery(count)) {
             return self.limited_by_subquery(limit);
         }

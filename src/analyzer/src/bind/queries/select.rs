@@ -1,6 +1,7 @@
 //! One SELECT. Its clauses are analysed in PostgreSQL's order. The plan is then built from the bottom up: FROM, WHERE, groups, HAVING,
 //! windows, set-returning functions, the output columns, DISTINCT, ORDER BY.
 
+use super::scores::lift_scores;
 use super::set_operations::distinct;
 use super::set_returning::{has_set, lift_sets, lift_sets_in_order};
 use super::sorting::{SortKey, distinct_on, sorted};
@@ -66,8 +67,7 @@ impl Analyzer<'_> {
         self.scope.locked = std::mem::take(&mut self.next_locked);
         let plan = self.relations_of(&select.from)?;
         self.define_windows(&select.named_window)?;
-        let (names, exprs) = self.select_list(&select.projection, Clause::Select)?.into_iter().unzip();
-        let mut targets = Targets { exprs, names };
+        let mut targets = Targets::of(self.select_list(&select.projection, Clause::Select)?);
         let mut plan = self.filtered(plan, select.selection.as_ref())?;
         let having =
             select.having.as_ref().map(|having| self.filter_condition(having, Clause::Having)).transpose()?;
@@ -91,6 +91,9 @@ impl Analyzer<'_> {
         if groups.is_some() || having.is_some() || self.scope.has.aggregates {
             plan = self.grouped(plan, groups.unwrap_or_default(), having, &mut targets.exprs)?;
         }
+        if self.scope.has.windows || !order.is_empty() {
+            plan = lift_scores(plan, &mut targets.exprs)?;
+        }
         if self.scope.has.windows {
             plan = lift_windows(plan, &mut targets.exprs)?;
         }
@@ -102,7 +105,7 @@ impl Analyzer<'_> {
             0 => self.outputs_in_order(plan, &mut targets, is_distinct, &order)?,
             count => self.distinct_outputs(plan, &mut targets, &order, count)?,
         };
-        Ok(AnalyzedQuery { plan, names: targets.names, untyped })
+        Ok(AnalyzedQuery { plan, names: targets.names, untyped, collations: targets.collations })
     }
 
     /// DataFusion takes a call with constant arguments for a constant, and drops a sort by `nextval('s')`. It keeps one by an
@@ -137,7 +140,8 @@ impl Analyzer<'_> {
         }
         // DataFusion computes a key once for the group and again for the output.
         plan = with_volatile_keys(plan, order, targets)?;
-        let keys: Vec<Sort> = order.iter().map(|key| key.sort(targets.exprs[key.target].clone())).collect();
+        let keys: Vec<Sort> =
+            order.iter().map(|key| key.sort(targets.exprs[key.target].clone())).collect::<Result<_>>()?;
         if !has_late_sets {
             let (outputs, _) = self.named_outputs(&plan, targets);
             return distinct_on(plan, outputs, keys, count, self.binder);
@@ -153,10 +157,10 @@ impl Analyzer<'_> {
         rows: AnalyzedQuery,
         order: &[OrderByExpr],
     ) -> Result<AnalyzedQuery> {
-        let names = rows.names.clone();
+        let (names, collations) = (rows.names.clone(), rows.outer_collations());
         let item = self.derived(rows, None, None, Source::Query)?;
         self.scope.visible = item.visible;
-        let mut targets = Targets { exprs: columns(&item.plan), names };
+        let mut targets = Targets { exprs: columns(&item.plan), names, collations };
         let order = self.order_by(order, &mut targets)?;
         let mut plan = item.plan;
         if self.scope.has.aggregates {
@@ -164,7 +168,7 @@ impl Analyzer<'_> {
         }
         let plan =
             self.outputs_in_order(lift_windows(plan, &mut targets.exprs)?, &mut targets, false, &order)?;
-        Ok(AnalyzedQuery { plan, names: targets.names, untyped: Vec::new() })
+        Ok(AnalyzedQuery { plan, names: targets.names, untyped: Vec::new(), collations: targets.collations })
     }
 
     /// Makes text of the output columns that have no type, or takes them out for the query's reader.
@@ -238,7 +242,7 @@ impl Analyzer<'_> {
                 let missing: Vec<Expr> = read.filter(|column| !outputs.contains(column)).collect();
                 outputs.extend(missing);
                 expr.clone()
-            }));
+            })?);
         }
         let has_more = outputs.len() > width;
         let mut plan = project(input, outputs)?;

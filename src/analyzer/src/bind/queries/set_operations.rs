@@ -6,6 +6,7 @@ use crate::bind::context::Binder;
 use crate::bind::legacy::aligned_by_name;
 use crate::bind::operators::choices::meeting;
 use crate::bind::types::casts::labelled;
+use crate::bind::types::collations::Derivation;
 use crate::bind::types::keys;
 use datafusion::common::{JoinType, NullEquality, ScalarValue};
 use datafusion::logical_expr::{Aggregate, Distinct, Expr, Join, JoinConstraint, LogicalPlan};
@@ -127,6 +128,15 @@ impl Analyzer<'_> {
         let values = left.untyped.iter_mut().chain(&mut right.untyped);
         values.filter(|(at, _)| untyped.iter().any(|it| it.0 == *at)).for_each(|(_, value)| *value = null());
         let (types, names) = (common_types(op, &left, &right)?, left.names.clone());
+        let is_compared = op != SetOperator::Union || !keeps_duplicates(quantifier)?;
+        let collation = |at: usize| -> Result<Derivation> {
+            let both = left.collation_at(at).clone().merge(right.collation_at(at).clone(), self.is_stored)?;
+            if is_compared {
+                both.check_conflict()?;
+            }
+            Ok(both.seen_from_outside())
+        };
+        let collations = (0..names.len()).map(collation).collect::<Result<_>>()?;
         let (left, right) = (left.typed_as(&types, self.binder)?, right.typed_as(&types, self.binder)?);
         let plan = match (op, keeps_duplicates(quantifier)?) {
             (SetOperator::Union, true) => union(vec![left, right])?,
@@ -142,7 +152,7 @@ impl Analyzer<'_> {
                 LogicalPlan::Join(join.map_err(from_datafusion)?)
             }
         };
-        Ok(AnalyzedQuery { plan, names, untyped })
+        Ok(AnalyzedQuery { plan, names, untyped, collations })
     }
 }
 

@@ -9,6 +9,7 @@ use crate::bind::expressions::aggregates::sort;
 use crate::bind::expressions::bare;
 use crate::bind::functions::vectors;
 use crate::bind::names::errors;
+use crate::bind::types::collations::Derivation;
 use crate::bind::types::keys;
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{Distinct, DistinctOn, Expr, LogicalPlan};
@@ -19,21 +20,23 @@ use quiver_parser::folded;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
-/// A target and the direction in which it is sorted.
-#[derive(Clone, Copy)]
+/// A target, and the direction and the collation in which it is sorted.
+#[derive(Clone)]
 pub(super) struct SortKey {
     pub target: usize,
     asc: bool,
     nulls_first: bool,
+    collation: Derivation,
 }
 
 impl SortKey {
     pub(super) fn ascending(target: usize) -> SortKey {
-        SortKey { target, asc: true, nulls_first: false }
+        SortKey { target, asc: true, nulls_first: false, collation: Derivation::Default }
     }
 
-    pub(super) fn sort(self, expr: Expr) -> Sort {
-        expr.sort(self.asc, self.nulls_first)
+    pub(super) fn sort(&self, expr: Expr) -> Result<Sort> {
+        self.collation.check_conflict()?;
+        Ok(self.collation.key(expr)?.sort(self.asc, self.nulls_first))
     }
 }
 
@@ -46,11 +49,11 @@ impl Analyzer<'_> {
     ) -> Result<Vec<SortKey>> {
         let mut order: Vec<SortKey> = Vec::with_capacity(written.len());
         for key in written {
-            let target = self.target_of(&key.expr, targets, Clause::OrderBy)?;
+            let (target, collation) = self.target_of(&key.expr, targets, Clause::OrderBy)?;
             keys::check_order(&self.typing().of(&targets.exprs[target])?)?;
             if order.iter().all(|known| known.target != target) {
                 let Sort { asc, nulls_first, .. } = sort(null(), &key.options);
-                order.push(SortKey { target, asc, nulls_first });
+                order.push(SortKey { target, asc, nulls_first, collation });
             }
         }
         Ok(order)
@@ -63,21 +66,22 @@ impl Analyzer<'_> {
         order: &mut Vec<SortKey>,
         targets: &mut Targets,
     ) -> Result<usize> {
-        let mut on = Vec::with_capacity(written.len());
+        let (mut on, mut collations) = (Vec::with_capacity(written.len()), Vec::new());
         for key in written {
-            let target = self.target_of(key, targets, Clause::DistinctOn)?;
+            let (target, collation) = self.target_of(key, targets, Clause::DistinctOn)?;
             keys::check_equality(&self.typing().of(&targets.exprs[target])?)?;
             if !on.contains(&target) {
                 on.push(target);
+                collations.push(collation);
             }
         }
         if !order.iter().take(on.len()).all(|key| on.contains(&key.target)) {
             let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
             return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }
-        for target in &on {
+        for (target, collation) in on.iter().zip(collations) {
             if order.iter().all(|key| key.target != *target) {
-                order.push(SortKey::ascending(*target));
+                order.push(SortKey { collation, ..SortKey::ascending(*target) });
             }
         }
         Ok(on.len())
@@ -92,7 +96,7 @@ impl Analyzer<'_> {
         if order.is_empty() {
             return Ok(rows);
         }
-        let targets = Targets { exprs: columns(&rows.plan), names: rows.names };
+        let targets = Targets { exprs: columns(&rows.plan), names: rows.names, collations: rows.collations };
         let mut keys = Vec::with_capacity(order.len());
         for key in order {
             let Some(at) = output_named(&key.expr, &targets, Clause::OrderBy)? else {
@@ -109,12 +113,14 @@ impl Analyzer<'_> {
                 ));
             };
             keys::check_order(&self.binder.typing(rows.plan.schema().as_ref()).of(&targets.exprs[at])?)?;
-            keys.push(sort(column(&rows.plan, at), &key.options));
+            let collation = targets.collations.get(at).unwrap_or(&Derivation::Default);
+            keys.push(sort(collation.key(column(&rows.plan, at))?, &key.options));
         }
         Ok(AnalyzedQuery {
             plan: sorted(rows.plan, keys, self.binder)?,
             names: targets.names,
             untyped: rows.untyped,
+            collations: targets.collations,
         })
     }
 }

@@ -7,6 +7,8 @@ use crate::bind::expressions::bare;
 use crate::bind::expressions::literals::number_text;
 use crate::bind::names::scope::Match;
 use crate::bind::operators::records;
+use crate::bind::types::collations::Derivation;
+use arrow::datatypes::Field;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind, Value};
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -19,11 +21,38 @@ pub(super) struct Targets {
     pub exprs: Vec<Expr>,
     /// The names of the first of them, which are the output columns.
     pub names: Vec<String>,
+    /// The collations of the output columns.
+    pub collations: Vec<Derivation>,
+}
+
+/// A column of a select list or a RETURNING list.
+#[derive(Debug)]
+pub struct Output {
+    /// The column's name.
+    pub name: String,
+    /// The column's value.
+    pub value: Expr,
+    collation: Derivation,
+}
+
+impl Output {
+    /// The field of a result column for this output.
+    pub fn field(&self, ty: &SqlType) -> Field {
+        self.collation.mark(ty.field(&self.name, true))
+    }
+}
+
+impl Targets {
+    pub(super) fn of(outputs: Vec<Output>) -> Targets {
+        let parts = outputs.into_iter().map(|output| (output.value, output.name, output.collation));
+        let (exprs, names, collations) = parts.collect();
+        Targets { exprs, names, collations }
+    }
 }
 
 impl Analyzer<'_> {
     /// The names and values of a select list or a RETURNING list, with `*` spelled out.
-    pub fn select_list(&mut self, items: &[SelectItem], clause: Clause) -> Result<Vec<(String, Expr)>> {
+    pub fn select_list(&mut self, items: &[SelectItem], clause: Clause) -> Result<Vec<Output>> {
         let mut outputs = Vec::with_capacity(items.len());
         for item in items {
             match item {
@@ -35,10 +64,12 @@ impl Analyzer<'_> {
                         .with_hint("Explicitly cast to the desired type, for example ARRAY[]::integer[]."));
                 }
                 SelectItem::UnnamedExpr(expr) => {
-                    outputs.push((column_name(expr), self.expression(expr, clause)?))
+                    let (value, collation) = self.collated_expression(expr, clause)?;
+                    outputs.push(Output { name: column_name(expr), value, collation });
                 }
                 SelectItem::ExprWithAlias { expr, alias } => {
-                    outputs.push((folded(alias), self.expression(expr, clause)?))
+                    let (value, collation) = self.collated_expression(expr, clause)?;
+                    outputs.push(Output { name: folded(alias), value, collation });
                 }
                 SelectItem::Wildcard(_) if self.scope.relations.is_empty() => {
                     return Err(Error::new(
@@ -46,14 +77,21 @@ impl Analyzer<'_> {
                         "SELECT * with no tables specified is not valid",
                     ));
                 }
-                SelectItem::Wildcard(_) => outputs.extend(self.named_values(0, &self.scope.visible.columns)?),
+                SelectItem::Wildcard(_) => {
+                    outputs.extend(self.as_outputs(self.named_values(0, &self.scope.visible.columns)?))
+                }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
                     let (distance, relation) = self.relation(&idents(name))?;
-                    outputs.extend(self.columns_of(distance, relation)?);
+                    outputs.extend(self.as_outputs(self.columns_of(distance, relation)?));
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(row), _) => {
-                    let row = self.expression(row, clause)?;
-                    outputs.extend(records::fields(row, &self.typing())?);
+                    let (row, of_row) = self.collated_expression(row, clause)?;
+                    let fields = records::fields(row, &self.typing())?.into_iter().enumerate();
+                    outputs.extend(fields.map(|(at, (name, value))| Output {
+                        name,
+                        value,
+                        collation: of_row.field(at).clone(),
+                    }));
                 }
                 other => return Err(Error::unsupported(format!("{other} in a select list"))),
             }
@@ -65,14 +103,19 @@ impl Analyzer<'_> {
         Ok(outputs)
     }
 
+    fn as_outputs(&self, columns: Vec<(String, Expr)>) -> impl Iterator<Item = Output> {
+        columns.into_iter().map(|(name, value)| Output { name, collation: self.collation_of(&value), value })
+    }
+
     /// The target that a key of ORDER BY, GROUP BY or DISTINCT ON means; it is added if there is none. By itself a name may be an output
     /// column, and a number is a position. Within an expression, names are those of FROM.
+    /// The collation is that of the key, since keys that differ only in their collations share a target.
     pub(super) fn target_of(
         &mut self,
         key: &ast::Expr,
         targets: &mut Targets,
         clause: Clause,
-    ) -> Result<usize> {
+    ) -> Result<(usize, Derivation)> {
         // In GROUP BY a column of FROM goes before an output column.
         let is_column =
             |name| clause == Clause::GroupBy && !matches!(self.scope.column(&folded(name)), Match::None);
@@ -80,18 +123,19 @@ impl Analyzer<'_> {
             ast::Expr::Identifier(name) if is_column(name) => None,
             key => output_named(key, targets, clause)?,
         };
-        let at = match named {
-            Some(at) => at,
+        let (at, collation) = match named {
+            Some(at) => (at, targets.collations.get(at).cloned().unwrap_or_default()),
             None => {
-                let expr = self.expression(key, clause)?;
-                targets.exprs.iter().position(|target| *target == expr).unwrap_or_else(|| {
+                let (expr, collation) = self.collated_expression(key, clause)?;
+                let at = targets.exprs.iter().position(|target| *target == expr).unwrap_or_else(|| {
                     targets.exprs.push(expr);
                     targets.exprs.len() - 1
-                })
+                });
+                (at, collation)
             }
         };
         targets.exprs[at] = self.typing().adapt(std::mem::take(&mut targets.exprs[at]), &SqlType::Text)?;
-        Ok(at)
+        Ok((at, collation))
     }
 }
 

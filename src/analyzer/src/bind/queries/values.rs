@@ -4,6 +4,7 @@ use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{has_subquery, null, one_row, project, union};
 use crate::bind::clause::Clause;
 use crate::bind::types::casts::{is_untold, labelled};
+use crate::bind::types::collations::Derivation;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Values};
 use datafusion::sql::sqlparser::ast;
@@ -15,12 +16,15 @@ impl Analyzer<'_> {
     pub(super) fn values(&mut self, values: &ast::Values, wanted: Untyped) -> Result<AnalyzedQuery> {
         let width = values.rows.first().map_or(0, |row| row.content.len());
         let mut columns = vec![Vec::with_capacity(values.rows.len()); width];
+        let mut collations = vec![Derivation::Default; width];
         for row in &values.rows {
             if row.content.len() != width {
                 return Err(Error::new(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length"));
             }
-            for (column, value) in columns.iter_mut().zip(&row.content) {
-                column.push(self.expression(value, Clause::Values)?);
+            for ((column, all), value) in columns.iter_mut().zip(&mut collations).zip(&row.content) {
+                let (value, collation) = self.collated_expression(value, Clause::Values)?;
+                column.push(value);
+                *all = std::mem::take(all).merge(collation, self.is_stored)?;
             }
         }
         // DataFusion evaluates its own node while it plans, before a subquery has run or an outer row is there.
@@ -61,6 +65,7 @@ impl Analyzer<'_> {
                 rows.into_iter().map(|row: Vec<Expr>| project(one_row(), row)).collect::<Result<Vec<_>>>()?;
             if arms.len() == 1 { arms.swap_remove(0) } else { union(arms)? }
         };
-        Ok(AnalyzedQuery { plan, names, untyped })
+        let collations = collations.iter().map(Derivation::seen_from_outside).collect();
+        Ok(AnalyzedQuery { plan, names, untyped, collations })
     }
 }

@@ -1,5 +1,6 @@
 //! Domains: what a value has to fulfil to be of one. It is asked of the rows that are written, and of casts.
 
+use crate::bind::analyzer::Analyzer;
 use crate::bind::clause::Clause;
 use crate::bind::context::Binder;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
@@ -26,17 +27,17 @@ pub struct DomainChecks {
 impl DomainChecks {
     /// Compiles the conditions.
     pub fn new(binder: &Binder, domain: &Arc<Domain>) -> Result<DomainChecks> {
-        let schema: SchemaRef = Arc::new(Schema::new(vec![domain.base.field("value", true)]));
-        let named = DFSchema::try_from(schema.as_ref().clone()).map_err(from_datafusion)?;
-        let compiled = |sql: &str| {
-            let expr = binder.expression(&parse_expression(sql)?, &named, Clause::Check)?;
-            binder.engine.bind_expr(&binder.state, binder.boolean(expr, &named, "CHECK")?, &named)
-        };
-        let checks = domain.checks.iter().map(|it| Ok((it.name.clone(), compiled(&it.sql)?)));
+        let checks =
+            domain.checks.iter().map(|it| Ok((it.name.clone(), compiled(binder, domain, &it.sql, true)?)));
         let mut checks = checks.collect::<Result<Vec<_>>>()?;
         // PostgreSQL checks them in the order of their names.
         checks.sort_by(|a, b| a.0.cmp(&b.0));
-        Ok(DomainChecks { domain: domain.clone(), schema, checks })
+        Ok(DomainChecks { domain: domain.clone(), schema: Arc::new(value_schema(domain)), checks })
+    }
+
+    /// Fails unless a new condition for a domain can be evaluated.
+    pub fn validate(binder: &Binder, domain: &Domain, sql: &str) -> Result<()> {
+        compiled(binder, domain, sql, false).map(drop)
     }
 
     /// 23502 and 23514 for values that are not of the domain.
@@ -59,6 +60,18 @@ impl DomainChecks {
         }
         Ok(())
     }
+}
+
+fn value_schema(domain: &Domain) -> Schema {
+    Schema::new(vec![domain.base.field("value", true)])
+}
+
+fn compiled(binder: &Binder, domain: &Domain, sql: &str, is_stored: bool) -> Result<Arc<dyn PhysicalExpr>> {
+    let schema = DFSchema::try_from(value_schema(domain)).map_err(from_datafusion)?;
+    // As in PostgreSQL, VALUE has the collation of the base type, not that of the domain.
+    let mut analyzer = Analyzer { is_stored, ..Analyzer::over(binder, &schema) };
+    let expr = analyzer.expression(&parse_expression(sql)?, Clause::Check)?;
+    binder.engine.bind_expr(&binder.state, binder.boolean(expr, &schema, "CHECK")?, &schema)
 }
 
 /// The function that checks the values of a cast to a domain, and passes them on.

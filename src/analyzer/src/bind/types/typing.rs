@@ -1,6 +1,7 @@
 //! What an expression's SQL type is, and how untyped literals and parameters get one.
 
 use super::casts::{cast_expr, literal};
+use super::collations::Derivation;
 use super::params::Params;
 use crate::bind::context::Binder;
 use datafusion::common::{ExprSchema, ScalarValue};
@@ -36,12 +37,17 @@ pub(crate) struct Typing<'a> {
     pub style: &'a Arc<CastStyle>,
     /// Finds functions.
     pub binder: &'a Binder,
+    /// The collation under which the operands meet.
+    pub collation: &'a Derivation,
+    /// Whether the expression is part of a definition that the catalog stores already.
+    pub is_stored: bool,
 }
 
 impl Binder {
     /// The rules of types over some columns.
     pub(in crate::bind) fn typing<'a>(&'a self, schema: &'a dyn ExprSchema) -> Typing<'a> {
-        Typing { schema, params: &self.params, style: &self.style, binder: self }
+        let collation = &Derivation::Default;
+        Typing { schema, params: &self.params, style: &self.style, binder: self, collation, is_stored: false }
     }
 }
 

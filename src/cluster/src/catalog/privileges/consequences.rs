@@ -15,7 +15,10 @@ impl CatalogObject {
             CatalogObject::Schema(database, id) => Some((database, Securable::Schema(id))),
             CatalogObject::Relation(database, id) => Some((database, Securable::Relation(id))),
             CatalogObject::Type(database, id) => Some((database, Securable::Type(id))),
-            CatalogObject::Role(_) | CatalogObject::Extensions(_) | CatalogObject::Acl(..) => None,
+            CatalogObject::Role(_)
+            | CatalogObject::Extensions(_)
+            | CatalogObject::TextSearch(_)
+            | CatalogObject::Acl(..) => None,
         }
     }
 }

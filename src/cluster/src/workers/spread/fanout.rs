@@ -9,7 +9,8 @@ use crate::workers::placement::owners;
 use crate::workers::protocol::{SearchReply, SearchRequest};
 use quiver_base::{ColumnId, Error, Result, RowId, check_interrupts};
 use quiver_storage::{
-    Hit, RemoteAnswer, RemoteQuery, RemoteSegment, SegmentSize, Snapshot, search_each, search_partitions,
+    Hit, RemoteAnswer, RemoteQuery, RemoteSegment, RemoteTextQuery, SegmentSize, Snapshot, TextQuery,
+    VectorQuery, search_each, search_partitions, search_text_each, search_text_partitions,
 };
 use std::collections::HashSet;
 use std::sync::{Arc, mpsc};
@@ -27,6 +28,13 @@ const PATIENCE_MAX: Duration = Duration::from_secs(4);
 const FETCH_BYTES_PER_SECOND: f64 = 20e6;
 /// Between looks for late nodes and for a cancellation.
 const POLL: Duration = Duration::from_millis(5);
+
+/// What is searched for, as the gateway runs it and as query nodes do.
+#[derive(Debug)]
+pub(super) enum Query<'a> {
+    Vector(&'a VectorQuery, RemoteQuery),
+    Text(&'a TextQuery, RemoteTextQuery),
+}
 
 /// A segment that query nodes can search.
 struct Wanted {
@@ -73,8 +81,7 @@ type Answered = (usize, Result<SearchReply>, Instant);
 /// A spread search under way.
 pub(super) struct Fanout<'a> {
     nodes: &'a QueryNodes,
-    search: SpreadSearch<'a>,
-    remote: RemoteQuery,
+    search: SpreadSearch<'a, Query<'a>>,
     segments: Vec<Wanted>,
     calls: Vec<Call>,
     /// By node: it has failed or been late in this search.
@@ -90,8 +97,7 @@ impl<'a> Fanout<'a> {
     /// Searches `segments` on query nodes, and all other rows here. Blocks.
     pub(super) fn search(
         nodes: &'a QueryNodes,
-        search: SpreadSearch<'a>,
-        remote: RemoteQuery,
+        search: SpreadSearch<'a, Query<'a>>,
         segments: Vec<RemoteSegment>,
     ) -> Result<(Vec<SpreadHits>, SpreadStats)> {
         let (answers, answered) = mpsc::channel();
@@ -99,7 +105,6 @@ impl<'a> Fanout<'a> {
         let mut fanout = Fanout {
             nodes,
             search,
-            remote,
             segments: segments.into_iter().map(wanted).collect(),
             calls: Vec::new(),
             avoided: vec![false; nodes.links.len()],
@@ -175,11 +180,20 @@ impl<'a> Fanout<'a> {
         let described = || segments.iter().map(|at| &self.segments[*at].segment);
         let cold_bytes =
             described().filter(|it| !is_known(it.digest())).map(|it| it.size().vector_bytes).sum();
-        let is_read = |id: ColumnId| id == self.remote.column || self.search.fetched.contains(&id);
-        let request = SearchRequest::Search {
-            columns: self.search.table.columns.iter().filter(|column| is_read(column.id)).cloned().collect(),
-            query: self.remote.clone(),
-            segments: described().map(|segment| segment.request(is_known)).collect::<Result<_>>()?,
+        let requests = described().map(|segment| segment.request(is_known)).collect::<Result<_>>()?;
+        let columns = |searched: Option<ColumnId>| {
+            let is_read = |id: ColumnId| Some(id) == searched || self.search.fetched.contains(&id);
+            self.search.table.columns.iter().filter(|column| is_read(column.id)).cloned().collect()
+        };
+        let request = match self.search.query {
+            Query::Vector(_, query) => SearchRequest::Search {
+                columns: columns(Some(query.column)),
+                query: query.clone(),
+                segments: requests,
+            },
+            Query::Text(_, query) => {
+                SearchRequest::SearchText { columns: columns(None), query: query.clone(), segments: requests }
+            }
         };
         let (endpoint, answers, call) = (self.nodes.endpoint.clone(), self.answers.clone(), self.calls.len());
         let sent = Instant::now();
@@ -291,18 +305,20 @@ impl<'a> Fanout<'a> {
 
     /// Searches the segments that `has_segment` names by shard and part on this node, and the rows in memory if `with_memory` is set.
     fn search_here(&mut self, with_memory: bool, has_segment: impl Fn((usize, u32)) -> bool) -> Result<()> {
-        let SpreadSearch { snapshots, layout, query, .. } = self.search;
+        let SpreadSearch { snapshots, layout, partitions, query, .. } = self.search;
         let narrowed = |(shard, snapshot): (usize, &&Arc<Snapshot>)| {
             Some((shard, snapshot.narrowed(with_memory, |part| has_segment((shard, part)))?))
         };
         let (shards, narrowed): (Vec<usize>, Vec<Snapshot>) =
             snapshots.iter().enumerate().filter_map(narrowed).unzip();
-        let found = match self.search.partitions {
-            [] => search_each(&narrowed.iter().collect::<Vec<_>>(), layout, query)?,
-            partitions => {
-                let layouts = shards.iter().map(|shard| &partitions[*shard]);
-                search_partitions(&narrowed.iter().zip(layouts).collect::<Vec<_>>(), query)?
-            }
+        let of_table = || narrowed.iter().collect::<Vec<_>>();
+        let of_partitions =
+            || narrowed.iter().zip(shards.iter().map(|shard| &partitions[*shard])).collect::<Vec<_>>();
+        let found = match (query, partitions) {
+            (Query::Vector(query, _), []) => search_each(&of_table(), layout, query)?,
+            (Query::Vector(query, _), _) => search_partitions(&of_partitions(), query)?,
+            (Query::Text(query, _), []) => search_text_each(&of_table(), layout, query)?,
+            (Query::Text(query, _), _) => search_text_partitions(&of_partitions(), query)?,
         };
         for (shard, result) in shards.into_iter().zip(found) {
             self.stats.search.add(&result.stats);

@@ -1,6 +1,7 @@
 //! How long query nodes usually take, from which a gateway tells that one is late.
 
 use super::SpreadSearch;
+use super::fanout::Query;
 use parking_lot::Mutex;
 use quiver_base::TableId;
 use std::collections::HashMap;
@@ -18,6 +19,7 @@ const KINDS_MAX: usize = 16_384;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct SearchKind {
     table: TableId,
+    is_text: bool,
     is_exact: bool,
     is_filtered: bool,
     /// Binary logarithms of the candidates, which are at least k, and of the probes.
@@ -25,13 +27,19 @@ pub(super) struct SearchKind {
 }
 
 impl SearchKind {
-    pub(super) fn of(search: &SpreadSearch<'_>) -> SearchKind {
-        let query = search.query;
+    pub(super) fn of(search: &SpreadSearch<'_, Query<'_>>) -> SearchKind {
+        let (is_exact, filter, effort) = match search.query {
+            Query::Vector(query, _) => {
+                (query.exact || query.index.is_none(), &query.filter, [query.effort.ef, query.effort.probes])
+            }
+            Query::Text(query, _) => (true, &query.filter, [query.k, 1]),
+        };
         SearchKind {
             table: search.table.id,
-            is_exact: query.exact || query.index.is_none(),
-            is_filtered: query.filter.is_some(),
-            effort: [query.effort.ef, query.effort.probes].map(|count| count.max(1).ilog2()),
+            is_text: matches!(search.query, Query::Text(..)),
+            is_exact,
+            is_filtered: filter.is_some(),
+            effort: effort.map(|count| count.max(1).ilog2()),
         }
     }
 }

@@ -12,7 +12,7 @@
 
 mod windows;
 
-pub(crate) use self::windows::{last_number, windows_of};
+pub(crate) use self::windows::{last_number, looks_back, windows_of};
 use self::windows::{of_ranked, of_windowed};
 use crate::expressions::columns::{outputs_of, substitute};
 use crate::index_plans::sort_bounds::with_sort_bounds;
@@ -205,7 +205,7 @@ fn is_group_value(call: &AggregateFunctionExpr) -> bool {
 }
 
 /// The order whose first row of a group says all that an aggregate gives for it; `None` if it needs more rows.
-fn deciding_order(aggregate: &AggregateExec) -> Option<Vec<PhysicalSortExpr>> {
+pub(crate) fn deciding_order(aggregate: &AggregateExec) -> Option<Vec<PhysicalSortExpr>> {
     let order = |call: &Arc<AggregateFunctionExpr>| match (call.fun().name(), call.expressions().as_slice()) {
         (name @ ("min" | "max"), [value]) => {
             let options = SortOptions { descending: name == "max", nulls_first: false };

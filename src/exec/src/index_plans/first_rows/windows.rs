@@ -74,7 +74,7 @@ pub(super) fn of_windowed(windows: &[Arc<dyn WindowExpr>], mut needed: Needed) -
 }
 
 /// Whether a row's value depends on no row behind its peers.
-fn looks_back(window: &Arc<dyn WindowExpr>) -> bool {
+pub(crate) fn looks_back(window: &Arc<dyn WindowExpr>) -> bool {
     if !window.as_any().is::<StandardWindowExpr>() {
         // An aggregate.
         return !matches!(window.get_window_frame().end_bound, WindowFrameBound::Following(_));

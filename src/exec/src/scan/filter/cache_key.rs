@@ -3,12 +3,14 @@
 use crate::context::Statement;
 use crate::expressions::lists::Listed;
 use crate::expressions::params::Param;
+use crate::short_circuit::inlined;
 use arrow::datatypes::Schema;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::Volatility;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quiver_base::ColumnId;
+use quiver_functions::{Properties, Reads, text_search};
 use std::fmt::{self, Write};
 use std::sync::Arc;
 
@@ -74,6 +76,16 @@ impl Write for Capped<'_> {
     }
 }
 
+/// Whether an expression depends on other rows than the one that it is evaluated for, as a BM25 score does.
+fn reads_snapshot(expr: &Arc<dyn PhysicalExpr>) -> bool {
+    let reads = |part: &Arc<dyn PhysicalExpr>| {
+        let call = part.downcast_ref::<ScalarFunctionExpr>();
+        Ok(call.is_some_and(|call| Properties::of(call.fun()).reads == Reads::Snapshot)
+            || inlined(part)?.is_some_and(|inner| reads_snapshot(&inner)))
+    };
+    expr.exists(reads).unwrap_or(true)
+}
+
 /// The predicate's text after the ids of its columns: a renamed column must not share a name with its old name's successor.
 /// Literals are printed with their types by `Debug`, long lists by a digest. `seen`: see [`Dependence::text`].
 pub(super) fn name(
@@ -81,6 +93,9 @@ pub(super) fn name(
     columns: &[ColumnId],
     seen: Option<&str>,
 ) -> Option<String> {
+    if reads_snapshot(predicate) {
+        return None;
+    }
     let mut name = String::new();
     for column in columns {
         write!(name, "{column} ").ok()?;
@@ -90,6 +105,11 @@ pub(super) fn name(
         if let Some(list) = Listed::list_of(expr) {
             name.push(' ');
             name.push_str(list.digest()?);
+        }
+        // A text search configuration can be altered, though the functions that read it count as immutable.
+        let call = expr.downcast_ref::<ScalarFunctionExpr>();
+        if let Some(fingerprint) = call.and_then(|call| text_search::fingerprint(call.fun())) {
+            name.push_str(&format!(" {fingerprint}"));
         }
         Ok(TreeNodeRecursion::Continue)
     });

@@ -1,6 +1,7 @@
 //! Adapts a predicate to storage's `RowFilter`. DataFusion evaluates it, and prunes row groups by their statistics.
 
 mod cache_key;
+mod gin;
 pub(crate) mod indexed_values;
 mod partitions;
 
@@ -26,13 +27,14 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{Column, Literal, lit};
 use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
 use datafusion::physical_optimizer::pruning::{PruningPredicate, PruningPredicateBuilder};
+pub(crate) use gin::gin_index;
 use indexed_values::IndexedValues;
 use quiver_base::{ColumnId, Result};
 use quiver_cluster::{Index, IndexMethod, Table};
 use quiver_index::VectorIndexKind;
 use quiver_storage::{
-    Allowed, ColumnStats, ComputedColumn, ComputedValues, Constraint, LookupKind, RowFilter, TableLayout,
-    batch_of,
+    Allowed, ColumnStats, ComputedColumn, ComputedValues, Constraint, LexemeFilter, LookupKind, RowFilter,
+    TableLayout, batch_of,
 };
 use std::any::Any;
 use std::collections::HashSet;
@@ -87,13 +89,16 @@ impl Predicate {
         let Some(prepared) = &self.prepared else { return Vec::new() };
         let on_value = |it: &ComputedColumn| prepared.constraints_on(it.of.as_ref(), it.def.id);
         let on_values: Vec<Constraint> = layout.computed.iter().flat_map(on_value).collect();
+        let computed_alternatives = prepared.computed_alternatives(layout);
         let serves = |index: &&Index| {
-            let lookup = layout.lookups.iter().find(|def| def.id == index.id);
+            let lookups = || layout.lookups.iter().filter(|def| def.id == index.id);
             let order = layout.orders.iter().find(|order| order.id == index.id);
-            let alternatives = prepared.alternatives().iter().flatten();
+            let alternatives = prepared.alternatives().iter().chain(&computed_alternatives).flatten();
             prepared.constraints().iter().chain(&on_values).chain(alternatives).any(|it| {
-                match (lookup, &index.method, &it.allowed) {
-                    (Some(def), ..) => def.column == it.column && def.kind.serves(&it.allowed),
+                match (lookups().next(), &index.method, &it.allowed) {
+                    (Some(_), ..) => {
+                        lookups().any(|def| def.column == it.column && def.kind.serves(&it.allowed))
+                    }
                     (
                         None,
                         IndexMethod::Vector { metric, kind: VectorIndexKind::Hnsw(_) },
@@ -321,6 +326,14 @@ impl RowFilter for ExprFilter {
 
     fn alternatives(&self) -> &[Vec<Constraint>] {
         &self.understood().alternatives
+    }
+
+    fn computed_alternatives(&self, layout: &TableLayout) -> Vec<Vec<Constraint>> {
+        self.alternatives_over_keys(layout).unwrap_or_default()
+    }
+
+    fn lexemes(&self, layout: &TableLayout) -> Option<LexemeFilter> {
+        self.split_at_lexemes(layout)
     }
 
     fn implies(&self, condition: &dyn ComputedValues) -> bool {

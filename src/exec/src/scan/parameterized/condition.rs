@@ -4,8 +4,9 @@ use crate::expressions::columns::shifted;
 use crate::expressions::lists::{OneOf, leaves, widens, widens_exactly};
 use crate::plan_nodes::Expression;
 use crate::scan::CollectionScanExec;
-use crate::scan::filter::{Predicate, indexed_column};
+use crate::scan::filter::{Predicate, gin_index, indexed_column};
 use crate::scan::index_conditions::{self, bounds, indexed_arguments};
+use crate::scan::term_conditions::TermCondition;
 use crate::short_circuit::{InOrder, inlined};
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::compute::cast;
@@ -52,6 +53,8 @@ enum Test {
     OneOf,
     /// A call that a gin index answers, with the position of the column among its two arguments.
     Items(Expression, usize),
+    /// A condition on a tsvector, a text or a JSON path that a gin index answers.
+    Terms(TermCondition),
 }
 
 /// The values of a comparison for some outer rows.
@@ -156,6 +159,10 @@ fn has_index(comparisons: &[Comparison], scan: &CollectionScanExec) -> bool {
 impl Comparison {
     /// Recognises a condition over the columns of the scan's table followed by those of the outer row.
     pub(crate) fn of(condition: &Expression, scan: &CollectionScanExec) -> Option<Comparison> {
+        let of_terms = |it: &TermCondition| Self::new(&it.indexed, Test::Terms(it.clone()), &it.value, scan);
+        if let found @ Some(_) = TermCondition::of(condition).iter().find_map(of_terms) {
+            return found;
+        }
         if let Some(binary) = condition.downcast_ref::<BinaryExpr>() {
             return Self::between(binary.left(), *binary.op(), binary.right(), scan);
         }
@@ -202,10 +209,9 @@ impl Comparison {
         if is_volatile(value) || collect_columns(value).iter().any(|column| column.index() < ids.len()) {
             return None;
         }
-        let column = match test {
-            Test::Items(..) => (*ids.get(indexed.downcast_ref::<Column>()?.index())?).filter(|id| {
-                layout.lookups.iter().any(|def| def.column == *id && def.kind == LookupKind::Items)
-            })?,
+        let column = match &test {
+            Test::Items(..) => gin_index(indexed, LookupKind::Items, layout, &ids)?.column,
+            Test::Terms(condition) => gin_index(indexed, condition.kind(), layout, &ids)?.column,
             _ => indexed_column(indexed, layout, &ids)?,
         };
         let (field, value) =
@@ -249,6 +255,9 @@ impl Comparison {
                 .and_then(|list| self.fitted(&leaves(list.value(0), self.field.data_type())))
                 .map(Allowed::Values),
             Test::Items(call, at) => self.items(call, *at, &value).ok().flatten(),
+            Test::Terms(condition) => {
+                ScalarValue::try_from_array(&value, 0).ok().and_then(|value| condition.allowed(&value))
+            }
         };
         constraints.extend(allowed.map(|allowed| Constraint { column: self.column, allowed }));
         true

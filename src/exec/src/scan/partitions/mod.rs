@@ -95,8 +95,9 @@ pub(crate) fn indexed_column_in(
     let (theirs, ours) = (statement.layout(root), statement.layout(partition));
     let own_index = |index| index_in(statement, partition, root, index).ok();
     if let Some(lookup) = theirs.lookups.iter().find(|lookup| lookup.column == column) {
+        let at = theirs.lookups.iter().filter(|it| it.id == lookup.id).position(|it| it.column == column)?;
         let index = own_index(lookup.id)?;
-        return Some(ours.lookups.iter().find(|own| own.id == index)?.column);
+        return Some(ours.lookups.iter().filter(|own| own.id == index).nth(at)?.column);
     }
     theirs.orders.iter().find_map(|order| {
         let (at, index) = (order.keys.iter().position(|key| key.column == column)?, own_index(order.id)?);

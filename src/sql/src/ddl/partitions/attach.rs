@@ -142,6 +142,13 @@ fn check_columns(parent: &Table, partition: &Table) -> Result<()> {
             Some(own) if (&own.ty, own.domain) != (&column.ty, column.domain) => {
                 format!("child table \"{}\" has different type for column \"{name}\"", partition.name)
             }
+            Some(own) if own.collation != column.collation => {
+                let message = format!(
+                    "child table \"{}\" has different collation for column \"{name}\"",
+                    partition.name
+                );
+                return Err(Error::new(SqlState::COLLATION_MISMATCH, message));
+            }
             Some(own) if column.not_null && !own.not_null => {
                 format!("column \"{name}\" in child table must be marked NOT NULL")
             }

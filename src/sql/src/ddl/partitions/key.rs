@@ -3,14 +3,12 @@
 use crate::ddl::column_checks::is_system_column;
 use crate::ddl::constraint::TableMaker;
 use crate::ddl::index_key;
-use crate::ddl::names::own_text;
 use datafusion::sql::sqlparser::ast::Expr;
 use quiver_analyzer::bind::{Binder, Clause};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_cluster::{
-    Column, ConstraintKind, IndexText, KeyColumn, PartitionStrategy, Partitioning, Table,
-    is_partition_key_type,
+    Column, ConstraintKind, KeyColumn, PartitionStrategy, Partitioning, Table, is_partition_key_type,
 };
 use quiver_parser::ddl::{self, CreateTable, PartitionKey};
 use quiver_parser::{folded, idents};
@@ -47,7 +45,9 @@ pub(in crate::ddl) fn partition_by(
     let keys = by.keys.iter().map(|key| bind_key(ctx, maker, key)).collect::<Result<_>>()?;
     maker.table.partitioning = Some(Box::new(Partitioning { strategy, keys, invalid_indexes: Vec::new() }));
     maker.table.shards.clear();
-    maker.table.partition_key_types().iter().try_for_each(|ty| check_type(ty, strategy))
+    maker.table.partition_key_types().iter().try_for_each(|ty| check_type(ty, strategy))?;
+    let check_collation = |key| crate::ddl::collations::check_partition_key(ctx, &maker.table, key, strategy);
+    by.keys.iter().try_for_each(check_collation)
 }
 
 pub(super) fn no_storage_parameters() -> Error {
@@ -81,7 +81,11 @@ fn bind_key(ctx: &StatementContext<'_>, maker: &TableMaker, key: &PartitionKey) 
     columns.sort_unstable();
     let ty = Binder::new(ctx, &[]).type_of(&bound, &schema)?;
     let ty = if matches!(expr, Expr::Cast { .. }) { ty } else { without_modifier(&ty) };
-    let text = IndexText { sql: own_text(ctx, expr, &maker.table.name), ty, columns };
+    let text = index_key::stored(ctx, &maker.table, expr, ty, columns)?;
+    // Rows would be in the wrong partitions after the object has been altered.
+    if text.text_search.is_some() {
+        return Err(Error::unsupported("a partition key with a text search object that is not built in"));
+    }
     Ok(KeyColumn { expression: Some(text), ..KeyColumn::ascending(ColumnId(0)) })
 }
 

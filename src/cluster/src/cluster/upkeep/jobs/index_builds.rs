@@ -64,12 +64,13 @@ impl Cluster {
             return Ok(());
         };
         let _awaited = Awaited::new(&self.upkeep, shard);
-        if is_vector {
+        if is_vector || place.layout.text_index(index).is_some() {
             let flush = |running: &[Job]| {
                 if running.iter().any(Job::is_flush) { None } else { place.shard.index_flush_job() }
             };
             self.upkeep.drive(self, &group, &place, flush).await?;
-        } else {
+        }
+        if !is_vector {
             self.upkeep.wait_for_flush(shard).await;
         }
         // The catalog is read again for each job: one that ran with an outdated layout would remove the files of a newer index.

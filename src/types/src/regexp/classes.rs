@@ -64,7 +64,7 @@ pub(super) fn shorthand(letter: char) -> Option<ClassUnicode> {
 }
 
 /// Whether a character is a letter, a digit or an underscore.
-pub(super) fn is_word(c: char) -> bool {
+pub fn is_word(c: char) -> bool {
     if c.is_ascii() {
         return c.is_ascii_alphanumeric() || c == '_';
     }
@@ -72,7 +72,7 @@ pub(super) fn is_word(c: char) -> bool {
 }
 
 /// Whether a class has a character.
-pub(super) fn contains(class: &ClassUnicode, c: char) -> bool {
+pub fn contains(class: &ClassUnicode, c: char) -> bool {
     let ranges = class.ranges();
     let at = ranges.partition_point(|range| range.end() < c);
     ranges.get(at).is_some_and(|range| range.start() <= c)

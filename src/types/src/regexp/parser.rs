@@ -11,7 +11,7 @@ const BOUND_MAX: u32 = 255;
 const DEPTH_MAX: usize = 250;
 
 /// A text as a tree, and how many groups it has.
-pub(super) fn parse(text: &str, options: Options) -> Result<(Node, usize)> {
+pub fn parse(text: &str, options: Options) -> Result<(Node, usize)> {
     let mut parser = Parser {
         text: text.chars().collect(),
         at: 0,

@@ -18,7 +18,7 @@ pub(super) enum Flavor {
 
 /// What flags and the beginning of a text say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Options {
+pub struct Options {
     pub(super) flavor: Flavor,
     pub(super) ignores_case: bool,
     /// White space and comments mean nothing.
@@ -31,7 +31,7 @@ pub(super) struct Options {
 
 impl Options {
     /// By the letters of an argument; 22023 for one that is none.
-    pub(super) fn from_flags(flags: &str) -> Result<Options> {
+    pub fn from_flags(flags: &str) -> Result<Options> {
         let mut options = Options {
             flavor: Flavor::Advanced,
             ignores_case: false,
@@ -70,21 +70,31 @@ impl Options {
 
 /// A condition on a place between characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Anchor {
+pub enum Anchor {
+    /// The start of the text.
     Start,
+    /// The end of the text.
     End,
+    /// The start of a line.
     LineStart,
+    /// The end of a line.
     LineEnd,
+    /// `\m`.
     WordStart,
+    /// `\M`.
     WordEnd,
+    /// `\y`.
     WordEdge,
+    /// `\Y`.
     NoWordEdge,
 }
 
 /// Whether a quantifier takes as much as it can or as little.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Greed {
+pub enum Greed {
+    /// `*`.
     Longest,
+    /// `*?`.
     Shortest,
     /// `{m}`: as what it repeats.
     Own,
@@ -92,35 +102,48 @@ pub(super) enum Greed {
 
 /// A regular expression or a part of one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Node {
+pub enum Node {
     /// One character of these.
     Class(ClassUnicode),
+    /// A condition on the position.
     Anchor(Anchor),
     /// What follows, or what comes before, matches or does not.
     Look {
+        /// Whether it looks at the text that follows.
         ahead: bool,
+        /// Whether that text must not match.
         negated: bool,
+        /// The expression for that text.
         inner: Box<Node>,
     },
     /// Parentheses; the number of the group if they capture.
     Group {
+        /// Groups are numbered from 1.
         number: Option<usize>,
+        /// The expression in the parentheses.
         inner: Box<Node>,
     },
     /// The text that a group has matched.
     Reference(usize),
+    /// An expression with a quantifier.
     Repeat {
+        /// The repeated expression.
         inner: Box<Node>,
+        /// The least number of repetitions.
         min: u32,
+        /// The greatest number, if there is one.
         max: Option<u32>,
+        /// Which number is preferred.
         greed: Greed,
     },
+    /// One expression after the other.
     Sequence(Vec<Node>),
+    /// Alternatives.
     Choice(Vec<Node>),
 }
 
 /// What is wrong with a text, in PostgreSQL's words.
-pub(super) fn invalid(what: &str) -> Error {
+pub fn invalid(what: &str) -> Error {
     Error::new(SqlState::INVALID_REGULAR_EXPRESSION, format!("invalid regular expression: {what}"))
 }
 
@@ -135,4 +158,5 @@ pub(super) const REFERENCE: &str = "invalid backreference number";
 pub(super) const CLASS: &str = "invalid character class";
 pub(super) const COLLATING: &str = "invalid collating element";
 pub(super) const OPTION: &str = "invalid embedded option";
-pub(super) const TOO_BIG: &str = "regular expression is too complex";
+/// The argument of [`invalid`] for an expression that exceeds a limit.
+pub const TOO_BIG: &str = "regular expression is too complex";

@@ -1,0 +1,76 @@
+//! The steps of a SELECT that BM25 scores and `rrf` add to its plan.
+
+use super::set_returning::has_set;
+use crate::bind::build::{UniqueNames, collect, column, columns, contains, has_subquery, project, replace};
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{Expr, Limit, LogicalPlan};
+use quiver_base::Result;
+use quiver_exec::{is_bm25_score, is_rank_fusion, with_fusion_limit};
+use quiver_types::from_datafusion;
+use std::sync::Arc;
+
+/// The plan with a column for each score in `exprs`, which then read these columns. A search supplies such a column, whereas each sort
+/// and window above it would parse the texts again.
+pub(super) fn lift_scores(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<LogicalPlan> {
+    let is_of_row = |part: &Expr| {
+        let has_window = || contains(part, |part| matches!(part, Expr::WindowFunction(_)));
+        is_bm25_score(part) && !has_window() && !has_set(part) && !part.is_volatile()
+    };
+    let mut scores = Vec::new();
+    exprs.iter().for_each(|expr| collect(expr, is_of_row, &mut scores));
+    if scores.is_empty() {
+        return Ok(plan);
+    }
+    let (mut names, width) = (UniqueNames::beside(&plan), plan.schema().fields().len());
+    let named = scores.iter().map(|score| score.clone().alias(names.claim("bm25 score")));
+    let outputs = columns(&plan).into_iter().chain(named).collect();
+    let plan = project(plan, outputs)?;
+    for expr in exprs {
+        replace(expr, |part| scores.iter().position(|it| it == part).map(|at| column(&plan, width + at)))?;
+    }
+    Ok(plan)
+}
+
+/// Tells the calls of `rrf` in a query its LIMIT and OFFSET, so that their default depth covers the rows that it returns.
+pub(super) fn with_limited_fusions(mut limit: Limit) -> Result<Limit> {
+    let (Some(fetch), skip) = (limit.fetch.as_deref(), limit.skip.as_deref()) else { return Ok(limit) };
+    let is_plain = |count: &Expr| !has_subquery(count) && !count.is_volatile();
+    if has_fusion(&limit.input) && is_plain(fetch) && skip.is_none_or(is_plain) {
+        let input = limited(Arc::unwrap_or_clone(limit.input), fetch, skip);
+        limit.input = Arc::new(input.map_err(from_datafusion)?.data);
+    }
+    Ok(limit)
+}
+
+/// The input of a node that can stand above the windows of its own SELECT.
+fn input_in_select(plan: &LogicalPlan) -> Option<&LogicalPlan> {
+    use LogicalPlan::{Distinct, Filter, Projection, Sort, Unnest, Window};
+    let is_above = matches!(plan, Distinct(_) | Filter(_) | Projection(_) | Sort(_) | Unnest(_) | Window(_));
+    is_above.then(|| plan.inputs()[0])
+}
+
+fn has_fusion(plan: &LogicalPlan) -> bool {
+    std::iter::successors(Some(plan), |plan| input_in_select(plan)).any(|plan| {
+        matches!(plan, LogicalPlan::Window(window) if window.window_expr.iter().any(|it| contains(it, is_rank_fusion)))
+    })
+}
+
+fn limited(
+    plan: LogicalPlan,
+    fetch: &Expr,
+    skip: Option<&Expr>,
+) -> datafusion::error::Result<Transformed<LogicalPlan>> {
+    if input_in_select(&plan).is_none() {
+        return Ok(Transformed::no(plan));
+    }
+    let plan = plan.map_children(|input| limited(input, fetch, skip))?.data;
+    if !matches!(plan, LogicalPlan::Window(_)) {
+        return Ok(Transformed::yes(plan));
+    }
+    let names = NamePreserver::new(&plan);
+    plan.map_expressions(|call| {
+        let name = names.save(&call);
+        Ok(Transformed::yes(name.restore(with_fusion_limit(call.unalias(), fetch, skip))))
+    })
+}

@@ -1,0 +1,120 @@
+//! Recognises the conditions on tsvectors, texts and JSON paths that a gin index can answer, and turns them into constraints.
+
+use crate::expressions::resolve::without_rows;
+use crate::plan_nodes::Expression;
+use crate::scan::json_paths::required_documents;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::ScalarFunctionExpr;
+use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, LikeExpr};
+use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr_common::physical_expr::is_volatile;
+use quiver_storage::{Allowed, Formula, LexemeQuery, LookupKind};
+use quiver_text::Query;
+use std::sync::Arc;
+
+/// A condition as a test of one operand, which an index may have, against the value of the other.
+#[derive(Clone, Debug)]
+pub(crate) struct TermCondition {
+    pub(crate) indexed: Expression,
+    pub(crate) value: Expression,
+    test: Test,
+}
+
+#[derive(Clone, Debug)]
+enum Test {
+    /// `tsvector @@ tsquery`.
+    Match,
+    /// `LIKE` or `ILIKE`.
+    Like,
+    /// `~` or `~*`.
+    Regex { ignores_case: bool },
+    /// A trigram similarity that reaches this threshold.
+    Similar(Expression),
+    /// `jsonb @@ jsonpath` or `jsonb @? jsonpath`.
+    Path { is_predicate: bool },
+}
+
+impl TermCondition {
+    /// The ways in which an index could answer a condition.
+    pub(crate) fn of(condition: &Expression) -> Vec<TermCondition> {
+        let new = |indexed: &Expression, value: &Expression, test| TermCondition {
+            indexed: indexed.clone(),
+            value: value.clone(),
+            test,
+        };
+        if let Some(like) = condition.downcast_ref::<LikeExpr>().filter(|like| !like.negated()) {
+            return vec![new(like.expr(), like.pattern(), Test::Like)];
+        }
+        let (call, threshold) = match condition.downcast_ref::<BinaryExpr>() {
+            Some(it) if matches!(it.op(), Operator::Gt | Operator::GtEq) => (it.left(), Some(it.right())),
+            Some(it) if matches!(it.op(), Operator::Lt | Operator::LtEq) => (it.right(), Some(it.left())),
+            _ => (condition, None),
+        };
+        let widened = call.downcast_ref::<CastExpr>().filter(|cast| cast.cast_type().is_floating());
+        let call = widened.map_or(call, CastExpr::expr).downcast_ref::<ScalarFunctionExpr>();
+        let Some((name, [left, right])) = call.map(|call| (call.name(), call.args())) else {
+            return Vec::new();
+        };
+        let test = match (name, threshold) {
+            ("ts_match_vq", None) => Test::Match,
+            ("textregexeq", None) => Test::Regex { ignores_case: false },
+            ("texticregexeq", None) => Test::Regex { ignores_case: true },
+            ("jsonb_path_match_opr", None) => Test::Path { is_predicate: true },
+            ("jsonb_path_exists_opr", None) => Test::Path { is_predicate: false },
+            ("similarity" | "word_similarity" | "strict_word_similarity", Some(threshold))
+                if collect_columns(threshold).is_empty() && !is_volatile(threshold) =>
+            {
+                let test = Test::Similar(threshold.clone());
+                let swapped = (name == "similarity").then(|| new(left, right, test.clone()));
+                return swapped.into_iter().chain([new(right, left, test)]).collect();
+            }
+            _ => return Vec::new(),
+        };
+        vec![new(left, right, test)]
+    }
+
+    /// The kind of index that answers it.
+    pub(crate) fn kind(&self) -> LookupKind {
+        match self.test {
+            Test::Match => LookupKind::Lexemes,
+            Test::Like | Test::Regex { .. } | Test::Similar(_) => LookupKind::Trigrams,
+            Test::Path { .. } => LookupKind::Items,
+        }
+    }
+
+    /// What the condition allows of the indexed operand if the other one has this value.
+    pub(crate) fn allowed(&self, value: &ScalarValue) -> Option<Allowed> {
+        let text = || value.try_as_str().flatten();
+        Some(match &self.test {
+            Test::Match => Allowed::Lexemes(Arc::new(LexemeQuery::new(tsquery(value)?)?)),
+            Test::Like => Allowed::Patterns(Formula::One(text()?.to_owned())),
+            Test::Regex { ignores_case } => {
+                let one_of =
+                    |texts: Vec<String>| Formula::Any(texts.iter().map(|it| containing(it)).collect());
+                let required = quiver_functions::required_texts(text()?, *ignores_case)?;
+                Allowed::Patterns(Formula::All(required.into_iter().map(one_of).collect()))
+            }
+            Test::Similar(threshold) => {
+                let threshold = match without_rows(threshold).ok()? {
+                    ScalarValue::Float64(threshold) => threshold?,
+                    ScalarValue::Float32(threshold) => threshold?.into(),
+                    _ => return None,
+                };
+                Allowed::Similar(text()?.to_owned(), threshold)
+            }
+            Test::Path { is_predicate } => Allowed::Documents(required_documents(text()?, *is_predicate)?),
+        })
+    }
+}
+
+/// The query in a value of type tsquery.
+pub(crate) fn tsquery(value: &ScalarValue) -> Option<Query> {
+    let ScalarValue::Binary(Some(carrier)) = value else { return None };
+    Query::decode(carrier).ok()
+}
+
+/// The pattern of the texts that contain this one.
+fn containing(text: &str) -> Formula<String> {
+    Formula::One(format!("%{}%", text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_")))
+}

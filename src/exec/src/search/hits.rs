@@ -1,0 +1,134 @@
+//! The rows that a search has found in any number of partitions, until their columns are fetched.
+
+use super::shards::{ShardHit, Source, TableView, compare_distances};
+use arrow::array::UInt32Array;
+use arrow::compute::{concat_batches, take_record_batch};
+use arrow::record_batch::RecordBatch;
+use quiver_base::{Result, RowId, ShardId};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Rows asked for beyond k when equals of the k-th are wanted too; doubled until one is farther.
+pub(super) const TIES_GUESS: usize = 16;
+
+/// Hits, with the snapshots that they refer to.
+#[derive(Debug, Default)]
+pub(super) struct Hits {
+    parts: Vec<(Source, TableView)>,
+    /// Each with the number of its part.
+    hits: Vec<(usize, ShardHit)>,
+}
+
+impl Hits {
+    /// The first k rows and all that tie with the last of them. `search` finds a given number of first rows, and `guess` is how many
+    /// are asked for beyond k at first. `is_last` recognises a distance that all remaining rows may share.
+    pub(super) fn with_ties(
+        k: usize,
+        guess: usize,
+        is_last: impl Fn(f64) -> bool,
+        search: impl Fn(usize) -> Result<Hits>,
+    ) -> Result<Hits> {
+        let mut asked = k.saturating_add(guess);
+        loop {
+            let mut hits = search(asked)?;
+            let found = hits.len();
+            hits.keep_first(k, true);
+            if found < asked || hits.len() < found {
+                return Ok(hits);
+            }
+            asked =
+                if hits.distance(k - 1).is_none_or(&is_last) { usize::MAX } else { asked.saturating_mul(4) };
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.hits.len()
+    }
+
+    pub(super) fn distance(&self, at: usize) -> Option<f64> {
+        self.hits[at].1.hit.distance
+    }
+
+    pub(super) fn set_distance(&mut self, at: usize, distance: f64) {
+        self.hits[at].1.hit.distance = Some(distance);
+    }
+
+    /// What tells a row from all others of its table.
+    pub(super) fn identity(&self, at: usize) -> (ShardId, RowId) {
+        let (part, ShardHit { shard, hit }) = self.hits[at];
+        (self.parts[part].1.shards[shard].0, hit.row_id)
+    }
+
+    /// Adds hits that refer to `view`.
+    pub(super) fn extend(
+        &mut self,
+        source: &Source,
+        view: &TableView,
+        hits: impl IntoIterator<Item = ShardHit>,
+    ) {
+        let is_same = |(_, known): &(Source, TableView)| {
+            known.shards.len() == view.shards.len()
+                && known.shards.iter().zip(&view.shards).all(|(a, b)| a.0 == b.0 && Arc::ptr_eq(&a.1, &b.1))
+        };
+        if !self.parts.last().is_some_and(is_same) {
+            self.parts.push((source.clone(), view.clone()));
+        }
+        let part = self.parts.len() - 1;
+        self.hits.extend(hits.into_iter().map(|hit| (part, hit)));
+    }
+
+    /// Adds one hit of another list.
+    pub(super) fn push_from(&mut self, other: &Hits, at: usize) {
+        let (part, hit) = other.hits[at];
+        self.extend(&other.parts[part].0, &other.parts[part].1, [hit]);
+    }
+
+    /// Keeps the hits whose distance passes a test.
+    pub(super) fn retain(&mut self, test: impl Fn(Option<f64>) -> bool) {
+        self.hits.retain(|(_, hit)| test(hit.hit.distance));
+    }
+
+    /// Sorts the hits, and keeps the first k. With `ties`, those that equal the last of them stay too.
+    pub(super) fn keep_first(&mut self, k: usize, ties: bool) {
+        self.hits.sort_by(|(_, a), (_, b)| compare_distances(a.hit.distance, b.hit.distance));
+        let count = match self.hits.get(k - 1).map(|(_, last)| last.hit.distance) {
+            Some(last) if ties => {
+                self.hits.partition_point(|(_, it)| compare_distances(it.hit.distance, last).is_le())
+            }
+            _ => k,
+        };
+        self.hits.truncate(count);
+    }
+
+    /// Columns `projection` of some hits, in their order. `table` is the one that the statement names.
+    pub(super) fn fetch(
+        &self,
+        table: &Source,
+        range: Range<usize>,
+        projection: &[usize],
+    ) -> Result<RecordBatch> {
+        let hits = &self.hits[range];
+        if let [(source, view)] = self.parts.as_slice() {
+            return source.fetch(view, &hits.iter().map(|(_, hit)| *hit).collect::<Vec<_>>(), projection);
+        }
+        let mut by_part: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+        for (at, (part, _)) in hits.iter().enumerate() {
+            by_part.entry(*part).or_default().push(at);
+        }
+        let (mut batches, mut places) = (Vec::new(), vec![0; hits.len()]);
+        for (place, at) in by_part.values().flatten().enumerate() {
+            places[*at] = place as u32;
+        }
+        for (part, own) in &by_part {
+            let (source, view) = &self.parts[*part];
+            batches.push(source.fetch(
+                view,
+                &own.iter().map(|at| hits[*at].1).collect::<Vec<_>>(),
+                projection,
+            )?);
+        }
+        let rows = concat_batches(&Arc::new(table.row_schema.project(projection)?), &batches)?;
+        Ok(if projection.is_empty() { rows } else { take_record_batch(&rows, &UInt32Array::from(places))? })
+    }
+}

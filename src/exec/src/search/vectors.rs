@@ -1,0 +1,329 @@
+//! Ranks rows by their distance from a query vector, through an index or exactly.
+
+use super::candidates::{FilteredSearch, widened};
+use super::hits::{Hits, TIES_GUESS};
+use super::index_choice::choose;
+use super::partitions::ShardGroup;
+use super::pattern::NearestOrder;
+use super::run::Execution;
+use super::shards::{Nearest, TableView, Wanted, compare_distances};
+use crate::SearchSettings;
+use crate::expressions::columns::ScanColumn;
+use crate::expressions::resolve::without_rows;
+use crate::plan_nodes::Expression;
+use crate::scan::CollectionScanExec;
+use crate::scan::indexed_expressions::{IndexedType, sparse_vector, zeros_and_ones};
+use arrow::array::{Array, AsArray, UInt32Array};
+use arrow::compute::take_record_batch;
+use arrow::datatypes::DataType;
+use arrow::record_batch::RecordBatch;
+use datafusion::physical_expr::expressions::Column;
+use quiver_base::{Error, IndexId, Result, SqlState};
+use quiver_cluster::QueryNodes;
+use quiver_functions::VectorItems;
+use quiver_index::{Effort, Element, Metric, SparseVector, VectorIndexKind};
+use quiver_storage::{Snapshot, VectorQuery, search_each, search_partitions};
+use quiver_types::from_datafusion;
+use quiver_types::vector::Vectors;
+use std::fmt;
+
+/// The index that a search goes through.
+#[derive(Clone, Debug)]
+pub(crate) struct ChosenIndex {
+    pub(crate) id: IndexId,
+    pub(crate) name: String,
+    pub(crate) kind: VectorIndexKind,
+    /// Whether it holds only the rows that meet a condition.
+    pub(crate) is_partial: bool,
+    /// What it holds, if that is computed.
+    pub(crate) computed: Option<IndexedType>,
+}
+
+/// The order of a distance between vectors.
+#[derive(Clone, Debug)]
+pub(super) struct VectorRanking {
+    /// The query vector; reads no column.
+    pub(super) query: Expression,
+    /// The vector column, by position in the table's schema; `None` if an expression is measured.
+    pub(super) column: Option<usize>,
+    /// The index to search through.
+    pub(super) index: Option<ChosenIndex>,
+    pub(super) metric: Metric,
+    dim: usize,
+    /// What is measured, as errors name it.
+    values: Values,
+}
+
+/// Types of measured values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Values {
+    Vector,
+    Halfvec,
+    Bit,
+    Sparsevec,
+    /// Arrays of vectors with such elements.
+    Arrays(Element),
+}
+
+/// What rows are compared with.
+#[derive(Clone, Debug)]
+pub(crate) enum QueryVector {
+    Dense(Vec<f32>),
+    Sparse(SparseVector),
+    Several(Vec<Vec<f32>>),
+}
+
+impl QueryVector {
+    /// The dimensions. Of several vectors, the first that differ from `expected`, if any do.
+    fn dim(&self, expected: usize) -> usize {
+        match self {
+            QueryVector::Dense(values) => values.len(),
+            QueryVector::Sparse(vector) => vector.dim as usize,
+            QueryVector::Several(all) => {
+                all.iter().map(Vec::len).find(|dim| *dim != expected).unwrap_or(expected)
+            }
+        }
+    }
+}
+
+impl Values {
+    /// By what an index holds, or by how Arrow carries them.
+    pub(crate) fn of(computed: Option<IndexedType>, ty: &DataType) -> Values {
+        match computed {
+            Some(IndexedType::Bits(_)) => return Values::Bit,
+            Some(IndexedType::Sparse(_)) => return Values::Sparsevec,
+            Some(IndexedType::Arrays(_, element)) => return Values::Arrays(element),
+            Some(IndexedType::Dense(_) | IndexedType::Half(_)) | None => {}
+        }
+        match ty {
+            DataType::FixedSizeList(item, _) | DataType::List(item)
+                if *item.data_type() == DataType::Float16 =>
+            {
+                Values::Halfvec
+            }
+            _ => Values::Vector,
+        }
+    }
+
+    fn check_same(self, a: usize, b: usize) -> Result<()> {
+        let what = match self {
+            _ if a == b => return Ok(()),
+            Values::Halfvec | Values::Arrays(Element::F16) => "halfvec dimensions",
+            Values::Vector | Values::Arrays(_) => "vector dimensions",
+            Values::Bit => "bit lengths",
+            Values::Sparsevec => "sparsevec dimensions",
+        };
+        Err(Error::new(SqlState::DATA_EXCEPTION, format!("different {what} {a} and {b}")))
+    }
+}
+
+impl VectorRanking {
+    /// `None` if what is measured is neither a `vector(n)` column nor in an index.
+    pub(super) fn new(
+        order: &NearestOrder,
+        metric: Metric,
+        scan: &CollectionScanExec,
+        filters: &[Expression],
+    ) -> datafusion::error::Result<Option<VectorRanking>> {
+        let table = &scan.table_schema;
+        let column = order.measured.downcast_ref::<Column>().map(Column::index);
+        let stored = column.and_then(|column| match scan.table_columns[column] {
+            ScanColumn::Stored(id) => Some(id),
+            ScanColumn::Shard | ScanColumn::Row | ScanColumn::Table => None,
+        });
+        let measured = (&order.measured, metric);
+        let index =
+            scan.layout.as_ref().and_then(|layout| choose(&scan.table, layout, measured, stored, filters));
+        let computed = index.as_ref().and_then(|index| index.computed);
+        let dim = match (computed, column.map(|column| table.field(column).data_type())) {
+            (Some(of), _) => of.dim() as usize,
+            (None, Some(DataType::FixedSizeList(item, dim))) if *item.data_type() == DataType::Float32 => {
+                *dim as usize
+            }
+            (None, _) => return Ok(None),
+        };
+        let (query, values) = (order.query.clone(), Values::of(computed, &order.measured.data_type(table)?));
+        let column = column.filter(|_| computed.is_none());
+        Ok(Some(VectorRanking { query, column, index, metric, dim, values }))
+    }
+
+    /// The query vector, once scalar subqueries have run.
+    pub(super) fn query(&self) -> Result<Option<QueryVector>> {
+        let value = without_rows(&self.query).map_err(from_datafusion)?;
+        if let Values::Arrays(_) = self.values {
+            let items = VectorItems::of(&value.to_array().map_err(from_datafusion)?, 0)?;
+            return Ok(items.map(|items| QueryVector::Several(items.iter().map(<[f32]>::to_vec).collect())));
+        }
+        if matches!(self.values, Values::Bit | Values::Sparsevec) {
+            let array = value.to_array().map_err(from_datafusion)?;
+            let Some(stored) = array.as_binary_opt::<i32>().filter(|stored| stored.is_valid(0)) else {
+                return Ok(None);
+            };
+            let vector = match self.values {
+                Values::Bit => zeros_and_ones(stored.value(0)).map(QueryVector::Dense),
+                _ => sparse_vector(stored.value(0)).map(QueryVector::Sparse),
+            };
+            return vector.map(Some);
+        }
+        Ok(Vectors::from_scalar(&value)?.row(0).map(|vector| QueryVector::Dense(vector.to_vec())))
+    }
+
+    /// The nearest rows of all groups, which must have been made for this ranking.
+    pub(super) fn hits(&self, run: &Execution<'_>, query: &QueryVector, wanted: Wanted) -> Result<Hits> {
+        let mut hits = Hits::default();
+        for group in run.groups {
+            let index = group.index.as_ref().filter(|_| run.statement.search().use_index);
+            run.add(&mut hits, group, self.nearest(run, group, query, wanted)?, index.map(|index| index.id));
+        }
+        // Hits behind the ties of the k-th may lack some of their own.
+        if run.groups.len() > 1 || wanted.ties {
+            hits.keep_first(wanted.k, wanted.ties);
+        }
+        Ok(hits)
+    }
+
+    /// Searches all shards of one group.
+    fn nearest(
+        &self,
+        run: &Execution<'_>,
+        group: &ShardGroup<'_>,
+        query: &QueryVector,
+        wanted: Wanted,
+    ) -> Result<Nearest> {
+        let (ShardGroup { source, view, index, .. }, statement) = (group, run.statement);
+        let filter = group.filter(statement)?;
+        let (rows, settings) = (view.row_count() as usize, statement.search());
+        if rows == 0 {
+            return Ok(Nearest::default());
+        }
+        self.values.check_same(self.dim, query.dim(self.dim))?;
+        let (dense, sparse) = match query {
+            QueryVector::Dense(values) => (values.clone(), None),
+            QueryVector::Sparse(vector) => (Vec::new(), Some(vector.clone())),
+            QueryVector::Several(all) => (all.concat(), None),
+        };
+        let (k, results) = (wanted.k.min(rows), wanted.results.min(wanted.k).min(rows));
+        let mut query = VectorQuery {
+            column: source.stored(self.column.as_slice()).first().copied().unwrap_or_default(),
+            index: index.as_ref().map(|index| index.id),
+            metric: self.metric,
+            query: dense,
+            sparse,
+            k,
+            effort: widened(Effort::new(settings.ef_search.max(results), settings.probes), results, k),
+            exact: !settings.use_index,
+            filter,
+        };
+        // Candidates from query nodes come with the columns that the filter reads.
+        let tested = query.filter.clone();
+        let all_shards = |query: &VectorQuery| {
+            statement.check_cancel()?;
+            let tested = tested.as_ref().filter(|_| query.filter.is_none()).map(|filter| filter.columns());
+            let (tested, fetched) = (tested.unwrap_or_default(), run.fetched);
+            let spread =
+                source.spread(view, statement, (QueryNodes::search, query, query.k), fetched, tested)?;
+            let nearest = spread.map_or_else(|| search_shards(view, query), Ok)?;
+            Ok(Nearest { by_bitmap: query.filter.is_some(), ..nearest })
+        };
+        // An exact search compares fewer vectors with a bitmap, and a partial index may only be searched with one.
+        let has_candidates = settings.use_index && index.as_ref().is_some_and(|index| !index.is_partial);
+        let search = |query: &VectorQuery| match group.predicate.as_deref().zip(query.filter.as_deref()) {
+            Some((predicate, filter)) if has_candidates => {
+                let search = |candidates: Option<usize>| match candidates {
+                    Some(k) => {
+                        let effort = widened(query.effort, query.k, k);
+                        all_shards(&VectorQuery { k, effort, filter: None, ..query.clone() })
+                    }
+                    None => all_shards(query),
+                };
+                let predicate = (predicate, source.table_schema.as_ref());
+                FilteredSearch { view, predicate, k: query.k, search: &search }.run(filter)
+            }
+            _ => all_shards(query),
+        };
+        if !wanted.ties {
+            return search(&query);
+        }
+        query.k = wanted.k.saturating_add(TIES_GUESS).min(rows);
+        loop {
+            query.effort.ef = query.effort.ef.max(query.k);
+            let nearest = search(&query)?;
+            let hits = &nearest.hits;
+            let complete = hits.len() < query.k || query.k == rows;
+            let boundary = hits.get(wanted.k - 1);
+            let passed_it = boundary
+                .zip(hits.last())
+                .is_some_and(|(kth, last)| compare_distances(kth.hit.distance, last.hit.distance).is_lt());
+            if complete || passed_it {
+                return Ok(nearest);
+            }
+            query.k = query.k.saturating_mul(2).min(rows);
+        }
+    }
+
+    /// A cosine's search score has fewer digits than the distance function's result: rows that are shown with it are put in
+    /// its order.
+    pub(super) fn in_exact_order(
+        &self,
+        rows: RecordBatch,
+        query: &QueryVector,
+        fetched: &[usize],
+    ) -> Result<RecordBatch> {
+        let QueryVector::Dense(query) = query else { return Ok(rows) };
+        let vectors = self.column.and_then(|column| fetched.binary_search(&column).ok());
+        let Some(at) = vectors.filter(|_| self.metric == Metric::Cosine) else { return Ok(rows) };
+        let vectors = Vectors::from_array(rows.column(at))?;
+        let distances: Vec<f64> = (0..rows.num_rows())
+            .map_while(|row| vectors.row(row).map(|vector| self.metric.distance_between(vector, query)))
+            .take_while(|distance| !distance.is_nan())
+            .collect();
+        if distances.is_sorted() {
+            return Ok(rows);
+        }
+        let mut order: Vec<u32> = (0..rows.num_rows() as u32).collect();
+        order[..distances.len()].sort_by(|a, b| distances[*a as usize].total_cmp(&distances[*b as usize]));
+        Ok(take_record_batch(&rows, &UInt32Array::from(order))?)
+    }
+
+    /// Writes how the rows are found, for EXPLAIN.
+    pub(super) fn describe(
+        &self,
+        f: &mut fmt::Formatter<'_>,
+        settings: Option<SearchSettings>,
+        has_own_indexes: bool,
+    ) -> fmt::Result {
+        match (&self.index, settings) {
+            (None, Some(settings)) if settings.use_index && has_own_indexes => {
+                write!(f, "indexes of partitions")?
+            }
+            (Some(_), Some(settings)) if !settings.use_index => write!(f, "exact")?,
+            (Some(index), Some(settings)) => match index.kind {
+                VectorIndexKind::Hnsw(_) => {
+                    write!(f, "index={}, ef_search={}", index.name, settings.ef_search)?
+                }
+                VectorIndexKind::IvfFlat(_) => write!(f, "index={}, probes={}", index.name, settings.probes)?,
+            },
+            (Some(index), None) => write!(f, "index={}", index.name)?,
+            (None, _) => write!(f, "exact")?,
+        }
+        match (self.values, self.metric) {
+            // What zeros and ones are measured by in its place.
+            (Values::Bit, Metric::L2) => write!(f, ", metric=hamming")?,
+            (Values::Arrays(_), _) => write!(f, ", metric=maxsim")?,
+            (_, metric) => write!(f, ", metric={metric}")?,
+        }
+        Ok(())
+    }
+}
+
+fn search_shards(view: &TableView, query: &VectorQuery) -> Result<Nearest> {
+    let snapshots: Vec<&Snapshot> = view.shards.iter().map(|(_, snapshot)| snapshot.as_ref()).collect();
+    let found = match (snapshots.as_slice(), view.partitions.as_slice()) {
+        ([only], _) => vec![only.search(&view.layout, query)?],
+        (all, []) => search_each(all, &view.layout, query)?,
+        (all, partitions) => {
+            search_partitions(&all.iter().copied().zip(partitions).collect::<Vec<_>>(), query)?
+        }
+    };
+    Ok(Nearest::of_shards(found, query.k))
+}

@@ -1,0 +1,142 @@
+//! Finds the string constants in a syntax tree that name text search configurations and dictionaries. The catalog keeps expressions as text,
+//! so these names have to be qualified when they are stored, and rewritten when their objects are renamed.
+
+use crate::folded;
+use datafusion::sql::sqlparser::ast::{
+    CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName,
+    Value, ValueWithSpan, VisitMut, visit_expressions_mut,
+};
+use quiver_base::TextSearchKind;
+use std::ops::ControlFlow;
+
+/// Calls `visit` with each name, which it may change, and gives a name without a cast its cast. Returns whether the tree also computes a
+/// configuration or a dictionary in some other way.
+pub fn visit_text_search_names<T: VisitMut>(
+    tree: &mut T,
+    mut visit: impl FnMut(TextSearchKind, &mut String),
+) -> bool {
+    let mut is_computed = false;
+    let _ = visit_expressions_mut(tree, |expr| {
+        is_computed |= match expr {
+            Expr::Function(call) => {
+                object_argument(call).is_some_and(|(kind, value)| !cast_name(kind, value))
+            }
+            Expr::Cast { expr, data_type, .. } => kind_of(data_type).is_some() && string_of(expr).is_none(),
+            _ => false,
+        };
+        ControlFlow::<()>::Continue(())
+    });
+    let _ = visit_expressions_mut(tree, |expr| {
+        if let Expr::Cast { expr, data_type, .. } = expr
+            && let (Some(kind), Some(name)) = (kind_of(data_type), string_of(expr))
+        {
+            visit(kind, name);
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    is_computed
+}
+
+fn last_part(name: &ObjectName) -> Option<String> {
+    name.0.last()?.as_ident().map(folded)
+}
+
+fn kind_of(ty: &DataType) -> Option<TextSearchKind> {
+    let DataType::Custom(name, _) = ty else { return None };
+    match last_part(name)?.as_str() {
+        "regconfig" => Some(TextSearchKind::Configuration),
+        "regdictionary" => Some(TextSearchKind::Dictionary),
+        _ => None,
+    }
+}
+
+fn string_of(mut expr: &mut Expr) -> Option<&mut String> {
+    while let Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    match expr {
+        Expr::Value(ValueWithSpan { value: Value::SingleQuotedString(text), .. }) => Some(text),
+        _ => None,
+    }
+}
+
+fn arguments(call: &mut Function) -> Vec<&mut Expr> {
+    let FunctionArguments::List(list) = &mut call.args else { return Vec::new() };
+    let positional = list.args.iter_mut().filter_map(|argument| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
+        _ => None,
+    });
+    positional.collect()
+}
+
+/// The first argument of a call, if the function takes a configuration or a dictionary there.
+fn object_argument(call: &mut Function) -> Option<(TextSearchKind, &mut Expr)> {
+    let name = last_part(&call.name)?;
+    let mut arguments = arguments(call);
+    let kind = match (name.as_str(), arguments.as_mut_slice()) {
+        ("ts_lexize" | "unaccent", [_, _]) => TextSearchKind::Dictionary,
+        (
+            "to_tsvector"
+            | "to_tsquery"
+            | "plainto_tsquery"
+            | "phraseto_tsquery"
+            | "websearch_to_tsquery"
+            | "ts_debug",
+            [_, _],
+        )
+        | ("json_to_tsvector" | "jsonb_to_tsvector", [_, _, _])
+        | ("ts_headline", [_, _, _, _]) => TextSearchKind::Configuration,
+        // The other form with three arguments has a document, a query and options.
+        ("ts_headline", [first, second, third]) => {
+            let has_options = is_query(second) || string_of(third).is_some();
+            let begins_with_name = string_of(first).is_some() || is_query(third);
+            (!has_options && begins_with_name).then_some(TextSearchKind::Configuration)?
+        }
+        _ => return None,
+    };
+    Some((kind, arguments.swap_remove(0)))
+}
+
+/// Whether the syntax alone shows that an expression is a `tsquery`.
+fn is_query(expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(inner) | Expr::UnaryOp { expr: inner, .. } => is_query(inner),
+        Expr::BinaryOp { left, right, .. } => is_query(left) || is_query(right),
+        Expr::Cast { data_type, .. } => data_type.to_string().to_lowercase().ends_with("tsquery"),
+        Expr::Function(call) => last_part(&call.name).is_some_and(|name| name.contains("tsquery")),
+        _ => false,
+    }
+}
+
+/// Casts the string constants that an argument can evaluate to. Returns whether it can evaluate to nothing but names.
+fn cast_name(kind: TextSearchKind, expr: &mut Expr) -> bool {
+    if string_of(expr).is_some() {
+        let name = match kind {
+            TextSearchKind::Configuration => "regconfig",
+            TextSearchKind::Dictionary => "regdictionary",
+        };
+        *expr = Expr::Cast {
+            kind: CastKind::DoubleColon,
+            expr: Box::new(expr.clone()),
+            data_type: DataType::Custom(ObjectName::from(vec![Ident::new(name)]), Vec::new()),
+            array: false,
+            format: None,
+        };
+        return true;
+    }
+    let results: Vec<&mut Expr> = match expr {
+        Expr::Nested(inner) => vec![&mut **inner],
+        // A cast is visited in its own right.
+        Expr::Cast { data_type, .. } => return kind_of(data_type).is_some(),
+        Expr::Case { conditions, else_result, .. } => {
+            conditions.iter_mut().map(|when| &mut when.result).chain(else_result.as_deref_mut()).collect()
+        }
+        Expr::Function(call) => match last_part(&call.name).as_deref() {
+            Some("coalesce") => arguments(call),
+            _ => return false,
+        },
+        _ => return false,
+    };
+    let are_names: Vec<bool> = results.into_iter().map(|result| cast_name(kind, result)).collect();
+    !are_names.contains(&false)
+}

@@ -1,0 +1,148 @@
+//! The statements PREPARE and EXECUTE.
+
+use super::Session;
+use super::extended::already_prepared;
+use super::rows::RowSource;
+use super::run::{Executed, Step};
+use crate::outcome::Outcome;
+use crate::statement::Analyzed;
+use datafusion::scalar::ScalarValue;
+use quiver_analyzer::context::ParamValue;
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_parser::Parsed;
+use quiver_types::Clock;
+use quiver_types::decode::value_from_text;
+use quiver_types::encode::ColumnEncoder;
+use quiver_wire::backend;
+use quiver_wire::connection::Connection;
+use std::sync::Arc;
+
+impl Session {
+    pub(super) async fn prepare_named(
+        &mut self,
+        conn: &mut Connection,
+        name: String,
+        types: &[String],
+        statement: Parsed,
+        step: &Step,
+    ) -> Result<()> {
+        if self.statements.has(&name) {
+            return Err(already_prepared(&name));
+        }
+        let mut declared = Vec::new();
+        for ty in types {
+            declared.push(self.type_named(conn, ty).await?);
+        }
+        let query = step.query.to_string();
+        let prepared = self.prepare(conn, Arc::new(statement), &declared, query, true).await?;
+        self.statements.put(name, prepared);
+        Ok(())
+    }
+
+    /// The type that a type's text means: that of a NULL cast to it.
+    async fn type_named(&mut self, conn: &mut Connection, text: &str) -> Result<Option<SqlType>> {
+        if text.eq_ignore_ascii_case("unknown") {
+            return Ok(None);
+        }
+        let analyzed = self.analyze_text(conn, &format!("SELECT CAST(NULL AS {text})")).await?;
+        let field = analyzed.columns.as_ref().and_then(|columns| columns.fields().first().cloned());
+        Ok(field.and_then(|field| SqlType::of_field(&field)))
+    }
+
+    async fn analyze_text(&mut self, conn: &mut Connection, sql: &str) -> Result<Analyzed> {
+        let parsed = quiver_parser::parse(sql)?.pop().ok_or_else(|| Error::internal("nothing to analyse"))?;
+        self.ensure_transaction()?;
+        self.analyze_given(conn, Arc::new(parsed), &[]).await
+    }
+
+    pub(super) async fn execute_named(
+        &mut self,
+        conn: &mut Connection,
+        name: &str,
+        arguments: &[String],
+        step: &Step,
+    ) -> Result<Executed> {
+        let prepared = self.find_prepared(name)?;
+        let types = &prepared.analyzed.params;
+        if arguments.len() != types.len() {
+            let message = format!("wrong number of parameters for prepared statement \"{name}\"");
+            let detail = format!("Expected {} parameters but got {}.", types.len(), arguments.len());
+            return Err(Error::new(SqlState::SYNTAX_ERROR, message).with_detail(detail));
+        }
+        let params = self.evaluate(conn, arguments, types, step).await?;
+        if !matches!(prepared.analyzed.parsed.statement, quiver_parser::Statement::Plannable(_)) {
+            return Err(Error::unsupported("EXECUTE of a statement of the session"));
+        }
+        self.ensure_transaction()?;
+        // Not the query that its arguments were.
+        self.forget_run();
+        self.execute(conn, &prepared.analyzed, &params, step).await
+    }
+
+    /// Values of expressions, as parameters of these types.
+    async fn evaluate(
+        &mut self,
+        conn: &mut Connection,
+        arguments: &[String],
+        types: &[SqlType],
+        step: &Step,
+    ) -> Result<Vec<ParamValue>> {
+        if arguments.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut analyzed = self.analyze_text(conn, &format!("SELECT {}", arguments.join(", "))).await?;
+        if let Some(converted) = converted_numbers(&analyzed, arguments, types) {
+            analyzed = self.analyze_text(conn, &format!("SELECT {}", converted.join(", "))).await?;
+        }
+        let executed = self.execute(conn, &analyzed, &[], step).await?;
+        let Executed { outcome: Outcome::Rows { schema, rows, .. }, watch } = executed else {
+            return Err(Error::internal("arguments gave no row"));
+        };
+        let mut source = RowSource::new(schema, rows, watch);
+        let row = source.next_guarded(&mut conn.input, &self.info, 1).await?;
+        let row = row.ok_or_else(|| Error::internal("arguments gave no row"))?;
+        let found = backend::column_types(&source.schema)?;
+        let (output, input) =
+            (self.settings.output_style(), self.settings.input_style(self.info.transaction_start_us()));
+        let mut params = Vec::with_capacity(types.len());
+        for ((array, found), ty) in row.columns().iter().zip(&found).zip(types) {
+            let encoder = ColumnEncoder::new(found, array, &output)?;
+            if encoder.is_null(0) {
+                params.push(ScalarValue::try_from(&ty.arrow_type()).map_err(quiver_types::from_datafusion)?);
+                continue;
+            }
+            // Through the text form, as an assignment cast does.
+            let mut text = Vec::new();
+            encoder.text(0, &mut text)?;
+            let (text, is_name) = (quiver_types::decode::utf8(&text)?, quiver_types::oids::shows_name(ty));
+            params.push(if is_name {
+                self.named_value(ty, text, &input)
+            } else {
+                value_from_text(ty, text, &input)
+            }?);
+        }
+        Ok(params)
+    }
+}
+
+/// Arguments of EXECUTE with casts around numbers of another type than the parameter's; `None` if there are none.
+fn converted_numbers(analyzed: &Analyzed, arguments: &[String], types: &[SqlType]) -> Option<Vec<String>> {
+    let is_number = |ty: &SqlType| {
+        use SqlType::{Float4, Float8, Int2, Int4, Int8, Numeric};
+        matches!(ty, Int2 | Int4 | Int8 | Float4 | Float8 | Numeric(..))
+    };
+    let columns = analyzed.columns.as_ref()?;
+    let found = columns.fields().iter().map(|field| SqlType::of_field(field));
+    let differs = |(found, ty): (Option<SqlType>, &SqlType)| {
+        found.is_some_and(|found| found != *ty && is_number(&found) && is_number(ty))
+    };
+    let differs: Vec<bool> = found.zip(types).map(differs).collect();
+    if !differs.contains(&true) {
+        return None;
+    }
+    let converted = arguments.iter().zip(types).zip(differs).map(|((argument, ty), differs)| match differs {
+        true => format!("CAST(({argument}) AS {ty})"),
+        false => argument.clone(),
+    });
+    Some(converted.collect())
+}

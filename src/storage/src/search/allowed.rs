@@ -1,0 +1,87 @@
+//! The rows of a part that a search may return: those that its snapshot sees and that pass its filter.
+
+use super::SearchStats;
+use crate::filter_cache::FilterCache;
+use crate::snapshot::part::Part;
+use crate::snapshot::{Snapshot, passing};
+use crate::visibility::Alive;
+use crate::{RowFilter, TableLayout};
+use quiver_base::Result;
+use quiver_index::RowSet;
+use std::sync::Arc;
+
+/// The rows of a part that are visible and pass the filter.
+pub(super) fn allowed_rows(
+    snapshot: &Snapshot,
+    layout: &TableLayout,
+    filter: Option<&dyn RowFilter>,
+    part: usize,
+    stats: &mut SearchStats,
+) -> Result<Alive> {
+    let (alive, container) = (snapshot.alive(part)?, &snapshot.parts()[part]);
+    let Some(filter) = filter.filter(|_| alive.len() > 0) else { return Ok(alive.clone()) };
+    let mut filtering = Filtering { container, layout, filter, stats: &mut *stats };
+    let mut passes = match container.filters() {
+        None => filtering.passing(Some(alive))?.0,
+        Some(cache) => filtering.passing_cached(cache, alive)?,
+    };
+    if let Some(alive) = alive.as_filter() {
+        Arc::make_mut(&mut passes).and(alive);
+    }
+    stats.rows_passed += u64::from(passes.len());
+    Ok(Alive::Some(passes))
+}
+
+/// A filter that is evaluated on one part.
+struct Filtering<'a> {
+    container: &'a Part,
+    layout: &'a TableLayout,
+    filter: &'a dyn RowFilter,
+    stats: &'a mut SearchStats,
+}
+
+impl Filtering<'_> {
+    /// Looks at all rows, so that the answer serves later readers too, unless the filter fails on one: then only at those that
+    /// this reader sees.
+    fn passing_cached(&mut self, cache: &FilterCache, alive: &Alive) -> Result<Arc<RowSet>> {
+        let key = filter_key(self.filter);
+        if let Some(rows) = key.as_ref().and_then(|key| cache.get(key)) {
+            self.stats.cache_hits += 1;
+            return Ok(rows);
+        }
+        let all = self.passing(None);
+        let cached = all.is_ok();
+        let (rows, pieces) = all.or_else(|_| self.passing(Some(alive)))?;
+        self.stats.segments_pruned += u64::from(pieces == 0);
+        if let Some(key) = key.filter(|_| cached) {
+            self.stats.cache_misses += 1;
+            cache.put(&key, rows.clone());
+        }
+        Ok(rows)
+    }
+
+    /// Rows that pass the filter, of those alive or of all, and how many pieces were looked at.
+    fn passing(&mut self, alive: Option<&Alive>) -> Result<(Arc<RowSet>, usize)> {
+        let mut rows = RowSet::new(self.container.rows());
+        let (pieces, index) = passing(self.container, self.layout, self.filter, alive, |row| {
+            rows.insert(row);
+        })?;
+        self.stats.filtered_by = self.stats.filtered_by.or(index);
+        Ok((Arc::new(rows), pieces))
+    }
+}
+
+impl Part {
+    /// The cached bitmaps of the part. Small chunks in memory have none.
+    pub(super) fn filters(&self) -> Option<&FilterCache> {
+        match self {
+            Part::Memory(rows) => rows.chunk.filters(),
+            Part::Segment(sealed) => Some(&*sealed.filters),
+        }
+    }
+}
+
+/// The key under which a filter's bitmaps are cached. Column ids are part of it: a name may come to mean another column.
+pub(super) fn filter_key(filter: &dyn RowFilter) -> Option<String> {
+    filter.cache_key().map(|key| format!("{:?} {key}", filter.columns()))
+}

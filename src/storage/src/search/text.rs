@@ -1,0 +1,170 @@
+//! BM25 over a snapshot: the statistics of its visible rows, and its k best rows for statistics that the caller has summed over the table.
+
+use super::allowed::allowed_rows;
+use super::parallel::{Searching, is_helper, side_by_side_if_long};
+use super::{Hit, PartitionLayout, SearchResult, compare_hits, largest_first};
+use crate::damage::surviving;
+use crate::snapshot::part::Part;
+use crate::text_index::TextFile;
+use crate::visibility::Alive;
+use crate::{Locator, RowFilter, Snapshot, TableLayout};
+use quiver_base::{Error, IndexId, Result};
+use quiver_index::bm25::{QueryTerms, Scorer, Statistics};
+use std::sync::Arc;
+
+/// Tokenizing this many bytes takes about a millisecond.
+const QUICKLY_TOKENIZED_BYTES: usize = 32 << 10;
+
+/// A search for the rows with the highest BM25 scores.
+#[derive(Clone, Debug)]
+pub struct TextQuery {
+    /// The index. A partial one needs a filter that lets no other rows through if `fills` is set.
+    pub index: IndexId,
+    /// The terms and their weights.
+    pub scorer: Arc<Scorer>,
+    /// How many rows.
+    pub k: usize,
+    /// Rows to choose from.
+    pub filter: Option<Arc<dyn RowFilter>>,
+    /// Whether fewer than k matches are followed by rows without a match, and then by rows whose text is NULL.
+    pub fills: bool,
+}
+
+/// The k best rows of each of several shards. Blocks.
+pub fn search_text_each(
+    snapshots: &[&Snapshot],
+    layout: &TableLayout,
+    query: &TextQuery,
+) -> Result<Vec<SearchResult>> {
+    side_by_side_if_long(snapshots.len(), |shard| snapshots[shard].search_text(layout, query))
+}
+
+/// The k best rows of each shard of several partitions, each through its partition's index. Blocks.
+pub fn search_text_partitions(
+    shards: &[(&Snapshot, &PartitionLayout)],
+    query: &TextQuery,
+) -> Result<Vec<SearchResult>> {
+    side_by_side_if_long(shards.len(), |at| {
+        let (snapshot, partition) = shards[at];
+        let index = partition.index.unwrap_or(query.index);
+        snapshot.search_text(&partition.layout, &TextQuery { index, ..query.clone() })
+    })
+}
+
+/// A part that a search has looked into.
+struct Searched {
+    part: usize,
+    file: Arc<TextFile>,
+    allowed: Alive,
+}
+
+impl Snapshot {
+    /// The statistics of a query's terms among the visible rows that an index has. Blocks.
+    pub fn text_statistics(
+        &self,
+        layout: &TableLayout,
+        index: IndexId,
+        terms: &QueryTerms,
+    ) -> Result<Statistics> {
+        let mut sum = Statistics::default();
+        for (at, part) in self.parts().iter().enumerate() {
+            let visible = match surviving(|| self.alive(at), || self.damage())?? {
+                alive if alive.len() == 0 => continue,
+                Alive::All(_) => None,
+                Alive::Some(rows) => Some(rows),
+            };
+            let file = part.text_index(layout, index)?;
+            let own = file.statistics(terms, visible);
+            sum.add(&file.intact().and(own)?);
+        }
+        Ok(sum)
+    }
+
+    /// Whether a search through an index has few texts to tokenize first.
+    pub fn is_text_indexed(&self, index: IndexId) -> bool {
+        let untokenized = |part: &Part| match part {
+            Part::Memory(rows) => rows.chunk.untokenized_bytes(index),
+            Part::Segment(sealed) if sealed.segment.lacks_text_file(index) => QUICKLY_TOKENIZED_BYTES,
+            Part::Segment(_) => 0,
+        };
+        self.parts().iter().map(untokenized).sum::<usize>() < QUICKLY_TOKENIZED_BYTES
+    }
+
+    /// The k rows with the highest scores. A hit's distance is its negated score. Blocks.
+    pub fn search_text(&self, layout: &TableLayout, query: &TextQuery) -> Result<SearchResult> {
+        let _searching = (!is_helper()).then(Searching::begin);
+        surviving(|| self.best_texts(layout, query), || self.damage())?
+    }
+
+    fn best_texts(&self, layout: &TableLayout, query: &TextQuery) -> Result<SearchResult> {
+        let (SearchResult { mut hits, mut stats }, mut searched) = (SearchResult::default(), Vec::new());
+        // The k-th score so far. Later parts return no row below it.
+        let mut floor = 0.0;
+        for part in largest_first(self.parts()).into_iter().filter(|_| query.k > 0) {
+            let allowed = allowed_rows(self, layout, query.filter.as_deref(), part, &mut stats)?;
+            if allowed.len() == 0 {
+                continue;
+            }
+            let file = self.parts()[part].text_index(layout, query.index)?;
+            let found = file.search(&query.scorer, query.k, floor, allowed.as_filter());
+            let found = file.intact().and(found)?;
+            match &self.parts()[part] {
+                Part::Memory(_) => stats.memtable_rows += u64::from(allowed.len()),
+                Part::Segment(_) => stats.segments += 1,
+            }
+            stats.rows_visited += found.scored;
+            hits.extend(found.best.iter().filter_map(|it| self.text_hit(part, it.row, Some(-it.score))));
+            if hits.len() >= query.k && !found.best.is_empty() {
+                floor = -hits.select_nth_unstable_by(query.k - 1, compare_hits).1.distance.unwrap_or(0.0);
+                hits.truncate(query.k);
+            }
+            searched.push(Searched { part, file, allowed });
+        }
+        if query.fills && hits.len() < query.k {
+            let rest = self.unmatched(&searched, &hits, query.k - hits.len())?;
+            hits.extend(rest);
+        }
+        hits.sort_unstable_by(compare_hits);
+        hits.truncate(query.k);
+        Ok(SearchResult { hits, stats })
+    }
+
+    /// Of each part, the first `wanted` allowed rows that are not among the matches: those with a text, and then those without.
+    fn unmatched(&self, searched: &[Searched], matches: &[Hit], wanted: usize) -> Result<Vec<Hit>> {
+        let mut hits = Vec::new();
+        let mut matched: Vec<(u32, u32)> =
+            matches.iter().map(|hit| (hit.locator.part, hit.locator.row)).collect();
+        matched.sort_unstable();
+        for Searched { part, file, allowed } in searched {
+            let is_left =
+                |row: &u32| allowed.contains(*row) && matched.binary_search(&(*part as u32, *row)).is_err();
+            let left = |has_text: bool| {
+                (0..file.rows()).filter(is_left).filter(move |row| file.has_text(*row) == has_text)
+            };
+            let rows = left(true).map(|row| (row, Some(0.0))).chain(left(false).map(|row| (row, None)));
+            hits.extend(rows.take(wanted).filter_map(|(row, distance)| self.text_hit(*part, row, distance)));
+            file.intact()?;
+        }
+        Ok(hits)
+    }
+
+    fn text_hit(&self, part: usize, row: u32, distance: Option<f64>) -> Option<Hit> {
+        Some(Hit {
+            distance,
+            row_id: self.parts()[part].row_id(row)?,
+            locator: Locator { part: part as u32, row },
+        })
+    }
+}
+
+impl Part {
+    fn text_index(&self, layout: &TableLayout, index: IndexId) -> Result<Arc<TextFile>> {
+        match self {
+            Part::Memory(rows) => {
+                let def = layout.text_index(index).ok_or_else(|| Error::internal("an unknown BM25 index"))?;
+                rows.chunk.text_index(layout, def)
+            }
+            Part::Segment(sealed) => sealed.segment.text_index(layout, index),
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The files of a segment's BM25 indexes: how they are opened and written.
+
+use super::parts::named;
+use super::{LookupFile, Segment, unique_path};
+use crate::objects::ObjectRef;
+use crate::text_index::{Reused, TextBuild, TextFile};
+use crate::{JobControl, LookupCode, SegmentMeta, TableLayout, TextIndexDef};
+use quiver_base::{ColumnId, Error, IndexId, Result, ShardId};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// What the manifest lists the file of a BM25 index as, among the files of other indexes. No column has the id 0.
+const TEXT_FILE: (ColumnId, LookupCode) = (ColumnId(0), LookupCode::Items);
+/// A segment with this much data gets a file even if it has few rows.
+const DATA_BYTES_MIN: u64 = 256 << 10;
+
+/// Whether a file belongs to a BM25 index.
+pub(crate) fn is_text_file(file: &LookupFile) -> bool {
+    (file.1, file.2) == TEXT_FILE
+}
+
+impl SegmentMeta {
+    /// The file of a BM25 index, if it has been built.
+    pub(crate) fn text_file(&self, index: IndexId) -> Option<&ObjectRef> {
+        self.lookup(index, TEXT_FILE.0, TEXT_FILE.1)
+    }
+
+    /// The files of all its BM25 indexes.
+    pub(crate) fn text_files(&self) -> impl Iterator<Item = &ObjectRef> {
+        self.lookups.iter().filter(|file| is_text_file(file)).map(|(.., object)| object)
+    }
+}
+
+impl Segment {
+    /// Whether it is large enough for a BM25 index to get a file, and has none yet.
+    pub(crate) fn lacks_text_file(&self, index: IndexId) -> bool {
+        self.is_worth_text_files() && self.meta.text_file(index).is_none()
+    }
+
+    fn is_worth_text_files(&self) -> bool {
+        self.meta.rows as usize >= self.parts.env.options.index_rows_min
+            || self.meta.data.bytes >= DATA_BYTES_MIN
+    }
+
+    /// A BM25 index. A segment that has no file for it builds one for this process, once. Only then does the layout have to declare the index.
+    pub(crate) fn text_index(&self, layout: &TableLayout, index: IndexId) -> Result<Arc<TextFile>> {
+        let open = || match self.meta.text_file(index) {
+            Some(object) => self.open_text_file(object).map(Arc::new),
+            None => {
+                let def = layout.text_index(index).ok_or_else(|| Error::internal("an unknown BM25 index"))?;
+                self.with_text_build(layout, def, None, |build| build.temporary(Vec::new()))
+            }
+        };
+        self.parts.texts.get_while(index, |file| file.is_whole(), open)
+    }
+
+    pub(super) fn open_text_file(&self, object: &ObjectRef) -> Result<TextFile> {
+        let file = TextFile::of_object(self.parts.env.objects.map(object)?).map_err(|e| named(object, e))?;
+        self.check_rows(object, file.rows())?;
+        Ok(file)
+    }
+
+    /// Makes the file of a BM25 index durable. It is not in the manifest until a publish puts it there.
+    pub(crate) fn write_text_index(
+        &self,
+        shard: ShardId,
+        layout: &TableLayout,
+        def: &TextIndexDef,
+        reused: Vec<Reused>,
+        control: &JobControl,
+    ) -> Result<LookupFile> {
+        let path = unique_path(shard, self.meta.id, &def.id.to_string(), "bm25");
+        let mut object = self.parts.env.objects.create(&path)?;
+        self.with_text_build(layout, def, Some(control), |build| build.write(reused, &mut object))?;
+        Ok((def.id, TEXT_FILE.0, TEXT_FILE.1, object.finish()?))
+    }
+
+    fn with_text_build<T>(
+        &self,
+        layout: &TableLayout,
+        def: &TextIndexDef,
+        control: Option<&JobControl>,
+        work: impl FnOnce(&TextBuild<'_>) -> Result<T>,
+    ) -> Result<T> {
+        let env = &self.parts.env;
+        let read = |column, rows: Range<u32>| Ok(self.read(layout, &[column], rows)?.column(0).clone());
+        let scratch = self.is_worth_text_files().then_some(&*env.objects);
+        work(&TextBuild { def, rows: self.meta.rows, read: &read, memory: &env.memory, scratch, control })
+    }
+}
