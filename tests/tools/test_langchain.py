@@ -19,8 +19,6 @@ except ModuleNotFoundError as missing:
     pytest.skip(str(missing), allow_module_level=True)
 
 pytestmark = pytest.mark.seldom
-without_jsonpath = pytest.mark.xfail(strict=True, reason="there is no jsonpath")
-without_text_search = pytest.mark.xfail(strict=True, reason="there is no full text search")
 VECTORS = {
     "a cat sleeps": [1.0, 0.0, 0.0],
     "a kitten plays": [0.9, 0.3, 0.0],
@@ -119,7 +117,6 @@ def test_a_collection_there_and_back(collection: PGVector, database: servers.Ser
     assert tables(database) == []
 
 
-@without_jsonpath
 def test_filters_of_a_collection(collection: PGVector) -> None:
     for filter, wanted in FILTERS:
         assert texts(collection.similarity_search("cats", filter=filter)) == wanted, filter
@@ -177,7 +174,6 @@ def test_indexes_of_a_table(engine: PGEngine, distance: DistanceStrategy) -> Non
     assert texts(store.similarity_search("cats", k=2)) == ["a cat sleeps", "a kitten plays"]
 
 
-@without_text_search
 def test_words_and_vectors_together(engine: PGEngine) -> None:
     words = HybridSearchConfig(
         "content_tsv", fusion_function=reciprocal_rank_fusion, primary_top_k=2, secondary_top_k=2

@@ -19,7 +19,6 @@ except ModuleNotFoundError as missing:
     pytest.skip(str(missing), allow_module_level=True)
 
 pytestmark = pytest.mark.seldom
-without_text_search = pytest.mark.xfail(strict=True, reason="there is no full text search")
 VECTORS = {
     "a cat sleeps": [1.0, 0.0, 0.0],
     "a kitten plays": [0.9, 0.3, 0.0],
@@ -144,7 +143,6 @@ def test_an_hnsw_index(open_store: Opener, database: servers.Server, half: bool)
     assert definition.endswith(f" USING hnsw (embedding {operators}) WITH (m='8', ef_construction='32')")
 
 
-@without_text_search
 def test_words_and_vectors_together(open_store: Opener) -> None:
     store = open_store(hybrid_search=True, text_search_config="english")
     index_of(store)
@@ -156,7 +154,6 @@ def test_words_and_vectors_together(open_store: Opener) -> None:
     assert [node.text for node in store.query(query).nodes] == ["a train leaves"]
 
 
-@without_text_search
 def test_asynchronously(open_store: Opener) -> None:
     async def work() -> None:
         store = open_store(hybrid_search=True)
