@@ -11,13 +11,10 @@ SECONDS = 120
 # Inputs that ask for what is missing, and the area that is to give it. One that passes fails the test here until its name is taken off the list.
 MISSING = {
     "ctid": "system columns",
-    "export-snapshot": "transactions",
     "function-and-trigger": "PL/pgSQL",
-    "lock-table": "locks",
     "merge": "MERGE",
     "queries-upserts-by-merge": "MERGE",
     "select-into": "CREATE TABLE AS",
-    "sequence-as-relation": "sequences",
     "setting-after-its-transaction": "settings",
     "temp-table": "temporary tables",
 }

@@ -5,7 +5,7 @@ use super::{Backends, watchdog};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, InterruptFlag, Secret, SqlType, TableId};
-use quiver_cluster::{AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database, SpreadMode};
+use quiver_cluster::{AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database, ExportedSnapshot, SpreadMode};
 use quiver_exec::{MergeJoins, SessionInputs};
 use quiver_settings::Settings;
 use quiver_types::Clock;
@@ -58,6 +58,8 @@ pub struct SessionInfo {
     statement_start_us: AtomicI64,
     /// txid_current(); 0 until the transaction asks for it.
     transaction_id: AtomicI64,
+    /// The snapshots that the open transaction has exported, with their identifiers.
+    pub(crate) exported_snapshots: Mutex<Vec<(String, ExportedSnapshot)>>,
     sequences: Mutex<SequenceValues>,
     /// Once it has logged in.
     settings: OnceLock<Settings>,
@@ -236,6 +238,7 @@ impl SessionInfo {
             transaction_start_us: AtomicI64::new(now),
             statement_start_us: AtomicI64::new(now),
             transaction_id: AtomicI64::new(0),
+            exported_snapshots: Mutex::default(),
             sequences: Mutex::default(),
             settings: OnceLock::new(),
         }

@@ -6,6 +6,7 @@ pub mod functions;
 mod info;
 mod remote;
 mod roles;
+mod snapshots;
 mod watchdog;
 
 use counts::DatabaseCounts;

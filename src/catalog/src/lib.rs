@@ -53,7 +53,7 @@ pub use functions::function;
 pub use oid_names::CatalogNames;
 pub use partitions::{bound_values_text, partition_key_names};
 pub(crate) use references::{object_name, object_oid};
-pub use table::{is_table_function, table, table_function};
+pub use table::{is_table_function, sequence_row, table, table_function};
 pub use table_options::{COMPRESSION, REPLICA_IDENTITY, STATISTICS, STORAGE, column_key, type_storage};
 pub use text_search::templates;
 pub use vector_schema::vector_function;

@@ -16,7 +16,7 @@ use datafusion::error::{DataFusionError, Result as DataFusionResult};
 use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
-use quiver_base::{Error, Result};
+use quiver_base::{Error, Result, SqlType, TableId};
 use quiver_exec::WorkTable;
 use quiver_types::catalog::{FixedColumn, PG_CATALOG, fixed};
 use std::sync::{Arc, LazyLock};
@@ -36,7 +36,7 @@ pub fn table(
                 "groups" => (&nodes::GROUPS, nodes::groups),
                 _ => return Ok(None),
             };
-            return Ok(Some(made(columns, fill, context)));
+            return Ok(Some(made(columns, Source::Made(fill), context)));
         }
         None | Some("pg_catalog") => PG_CATALOG,
         Some("information_schema") => quiver_base::INFORMATION_SCHEMA,
@@ -94,17 +94,27 @@ static OF_STAT_STATEMENTS: [(&str, &LazyLock<Vec<FixedColumn>>, Fill); 2] = [
 /// A relation that PostgreSQL's catalogs do not have.
 fn made(
     columns: &'static [FixedColumn],
-    fill: Fill,
+    source: Source,
     context: &Arc<CatalogContext>,
 ) -> Arc<dyn TableProvider> {
     Arc::new(SystemTable {
         columns,
         schema: Rows::schema(columns),
-        source: Source::Made(fill),
+        source,
         standard: false,
         is_leaders: false,
         context: context.clone(),
     })
+}
+
+/// A sequence as a relation with one row.
+pub fn sequence_row(sequence: TableId, context: &Arc<CatalogContext>) -> Arc<dyn TableProvider> {
+    static COLUMNS: LazyLock<[FixedColumn; 3]> = LazyLock::new(|| {
+        let columns =
+            [("last_value", SqlType::Int8), ("log_cnt", SqlType::Int8), ("is_called", SqlType::Bool)];
+        columns.map(|(name, ty)| FixedColumn { name: name.to_owned(), ty })
+    });
+    made(&*COLUMNS, Source::Sequence(sequence), context)
 }
 
 /// Whether a function in FROM has rows like a system relation's.
@@ -123,7 +133,7 @@ pub fn table_function(name: &str, context: &Arc<CatalogContext>) -> Option<Resul
     }
     if let Some((_, columns, fill)) = OF_STAT_STATEMENTS.iter().find(|(function, ..)| *function == name) {
         let is_there = context.database.extensions.contains_key("pg_stat_statements");
-        return is_there.then(|| Ok(made(columns, *fill, context)));
+        return is_there.then(|| Ok(made(columns, Source::Made(*fill), context)));
     }
     let (_, view) = VIEWED.iter().find(|(function, _)| *function == name)?;
     table(None, view, context).transpose()
@@ -132,6 +142,8 @@ pub fn table_function(name: &str, context: &Arc<CatalogContext>) -> Option<Resul
 /// What fills a relation.
 #[derive(Clone, Copy)]
 enum Source {
+    /// The state of a sequence.
+    Sequence(TableId),
     /// Always as PostgreSQL has it.
     Fixed,
     /// PostgreSQL's rows, followed by those that are made.
@@ -336,6 +348,12 @@ impl SystemTable {
         let mut rows = if self.standard { Rows::with_nulls(self.columns) } else { Rows::new(self.columns) };
         match self.source {
             Source::Empty => {}
+            Source::Sequence(sequence) => {
+                let CatalogContext { cluster, session, database, .. } = &*self.context;
+                let (last, is_called) =
+                    cluster.sequence_state(session.owner(), database.id, sequence).await?;
+                rows.push([("last_value", last.into()), ("is_called", is_called.into())]);
+            }
             Source::Fixed | Source::Extended(_) => {
                 return Err(Error::internal("fixed rows without their indexes"));
             }

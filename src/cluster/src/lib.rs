@@ -91,6 +91,7 @@ pub use stats::{GroupStats, TableStats};
 pub use table_options::{EXPIRATION_OPTION, PARTITION_KEY_OPTION};
 pub use txn::new_indexes::NewIndex;
 pub use txn::read::ReadView;
+pub use txn::snapshots::ExportedSnapshot;
 pub use txn::{
     ConflictMode, InsertOutcome, Isolation, LockOutcome, Prior, RowLock, RowRef, RowTry, Savepoint,
     TableLock, Txn, TxnOptions,

@@ -20,6 +20,8 @@ use tokio::sync::oneshot;
 pub(crate) enum Resource {
     /// A table, sequence or view.
     Table(DatabaseId, TableId),
+    /// The part of the lock mode SHARE UPDATE EXCLUSIVE that conflicts with itself, and not with writers.
+    TableMaintenance(DatabaseId, TableId),
     /// What is said about any other object.
     Object(CatalogObject),
     /// That such an object stays: shared by who refers to it, exclusively for who drops it.

@@ -13,20 +13,21 @@ mod own_keys;
 mod partitions;
 pub(crate) mod read;
 mod references;
+pub(crate) mod snapshots;
 
 use crate::catalog::CatalogObject;
 use crate::cluster::Cluster;
 use crate::cuts::{Cut, Reads};
 use crate::data::DataGroup;
 use crate::leases::Lease;
-use crate::locks::{LockSet, Mode};
+use crate::locks::{LockSet, Mode, Resource};
 use crate::txn::read::SnapshotSource;
 use crate::{Catalog, CatalogEdit, Database, ReadView, Table};
 use buffer::Buffer;
 use own_keys::OwnKeys;
 use quiver_base::{
-    DatabaseId, Error, GroupId, IndexId, MemoryBudget, Reservation, Result, RowId, ShardId, SqlState, Term,
-    TxnId,
+    DatabaseId, Error, GroupId, IndexId, MemoryBudget, Reservation, Result, RowId, ShardId, SqlState,
+    TableId, Term, TxnId,
 };
 use quiver_storage::TableLayout;
 use std::any::Any;
@@ -83,8 +84,19 @@ impl RowLock {
 pub enum TableLock {
     /// What INSERT, UPDATE, DELETE and SELECT FOR UPDATE take.
     Shared,
+    /// A shared lock that only one transaction can have.
+    Maintenance,
     /// What DDL takes.
     Exclusive,
+}
+
+impl TableLock {
+    fn resources(self, database: DatabaseId, table: TableId) -> impl Iterator<Item = (Resource, Mode)> {
+        let mode = if self == TableLock::Exclusive { Mode::Exclusive } else { Mode::Shared };
+        let maintenance = (self == TableLock::Maintenance)
+            .then_some((Resource::TableMaintenance(database, table), Mode::Exclusive));
+        maintenance.into_iter().chain([(Resource::Table(database, table), mode)])
+    }
 }
 
 /// A row version somewhere in a table.

@@ -1,4 +1,4 @@
-//! The syntax trees of COPY and of the maintenance statements.
+//! The syntax trees of COPY, of LOCK and of the maintenance statements.
 
 use datafusion::sql::sqlparser::ast;
 
@@ -69,4 +69,29 @@ pub enum MaintenanceCommand {
         /// CONCURRENTLY, which only says that it may not run in a block: nothing is locked in any case.
         concurrently: bool,
     },
+}
+
+/// LOCK TABLE.
+#[derive(Clone, Debug)]
+pub struct LockTables {
+    /// The tables and views, each with whether ONLY precedes it.
+    pub relations: Vec<(ast::ObjectName, bool)>,
+    /// The mode.
+    pub mode: LockMode,
+    /// NOWAIT.
+    pub nowait: bool,
+}
+
+/// PostgreSQL's modes of table locks, from the weakest to the strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs)] // PostgreSQL's words
+pub enum LockMode {
+    AccessShare,
+    RowShare,
+    RowExclusive,
+    ShareUpdateExclusive,
+    Share,
+    ShareRowExclusive,
+    Exclusive,
+    AccessExclusive,
 }

@@ -40,7 +40,9 @@ mod utility;
 mod tests;
 
 pub use backup::{BackupCommand, RestoreTable};
-pub use commands::{CopyOption, CopySource, CopyStatement, CopyTarget, MaintenanceCommand};
+pub use commands::{
+    CopyOption, CopySource, CopyStatement, CopyTarget, LockMode, LockTables, MaintenanceCommand,
+};
 pub use extensions::{Extensions, IndexTarget, Overriding};
 pub use names::{NAME_BYTES_MAX, column_name, cut, folded};
 pub use only::is_only;

@@ -29,6 +29,8 @@ pub enum SessionCommand {
     RollbackTo(String),
     /// SET TRANSACTION.
     SetTransaction(TransactionModes),
+    /// SET TRANSACTION SNAPSHOT.
+    SetSnapshot(String),
     /// SET SESSION CHARACTERISTICS AS TRANSACTION.
     SetCharacteristics(TransactionModes),
     /// SET name TO values, or DEFAULT (`None`).

@@ -4,7 +4,7 @@ use super::admin::AdminCommand;
 use super::block::Block;
 use super::ddl::Ddl;
 use super::session_command::SessionCommand;
-use super::{BackupCommand, CopyStatement, Extensions, MaintenanceCommand};
+use super::{BackupCommand, CopyStatement, Extensions, LockTables, MaintenanceCommand};
 use datafusion::sql::sqlparser::ast::{self, Query, SetExpr};
 use quiver_base::{Error, Result, SqlState};
 use quiver_stat_statements::Mark;
@@ -64,6 +64,8 @@ pub enum Statement {
     Admin(Box<AdminCommand>),
     /// VACUUM, ANALYZE, CHECKPOINT, REINDEX.
     Maintenance(MaintenanceCommand),
+    /// LOCK TABLE.
+    Lock(LockTables),
     /// BACKUP, SHOW BACKUPS, RESTORE TABLE.
     Backup(BackupCommand),
     /// DO.

@@ -10,6 +10,7 @@ mod cursors;
 mod databases;
 mod drop;
 mod embedded;
+mod lock;
 mod maintenance;
 mod missing;
 mod objects;
@@ -79,7 +80,7 @@ fn rule(word: &str) -> Option<Rule> {
         "call" => |_| Err(Error::unsupported("CALL")),
         "cluster" => |_| Err(Error::unsupported("CLUSTER")),
         "load" => |_| Err(Error::unsupported("LOAD")),
-        "lock" => |_| Err(Error::unsupported("LOCK")),
+        "lock" => |cursor| cursor.lock_tables().map(Statement::Lock),
         "import" => |cursor| cursor.missing_statement("import", "foreign schema"),
         "refresh" => |cursor| cursor.missing_statement("refresh", "materialized view"),
         "security" => |cursor| cursor.missing_statement("security", "label"),

@@ -9,6 +9,7 @@ mod copy;
 mod ddl;
 mod dml;
 mod index_compiler;
+mod lock_tables;
 mod maintenance;
 mod metrics;
 mod outcome;

@@ -1,7 +1,7 @@
 //! What one statement is analysed against: the catalog, the session's names and functions, and the types of its parameters.
 
 use crate::bind::access::Viewpoint;
-use crate::bind::names::relations::{RelationName, no_relation};
+use crate::bind::names::relations::{RelationName, find_sequence, no_relation};
 use crate::bind::names::types::TypeNames;
 use crate::bind::reads::{Reads, Relation};
 use crate::bind::types::params::Params;
@@ -237,6 +237,10 @@ impl Binder {
         Binder { nesting: self.nesting + 1, ..binder }
     }
 
+    pub(super) fn session(&self) -> &Arc<SessionInfo> {
+        &self.system.session
+    }
+
     pub(super) fn settings(&self) -> &Settings {
         &self.system.settings
     }
@@ -309,6 +313,15 @@ impl Binder {
             self.reads.note_all();
             self.use_system_relation(name);
             return Ok(Stored::System(system));
+        }
+        let defined = self.as_defined(name);
+        if let Some(sequence) =
+            find_sequence(&self.database, &self.search_path, defined.as_ref().unwrap_or(name))
+        {
+            self.reads.note_all();
+            self.use_schema_of(name)?;
+            self.use_sequence_row(sequence.id)?;
+            return Ok(Stored::System(quiver_catalog::sequence_row(sequence.id, &self.system)));
         }
         Ok(match self.relation(name)? {
             Relation::Table(table) => {

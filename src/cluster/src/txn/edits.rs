@@ -17,11 +17,10 @@ impl Txn {
     /// Locks a table for a statement that changes it and looks at its rows before. An error may mean that the statement is to be bound
     /// anew: ask [`Txn::restart_if_catalog_changed`].
     pub async fn lock_table(&mut self, table: TableId, lock: TableLock) -> Result<()> {
-        let mode = match lock {
-            TableLock::Shared => Mode::Shared,
-            TableLock::Exclusive => Mode::Exclusive,
-        };
-        self.hold([Resource::Table(self.database_id, table)], mode).await
+        for (resource, mode) in lock.resources(self.database_id, table) {
+            self.hold([resource], mode).await?;
+        }
+        Ok(())
     }
 
     /// Changes the catalog inside this transaction, from the catalog as the statement found it when it began. Takes the locks that this needs.

@@ -1,6 +1,8 @@
 //! The locks that a transaction takes, and what it does if something changed while it waited for one. Does not know how locks wait.
 
-use super::{Isolation, LOCK_BYTES, LockOutcome, RowLock, RowRef, RowTry, Txn, concurrent_update, outdated};
+use super::{
+    Isolation, LOCK_BYTES, LockOutcome, RowLock, RowRef, RowTry, TableLock, Txn, concurrent_update, outdated,
+};
 use crate::locks::{Mode, Resource};
 use crate::{CatalogEdit, Table};
 use quiver_base::{Result, TableId};
@@ -24,6 +26,24 @@ impl Txn {
             return Err(outdated(table));
         }
         self.begin_statement().await?;
+        Ok(true)
+    }
+
+    /// Takes a lock for LOCK TABLE. Returns false if it is not free and the statement may not wait.
+    pub async fn lock_relation(
+        &mut self,
+        relation: TableId,
+        lock: TableLock,
+        may_wait: bool,
+    ) -> Result<bool> {
+        self.pin_term()?;
+        for (resource, mode) in lock.resources(self.database_id, relation) {
+            if may_wait {
+                self.acquire([resource], mode).await?;
+            } else if !self.locks.try_acquire(resource, mode) {
+                return Ok(false);
+            }
+        }
         Ok(true)
     }
 

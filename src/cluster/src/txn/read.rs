@@ -5,7 +5,7 @@ use crate::data::DataGroup;
 use crate::layout::Layouts;
 use crate::leases::Lease;
 use crate::txn::buffer::Written;
-use crate::{Catalog, Database, Table, Usage};
+use crate::{Catalog, Database, ExportedSnapshot, Table, Usage};
 use crate::{Index, IndexMethod, KeyColumn, KeyPart, PartitionDirectory};
 use arrow::array::ArrayRef;
 use hashbrown::HashMap;
@@ -124,6 +124,11 @@ impl ReadView {
     /// The session's database in that catalog.
     pub fn database(&self) -> &Arc<Database> {
         &self.0.database
+    }
+
+    /// This snapshot without the transaction's own writes.
+    pub fn export(&self) -> ExportedSnapshot {
+        ExportedSnapshot { lease: self.0.lease.clone(), clock_us: self.0.clock_us }
     }
 
     /// The read timestamp.

@@ -76,8 +76,9 @@ impl Cursor<'_> {
             scope = self.choose(&[("local", SetScope::Local), ("session", scope)]).unwrap_or(scope);
         }
         if !self.begins_assignment() {
-            self.refuse_clauses("SET", &["transaction snapshot"])?;
-            if self.take("session characteristics") {
+            if self.take("transaction snapshot") {
+                return self.string().map(SessionCommand::SetSnapshot);
+            } else if self.take("session characteristics") {
                 self.expect("as transaction")?;
                 return self.transaction_modes().map(SessionCommand::SetCharacteristics);
             } else if self.take("transaction") {

@@ -149,6 +149,7 @@ impl Session {
                 self.set_modes(modes)?;
                 "SET"
             }
+            SessionCommand::SetSnapshot(id) => self.import_snapshot(&id).map(|()| "SET")?,
             SessionCommand::SetCharacteristics(modes) => {
                 self.ensure_transaction()?;
                 if let Some((_, name)) = modes.isolation {

@@ -186,7 +186,8 @@ impl Session {
             ));
         }
         let in_block = !step.alone || self.transaction.block == Block::Explicit;
-        self.transaction.queried = true;
+        // A transaction that begins with LOCK sees all that was committed until it had its locks.
+        self.transaction.queried |= !matches!(analyzed.parsed.statement, Statement::Lock(_));
         self.measure(&analyzed.parsed);
         let info = self.info.clone();
         let mut ctx = self.context(&watch, in_block)?;
@@ -204,6 +205,11 @@ impl Session {
         let outcome = guarded(&mut conn.input, &info, &watch, execute).await;
         let outcome =
             outcome.map_err(|error| placed(located(error, &analyzed.parsed), &analyzed.parsed.sql))?;
+        if !self.transaction.queried
+            && let Some(txn) = &mut self.transaction.txn
+        {
+            txn.postpone_snapshot();
+        }
         Ok(Executed { outcome, watch })
     }
 

@@ -6,7 +6,7 @@ use super::guard::guarded;
 use quiver_analyzer::constraints::PendingChecks;
 use quiver_backends::{SessionInfo, Stop, current_role, is_superuser};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Catalog, Savepoint, Txn, TxnOptions};
+use quiver_cluster::{Catalog, Isolation, Savepoint, Txn, TxnOptions};
 use quiver_parser::session_command::{SessionCommand, TransactionModes, isolation_named};
 use quiver_settings::{Holder, SetScope};
 use quiver_wire::connection::Connection;
@@ -248,6 +248,26 @@ impl Session {
         self.open(block, modes)
     }
 
+    /// SET TRANSACTION SNAPSHOT.
+    pub(super) fn import_snapshot(&mut self, id: &str) -> Result<()> {
+        self.ensure_transaction()?;
+        if self.transaction.queried || self.transaction.depth() > 0 {
+            return Err(Error::new(
+                SqlState::ACTIVE_SQL_TRANSACTION,
+                "SET TRANSACTION SNAPSHOT must be called before any query",
+            ));
+        }
+        if self.settings.with("transaction_isolation", isolation_named)?.0 == Isolation::ReadCommitted {
+            let message =
+                "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ";
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let snapshot = self.info.exported_snapshot(id)?;
+        self.ensure_transaction()?.import_snapshot(snapshot);
+        self.transaction.queried = true;
+        Ok(())
+    }
+
     /// COMMIT: the tag tells whether it was one. It returns when the transaction's new indexes are built.
     pub(super) async fn commit(&mut self, conn: &mut Connection) -> Result<&'static str> {
         if self.transaction.failed {
@@ -298,6 +318,7 @@ impl Session {
 
     async fn end(&mut self, committed: bool) {
         self.info.counts.ended(committed);
+        self.info.withdraw_snapshots();
         self.info.advisory.lock().await.back_to(0);
         self.transaction = Transaction::default();
         self.settings.end(committed);

@@ -6,7 +6,7 @@ use crate::bind::context::Binder;
 use crate::bind::names::relations::RelationName;
 use crate::bind::reads::Relation;
 use parking_lot::Mutex;
-use quiver_base::{ColumnId, INFORMATION_SCHEMA, Result, TableId};
+use quiver_base::{ColumnId, Error, INFORMATION_SCHEMA, Result, TableId};
 use quiver_catalog::live_columns;
 use quiver_catalog::privileges::{require_function, require_sequence_value, require_system_relation};
 use quiver_cluster::{Access, Column, PG_CATALOG_SCHEMA, Privileges, Securable, Table};
@@ -47,6 +47,8 @@ enum Need {
     Function(String, Option<Vec<u32>>),
     /// The next value of a sequence.
     Sequence(TableId),
+    /// A sequence that is read as a relation.
+    SequenceRow(TableId),
 }
 
 /// A table with row-level security, and the positions of the policies that applied when the plan was made.
@@ -147,6 +149,7 @@ impl Need {
                 require_system_relation(access, *schema, name, Privileges::SELECT)
             }
             Need::Function(name, args) => require_function(access, name, args.as_deref()),
+            Need::SequenceRow(sequence) => access.require(Securable::Relation(*sequence), Privileges::SELECT),
             Need::Sequence(sequence) => require_sequence_value(access, *sequence),
         }
     }
@@ -189,6 +192,15 @@ impl Binder {
             Some(_) => return,
         };
         self.reads.requirements.add(self.viewpoint.role, Need::SystemRelation(schema, name.name.clone()));
+    }
+
+    pub(in crate::bind) fn use_sequence_row(&self, sequence: TableId) -> Result<()> {
+        // The catalog could not record the dependency.
+        if self.viewpoint.is_definition {
+            return Err(Error::unsupported("a sequence in the FROM clause of a stored query"));
+        }
+        self.reads.requirements.add(self.viewpoint.role, Need::SequenceRow(sequence));
+        Ok(())
     }
 
     /// Records a call. As in PostgreSQL, the current role needs the privilege even if a view makes the call.

@@ -27,6 +27,7 @@ type Resolver = fn(&str, &[Expr], &Typing<'_>) -> Result<Option<Expr>>;
 const RESOLVERS: &[Resolver] = &[
     text_search::function,
     super::bm25::function,
+    super::export_snapshot::function,
     super::trigram::function,
     crate::bind::types::collations::function,
 ];

@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Database, Table, View};
+use quiver_cluster::{Database, Sequence, Table, View};
 use quiver_parser::folded;
 use std::sync::Arc;
 
@@ -66,6 +66,19 @@ pub fn find_table<'a>(
 /// A view of the database by name, unless a table of that name precedes it in the search path.
 pub fn find_view<'a>(database: &'a Database, path: &[String], name: &RelationName) -> Option<&'a Arc<View>> {
     database.view_named(schema_of(database, path, name)?, &name.name)
+}
+
+/// A sequence of the database by name, unless the name also finds a table or a view.
+pub(crate) fn find_sequence<'a>(
+    database: &'a Database,
+    path: &[String],
+    name: &RelationName,
+) -> Option<&'a Arc<Sequence>> {
+    let schemas = if name.schema.is_some() { name.schema.as_slice() } else { path };
+    let found = schemas
+        .iter()
+        .find_map(|schema| database.sequence_named(database.schema_named(schema)?.id, &name.name));
+    found.filter(|_| schema_of(database, path, name).is_none())
 }
 
 /// 42P01, or 3F000 if not even the schema exists.

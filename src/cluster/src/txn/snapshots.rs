@@ -1,0 +1,33 @@
+//! Lets a transaction read by the snapshot of another one, or take its own snapshot later.
+
+use super::Txn;
+use crate::leases::Lease;
+use std::sync::Arc;
+
+/// A snapshot of committed rows that other transactions of the database can adopt. It stays readable while this value exists.
+#[derive(Clone, Debug)]
+pub struct ExportedSnapshot {
+    pub(super) lease: Arc<Lease>,
+    /// The time at which rows count as expired.
+    pub(super) clock_us: i64,
+}
+
+impl ExportedSnapshot {
+    /// A function that returns this snapshot for as long as something else keeps it readable.
+    pub fn downgrade(self) -> impl Fn() -> Option<ExportedSnapshot> {
+        let (lease, clock_us) = (Arc::downgrade(&self.lease), self.clock_us);
+        move || Some(ExportedSnapshot { lease: lease.upgrade()?, clock_us })
+    }
+}
+
+impl Txn {
+    /// Makes a snapshot that of this REPEATABLE READ transaction, which must not have read any rows.
+    pub fn import_snapshot(&mut self, snapshot: ExportedSnapshot) {
+        (self.lease, self.clock_us, self.has_snapshot) = (snapshot.lease, snapshot.clock_us, true);
+    }
+
+    /// Lets the next statement take the snapshot of a transaction that has not read any rows.
+    pub fn postpone_snapshot(&mut self) {
+        self.has_snapshot = false;
+    }
+}

@@ -1,0 +1,90 @@
+"""LOCK TABLE, exported snapshots and sequences as relations, on which a consistent dump depends."""
+
+import psycopg
+import pytest
+from psycopg import errors
+
+REPEATABLE = "BEGIN ISOLATION LEVEL REPEATABLE READ"
+
+
+@pytest.fixture
+def one(server):
+    with psycopg.connect(server.url(), autocommit=True) as connection:
+        connection.execute("CREATE TABLE t (n serial) PARTITION BY LIST (n); CREATE TABLE part PARTITION OF t DEFAULT")
+        connection.execute("CREATE VIEW v AS SELECT * FROM t")
+        yield connection
+        connection.rollback()
+        connection.execute("DROP TABLE t CASCADE")
+
+
+@pytest.fixture
+def other(server, one):
+    with psycopg.connect(server.url(), autocommit=True) as connection:
+        connection.execute("SET lock_timeout = 200")
+        yield connection
+
+
+@pytest.mark.parametrize(
+    ("lock", "allowed", "blocked"),
+    [
+        ("t IN ACCESS SHARE MODE", "INSERT INTO t VALUES (1)", "TRUNCATE part"),
+        ("v IN SHARE MODE", "SELECT * FROM t", "INSERT INTO part VALUES (1)"),
+        ("ONLY t IN EXCLUSIVE MODE", "DELETE FROM part", "BEGIN; LOCK t NOWAIT"),
+        ("t IN SHARE UPDATE EXCLUSIVE MODE", "DELETE FROM t", "BEGIN; LOCK t IN SHARE UPDATE EXCLUSIVE MODE"),
+    ],
+)
+def test_a_lock_blocks_conflicting_statements(one, other, lock, allowed, blocked):
+    one.execute(f"BEGIN; LOCK TABLE {lock}")
+    other.execute(allowed)
+    with pytest.raises(errors.LockNotAvailable):
+        other.execute(blocked)
+    other.rollback()
+    one.commit()
+    other.execute(blocked)
+
+
+def test_a_lock_does_not_take_the_snapshot(one, other):
+    one.execute(f"{REPEATABLE}; LOCK t IN ACCESS SHARE MODE")
+    for _ in range(2):
+        other.execute("INSERT INTO t VALUES (1)")
+        assert one.execute("SELECT count(*) FROM t").fetchone() == (1,)
+        one.execute("LOCK t IN ROW SHARE MODE")
+
+
+def test_an_imported_snapshot_outlives_its_transaction_and_merges(one, other):
+    for count in range(1, 4):
+        one.execute("INSERT INTO t VALUES (1)")
+        one.execute(f"{REPEATABLE}; INSERT INTO t VALUES (2)")
+        [(snapshot,)] = one.execute("SELECT pg_export_snapshot()", prepare=True)
+        other.execute("UPDATE t SET n = 3")
+        other.execute(f"{REPEATABLE}; SET TRANSACTION SNAPSHOT '{snapshot}'")
+        one.execute("ROLLBACK")
+        one.execute("VACUUM t")
+        assert other.execute("SELECT count(*), min(n) FROM t").fetchone() == (count, 1)
+        other.commit()
+    with pytest.raises(errors.InvalidParameterValue):
+        other.execute(f"{REPEATABLE}; SET TRANSACTION SNAPSHOT '{snapshot}'")
+
+
+def test_a_sequence_has_one_row(one):
+    for expected in [(1, False), (1, True), (2, True), (3, True)]:
+        assert one.execute("SELECT * FROM t_n_seq", prepare=True).fetchone()[::2] == expected
+        one.execute("SELECT nextval('t_n_seq')")
+    assert one.execute("SELECT * FROM t_n_seq").fetchone()[0] == 4
+
+
+@pytest.mark.parametrize(
+    ("statements", "state"),
+    [
+        ("LOCK t", "25P01"),
+        ("BEGIN; LOCK missing", "42P01"),
+        ("BEGIN; CREATE ROLE locker; GRANT SELECT ON t TO locker; SET ROLE locker; LOCK t", "42501"),
+        ("BEGIN; CREATE ROLE locker; GRANT USAGE ON t_n_seq TO locker; SET ROLE locker; TABLE t_n_seq", "42501"),
+        ("BEGIN; SET TRANSACTION SNAPSHOT '1-1-1'", "0A000"),
+        (f"{REPEATABLE}; SELECT 1; SET TRANSACTION SNAPSHOT '1-1-1'", "25001"),
+    ],
+)
+def test_refusals(one, statements, state):
+    with pytest.raises(psycopg.Error) as raised:
+        one.execute(statements)
+    assert raised.value.sqlstate == state
