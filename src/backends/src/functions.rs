@@ -3,6 +3,7 @@
 
 mod advisory;
 mod nodes;
+mod notify;
 mod sequence;
 mod session;
 mod signal;
@@ -106,6 +107,7 @@ fn session_functions(context: &Arc<FunctionContext>) -> HashMap<String, Arc<Scal
         advisory::functions(context),
         sequence::functions(context),
         nodes::functions(context),
+        notify::functions(context),
         stat_statements::functions(context),
     ];
     by_name(lists.into_iter().flatten())

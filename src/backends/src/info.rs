@@ -43,6 +43,8 @@ pub struct SessionInfo {
     pub backends: Weak<Backends>,
     /// What sessions have done in its database.
     pub counts: Arc<DatabaseCounts>,
+    /// Its channels and notifications.
+    pub mailbox: Arc<crate::Mailbox>,
     /// How others stop it.
     pub interrupt: Interrupt,
     /// What it has locked by pg_advisory_lock.
@@ -229,6 +231,7 @@ impl SessionInfo {
             started_us: now,
             backends,
             counts,
+            mailbox: crate::Mailbox::new(pid, identity.database_id),
             interrupt: Interrupt::default(),
             advisory: tokio::sync::Mutex::new(advisory),
             statements: OnceLock::new(),

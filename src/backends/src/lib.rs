@@ -4,6 +4,7 @@
 mod counts;
 pub mod functions;
 mod info;
+mod notifications;
 mod remote;
 mod roles;
 mod snapshots;
@@ -14,6 +15,7 @@ pub use info::{
     Identity, ListedCursor, ListedPlan, ListedStatement, ListsStatements, PlanCounts, Running, SessionInfo,
     Stop, now_us,
 };
+pub use notifications::{Channels, Mailbox, Notification, NotifyingCommit};
 pub use remote::{LocalSessions, Status, is_remote, remote_statuses, statements_of_all_nodes};
 pub(crate) use remote::{reset_statements_everywhere, stop_anywhere};
 pub use roles::{NO_ROLE, current_role, is_superuser, set_authorization, set_role};
@@ -36,6 +38,8 @@ pub struct Backends {
     sessions: Mutex<Sessions>,
     /// What they run, for pg_stat_statements.
     pub statements: StatStatements,
+    /// The channels on which they listen.
+    pub channels: Arc<Channels>,
     /// When the server started, in microseconds since 1970.
     pub started_us: i64,
 }
@@ -54,8 +58,14 @@ impl Backends {
     /// None yet, and at most so many. `memory` grows with what is known of their statements.
     pub fn new(connections_max: usize, hba: Option<Arc<Hba>>, memory: Reservation) -> Arc<Backends> {
         let (hba, sessions, statements) = (RwLock::new(hba), Mutex::default(), StatStatements::new(memory));
-        let backends =
-            Arc::new(Backends { connections_max, hba, sessions, statements, started_us: now_us() });
+        let backends = Arc::new(Backends {
+            connections_max,
+            hba,
+            sessions,
+            statements,
+            channels: Arc::default(),
+            started_us: now_us(),
+        });
         watchdog::start(&backends);
         backends
     }
@@ -225,6 +235,7 @@ impl Drop for Registered {
             advisory.back_to(0);
             advisory.unlock_all();
         }
+        self.backends.channels.unlisten(&self.info.mailbox, None);
         self.backends.sessions.lock().by_pid.remove(&self.info.pid);
     }
 }

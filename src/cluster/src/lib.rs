@@ -94,7 +94,7 @@ pub use txn::read::ReadView;
 pub use txn::snapshots::ExportedSnapshot;
 pub use txn::{
     ConflictMode, InsertOutcome, Isolation, LockOutcome, Prior, RowLock, RowRef, RowTry, Savepoint,
-    TableLock, Txn, TxnOptions,
+    TableLock, Txn, TxnOptions, Undoable,
 };
 pub use usage::{RelationUsage, Usage};
 pub use workers::{

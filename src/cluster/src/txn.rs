@@ -197,6 +197,8 @@ pub struct Txn {
     savepoints: Vec<Mark>,
     memory: Reservation,
     lock_memory: Reservation,
+    /// The session's own transactional state.
+    undoable: Option<Arc<dyn Undoable>>,
     /// Dropped with the transaction.
     kept: Vec<Box<dyn Any + Send + Sync>>,
 }
@@ -206,6 +208,15 @@ pub struct Txn {
 struct Mark {
     writes: usize,
     edits: usize,
+    undoable: usize,
+}
+
+/// A list of actions that a session keeps for its transaction, and that a rollback to a savepoint shortens.
+pub trait Undoable: Send + Sync + std::fmt::Debug {
+    /// The number of actions.
+    fn position(&self) -> usize;
+    /// Forgets the actions from a position on.
+    fn truncate(&self, position: usize);
 }
 
 /// What one held lock costs, in bytes: its slot in the table and its place in the list of its owner.
@@ -250,6 +261,7 @@ impl Txn {
             savepoints: Vec::new(),
             memory,
             lock_memory,
+            undoable: None,
             kept: Vec::new(),
         }
     }
@@ -458,9 +470,16 @@ impl Txn {
         (first..first + count as u64).map(ShardId).collect()
     }
 
+    /// Makes the savepoints of this transaction apply to a list of its session.
+    pub fn with_undoable(mut self, actions: Arc<dyn Undoable>) -> Txn {
+        self.undoable = Some(actions);
+        self
+    }
+
     /// A point to come back to.
     pub fn savepoint(&mut self) -> Savepoint {
-        self.savepoints.push(Mark { writes: self.buffer.position(), edits: self.edits.len() });
+        let undoable = self.undoable.as_ref().map_or(0, |actions| actions.position());
+        self.savepoints.push(Mark { writes: self.buffer.position(), edits: self.edits.len(), undoable });
         Savepoint(self.savepoints.len() - 1)
     }
 
@@ -473,6 +492,9 @@ impl Txn {
         self.memory.shrink(before - self.buffer.bytes());
         self.own_keys.truncate(mark.writes);
         self.undo_edits(mark.edits);
+        if let Some(actions) = &self.undoable {
+            actions.truncate(mark.undoable);
+        }
     }
 
     /// Forgets a savepoint and those after it; what was written since stays. While one is kept, rows stay in memory: what has

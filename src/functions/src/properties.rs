@@ -193,12 +193,12 @@ impl Properties {
             "pg_advisory_lock" | "pg_advisory_lock_shared" | "pg_advisory_xact_lock" | "pg_advisory_xact_lock_shared" => {
                 Properties { effect: Effect::Changes, waits: true, ..ON_LEADER }
             }
-            "nextval" | "pg_advisory_unlock" | "pg_advisory_unlock_all" | "pg_advisory_unlock_shared" | "pg_try_advisory_lock"
+            "nextval" | "pg_notify" | "pg_advisory_unlock" | "pg_advisory_unlock_all" | "pg_advisory_unlock_shared" | "pg_try_advisory_lock"
             | "pg_try_advisory_lock_shared" | "pg_try_advisory_xact_lock" | "pg_try_advisory_xact_lock_shared" | "setval" => {
                 Properties { effect: Effect::Changes, ..ON_LEADER }
             }
             "currval" | "lastval" => Properties { effect: Effect::Observes, ..ON_LEADER },
-            "pg_blocking_pids" | "pg_cancel_backend" | "pg_notify" | "pg_reload_conf" | "pg_sequence_last_value"
+            "pg_blocking_pids" | "pg_cancel_backend" | "pg_notification_queue_usage" | "pg_reload_conf" | "pg_sequence_last_value"
             | "pg_export_snapshot" | "pg_terminate_backend" | "txid_current" => ON_LEADER,
 
             _ => DEFAULT,

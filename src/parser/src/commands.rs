@@ -1,4 +1,4 @@
-//! The syntax trees of COPY, of LOCK and of the maintenance statements.
+//! The syntax trees of COPY, LOCK, LISTEN, NOTIFY and the maintenance statements.
 
 use datafusion::sql::sqlparser::ast;
 
@@ -94,4 +94,15 @@ pub enum LockMode {
     ShareRowExclusive,
     Exclusive,
     AccessExclusive,
+}
+
+/// A statement about a notification channel.
+#[derive(Clone, Debug)]
+pub enum ChannelCommand {
+    /// LISTEN.
+    Listen(String),
+    /// UNLISTEN a channel, or all of them.
+    Unlisten(Option<String>),
+    /// NOTIFY, with the channel and the payload.
+    Notify(String, String),
 }

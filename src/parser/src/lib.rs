@@ -41,7 +41,8 @@ mod tests;
 
 pub use backup::{BackupCommand, RestoreTable};
 pub use commands::{
-    CopyOption, CopySource, CopyStatement, CopyTarget, LockMode, LockTables, MaintenanceCommand,
+    ChannelCommand, CopyOption, CopySource, CopyStatement, CopyTarget, LockMode, LockTables,
+    MaintenanceCommand,
 };
 pub use extensions::{Extensions, IndexTarget, Overriding};
 pub use names::{NAME_BYTES_MAX, column_name, cut, folded};

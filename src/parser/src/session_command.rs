@@ -76,12 +76,6 @@ pub enum SessionCommand {
     Fetch { name: String, direction: Direction, moves: bool },
     /// CLOSE name, or ALL (`None`).
     Close(Option<String>),
-    /// LISTEN.
-    Listen,
-    /// UNLISTEN.
-    Unlisten,
-    /// NOTIFY.
-    Notify,
 }
 
 /// What BEGIN and SET TRANSACTION say; `None`: nothing.

@@ -4,7 +4,7 @@ use super::admin::AdminCommand;
 use super::block::Block;
 use super::ddl::Ddl;
 use super::session_command::SessionCommand;
-use super::{BackupCommand, CopyStatement, Extensions, LockTables, MaintenanceCommand};
+use super::{BackupCommand, ChannelCommand, CopyStatement, Extensions, LockTables, MaintenanceCommand};
 use datafusion::sql::sqlparser::ast::{self, Query, SetExpr};
 use quiver_base::{Error, Result, SqlState};
 use quiver_stat_statements::Mark;
@@ -66,6 +66,8 @@ pub enum Statement {
     Maintenance(MaintenanceCommand),
     /// LOCK TABLE.
     Lock(LockTables),
+    /// LISTEN, UNLISTEN, NOTIFY.
+    Channel(ChannelCommand),
     /// BACKUP, SHOW BACKUPS, RESTORE TABLE.
     Backup(BackupCommand),
     /// DO.

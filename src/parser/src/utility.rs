@@ -31,7 +31,7 @@ use crate::ddl::Ddl;
 use crate::extensions::Extensions;
 use crate::session_command::SessionCommand;
 use crate::text::Source;
-use crate::{Statement, at_word, block, errors, solid};
+use crate::{ChannelCommand, Statement, at_word, block, errors, solid};
 use quiver_base::{Error, Result};
 
 type Rule = fn(&mut Cursor<'_>) -> Result<Statement>;
@@ -74,9 +74,9 @@ fn rule(word: &str) -> Option<Rule> {
         "fetch" => |cursor| cursor.fetch(false).map(Into::into),
         "move" => |cursor| cursor.fetch(true).map(Into::into),
         "close" => |cursor| Ok(SessionCommand::Close(cursor.name_or_all()?).into()),
-        "listen" => |cursor| cursor.name().map(|_| SessionCommand::Listen.into()),
-        "unlisten" => |cursor| cursor.unlisten().map(Into::into),
-        "notify" => |cursor| cursor.notify().map(Into::into),
+        "listen" => |cursor| cursor.name().map(ChannelCommand::Listen).map(Statement::Channel),
+        "unlisten" => |cursor| cursor.unlisten().map(Statement::Channel),
+        "notify" => |cursor| cursor.notify().map(Statement::Channel),
         "call" => |_| Err(Error::unsupported("CALL")),
         "cluster" => |_| Err(Error::unsupported("CLUSTER")),
         "load" => |_| Err(Error::unsupported("LOAD")),

@@ -21,7 +21,7 @@ use crate::statement::explain::ExplainOptions;
 use crate::statement::locked::BoundLocks;
 use crate::statement::modifying_cte::BoundWith;
 use crate::statement::validity::Validity;
-use crate::{admin, audit, backup, copy, ddl, dml, lock_tables, maintenance};
+use crate::{admin, audit, backup, copy, ddl, dml, lock_tables, maintenance, notifications};
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::sql::sqlparser::ast;
 use parking_lot::Mutex;
@@ -387,6 +387,7 @@ pub(crate) async fn execute(
             Ok(outcome)
         }
         Statement::Copy(copy) => copy::execute(ctx, copy).await,
+        Statement::Channel(command) => notifications::execute(ctx, command),
         Statement::Lock(statement) => lock_tables::execute(ctx, statement).await,
         Statement::Maintenance(command) => maintenance::execute(ctx, command).await,
         Statement::Backup(command) => {
@@ -478,6 +479,7 @@ fn writing_command(parsed: &Parsed) -> Option<String> {
         Statement::Backup(BackupCommand::Table(_)) => Some("RESTORE TABLE"),
         Statement::Empty
         | Statement::Session(_)
+        | Statement::Channel(_)
         | Statement::Lock(_)
         | Statement::Maintenance(_)
         | Statement::Backup(_)

@@ -77,6 +77,15 @@ pub fn parameter_status(out: &mut Vec<u8>, name: &str, value: &str) {
     });
 }
 
+/// NotificationResponse.
+pub fn notification(out: &mut Vec<u8>, sender: i32, channel: &str, payload: &str) {
+    message(out, b'A', |out| {
+        out.extend_from_slice(&sender.to_be_bytes());
+        put_text(out, channel);
+        put_text(out, payload);
+    });
+}
+
 /// BackendKeyData.
 pub fn backend_key(out: &mut Vec<u8>, pid: i32, secret: &[u8]) {
     message(out, b'K', |out| {

@@ -137,15 +137,16 @@ pub fn columns(encoding: &Encoding, out: &mut Vec<u8>, start: usize) -> Result<(
     Ok(())
 }
 
-/// Converts what messages from `start` on say beside rows: errors, notices, settings and tags. They must be told, so that characters which the
+/// Converts what messages from `start` on say beside rows: errors, notices, notifications, settings and tags. They must be told, so that characters which the
 /// encoding lacks become question marks.
 pub(crate) fn messages(encoding: &Encoding, out: &mut Vec<u8>, start: usize) {
     let mut at = start;
     while let Some(head) = out.get(at..at + HEAD_BYTES) {
         let ty = head[0];
         let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;
-        let (body, end) = (at + HEAD_BYTES, at + 1 + length);
-        if matches!(ty, b'E' | b'N' | b'S' | b'C')
+        // A notification begins with a process id.
+        let (body, end) = (at + HEAD_BYTES + if ty == b'A' { 4 } else { 0 }, at + 1 + length);
+        if matches!(ty, b'A' | b'E' | b'N' | b'S' | b'C')
             && let Some(bytes) = out.get(body..end).filter(|bytes| !bytes.is_ascii())
         {
             // All of it is text with zeros between.

@@ -96,7 +96,6 @@ fn the_rest() {
     assert_eq!(arguments, ["1", "f('a,b', 2)", "'{1,2}'::int[]"]);
     assert!(matches!(read("DEALLOCATE PREPARE ALL"), SessionCommand::Deallocate(None)));
     assert!(matches!(read("DISCARD /* x */ ALL -- y"), SessionCommand::Discard(Discard::All)));
-    assert!(matches!(read("UNLISTEN *"), SessionCommand::Unlisten));
     assert_eq!(parse("settle").unwrap_err().position(), Some(1));
     let error = parse("COMMIT nonsense").unwrap_err();
     assert_eq!((error.message(), error.position()), ("syntax error at or near \"nonsense\"", Some(8)));

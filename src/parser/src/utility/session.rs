@@ -1,9 +1,9 @@
 //! Parses the statements about transactions, settings and notifications.
 
-use crate::Statement;
 use crate::admin::SettingChange;
-use crate::cursor::{Cursor, Kind};
+use crate::cursor::Cursor;
 use crate::session_command::{Discard, SessionCommand, TransactionModes};
+use crate::{ChannelCommand, Statement};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Isolation;
 use quiver_functions::quote_ident;
@@ -238,19 +238,12 @@ impl Cursor<'_> {
         self.choose(&kinds).map(SessionCommand::Discard).ok_or_else(|| self.syntax_error())
     }
 
-    pub(super) fn unlisten(&mut self) -> Result<SessionCommand> {
-        if !self.take("*") {
-            self.name()?;
-        }
-        Ok(SessionCommand::Unlisten)
+    pub(super) fn unlisten(&mut self) -> Result<ChannelCommand> {
+        (!self.take("*")).then(|| self.name()).transpose().map(ChannelCommand::Unlisten)
     }
 
-    pub(super) fn notify(&mut self) -> Result<SessionCommand> {
-        self.name()?;
-        if self.take(",") && self.take_kind(Kind::String).is_none() {
-            return Err(self.syntax_error());
-        }
-        Ok(SessionCommand::Notify)
+    pub(super) fn notify(&mut self) -> Result<ChannelCommand> {
+        Ok(ChannelCommand::Notify(self.name()?, self.clause(",", Self::string)?.unwrap_or_default()))
     }
 }
 

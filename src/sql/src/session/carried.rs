@@ -89,6 +89,7 @@ impl Session {
         let holds = self.transaction.block != Block::None
             || self.skip_until_sync
             || self.portals.values().any(|portal| portal.is_held())
+            || self.info.mailbox.is_listening()
             || self.statements.has_from_sql()
             || self.info.advisory.try_lock().map_or(true, |locks| locks.holds_any());
         if holds {

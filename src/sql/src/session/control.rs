@@ -236,9 +236,6 @@ impl Session {
                 self.portals.remove(&name).ok_or_else(|| no_cursor(&name))?;
                 "CLOSE CURSOR"
             }
-            SessionCommand::Unlisten => "UNLISTEN",
-            SessionCommand::Listen => return Err(Error::unsupported("LISTEN")),
-            SessionCommand::Notify => return Err(Error::unsupported("NOTIFY")),
         };
         Ok(Reply::Tag(tag.to_owned()))
     }
@@ -348,6 +345,7 @@ impl Session {
                 self.authorize(None, SetScope::Session)?;
                 self.settings.reset_all();
                 self.info.forget_sequences();
+                self.shared.backends.channels.unlisten(&self.info.mailbox, None);
                 Ok("DISCARD ALL")
             }
             Discard::Sequences => {

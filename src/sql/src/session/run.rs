@@ -187,7 +187,8 @@ impl Session {
         }
         let in_block = !step.alone || self.transaction.block == Block::Explicit;
         // A transaction that begins with LOCK sees all that was committed until it had its locks.
-        self.transaction.queried |= !matches!(analyzed.parsed.statement, Statement::Lock(_));
+        self.transaction.queried |=
+            !matches!(analyzed.parsed.statement, Statement::Lock(_) | Statement::Channel(_));
         self.measure(&analyzed.parsed);
         let info = self.info.clone();
         let mut ctx = self.context(&watch, in_block)?;

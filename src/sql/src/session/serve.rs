@@ -3,6 +3,7 @@
 use super::guard::{ends_session, shut_down, stopped};
 use super::transaction::Block;
 use super::{Flow, Session};
+use crate::notifications::write_arrived;
 use quiver_base::{Error, Result, SqlState, Turns, take_turns};
 use quiver_wire::connection::Connection;
 use quiver_wire::frontend::{CARRIED, Message, Target};
@@ -133,12 +134,20 @@ impl Session {
                 None => std::future::pending().await,
             }
         };
-        let message = tokio::select! {
-            biased;
-            message = conn.input.message() => message,
-            () = self.shared.shutdown.cancelled() => Err(shut_down()),
-            stop = self.info.interrupt.terminated() => Err(stopped(stop)),
-            error = too_long => Err(error),
+        let mut too_long = std::pin::pin!(too_long);
+        let mailbox = &self.info.mailbox;
+        let takes_notifications = self.transaction.block == Block::None && mailbox.is_listening();
+        let message = loop {
+            tokio::select! {
+                biased;
+                message = conn.input.message() => break message,
+                () = self.shared.shutdown.cancelled() => break Err(shut_down()),
+                stop = self.info.interrupt.terminated() => break Err(stopped(stop)),
+                error = &mut too_long => break Err(error),
+                () = mailbox.arrival(), if takes_notifications => {}
+            }
+            write_arrived(mailbox, &mut conn.output).await?;
+            conn.output.flush().await?;
         };
         conn.input.has_read = false;
         self.hear(true);
@@ -232,6 +241,9 @@ impl Session {
         self.info.interrupt.finish();
         self.tell(conn);
         let status = self.transaction.status();
+        if self.transaction.block == Block::None {
+            write_arrived(&self.info.mailbox, &mut conn.output).await?;
+        }
         if conn.input.is_forwarded
             && let Some(carried) = self.give_back(conn)?
         {

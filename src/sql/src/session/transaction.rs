@@ -6,7 +6,7 @@ use super::guard::guarded;
 use quiver_analyzer::constraints::PendingChecks;
 use quiver_backends::{SessionInfo, Stop, current_role, is_superuser};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Catalog, Isolation, Savepoint, Txn, TxnOptions};
+use quiver_cluster::{Catalog, Isolation, Savepoint, Txn, TxnOptions, Undoable};
 use quiver_parser::session_command::{SessionCommand, TransactionModes, isolation_named};
 use quiver_settings::{Holder, SetScope};
 use quiver_wire::connection::Connection;
@@ -159,7 +159,12 @@ impl Session {
         let (session, reads) = (self.info.owner(), self.reads());
         let options = TxnOptions { isolation, read_only, lock_timeout, session, reads };
         self.transaction = Transaction {
-            txn: Some(Box::new(self.shared.cluster.begin(self.info.database_id, options))),
+            txn: Some(Box::new(
+                self.shared
+                    .cluster
+                    .begin(self.info.database_id, options)
+                    .with_undoable(self.info.mailbox.clone()),
+            )),
             block,
             ..Transaction::default()
         };
@@ -282,13 +287,17 @@ impl Session {
         self.seen = self.seen.max(txn.last_cut());
         // A session that began on a follower writes here once that node leads.
         let writes_here = self.follower.is_some() && txn.has_writes();
+        // A commit that builds indexes may take minutes, for which other notifications must not wait.
+        let has_edits = txn.has_edits();
+        let notifying =
+            if has_edits { None } else { self.shared.backends.channels.begin_commit(&self.info.mailbox) };
         let committed = match held {
             Ok(()) if !txn.has_writes() => {
                 drop(txn);
                 Ok(())
             }
             // Boxed: every statement would otherwise copy these large futures.
-            Ok(()) if txn.has_edits() => {
+            Ok(()) if has_edits => {
                 let deadline = self.transaction.commit_deadline.or_else(|| self.deadline());
                 Box::pin(self.commit_and_build(conn, txn, deadline)).await
             }
@@ -298,6 +307,12 @@ impl Session {
                 Err(error)
             }
         };
+        if committed.is_ok()
+            && let Some(commit) =
+                notifying.or_else(|| self.shared.backends.channels.begin_commit(&self.info.mailbox))
+        {
+            commit.succeed();
+        }
         if writes_here {
             self.seen = self.seen.max(self.shared.cluster.seen_now(self.info.database_id));
         }
@@ -318,6 +333,7 @@ impl Session {
 
     async fn end(&mut self, committed: bool) {
         self.info.counts.ended(committed);
+        self.info.mailbox.truncate(0);
         self.info.withdraw_snapshots();
         self.info.advisory.lock().await.back_to(0);
         self.transaction = Transaction::default();

@@ -46,6 +46,7 @@ fn definition(function: &str) -> Option<(&'static [&'static str], &'static [&'st
             ],
             &["relid", "parentrelid", "isleaf", "level"],
         ),
+        "pg_listening_channels" => (&["pg_listening_channels_list"], &[]),
         "pg_partition_ancestors" => (&["pg_partition_ancestors_list"], &["relid"]),
         "aclexplode" => (
             &["acl_grantors_list", "acl_grantees_list", "acl_privileges_list", "acl_grant_options_list"],
