@@ -14,7 +14,6 @@ MISSING = {
     "function-and-trigger": "PL/pgSQL",
     "merge": "MERGE",
     "queries-upserts-by-merge": "MERGE",
-    "select-into": "CREATE TABLE AS",
     "setting-after-its-transaction": "settings",
     "temp-table": "temporary tables",
 }

@@ -6,6 +6,7 @@ pub mod bits;
 mod disk;
 mod enums;
 mod error;
+mod hash_bytes;
 mod ids;
 mod interrupts;
 mod intervals;
@@ -24,6 +25,7 @@ pub use array_bytes::{array_bytes, batch_bytes};
 pub use disk::DiskSpace;
 pub use enums::{EnumLabel, EnumType};
 pub use error::{Error, Result, SqlState, Subject};
+pub use hash_bytes::hash_bytes;
 pub use ids::{
     ColumnId, DatabaseId, GroupId, IndexId, LogIndex, NodeId, ReplicaId, RowId, SegmentId, ShardId, TableId,
     Term, Timestamp, TxnId,

@@ -32,7 +32,7 @@ const STAT_STATEMENTS_VIEWS: [&str; 2] = ["pg_stat_statements", "pg_stat_stateme
 const FIRST_DUMPED: u32 = 1_000_000_000;
 
 /// The extensions that a new database does not have yet.
-pub static EXTENSIONS: [Extension; 5] = [
+pub static EXTENSIONS: [Extension; 7] = [
     Extension {
         name: "pg_stat_statements",
         version: "1.10",
@@ -67,6 +67,20 @@ pub static EXTENSIONS: [Extension; 5] = [
         is_trusted: true,
         oid: FIRST_DUMPED + 3,
         comment: "text search dictionary that removes accents",
+    },
+    Extension {
+        name: "pgcrypto",
+        version: "1.3",
+        is_trusted: true,
+        oid: FIRST_DUMPED + 4,
+        comment: "cryptographic functions",
+    },
+    Extension {
+        name: "uuid-ossp",
+        version: "1.1",
+        is_trusted: true,
+        oid: FIRST_DUMPED + 5,
+        comment: "generate universally unique identifiers (UUIDs)",
     },
 ];
 

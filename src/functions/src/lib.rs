@@ -26,6 +26,7 @@ mod float_extreme;
 mod float_sum;
 mod framed;
 mod group_value;
+mod hash_text;
 mod hypothetical;
 mod identifiers;
 mod interval_extreme;
@@ -54,6 +55,7 @@ mod ordered_sets;
 mod ordering;
 mod overlaps;
 mod pattern;
+pub mod pgcrypto;
 pub mod pgvector;
 mod pieces;
 mod portable;
@@ -74,6 +76,7 @@ pub mod text_search;
 mod time;
 mod to_char;
 mod trigram;
+pub mod uuid_ossp;
 mod vectors;
 mod zones;
 
@@ -450,6 +453,7 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             encodings::functions(),
             enums::functions(),
             exact::functions(),
+            hash_text::functions(),
             intervals::functions(),
             json::functions(),
             lists::functions(),

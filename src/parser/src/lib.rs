@@ -25,6 +25,7 @@ mod query;
 mod query_syntax;
 mod row_expansion;
 mod rows_from;
+mod select_into;
 pub mod session_command;
 mod statement;
 mod storage;
@@ -169,7 +170,7 @@ fn parse_one(source: Source<'_>) -> Result<Parsed> {
         Some(parsed) => parsed,
         None => {
             let mut extensions = Extensions::default();
-            (Statement::Plannable(Box::new(query::plannable(source, &mut extensions)?)), extensions)
+            (select_into::classified(query::plannable(source, &mut extensions)?)?, extensions)
         }
     };
     let ((offset, sql), start) = (source.sql(), first.span.start);

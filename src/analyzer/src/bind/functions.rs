@@ -4,6 +4,7 @@ pub(super) mod aggregates;
 pub(super) mod bm25;
 mod call;
 mod export_snapshot;
+mod extensions;
 pub(super) mod maxsim;
 pub(super) mod nesting;
 pub(super) mod resolve;

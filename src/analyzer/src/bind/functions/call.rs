@@ -28,6 +28,7 @@ const RESOLVERS: &[Resolver] = &[
     text_search::function,
     super::bm25::function,
     super::export_snapshot::function,
+    super::extensions::function,
     super::trigram::function,
     crate::bind::types::collations::function,
 ];

@@ -3,7 +3,8 @@
 //! `a % b` becomes `similarity(a, b) >= current_setting(…)`. The threshold is thereby an argument, which cached plans, cached filters,
 //! indexes and query nodes all treat as they treat any other setting in a condition.
 
-use super::resolve::{self, undefined_function};
+use super::extensions::{argument_types, arguments, is_installed, split_schema};
+use super::resolve::undefined_function;
 use crate::bind::build::{call, native};
 use crate::bind::types::casts::literal;
 use crate::bind::types::typing::Typing;
@@ -11,9 +12,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator, lit};
 use quiver_base::{Error, Result, SqlType};
 use quiver_functions::{exact, unaccent_by_dictionary};
-use quiver_types::catalog::{Reach, can_coerce};
-use quiver_types::oids::type_oid;
-use quiver_types::{is_text, without_modifier};
+use quiver_types::is_text;
 
 const PG_TRGM: &str = "pg_trgm";
 
@@ -59,8 +58,7 @@ pub(in crate::bind) fn operator(
 /// The expression for a call of a function of the two extensions, or `None` if the name is not theirs.
 pub(in crate::bind) fn function(written: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Expr>> {
     use SqlType::{Float4, Regdictionary, Text};
-    let (schema, name) =
-        written.rsplit_once('.').map_or((None, written), |(schema, name)| (Some(schema), name));
+    let (schema, name) = split_schema(written);
     let operator = OPERATORS.iter().find(|(_, own, ..)| *own == name);
     let (extension, parameters) = match name {
         "unaccent" if args.len() == 2 => ("unaccent", vec![Regdictionary, Text]),
@@ -72,16 +70,10 @@ pub(in crate::bind) fn function(written: &str, args: &[Expr], typing: &Typing<'_
         _ if operator.is_some() => (PG_TRGM, vec![Text, Text]),
         _ => return Ok(None),
     };
-    let types: Vec<SqlType> = typing.all_of(args)?.iter().map(without_modifier).collect();
-    let fits = |(from, to): (&SqlType, &SqlType)| can_coerce(type_oid(from), type_oid(to), Reach::Implicit);
-    let is_found = types.len() == parameters.len() && types.iter().zip(&parameters).all(fits);
-    if !is_found || !is_installed(extension, schema, typing) {
-        return Err(undefined_function(written, &types));
+    if !is_installed(extension, schema, typing) {
+        return Err(undefined_function(written, &argument_types(args, typing)?));
     }
-    let typed = args.iter().zip(&types).zip(&parameters);
-    let typed =
-        typed.map(|((arg, from), to)| resolve::argument(typing.settle(arg.clone()), from, to, typing));
-    let mut args = typed.collect::<Result<Vec<_>>>()?;
+    let mut args = arguments(written, args, &parameters, typing)?;
     if let Some((.., measure, form, is_swapped)) = operator {
         if *is_swapped {
             args.reverse();
@@ -107,18 +99,6 @@ pub(in crate::bind) fn function(written: &str, args: &[Expr], typing: &Typing<'_
         }
         _ => own_call(name, args)?,
     }))
-}
-
-/// Whether an extension is installed, and in the schema that the call names, if it names one. The schema in a stored definition
-/// is not checked, because the extension may have moved, and because the expressions of indexes are compiled without their database.
-fn is_installed(extension: &str, schema: Option<&str>, typing: &Typing<'_>) -> bool {
-    let database = &typing.binder.database;
-    if typing.is_stored {
-        return database.extensions.contains_key(extension);
-    }
-    typing.binder.reads.note_all();
-    let own = database.extensions.get(extension).and_then(|oid| database.schemas.get(oid));
-    own.is_some_and(|own| schema.is_none_or(|schema| own.name == schema))
 }
 
 fn own_call(name: &str, args: Vec<Expr>) -> Result<Expr> {

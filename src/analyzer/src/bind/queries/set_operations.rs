@@ -1,5 +1,6 @@
 //! UNION, INTERSECT, EXCEPT and DISTINCT. Every column of a set operation has the type in which its two arms meet.
 
+use super::windows::lift_windows;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{UniqueNames, alias, column, columns, in_place_of, null, project, union};
 use crate::bind::context::Binder;
@@ -9,7 +10,10 @@ use crate::bind::types::casts::labelled;
 use crate::bind::types::collations::Derivation;
 use crate::bind::types::keys;
 use datafusion::common::{JoinType, NullEquality, ScalarValue};
-use datafusion::logical_expr::{Aggregate, Distinct, Expr, Join, JoinConstraint, LogicalPlan};
+use datafusion::functions_window::expr_fn::row_number;
+use datafusion::logical_expr::{
+    Aggregate, Distinct, Expr, ExprFunctionExt, Join, JoinConstraint, LogicalPlan,
+};
 use datafusion::sql::sqlparser::ast::{SetOperator, SetQuantifier};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{group_value, grouping_key};
@@ -141,26 +145,47 @@ impl Analyzer<'_> {
         let plan = match (op, keeps_duplicates(quantifier)?) {
             (SetOperator::Union, true) => union(vec![left, right])?,
             (SetOperator::Union, false) => distinct(union(vec![left, right])?, self.binder)?,
-            (_, true) => return Err(Error::unsupported(format!("{op} ALL"))),
-            (_, false) => {
+            (_, is_all) => {
                 let kind = if op == SetOperator::Intersect { JoinType::LeftSemi } else { JoinType::LeftAnti };
-                let left = alias(distinct(left, self.binder)?, self.qualifier("left"))?;
-                let right = alias(in_one_form(right, self.binder)?, self.qualifier("right"))?;
+                let (left, right) = match is_all {
+                    true => (numbered(left, self.binder)?, numbered(right, self.binder)?),
+                    false => (distinct(left, self.binder)?, in_one_form(right, self.binder)?),
+                };
+                let (left, right) =
+                    (alias(left, self.qualifier("left"))?, alias(right, self.qualifier("right"))?);
+                let outputs = columns(&left)[..names.len()].to_vec();
                 let on = row_keys(&left).into_iter().zip(row_keys(&right)).collect();
                 let (left, right, nulls) = (Arc::new(left), Arc::new(right), NullEquality::NullEqualsNull);
                 let join = Join::try_new(left, right, on, None, kind, JoinConstraint::On, nulls, false);
-                LogicalPlan::Join(join.map_err(from_datafusion)?)
+                let join = LogicalPlan::Join(join.map_err(from_datafusion)?);
+                if is_all { project(join, outputs)? } else { join }
             }
         };
         Ok(AnalyzedQuery { plan, names, untyped, collations })
     }
 }
 
+fn check_equality(plan: &LogicalPlan) -> Result<()> {
+    plan.schema()
+        .fields()
+        .iter()
+        .filter_map(|field| SqlType::of_field(field))
+        .try_for_each(|ty| keys::check_equality(&ty))
+}
+
+/// The rows of a plan, each with its number among the rows that equal it. No two of these are equal.
+fn numbered(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
+    check_equality(&input)?;
+    let input = in_one_form(input, binder)?;
+    let number = row_number().partition_by(row_keys(&input)).build().map_err(from_datafusion)?;
+    let mut outputs = columns(&input);
+    outputs.push(number.alias(UniqueNames::beside(&input).claim("occurrence")));
+    project(lift_windows(input, &mut outputs)?, outputs)
+}
+
 /// The different rows of a plan.
 pub(super) fn distinct(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
-    for ty in input.schema().fields().iter().filter_map(|field| SqlType::of_field(field)) {
-        keys::check_equality(&ty)?;
-    }
+    check_equality(&input)?;
     let input = Arc::new(in_one_form(input, binder)?);
     let (keys, outputs) = (row_keys(&input), columns(&input));
     if keys == outputs {

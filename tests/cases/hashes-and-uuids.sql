@@ -1,0 +1,18 @@
+SELECT uuid_generate_v4();
+CREATE SCHEMA extensions;
+CREATE EXTENSION "uuid-ossp";
+CREATE EXTENSION pgcrypto SCHEMA extensions;
+SELECT uuid_nil(), uuid_ns_oid(), uuid_ns_x500(), uuid_generate_v3(uuid_ns_url(), 'größe'), uuid_generate_v5(uuid_ns_dns(), ''), uuid_generate_v5(NULL, 'a');
+CREATE TABLE t (a uuid DEFAULT uuid_generate_v4(), b uuid DEFAULT public.uuid_generate_v1mc(), c uuid DEFAULT uuid_generate_v1(), d bytea DEFAULT extensions.gen_random_bytes(9), n int);
+INSERT INTO t (n) SELECT generate_series(1, 100);
+INSERT INTO t (n) VALUES (101), (102);
+INSERT INTO t (n) VALUES (103), (104);
+SELECT count(DISTINCT a), count(DISTINCT b), count(DISTINCT c), count(DISTINCT d), max(length(d)), max(substr(a::text, 15, 1)), max(substr(b::text, 15, 1)) FROM t;
+SELECT extensions.digest('größe', kind), extensions.hmac('\x00ff'::bytea, 'key', kind) FROM unnest(ARRAY['md5', 'SHA1', 'sha224', 'sha256', 'sha384', 'sha512', NULL]) AS kind;
+SELECT extensions.digest('a', 'unknown');
+SELECT extensions.gen_random_bytes(1025);
+CREATE UNIQUE INDEX ON t (extensions.digest(n::text, 'sha1'));
+INSERT INTO t (n) VALUES (7);
+DROP EXTENSION "uuid-ossp";
+DROP EXTENSION pgcrypto;
+SELECT hashtext(repeat('é', n)), hashtextextended(repeat('x', n), n - 3) FROM generate_series(0, 13) AS n;
