@@ -11,7 +11,7 @@ SECONDS = 120
 # Inputs that ask for what is missing, and the area that is to give it. One that passes fails the test here until its name is taken off the list.
 MISSING = {
     "ctid": "system columns",
-    "function-and-trigger": "PL/pgSQL",
+    "select-into": "temporary tables",
     "merge": "MERGE",
     "queries-upserts-by-merge": "MERGE",
     "setting-after-its-transaction": "settings",

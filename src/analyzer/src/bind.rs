@@ -10,6 +10,7 @@
 //! - `expressions`: the walk over expressions: literals, casts, conditions, rows, calls, subqueries.
 //! - `queries`: the walk over queries: FROM, select lists, grouping, windows, ordering, set operations, WITH.
 //! - `types`, `operators`, `functions`: PostgreSQL's rules over operands that are analysed already. They know no syntax.
+//! - `routines`: calls of user-defined functions, and the variables inside them.
 //! - `access`: the privileges that a statement needs, and the policies of row-level security.
 //! - `context`, `statement`: what a statement is analysed against, and what becomes of its plan.
 //! - `legacy`: forms that only released versions accept, not PostgreSQL.
@@ -34,6 +35,7 @@ mod names;
 mod operators;
 mod queries;
 mod reads;
+mod routines;
 mod statement;
 mod types;
 
@@ -43,7 +45,7 @@ pub use analyzer::Analyzer;
 pub use build::{has_subquery, with_unique_names};
 pub use clause::Clause;
 pub use context::INTERMEDIATE_SCHEMA;
-pub use context::{Binder, cast_style};
+pub use context::{Binder, cast_style, catalog_context};
 pub use expressions::rows::row_values;
 pub use late::LateBinder;
 pub use names::relations::{RelationName, find_table, find_view, relation_name};
@@ -51,7 +53,9 @@ pub use names::types::{TypeNames, find_domain, find_type};
 pub use operators::quantified::equals_one_of;
 pub use queries::ctes::check_volatile_ctes;
 pub use reads::Reads;
+pub use routines::{BoundCall, declared_callee, result_columns, row_type, type_of_routine};
 pub use statement::BoundQuery;
+pub use types::casts::literal;
 pub use types::casts::{about_literal, can_assign, cast_scalar, names_time};
 pub use types::collations::{collation_of_field, find_collation, orders_by_language};
 pub use types::domains::DomainChecks;

@@ -1,11 +1,11 @@
-//! Checks of foreign keys that wait for the end of their statement or transaction, and what SET CONSTRAINTS says of them. Does not know how
-//! they are done.
+//! Checks of foreign keys and AFTER triggers that wait for the end of their statement or transaction, and what SET CONSTRAINTS says of
+//! them. Does not know how they are done.
 
 use arrow::array::ArrayRef;
 use hashbrown::HashMap;
 use imbl::Vector;
 use quiver_base::{Reservation, TableId};
-use quiver_cluster::{ForeignKey, Referrer};
+use quiver_cluster::{ForeignKey, Referrer, Table, Trigger, TriggerEvent};
 use std::sync::Arc;
 
 /// What is left to be done for foreign keys. A savepoint keeps a copy: what was checked after it is due again once it is rolled back.
@@ -16,7 +16,44 @@ pub struct PendingChecks {
     /// At the end of the transaction.
     transaction: Vector<Event>,
     modes: Modes,
+    /// The AFTER triggers of the statement.
+    pub triggers: PendingTriggers,
 }
+
+/// The triggers that fire at the end of a statement.
+#[derive(Clone, Debug, Default)]
+pub struct PendingTriggers {
+    /// The rows that have been written, in order.
+    pub rows: Vec<WrittenRows>,
+    /// The statement triggers. The BEFORE triggers for these tables and events have fired.
+    pub statements: Vec<Triggered>,
+}
+
+/// Some triggers of one kind that apply to a write.
+#[derive(Clone, Debug)]
+pub struct Triggered {
+    /// The table that is written to.
+    pub table: Arc<Table>,
+    /// The kind of write.
+    pub event: TriggerEvent,
+    /// The triggers in the order in which they fire.
+    pub triggers: Vec<Arc<Trigger>>,
+}
+
+/// Rows that are kept for row triggers and transition tables.
+#[derive(Clone, Debug)]
+pub struct WrittenRows {
+    /// The row triggers.
+    pub triggered: Triggered,
+    /// OLD and NEW, as arrays of records.
+    pub versions: [ArrayRef; 2],
+    /// For the rows.
+    pub _memory: Arc<Reservation>,
+}
+
+/// The work of a statement while a function runs other statements inside it.
+#[derive(Debug)]
+pub struct Suspended(Vec<Event>, PendingTriggers);
 
 /// What happened, with the memory that it takes until it has been dealt with.
 #[derive(Clone, Debug)]
@@ -78,6 +115,16 @@ impl PendingChecks {
             true => self.transaction.push_back(event),
             false => self.statement.push(event),
         }
+    }
+
+    /// Removes all that is due at the end of the statement.
+    pub fn suspend(&mut self) -> Suspended {
+        Suspended(self.take_statement(), std::mem::take(&mut self.triggers))
+    }
+
+    /// Puts back what [`Self::suspend`] has removed.
+    pub fn resume(&mut self, suspended: Suspended) {
+        Suspended(self.statement, self.triggers) = suspended;
     }
 
     /// What the statement still has to do, in order.

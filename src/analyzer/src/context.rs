@@ -1,5 +1,11 @@
 //! What a statement can reach while it is analysed and executed.
 
+mod calls;
+mod variables;
+
+pub use calls::{CallKind, CallSite, Callee, Calls, Interpreter, Loan, OpenCalls};
+pub use variables::{VariableUse, Variables, transition_variable};
+
 use crate::constraints::PendingChecks;
 use arrow::array::RecordBatch;
 use datafusion::scalar::ScalarValue;
@@ -43,6 +49,10 @@ pub struct StatementContext<'a> {
     pub pending: &'a mut PendingChecks,
     /// Sent before the statement's result.
     pub notices: &'a mut Vec<Notice>,
+    /// Runs the user-defined functions that the statement calls.
+    pub calls: &'a Calls,
+    /// The variables in scope, if the statement is part of such a function.
+    pub variables: Option<Arc<Variables>>,
 }
 
 impl StatementContext<'_> {

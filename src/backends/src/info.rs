@@ -5,11 +5,9 @@ use super::{Backends, watchdog};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, InterruptFlag, Secret, SqlType, TableId};
-use quiver_cluster::{AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database, ExportedSnapshot, SpreadMode};
-use quiver_exec::{MergeJoins, SessionInputs};
+use quiver_cluster::{AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database, ExportedSnapshot};
 use quiver_settings::Settings;
 use quiver_types::Clock;
-use quiver_types::calendar::{DAY_US, offset_at_s};
 use quiver_wire::connection::Encryption;
 use std::net::SocketAddr;
 use std::os::fd::RawFd;
@@ -367,52 +365,6 @@ impl SessionInfo {
     /// DISCARD SEQUENCES.
     pub fn forget_sequences(&self) {
         *self.sequences.lock() = SequenceValues::default();
-    }
-}
-
-/// Functions see of a session how it writes and reads values, who asks, where names are looked for, and what day it is there.
-impl SessionInputs for SessionInfo {
-    fn text(&self) -> String {
-        let Some(settings) = self.settings.get() else { return format!("session {}", self.pid) };
-        let (style, path) = (settings.style_mark(), settings.search_path());
-        let zone = settings.input_style(0).time_zone;
-        let now = self.transaction_start_us();
-        let day = (now + i64::from(offset_at_s(zone, now)) * 1_000_000).div_euclid(DAY_US);
-        let (user, login) = (settings.current_user(), settings.session_user());
-        let configuration = settings.with("default_text_search_config", str::to_owned);
-        format!("{configuration:?} {style:?} {path:?} {day} {user:?} {login:?} {:?}", self.database_id)
-    }
-
-    fn now_us(&self) -> i64 {
-        self.transaction_start_us()
-    }
-
-    fn role(&self, catalog: &quiver_cluster::Catalog) -> Option<u32> {
-        self.settings.get().map(|settings| settings.current_role(catalog))
-    }
-
-    fn spread_searches(&self) -> SpreadMode {
-        self.settings.get().map(|it| it.with("quiver.spread_searches", spread_mode)).unwrap_or_default()
-    }
-
-    fn spread_scans(&self) -> SpreadMode {
-        self.settings.get().map(|it| it.with("quiver.spread_scans", spread_mode)).unwrap_or_default()
-    }
-
-    fn merge_joins(&self) -> MergeJoins {
-        match self.settings.get() {
-            Some(settings) if !settings.is_on("enable_mergejoin") => MergeJoins::Never,
-            Some(settings) if !settings.is_on("enable_hashjoin") => MergeJoins::Always,
-            _ => MergeJoins::WhenLarge,
-        }
-    }
-}
-
-fn spread_mode(word: &str) -> SpreadMode {
-    match word {
-        "off" => SpreadMode::Off,
-        "on" => SpreadMode::On,
-        _ => SpreadMode::Auto,
     }
 }
 

@@ -4,6 +4,7 @@
 mod counts;
 pub mod functions;
 mod info;
+mod inputs;
 mod notifications;
 mod remote;
 mod roles;
@@ -15,6 +16,7 @@ pub use info::{
     Identity, ListedCursor, ListedPlan, ListedStatement, ListsStatements, PlanCounts, Running, SessionInfo,
     Stop, now_us,
 };
+pub use inputs::StatementInputs;
 pub use notifications::{Channels, Mailbox, Notification, NotifyingCommit};
 pub use remote::{LocalSessions, Status, is_remote, remote_statuses, statements_of_all_nodes};
 pub(crate) use remote::{reset_statements_everywhere, stop_anywhere};

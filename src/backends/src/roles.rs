@@ -21,6 +21,7 @@ pub fn is_superuser(catalog: &Catalog, role: u32) -> bool {
 
 /// SET ROLE name, or back to the role with which the session began.
 pub fn set_role(catalog: &Catalog, settings: &Settings, name: Option<&str>, scope: SetScope) -> Result<()> {
+    settings.allow_role_change()?;
     let Some(name) = name else { return settings.reset("role", scope) };
     if name == "none" {
         settings.put_identity("role", name, scope);

@@ -24,6 +24,15 @@ pub fn array_bytes(array: &dyn Array) -> usize {
             let offsets = array.as_binary::<i64>().value_offsets();
             nulls + size_of_val(offsets) + (offsets[array.len()] - offsets[0]) as usize
         }
+        // Arrow would count all items of the list that this one is a slice of.
+        DataType::List(_) => {
+            let (offsets, items) = (array.as_list::<i32>().value_offsets(), array.as_list::<i32>().values());
+            let used = items.slice(offsets[0] as usize, (offsets[array.len()] - offsets[0]) as usize);
+            nulls + size_of_val(offsets) + array_bytes(&used)
+        }
+        DataType::Struct(_) => {
+            nulls + array.as_struct().columns().iter().map(|it| array_bytes(it)).sum::<usize>()
+        }
         ty => match ty.primitive_width() {
             Some(width) => nulls + array.len() * width,
             None => {

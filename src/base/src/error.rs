@@ -7,23 +7,19 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// A five-character SQLSTATE, as in appendix A of PostgreSQL's manual.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct SqlState(&'static str);
+pub struct SqlState([u8; 5]);
 
 macro_rules! states {
     ($($(#[$doc:meta])* $name:ident = $code:literal;)*) => {
         #[allow(missing_docs)] // the names are those of PostgreSQL's errcodes list
         impl SqlState {
-            $($(#[$doc])* pub const $name: SqlState = SqlState($code);)*
+            $($(#[$doc])* pub const $name: SqlState = SqlState::of_code($code).expect("a code has five characters");)*
 
             /// The state with a name of that list, in any case.
             pub fn of_condition(name: &str) -> Option<SqlState> {
                 const ALL: &[(&str, SqlState)] = &[$((stringify!($name), SqlState::$name)),*];
                 ALL.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, state)| *state)
-            }
-
-            /// The state with these five characters.
-            pub fn of_code(code: &str) -> Option<SqlState> {
-                [$(SqlState::$name),*].into_iter().find(|state| state.0 == code)
+                    .or_else(|| SqlState::of_code(crate::conditions::code_of(name)?))
             }
         }
     };
@@ -40,6 +36,7 @@ states! {
     FEATURE_NOT_SUPPORTED = "0A000";
     INVALID_GRANT_OPERATION = "0LP01";
     NO_ACTIVE_HANDLER = "0Z002";
+    CASE_NOT_FOUND = "20000";
     CARDINALITY_VIOLATION = "21000";
     DATA_EXCEPTION = "22000";
     INTEGRITY_CONSTRAINT_VIOLATION = "23000";
@@ -49,6 +46,7 @@ states! {
     STRING_DATA_RIGHT_TRUNCATION = "22001";
     NUMERIC_VALUE_OUT_OF_RANGE = "22003";
     NULL_VALUE_NOT_ALLOWED = "22004";
+    ERROR_IN_ASSIGNMENT = "22005";
     INVALID_DATETIME_FORMAT = "22007";
     DATETIME_FIELD_OVERFLOW = "22008";
     INTERVAL_FIELD_OVERFLOW = "22015";
@@ -92,9 +90,11 @@ states! {
     IDLE_IN_TRANSACTION_SESSION_TIMEOUT = "25P03";
     TRANSACTION_TIMEOUT = "25P04";
     INVALID_SQL_STATEMENT_NAME = "26000";
+    TRIGGERED_DATA_CHANGE_VIOLATION = "27000";
     INVALID_AUTHORIZATION_SPECIFICATION = "28000";
     INVALID_PASSWORD = "28P01";
     DEPENDENT_OBJECTS_STILL_EXIST = "2BP01";
+    FUNCTION_EXECUTED_NO_RETURN_STATEMENT = "2F005";
     INVALID_CURSOR_NAME = "34000";
     EXTERNAL_ROUTINE_INVOCATION_EXCEPTION = "39000";
     INVALID_CATALOG_NAME = "3D000";
@@ -102,6 +102,7 @@ states! {
     INVALID_SCHEMA_NAME = "3F000";
     INVALID_NAME = "42602";
     AMBIGUOUS_FUNCTION = "42725";
+    DUPLICATE_FUNCTION = "42723";
     SERIALIZATION_FAILURE = "40001";
     DEADLOCK_DETECTED = "40P01";
     SYNTAX_ERROR = "42601";
@@ -130,6 +131,7 @@ states! {
     DUPLICATE_TABLE = "42P07";
     INVALID_COLUMN_REFERENCE = "42P10";
     INVALID_CURSOR_DEFINITION = "42P11";
+    INVALID_FUNCTION_DEFINITION = "42P13";
     INVALID_TABLE_DEFINITION = "42P16";
     INDETERMINATE_DATATYPE = "42P18";
     INVALID_RECURSION = "42P19";
@@ -150,6 +152,7 @@ states! {
     PROGRAM_LIMIT_EXCEEDED = "54000";
     STATEMENT_TOO_COMPLEX = "54001";
     TOO_MANY_COLUMNS = "54011";
+    TOO_MANY_ARGUMENTS = "54023";
     OBJECT_NOT_IN_PREREQUISITE_STATE = "55000";
     OBJECT_IN_USE = "55006";
     CANT_CHANGE_RUNTIME_PARAM = "55P02";
@@ -161,6 +164,9 @@ states! {
     IO_ERROR = "58030";
     UNDEFINED_FILE = "58P01";
     RAISE_EXCEPTION = "P0001";
+    NO_DATA_FOUND = "P0002";
+    TOO_MANY_ROWS = "P0003";
+    ASSERT_FAILURE = "P0004";
     /// A snapshot's lease ran out before its query ended.
     SNAPSHOT_TOO_OLD = "72000";
     CONFIG_FILE_ERROR = "F0000";
@@ -170,8 +176,21 @@ states! {
 
 impl SqlState {
     /// The five characters.
-    pub fn code(self) -> &'static str {
-        self.0
+    pub fn code(&self) -> &str {
+        std::str::from_utf8(&self.0).unwrap_or("XX000")
+    }
+
+    /// The state with these five digits or capital letters. A function may raise a state that PostgreSQL does not list.
+    pub const fn of_code(code: &str) -> Option<SqlState> {
+        let &[a, b, c, d, e] = code.as_bytes() else { return None };
+        let (code, mut at) = ([a, b, c, d, e], 0);
+        while at < code.len() {
+            if !code[at].is_ascii_digit() && !code[at].is_ascii_uppercase() {
+                return None;
+            }
+            at += 1;
+        }
+        Some(SqlState(code))
     }
 
     /// Whether the same request may succeed when it is sent again unchanged.
@@ -182,7 +201,7 @@ impl SqlState {
 
 impl fmt::Debug for SqlState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
+        f.write_str(self.code())
     }
 }
 
@@ -263,6 +282,15 @@ impl Error {
     pub fn with_whereabouts(mut self, whereabouts: impl Into<String>) -> Self {
         self.0.whereabouts = Some(whereabouts.into());
         self
+    }
+
+    /// The error as the caller of a function gets it: with one more line of context, and without positions, which refer to the function's text.
+    pub fn raised_in(mut self, function: &str) -> Self {
+        (self.0.position, self.0.place, self.0.subject) = (None, None, None);
+        let inner = self.0.whereabouts.take();
+        self.with_whereabouts(
+            inner.map_or_else(|| function.to_owned(), |inner| format!("{inner}\n{function}")),
+        )
     }
 
     /// Says what of the statement it is about, if nobody has.

@@ -3,6 +3,7 @@
 
 mod array_bytes;
 pub mod bits;
+mod conditions;
 mod disk;
 mod enums;
 mod error;

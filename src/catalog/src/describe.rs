@@ -141,6 +141,9 @@ fn describe_object(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
             Some(format!("constraint {constraint} on table {table}"))
         }),
         PG_ATTRDEF => None,
+        quiver_cluster::Routine::CLASS if let Some(it) = context.database.routines.get(object) => {
+            Some(format!("function {}", super::routine_signature(context, it)))
+        }
         _ => match names::relation(context, class) {
             Some((_, name)) if name == "pg_namespace" => {
                 context.schema(object).map(|schema| format!("schema {}", names::quote_ident(&schema.name)))

@@ -156,7 +156,7 @@ const FUNCTIONS: &[(&str, Returns, Body)] = &[
         Ok(on_oid(args, |oid| Value::Bool(user_table(context, oid).is_some())))
     }),
     ("pg_get_statisticsobjdef_columns", Returns::Text, |_, _| Ok(Value::Null)),
-    ("pg_get_triggerdef", Returns::Text, |_, _| Ok(Value::Null)),
+    ("pg_get_triggerdef", Returns::Text, super::triggers::definition),
     ("pg_get_viewdef", Returns::Text, |context, args| {
         let oid = match (oid(args, 0), text(args, 0)) {
             (Some(oid), _) => Some(oid),
@@ -489,8 +489,9 @@ impl std::hash::Hash for CatalogFunction {
 
 impl CatalogFunction {
     fn call(&self, args: &[ScalarValue]) -> DataFusionResult<ScalarValue> {
-        let value =
-            (self.body)(&self.context, args).map_err(|error| DataFusionError::External(Box::new(error)))?;
+        let value = super::user_routines::answer(&self.context, self.name, args)
+            .map_or_else(|| (self.body)(&self.context, args), Ok)
+            .map_err(|error| DataFusionError::External(Box::new(error)))?;
         Ok(match value {
             Value::Null => ScalarValue::try_from(&self.returns.arrow_type())?,
             Value::Bool(it) => ScalarValue::Boolean(Some(it)),

@@ -45,6 +45,7 @@ pub(super) fn keys_of(is_pg_catalog: bool, name: &str) -> Option<Keys> {
         (true, "pg_sequence") => &[("seqrelid", Oid)],
         (true, "pg_depend") => &[("objid", Key::Dependent), ("refobjid", Key::DependedOn)],
         (true, "pg_indexes") => &[("tablename", RelationName), ("indexname", RelationName)],
+        (true, "pg_trigger") => &[("tgrelid", Oid)],
         (true, "pg_policy") => &[("polrelid", Oid)],
         (true, "pg_tables" | "pg_policies") => &[("tablename", RelationName)],
         (true, "pg_views") => &[("viewname", RelationName)],

@@ -44,6 +44,8 @@ mod table;
 mod table_options;
 mod table_views;
 mod text_search;
+mod triggers;
+mod user_routines;
 mod vector_schema;
 mod views;
 
@@ -56,6 +58,7 @@ pub(crate) use references::{object_name, object_oid};
 pub use table::{is_table_function, sequence_row, table, table_function};
 pub use table_options::{COMPRESSION, REPLICA_IDENTITY, STATISTICS, STORAGE, column_key, type_storage};
 pub use text_search::templates;
+pub use user_routines::{routine_signature, variadic_item};
 pub use vector_schema::vector_function;
 
 /// Columns that exist, in order: what rows of the table consist of.

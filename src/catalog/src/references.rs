@@ -38,7 +38,10 @@ pub(super) fn find(context: &CatalogContext, ty: &SqlType, name: &str) -> Result
     if let Ok(oid) = name.trim().parse() {
         return Ok(Some(oid));
     }
-    // Functions and operators are in these schemas only.
+    if let Some(oid) = super::user_routines::find(context, ty, name)? {
+        return Ok(Some(oid));
+    }
+    // Built-in functions and operators are in these schemas only.
     let is_known = |name: &String| {
         matches!(name.as_str(), "pg_catalog" | "public" | "information_schema")
             || super::vector_schema::schema(&context.database).is_some_and(|schema| schema.name == *name)
@@ -88,6 +91,12 @@ pub(crate) fn object_name(context: &CatalogContext, ty: &SqlType, oid: i64) -> O
     match ty {
         SqlType::Regclass => Some(regclass_name(context, oid)),
         SqlType::Regtype => Some(regtype_name(context, oid)),
+        SqlType::Regproc if let Some(it) = context.database.routines.get(oid) => {
+            Some(super::user_routines::shown_name(context, it))
+        }
+        SqlType::Regprocedure if let Some(it) = context.database.routines.get(oid) => {
+            Some(super::routine_signature(context, it))
+        }
         SqlType::Regproc => Some(regproc_name(oid)),
         SqlType::Regconfig => text_search::name(context, TextSearchKind::Configuration, oid),
         SqlType::Regdictionary => text_search::name(context, TextSearchKind::Dictionary, oid),

@@ -101,7 +101,7 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
             Cell::Float(if stores_rows { live_rows(context, table) as f64 } else { -1.0 })
         }),
         ("relhasindex", (!table.indexes.is_empty()).into()),
-        ("relhastriggers", has_references.into()),
+        ("relhastriggers", (has_references || !table.triggers.is_empty()).into()),
         ("relrowsecurity", table.row_security.enabled.into()),
         ("relforcerowsecurity", table.row_security.forced.into()),
         ("relpersistence", "p".into()),

@@ -4,14 +4,15 @@ use super::context::CatalogContext;
 use super::names;
 use super::privileges::Visibility;
 use super::rows::Rows;
-use quiver_cluster::ConstraintKind;
+use super::user_routines::{language_name, mode_names};
+use quiver_cluster::{ConstraintKind, Language, Privileges, Routine, RoutineVolatility, Securable};
 use quiver_types::catalog::{PG_CATALOG, fixed};
 
-/// information_schema.routines: PostgreSQL's own functions and the extension's.
+/// information_schema.routines: the built-in functions, and the user-defined ones that the role may execute.
 pub(super) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
     let database = context.database.name.as_str();
-    for function in functions() {
-        let (data_type, udt_schema, udt_name) = type_names(function.returns);
+    for function in functions().chain(user_defined(context)) {
+        let (data_type, udt_schema, udt_name) = type_names(context, function.returns);
         rows.push([
             ("specific_catalog", database.into()),
             ("specific_schema", function.schema.into()),
@@ -19,7 +20,7 @@ pub(super) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("routine_catalog", database.into()),
             ("routine_schema", function.schema.into()),
             ("routine_name", function.name.into()),
-            ("routine_type", "FUNCTION".into()),
+            ("routine_type", function.routine.map_or("function", Routine::noun).to_uppercase().into()),
             ("data_type", data_type.into()),
             ("type_udt_catalog", database.into()),
             ("type_udt_schema", udt_schema.into()),
@@ -28,33 +29,51 @@ pub(super) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("routine_body", if function.language == "14" { "SQL" } else { "EXTERNAL" }.into()),
             ("routine_definition", function.source.into()),
             ("external_name", (function.language == "13").then_some(function.source).into()),
-            ("external_language", if function.language == "13" { "C" } else { "INTERNAL" }.into()),
+            (
+                "external_language",
+                function
+                    .routine
+                    .map_or(if function.language == "13" { "c" } else { "internal" }, language_name)
+                    .to_uppercase()
+                    .into(),
+            ),
             ("parameter_style", "GENERAL".into()),
             ("is_deterministic", if function.volatility == "i" { "YES" } else { "NO" }.into()),
             ("sql_data_access", "MODIFIES".into()),
             ("is_null_call", if function.strict { "YES" } else { "NO" }.into()),
             ("schema_level_routine", "YES".into()),
             ("max_dynamic_result_sets", 0.into()),
-            ("security_type", "INVOKER".into()),
+            (
+                "security_type",
+                if function.routine.is_some_and(|it| it.is_definer) { "DEFINER" } else { "INVOKER" }.into(),
+            ),
             ("as_locator", "NO".into()),
             ("is_udt_dependent", "NO".into()),
         ]);
     }
 }
 
-/// information_schema.parameters, of arguments that go in.
+/// information_schema.parameters. For built-in functions it lists only the input parameters.
 pub(super) fn parameters(context: &CatalogContext, rows: &mut Rows<'_>) {
     let database = context.database.name.as_str();
-    for function in functions() {
+    for function in functions().chain(user_defined(context)) {
         for (position, ty) in function.arguments.iter().enumerate() {
-            let (data_type, udt_schema, udt_name) = type_names(*ty);
+            let (data_type, udt_schema, udt_name) = type_names(context, *ty);
             let name = function.names.get(position).filter(|name| !name.is_empty() && **name != "\"\"");
             rows.push([
                 ("specific_catalog", database.into()),
                 ("specific_schema", function.schema.into()),
                 ("specific_name", function.specific_name().into()),
                 ("ordinal_position", (position + 1).into()),
-                ("parameter_mode", "IN".into()),
+                (
+                    "parameter_mode",
+                    function
+                        .routine
+                        .map(|it| it.parameters[position].mode)
+                        .filter(|mode| mode.is_output())
+                        .map_or("IN", |mode| mode_names(mode).1)
+                        .into(),
+                ),
                 ("is_result", "NO".into()),
                 ("as_locator", "NO".into()),
                 ("parameter_name", name.copied().into()),
@@ -68,26 +87,49 @@ pub(super) fn parameters(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
-struct Function {
-    oid: &'static str,
-    name: &'static str,
-    schema: &'static str,
+struct Function<'a> {
+    oid: u32,
+    name: &'a str,
+    schema: &'a str,
     returns: u32,
     arguments: Vec<u32>,
-    names: Vec<&'static str>,
-    language: &'static str,
-    source: &'static str,
-    volatility: &'static str,
+    names: Vec<&'a str>,
+    language: &'a str,
+    source: &'a str,
+    volatility: &'a str,
     strict: bool,
+    routine: Option<&'a Routine>,
 }
 
-impl Function {
+impl Function<'_> {
     fn specific_name(&self) -> String {
         format!("{}_{}", self.name, self.oid)
     }
 }
 
-fn functions() -> impl Iterator<Item = Function> {
+fn user_defined(context: &CatalogContext) -> impl Iterator<Item = Function<'_>> {
+    let access = context.access();
+    let visible = context
+        .database
+        .routines
+        .iter()
+        .filter(move |it| access.has(Securable::Function(it.oid), Privileges::EXECUTE));
+    visible.map(|it| Function {
+        oid: it.oid,
+        name: &it.name,
+        schema: context.schema(it.schema).map_or("", |schema| &schema.name),
+        returns: it.result,
+        arguments: it.parameters.iter().map(|it| it.ty).collect(),
+        names: it.parameters.iter().map(|it| it.name.as_str()).collect(),
+        language: if it.language == Language::Sql { "14" } else { "" },
+        source: &it.body,
+        volatility: if it.volatility == RoutineVolatility::Immutable { "i" } else { "" },
+        strict: it.is_strict,
+        routine: Some(it),
+    })
+}
+
+fn functions<'a>() -> impl Iterator<Item = Function<'a>> {
     let table = fixed().tables.get("pg_proc");
     table.into_iter().flat_map(|table| {
         let information_schema = quiver_base::INFORMATION_SCHEMA.to_string();
@@ -100,7 +142,8 @@ fn functions() -> impl Iterator<Item = Function> {
             };
             let number = |text: &str| text.parse().unwrap_or(0);
             Function {
-                oid: value("oid"),
+                oid: number(value("oid")),
+                routine: None,
                 name: value("proname"),
                 schema,
                 returns: number(value("prorettype")),
@@ -116,7 +159,11 @@ fn functions() -> impl Iterator<Item = Function> {
 }
 
 /// data_type, udt_schema and udt_name of a type.
-fn type_names(oid: u32) -> (String, &'static str, String) {
+fn type_names(context: &CatalogContext, oid: u32) -> (String, &str, String) {
+    if let Some((schema, name, is_array)) = names::made_type(context, oid) {
+        let (kind, name) = if is_array { ("ARRAY", format!("_{name}")) } else { ("USER-DEFINED", name) };
+        return (kind.to_owned(), context.schema(schema).map_or("", |it| &it.name), name);
+    }
     let Some(found) = names::types().get(&oid) else { return (String::new(), "pg_catalog", String::new()) };
     let schema = if found.schema == PG_CATALOG { "pg_catalog" } else { "public" };
     let data_type = match (found.item, schema) {

@@ -280,6 +280,7 @@ fn array(ty: &SqlType, cells: Vec<Cell>) -> Result<ArrayRef> {
         SqlType::Text | SqlType::Name | SqlType::Char | SqlType::Varchar(_) => {
             collect!(StringBuilder::with_capacity(cells.len(), 0), cells, Cell::Text(it) => it)
         }
+        SqlType::Bytea => collect!(arrow::array::BinaryBuilder::new(), cells, Cell::Text(it) => it),
         other => new_null_array(&other.arrow_type(), cells.len()),
     })
 }

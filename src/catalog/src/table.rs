@@ -219,12 +219,13 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_ts_parser" => Source::Made(text_search::pg_ts_parser),
         "pg_ts_template" => Source::Made(text_search::pg_ts_template),
         "pg_timezone_names" => Source::Made(views::time_zones),
-        "pg_proc" | "pg_operator" | "pg_cast" | "pg_opfamily"
+        "pg_proc" => Source::Extended(super::user_routines::pg_proc),
+        "pg_trigger" => Source::Made(super::triggers::pg_trigger),
+        "pg_operator" | "pg_cast" | "pg_opfamily"
         | "pg_amop" | "pg_amproc" | "pg_collation" | "pg_language" | "pg_aggregate" | "pg_range"
         | "pg_tablespace" | "pg_conversion" => FixedRows::of(name).map(|_| Source::Fixed)?,
         // Things that cannot be made here, or of which there are none.
-        "pg_trigger"
-        | "pg_rules"
+        "pg_rules"
         | "pg_matviews"
         | "pg_event_trigger"
         | "pg_foreign_data_wrapper"
@@ -282,6 +283,8 @@ fn standard_source(name: &str) -> Option<Source> {
         "constraint_column_usage" => Source::Made(standard::constraint_column_usage),
         "referential_constraints" => Source::Made(standard::referential_constraints),
         "sequences" => Source::Made(standard::sequences),
+        "triggers" => Source::Made(super::triggers::triggers),
+        "triggered_update_columns" => Source::Made(super::triggers::update_columns),
         "routines" => Source::Made(routines::routines),
         "parameters" => Source::Made(routines::parameters),
         "check_constraints" => Source::Made(routines::check_constraints),
@@ -304,8 +307,6 @@ fn standard_source(name: &str) -> Option<Source> {
         "views" => Source::Made(views::standard_views),
         "view_column_usage"
         | "view_table_usage"
-        | "triggers"
-        | "triggered_update_columns"
         | "domains"
         | "domain_constraints"
         | "domain_udt_usage"

@@ -13,9 +13,11 @@ mod partitions;
 mod predefined_roles;
 mod privileges;
 mod roles;
+mod routine;
 mod row_security;
 mod text_index;
 mod text_search;
+mod trigger;
 mod user_type;
 
 use crate::shared_serde::{arc, arc_map};
@@ -37,6 +39,7 @@ use quiver_base::{ColumnId, DatabaseId, GroupId, IndexId, ShardId, SqlType, Tabl
 use quiver_index::{Metric, VectorIndexKind};
 use quiver_storage::LookupKind;
 pub use roles::{DefaultSetting, Membership, Role};
+pub use routine::{Language, ParameterMode, Routine, RoutineParameter, RoutineVolatility, Routines};
 pub use row_security::{Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -45,6 +48,7 @@ pub use text_search::{
     TextSearchCopy, TextSearchDefinition, TextSearchObject, TextSearchObjects, TokenMappings,
     may_name_text_search,
 };
+pub use trigger::{Trigger, TriggerEvent, TriggerFiring};
 pub use user_type::{UserType, enum_within};
 
 /// Oids below are PostgreSQL's own (pg_type, pg_proc, …) and those of the vector extension.
@@ -120,6 +124,9 @@ pub struct Database {
     /// The text search configurations and dictionaries that statements have created.
     #[serde(default, skip_serializing_if = "TextSearchObjects::is_empty")]
     pub text_search: TextSearchObjects,
+    /// Functions and procedures.
+    #[serde(default, skip_serializing_if = "Routines::is_empty")]
+    pub routines: Routines,
     /// Installed extensions: name and the schema's oid. `vector` is there from the start, as template databases have it.
     pub extensions: OrdMap<String, u32>,
     /// Comments: (class oid, object oid, column number or 0) to text.
@@ -182,6 +189,9 @@ pub struct Table {
     /// Row-level security and its policies.
     #[serde(default, skip_serializing_if = "RowSecurity::is_unused")]
     pub row_security: RowSecurity,
+    /// Triggers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub triggers: Vec<Arc<Trigger>>,
     /// PARTITION BY. Such a table has no shards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitioning: Option<Box<Partitioning>>,
@@ -487,6 +497,8 @@ pub enum CatalogEdit {
     PutAcl(DatabaseId, Securable, Option<Arc<Acl>>),
     PutTextSearch(DatabaseId, #[serde(with = "arc")] Arc<TextSearchObject>),
     DropTextSearch(DatabaseId, u32),
+    PutRoutine(DatabaseId, Arc<Routine>),
+    DropRoutine(DatabaseId, u32),
 }
 
 /// Names and types of a view's columns, the types as [`Column`] keeps them.

@@ -70,6 +70,10 @@ pub use catalog::{
     BoundValue, PartitionBound, PartitionDirectory, PartitionOf, PartitionStrategy, Partitioning, RangeEdge,
     is_partition_key_type,
 };
+pub use catalog::{
+    Language, ParameterMode, Routine, RoutineParameter, RoutineVolatility, Routines, Trigger, TriggerEvent,
+    TriggerFiring,
+};
 pub use catalog::{Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
 pub use catalog::{
     TextSearchCopy, TextSearchDefinition, TextSearchObject, TextSearchObjects, TokenMappings,

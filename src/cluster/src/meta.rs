@@ -366,5 +366,6 @@ impl StateMachine for MetaMachine {
     }
 }
 
-const STATE_MAGICS: [&[u8; 4]; 7] = [b"QVM1", b"QVM2", b"QVM3", b"QVM4", b"QVM5", b"QVM6", b"QVM7"];
-const CONTENT_MAGICS: [&[u8; 4]; 7] = [b"QVE1", b"QVE2", b"QVE3", b"QVE4", b"QVE5", b"QVE6", b"QVE7"];
+const STATE_MAGICS: [&[u8; 4]; 8] = [b"QVM1", b"QVM2", b"QVM3", b"QVM4", b"QVM5", b"QVM6", b"QVM7", b"QVM8"];
+const CONTENT_MAGICS: [&[u8; 4]; 8] =
+    [b"QVE1", b"QVE2", b"QVE3", b"QVE4", b"QVE5", b"QVE6", b"QVE7", b"QVE8"];

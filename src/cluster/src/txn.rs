@@ -12,6 +12,7 @@ pub(crate) mod new_indexes;
 mod own_keys;
 mod partitions;
 pub(crate) mod read;
+mod reader;
 mod references;
 pub(crate) mod snapshots;
 
@@ -190,6 +191,8 @@ pub struct Txn {
     database: Arc<Database>,
     lease: Arc<Lease>,
     has_snapshot: bool,
+    /// Whether it was made by [`Txn::reader`].
+    is_reader: bool,
     /// The time at which rows count as expired, in microseconds since 1970.
     clock_us: i64,
     /// See [`DataGroup::installs`].
@@ -256,6 +259,7 @@ impl Txn {
             database,
             lease,
             has_snapshot: false,
+            is_reader: false,
             clock_us: crate::usage::now_us(),
             installs,
             savepoints: Vec::new(),
@@ -273,6 +277,9 @@ impl Txn {
 
     /// Takes the snapshot that the next statement reads: a new one under READ COMMITTED, the first again otherwise.
     pub async fn begin_statement(&mut self) -> Result<()> {
+        if self.is_reader {
+            return Ok(());
+        }
         self.advance_clock();
         if self.follows() {
             return self.begin_statement_here().await;
@@ -429,6 +436,11 @@ impl Txn {
         self.buffer.shard(row.shard).is_some_and(|part| part.is_own(row.row))
     }
 
+    /// Whether this transaction has deleted or replaced one of these row versions.
+    pub fn has_ended(&self, rows: &[RowRef]) -> bool {
+        rows.iter().any(|row| self.buffer.is_deleted(row.shard, row.row))
+    }
+
     /// Whether all rows of other transactions are still there in the newest committed state.
     fn are_live(&self, rows: &[RowRef]) -> bool {
         let mut by_shard: BTreeMap<ShardId, Vec<RowId>> = BTreeMap::new();
@@ -513,6 +525,9 @@ impl Txn {
 
 impl Drop for Txn {
     fn drop(&mut self) {
+        if self.is_reader {
+            return;
+        }
         self.cluster.sequences.own.forget(self.options.session, &self.edits, &[]);
         if let Some(txn) = self.staged {
             // What it staged is aborted by the upkeep if nobody has done so.

@@ -174,6 +174,7 @@ impl Fixture {
             version: 1,
             referrers: Vec::new(),
             row_security: Default::default(),
+            triggers: Vec::new(),
             partitioning: None,
             partition_of: None,
         }

@@ -157,6 +157,7 @@ async fn create(txn: &mut Txn, shards: usize) -> Arc<Table> {
         version: 1,
         referrers: Vec::new(),
         row_security: Default::default(),
+        triggers: Vec::new(),
         partitioning: None,
         partition_of: None,
     });

@@ -95,6 +95,11 @@ impl Properties {
         }
     }
 
+    /// Whether a call runs the body of a user-defined function, which may read any table.
+    pub fn is_user_defined(function: &ScalarUDF) -> bool {
+        function.name().starts_with("user_function ")
+    }
+
     /// Whether a function may see a row that its caller must not: it raises no error at all, and its result is not much larger than its
     /// arguments. This asks more than [`Fails::Never`], which tolerates errors such as an unknown unit of `date_trunc()`.
     #[rustfmt::skip]
@@ -188,7 +193,8 @@ impl Properties {
             // It fails by its query, not by a row.
             "bm25_score" => Properties { fails: Fails::OutOfRange, reads: Reads::Snapshot, ..DEFAULT },
 
-            "set_config" => Properties { effect: Effect::Changes, ..DEFAULT },
+            // The name of each call of a user-defined function in a plan begins with the word `user_function`.
+            "set_config" | "user_function" => Properties { effect: Effect::Changes, ..DEFAULT },
             "pg_sleep" => Properties { effect: Effect::Changes, waits: true, ..DEFAULT },
             "pg_advisory_lock" | "pg_advisory_lock_shared" | "pg_advisory_xact_lock" | "pg_advisory_xact_lock_shared" => {
                 Properties { effect: Effect::Changes, waits: true, ..ON_LEADER }

@@ -128,6 +128,12 @@ impl<'a> Cursor<'a> {
         self.at.checked_sub(1).and_then(|at| self.lexemes.get(at)).map_or("", |lexeme| &lexeme.value)
     }
 
+    /// Whether the lexeme before the cursor is one of these keywords or symbols.
+    pub(crate) fn follows(&self, words: &[&str]) -> bool {
+        words.contains(&self.previous())
+            && matches!(self.lexemes[self.at - 1].kind, Kind::Word | Kind::Symbol)
+    }
+
     /// Whether a phrase begins at a distance.
     pub(crate) fn is_ahead(&self, ahead: usize, phrase: &str) -> bool {
         phrase.split(' ').enumerate().all(|(at, word)| self.keyword(ahead + at) == word)
@@ -333,6 +339,11 @@ impl<'a> Cursor<'a> {
     pub(crate) fn since(&self, start: usize) -> Source<'a> {
         let next = self.peek(0).map(|lexeme| &self.source.tokens[lexeme.tokens.start]).or(self.source.next);
         Source { text: self.source.text, tokens: &self.source.tokens[self.token_range(start..self.at)], next }
+    }
+
+    /// The line of the next lexeme.
+    pub(crate) fn line(&self) -> u64 {
+        self.peek(0).map_or(0, |lexeme| self.source.tokens[lexeme.tokens.start].span.start.line)
     }
 
     /// Gives an error the position of a lexeme.

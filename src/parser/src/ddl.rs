@@ -3,6 +3,7 @@
 mod access;
 mod alter;
 mod objects;
+mod routines;
 mod table;
 mod text_search;
 
@@ -15,6 +16,10 @@ pub use objects::{
     AlterSequence, CommentTarget, CreateDomain, CreateExtension, CreateIndex, CreateSchema, CreateSequence,
     CreateView, DomainChange, DropObjects, ExtensionChange, LabelPosition, ObjectKind, SchemaChange,
     SequenceOption, Truncate, TypeChange,
+};
+pub use routines::{
+    CreateRoutine, CreateTrigger, ParameterDefinition, RoutineOption, RoutineStatement, TriggerAction,
+    TriggerStatement, TypeReference,
 };
 pub use table::{
     ColumnConstraint, ColumnDefinition, ConstraintDefinition, CreateTable, ForeignKeyDefinition,
@@ -79,4 +84,8 @@ pub enum Ddl {
     CreatePolicy(CreatePolicy),
     AlterPolicy(AlterPolicy),
     DropPolicy(DropPolicy),
+    /// CREATE, ALTER and DROP of functions and procedures.
+    Routine(RoutineStatement),
+    /// CREATE, ALTER and DROP TRIGGER.
+    Trigger(TriggerStatement),
 }

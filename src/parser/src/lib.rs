@@ -4,7 +4,6 @@
 pub mod admin;
 mod arrays;
 mod backup;
-pub mod block;
 mod commands;
 mod conflict_target;
 mod cursor;
@@ -21,6 +20,7 @@ mod names;
 mod only;
 mod operators;
 mod place;
+pub mod plpgsql;
 mod query;
 mod query_syntax;
 mod row_expansion;
@@ -53,7 +53,9 @@ pub use rows_from::ROWS_FROM;
 pub use statement::{Parsed, Statement, is_write, refuse_writes, writes};
 pub use storage::{ColumnSetting, Parameter, ParameterChange, StorageChange};
 pub use text_search_names::visit_text_search_names;
-pub use tree::{at_end_of, at_name, at_span, bare_select, idents, query_of, select_all, table_factor};
+pub use tree::{
+    at_end_of, at_name, at_span, bare_select, idents, is_call_syntax, query_of, select_all, table_factor,
+};
 pub use types::{is_lost_in_choice, is_type_of_postgresql, needs_label, serial, sql_type, sql_type_or};
 
 use datafusion::sql::sqlparser::ast;

@@ -48,7 +48,8 @@ fn has_places(sql: &str) -> bool {
 
 /// The error with the position of what it names, for the errors that PostgreSQL gives one. Others stay as they are.
 pub fn placed(error: Error, sql: &str) -> Error {
-    if error.position().is_some() {
+    // An error with a context comes from the text of a function, or from the data of COPY.
+    if error.position().is_some() || error.whereabouts().is_some() {
         return error;
     }
     let Some(place) = Culprit::of(&error) else { return error };

@@ -1,7 +1,6 @@
 //! A parsed statement, sorted by who handles it, and whether it writes.
 
 use super::admin::AdminCommand;
-use super::block::Block;
 use super::ddl::Ddl;
 use super::session_command::SessionCommand;
 use super::{BackupCommand, ChannelCommand, CopyStatement, Extensions, LockTables, MaintenanceCommand};
@@ -52,7 +51,7 @@ impl Parsed {
 pub enum Statement {
     /// Nothing between two semicolons.
     Empty,
-    /// SELECT, VALUES, TABLE, WITH … SELECT, INSERT, UPDATE, DELETE, EXPLAIN: planned, may take parameters.
+    /// SELECT, VALUES, TABLE, WITH … SELECT, INSERT, UPDATE, DELETE, CALL, EXPLAIN: planned, may take parameters.
     Plannable(Box<ast::Statement>),
     /// CREATE, ALTER, DROP, TRUNCATE, COMMENT, and GRANT and REVOKE on objects.
     Ddl(Box<Ddl>),
@@ -70,8 +69,8 @@ pub enum Statement {
     Channel(ChannelCommand),
     /// BACKUP, SHOW BACKUPS, RESTORE TABLE.
     Backup(BackupCommand),
-    /// DO.
-    Do(Box<Block>),
+    /// DO, with the text of its block.
+    Do(String),
 }
 
 /// Whether a query is a statement that writes, perhaps with a WITH in front.

@@ -101,3 +101,21 @@ pub fn query_of(select: Select) -> Query {
         pipe_operators: Vec::new(),
     }
 }
+
+/// Whether the name of a call is a keyword of SQL's syntax, such as COALESCE. No user-defined function can take over such a call.
+pub fn is_call_syntax(name: &ObjectName) -> bool {
+    const WORDS: [&str; 11] = [
+        "array",
+        "coalesce",
+        "current_time",
+        "current_timestamp",
+        "greatest",
+        "grouping",
+        "least",
+        "localtime",
+        "localtimestamp",
+        "nullif",
+        "row",
+    ];
+    matches!(&idents(name)[..], [word] if word.quote_style.is_none() && WORDS.contains(&crate::folded(word).as_str()))
+}

@@ -16,11 +16,13 @@ mod missing;
 mod objects;
 mod other_dialects;
 mod roles;
+mod routines;
 mod sequences;
 mod session;
 mod storage;
 mod table;
 mod text_search;
+mod triggers;
 mod types;
 
 pub use session::isolation_named;
@@ -31,7 +33,7 @@ use crate::ddl::Ddl;
 use crate::extensions::Extensions;
 use crate::session_command::SessionCommand;
 use crate::text::Source;
-use crate::{ChannelCommand, Statement, at_word, block, errors, solid};
+use crate::{ChannelCommand, Statement, at_word, errors, solid};
 use quiver_base::{Error, Result};
 
 type Rule = fn(&mut Cursor<'_>) -> Result<Statement>;
@@ -77,7 +79,7 @@ fn rule(word: &str) -> Option<Rule> {
         "listen" => |cursor| cursor.name().map(ChannelCommand::Listen).map(Statement::Channel),
         "unlisten" => |cursor| cursor.unlisten().map(Statement::Channel),
         "notify" => |cursor| cursor.notify().map(Statement::Channel),
-        "call" => |_| Err(Error::unsupported("CALL")),
+        "call" => |cursor| cursor.call_statement(),
         "cluster" => |_| Err(Error::unsupported("CLUSTER")),
         "load" => |_| Err(Error::unsupported("LOAD")),
         "lock" => |cursor| cursor.lock_tables().map(Statement::Lock),
@@ -145,6 +147,12 @@ const ROLE: [&str; 3] = ["role", "user", "group"];
 impl Cursor<'_> {
     fn create(&mut self) -> Result<Statement> {
         self.refuse_missing_kind("CREATE")?;
+        if let Some(statement) = self.create_routine()? {
+            return Ok(Ddl::Routine(statement).into());
+        }
+        if let Some(statement) = self.create_trigger()? {
+            return Ok(Ddl::Trigger(statement).into());
+        }
         if let Some(kind) = self.take_any(&ROLE) {
             return self.create_role(kind == "user").map(Into::into);
         }
@@ -192,6 +200,12 @@ impl Cursor<'_> {
     fn alter(&mut self) -> Result<Statement> {
         use crate::ddl::RelationKind::{Index, Table, View};
         self.refuse_missing_kind("ALTER")?;
+        if let Some(statement) = self.alter_routine()? {
+            return Ok(Ddl::Routine(statement).into());
+        }
+        if let Some(statement) = self.alter_trigger()? {
+            return Ok(Ddl::Trigger(statement).into());
+        }
         if let Some(kind) = self.take_any(&ROLE) {
             return self.alter_role(kind == "group").map(Into::into);
         }
@@ -227,6 +241,12 @@ impl Cursor<'_> {
 
     fn drop_statement(&mut self) -> Result<Statement> {
         self.refuse_missing_kind("DROP")?;
+        if let Some(statement) = self.drop_routine()? {
+            return Ok(Ddl::Routine(statement).into());
+        }
+        if let Some(statement) = self.drop_trigger()? {
+            return Ok(Ddl::Trigger(statement).into());
+        }
         if self.take_any(&ROLE).is_some() {
             return self.drop_roles().map(Into::into);
         }
@@ -250,7 +270,7 @@ impl Cursor<'_> {
                 return Err(Error::unsupported(format!("DO in language {language}")));
             }
         }
-        Ok(Statement::Do(Box::new(block::parse_body(&body.unwrap_or_default())?)))
+        Ok(Statement::Do(body.unwrap_or_default()))
     }
 
     /// CASCADE or RESTRICT, if one comes next. Returns true for CASCADE.

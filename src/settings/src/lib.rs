@@ -3,6 +3,7 @@
 mod carried;
 mod kind;
 mod login;
+mod nested;
 mod quotas;
 mod table;
 mod text_search;
@@ -19,6 +20,7 @@ mod value;
 pub use carried::CarriedSettings;
 pub use kind::{Definition, Effect, Kind};
 pub use login::NO_ROLE;
+pub use nested::NestedSettings;
 pub use quotas::{Holder, QuotaLimits, check_quota};
 pub use table::{DEFINITIONS, definition};
 
@@ -57,6 +59,8 @@ struct State {
     user: String,
     /// The oid of the role that `user` named at the login.
     login_role: Option<u32>,
+    /// Whether these are the settings inside a SECURITY DEFINER function, which may not change its role.
+    is_role_fixed: bool,
     /// The catalog that the session's statement sees, and the session's database.
     seen: Option<(Arc<quiver_cluster::Catalog>, quiver_base::DatabaseId)>,
     /// What RESET goes back to where it is not the table's default: what the client asked for when it connected.
@@ -278,6 +282,9 @@ impl Settings {
         let lower = name.to_ascii_lowercase();
         if let Some(Definition { effect: Effect::Fixed, name, .. }) = definition(&lower) {
             return Err(cannot_change(name));
+        }
+        if matches!(lower.as_str(), "role" | "is_superuser" | "session_authorization") {
+            self.allow_role_change()?;
         }
         let mut state = self.state.write();
         let known = definition(&lower).is_some() || state.current.contains_key(&lower) || lower.contains('.');

@@ -43,7 +43,7 @@ pub const DEFINITIONS: &[Definition] = &[
     ),
     fixed("block_size", "8192", "Shows the size of a disk block."),
     works("bytea_output", Kind::Enum(&["escape", "hex"]), "hex", "Sets the output format for bytea."),
-    ignored("check_function_bodies", Kind::Bool, "on", "Check routine bodies during CREATE FUNCTION."),
+    works("check_function_bodies", Kind::Bool, "on", "Check routine bodies during CREATE FUNCTION."),
     works(
         "client_connection_check_interval",
         ms(0),

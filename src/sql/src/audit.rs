@@ -38,8 +38,8 @@ pub(crate) fn failed_login(
 ) {
     if is_on(settings) {
         let (user, database, state, reason) =
-            (bounded(user), bounded(database), error.state().code(), error.to_string());
-        tracing::info!(target: TARGET, user, database, %client, state, reason = bounded(&reason), "failed login");
+            (bounded(user), bounded(database), error.state(), error.to_string());
+        tracing::info!(target: TARGET, user, database, %client, state = state.code(), reason = bounded(&reason), "failed login");
     }
 }
 

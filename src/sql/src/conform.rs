@@ -1,12 +1,14 @@
 //! Brings the batches that a plan gives to the names and types that its statement was analysed to have.
 
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
-use arrow::datatypes::SchemaRef;
+use arrow::buffer::OffsetBuffer;
+use arrow::datatypes::{DataType, SchemaRef};
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
-use quiver_base::{Result, SqlType};
+use quiver_base::{Error, Result, SqlType};
 use quiver_types::{CastContext, cast_array, to_datafusion};
+use std::sync::Arc;
 
 /// A batch with the columns' types brought to what the schema says.
 pub(crate) fn conform(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
@@ -44,4 +46,27 @@ pub(crate) fn conform_stream(
         conform(&batch, &target).map_err(to_datafusion)
     });
     Box::pin(RecordBatchStreamAdapter::new(schema.clone(), batches))
+}
+
+/// The values of several arrays of one type as one array.
+pub(crate) fn joined(ty: &DataType, parts: &[ArrayRef]) -> Result<ArrayRef> {
+    match parts {
+        [] => Ok(arrow::array::new_empty_array(ty)),
+        [only] => Ok(only.clone()),
+        _ => Ok(arrow::compute::concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<_>>())?),
+    }
+}
+
+/// One value of an array type, whose items are the values of all `parts`.
+pub(crate) fn list_of(ty: &SqlType, parts: &[ArrayRef]) -> Result<ArrayRef> {
+    let DataType::List(item) = ty.arrow_type() else {
+        return Err(Error::internal(format!("{ty} is not an array type")));
+    };
+    let items = joined(item.data_type(), parts)?;
+    Ok(Arc::new(arrow::array::ListArray::try_new(
+        item,
+        OffsetBuffer::from_lengths([items.len()]),
+        items,
+        None,
+    )?))
 }

@@ -15,6 +15,7 @@ mod tests;
 pub(crate) use sink::CopyIn;
 
 use crate::dml::target_columns;
+use crate::dml::{all_rows, triggers};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{self, Expr, Ident, SelectItem, TableWithJoins};
 use options::{Format, Options};
@@ -62,6 +63,7 @@ async fn copy_in(
             break table;
         }
     };
+    triggers::begin_statement(ctx, &table, quiver_cluster::TriggerEvent::Insert, &[]).await?;
     let binder = Binder::new(ctx, &[]);
     let positions = copied_columns(&table, columns)?;
     let sink =
@@ -125,7 +127,11 @@ async fn copy_out(
     let options = Options::parse(&copy.options, true, ctx.settings.client_encoding())?;
     let binder = Binder::new(ctx, &[]);
     let bound = binder.bind_alone(query)?;
-    let stream = binder.start(&bound.plan).await?;
+    let _calls = ctx.open_calls(binder.reads.calls(|_| true));
+    let stream = match ctx.has_open_calls() {
+        true => Box::pin(all_rows(ctx, &bound, &[], &[])).await?.into_stream(&bound.schema),
+        false => binder.start(&bound.plan).await?,
+    };
     let stream = crate::conform::conform_stream(stream, &bound.schema);
     let format =
         CopyFormat { binary: options.format == Format::Binary, columns: bound.schema.fields().len() };

@@ -31,12 +31,15 @@ mod policy_dependencies;
 mod relation;
 mod restored;
 mod retype;
+mod routine;
+mod routine_dependencies;
 mod sequence;
 mod storage;
 mod storage_parameters;
 mod table_options;
 mod text_index;
 mod text_search;
+mod trigger;
 mod type_texts;
 mod types;
 mod view;
@@ -44,6 +47,7 @@ mod view_options;
 
 pub(crate) use policy_dependencies::follow_changes;
 pub(crate) use restored::create_restored;
+pub(crate) use trigger::begin_truncate;
 
 use crate::outcome::Outcome;
 use crate::privileges::{self, Authorization, DropOwned};
@@ -58,7 +62,9 @@ use std::sync::Arc;
 /// Runs a DDL statement if the current role may.
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
     let authorization = Authorization::begin(ctx, statement)?;
+    let before = ctx.txn.database();
     let outcome = Box::pin(execute_unchecked(ctx, statement)).await?;
+    Box::pin(routine_dependencies::follow_changes(ctx, statement, &before)).await?;
     authorization.finish(ctx, statement).await?;
     Ok(outcome)
 }
@@ -98,6 +104,8 @@ async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Out
         Ddl::DefaultPrivileges(alter) => privileges::alter_default_privileges(ctx, alter).await,
         Ddl::ReassignOwned { roles, to } => privileges::reassign_owned(ctx, roles, to).await,
         Ddl::DropOwned { roles, cascade } => drop_owned(ctx, roles, *cascade).await,
+        Ddl::Routine(statement) => Box::pin(routine::execute(ctx, statement)).await,
+        Ddl::Trigger(statement) => Box::pin(trigger::execute(ctx, statement)).await,
         Ddl::CreatePolicy(create) => policy::create_policy(ctx, create).await,
         Ddl::AlterPolicy(alter) => policy::alter_policy(ctx, alter).await,
         Ddl::DropPolicy(drop) => policy::drop_policy(ctx, drop).await,

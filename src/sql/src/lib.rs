@@ -17,6 +17,7 @@ mod outcome;
 mod plan_cache;
 mod privileges;
 mod quotas;
+mod routines;
 mod server;
 mod session;
 mod statement;

@@ -12,6 +12,7 @@ mod maintenance;
 mod names;
 mod open_access;
 mod owned;
+mod routines;
 pub(crate) mod shared_objects;
 
 pub(crate) use defaults::alter_default_privileges;
@@ -19,6 +20,7 @@ pub(crate) use grant::grant;
 pub(crate) use maintenance::{authorize_maintenance, may_maintain};
 pub(crate) use open_access::tightening_edits;
 pub(crate) use owned::{DropOwned, dependents_of_role, reassign_owned};
+pub(crate) use routines::{existing_routine, find_routine};
 
 use authorize::Authority;
 use names::Names;

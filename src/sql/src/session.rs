@@ -42,6 +42,7 @@ use hashbrown::HashMap;
 use measure::Tracking;
 use portal::Portal;
 use prepared::Statements;
+use quiver_analyzer::context::Calls;
 use quiver_backends::{Backends, Registered, SessionInfo};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{BOOTSTRAP_ROLE, Cluster, Consistency, Cut, Reads};
@@ -114,6 +115,7 @@ pub(crate) struct Session {
     quotas: SessionQuotas,
     /// Statements of the current message that were counted against the quotas.
     counted_statements: usize,
+    calls: Calls,
 }
 
 impl Session {
@@ -131,6 +133,7 @@ impl Session {
         Session {
             quotas: shared.accounts.unread(),
             counted_statements: 0,
+            calls: crate::routines::of_session(),
             shared,
             info: registered.info.clone(),
             _registered: registered,

@@ -1,7 +1,7 @@
 //! A parsed statement, sorted by who handles it, and the two steps every statement goes through: analyse, execute.
 //! Parsed once; never rewritten as text.
 
-mod do_block;
+mod calls;
 mod error_details;
 mod explain;
 mod locked;
@@ -10,8 +10,10 @@ mod modifying_cte;
 mod plan_line;
 mod validity;
 mod with;
+mod writing;
 
 pub(crate) use error_details::without_hidden_values;
+pub(crate) use writing::writing_command;
 
 use crate::conform::{conform, conform_stream};
 use crate::dml::{BoundChange, BoundInsert};
@@ -25,19 +27,22 @@ use crate::{admin, audit, backup, copy, ddl, dml, lock_tables, maintenance, noti
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::sql::sqlparser::ast;
 use parking_lot::Mutex;
-use quiver_analyzer::bind::{Binder, BoundQuery, Reads, names_time};
+use quiver_analyzer::bind::{Binder, BoundCall, BoundQuery, Reads, names_time};
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_backends::PlanCounts;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_cluster::{Database, Table};
 use quiver_exec::Rows;
-use quiver_parser::{BackupCommand, Parsed, Statement, writes};
+use quiver_parser::{Parsed, Statement, writes};
 use quiver_settings::StyleMark;
 use quiver_types::Clock;
 use quiver_types::decode::InputStyle;
 use quiver_wire::backend::is_told;
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
+
+/// What a statement takes for each byte of its text while it is read, bound and planned.
+pub(crate) const TEXT_COPIES: usize = 24;
 
 /// A statement whose names and types are known. Kept by prepared statements; holds no snapshot.
 #[derive(Clone, Debug)]
@@ -166,6 +171,8 @@ struct Plan {
     locks: Option<OnceLock<BoundLocks>>,
     /// The physical plan of a query.
     kept: Arc<KeptPlan>,
+    /// The query as a single expression, once a function has evaluated it.
+    expression: OnceLock<Option<calls::Expression>>,
 }
 
 impl Plan {
@@ -181,6 +188,7 @@ impl Plan {
             bound,
             locks: locked::locks_rows(statement).then(OnceLock::new),
             kept: Arc::default(),
+            expression: OnceLock::new(),
         }
     }
 
@@ -205,7 +213,7 @@ impl Plan {
             Bound::Query(query) => is_cacheable(&query.plan),
             Bound::Change(change) => change.is_cacheable(),
             Bound::Insert(insert) => insert.is_cacheable(),
-            Bound::With(_) | Bound::Explain(..) => false,
+            Bound::Call(_) | Bound::With(_) | Bound::Explain(..) => false,
         }
     }
 }
@@ -221,6 +229,8 @@ pub(crate) enum Bound {
     Change(BoundChange),
     /// One of these, with others in its WITH that write.
     With(BoundWith),
+    /// CALL.
+    Call(BoundCall),
     /// EXPLAIN of one of these.
     Explain(ExplainOptions, Box<Bound>),
 }
@@ -229,7 +239,7 @@ impl Bound {
     /// The tables that INSERT, UPDATE and DELETE write to.
     fn targets(&self) -> Vec<Arc<Table>> {
         match self {
-            Bound::Query(_) | Bound::Explain(..) => Vec::new(),
+            Bound::Call(_) | Bound::Query(_) | Bound::Explain(..) => Vec::new(),
             Bound::Insert(insert) => vec![insert.table.clone()],
             Bound::Change(change) => vec![change.table.clone()],
             Bound::With(with) => {
@@ -308,6 +318,7 @@ fn bind_by(binder: &Binder, statement: &ast::Statement) -> Result<Bound> {
         ast::Statement::Insert(insert) => Bound::Insert(dml::bind_insert(binder, insert)?),
         ast::Statement::Update(update) => Bound::Change(dml::bind_update(binder, update, None)?),
         ast::Statement::Delete(delete) => Bound::Change(dml::bind_delete(binder, delete, None)?),
+        ast::Statement::Call(call) => Bound::Call(binder.bind_call(call)?),
         other => return Err(Error::unsupported(other)),
     })
 }
@@ -318,6 +329,7 @@ fn columns(bound: &Bound) -> Option<SchemaRef> {
         Bound::Insert(insert) => insert.returning.as_ref().map(|returning| returning.schema.clone()),
         Bound::Change(change) => change.returning.as_ref().map(|returning| returning.schema.clone()),
         Bound::With(with) => columns(&with.main),
+        Bound::Call(call) => (!call.outputs.is_empty()).then(|| call.query.schema.clone()),
         Bound::Explain(options, _) => Some(options.schema()),
     }
 }
@@ -362,7 +374,7 @@ pub(crate) async fn execute(
         return Err(Error::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
     }
     // What a statement that failed has left.
-    ctx.pending.take_statement();
+    ctx.pending.suspend();
     ctx.extensions = analyzed.parsed.extensions.clone();
     match &analyzed.parsed.statement {
         Statement::Plannable(statement) => {
@@ -371,18 +383,15 @@ pub(crate) async fn execute(
             while lock_targets(ctx, statement, &plan, types).await? {
                 plan = analyzed.current_plan(ctx, statement)?;
             }
-            let outcome = match (plan.locks(ctx, statement, types)?, &plan.bound) {
-                (Some(locks), _) => Box::pin(locks.run(ctx, params, types)).await?,
-                (None, Bound::Query(query)) => {
-                    rows_of(query, plan.kept.rows(ctx, &query.plan, params, types).await?)?
-                }
-                (None, bound) => run_bound(ctx, bound, params, types).await?,
-            };
-            dml::settle(ctx).await?;
-            Ok(outcome)
+            let calls = ctx.open_calls(plan.may_call());
+            let outcome = run_plan(ctx, statement, &plan, params, types).await;
+            calls.close(ctx);
+            outcome
         }
         Statement::Ddl(_) | Statement::Admin(_) => {
+            Box::pin(ddl::begin_truncate(ctx, &analyzed.parsed.statement)).await?;
             let outcome = change_catalog(ctx, &analyzed.parsed.statement).await?;
+            Box::pin(dml::settle(ctx)).await?;
             audit::change(ctx, &analyzed.parsed, &outcome);
             Ok(outcome)
         }
@@ -395,12 +404,28 @@ pub(crate) async fn execute(
             audit::change(ctx, &analyzed.parsed, &outcome);
             Ok(outcome)
         }
-        Statement::Do(block) => {
-            do_block::run(ctx, block, &mut do_block::Variables::default()).await?;
-            Ok(Outcome::Done("DO".to_owned()))
-        }
+        Statement::Do(body) => calls::run_block(ctx, body).await,
         Statement::Session(_) | Statement::Empty => Err(Error::internal("a statement of the session")),
     }
+}
+
+/// Runs a plan whose targets are locked, and then the checks and triggers that it has left for its end.
+async fn run_plan(
+    ctx: &mut StatementContext<'_>,
+    statement: &ast::Statement,
+    plan: &Plan,
+    params: &[ParamValue],
+    types: &[SqlType],
+) -> Result<Outcome> {
+    let outcome = match (plan.locks(ctx, statement, types)?, &plan.bound) {
+        (Some(locks), _) => Box::pin(locks.run(ctx, params, types)).await?,
+        (None, Bound::Query(query)) if !ctx.has_open_calls() => {
+            rows_of(query, plan.kept.rows(ctx, &query.plan, params, types).await?)?
+        }
+        (None, bound) => run_bound(ctx, bound, params, types).await?,
+    };
+    dml::settle(ctx).await?;
+    Ok(outcome)
 }
 
 /// Runs a statement that changes the catalog: again, if others have changed it before this one had its locks.
@@ -421,7 +446,10 @@ async fn change_catalog(ctx: &mut StatementContext<'_>, statement: &Statement) -
 
 async fn run_ddl(ctx: &mut StatementContext<'_>, statement: &quiver_parser::ddl::Ddl) -> Result<Outcome> {
     let before = ctx.txn.database();
-    let outcome = ddl::execute(ctx, statement).await?;
+    let calls = ctx.open_calls(true);
+    let outcome = ddl::execute(ctx, statement).await;
+    calls.close(ctx);
+    let outcome = outcome?;
     ddl::follow_changes(ctx, statement, &before).await?;
     Ok(outcome)
 }
@@ -445,49 +473,6 @@ async fn lock_targets(
     Ok(false)
 }
 
-/// What a statement that writes is called in the refusal of a read-only transaction.
-fn writing_command(parsed: &Parsed) -> Option<String> {
-    let of_query = |query: &ast::Query| match query.locks.first().map(|lock| lock.lock_type) {
-        Some(ast::LockType::Update) => Some("SELECT FOR UPDATE"),
-        Some(ast::LockType::Share) => Some("SELECT FOR SHARE"),
-        None => match query.body.as_ref() {
-            ast::SetExpr::Insert(_) => Some("INSERT"),
-            ast::SetExpr::Update(_) => Some("UPDATE"),
-            ast::SetExpr::Delete(_) => Some("DELETE"),
-            _ => writes(query).then_some("SELECT"),
-        },
-    };
-    let fixed = match &parsed.statement {
-        Statement::Plannable(statement) => match statement.as_ref() {
-            ast::Statement::Insert(_) => Some("INSERT"),
-            ast::Statement::Update(_) => Some("UPDATE"),
-            ast::Statement::Delete(_) => Some("DELETE"),
-            ast::Statement::Query(query) => of_query(query),
-            _ => None,
-        },
-        Statement::Copy(copy) => (!copy.to).then_some("COPY FROM"),
-        Statement::Ddl(_) | Statement::Admin(_) => {
-            let words = parsed.sql.split_ascii_whitespace().map(str::to_ascii_uppercase);
-            let mut words = words.filter(|word| word != "UNIQUE" && word != "COLLECTION");
-            let (verb, kind) = (words.next()?, words.next()?);
-            return Some(if verb == "TRUNCATE" {
-                "TRUNCATE TABLE".to_owned()
-            } else {
-                format!("{verb} {kind}")
-            });
-        }
-        Statement::Backup(BackupCommand::Table(_)) => Some("RESTORE TABLE"),
-        Statement::Empty
-        | Statement::Session(_)
-        | Statement::Channel(_)
-        | Statement::Lock(_)
-        | Statement::Maintenance(_)
-        | Statement::Backup(_)
-        | Statement::Do(_) => None,
-    };
-    fixed.map(str::to_owned)
-}
-
 /// Runs a bound statement.
 pub(crate) async fn run_bound(
     ctx: &mut StatementContext<'_>,
@@ -496,6 +481,11 @@ pub(crate) async fn run_bound(
     types: &[SqlType],
 ) -> Result<Outcome> {
     match bound {
+        Bound::Call(call) => Box::pin(calls::run_call(ctx, call, params, types)).await,
+        Bound::Query(query) if ctx.has_open_calls() => {
+            let rows = Box::pin(dml::all_rows(ctx, query, params, types)).await?;
+            rows_of(query, rows.into_rows(&query.schema))
+        }
         Bound::Query(query) => {
             let binder = Binder::new(ctx, &[]);
             let plan = binder.fill(query.plan.clone(), params, types)?;

@@ -47,6 +47,18 @@ impl Binder {
         self
     }
 
+    pub(super) fn is_for_definition(&self) -> bool {
+        self.viewpoint.is_definition
+    }
+
+    /// A binder for the body of a function that is inlined. It reads as the current role with the current search path, even inside a view.
+    pub(super) fn for_function_body(&self) -> Binder {
+        let mut binder = self.inside(Default::default(), self.settings().search_path());
+        (binder.viewpoint, binder.params, binder.nesting) =
+            (Viewpoint::default(), self.params.clone(), self.nesting + 1);
+        binder
+    }
+
     /// The owner of the view that is being analysed, unless the view reads as the current role.
     pub(super) fn view_owner(&self) -> Option<u32> {
         self.viewpoint.role

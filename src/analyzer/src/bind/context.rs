@@ -5,13 +5,13 @@ use crate::bind::names::relations::{RelationName, find_sequence, no_relation};
 use crate::bind::names::types::TypeNames;
 use crate::bind::reads::{Reads, Relation};
 use crate::bind::types::params::Params;
-use crate::context::StatementContext;
+use crate::context::{CallSite, StatementContext, Variables};
 use arrow::datatypes::Schema;
 use datafusion::catalog::TableProvider;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::ScalarUDF;
-use quiver_backends::SessionInfo;
 use quiver_backends::functions::{FunctionContext, FunctionSet};
+use quiver_backends::{SessionInfo, StatementInputs};
 use quiver_base::{Error, Result, SqlType, TableId};
 use quiver_catalog::{CatalogContext, CatalogNames};
 use quiver_cluster::{Access, Cluster, Database, ReadView, Table, TextSearchCopy, View};
@@ -77,6 +77,10 @@ pub struct Binder {
     pub(super) viewpoint: Viewpoint,
     /// How many calls of functions that run a query enclose this statement.
     pub(super) nesting: u8,
+    /// Where plans call user-defined functions. A binder that serves no session knows none of these.
+    pub(super) site: Option<Arc<CallSite>>,
+    /// The variables in scope, if the statement is part of such a function.
+    pub variables: Option<Arc<Variables>>,
 }
 
 impl Binder {
@@ -108,7 +112,13 @@ impl Binder {
         let (system, reads) = (catalog_context(ctx), Arc::new(Reads::default()));
         let style = Arc::new(style_over(ctx, &system, &reads));
         let binder = Binder::over(system, ctx.engine, state, style, declared);
-        Binder { reads, extensions: ctx.extensions.clone(), ..binder }
+        Binder {
+            reads,
+            extensions: ctx.extensions.clone(),
+            site: Some(ctx.calls.site.clone()),
+            variables: ctx.variables.clone(),
+            ..binder
+        }
     }
 
     /// What running plans ask of the statement.
@@ -122,7 +132,10 @@ impl Binder {
             },
             methods: Binder::methods(ctx.settings),
             query_nodes: ctx.cluster.query_nodes(),
-            session_inputs: ctx.session.clone(),
+            session_inputs: Arc::new(StatementInputs {
+                session: ctx.session.clone(),
+                settings: ctx.settings.clone(),
+            }),
             cancel: ctx.cancel.clone(),
             given: ctx.locked_rows.clone(),
             generated: GeneratedRows::default(),
@@ -192,6 +205,8 @@ impl Binder {
             access: Arc::new(Access::new(system.catalog.clone(), system.database.clone(), role)),
             viewpoint: Viewpoint::default(),
             nesting: 0,
+            site: None,
+            variables: None,
             engine: engine.clone(),
             state,
             database: system.database.clone(),
@@ -214,6 +229,7 @@ impl Binder {
         Binder {
             search_path,
             params: Arc::new(params),
+            variables: None,
             targets: Vec::new(),
             intermediates: Vec::new(),
             keeps_untyped_columns: false,
@@ -234,7 +250,7 @@ impl Binder {
     pub(super) fn for_inner_query(&self) -> Binder {
         let state = SessionState::clone(&self.state);
         let binder = Binder::over(self.system.clone(), &self.engine, state, self.style.clone(), &[]);
-        Binder { nesting: self.nesting + 1, ..binder }
+        Binder { nesting: self.nesting + 1, site: self.site.clone(), ..binder }
     }
 
     pub(super) fn session(&self) -> &Arc<SessionInfo> {
@@ -268,7 +284,7 @@ impl Binder {
     }
 
     /// A table or a view by its name in a statement; 42P01.
-    fn relation(&self, name: &RelationName) -> Result<Relation> {
+    pub(super) fn relation(&self, name: &RelationName) -> Result<Relation> {
         self.use_schema_of(name)?;
         let defined = self.as_defined(name);
         let name = defined.as_ref().unwrap_or(name);
@@ -334,6 +350,9 @@ impl Binder {
 
     /// The function that returns one value and has this name.
     pub(super) fn function(&self, name: &str) -> Option<Arc<ScalarUDF>> {
+        if let ("pg_trigger_depth", Some(site)) = (name, &self.site) {
+            return Some(super::routines::trigger_depth(site.clone()));
+        }
         let of_catalog = quiver_catalog::function(name, &self.system);
         // These look for relations when they are called, in the catalog that they were bound by.
         if of_catalog.is_some() || matches!(name, "nextval" | "currval" | "setval") {
@@ -344,7 +363,7 @@ impl Binder {
 }
 
 /// What system relations and functions read.
-pub(super) fn catalog_context(ctx: &StatementContext<'_>) -> Arc<CatalogContext> {
+pub fn catalog_context(ctx: &StatementContext<'_>) -> Arc<CatalogContext> {
     Arc::new(CatalogContext {
         cluster: ctx.cluster.clone(),
         catalog: ctx.txn.catalog(),

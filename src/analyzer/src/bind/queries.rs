@@ -50,7 +50,7 @@ impl Analyzer<'_> {
         };
         let (known, locked) = (self.ctes.len(), std::mem::take(&mut self.next_locked));
         if let Some(with) = &query.with {
-            ctes::check_volatile_ctes(query)?;
+            ctes::check_volatile_ctes(query, &self.binder.database.routines)?;
             self.with(with)?;
         }
         self.next_locked = locked.with(&query.locks);

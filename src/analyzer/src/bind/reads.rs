@@ -4,7 +4,7 @@ use super::access::requirements::Requirements;
 use super::names::relations::{RelationName, find_table, find_view};
 use parking_lot::Mutex;
 use quiver_base::TableId;
-use quiver_cluster::{Database, Table, View};
+use quiver_cluster::{Database, Routine, Table, View};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -18,6 +18,8 @@ pub struct Reads {
     pub(super) is_all: Arc<AtomicBool>,
     /// A function of the plan holds the snapshot of the statement, so the plan serves only one execution.
     has_snapshot: AtomicBool,
+    /// The user-defined functions that the plan calls, without those that were inlined.
+    pub(super) calls: Mutex<Vec<Arc<Routine>>>,
     /// The privileges that the statement needs, and the policies that apply to it.
     pub requirements: Requirements,
 }
@@ -71,6 +73,11 @@ impl Reads {
         self.has_snapshot.load(Ordering::Relaxed)
     }
 
+    /// Whether the plan calls a user-defined function that passes a test.
+    pub fn calls(&self, test: impl Fn(&Routine) -> bool) -> bool {
+        self.calls.lock().iter().any(|routine| test(routine))
+    }
+
     pub(super) fn note_all(&self) {
         self.is_all.store(true, Ordering::Relaxed);
     }
@@ -85,6 +92,7 @@ impl Reads {
             && now.schemas.ptr_eq(&before.schemas)
             && now.types.ptr_eq(&before.types)
             && now.domains.ptr_eq(&before.domains)
+            && now.routines.ptr_eq(&before.routines)
             && now.text_search.ptr_eq(&before.text_search)
             && now.extensions.ptr_eq(&before.extensions)
             && self.linked.lock().iter().all(|(id, linked)| is_same(id, linked))

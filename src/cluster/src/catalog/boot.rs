@@ -43,6 +43,7 @@ impl Database {
             types: OrdMap::new(),
             domains: OrdMap::new(),
             text_search: TextSearchObjects::default(),
+            routines: super::Routines::default(),
             extensions: OrdMap::unit("vector".to_owned(), PUBLIC_SCHEMA),
             comments: OrdMap::new(),
             acls: OrdMap::new(),

@@ -110,6 +110,12 @@ impl Catalog {
             CatalogEdit::DropTextSearch(database, id) => self.change(*database, |database| {
                 database.text_search.0.remove(id);
             }),
+            CatalogEdit::PutRoutine(database, routine) => {
+                self.change(*database, |database| database.routines.put(routine.clone()))
+            }
+            CatalogEdit::DropRoutine(database, id) => {
+                self.change(*database, |database| database.routines.remove(*id))
+            }
             CatalogEdit::PutExtension(database, name, schema) => self.change(*database, |database| {
                 database.extensions.insert(name.clone(), *schema);
             }),

@@ -287,6 +287,7 @@ mod tests {
             version: 1,
             referrers: Vec::new(),
             row_security: Default::default(),
+            triggers: Vec::new(),
             partitioning: None,
             partition_of: None,
         };

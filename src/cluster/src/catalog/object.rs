@@ -22,6 +22,8 @@ pub(crate) enum CatalogObject {
     Acl(DatabaseId, Securable),
     /// All text search objects of a database. They change together, because an index may take its configuration from a column.
     TextSearch(DatabaseId),
+    /// A function or a procedure.
+    Routine(DatabaseId, u32),
 }
 
 /// An object, and the version that somebody knew; `None`: there was none.
@@ -37,6 +39,7 @@ impl CatalogObject {
             | CatalogObject::Extensions(database)
             | CatalogObject::TextSearch(database)
             | CatalogObject::Acl(database, _)
+            | CatalogObject::Routine(database, _)
             | CatalogObject::Type(database, _) => Some(database),
         }
     }
@@ -52,6 +55,7 @@ impl std::fmt::Display for CatalogObject {
             CatalogObject::Relation(_, id) => (id.0, 1259),
             CatalogObject::Extensions(_) => (0, 3079),
             CatalogObject::TextSearch(_) => (0, 3602),
+            CatalogObject::Routine(_, id) => (*id, 1255),
             CatalogObject::Type(_, id) => (*id, 1247),
             CatalogObject::Acl(database, securable) => match securable {
                 Securable::Database => (database.0, 1262),
@@ -98,6 +102,8 @@ impl CatalogEdit {
             CatalogEdit::PutTextSearch(database, _) | CatalogEdit::DropTextSearch(database, _) => {
                 CatalogObject::TextSearch(*database)
             }
+            CatalogEdit::PutRoutine(database, routine) => CatalogObject::Routine(*database, routine.oid),
+            CatalogEdit::DropRoutine(database, id) => CatalogObject::Routine(*database, *id),
             CatalogEdit::PutAcl(database, securable, _) => CatalogObject::Acl(*database, *securable),
             CatalogEdit::PutComment(..) | CatalogEdit::RaiseCounters { .. } => return None,
         })
@@ -122,6 +128,7 @@ impl Catalog {
                 database.types.contains_key(&id) || database.domains.contains_key(&id)
             }
             (CatalogObject::Acl(_, securable), Some(database)) => database.acls.contains_key(&securable),
+            (CatalogObject::Routine(_, id), Some(database)) => database.routines.get(id).is_some(),
             (_, None) => false,
         }
     }

@@ -4,6 +4,8 @@
 //! Every pattern here names all fields and all variants. A new field or variant therefore does not compile until this file says whether older
 //! nodes may ignore it (`field: _`) or need a new [`Version`]. Do not use `..` or a wildcard arm.
 
+mod routines;
+
 use super::{CatalogChange, Member, State};
 use crate::catalog::{
     Catalog, CatalogEdit, CatalogObject, Column, ColumnDefault, Constraint, ConstraintKind, Database,
@@ -30,6 +32,8 @@ pub(crate) enum Version {
     Sixth,
     /// Text search: its types, objects, extensions and indexes. JSON paths.
     Seventh,
+    /// Functions, procedures and triggers.
+    Eighth,
 }
 
 impl Version {
@@ -102,6 +106,8 @@ impl Stored for CatalogEdit {
             CatalogEdit::PutAcl(_, _, _) => Version::Sixth,
             CatalogEdit::PutTextSearch(_, object) => object.format(),
             CatalogEdit::DropTextSearch(_, _) => Version::Seventh,
+            CatalogEdit::PutRoutine(_, routine) => routine.format(),
+            CatalogEdit::DropRoutine(_, _) => Version::Eighth,
             CatalogEdit::PutExtension(_, name, _) => of_extension(name),
             CatalogEdit::DropDatabase(_)
             | CatalogEdit::DropRole(_)
@@ -145,6 +151,7 @@ impl Stored for CatalogObject {
             CatalogObject::Type(_, _) => Version::Second,
             CatalogObject::Acl(_, _) => Version::Sixth,
             CatalogObject::TextSearch(_) => Version::Seventh,
+            CatalogObject::Routine(_, _) => Version::Eighth,
         }
     }
 }
@@ -204,6 +211,7 @@ impl Stored for Database {
             types,
             domains,
             text_search,
+            routines,
             extensions,
             comments: _,
             acls,
@@ -220,6 +228,7 @@ impl Stored for Database {
             .max(newest(types.values()))
             .max(newest(domains.values()))
             .max(newest(text_search.iter()))
+            .max(newest(routines.iter()))
             .max(extensions.keys().map(|name| of_extension(name)).max().unwrap_or(Version::First))
     }
 }
@@ -247,6 +256,7 @@ impl Stored for Table {
             version: _,
             referrers,
             row_security,
+            triggers,
             partitioning,
             partition_of,
         } = self;
@@ -258,6 +268,7 @@ impl Stored for Table {
             .max(newest(indexes))
             .max(newest(referrers))
             .max(row_security.format())
+            .max(newest(triggers))
             .max(Version::Sixth.when(partitioning.is_some() || partition_of.is_some()))
     }
 }

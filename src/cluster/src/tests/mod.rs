@@ -137,6 +137,7 @@ pub(crate) async fn create(txn: &mut Txn, name: &str, shards: usize) -> Arc<Tabl
         version: 1,
         referrers: Vec::new(),
         row_security: Default::default(),
+        triggers: Vec::new(),
         partitioning: None,
         partition_of: None,
     });

@@ -171,6 +171,11 @@ impl Buffer {
         self.written.shard(shard)
     }
 
+    /// A buffer that shows the same writes and has none of them to undo or to log.
+    pub(crate) fn for_reader(&self) -> Buffer {
+        Buffer { written: self.written.clone(), ..Buffer::default() }
+    }
+
     fn shard_mut(&mut self, shard: ShardId) -> &mut ShardBuffer {
         Arc::make_mut(&mut self.written).shards.entry(shard).or_default()
     }

@@ -185,6 +185,17 @@ impl Claims {
                     claims.needs_role(object.owner);
                 }
             }
+            CatalogObject::Routine(database, id) => {
+                if let Some(it) = catalog.databases.get(&database).and_then(|found| found.routines.get(id)) {
+                    claims.add_named(
+                        database,
+                        it.schema,
+                        it.owner,
+                        &format!("{}{:?}", it.name, it.input_types()),
+                    );
+                    claims.needs.extend(it.types().map(|ty| CatalogObject::Type(database, ty)));
+                }
+            }
             CatalogObject::Extensions(_) => {}
         }
         claims
@@ -197,6 +208,8 @@ impl Claims {
     fn add_relation(&mut self, database: &Database, id: TableId) {
         if let Some(table) = database.tables.get(&id) {
             self.add_named(database.id, table.schema, table.owner, &table.name);
+            self.needs
+                .extend(table.triggers.iter().map(|it| CatalogObject::Routine(database.id, it.function)));
             for index in &table.indexes {
                 self.names.insert(local_name(database.id, table.schema, &index.name));
             }

@@ -74,6 +74,7 @@ fn differs_only_by_new_indexes(before: &Table, after: &Table) -> bool {
         options,
         referrers,
         row_security,
+        triggers,
         partitioning,
         partition_of,
     } = before;
@@ -81,7 +82,7 @@ fn differs_only_by_new_indexes(before: &Table, after: &Table) -> bool {
     partitioning.is_none()
         && *partition_of == after.partition_of
         && after.indexes.starts_with(indexes)
-        && *row_security == after.row_security
+        && (row_security, triggers) == (&after.row_security, &after.triggers)
         && (schema, name, owner) == (&after.schema, &after.name, &after.owner)
         && (columns, constraints, referrers) == (&after.columns, &after.constraints, &after.referrers)
         && (shards, shard_key, options) == (&after.shards, &after.shard_key, &after.options)

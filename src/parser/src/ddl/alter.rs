@@ -85,6 +85,8 @@ pub enum TableAction {
     AttachIndex(ObjectName),
     /// An action that asks for a state which every table has, such as SET LOGGED. It holds the action's name.
     AlreadySo(&'static str),
+    /// ENABLE or DISABLE TRIGGER, of the named trigger or of all.
+    TriggerFiring(Option<String>, quiver_cluster::TriggerFiring),
 }
 
 /// The word after `DETACH PARTITION name`.
@@ -160,6 +162,8 @@ impl TableAction {
             TableAction::AttachPartition { .. } | TableAction::AttachIndex(_) => "ATTACH PARTITION",
             TableAction::DetachPartition { .. } => "DETACH PARTITION",
             TableAction::AlreadySo(name) => name,
+            TableAction::TriggerFiring(_, quiver_cluster::TriggerFiring::Disabled) => "DISABLE TRIGGER",
+            TableAction::TriggerFiring(..) => "ENABLE TRIGGER",
         }
     }
 }

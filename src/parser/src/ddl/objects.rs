@@ -266,6 +266,8 @@ pub enum CommentTarget {
     Constraint { name: Ident, table: ObjectName },
     DomainConstraint { name: Ident, domain: ObjectName },
     Policy { name: Ident, table: ObjectName },
+    Trigger { name: String, table: ObjectName },
+    Routine(super::GrantKind, super::Routine),
     Database(Ident),
     Role(Ident),
 }

@@ -10,18 +10,14 @@ use datafusion::sql::sqlparser::ast::{ObjectName, ReplicaIdentity};
 use quiver_base::{Error, Result};
 
 /// The actions that need a feature which Quiver lacks, by their first words.
-const MISSING: [&str; 17] = [
+const MISSING: [&str; 13] = [
     "cluster on",
     "depends on extension",
     "no depends on extension",
     "disable rule",
-    "disable trigger",
     "enable always rule",
-    "enable always trigger",
     "enable replica rule",
-    "enable replica trigger",
     "enable rule",
-    "enable trigger",
     "inherit",
     "no inherit",
     "not of",
@@ -30,14 +26,11 @@ const MISSING: [&str; 17] = [
     "set unlogged",
 ];
 
-/// The actions that ask for a state which every table has, with their names. No table has triggers of a user.
-const ALREADY_SO: [(&str, &str); 6] = [
+/// The actions that ask for a state which every table has, with their names.
+const ALREADY_SO: [(&str, &str); 3] = [
     ("set logged", "SET LOGGED"),
     ("set without cluster", "SET WITHOUT CLUSTER"),
     ("set without oids", "SET WITHOUT OIDS"),
-    ("enable trigger all", "ENABLE TRIGGER ALL"),
-    ("enable trigger user", "ENABLE TRIGGER USER"),
-    ("disable trigger user", "DISABLE TRIGGER USER"),
 ];
 
 const ROW_SECURITY: [(&str, RowSecurity); 4] = [
@@ -100,6 +93,9 @@ impl Cursor<'_> {
             return Ok(TableAction::AlreadySo(name));
         }
         self.refuse_clauses("ALTER TABLE", &MISSING)?;
+        if let Some(action) = self.trigger_firing()? {
+            return Ok(action);
+        }
         if let Some(change) = self.parameter_change()? {
             return Ok(TableAction::Storage(StorageChange::Table(change)));
         }

@@ -69,6 +69,11 @@ impl Cursor<'_> {
         self.refuse_missing_kind("COMMENT ON")?;
         let target = match self.choose(&KINDS) {
             Some(kind) => CommentTarget::Object(kind, self.name_of(kind)?),
+            None if let Some(kind) = self.routine_kind() => CommentTarget::Routine(kind, self.routine()?),
+            None if self.take("trigger") => {
+                let (name, table) = self.trigger_on_table()?;
+                CommentTarget::Trigger { name, table }
+            }
             None => match self.expect_any(&["column", "constraint", "policy", "database", "role"])? {
                 "column" => column_target(&self.object_name()?)?,
                 "database" => CommentTarget::Database(self.ident()?),

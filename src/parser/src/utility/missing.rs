@@ -5,7 +5,7 @@ use crate::cursor::Cursor;
 use quiver_base::{Error, Result};
 
 /// A kind comes before any other kind whose name begins its own.
-const KINDS: [&str; 29] = [
+const KINDS: [&str; 25] = [
     "access method",
     "aggregate",
     "assertion",
@@ -15,16 +15,13 @@ const KINDS: [&str; 29] = [
     "event trigger",
     "foreign data wrapper",
     "foreign table",
-    "function",
     "language",
     "large object",
     "materialized view",
     "operator class",
     "operator family",
     "operator",
-    "procedure",
     "publication",
-    "routine",
     "rule",
     "server",
     "statistics",
@@ -34,7 +31,6 @@ const KINDS: [&str; 29] = [
     "text search parser",
     "text search template",
     "transform",
-    "trigger",
 ];
 
 /// Words between the verb and one of the kinds.

@@ -4,7 +4,7 @@ use super::binary::{self, Tuple};
 use super::lines::{LineEnds, bad_encoding, check_encoding};
 use super::options::{Format, Header, Options};
 use super::{csv, text};
-use crate::dml::{DefaultValues, Defaults, References, RowChecks, row_schema, settle};
+use crate::dml::{DefaultValues, Defaults, Destination, References, RowChecks, row_schema, settle};
 use crate::outcome::CopySink;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use bytes::{Buf, Bytes, BytesMut};
@@ -12,11 +12,11 @@ use datafusion::common::{DFSchema, ScalarValue, TableReference};
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
-use quiver_analyzer::bind::{Binder, Clause, cast_scalar};
+use quiver_analyzer::bind::{Binder, Clause, LateBinder, cast_scalar};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Reservation, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{ConflictMode, Table};
+use quiver_cluster::{Table, TriggerEvent};
 use quiver_types::decode::ColumnBuilder;
 use quiver_types::encoding::Encoding;
 use quiver_types::oids::shows_name;
@@ -373,6 +373,13 @@ impl CopyIn {
     }
 
     async fn write(&mut self, ctx: &mut StatementContext<'_>) -> Result<()> {
+        let calls = ctx.open_calls(true);
+        let written = self.write_batch(ctx).await;
+        calls.close(ctx);
+        written
+    }
+
+    async fn write_batch(&mut self, ctx: &mut StatementContext<'_>) -> Result<()> {
         let rows = self.builder_rows();
         self.batch_bytes = 0;
         if rows == 0 {
@@ -384,6 +391,7 @@ impl CopyIn {
         let live = live_columns(&self.table).len();
         let mut columns = Vec::with_capacity(live);
         for position in 0..live {
+            let _loan = ctx.lend();
             columns.push(match self.positions.iter().position(|target| *target == position) {
                 Some(index) => given[index].clone(),
                 None => default_values.column(&self.defaults, position, rows).await?,
@@ -396,14 +404,13 @@ impl CopyIn {
                 filter.evaluate(&batch).and_then(|value| value.into_array(rows)).map_err(from_datafusion)?;
             batch = arrow::compute::filter_record_batch(&batch, keep.as_boolean())?;
         }
-        let batch = self.checks.completed(batch)?;
-        if let Some(router) = &self.router {
-            self.rows += Box::pin(router.insert(ctx, &batch)).await?.made.len() as u64;
-            return Ok(());
+        let destination =
+            Destination { table: &self.table, references: &self.references, router: self.router.as_ref() };
+        for rows in destination.groups(ctx, batch, &[TriggerEvent::Insert]) {
+            let rows = destination.admitted(ctx, &self.checks, &LateBinder::new(ctx), rows).await?;
+            destination.insert(ctx, &rows).await?;
+            self.rows += rows.num_rows() as u64;
         }
-        let outcome = ctx.txn.insert(&self.table, &batch, ConflictMode::Error).await?;
-        self.references.written(ctx, None, &batch).await?;
-        self.rows += outcome.inserted.len() as u64;
         Ok(())
     }
 }

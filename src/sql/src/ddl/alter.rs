@@ -222,6 +222,9 @@ async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &
         Op::ReplicaIdentity(identity) => maker.set_replica_identity(identity),
         Op::Storage(change) => super::storage::alter(ctx, maker, change),
         Op::AlreadySo(_) => Ok(()),
+        Op::TriggerFiring(name, firing) => {
+            super::trigger::set_firing(ctx, &mut maker.table, name.as_deref(), *firing)
+        }
         Op::RowSecurity(change) => super::policy::alter_row_security(ctx, &mut maker.table, *change),
         Op::SetSchema(_) | Op::AttachPartition { .. } | Op::DetachPartition { .. } | Op::AttachIndex(_) => {
             Err(Error::unsupported(format!("ALTER TABLE ... {}", action.name())))

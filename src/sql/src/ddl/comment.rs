@@ -55,6 +55,10 @@ pub(super) async fn comment(
             (PG_DATABASE, database.0, 0)
         }
         CommentTarget::Policy { name, table } => super::policy::comment_key(ctx, name, table)?,
+        CommentTarget::Routine(kind, name) => {
+            (quiver_cluster::Routine::CLASS, super::routine::owned(ctx, *kind, name)?.oid, 0)
+        }
+        CommentTarget::Trigger { name, table } => super::trigger::comment_key(ctx, name, table)?,
         CommentTarget::Role(name) => return on_role(ctx, &folded(name), text).await,
     };
     ctx.txn.edit(vec![CatalogEdit::PutComment(database, key, text)]).await?;

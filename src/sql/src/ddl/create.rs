@@ -50,6 +50,7 @@ pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &Create
         version: 0,
         referrers: Vec::new(),
         row_security: Default::default(),
+        triggers: Vec::new(),
         partitioning: None,
         partition_of: None,
     };

@@ -533,7 +533,7 @@ pub(super) fn drop_referrers_of_index(
 }
 
 /// The tables of a TRUNCATE: none may be left whose rows refer to those of another, unless CASCADE takes it along.
-fn truncated(ctx: &mut StatementContext<'_>, truncate: &Truncate) -> Result<Vec<Arc<Table>>> {
+pub(super) fn truncated(ctx: &mut StatementContext<'_>, truncate: &Truncate) -> Result<Vec<Arc<Table>>> {
     let mut tables: Vec<Arc<Table>> = Vec::new();
     let (database, mut ids) = (ctx.txn.database(), std::collections::HashSet::new());
     for (name, only) in &truncate.tables {

@@ -193,6 +193,7 @@ pub(super) fn own_text(ctx: &StatementContext<'_>, expr: &Expr, table: &str) -> 
     let (mut expr, database) = (expr.clone(), ctx.txn.database());
     type_names(ctx).with_schemas(&mut expr);
     super::text_search::qualify_names(ctx, &mut expr);
+    super::routine_dependencies::qualify_calls(ctx, &mut expr);
     let _ = visit_expressions_mut(&mut expr, |expr| {
         if let Expr::CompoundIdentifier(path) = expr
             && let [.., of, column] = path.as_slice()

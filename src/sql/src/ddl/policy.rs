@@ -210,6 +210,7 @@ fn conditions(
     let binder = Binder::new(ctx, &[]);
     let define = |mut condition: Expr| {
         super::text_search::qualify_names(ctx, &mut condition);
+        super::routine_dependencies::qualify_calls(ctx, &mut condition);
         binder.define_condition(table, &condition)
     };
     let [using, check] = written.map(|written| written.clone().map(define).transpose());

@@ -43,6 +43,7 @@ pub(super) async fn create_view(ctx: &mut StatementContext<'_>, create: &CreateV
     let mut query =
         Binder::new(ctx, &[]).or_with_untyped_columns(|binder| binder.spelled_out(&create.query))?;
     super::text_search::qualify_names(ctx, &mut query);
+    super::routine_dependencies::qualify_calls(ctx, &mut query);
     let bound = Binder::new(ctx, &[]).for_definition().bind_alone(&query)?;
     let mut columns: Vec<(String, SqlType)> = bound
         .schema

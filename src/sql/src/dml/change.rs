@@ -4,13 +4,15 @@
 
 use super::checks::RowChecks;
 use super::evaluate::Run;
-use super::insert::{batch_of, rows_outcome, take_rows};
-use super::partitions::Router;
+use super::insert::{rows_outcome, take_rows};
+use super::partitions::{Router, rows_at};
 use super::policies::restricted_change;
 use super::references::References;
 use super::returning::Returning;
 use super::target::{column_position, last_ident};
+use super::triggers;
 use super::values::is_default;
+use super::write::{Destination, Update, kept_columns};
 use crate::dml::Held;
 use crate::dml::default_of;
 use crate::dml::target::target;
@@ -28,7 +30,7 @@ use quiver_analyzer::bind::{Analyzer, Binder, Clause, LateBinder, row_values};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, RowId, ShardId, SqlState, SqlType, TableId};
 use quiver_catalog::live_columns;
-use quiver_cluster::{LockOutcome, RowLock, RowRef, Table};
+use quiver_cluster::{LockOutcome, Routine, RowLock, RowRef, Table, TriggerEvent};
 use quiver_exec::{ROW_COLUMN, Rows, SHARD_COLUMN, TABLE_COLUMN};
 use quiver_functions::quote_ident;
 use quiver_parser::{bare_select, query_of};
@@ -61,6 +63,10 @@ pub(crate) struct BoundChange {
     router: Option<Router>,
     /// The physical plan of the query that finds the rows.
     kept: Arc<KeptPlan>,
+    /// The columns that an UPDATE does not set.
+    kept_columns: Vec<ColumnId>,
+    /// Whether the statement calls a function that may write.
+    has_effects: bool,
 }
 
 /// Begins the names of the columns with the values that an UPDATE writes. No name in a statement is this long.
@@ -158,6 +164,8 @@ fn finish(
     let references = References::of(&analyzer.binder.database, &table)?;
     let references = match &new {
         None => references,
+        // A trigger of the table, or one that its parent gets later, may change any column.
+        Some(_) if !table.triggers.is_empty() || table.partition_of.is_some() => references,
         Some(new) => {
             let live = live_columns(&table);
             references.touched_by(|at| new[at] != found.old[at] || live[at].generated.is_some())
@@ -165,6 +173,8 @@ fn finish(
     };
     Ok(BoundChange {
         references,
+        kept_columns: kept_columns(&table, |at| new.as_ref().is_none_or(|new| new[at] != found.old[at])),
+        has_effects: analyzer.binder.reads.calls(Routine::is_volatile),
         router: Router::of(&table),
         table,
         returning,
@@ -354,10 +364,15 @@ pub(crate) async fn run_change(
     params: &[ScalarValue],
     types: &[SqlType],
 ) -> Result<Outcome> {
+    let event = if change.is_update() { TriggerEvent::Update } else { TriggerEvent::Delete };
+    triggers::begin_statement(ctx, &change.table, event, &change.kept_columns).await?;
+    // What functions have written is undone if the query has to run again.
+    let savepoint = change.has_effects.then(|| ctx.txn.savepoint());
     let mut attempt = 0;
     let (rows, batch, memory) = loop {
-        let found = change.kept.rows(ctx, &change.plan, params, types).await?;
         let mut held = Held::new(ctx.memory, "rows to change");
+        let loan = ctx.lend();
+        let found = change.kept.rows(&loan, &change.plan, params, types).await?;
         let schema = match &found {
             Rows::Stream(stream) => stream.schema(),
             Rows::Batches(batches) => batches
@@ -365,6 +380,7 @@ pub(crate) async fn run_change(
                 .map_or_else(|| Arc::new(change.plan.schema().as_arrow().clone()), RecordBatch::schema),
         };
         held.extend(found).await?;
+        drop(loan);
         let batch = match held.batches.as_slice() {
             [only] => only.clone(),
             several => {
@@ -390,22 +406,20 @@ pub(crate) async fn run_change(
                 if attempt > ATTEMPTS_MAX {
                     return Err(outrun());
                 }
+                savepoint.into_iter().for_each(|it| ctx.txn.rollback_to(it));
                 ctx.txn.begin_statement().await?;
             }
         }
     };
-    if let (Some(checks), Some(new)) = (&change.checks, &change.new) {
-        checks.check_updated(ctx, &batch, new).await?;
-    }
-    let columns = change.write(ctx, &rows, &batch).await?;
-    let word = if change.new.is_some() { "UPDATE" } else { "DELETE" };
-    let tag = format!("{word} {}", rows.len());
+    savepoint.into_iter().for_each(|it| ctx.txn.release(it));
+    let (written, columns) = change.write(ctx, &rows, &batch).await?;
+    let tag = format!("{} {}", event.keyword(), written.len());
     let Some(returning) = &change.returning else { return Ok(Outcome::Done(tag)) };
     let binder = LateBinder::new(ctx);
     let exprs = returning.prepare(Run { binder: &binder, params, types })?;
-    let visible = change.visible_rows(&batch, columns)?;
+    let visible = change.visible_rows(&rows_at(&batch, &written)?, columns)?;
     let mut returned = Held::new(ctx.memory, "rows of RETURNING");
-    returned.push(returning.evaluate(&exprs, &visible)?)?;
+    returned.push(returning.evaluate(ctx, &exprs, &visible)?)?;
     drop(memory);
     Ok(rows_outcome(returning, returned, tag))
 }
@@ -470,76 +484,32 @@ impl BoundChange {
         Ok((rows, batch))
     }
 
-    /// The target's rows as they were.
-    fn old_rows(&self, batch: &RecordBatch) -> Result<RecordBatch> {
-        let live = live_columns(&self.table);
-        let columns = self.old.iter().zip(&live);
-        let columns = columns.map(|(place, column)| as_type(batch.column(*place), &column.ty));
-        batch_of(&self.table, columns.collect::<Result<_>>()?, batch.num_rows())
-    }
-
-    /// Ends the old versions and writes the new ones. Returns the target's columns as RETURNING sees them, followed by `tableoid` if
-    /// rows may have moved.
+    /// Ends the old versions and writes the new ones, with the result of [`Destination::change`].
     async fn write(
         &self,
         ctx: &mut StatementContext<'_>,
         rows: &[RowRef],
         batch: &RecordBatch,
-    ) -> Result<Vec<ArrayRef>> {
-        let places = self.new.as_ref().unwrap_or(&self.old);
+    ) -> Result<(Vec<usize>, Vec<ArrayRef>)> {
         let live = live_columns(&self.table);
-        let columns = places
-            .iter()
-            .zip(&live)
-            .map(|(place, column)| as_type(batch.column(*place), &column.ty))
-            .collect::<Result<Vec<_>>>()?;
-        if rows.is_empty() {
-            return Ok(columns);
-        }
-        if let Some(modifying_cte) = &mut ctx.modifying_cte {
-            modifying_cte.ended.extend(rows);
-        }
-        let old_rows = match self.references.is_empty() && self.router.is_none() {
-            true => None,
-            false => Some(self.old_rows(batch)?),
+        let columns = |places: &[usize]| {
+            places
+                .iter()
+                .zip(&live)
+                .map(|(place, column)| as_type(batch.column(*place), &column.ty))
+                .collect::<Result<Vec<_>>>()
         };
-        if self.new.is_none() {
-            if let Some(old_rows) = &old_rows {
-                self.references.ending(ctx, old_rows, None).await?;
-            }
-            match self.router.as_ref().zip(old_rows.as_ref()) {
-                Some((router, old_rows)) => Box::pin(router.delete(ctx, rows, old_rows)).await?,
-                None => drop(ctx.txn.delete(&self.table, rows).await?),
-            }
-            return Ok(columns);
-        }
-        let new_rows = match &self.checks {
-            Some(checks) => checks
-                .completed_in_part(checks.rows(columns, rows.len())?, |at| places[at] != self.old[at])?,
-            None => batch_of(&self.table, columns, rows.len())?,
+        let update = match self.checks.as_ref().zip(self.new.as_ref()) {
+            Some((checks, new)) => Some(Update {
+                checks,
+                rows: checks.rows(columns(new)?, rows.len())?,
+                kept: &self.kept_columns,
+            }),
+            None => None,
         };
-        if let Some(old_rows) = &old_rows {
-            self.references.ending(ctx, old_rows, Some(&new_rows)).await?;
-        }
-        if let Some((router, old_rows)) = self.router.as_ref().zip(old_rows.as_ref()) {
-            let stored =
-                Box::pin(router.update(ctx, rows, (old_rows, &new_rows), &self.kept_columns())).await?;
-            ctx.modifying_cte.iter_mut().for_each(|modifying_cte| modifying_cte.made.extend(&stored.made));
-            return Ok(stored.with_table_oids(&self.table)?.columns().to_vec());
-        }
-        let made = ctx.txn.update_in_part(&self.table, rows, &new_rows, &self.kept_columns()).await?;
-        self.references.written(ctx, old_rows.as_ref(), &new_rows).await?;
-        if let Some(modifying_cte) = &mut ctx.modifying_cte {
-            modifying_cte.made.extend(made);
-        }
-        Ok(new_rows.columns().to_vec())
-    }
-
-    /// Columns whose values stay: not set, and not generated.
-    fn kept_columns(&self) -> Vec<ColumnId> {
-        let places = self.new.iter().flatten().zip(&self.old).zip(live_columns(&self.table));
-        let kept = places.filter(|((new, old), column)| new == old && column.generated.is_none());
-        kept.map(|(_, column)| column.id).collect()
+        let destination =
+            Destination { table: &self.table, references: &self.references, router: self.router.as_ref() };
+        destination.change(ctx, rows, columns(&self.old)?, update).await
     }
 
     /// What RETURNING is evaluated over: the plan's columns with the target's new values in place of the old.

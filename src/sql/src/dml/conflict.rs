@@ -5,19 +5,22 @@ use super::change::new_value;
 use super::checks::RowChecks;
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use super::insert::take_rows;
-use super::partitions::Leaf;
+use super::partitions::{Leaf, picked};
 use super::policies::Written::{Conflicting, Updated};
 use super::references::References;
+use super::store;
 use super::target::{column_position, last_ident, row_schema};
+use super::triggers::BeforeRows;
+use super::write::kept_columns;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{Field, Schema};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
 use datafusion::sql::sqlparser::ast::{AssignmentTarget, OnConflict, OnConflictAction, OnInsert};
 use quiver_analyzer::bind::{Analyzer, Binder, Clause, row_values};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, IndexId, Result, SqlState};
+use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
 use quiver_catalog::live_columns;
-use quiver_cluster::{ConflictMode, Prior, RowRef, Table};
+use quiver_cluster::{ConflictMode, Prior, RowRef, Table, TriggerEvent};
 use quiver_parser::IndexTarget;
 use quiver_parser::folded;
 use quiver_types::from_datafusion;
@@ -36,6 +39,7 @@ struct BoundUpdate {
     /// (position among live columns, new value)
     assignments: Vec<(usize, RowExpr)>,
     condition: Option<RowExpr>,
+    kept_columns: Vec<ColumnId>,
     schema: DFSchemaRef,
 }
 
@@ -104,7 +108,9 @@ pub(super) fn bind_conflict(
                 }
                 None => None,
             };
-            Some(BoundUpdate { assignments, condition, schema })
+            let kept_columns =
+                kept_columns(table, |at| assignments.iter().any(|(position, _)| *position == at));
+            Some(BoundUpdate { assignments, condition, kept_columns, schema })
         }
     };
     Ok(BoundConflict { keys, update })
@@ -133,6 +139,11 @@ impl BoundConflict {
         )
     }
 
+    /// The columns that DO UPDATE does not set. `None` for DO NOTHING.
+    pub(super) fn kept_columns(&self) -> Option<&[ColumnId]> {
+        self.update.as_ref().map(|update| update.kept_columns.as_slice())
+    }
+
     /// Whether it reads no other tables.
     pub(super) fn is_cacheable(&self) -> bool {
         let exprs = self
@@ -158,7 +169,7 @@ impl BoundConflict {
                 let keys = leaf.indexes(ctx, &self.keys)?;
                 leaf.insert(ctx, batch, mode(keys)).await?
             }
-            None => ctx.txn.insert(table, batch, mode(self.keys.clone())).await?,
+            None => store::insert(ctx, table, batch, mode(self.keys.clone())).await?,
         };
         let positions: Vec<usize> = outcome.inserted.iter().map(|(position, _)| *position).collect();
         written.0.extend(outcome.inserted.iter().map(|(_, row)| *row));
@@ -262,7 +273,17 @@ impl BoundUpdate {
             columns[*position] = arrow::compute::cast(&value, columns[*position].data_type())?;
         }
         let is_set = |at| self.assignments.iter().any(|(position, _)| *position == at);
-        let new_rows = checks.rows(columns, rows.len())?;
+        let mut new_rows = checks.rows(columns, rows.len())?;
+        if let Some(before) = BeforeRows::of(ctx, table, TriggerEvent::Update, &self.kept_columns) {
+            let (returned, left) =
+                Box::pin(before.fire_for_stored(ctx, &rows, [Some(&existing), Some(&new_rows)])).await?;
+            checks.check_domains(&returned)?;
+            (rows, existing, new_rows) = (picked(&rows, &left), take_rows(&existing, &left)?, returned);
+            kept_rows = left.iter().map(|at| kept_rows[*at]).collect();
+            if rows.is_empty() {
+                return Ok((existing, kept_rows));
+            }
+        }
         checks.check_policies(run.binder, Updated, &new_rows).await?;
         let mut new_rows = checks.completed_in_part(new_rows, is_set).map_err(moved)?;
         if let Some(leaf) = leaf {
@@ -270,8 +291,8 @@ impl BoundUpdate {
         }
         references.ending(ctx, &existing, Some(&new_rows)).await?;
         let now = match leaf {
-            Some(leaf) => leaf.update(ctx, &rows, (&existing, &new_rows), &[]).await?,
-            None => ctx.txn.update(table, &rows, &new_rows).await?,
+            Some(leaf) => leaf.update(ctx, &rows, (&existing, &new_rows), &self.kept_columns).await?,
+            None => store::update(ctx, table, &rows, &new_rows, &self.kept_columns).await?,
         };
         references.written(ctx, Some(&existing), &new_rows).await?;
         if let Some(modifying_cte) = &mut ctx.modifying_cte {

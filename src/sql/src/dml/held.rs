@@ -1,11 +1,14 @@
 //! Rows that a statement keeps in memory before it goes on or answers, counted against the memory limit.
 
+use crate::conform::conform_stream;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{TryStreamExt, stream};
-use quiver_base::{MemoryBudget, Reservation, Result, batch_bytes};
+use quiver_analyzer::bind::{Binder, BoundQuery};
+use quiver_analyzer::context::{ParamValue, StatementContext};
+use quiver_base::{MemoryBudget, Reservation, Result, SqlType, batch_bytes};
 use quiver_exec::Rows;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -61,11 +64,31 @@ impl Held {
         if self.memory.bytes() <= SMALL_BYTES {
             return Rows::Batches(self.batches);
         }
+        Rows::Stream(self.into_stream(schema))
+    }
+
+    /// The rows as a stream, which holds their memory.
+    pub(crate) fn into_stream(self, schema: &SchemaRef) -> SendableRecordBatchStream {
         let left = (self.batches.into_iter(), self.memory);
         let rows = stream::unfold(left, |(mut batches, memory)| async move {
             let batch = batches.next()?;
             Some((Ok(batch), (batches, memory)))
         });
-        Rows::Stream(Box::pin(RecordBatchStreamAdapter::new(schema.clone(), rows)))
+        Box::pin(RecordBatchStreamAdapter::new(schema.clone(), rows))
     }
+}
+
+/// Runs a query to its end, and lets the functions that it calls write meanwhile.
+pub(crate) async fn all_rows(
+    ctx: &mut StatementContext<'_>,
+    query: &BoundQuery,
+    params: &[ParamValue],
+    types: &[SqlType],
+) -> Result<Held> {
+    let ctx = ctx.lend();
+    let (binder, mut held) =
+        (Binder::new(&ctx, &[]), Held::new(ctx.memory, "rows of a query that calls functions"));
+    let rows = binder.start(&binder.fill(query.plan.clone(), params, types)?).await?;
+    held.read(conform_stream(rows, &query.schema)).await?;
+    Ok(held)
 }

@@ -5,11 +5,11 @@ use super::conflict::{BoundConflict, Target, bind_conflict};
 use super::defaults::{DefaultValues, Defaults};
 use super::evaluate::Run;
 use super::partitions::{Leaf, Router, StoredRows, returned_columns, rows_at};
-use super::policies::Written;
 use super::references::References;
 use super::returning::Returning;
 use super::target::{last_ident, row_schema, target_columns};
 use super::values::{Cell, Evaluation, bind_cell};
+use super::{Destination, all_rows, triggers};
 use crate::dml::Held;
 use crate::dml::target::target;
 use crate::outcome::{Outcome, Tag};
@@ -22,10 +22,11 @@ use quiver_analyzer::bind::{Analyzer, Binder, BoundQuery, Insertion, LateBinder,
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{ConflictMode, Table};
+use quiver_cluster::{Routine, Table, TriggerEvent};
 use quiver_parser::Overriding;
-use quiver_parser::folded;
+use quiver_parser::{folded, idents};
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// Rows of VALUES that are written at once.
@@ -46,6 +47,8 @@ pub(crate) struct BoundInsert {
     checks: RowChecks,
     references: References,
     router: Option<Router>,
+    /// Whether the source calls a function that may write. A query then runs to its end before any row is inserted.
+    has_effects: bool,
 }
 
 #[derive(Debug)]
@@ -96,6 +99,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         Some(query) => bind_source(binder, query, &table, &mut positions, !names.is_empty())?,
     };
     let bound_positions = positions;
+    let has_effects = binder.reads.calls(Routine::is_volatile);
     check_identity(&table, &bound_positions, &mut source, binder.extensions.overriding(insert))?;
     let alias = match &insert.table_alias {
         Some(alias) => folded(&alias.alias),
@@ -125,6 +129,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         checks,
         references: References::of(&binder.database, &table)?,
         router: Router::of(&table),
+        has_effects,
         table,
     })
 }
@@ -141,6 +146,7 @@ fn bind_source(
         && query.order_by.is_none()
         && query.limit_clause.is_none()
     {
+        let values = with_fields_spelled_out(binder, values)?;
         let width = values.rows.first().map_or(0, |row| row.content.len());
         limit_width(positions, width, named)?;
         let live = live_columns(table);
@@ -190,6 +196,28 @@ fn bind_source(
         }
     }
     Ok(Source::Query(bound))
+}
+
+/// Replaces `NEW.*` in the VALUES of a function's statement with the fields of that variable.
+fn with_fields_spelled_out<'v>(binder: &Binder, values: &'v ast::Values) -> Result<Cow<'v, ast::Values>> {
+    if binder.variables.is_none() {
+        return Ok(Cow::Borrowed(values));
+    }
+    let mut values = values.clone();
+    for row in &mut values.rows {
+        for item in std::mem::take(&mut row.content) {
+            let ast::Expr::QualifiedWildcard(name, _) = &item else {
+                row.content.push(item);
+                continue;
+            };
+            for (field, _) in Analyzer::new(binder).fields_named(name)? {
+                row.content.push(ast::Expr::CompoundIdentifier(
+                    [idents(name), vec![ast::Ident::with_quote('"', field)]].concat(),
+                ));
+            }
+        }
+    }
+    Ok(Cow::Owned(values))
 }
 
 fn limit_width(positions: &mut Vec<usize>, width: usize, named: bool) -> Result<()> {
@@ -267,21 +295,30 @@ pub(crate) async fn run_insert(
     types: &[SqlType],
 ) -> Result<Outcome> {
     let binder = LateBinder::new(ctx);
+    let queued = ctx.pending.triggers.statements.len();
+    triggers::begin_statement(ctx, &insert.table, TriggerEvent::Insert, &[]).await?;
+    if let Some(kept) = insert.conflict.as_ref().and_then(BoundConflict::kept_columns) {
+        triggers::begin_statement(ctx, &insert.table, TriggerEvent::Update, kept).await?;
+        // The AFTER triggers of the UPDATE come first.
+        ctx.pending.triggers.statements[queued..].reverse();
+    }
     let mut writer = Writer::new(ctx, insert, Run { binder: &binder, params, types })?;
     match &insert.source {
         Source::Values(rows) => {
             for rows in rows.chunks(VALUES_BATCH_ROWS) {
-                let batch = writer.values(ctx, rows).await?;
+                let batch = writer.values(&ctx.lend(), rows).await?;
                 writer.write(ctx, batch).await?;
             }
         }
         Source::Query(query) => {
-            let plan = binder.get().fill(query.plan.clone(), params, types)?;
-            let mut stream = binder.get().start(&plan).await?;
+            let mut stream = match insert.has_effects {
+                true => Box::pin(all_rows(ctx, query, params, types)).await?.into_stream(&query.schema),
+                false => binder.get().start(&binder.get().fill(query.plan.clone(), params, types)?).await?,
+            };
             while let Some(batch) = stream.next().await {
                 let batch = batch.map_err(from_datafusion)?;
                 let batch = crate::conform::conform(&batch, &query.schema)?;
-                let batch = writer.rows_of_query(ctx, &batch).await?;
+                let batch = writer.rows_of_query(&ctx.lend(), &batch).await?;
                 writer.write(ctx, batch).await?;
             }
         }
@@ -326,23 +363,35 @@ impl<'a> Writer<'a> {
     }
 
     async fn write(&mut self, ctx: &mut StatementContext<'_>, batch: RecordBatch) -> Result<()> {
-        if batch.num_rows() == 0 {
-            return Ok(());
+        let BoundInsert { table, references, router, checks, conflict, .. } = self.insert;
+        let destination = Destination { table, references, router: router.as_ref() };
+        let events = [TriggerEvent::Insert, TriggerEvent::Update];
+        for rows in destination.groups(
+            ctx,
+            batch,
+            &events[..=usize::from(conflict.as_ref().and_then(BoundConflict::kept_columns).is_some())],
+        ) {
+            let rows = destination.admitted(ctx, checks, self.run.binder, rows).await?;
+            if rows.num_rows() > 0 {
+                self.write_admitted(ctx, destination, rows).await?;
+            }
         }
-        self.insert.checks.check_policies(self.run.binder, Written::Inserted, &batch).await?;
-        let batch = self.insert.checks.completed(batch)?;
+        Ok(())
+    }
+
+    async fn write_admitted(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        destination: Destination<'_>,
+        batch: RecordBatch,
+    ) -> Result<()> {
         if let Some(router) = &self.insert.router {
             return Box::pin(self.write_routed(ctx, router, &batch)).await;
         }
-        let table = &self.insert.table;
         let written = match &self.insert.conflict {
             None => {
-                let outcome = ctx.txn.insert(table, &batch, ConflictMode::Error).await?;
-                self.rows += outcome.inserted.len();
-                if let Some(modifying_cte) = &mut ctx.modifying_cte {
-                    modifying_cte.made.extend(outcome.inserted.iter().map(|(_, row)| *row));
-                }
-                self.insert.references.written(ctx, None, &batch).await?;
+                destination.insert(ctx, &batch).await?;
+                self.rows += batch.num_rows();
                 batch
             }
             Some(conflict) => {
@@ -353,7 +402,7 @@ impl<'a> Writer<'a> {
             }
         };
         if let Some(returning) = &self.insert.returning {
-            self.returned.push(returning.evaluate(&self.returning, &written)?)?;
+            self.returned.push(returning.evaluate(ctx, &self.returning, &written)?)?;
         }
         Ok(())
     }
@@ -381,8 +430,11 @@ impl<'a> Writer<'a> {
             modifying_cte.made.extend(&stored.made);
         }
         if let Some(returning) = &self.insert.returning {
-            self.returned
-                .push(returning.evaluate(&self.returning, &stored.with_table_oids(&self.insert.table)?)?)?;
+            self.returned.push(returning.evaluate(
+                ctx,
+                &self.returning,
+                &stored.with_table_oids(&self.insert.table)?,
+            )?)?;
         }
         Ok(())
     }

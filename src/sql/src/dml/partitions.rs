@@ -11,6 +11,7 @@ pub(super) use leaf::Leaf;
 
 use super::insert::take_rows;
 use super::target::{qualified, row_schema};
+use super::triggers::BeforeRows;
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::compute::concat_batches;
 use arrow::datatypes::Schema;
@@ -20,7 +21,7 @@ use parking_lot::Mutex;
 use quiver_analyzer::bind::{Binder, cast_style};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType, TableId};
-use quiver_cluster::{ConflictMode, RowRef, Table};
+use quiver_cluster::{ConflictMode, RowRef, Table, TriggerEvent};
 use quiver_exec::TABLE_COLUMN;
 use quiver_types::from_datafusion;
 use std::collections::{BTreeMap, HashMap};
@@ -181,6 +182,19 @@ impl Router {
         Ok(found)
     }
 
+    /// The partition to which each row belongs.
+    pub(super) async fn destinations(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        rows: &RecordBatch,
+    ) -> Result<Vec<Arc<Table>>> {
+        let mut tables = vec![self.table.clone(); rows.num_rows()];
+        for (leaf, positions) in self.route(ctx, rows).await? {
+            positions.into_iter().for_each(|at| tables[at] = leaf.table.clone());
+        }
+        Ok(tables)
+    }
+
     /// The partitions that store some locked rows, each with the ascending positions of its rows.
     fn holders(&self, ctx: &StatementContext<'_>, rows: &[RowRef]) -> Result<Vec<(Arc<Leaf>, Vec<usize>)>> {
         let groups = by_partition(ctx, rows)?.into_iter();
@@ -230,6 +244,17 @@ impl Router {
         }
         // Rows leave before others arrive, so that a key which one row gives up is free for another.
         if !moved.is_empty() {
+            if [TriggerEvent::Delete, TriggerEvent::Insert]
+                .iter()
+                .any(|event| BeforeRows::of(ctx, &self.table, *event, &[]).is_some())
+            {
+                return Err(Error::unsupported(
+                    "moving a row between partitions with BEFORE INSERT or DELETE triggers",
+                ));
+            }
+            for (leaf, _) in self.holders(ctx, &picked(rows, &moved))? {
+                BeforeRows::refuse_below(ctx, &leaf.table, self.table.id, TriggerEvent::Update)?;
+            }
             self.delete(ctx, &picked(rows, &moved), &take_rows(old, &moved)?).await?;
         }
         let mut stored = StoredRows::default();

@@ -7,7 +7,6 @@ use arrow::array::{AsArray, RecordBatch};
 use datafusion::common::DFSchemaRef;
 use datafusion::logical_expr::LogicalPlan;
 use quiver_analyzer::bind::{Analyzer, Binder, Insertion, LateBinder, PolicyCheck, PolicyChecks};
-use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::live_columns;
 use quiver_cluster::Table;
@@ -27,7 +26,6 @@ pub(super) enum Written {
 /// The policy checks of a statement whose role is restricted by row-level security.
 #[derive(Debug)]
 pub(super) struct RowPolicies {
-    table: Arc<Table>,
     row: DFSchemaRef,
     /// The conditions for each kind of [`Written`] rows, with their messages.
     conditions: [Vec<(RowExpr, String)>; 3],
@@ -41,7 +39,7 @@ impl RowPolicies {
         }
         let ready = |check: PolicyCheck| (RowExpr::new(check.condition), check.message);
         let conditions = lists.map(|list| list.into_iter().map(ready).collect());
-        Ok(Some(Box::new(RowPolicies { table: table.clone(), row: row_of(table)?, conditions })))
+        Ok(Some(Box::new(RowPolicies { row: row_of(table)?, conditions })))
     }
 
     async fn check(&self, binder: &LateBinder, written: Written, rows: &RecordBatch) -> Result<()> {
@@ -96,21 +94,6 @@ impl RowChecks {
             }
             _ => Ok(()),
         }
-    }
-
-    /// Checks the new versions of an UPDATE, whose columns are at the positions `new` among the rows that it has found.
-    pub(super) async fn check_updated(
-        &self,
-        ctx: &StatementContext<'_>,
-        found: &RecordBatch,
-        new: &[usize],
-    ) -> Result<()> {
-        let Some(policies) = &self.policies else { return Ok(()) };
-        let columns = new.iter().zip(live_columns(&policies.table));
-        let columns =
-            columns.map(|(at, column)| Ok(arrow::compute::cast(found.column(*at), &column.ty.arrow_type())?));
-        let rows = self.rows(columns.collect::<Result<_>>()?, found.num_rows())?;
-        self.check_policies(&LateBinder::new(ctx), Written::Updated, &rows).await
     }
 }
 

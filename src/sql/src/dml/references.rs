@@ -187,7 +187,7 @@ impl References {
 }
 
 /// Whether the session loads what was checked elsewhere.
-fn is_replica(ctx: &StatementContext<'_>) -> bool {
+pub(super) fn is_replica(ctx: &StatementContext<'_>) -> bool {
     ctx.settings.with("session_replication_role", |role| role == "replica")
 }
 

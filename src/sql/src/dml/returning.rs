@@ -8,6 +8,7 @@ use datafusion::logical_expr::ExprSchemable;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast::SelectItem;
 use quiver_analyzer::bind::{Analyzer, Clause, of_expression};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlType};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -55,9 +56,11 @@ impl Returning {
     /// Evaluates over written rows.
     pub(crate) fn evaluate(
         &self,
+        ctx: &mut StatementContext<'_>,
         exprs: &[Arc<dyn PhysicalExpr>],
         rows: &RecordBatch,
     ) -> Result<RecordBatch> {
+        let _loan = ctx.lend();
         let columns = quiver_exec::evaluate(exprs, rows)?;
         let fields: Vec<_> = columns
             .iter()

@@ -63,7 +63,7 @@ fn simple(binder: &Binder, expr: &ast::Expr, ty: &SqlType) -> Option<Cell> {
             Value::DollarQuotedString(text) => Some(Cell::Text(text.value.clone())),
             Value::Number(text, _) => number(text, ty),
             Value::Boolean(value) if *ty == SqlType::Bool => Some(Cell::Text(value.to_string())),
-            Value::Placeholder(id) => param(binder, id, ty),
+            Value::Placeholder(id) if binder.variables.is_none() => param(binder, id, ty),
             _ => None,
         },
         ast::Expr::UnaryOp { op: UnaryOperator::Minus, expr } => match expr.as_ref() {
@@ -81,7 +81,9 @@ fn simple(binder: &Binder, expr: &ast::Expr, ty: &SqlType) -> Option<Cell> {
                 return None;
             }
             match expr.as_ref() {
-                ast::Expr::Value(ValueWithSpan { value: Value::Placeholder(id), .. }) => {
+                ast::Expr::Value(ValueWithSpan { value: Value::Placeholder(id), .. })
+                    if binder.variables.is_none() =>
+                {
                     param(binder, id, ty)
                 }
                 ast::Expr::Value(ValueWithSpan { value: Value::SingleQuotedString(text), .. })

@@ -95,11 +95,22 @@ impl<'a> Check<'a> {
             Ddl::Comment(target, _) => self.comment(target),
             Ddl::CreatePolicy(policy) => self.own_named(Kind::Table, &policy.table),
             Ddl::AlterPolicy(policy) => self.own_named(Kind::Table, &policy.table),
+            Ddl::Trigger(trigger) => match trigger.action {
+                ddl::TriggerAction::Create(_) => self
+                    .relations(Kind::Table, &trigger.table)?
+                    .iter()
+                    .try_for_each(|it| self.access.require(it.object.securable, Privileges::TRIGGER)),
+                ddl::TriggerAction::Rename(_) | ddl::TriggerAction::Drop { .. } => {
+                    self.own_part_of(&trigger.table)
+                }
+            },
             Ddl::DropPolicy(policy) => self.own_part_of(&policy.table),
             // These have rules of their own, which they apply as they run.
-            Ddl::Grant(_) | Ddl::DefaultPrivileges(_) | Ddl::ReassignOwned { .. } | Ddl::DropOwned { .. } => {
-                Ok(())
-            }
+            Ddl::Routine(_)
+            | Ddl::Grant(_)
+            | Ddl::DefaultPrivileges(_)
+            | Ddl::ReassignOwned { .. }
+            | Ddl::DropOwned { .. } => Ok(()),
         }
     }
 
@@ -332,6 +343,7 @@ impl<'a> Check<'a> {
             | TableAction::ReplicaIdentity(_)
             | TableAction::Storage(_)
             | TableAction::RowSecurity(_)
+            | TableAction::TriggerFiring(..)
             | TableAction::AlreadySo(_) => Ok(()),
         })
     }
@@ -375,7 +387,10 @@ impl<'a> Check<'a> {
             CommentTarget::Object(kind, name) => self.own_named(*kind, name),
             CommentTarget::Column { relation: table, column: _ }
             | CommentTarget::Constraint { name: _, table }
+            | CommentTarget::Trigger { name: _, table }
             | CommentTarget::Policy { name: _, table } => self.own_part_of(table),
+            // The look-up of a routine checks its owner.
+            CommentTarget::Routine(..) => Ok(()),
             CommentTarget::DomainConstraint { name: _, domain } => {
                 self.own_named(ddl::ObjectKind::Domain, domain)
             }

@@ -159,6 +159,7 @@ fn types(database: &Database, object: Securable) -> BTreeSet<u32> {
         Securable::Type(id) => {
             database.domains.get(&id).map(|domain| element(&domain.base)).into_iter().collect()
         }
+        Securable::Function(id) => database.routines.get(id).iter().flat_map(|it| it.types()).collect(),
         _ => BTreeSet::new(),
     }
 }

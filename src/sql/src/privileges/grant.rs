@@ -169,6 +169,12 @@ fn objects(
         }
         GrantObjects::Routines(all) => {
             for routine in all {
+                if let Some(own) = super::find_routine(ctx, kind, routine)? {
+                    found.extend(
+                        names.access.database().protected(Securable::Function(own.oid)).map(|it| (here, it)),
+                    );
+                    continue;
+                }
                 let function = names.function(routine)?;
                 if kind == GrantKind::Procedure {
                     return Err(wrong_kind(&function.name, "procedure"));
@@ -213,7 +219,14 @@ fn in_schema(names: &Names<'_>, kind: GrantKind, schema: &str) -> Result<Vec<Pro
             own.chain(system_relations_in(database, id)).collect()
         }
         GrantKind::Sequence => own.filter(|it| it.kind == ObjectKind::Sequence).collect(),
-        GrantKind::Function | GrantKind::Routine => functions_in(database, id),
+        GrantKind::Function | GrantKind::Procedure | GrantKind::Routine => {
+            let is_meant =
+                |oid| database.routines.get(oid).is_some_and(|it| super::routines::is_of_kind(it, kind));
+            let built_in = functions_in(database, id).into_iter().filter(|_| kind != GrantKind::Procedure);
+            own.filter(|it| matches!(it.securable, Securable::Function(oid) if is_meant(oid)))
+                .chain(built_in)
+                .collect()
+        }
         _ => Vec::new(),
     })
 }

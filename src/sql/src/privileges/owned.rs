@@ -9,7 +9,7 @@ use quiver_base::{Error, Result, SqlState, TextSearchKind};
 use quiver_catalog::privileges::protected;
 use quiver_cluster::{
     Access, Acl, BOOTSTRAP_ROLE, CatalogEdit, Database, Domain, ObjectKind, PUBLIC_ROLE, PredefinedRole,
-    Protected, Role, Schema, Securable, Sequence, Table, TextSearchObject, UserType, View,
+    Protected, Role, Routine, Schema, Securable, Sequence, Table, TextSearchObject, UserType, View,
 };
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::ddl::{self, Ddl, DropObjects};
@@ -116,9 +116,11 @@ fn given_to(database: &Database, object: Securable, owner: u32) -> Option<Catalo
                 Arc::new(Domain { owner, ..Domain::clone(database.domains.get(&id)?) }),
             ),
         }),
-        Securable::Database | Securable::Column(..) | Securable::Function(_) | Securable::Defaults { .. } => {
-            None
-        }
+        Securable::Function(id) => Some(CatalogEdit::PutRoutine(
+            here,
+            Arc::new(Routine { owner, ..Routine::clone(database.routines.get(id)?) }),
+        )),
+        Securable::Database | Securable::Column(..) | Securable::Defaults { .. } => None,
     }
 }
 
@@ -133,7 +135,16 @@ impl DropOwned {
     /// Checks that the current role may drop the roles' objects, and takes the roles out of policies.
     pub(crate) async fn begin(ctx: &mut StatementContext<'_>, specs: &[RoleSpec]) -> Result<DropOwned> {
         let roles = old_owners(ctx, specs, "drop", "objects")?;
-        let edits = without_policies(&ctx.txn.database(), &roles);
+        let database = ctx.txn.database();
+        let mut edits = without_policies(&database, &roles);
+        // The objects that depend on these routines are dealt with at the end of the statement, when the roles' own ones are gone.
+        edits.extend(
+            database
+                .routines
+                .iter()
+                .filter(|it| roles.contains(&it.owner))
+                .map(|it| CatalogEdit::DropRoutine(database.id, it.oid)),
+        );
         edit(ctx, edits).await?;
         let database = ctx.txn.database();
         let count = owned_by(&database, &roles).len() + text_search_of(&database, &roles).count();

@@ -5,7 +5,7 @@
 
 use super::carried::{Carried, CarriedBlock, encode};
 use super::guard::{Watch, ends_session, shut_down};
-use super::placement::{Placement, placement};
+use super::placement::{Placement, names_volatile_routine, placement};
 use super::portal::PortalState;
 use super::prepared::Announced;
 use super::transaction::Block;
@@ -84,6 +84,11 @@ impl Session {
         let is_leaders = match placement(text) {
             Placement::Leader => true,
             Placement::Session => false,
+            Placement::Reads
+                if names_volatile_routine(text, &self.shared.cluster.catalog(), self.info.database_id) =>
+            {
+                true
+            }
             // One snapshot for a whole transaction is taken where the transaction may write.
             Placement::Reads => {
                 let level = match self.transaction.block {
@@ -125,6 +130,7 @@ impl Session {
     /// Has the leader go on with the last message, which has failed here.
     pub(super) async fn forward(&mut self, conn: &mut Connection) -> Flow {
         self.uncount_statements();
+        self.notices.clear();
         let message = conn.input.last_message();
         let forwarded = self.forward_message(conn, &message).await;
         let forwarded = forwarded.and_then(|is_forwarded| is_forwarded.then_some(()).ok_or_else(shut_down));

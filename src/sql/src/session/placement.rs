@@ -1,6 +1,8 @@
 //! Which statements a node that follows can answer by itself: those that read only what every node has. In doubt one is not among them: the leader
 //! answers everything, and a node that follows cannot write. So a look at the words will do.
 
+use quiver_base::DatabaseId;
+use quiver_cluster::{Catalog, Routine};
 use quiver_functions::Properties;
 
 /// With these a statement begins that may be answered here.
@@ -104,6 +106,20 @@ pub(super) fn placement(text: &str) -> Placement {
         _ if sets_isolation && found == Placement::Reads => Placement::Leader,
         _ => found,
     }
+}
+
+/// Whether a word of a string is the name of a user-defined function that may write. A call that this misses, such as one in a view,
+/// fails on a follower in a way that has its statement forwarded.
+pub(super) fn names_volatile_routine(text: &str, catalog: &Catalog, database: DatabaseId) -> bool {
+    let Some(routines) = catalog.databases.get(&database).map(|it| &it.routines).filter(|it| !it.is_empty())
+    else {
+        return false;
+    };
+    let is_volatile =
+        |name: &str| routines.named(name).any(|it| it.is_volatile() && it.result != Routine::TRIGGER);
+    Tokens(text).any(
+        |token| matches!(token, Token::Word(word) if is_volatile(word) || is_volatile(&word.to_lowercase())),
+    )
 }
 
 /// The word that the first statement of a string begins with.

@@ -123,7 +123,7 @@ impl Session {
         self.list_cursors();
         let lock_timeout = self.settings.timeout("lock_timeout");
         let reads = self.follower.is_some().then(|| self.reads());
-        let Session { shared, info, settings, transaction, notices, quotas, .. } = self;
+        let Session { shared, info, settings, transaction, notices, quotas, calls, .. } = self;
         if let Some(txn) = &mut transaction.txn {
             txn.set_lock_timeout(lock_timeout);
             if let Some(reads) = reads {
@@ -144,6 +144,8 @@ impl Session {
             locked_rows: Vec::new(),
             pending: &mut transaction.pending,
             notices,
+            calls,
+            variables: None,
         })
     }
 

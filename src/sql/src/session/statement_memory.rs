@@ -1,13 +1,12 @@
 //! What statements take beside their rows: text, tree, plan and parameters. Long ones are counted against the memory limit before they are made.
 
 use super::Session;
+use crate::statement::TEXT_COPIES;
 use bytes::Bytes;
 use quiver_base::{Reservation, Result};
 
 /// Texts and parameters up to this long are not counted while they run, in bytes.
 const SHORT_BYTES: usize = 64 << 10;
-/// What a statement takes for each byte of its text while it is read, bound and planned.
-const TEXT_COPIES: usize = 24;
 /// What one that is kept takes, however short it is.
 const PREPARED_BYTES: usize = 16 << 10;
 /// A parameter as it came, as a value, as one of another type, and the set or the rows that are made of it.

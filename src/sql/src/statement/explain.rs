@@ -107,6 +107,7 @@ pub(crate) async fn execute(
             let word = if change.is_update() { "Update" } else { "Delete" };
             (Some(change.plan()), Some(format!("{word} on {}", change.table.name)))
         }
+        Bound::Call(_) => return Err(Error::unsupported("EXPLAIN of CALL")),
         Bound::With(_) => return Err(Error::unsupported("EXPLAIN of a WITH that writes")),
         Bound::Explain(..) => return Err(Error::unsupported("EXPLAIN of EXPLAIN")),
     };
@@ -115,7 +116,7 @@ pub(crate) async fn execute(
     }
     // Scans describe their partitions by the binder's catalog, so it must outlive the rendering.
     let binder = Binder::new(ctx, &[]);
-    let explained = explain(ctx, &binder, options, logical, params, types).await?;
+    let explained = explain(&ctx.lend(), &binder, options, logical, params, types).await?;
     let text: Vec<String> = if options.json {
         vec![serde_json::to_string_pretty(&explained.json(head.as_deref())).unwrap_or_default()]
     } else {

@@ -138,7 +138,9 @@ impl BoundLocks {
                 Ok(Outcome::Rows { schema: locking.schema.clone(), rows, tag: Tag::Counted("SELECT") })
             }
             Rest::Other(bound, kept) => match bound.as_ref() {
-                Bound::Query(query) => rows_of(query, kept.rows(ctx, &query.plan, values, types).await?),
+                Bound::Query(query) if !ctx.has_open_calls() => {
+                    rows_of(query, kept.rows(ctx, &query.plan, values, types).await?)
+                }
                 other => run_bound(ctx, other, values, types).await,
             },
         }

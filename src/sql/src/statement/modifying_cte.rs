@@ -60,6 +60,7 @@ pub(crate) async fn run_with(
             return Ok(outcome);
         }
         ctx.txn.rollback_to(savepoint);
+        ctx.pending.suspend();
         ctx.txn.begin_statement().await?;
     }
     Err(outrun())

@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 /// Binds one that [`writes`](quiver_parser::writes).
 pub(crate) fn bind_with(binder: &Binder, query: &Query) -> Result<Bound> {
-    check_volatile_ctes(query)?;
+    check_volatile_ctes(query, &binder.database.routines)?;
     let mut query = query.clone();
     let Some(with) = query.with.take() else { return bind_one(binder, &query, None) };
     if !with.cte_tables.iter().any(|cte| is_write(&cte.query)) {

@@ -138,23 +138,26 @@ fn choose(candidates: &[Signature], args: &[u32]) -> Choice {
     if let Some(exact) = candidates.iter().find(|candidate| candidate.args.as_slice() == args) {
         return Choice::One(exact.clone());
     }
-    let fits = |candidate: &&Signature| {
-        candidate.args.len() == args.len()
-            && args.iter().zip(&candidate.args).all(|(arg, to)| can_coerce(*arg, *to, Reach::Implicit))
-            && instantiated(candidate, args).is_some()
-    };
-    let mut left: Vec<&Signature> = candidates.iter().filter(fits).collect();
-    if left.is_empty() {
-        return Choice::None;
-    }
-    narrow(&mut left, args);
-    match left.as_slice() {
+    match best_candidates(candidates, args).as_slice() {
+        [] => Choice::None,
         [one] => match instantiated(one, args) {
             Some(signature) if is_undetermined(&one.args, args) => Choice::Undetermined(signature),
             signature => signature.map_or(Choice::None, Choice::One),
         },
         _ => Choice::Ambiguous,
     }
+}
+
+/// The candidates that suit the types of some arguments best. A call is ambiguous if there are several.
+pub fn best_candidates<'a>(candidates: &'a [Signature], args: &[u32]) -> Vec<&'a Signature> {
+    let fits = |candidate: &&Signature| {
+        candidate.args.len() == args.len()
+            && args.iter().zip(&candidate.args).all(|(arg, to)| can_coerce(*arg, *to, Reach::Implicit))
+            && instantiated(candidate, args).is_some()
+    };
+    let mut left: Vec<&Signature> = candidates.iter().filter(fits).collect();
+    narrow(&mut left, args);
+    left
 }
 
 fn narrow(left: &mut Vec<&Signature>, args: &[u32]) {
@@ -220,7 +223,7 @@ fn by_the_known(left: &mut Vec<&Signature>, args: &[u32]) {
 }
 
 /// The candidate with polymorphic types made real.
-fn instantiated(candidate: &Signature, args: &[u32]) -> Option<Signature> {
+pub fn instantiated(candidate: &Signature, args: &[u32]) -> Option<Signature> {
     let declared: Vec<u32> = candidate.args.iter().copied().chain([candidate.result]).collect();
     // Nothing is known of the result but what the arguments say of it.
     let known: Vec<u32> = args.iter().copied().chain([UNKNOWN]).collect();

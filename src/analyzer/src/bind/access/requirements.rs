@@ -49,6 +49,8 @@ enum Need {
     Sequence(TableId),
     /// A sequence that is read as a relation.
     SequenceRow(TableId),
+    /// EXECUTE on a user-defined function.
+    Routine(u32),
 }
 
 /// A table with row-level security, and the positions of the policies that applied when the plan was made.
@@ -150,6 +152,7 @@ impl Need {
             }
             Need::Function(name, args) => require_function(access, name, args.as_deref()),
             Need::SequenceRow(sequence) => access.require(Securable::Relation(*sequence), Privileges::SELECT),
+            Need::Routine(oid) => access.require(Securable::Function(*oid), Privileges::EXECUTE),
             Need::Sequence(sequence) => require_sequence_value(access, *sequence),
         }
     }
@@ -206,6 +209,10 @@ impl Binder {
     /// Records a call. As in PostgreSQL, the current role needs the privilege even if a view makes the call.
     pub(in crate::bind) fn use_function(&self, name: &str, args: Option<&[u32]>) {
         self.reads.requirements.add(None, Need::Function(name.to_owned(), args.map(<[u32]>::to_vec)));
+    }
+
+    pub(in crate::bind) fn use_routine(&self, oid: u32) {
+        self.reads.requirements.add(None, Need::Routine(oid));
     }
 
     /// Records that a column gets its default. A serial column needs a privilege on its sequence, and an identity column does not.

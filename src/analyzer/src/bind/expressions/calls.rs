@@ -179,6 +179,13 @@ impl Analyzer<'_> {
         }
         let analyzed = match &node.args {
             FunctionArguments::Subquery(query) => return self.array_subquery(query),
+            FunctionArguments::List(_)
+                if !call.has_star()
+                    && let Some(found) = self.routine_call(&node.name, call.args, false)? =>
+            {
+                call.check_plain()?;
+                self.routine_value(found)
+            }
             _ if node.over.is_some()
                 && let Some(function) = self.window_function(&call.name) =>
             {

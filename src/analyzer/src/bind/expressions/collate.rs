@@ -63,7 +63,7 @@ impl Analyzer<'_> {
 
     /// The column or the whole row that a path names. The current node gets its collation.
     pub(super) fn collated_column(&mut self, path: &[ast::Ident]) -> Result<Expr> {
-        let reference = self.column(path)?;
+        let reference = self.column_or_variable(path)?;
         self.scope.collation = self.collation_of(&reference);
         Ok(reference)
     }

@@ -37,6 +37,10 @@ impl Analyzer<'_> {
                 _ => Error::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{id}\"")),
             });
         }
+        if self.variables().is_some() {
+            let missing = || Error::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {id}"));
+            return self.variable(&[id.to_owned()])?.ok_or_else(missing);
+        }
         self.binder.params.seen(id);
         Ok(self.typing().settle(Expr::Placeholder(Placeholder::new_with_field(id.to_owned(), None))))
     }

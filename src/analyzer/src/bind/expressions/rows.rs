@@ -126,12 +126,14 @@ impl Analyzer<'_> {
 
     /// The values that `relation.*` stands for.
     pub(super) fn values_named(&self, relation: &ast::ObjectName) -> Result<Vec<Expr>> {
-        let (distance, relation) = self.relation(&idents(relation))?;
-        Ok(self.columns_of(distance, relation)?.into_iter().map(|(_, value)| value).collect())
+        Ok(self.fields_named(relation)?.into_iter().map(|(_, value)| value).collect())
     }
 
     /// `relation.*` as one value.
     pub(super) fn row_named(&self, relation: &ast::ObjectName) -> Result<Expr> {
+        if let Some(row) = self.record_variable(relation)? {
+            return Ok(row);
+        }
         let (distance, relation) = self.relation(&idents(relation))?;
         self.whole_row(distance, relation)
     }
@@ -202,7 +204,13 @@ impl Analyzer<'_> {
                     records::field(value, &name, &self.typing())?
                 }
                 AccessExpr::Subscript(Subscript::Index { index }) => {
-                    let index = self.expr(index)?;
+                    let mut index = self.expr(index)?;
+                    // This is the only array whose first subscript is 0.
+                    if self.variables().is_some()
+                        && matches!(root, ast::Expr::Identifier(name) if folded(name) == "tg_argv")
+                    {
+                        index = binary(&BinaryOperator::Plus, index, lit(1), &self.typing())?;
+                    }
                     subscripts::item(value, index, &self.typing())?
                 }
                 AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None }) => {

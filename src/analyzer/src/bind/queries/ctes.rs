@@ -20,6 +20,7 @@ use datafusion::sql::sqlparser::ast::{
     self, Expr, Function, Query, SetExpr, SetOperator, visit_expressions, visit_relations,
 };
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_cluster::Routines;
 use quiver_exec::WorkTable;
 use quiver_functions::typed_as;
 use quiver_parser::{at_span, folded};
@@ -236,15 +237,23 @@ fn reads(scan: &TableScan, name: &str) -> bool {
 }
 
 /// A WITH query that is read twice runs twice: 0A000 if it calls a volatile function.
-pub fn check_volatile_ctes(query: &Query) -> Result<()> {
+pub fn check_volatile_ctes(query: &Query, routines: &Routines) -> Result<()> {
     let Some(with) = &query.with else { return Ok(()) };
+    let names_volatile = |name: &ast::ObjectName| {
+        let name = quiver_parser::idents(name).last().map(folded).unwrap_or_default();
+        match routines.named(&name).any(|it| it.is_volatile()) {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        }
+    };
     // What writes runs once, however often its rows are read.
     for cte in with.cte_tables.iter().filter(|cte| !quiver_parser::is_write(&cte.query)) {
         let changing = visit_expressions(&cte.query, |expr| match expr {
             Expr::Function(function) if is_volatile(function) => ControlFlow::Break(()),
+            Expr::Function(function) => names_volatile(&function.name),
             _ => ControlFlow::Continue(()),
         });
-        if changing.is_continue() {
+        if changing.is_continue() && visit_relations(&cte.query, names_volatile).is_continue() {
             continue;
         }
         let name = folded(&cte.alias.name);

@@ -203,6 +203,11 @@ impl Analyzer<'_> {
         {
             return self.derived(cte.rows.clone(), Some(called), given, Source::Query);
         }
+        if written.schema.is_none()
+            && let Some(rows) = self.transition_table(&written.name)?
+        {
+            return self.derived(rows, Some(called), given, Source::Query);
+        }
         let qualifier = self.qualifier(&called);
         let (mut used, mut collations) = (None, Vec::new());
         let (plan, source, names) =
@@ -246,7 +251,14 @@ impl Analyzer<'_> {
     ) -> Result<FromItem> {
         let qualifier = self.qualifier(name.as_deref().unwrap_or("unnamed_subquery"));
         let collations = rows.outer_collations();
-        let plan = alias(rows.plan, qualifier.clone())?;
+        let plan = match rows.plan {
+            LogicalPlan::Subquery(mut lateral) => {
+                lateral.subquery = Arc::new(self.keeping_effects(Arc::unwrap_or_clone(lateral.subquery))?);
+                LogicalPlan::Subquery(lateral)
+            }
+            plan => self.keeping_effects(plan)?,
+        };
+        let plan = alias(plan, qualifier.clone())?;
         let relation = Relation::new(name, Some(qualifier), plan.schema().fields().clone(), source);
         self.add_relation(
             plan,

@@ -22,12 +22,15 @@ use quiver_functions::fixed_type;
 use quiver_parser::{ROWS_FROM, folded, idents};
 use quiver_types::{CastContext, from_datafusion};
 use std::borrow::Cow;
+use std::cell::Cell;
 
 /// The functions of one item of a FROM clause.
 pub(super) struct Functions<'t> {
     calls: Vec<Call<'t>>,
     ordinality: bool,
     pub alias: Option<&'t TableAlias>,
+    /// Set once the call has been resolved to a user-defined function that returns records.
+    has_record_routine: Cell<bool>,
 }
 
 struct Call<'t> {
@@ -35,6 +38,7 @@ struct Call<'t> {
     name: String,
     /// The function's name without a schema.
     label: String,
+    written: ObjectName,
     args: Cow<'t, [FunctionArg]>,
     /// The columns of the records that it returns, if the query defines them.
     definitions: Vec<(&'t Ident, &'t DataType)>,
@@ -66,7 +70,7 @@ fn lists_records(list: &Expr) -> bool {
 impl<'t> Call<'t> {
     fn new(name: &ObjectName, args: Cow<'t, [FunctionArg]>) -> Call<'t> {
         let label = idents(name).last().map(folded).unwrap_or_default();
-        Call { name: function_name(name), label, args, definitions: Vec::new() }
+        Call { name: function_name(name), label, written: name.clone(), args, definitions: Vec::new() }
     }
 
     /// An item of ROWS FROM. The parser gives its column definitions as casts behind an operator AS.
@@ -101,7 +105,7 @@ impl<'t> Call<'t> {
 impl<'t> Functions<'t> {
     /// Whether a single column is a field of a record, and not the function's value.
     pub(super) fn give_records(&self) -> bool {
-        self.calls.iter().any(|call| returns_records(&call.name))
+        self.has_record_routine.get() || self.calls.iter().any(|call| returns_records(&call.name))
     }
 
     pub(super) fn of(factor: &'t TableFactor) -> Result<Functions<'t>> {
@@ -155,7 +159,7 @@ impl<'t> Functions<'t> {
                 );
             }
         }
-        Ok(Functions { calls, ordinality, alias })
+        Ok(Functions { calls, ordinality, alias, has_record_routine: Cell::default() })
     }
 
     /// The alias, or else the name of the first function.
@@ -171,6 +175,18 @@ impl Analyzer<'_> {
         let is_alone = functions.calls.len() == 1;
         let (mut names, mut values, mut all_lists) = (Vec::new(), Vec::new(), Vec::new());
         for call in &functions.calls {
+            if let Some(found) = self.routine_call(&call.written, &call.args, false)? {
+                if !is_alone {
+                    return Err(Error::unsupported("a user-defined function beside others in ROWS FROM"));
+                }
+                functions.has_record_routine.set(found.gives_records());
+                return self.routine_rows(
+                    found,
+                    &call.definitions,
+                    functions.relation_name(),
+                    functions.ordinality,
+                );
+            }
             let args = self.arguments(&call.name, &call.args)?;
             if is_alone
                 && call.definitions.is_empty()

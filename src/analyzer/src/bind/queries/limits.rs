@@ -28,6 +28,7 @@ impl Analyzer<'_> {
         };
         for (count, clause) in [(offset, Clause::Offset), (limit, Clause::Limit)] {
             if let Some(ast::Expr::Identifier(name)) = count
+                && self.variables().is_none()
                 && input.schema().has_column_with_unqualified_name(&folded(name))
             {
                 let message = format!("argument of {} must not contain variables", clause.name());

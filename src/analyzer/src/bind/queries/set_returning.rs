@@ -19,7 +19,7 @@ pub(in crate::bind) fn has_set(expr: &Expr) -> bool {
 }
 
 /// The plan with a column for each call in `exprs`, which then read these columns.
-pub(super) fn lift_sets(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<LogicalPlan> {
+pub(in crate::bind) fn lift_sets(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<LogicalPlan> {
     lift(plan, exprs, None)
 }
 

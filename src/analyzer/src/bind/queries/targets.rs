@@ -12,7 +12,7 @@ use arrow::datatypes::Field;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind, Value};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_parser::{at_span, column_name, folded, idents};
+use quiver_parser::{at_span, column_name, folded};
 
 /// The most output columns, as in PostgreSQL.
 const OUTPUTS_MAX: usize = 1_664;
@@ -81,8 +81,7 @@ impl Analyzer<'_> {
                     outputs.extend(self.as_outputs(self.named_values(0, &self.scope.visible.columns)?))
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
-                    let (distance, relation) = self.relation(&idents(name))?;
-                    outputs.extend(self.as_outputs(self.columns_of(distance, relation)?));
+                    outputs.extend(self.as_outputs(self.fields_named(name)?));
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(row), _) => {
                     let (row, of_row) = self.collated_expression(row, clause)?;

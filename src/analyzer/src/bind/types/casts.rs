@@ -15,7 +15,7 @@ use quiver_types::{
 use std::sync::Arc;
 
 /// A literal that knows its SQL type even where Arrow's type does not say it, and that is not taken for an untyped one.
-pub(crate) fn literal(value: ScalarValue, ty: &SqlType) -> Expr {
+pub fn literal(value: ScalarValue, ty: &SqlType) -> Expr {
     let mut field = ty.field("", true);
     // Digits have a precision of their own: what was cast to one says so.
     if matches!(ty, SqlType::Text | SqlType::Numeric(Some(_))) {

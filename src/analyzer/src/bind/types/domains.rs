@@ -71,6 +71,9 @@ fn compiled(binder: &Binder, domain: &Domain, sql: &str, is_stored: bool) -> Res
     // As in PostgreSQL, VALUE has the collation of the base type, not that of the domain.
     let mut analyzer = Analyzer { is_stored, ..Analyzer::over(binder, &schema) };
     let expr = analyzer.expression(&parse_expression(sql)?, Clause::Check)?;
+    if crate::bind::routines::has_call(&expr) {
+        return Err(Error::unsupported("a user-defined function in the constraint of a domain"));
+    }
     binder.engine.bind_expr(&binder.state, binder.boolean(expr, &schema, "CHECK")?, &schema)
 }
 

@@ -178,7 +178,7 @@ impl Access {
     pub fn may_alter(&self, object: &Protected) -> bool {
         self.has_privileges_of(object.owner)
             || (self.database.open_access
-                && object.kind != ObjectKind::Database
+                && !matches!(object.kind, ObjectKind::Database | ObjectKind::Function)
                 && object.effective_acl().public_privileges().contains(object.kind.all_privileges())
                 && !self.has_row_security(object))
     }

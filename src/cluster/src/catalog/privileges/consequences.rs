@@ -15,6 +15,7 @@ impl CatalogObject {
             CatalogObject::Schema(database, id) => Some((database, Securable::Schema(id))),
             CatalogObject::Relation(database, id) => Some((database, Securable::Relation(id))),
             CatalogObject::Type(database, id) => Some((database, Securable::Type(id))),
+            CatalogObject::Routine(database, id) => Some((database, Securable::Function(id))),
             CatalogObject::Role(_)
             | CatalogObject::Extensions(_)
             | CatalogObject::TextSearch(_)

@@ -146,7 +146,11 @@ impl Database {
                 let (name, schema, owner) = of_enum.or_else(of_domain)?;
                 (ObjectKind::Type, name, Some(schema), owner)
             }
-            Securable::Function(_) | Securable::Defaults { .. } => return None,
+            Securable::Function(id) => {
+                let it = self.routines.get(id)?;
+                (ObjectKind::Function, &it.name, Some(it.schema), it.owner)
+            }
+            Securable::Defaults { .. } => return None,
         };
         let acl = self.acl(securable, kind, owner);
         Some(Protected { securable, kind, name: name.clone(), schema, owner, acl })
@@ -191,7 +195,7 @@ impl Database {
         self.acls.range(all).map(|(column, acl)| (*column, acl))
     }
 
-    /// The keys of this database's schemas, relations and types.
+    /// The keys of this database's schemas, relations, types and routines.
     pub fn securables(&self) -> impl Iterator<Item = Securable> {
         let relations = self.tables.keys().chain(self.sequences.keys()).chain(self.views.keys());
         let types = self.types.keys().chain(self.domains.keys());
@@ -199,5 +203,6 @@ impl Database {
         schemas
             .chain(types.map(|id| Securable::Type(*id)))
             .chain(relations.map(|id| Securable::Relation(*id)))
+            .chain(self.routines.iter().map(|it| Securable::Function(it.oid)))
     }
 }

@@ -80,8 +80,9 @@ impl Write for Capped<'_> {
 fn reads_snapshot(expr: &Arc<dyn PhysicalExpr>) -> bool {
     let reads = |part: &Arc<dyn PhysicalExpr>| {
         let call = part.downcast_ref::<ScalarFunctionExpr>();
-        Ok(call.is_some_and(|call| Properties::of(call.fun()).reads == Reads::Snapshot)
-            || inlined(part)?.is_some_and(|inner| reads_snapshot(&inner)))
+        Ok(call.is_some_and(|call| {
+            Properties::of(call.fun()).reads == Reads::Snapshot || Properties::is_user_defined(call.fun())
+        }) || inlined(part)?.is_some_and(|inner| reads_snapshot(&inner)))
     };
     expr.exists(reads).unwrap_or(true)
 }

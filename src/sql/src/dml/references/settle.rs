@@ -5,7 +5,8 @@ use super::keys::{KeySet, as_keys, assigned, converted, in_order, shown};
 use super::{OwnKey, References, find, none_null, places, push, some_of};
 use crate::dml::change::{ATTEMPTS_MAX, outrun};
 use crate::dml::insert::{batch_of, take_rows};
-use crate::dml::{DefaultValues, Defaults, Held, Router, RowChecks};
+use crate::dml::write::{Destination, Update, kept_columns};
+use crate::dml::{DefaultValues, Defaults, Held, Router, RowChecks, triggers};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, UInt32Array, new_null_array};
 use arrow::compute::take;
 use arrow::datatypes::Int64Type;
@@ -18,6 +19,7 @@ use quiver_base::{ColumnId, Error, Result, RowId, ShardId, SqlState};
 use quiver_catalog::live_columns;
 use quiver_cluster::{
     Constraint, ForeignKey, LockOutcome, ReferentialAction, Referrer, RowLock, RowRef, Table, TableLock,
+    TriggerEvent,
 };
 use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
 use quiver_types::from_datafusion;
@@ -32,7 +34,11 @@ pub(crate) async fn settle(ctx: &mut StatementContext<'_>) -> Result<()> {
         act(ctx, event).await?;
         due.extend(ctx.pending.take_statement());
     }
-    Ok(())
+    let pending = std::mem::take(&mut ctx.pending.triggers);
+    if pending.rows.is_empty() && pending.statements.is_empty() {
+        return Ok(());
+    }
+    Box::pin(triggers::end_statement(ctx, pending)).await
 }
 
 /// Does all that is deferred to the end of the transaction, and what follows from it.
@@ -236,6 +242,16 @@ impl Subject {
             self = newer;
         }
         let (own, places) = self.in_own_types(ctx, keys)?;
+        let sets_some = to.is_none() && !self.key.set_columns.is_empty();
+        let columns = if sets_some { &self.key.set_columns } else { &self.key.columns };
+        let (event, kept) = match (action, to) {
+            (ReferentialAction::Cascade, None) => (TriggerEvent::Delete, Vec::new()),
+            _ => {
+                let live = live_columns(&self.table);
+                (TriggerEvent::Update, kept_columns(&self.table, |at| columns.contains(&live[at].id)))
+            }
+        };
+        triggers::begin_statement(ctx, &self.table, event, &kept).await?;
         let found = self.lock_referring(ctx, &own).await?;
         if found.rows.is_empty() {
             return Ok(());
@@ -253,31 +269,17 @@ impl Subject {
                     to.iter().map(|values| Ok(take(values, &of, None)?)).collect::<Result<Vec<_>>>()?;
                 Some(self.with_values(&found, &self.key.columns, values)?)
             }
-            (action, to) => {
-                let some = to.is_none() && !self.key.set_columns.is_empty();
-                let columns = if some { self.key.set_columns.clone() } else { self.key.columns.clone() };
-                let values = self.reset(ctx, &columns, found.rows.len(), action).await?;
-                Some(self.with_values(&found, &columns, values)?)
+            (action, _) => {
+                let values = self.reset(ctx, columns, found.rows.len(), action).await?;
+                Some(self.with_values(&found, columns, values)?)
             }
         };
         let checks = RowChecks::new(&Binder::new(ctx, &[]), &self.table)?;
-        let new = new.map(|new| checks.completed(new)).transpose()?;
-        references.ending(ctx, &found.batch, new.as_ref()).await?;
-        if let Some(router) = Router::of(&self.table) {
-            return match &new {
-                None => Box::pin(router.delete(ctx, &found.rows, &found.batch)).await,
-                Some(new) => {
-                    Box::pin(router.update(ctx, &found.rows, (&found.batch, new), &[])).await.map(drop)
-                }
-            };
-        }
-        match new {
-            None => ctx.txn.delete(&self.table, &found.rows).await.map(drop),
-            Some(new) => {
-                ctx.txn.update(&self.table, &found.rows, &new).await?;
-                references.written(ctx, Some(&found.batch), &new).await
-            }
-        }
+        let (router, update) =
+            (Router::of(&self.table), new.map(|rows| Update { checks: &checks, rows, kept: &kept }));
+        let destination =
+            Destination { table: &self.table, references: &references, router: router.as_ref() };
+        Box::pin(destination.change(ctx, &found.rows, found.batch.columns().to_vec(), update)).await.map(drop)
     }
 
     /// The rows that refer to keys, locked.

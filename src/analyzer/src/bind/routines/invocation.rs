@@ -1,0 +1,138 @@
+//! The node of an expression that calls the interpreter.
+
+use super::RoutineCall;
+use crate::bind::analyzer::Analyzer;
+use crate::bind::build::{columns, contains, filter, has_subquery};
+use crate::context::{CallKind, CallSite, Callee};
+use arrow::array::{BooleanArray, Int32Array, new_empty_array};
+use arrow::datatypes::{DataType, FieldRef};
+use datafusion::common::Result as DfResult;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
+    Signature, TypeSignature, Volatility,
+};
+use quiver_base::{Result, SqlType};
+use quiver_cluster::Routine;
+use quiver_functions::Function;
+use quiver_types::{only_value, to_datafusion};
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+struct Invocation {
+    name: String,
+    callee: Arc<Callee>,
+    site: Arc<CallSite>,
+    signature: Signature,
+}
+
+quiver_base::opaque_debug!(Invocation);
+
+impl Analyzer<'_> {
+    pub(super) fn invocation(&self, call: RoutineCall, kind: CallKind) -> Expr {
+        let RoutineCall { callee, args, .. } = call;
+        let routine = &callee.routine;
+        self.binder.reads.calls.lock().push(routine.clone());
+        // A stable call with constant arguments is evaluated during planning, so that an index can use its value. Every other call counts
+        // as volatile, which keeps it out of storage's threads and of the filter cache.
+        let varies = |arg: &Expr| arg.any_column_refs() || arg.contains_outer() || has_subquery(arg);
+        let volatility = if routine.is_volatile() || args.iter().any(varies) {
+            Volatility::Volatile
+        } else {
+            Volatility::Stable
+        };
+        let schema = self.binder.database.schemas.get(&routine.schema).map_or("", |it| &it.name);
+        let invocation = Invocation {
+            name: format!("user_function {schema}.{}", routine.name),
+            callee: Arc::new(Callee { kind, ..callee }),
+            site: self.binder.site.clone().unwrap_or_default(),
+            signature: Signature::one_of(
+                vec![TypeSignature::VariadicAny, TypeSignature::Nullary],
+                volatility,
+            ),
+        };
+        ScalarUDF::new_from_impl(invocation).call(args)
+    }
+
+    /// Makes a subquery compute its columns even if nothing reads them, provided that it calls a function which may write.
+    pub(in crate::bind) fn keeping_effects(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let may_write = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if call.func.inner().downcast_ref::<Invocation>().is_some_and(|it| it.callee.kind == CallKind::Value && it.callee.routine.is_volatile()));
+        let has_effect = |node: &LogicalPlan| {
+            Ok(
+                matches!(node, LogicalPlan::Projection(list) if list.expr.iter().any(|it| contains(it, may_write))),
+            )
+        };
+        if !self.binder.reads.calls(Routine::is_volatile) || !plan.exists(has_effect).unwrap_or(true) {
+            return Ok(plan);
+        }
+        let always = Function::new("evaluated", Volatility::Volatile, SqlType::Bool, |args| {
+            Ok(Arc::new(BooleanArray::from(vec![true; args.rows()])))
+        });
+        let condition = always.udf().call(columns(&plan));
+        filter(plan, condition)
+    }
+}
+
+/// Whether an expression calls the interpreter.
+pub(in crate::bind) fn has_call(expr: &Expr) -> bool {
+    contains(expr, |part| matches!(part, Expr::ScalarFunction(call) if call.func.inner().is::<Invocation>()))
+}
+
+/// `pg_trigger_depth()`.
+pub(in crate::bind) fn trigger_depth(site: Arc<CallSite>) -> Arc<ScalarUDF> {
+    Function::new("pg_trigger_depth", Volatility::Stable, SqlType::Int4, move |args| {
+        Ok(Arc::new(Int32Array::from_value(site.trigger_depth.load(Ordering::Relaxed), args.rows())))
+    })
+    .udf()
+}
+
+impl PartialEq for Invocation {
+    fn eq(&self, other: &Self) -> bool {
+        self.callee == other.callee
+    }
+}
+
+impl Eq for Invocation {}
+
+impl Hash for Invocation {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.callee.routine.oid.hash(state);
+    }
+}
+
+impl ScalarUDFImpl for Invocation {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _: &[DataType]) -> DfResult<DataType> {
+        Ok(self.callee.value_type().arrow_type())
+    }
+
+    fn return_field_from_args(&self, _: ReturnFieldArgs<'_>) -> DfResult<FieldRef> {
+        Ok(Arc::new(self.callee.value_type().field(&self.name, true)))
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+        if call.number_rows == 0 {
+            return Ok(ColumnarValue::Array(new_empty_array(call.return_field.data_type())));
+        }
+        let is_constant = !self.callee.routine.is_volatile()
+            && call.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
+        let args = call.args.iter().map(|arg| arg.to_array(1)).collect::<DfResult<Vec<_>>>()?;
+        let results = self
+            .site
+            .call(&self.callee, &args, if is_constant { 1 } else { call.number_rows })
+            .map_err(to_datafusion)?;
+        Ok(if is_constant {
+            ColumnarValue::Scalar(only_value(&results)?)
+        } else {
+            ColumnarValue::Array(results)
+        })
+    }
+}

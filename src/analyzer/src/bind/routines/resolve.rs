@@ -1,0 +1,276 @@
+//! Chooses among the user-defined routines of a name, and arranges named, variadic and omitted arguments by the chosen one's parameters.
+
+use super::RoutineCall;
+use super::types::{callee_with, type_of_routine};
+use crate::bind::analyzer::Analyzer;
+use crate::bind::clause::Clause;
+use crate::bind::functions::resolve::{ambiguous_function, undefined_function, undetermined};
+use crate::bind::{RelationName, relation_name};
+use datafusion::common::DFSchema;
+use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast::{self, FunctionArg, FunctionArgExpr, ObjectName};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_catalog::variadic_item;
+use quiver_cluster::{ParameterMode, Routine};
+use quiver_parser::{folded, parse_expression};
+use quiver_types::catalog::{Choice, Signature, best_candidates, chosen_function, instantiated, is_function};
+use quiver_types::oids::{relation_of_row_type, told_oid, type_oid};
+use quiver_types::without_modifier;
+use std::sync::Arc;
+
+/// How many defaults may call functions that use their own defaults. OR REPLACE can make them circular.
+const NESTING_MAX: u8 = 16;
+
+/// An argument as a call gives it.
+pub(super) struct Argument {
+    name: Option<String>,
+    written: ast::Expr,
+    pub value: Expr,
+}
+
+/// A routine that takes the arguments of a call, with the position of the parameter for each of them.
+type Candidate = (Arc<Routine>, Vec<usize>);
+
+fn is_variadic(routine: &Routine) -> bool {
+    routine.inputs().any(|it| it.mode == ParameterMode::Variadic)
+}
+
+fn candidate(routine: &Arc<Routine>, args: &[Argument]) -> Option<Candidate> {
+    let all = &routine.parameters;
+    let passed: Vec<usize> =
+        (0..all.len()).filter(|at| routine.is_procedure || all[*at].mode.is_input()).collect();
+    let mut positions = Vec::new();
+    for (at, arg) in args.iter().enumerate() {
+        positions.push(*match &arg.name {
+            None => passed.get(at).or(passed.last().filter(|_| is_variadic(routine)))?,
+            Some(name) => passed.iter().find(|it| all[**it].name == *name && !positions.contains(*it))?,
+        });
+    }
+    passed
+        .iter()
+        .all(|at| positions.contains(at) || all[*at].default.is_some())
+        .then(|| (routine.clone(), positions))
+}
+
+impl Analyzer<'_> {
+    /// The call of a user-defined routine. `None` if the name means a built-in function or nothing.
+    pub(in crate::bind) fn routine_call(
+        &mut self,
+        written: &ObjectName,
+        args: &[FunctionArg],
+        is_procedure: bool,
+    ) -> Result<Option<RoutineCall>> {
+        let (binder, database) = (self.binder, &self.binder.database);
+        if database.routines.is_empty() || binder.site.is_none() || quiver_parser::is_call_syntax(written) {
+            return Ok(None);
+        }
+        let name = relation_name(written, &database.name)?;
+        // Definitions in the catalog name these functions with their schemas, so that no function created later can take over a call.
+        let is_stored = self.is_stored || self.variables().is_some_and(|it| it.is_stored);
+        let path =
+            if name.schema.is_some() || is_stored { name.schema.as_slice() } else { &binder.search_path };
+        let schemas: Vec<u32> = path.iter().filter_map(|it| Some(database.schema_named(it)?.id)).collect();
+        let found = database.routines.along(&schemas, &name.name);
+        if found.is_empty() {
+            return Ok(None);
+        }
+        if !is_stored {
+            binder.use_schema_of(&name)?;
+        }
+        let args = self.given_arguments(args)?;
+        let types = args
+            .iter()
+            .map(|it| Ok(without_modifier(&self.typing().of(&it.value)?)))
+            .collect::<Result<Vec<_>>>()?;
+        let candidates = found.into_iter().filter_map(|it| candidate(it, &args)).collect();
+        let Some(chosen) = self.choose(&name, candidates, &types, args.iter().any(|it| it.name.is_some()))?
+        else {
+            return Ok(None);
+        };
+        self.check_use(&chosen.0, &name, is_procedure)?;
+        self.arranged(&chosen, &args, &types).map(Some)
+    }
+
+    pub(super) fn given_arguments(&mut self, args: &[FunctionArg]) -> Result<Vec<Argument>> {
+        let mut given: Vec<Argument> = Vec::new();
+        for arg in args {
+            let (name, arg) = match arg {
+                FunctionArg::Named { name, arg, .. }
+                | FunctionArg::ExprNamed { name: ast::Expr::Identifier(name), arg, .. } => {
+                    (Some(folded(name)), arg)
+                }
+                FunctionArg::Unnamed(arg) if given.last().is_none_or(|it| it.name.is_none()) => (None, arg),
+                _ => {
+                    return Err(Error::new(
+                        SqlState::SYNTAX_ERROR,
+                        "positional argument cannot follow named argument",
+                    ));
+                }
+            };
+            let written = match arg {
+                FunctionArgExpr::Expr(written) => written.clone(),
+                FunctionArgExpr::QualifiedWildcard(row) => ast::Expr::QualifiedWildcard(
+                    row.clone(),
+                    ast::helpers::attached_token::AttachedToken::empty(),
+                ),
+                _ => return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"*\"")),
+            };
+            given.push(Argument { name, value: self.expr(&written)?, written });
+        }
+        Ok(given)
+    }
+
+    /// The types that a candidate takes for arguments of the `given` types.
+    fn signature(&self, (routine, positions): &Candidate, given: &[SqlType]) -> Signature {
+        let taken =
+            positions.iter().map(|at| &routine.parameters[*at]).zip(given).map(|(it, given)| match given {
+                _ if it.mode == ParameterMode::Variadic => variadic_item(it.ty).unwrap_or(it.ty),
+                SqlType::Record(row)
+                    if it.ty == Routine::RECORD
+                        || (row.oid.is_none() && relation_of_row_type(it.ty).is_some()) =>
+                {
+                    told_oid(given)
+                }
+                _ => self.binder.database.domains.get(&it.ty).map_or(it.ty, |domain| type_oid(&domain.base)),
+            });
+        Signature { args: taken.collect(), result: Routine::VOID, strict: false }
+    }
+
+    fn choose(
+        &self,
+        name: &RelationName,
+        mut candidates: Vec<Candidate>,
+        types: &[SqlType],
+        has_names: bool,
+    ) -> Result<Option<Candidate>> {
+        let oids: Vec<u32> = types.iter().map(told_oid).collect();
+        let mut signatures: Vec<Signature> = candidates.iter().map(|it| self.signature(it, types)).collect();
+        let is_of_extension = name.schema.as_deref() == Some("public")
+            && quiver_functions::extension_function(&name.name).is_some();
+        let built_in = chosen_function(&name.name, &types.iter().map(type_oid).collect::<Vec<_>>())
+            .filter(|_| (name.schema.is_none() || is_of_extension) && !has_names);
+        if let Some(Choice::One(signature) | Choice::Undetermined(signature)) = built_in {
+            signatures.push(signature);
+        }
+        let best = best_candidates(&signatures, &oids);
+        let Some(first) = best.first() else {
+            let may_be_built_in = is_function(&name.name) || self.binder.function(&name.name).is_some();
+            return if may_be_built_in {
+                Ok(None)
+            } else {
+                Err(undefined_function(&name.to_string(), types))
+            };
+        };
+        let ambiguous = || Err(ambiguous_function(&name.to_string(), types));
+        if best.iter().any(|it| it.args != first.args) {
+            return ambiguous();
+        }
+        // Among equal signatures, pg_catalog comes first, then the earliest schema, and there a routine that is not variadic.
+        if signatures.get(candidates.len()).is_some_and(|it| it.args == first.args) {
+            return Ok(None);
+        }
+        candidates.retain(|it| self.signature(it, types).args == first.args);
+        let schema = candidates[0].0.schema;
+        candidates.retain(|(it, _)| it.schema == schema);
+        if !candidates.iter().all(|(it, _)| is_variadic(it)) {
+            candidates.retain(|(it, _)| !is_variadic(it));
+        }
+        if candidates.len() > 1 { ambiguous() } else { Ok(candidates.pop()) }
+    }
+
+    /// Whether the expression belongs to a table, or is evaluated without a check of the statement's requirements. The interpreter then
+    /// checks the privilege when it is called.
+    pub(super) fn is_checked_at_call(&self) -> bool {
+        matches!(self.scope.clause, Clause::Check | Clause::Default | Clause::CopyWhere | Clause::Transform)
+    }
+
+    fn check_use(&self, routine: &Routine, name: &RelationName, is_procedure: bool) -> Result<()> {
+        let clause = self.scope.clause;
+        if routine.is_procedure != is_procedure {
+            let (what, hint) = match is_procedure {
+                true => ("not a", "To call a function, use SELECT."),
+                false => ("a", "To call a procedure, use CALL."),
+            };
+            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, format!("{name} is {what} procedure"))
+                .with_hint(hint));
+        }
+        if routine.result == Routine::TRIGGER {
+            return Err(Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "trigger functions can only be called as triggers",
+            ));
+        }
+        if matches!(
+            clause,
+            Clause::IndexExpression | Clause::IndexPredicate | Clause::Generation | Clause::Expiration
+        ) {
+            return Err(Error::unsupported(format!("a user-defined function in {}", clause.name())));
+        }
+        if name.schema.is_none()
+            && is_function(&name.name)
+            && (self.binder.is_for_definition() || matches!(clause, Clause::Check | Clause::Default))
+        {
+            return Err(Error::unsupported(format!(
+                "storing an unqualified call of an overload of the built-in function {name}"
+            ))
+            .with_hint("Qualify the name with its schema."));
+        }
+        if !self.is_checked_at_call() {
+            self.binder.use_routine(routine.oid);
+        }
+        // The plan depends on the columns of a table whose row type the routine uses.
+        if routine.types().any(|ty| relation_of_row_type(ty).is_some()) {
+            self.binder.reads.note_all();
+        }
+        Ok(())
+    }
+
+    fn arranged(&self, chosen: &Candidate, given: &[Argument], types: &[SqlType]) -> Result<RoutineCall> {
+        let ((routine, positions), database, typing) = (chosen, &self.binder.database, self.typing());
+        let (signature, oids) =
+            (self.signature(chosen, types), types.iter().map(told_oid).collect::<Vec<_>>());
+        let actual = routine.types().enumerate().map(|(at, oid)| {
+            type_of_routine(database, oid).or_else(|| {
+                match instantiated(&Signature { result: oid, ..signature.clone() }, &oids)?.result {
+                    Routine::RECORD => Some(types[positions.iter().position(|it| *it == at)?].clone()),
+                    real => type_of_routine(database, real),
+                }
+                .filter(|ty| *ty != SqlType::Unknown)
+            })
+        });
+        let callee = callee_with(routine, actual.collect()).ok_or_else(undetermined)?;
+        let (mut args, mut outputs) = (Vec::new(), Vec::new());
+        for (at, (parameter, ty)) in routine.parameters.iter().zip(&callee.parameters).enumerate() {
+            let own: Vec<&Argument> =
+                given.iter().zip(positions).filter(|(_, it)| **it == at).map(|(arg, _)| arg).collect();
+            if parameter.mode.is_output() {
+                outputs.push(own.first().map(|it| it.written.clone()));
+            }
+            let value = match (own.first(), &parameter.default, ty) {
+                (Some(_), _, SqlType::Array(item)) if parameter.mode == ParameterMode::Variadic => typing
+                    .call(
+                        "make_array",
+                        own.iter().map(|it| typing.cast(it.value.clone(), item)).collect::<Result<_>>()?,
+                    )?,
+                (Some(only), ..) => only.value.clone(),
+                (None, Some(default), _) => self.default_argument(default)?,
+                (None, None, _) => continue,
+            };
+            // The interpreter applies the modifier of a domain, with the rules of an assignment.
+            let value = typing.cast(value, &without_modifier(ty))?;
+            args.extend(parameter.mode.is_input().then_some(value));
+        }
+        Ok(RoutineCall { callee, args, outputs })
+    }
+
+    fn default_argument(&self, sql: &str) -> Result<Expr> {
+        if self.binder.nesting >= NESTING_MAX {
+            return Err(Error::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"));
+        }
+        self.binder.for_function_body().expression(
+            &parse_expression(sql)?,
+            &DFSchema::empty(),
+            Clause::Default,
+        )
+    }
+}

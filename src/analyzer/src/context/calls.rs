@@ -1,0 +1,276 @@
+//! How a running plan calls a user-defined function, whose statements need the transaction that the plan's own statement holds.
+//!
+//! A plan keeps only a [`CallSite`]. The statement opens that site with a read-only copy of its transaction, which serves calls from any
+//! thread, one at a time. While the statement itself only reads, it lends the real transaction, and functions can write.
+
+use super::StatementContext;
+use crate::constraints::PendingChecks;
+use arrow::array::ArrayRef;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use quiver_backends::SessionInfo;
+use quiver_base::{
+    Error, InterruptFlag, MemoryBudget, RecordType, Result, SqlType, check_interrupts, interruptible,
+};
+use quiver_cluster::{Cluster, Routine, Txn};
+use quiver_exec::{Engine, off_the_runtime};
+use quiver_settings::Settings;
+use quiver_wire::notice::Notice;
+use std::mem::swap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicI32;
+use std::time::Duration;
+use tokio::runtime::Handle;
+
+/// How often a call that waits checks whether its statement has been cancelled.
+const CANCEL_CHECK: Duration = Duration::from_millis(10);
+
+/// A routine with the types that it has in one place of a statement.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Callee {
+    /// The routine.
+    pub routine: Arc<Routine>,
+    /// How it is called.
+    pub kind: CallKind,
+    /// The type of each parameter, with polymorphic types resolved.
+    pub parameters: Vec<SqlType>,
+    /// Further variables, such as NEW. Their values follow the arguments.
+    pub predefined: Vec<(String, SqlType)>,
+    /// The type of the result, or of each item of a set.
+    pub result: SqlType,
+}
+
+/// How a routine is called.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CallKind {
+    /// For one value.
+    Value,
+    /// For an array of rows of the [row type](Callee::row_type).
+    Rows,
+    /// By a trigger.
+    Trigger,
+    /// As the WHEN condition of a trigger.
+    Condition,
+    /// As a DO block.
+    Block,
+}
+
+impl Callee {
+    /// A call of a routine that has no parameters.
+    pub fn new(routine: Arc<Routine>, kind: CallKind, result: SqlType) -> Callee {
+        Callee { routine, kind, parameters: Vec::new(), predefined: Vec::new(), result }
+    }
+
+    /// The result as the columns of a relation.
+    pub fn row_type(&self) -> RecordType {
+        match &self.result {
+            SqlType::Record(row) => RecordType::clone(row),
+            other => RecordType { oid: None, fields: vec![(self.routine.name.clone(), other.clone())] },
+        }
+    }
+
+    /// The type of the value that one call gives.
+    pub fn value_type(&self) -> SqlType {
+        match self.kind {
+            CallKind::Rows => SqlType::Array(Box::new(SqlType::Record(Box::new(self.row_type())))),
+            _ => self.result.clone(),
+        }
+    }
+}
+
+/// Runs the bodies of routines for one session.
+pub trait Interpreter: Send + Sync {
+    /// Calls a routine once for each of `rows`, and returns the results. An argument that has a single value serves all calls.
+    fn call<'a>(
+        &'a self,
+        ctx: &'a mut StatementContext<'_>,
+        callee: &'a Arc<Callee>,
+        args: &'a [ArrayRef],
+        rows: usize,
+    ) -> BoxFuture<'a, Result<ArrayRef>>;
+
+    /// Checks the body of a new routine without running it.
+    fn validate<'a>(
+        &'a self,
+        ctx: &'a mut StatementContext<'_>,
+        routine: &'a Arc<Routine>,
+    ) -> BoxFuture<'a, Result<()>>;
+}
+
+/// What a statement needs in order to call routines.
+#[derive(Clone)]
+pub struct Calls {
+    /// The session's interpreter.
+    pub interpreter: Arc<dyn Interpreter>,
+    /// The site of the session, or of the function that the statement is part of.
+    pub site: Arc<CallSite>,
+    /// The number of calls around the statement.
+    pub depth: usize,
+}
+
+quiver_base::opaque_debug!(Calls);
+
+/// Connects cached plans with the statement that currently runs them.
+#[derive(Default)]
+pub struct CallSite {
+    host: Mutex<Option<Box<Host>>>,
+    /// The value of `pg_trigger_depth()`.
+    pub trigger_depth: AtomicI32,
+}
+
+quiver_base::opaque_debug!(CallSite);
+
+/// The owned counterpart of a [`StatementContext`].
+struct Host {
+    cluster: Arc<Cluster>,
+    engine: Arc<Engine>,
+    memory: Arc<MemoryBudget>,
+    txn: Txn,
+    settings: Settings,
+    session: Arc<SessionInfo>,
+    cancel: InterruptFlag,
+    pending: PendingChecks,
+    notices: Vec<Notice>,
+    calls: Calls,
+    runtime: Handle,
+}
+
+impl CallSite {
+    /// Calls a routine from an expression, and blocks until it returns.
+    pub(crate) fn call(&self, callee: &Arc<Callee>, args: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
+        off_the_runtime(|| {
+            let mut host = self.host.lock();
+            let Some(Host {
+                cluster,
+                engine,
+                memory,
+                txn,
+                settings,
+                session,
+                cancel,
+                pending,
+                notices,
+                calls,
+                runtime,
+            }) = host.as_deref_mut()
+            else {
+                return Err(Error::unsupported(format!(
+                    "calling function {} in this statement",
+                    callee.routine.name
+                )));
+            };
+            let mut ctx = StatementContext {
+                cluster,
+                engine,
+                memory,
+                txn,
+                settings,
+                session,
+                cancel: cancel.clone(),
+                in_block: true,
+                extensions: Arc::default(),
+                modifying_cte: None,
+                locked_rows: Vec::new(),
+                pending,
+                notices,
+                calls,
+                variables: None,
+            };
+            let mut call = calls.interpreter.call(&mut ctx, callee, args, rows);
+            let watched = async {
+                loop {
+                    match tokio::time::timeout(CANCEL_CHECK, &mut call).await {
+                        Ok(result) => return result,
+                        Err(_) => check_interrupts()?,
+                    }
+                }
+            };
+            interruptible(Some(cancel.clone()), || runtime.block_on(watched))
+        })
+    }
+}
+
+/// Keeps a site open. Dropping it waits for a call that is still running.
+#[derive(Debug)]
+pub struct OpenCalls(Option<Arc<CallSite>>);
+
+impl OpenCalls {
+    /// Closes the site, and gives the statement the notices that the calls have raised.
+    pub fn close(mut self, ctx: &mut StatementContext<'_>) {
+        if let Some(host) = self.0.take().and_then(|site| site.host.lock().take()) {
+            ctx.notices.extend(host.notices);
+        }
+    }
+}
+
+impl Drop for OpenCalls {
+    fn drop(&mut self) {
+        if let Some(site) = &self.0 {
+            site.host.lock().take();
+        }
+    }
+}
+
+/// A statement whose transaction is with its site. It reads through a copy until this is dropped.
+pub struct Loan<'l, 'a>(&'l mut StatementContext<'a>);
+
+impl<'a> std::ops::Deref for Loan<'_, 'a> {
+    type Target = StatementContext<'a>;
+
+    fn deref(&self) -> &StatementContext<'a> {
+        self.0
+    }
+}
+
+impl Drop for Loan<'_, '_> {
+    fn drop(&mut self) {
+        if let Some(host) = self.0.calls.site.host.lock().as_deref_mut() {
+            host.exchange(self.0);
+        }
+    }
+}
+
+impl Host {
+    fn exchange(&mut self, ctx: &mut StatementContext<'_>) {
+        swap(&mut self.txn, ctx.txn);
+        swap(&mut self.pending, ctx.pending);
+        ctx.notices.append(&mut self.notices);
+    }
+}
+
+impl<'a> StatementContext<'a> {
+    /// Lets the statement's expressions call routines, if it `may_call` any.
+    pub fn open_calls(&self, may_call: bool) -> OpenCalls {
+        if !may_call || self.txn.database().routines.is_empty() {
+            return OpenCalls(None);
+        }
+        *self.calls.site.host.lock() = Some(Box::new(Host {
+            cluster: self.cluster.clone(),
+            engine: self.engine.clone(),
+            memory: self.memory.clone(),
+            txn: self.txn.reader(),
+            settings: self.settings.clone(),
+            session: self.session.clone(),
+            cancel: self.cancel.clone(),
+            pending: PendingChecks::default(),
+            notices: Vec::new(),
+            calls: self.calls.clone(),
+            runtime: Handle::current(),
+        }));
+        OpenCalls(Some(self.calls.site.clone()))
+    }
+
+    /// Whether the statement's expressions can call routines.
+    pub fn has_open_calls(&self) -> bool {
+        self.calls.site.host.lock().is_some()
+    }
+
+    /// Lets the routines write that are called while the result lives.
+    pub fn lend(&mut self) -> Loan<'_, 'a> {
+        if let Some(host) = self.calls.site.host.lock().as_deref_mut() {
+            host.txn = self.txn.reader();
+            host.exchange(self);
+        }
+        Loan(self)
+    }
+}

@@ -1,0 +1,38 @@
+//! The variables that a statement of a user-defined function can name. The analyser turns each one that it meets into a parameter.
+
+use datafusion::logical_expr::Expr;
+use parking_lot::Mutex;
+use quiver_base::SqlType;
+use quiver_parser::plpgsql::{Program, Slot};
+use std::sync::Arc;
+
+/// The variables of one statement.
+#[derive(Debug, Default)]
+pub struct Variables {
+    /// The body that declares them.
+    pub program: Arc<Program>,
+    /// The last of the program's names that is in scope.
+    pub scope: Option<usize>,
+    /// The type of each variable. A `record` has none before it is assigned.
+    pub types: Vec<Option<Arc<SqlType>>>,
+    /// The expression that stands for each variable, if the statement takes no parameters.
+    pub values: Option<Vec<Expr>>,
+    /// Whether the statement is a definition from the catalog, which names user-defined functions only with their schemas.
+    pub is_stored: bool,
+    /// The meaning of `$1`, `$2` and so on in the plan.
+    pub used: Mutex<Vec<VariableUse>>,
+}
+
+/// A variable, or a field of one, that has become a parameter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VariableUse {
+    /// The variable.
+    pub slot: Slot,
+    /// The position of the field.
+    pub field: Option<usize>,
+}
+
+/// The name of the variable that holds the rows of a trigger's transition table as an array.
+pub fn transition_variable(table: &str) -> String {
+    format!("transition table {table}")
+}

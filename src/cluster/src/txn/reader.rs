@@ -1,0 +1,23 @@
+//! Read-only copies of a transaction. A user-defined function reads through one while its caller holds the transaction itself.
+
+use super::{Txn, TxnOptions};
+
+impl Txn {
+    /// A transaction that sees what the current statement sees, own writes included. Its snapshot never advances, and it cannot write.
+    #[must_use]
+    pub fn reader(&self) -> Txn {
+        let options = TxnOptions { read_only: true, session: 0, ..self.options };
+        let mut reader = Txn::new(self.cluster.clone(), self.database_id, options);
+        (reader.is_reader, reader.has_snapshot) = (true, true);
+        (reader.buffer, reader.staged) = (self.buffer.for_reader(), self.staged);
+        (reader.base, reader.catalog, reader.database) = (self.base.clone(), self.catalog(), self.database());
+        (reader.group, reader.lease) = (self.group.clone(), self.lease.clone());
+        (reader.clock_us, reader.installs) = (self.clock_us, self.installs);
+        reader
+    }
+
+    /// Whether it is such a copy.
+    pub fn is_reader(&self) -> bool {
+        self.is_reader
+    }
+}

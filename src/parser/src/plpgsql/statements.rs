@@ -1,0 +1,196 @@
+//! Parses the simple statements of PL/pgSQL: assignments, SQL with INTO, RETURN, EXIT, RAISE and GET DIAGNOSTICS.
+
+use super::reader::{Reader, invalid};
+use super::{Action, Query, Raise, Sql, Target};
+use crate::cursor::Kind;
+use quiver_base::{Error, Result, SqlState};
+use quiver_cluster::Routine;
+
+const STACKED_ITEMS: [&str; 9] = [
+    "returned_sqlstate",
+    "message_text",
+    "pg_exception_detail",
+    "pg_exception_hint",
+    "pg_exception_context",
+    "column_name",
+    "constraint_name",
+    "table_name",
+    "schema_name",
+];
+
+const RAISE_OPTIONS: [&str; 8] =
+    ["errcode", "message", "detail", "hint", "column", "constraint", "table", "schema"];
+
+impl Reader<'_> {
+    pub(super) fn statement(&mut self) -> Result<Action> {
+        if matches!(self.cursor.keyword(1), ":=" | "=" | "." | "[") {
+            return self.assignment();
+        }
+        if let Some(action) = self.cursor_statement()? {
+            return Ok(action);
+        }
+        match self
+            .cursor
+            .take_any(&["perform", "execute", "return", "raise", "assert", "get", "exit", "continue"])
+        {
+            Some("perform") => self.expression(&[]).map(Action::Perform),
+            Some("execute") => self.execute(),
+            Some("return") => self.return_statement(),
+            Some("raise") => self.raise(),
+            Some("assert") => {
+                Ok(Action::Assert { condition: self.expression(&[","])?, message: self.clause(",", &[])? })
+            }
+            Some("get") => self.diagnostics(),
+            Some(word) => self.exit(word == "continue"),
+            None => self.sql_statement(),
+        }
+    }
+
+    fn assignment(&mut self) -> Result<Action> {
+        let (target, subscript) = (self.target()?, self.clause("[", &["]", ":"])?);
+        if subscript.is_some() && (!self.cursor.take("]") || self.cursor.is_any(&["[", "."])) {
+            return Err(Error::unsupported("an assignment to a slice or to a part of an array element"));
+        }
+        self.cursor.expect_any(&[":=", "="])?;
+        Ok(Action::Assign { target, subscript, value: self.expression(&[])? })
+    }
+
+    /// The targets after INTO if that comes next, and whether they are STRICT.
+    fn targets(&mut self) -> Result<(Vec<Target>, bool)> {
+        if !self.cursor.take("into") {
+            return Ok((Vec::new(), false));
+        }
+        let is_strict = self.cursor.take("strict");
+        Ok((self.list(Self::target)?, is_strict))
+    }
+
+    fn sql_statement(&mut self) -> Result<Action> {
+        let start = self.cursor.at;
+        self.text_until(&["into"])?;
+        while self.cursor.follows(&["insert", "merge"]) && self.cursor.take("into") {
+            self.skip_until(&["into"]);
+        }
+        let mut text = self.cursor.since(start).sql().1.to_owned();
+        let (into, is_strict) = self.targets()?;
+        if !self.cursor.is(";") {
+            text = format!("{text} {}", self.text_until(&[])?);
+        }
+        Ok(Action::Run { query: Query::Static(self.fragment(text)), into, is_strict })
+    }
+
+    fn using(&mut self) -> Result<Vec<Sql>> {
+        if self.cursor.take("using") {
+            self.list(|it| it.expression(&[",", "into", "loop"]))
+        } else {
+            Ok(Vec::new())
+        }
+    }
+
+    fn execute(&mut self) -> Result<Action> {
+        let text = self.expression(&["into", "using"])?;
+        let (mut using, (into, is_strict)) = (self.using()?, self.targets()?);
+        if using.is_empty() {
+            using = self.using()?;
+        }
+        Ok(Action::Run { query: Query::Dynamic { text, using }, into, is_strict })
+    }
+
+    /// The query of FOR or of RETURN QUERY.
+    pub(super) fn query(&mut self, ends: &[&str]) -> Result<Query> {
+        if let Some(text) = self.clause("execute", &["using", "loop"])? {
+            return Ok(Query::Dynamic { text, using: self.using()? });
+        }
+        let text = self.text_until(ends)?;
+        Ok(Query::Static(self.fragment(text.to_owned())))
+    }
+
+    fn return_statement(&mut self) -> Result<Action> {
+        let (routine, kind) = (self.routine, self.cursor.take_any(&["next", "query"]));
+        let mismatch = |message: String| Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
+        match kind {
+            Some(kind) if !routine.returns_set => {
+                return mismatch(format!(
+                    "cannot use RETURN {} in a non-SETOF function",
+                    kind.to_uppercase()
+                ));
+            }
+            Some("query") => return self.query(&[]).map(Action::ReturnQuery),
+            _ => {}
+        }
+        let without_value = if routine.returns_set && kind.is_none() {
+            Some("returning set")
+        } else if routine.outputs().next().is_some() {
+            Some("with OUT parameters")
+        } else {
+            (routine.result == Routine::VOID).then_some("returning void")
+        };
+        let value = match without_value {
+            None => Some(self.expression(&[])?),
+            Some(_) if self.cursor.is(";") => None,
+            Some(_) if routine.is_procedure => {
+                return invalid("RETURN cannot have a parameter in a procedure");
+            }
+            Some(reason) => return mismatch(format!("RETURN cannot have a parameter in function {reason}")),
+        };
+        Ok(if kind.is_some() { Action::ReturnNext(value) } else { Action::Return(value) })
+    }
+
+    fn exit(&mut self, continues: bool) -> Result<Action> {
+        let label = (!self.cursor.is_any(&[";", "when"])).then(|| self.cursor.name()).transpose()?;
+        let found =
+            self.labels.iter().rfind(|(own, is_loop)| if label.is_some() { *own == label } else { *is_loop });
+        match (found, &label) {
+            (None, Some(label)) => invalid(format!(
+                "there is no label \"{label}\" attached to any block or loop enclosing this statement"
+            )),
+            (None, None) if continues => invalid("CONTINUE cannot be used outside a loop"),
+            (None, None) => invalid("EXIT cannot be used outside a loop, unless it has a label"),
+            (Some((_, false)), Some(label)) if continues => {
+                invalid(format!("block label \"{label}\" cannot be used in CONTINUE"))
+            }
+            _ => Ok(Action::Exit { continues, label, condition: self.clause("when", &[])? }),
+        }
+    }
+
+    fn raise(&mut self) -> Result<Action> {
+        if self.cursor.is(";") {
+            return Ok(Action::RaiseAgain);
+        }
+        let level = self
+            .cursor
+            .take_any(&["debug", "log", "info", "notice", "warning", "exception"])
+            .unwrap_or("exception");
+        let format = self.cursor.take_kind(Kind::String);
+        let condition =
+            (format.is_none() && !self.cursor.is("using")).then(|| self.condition()).transpose()?;
+        let mut raise = Raise { level, condition, format, values: Vec::new(), options: Vec::new() };
+        if self.cursor.take(",") {
+            raise.values = self.list(|it| it.expression(&[",", "using"]))?;
+        }
+        if self.cursor.take("using") {
+            raise.options = self.list(|it| {
+                if it.cursor.is("datatype") {
+                    return Err(Error::unsupported("RAISE ... USING DATATYPE"));
+                }
+                let name = it.cursor.expect_any(&RAISE_OPTIONS)?;
+                it.cursor.expect_any(&[":=", "="])?;
+                Ok((name, it.expression(&[","])?))
+            })?;
+        }
+        Ok(Action::Raise(raise))
+    }
+
+    fn diagnostics(&mut self) -> Result<Action> {
+        let is_stacked = self.cursor.take_any(&["current", "stacked"]) == Some("stacked");
+        self.cursor.expect("diagnostics")?;
+        let items = self.list(|it| {
+            let target = it.target()?;
+            it.cursor.expect_any(&[":=", "="])?;
+            if let Some(item) = it.cursor.take_any(&["pg_context", "pg_routine_oid", "pg_datatype_name"]) {
+                return Err(Error::unsupported(format!("the diagnostics item {}", item.to_uppercase())));
+            }
+            Ok((target, it.cursor.expect_any(if is_stacked { &STACKED_ITEMS } else { &["row_count"] })?))
+        });
+        items.map(Action::Diagnostics)
+    }
+}

@@ -1,0 +1,250 @@
+//! CREATE, ALTER and DROP TRIGGER, ENABLE and DISABLE TRIGGER, and the triggers of TRUNCATE.
+
+use super::constraint::skipping;
+use super::create::put;
+use super::done;
+use super::names::{is_missing, own_text, split, table, view};
+use crate::dml::{row_schema, triggers};
+use crate::outcome::Outcome;
+use crate::privileges::{Authorization, access, existing_routine};
+use datafusion::common::{DFSchema, TableReference};
+use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast::{self, Ident, ObjectName};
+use quiver_analyzer::bind::{Binder, Clause};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{Error, Result, SqlState};
+use quiver_catalog::live_columns;
+use quiver_cluster::{Privileges, Routine, Securable, Table, Trigger, TriggerEvent, TriggerFiring};
+use quiver_parser::Statement;
+use quiver_parser::ddl::{self, CreateTrigger, Ddl, GrantKind, TriggerAction, TriggerStatement};
+use quiver_types::from_datafusion;
+use std::sync::Arc;
+
+fn invalid<T>(message: impl Into<String>) -> Result<T> {
+    Err(Error::new(SqlState::INVALID_OBJECT_DEFINITION, message))
+}
+
+fn position(table: &Table, name: &str) -> Result<usize> {
+    table.triggers.iter().position(|it| it.name == name).ok_or_else(|| {
+        Error::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("trigger \"{name}\" for table \"{}\" does not exist", table.name),
+        )
+    })
+}
+
+pub(super) async fn execute(ctx: &mut StatementContext<'_>, statement: &TriggerStatement) -> Result<Outcome> {
+    let (tag, if_exists) = match statement.action {
+        TriggerAction::Create(_) => ("CREATE TRIGGER", false),
+        TriggerAction::Rename(_) => ("ALTER TRIGGER", false),
+        TriggerAction::Drop { if_exists } => ("DROP TRIGGER", if_exists),
+    };
+    match changed_table(ctx, statement) {
+        Err(error) if if_exists && (is_missing(&error) || error.state() == SqlState::UNDEFINED_OBJECT) => {
+            skipping(ctx, error.state(), format!("{}, skipping", error.message()))
+        }
+        changed => {
+            let changed = changed?;
+            // A statement that names a partition does not lock the parent, whose triggers it fires.
+            for partition in ctx.txn.database().descendants(changed.id) {
+                ctx.txn.lock_table(partition.id, quiver_cluster::TableLock::Exclusive).await?;
+            }
+            ctx.txn.edit(vec![put(ctx, changed)]).await?;
+        }
+    }
+    done(tag)
+}
+
+fn changed_table(ctx: &mut StatementContext<'_>, statement: &TriggerStatement) -> Result<Table> {
+    let relation = split(ctx, &statement.table)?;
+    let found = table(ctx, &relation)
+        .map_err(|error| view(ctx, &relation).map_or(error, |_| Error::unsupported("a trigger on a view")))?;
+    let mut changed = Table::clone(&found);
+    let old = position(&found, &statement.name);
+    let new = match &statement.action {
+        TriggerAction::Create(create) => {
+            let oid = match old {
+                Ok(at) if create.or_replace => changed.triggers.remove(at).oid,
+                _ => ctx.txn.new_oid(),
+            };
+            define(ctx, &found, oid, &statement.name, create)?
+        }
+        TriggerAction::Rename(name) => {
+            Trigger { name: name.clone(), ..Trigger::clone(&changed.triggers.remove(old?)) }
+        }
+        TriggerAction::Drop { .. } => {
+            changed.triggers.remove(old?);
+            return Ok(changed);
+        }
+    };
+    if position(&changed, &new.name).is_ok() {
+        return Err(Error::new(
+            SqlState::DUPLICATE_OBJECT,
+            format!("trigger \"{}\" for relation \"{}\" already exists", new.name, found.name),
+        ));
+    }
+    changed.triggers.push(Arc::new(new));
+    Ok(changed)
+}
+
+fn define(
+    ctx: &StatementContext<'_>,
+    table: &Table,
+    oid: u32,
+    name: &str,
+    create: &CreateTrigger,
+) -> Result<Trigger> {
+    let CreateTrigger { is_before, is_per_row, events, transition_tables, arguments, .. } = create.clone();
+    if is_per_row && events.contains(&TriggerEvent::Truncate) {
+        return Err(Error::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "TRUNCATE FOR EACH ROW triggers are not supported",
+        ));
+    }
+    check_transition_tables(table, create)?;
+    let condition = create.condition.as_ref().map(|it| condition_text(ctx, table, create, it)).transpose()?;
+    let function = existing_routine(
+        ctx,
+        GrantKind::Routine,
+        &ddl::Routine { name: create.function.clone(), arguments: Some(Vec::new()) },
+    )?;
+    access(ctx).require(Securable::Function(function.oid), Privileges::EXECUTE)?;
+    if function.result != Routine::TRIGGER {
+        return invalid(format!("function {} must return type trigger", function.name));
+    }
+    let names: Vec<Ident> = create.columns.iter().map(|it| Ident::with_quote('"', it)).collect();
+    let columns = crate::dml::target_columns(table, &names)?
+        .into_iter()
+        .take(names.len())
+        .map(|at| live_columns(table)[at].id)
+        .collect();
+    Ok(Trigger {
+        oid,
+        name: name.to_owned(),
+        function: function.oid,
+        arguments,
+        is_before,
+        is_per_row,
+        events,
+        columns,
+        condition,
+        transition_tables,
+        firing: TriggerFiring::Origin,
+    })
+}
+
+fn check_transition_tables(table: &Table, create: &CreateTrigger) -> Result<()> {
+    match (&create.transition_tables, create.events.as_slice()) {
+        ([None, None], _) => Ok(()),
+        _ if create.is_before => invalid("transition table name can only be specified for an AFTER trigger"),
+        _ if table.is_partitioned() => Err(Error::unsupported("a transition table of a partitioned table")),
+        _ if !create.columns.is_empty() => {
+            Err(Error::unsupported("a transition table of a trigger with a column list"))
+        }
+        (_, [TriggerEvent::Truncate] | [_, _, ..]) => {
+            Err(Error::unsupported("a transition table for TRUNCATE or for more than one event"))
+        }
+        ([Some(_), _], [TriggerEvent::Insert]) => {
+            invalid("OLD TABLE can only be specified for a DELETE or UPDATE trigger")
+        }
+        ([_, Some(_)], [TriggerEvent::Delete]) => {
+            invalid("NEW TABLE can only be specified for an INSERT or UPDATE trigger")
+        }
+        ([old, new], _) if old == new => invalid("OLD TABLE name and NEW TABLE name cannot be the same"),
+        _ => Ok(()),
+    }
+}
+
+/// Analyses the condition of a trigger over OLD and NEW.
+pub(super) fn bind_condition(binder: &Binder, table: &Table, condition: &ast::Expr) -> Result<Expr> {
+    let row = row_schema(table);
+    let fields = ["old", "new"].into_iter().flat_map(|name| {
+        row.fields().iter().map(move |field| (Some(TableReference::bare(name)), field.clone()))
+    });
+    let both = DFSchema::new_with_metadata(fields.collect(), Default::default()).map_err(from_datafusion)?;
+    binder.boolean(binder.row_expression(condition, table, &both, Clause::Check)?, &both, "WHEN")
+}
+
+fn condition_text(
+    ctx: &StatementContext<'_>,
+    table: &Table,
+    create: &CreateTrigger,
+    condition: &ast::Expr,
+) -> Result<String> {
+    for column in bind_condition(&Binder::new(ctx, &[]), table, condition)?.column_refs() {
+        let (row, without) = match column.relation.as_ref().map(TableReference::table) {
+            Some("old") => ("OLD", TriggerEvent::Insert),
+            _ => ("NEW", TriggerEvent::Delete),
+        };
+        if !create.is_per_row {
+            return invalid("statement trigger's WHEN condition cannot reference column values");
+        }
+        if create.events.contains(&without) {
+            return invalid(format!(
+                "{} trigger's WHEN condition cannot reference {row} values",
+                without.keyword()
+            ));
+        }
+    }
+    Ok(own_text(ctx, condition, ""))
+}
+
+/// ENABLE or DISABLE TRIGGER, of one trigger or of all.
+pub(super) fn set_firing(
+    ctx: &StatementContext<'_>,
+    table: &mut Table,
+    name: Option<&str>,
+    firing: TriggerFiring,
+) -> Result<()> {
+    let is_meant = |it: &Trigger| name.is_none_or(|name| it.name == name);
+    if ctx
+        .txn
+        .database()
+        .ancestors(table)
+        .flat_map(|it| &it.triggers)
+        .any(|it| it.is_per_row && is_meant(it) && it.firing != firing)
+    {
+        return Err(Error::unsupported(
+            "enabling or disabling the trigger of a partitioned table for one partition",
+        ));
+    }
+    name.map(|name| position(table, name)).transpose()?;
+    table.triggers.iter_mut().filter(|it| is_meant(it)).for_each(|it| Arc::make_mut(it).firing = firing);
+    Ok(())
+}
+
+pub(super) fn comment_key(
+    ctx: &StatementContext<'_>,
+    name: &str,
+    of: &ObjectName,
+) -> Result<(u32, u32, u32)> {
+    let table = table(ctx, &split(ctx, of)?)?;
+    Ok((Trigger::CLASS, table.triggers[position(&table, name)?].oid, 0))
+}
+
+/// If a statement is TRUNCATE, locks its tables, fires their BEFORE triggers and queues their AFTER triggers. This comes before the
+/// statement itself, which may have to begin again.
+pub(crate) async fn begin_truncate(ctx: &mut StatementContext<'_>, statement: &Statement) -> Result<()> {
+    let Statement::Ddl(statement) = statement else { return Ok(()) };
+    let Ddl::Truncate(truncate) = statement.as_ref() else { return Ok(()) };
+    if ctx.txn.database().routines.is_empty() {
+        return Ok(());
+    }
+    let tables = 'locked: loop {
+        drop(Authorization::begin(ctx, statement)?);
+        let (told, tables) = (ctx.notices.len(), super::drop::truncated(ctx, truncate)?);
+        ctx.notices.truncate(told);
+        for id in tables.iter().map(|it| it.id).collect::<std::collections::BTreeSet<_>>() {
+            let locked = ctx.txn.lock_table(id, quiver_cluster::TableLock::Exclusive).await;
+            if ctx.txn.restart_if_catalog_changed().await? {
+                continue 'locked;
+            }
+            locked?;
+        }
+        break tables;
+    };
+    for table in &tables {
+        triggers::begin_statement(ctx, table, TriggerEvent::Truncate, &[]).await?;
+    }
+    ctx.begin_statement().await
+}

@@ -1,0 +1,248 @@
+//! Decides which triggers a write fires, and when: BEFORE triggers at once, and AFTER triggers at the end of the statement.
+
+mod call;
+
+use super::insert::batch_of;
+use super::store::check_undisturbed;
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, new_null_array};
+use arrow::compute::kernels::merge::merge;
+use arrow::compute::{filter, is_not_null};
+use call::{Call, as_records};
+use quiver_analyzer::bind::row_type;
+use quiver_analyzer::constraints::{PendingTriggers, Triggered, WrittenRows};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{ColumnId, Error, Result, TableId, batch_bytes};
+use quiver_cluster::{Database, RowRef, Table, Trigger, TriggerEvent, TriggerFiring};
+use std::sync::Arc;
+
+/// A function without any of these words, and without a call of another user-defined function, reads and writes no table.
+const TABLE_WORDS: [&str; 8] =
+    ["call", "delete", "execute", "insert", "perform", "select", "table", "update"];
+
+/// OLD and NEW.
+type Versions<'a> = [Option<&'a RecordBatch>; 2];
+
+/// The triggers of one kind that fire for a write to a table. An UPDATE does not set the columns `kept`.
+fn triggered(
+    ctx: &StatementContext<'_>,
+    table: &Arc<Table>,
+    event: TriggerEvent,
+    kept: &[ColumnId],
+    is_of_kind: impl Fn(&Trigger) -> bool,
+) -> Option<Triggered> {
+    if table.triggers.is_empty() && table.partition_of.is_none() {
+        return None;
+    }
+    let (database, mut triggers) = (ctx.txn.database(), Vec::new());
+    for level in std::iter::once(table).chain(database.ancestors(table)) {
+        let is_set = |id: &ColumnId| table.counterpart(level, *id).is_some_and(|it| !kept.contains(&it.id));
+        let own = level.triggers.iter().filter(|it| {
+            is_of_kind(it) && it.events.contains(&event) && (it.is_per_row || level.id == table.id)
+        });
+        triggers.extend(
+            own.filter(|it| is_enabled(ctx, it) && (it.columns.is_empty() || it.columns.iter().any(is_set)))
+                .cloned(),
+        );
+    }
+    triggers.sort_by(|a, b| a.name.cmp(&b.name));
+    (!triggers.is_empty()).then(|| Triggered { table: table.clone(), event, triggers })
+}
+
+fn is_enabled(ctx: &StatementContext<'_>, trigger: &Trigger) -> bool {
+    match trigger.firing {
+        TriggerFiring::Always => true,
+        TriggerFiring::Disabled => false,
+        firing => (firing == TriggerFiring::Replica) == super::references::is_replica(ctx),
+    }
+}
+
+/// Fires the BEFORE STATEMENT triggers of a table and queues its AFTER STATEMENT triggers. Each fires once for an event in a statement.
+pub(crate) async fn begin_statement(
+    ctx: &mut StatementContext<'_>,
+    table: &Arc<Table>,
+    event: TriggerEvent,
+    kept: &[ColumnId],
+) -> Result<()> {
+    let begun =
+        || ctx.pending.triggers.statements.iter().filter(|it| it.event == event).flat_map(|it| &it.triggers);
+    let is_due = |trigger: &Trigger| !trigger.is_per_row && !begun().any(|it| it.oid == trigger.oid);
+    let Some(due) = triggered(ctx, table, event, kept, is_due) else { return Ok(()) };
+    Box::pin(fire_for_statement(ctx, &due, true, &[])).await?;
+    ctx.pending.triggers.statements.push(due);
+    Ok(())
+}
+
+async fn fire_for_statement(
+    ctx: &mut StatementContext<'_>,
+    due: &Triggered,
+    is_before: bool,
+    written: &[WrittenRows],
+) -> Result<()> {
+    let nothing = new_null_array(&row_type(&due.table).arrow_type(), 1);
+    for trigger in due.triggers.iter().filter(|it| it.is_before == is_before) {
+        Call::new(ctx, due, trigger, &[], written)?.run(ctx, [nothing.clone(), nothing.clone()]).await?;
+    }
+    Ok(())
+}
+
+/// Fires the AFTER triggers that a statement has queued.
+pub(super) async fn end_statement(ctx: &mut StatementContext<'_>, pending: PendingTriggers) -> Result<()> {
+    for WrittenRows { triggered, versions, .. } in &pending.rows {
+        let calls = triggered
+            .triggers
+            .iter()
+            .map(|it| Call::new(ctx, triggered, it, &[], &pending.rows))
+            .collect::<Result<Vec<_>>>()?;
+        // All triggers fire for one row before any fires for the next.
+        let size = if calls.len() > 1 { 1 } else { versions[0].len() };
+        for first in (0..versions[0].len()).step_by(size) {
+            for call in &calls {
+                call.run(ctx, versions.each_ref().map(|it| it.slice(first, size))).await?;
+            }
+        }
+    }
+    for due in &pending.statements {
+        fire_for_statement(ctx, due, false, &pending.rows).await?;
+    }
+    Ok(())
+}
+
+/// The AFTER ROW triggers of a write. It may have none, and keep its rows only for a transition table.
+pub(super) struct AfterRows(Triggered);
+
+impl AfterRows {
+    pub(super) fn of(
+        ctx: &StatementContext<'_>,
+        table: &Arc<Table>,
+        event: TriggerEvent,
+        kept: &[ColumnId],
+    ) -> Option<AfterRows> {
+        let needs_rows =
+            |it: &Trigger| !it.is_before && (it.is_per_row || it.transition_tables != [None, None]);
+        let mut found = triggered(ctx, table, event, kept, needs_rows)?;
+        found.triggers.retain(|it| it.is_per_row);
+        Some(AfterRows(found))
+    }
+
+    pub(super) fn queue(self, ctx: &mut StatementContext<'_>, rows: Versions<'_>) -> Result<()> {
+        let memory = ctx
+            .memory
+            .try_reserve("rows for AFTER triggers", rows.into_iter().flatten().map(batch_bytes).sum())?;
+        let versions = as_records(&self.0.table, rows)?;
+        if !versions[0].is_empty() {
+            ctx.pending.triggers.rows.push(WrittenRows {
+                triggered: self.0,
+                versions,
+                _memory: Arc::new(memory),
+            });
+        }
+        Ok(())
+    }
+}
+
+/// The BEFORE ROW triggers of a write.
+pub(super) struct BeforeRows(Triggered);
+
+impl BeforeRows {
+    pub(super) fn of(
+        ctx: &StatementContext<'_>,
+        table: &Arc<Table>,
+        event: TriggerEvent,
+        kept: &[ColumnId],
+    ) -> Option<BeforeRows> {
+        triggered(ctx, table, event, kept, |it| it.is_before && it.is_per_row).map(BeforeRows)
+    }
+
+    /// Whether a trigger may change columns that an UPDATE does not set.
+    pub(super) fn may_change(database: &Database, table: &Arc<Table>) -> bool {
+        std::iter::once(table)
+            .chain(database.ancestors(table))
+            .flat_map(|it| &it.triggers)
+            .any(|it| it.is_before && it.is_per_row)
+    }
+
+    /// 0A000 if a partition has triggers that the table which a statement has `named` lacks. They would have to fire after routing.
+    pub(super) fn refuse_below(
+        ctx: &StatementContext<'_>,
+        leaf: &Arc<Table>,
+        named: TableId,
+        event: TriggerEvent,
+    ) -> Result<()> {
+        let Some(BeforeRows(all)) = BeforeRows::of(ctx, leaf, event, &[]) else { return Ok(()) };
+        let database = ctx.txn.database();
+        let below = std::iter::once(leaf).chain(database.ancestors(leaf)).take_while(|it| it.id != named);
+        let Some(own) = below.flat_map(|it| &it.triggers).find(|it| all.triggers.contains(it)) else {
+            return Ok(());
+        };
+        Err(Error::unsupported(format!(
+            "firing the BEFORE trigger \"{}\" of a partition through its parent",
+            own.name
+        ))
+        .with_hint("Create the trigger on the partitioned table."))
+    }
+
+    /// How many of some rows go through the triggers before they are written: all of them if nobody can tell the difference, or else one.
+    pub(super) fn group_size(&self, ctx: &StatementContext<'_>, rows: usize) -> usize {
+        let ([only], 2..) = (self.0.triggers.as_slice(), rows) else { return 1 };
+        let routines = &ctx.txn.database().routines;
+        let reaches_tables = |word: &String| {
+            TABLE_WORDS.contains(&word.as_str()) || routines.named(word).any(|it| it.oid != only.function)
+        };
+        let mut texts = routines.get(only.function).map(|it| &it.body).into_iter().chain(&only.condition);
+        if texts
+            .all(|text| quiver_parser::plpgsql::words(text).is_ok_and(|all| !all.iter().any(reaches_tables)))
+        {
+            rows
+        } else {
+            1
+        }
+    }
+
+    /// As [`Self::fire`], for the locked rows of an UPDATE or a DELETE.
+    pub(super) async fn fire_for_stored(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        stored: &[RowRef],
+        rows: Versions<'_>,
+    ) -> Result<(RecordBatch, Vec<usize>)> {
+        check_undisturbed(ctx, &self.0.table, stored)?;
+        let holders = stored
+            .iter()
+            .filter(|_| self.0.table.is_partitioned())
+            .map(|row| ctx.txn.table_of_row(*row))
+            .collect::<Result<Vec<_>>>()?;
+        self.fire(ctx, &holders, rows).await
+    }
+
+    /// Fires the triggers for a [group](Self::group_size) of rows. Returns the rows that they have returned, and the positions of these.
+    /// `holders` has the partition of each row if the table is partitioned.
+    pub(super) async fn fire(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        holders: &[Arc<Table>],
+        rows: Versions<'_>,
+    ) -> Result<(RecordBatch, Vec<usize>)> {
+        let ([old, mut new], is_delete) = (as_records(&self.0.table, rows)?, rows[1].is_none());
+        let mut returned: ArrayRef = if is_delete { old.clone() } else { new.clone() };
+        for trigger in &self.0.triggers {
+            let (fired, results) =
+                Call::new(ctx, &self.0, trigger, holders, &[])?.run(ctx, [old.clone(), new.clone()]).await?;
+            returned = match results.len() == fired.len() {
+                true => results,
+                false => merge(&fired, &results, &filter(&returned, &arrow::compute::not(&fired)?)?)?,
+            };
+            if returned.null_count() == returned.len() {
+                break;
+            }
+            if !is_delete {
+                new = returned.clone();
+            }
+        }
+        let is_left: BooleanArray = is_not_null(&returned)?;
+        let left = filter(&returned, &is_left)?;
+        Ok((
+            batch_of(&self.0.table, left.as_struct().columns().to_vec(), left.len())?,
+            is_left.values().set_indices().collect(),
+        ))
+    }
+}

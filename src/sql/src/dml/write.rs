@@ -1,0 +1,191 @@
+//! The steps between a statement's rows and their storage, in PostgreSQL's order: BEFORE triggers, policies, generated columns and checks,
+//! routing to partitions, and foreign keys. INSERT, UPDATE, DELETE, COPY and the actions of foreign keys all write through here.
+
+use super::insert::batch_of;
+use super::partitions::{picked, rows_at};
+use super::policies::Written;
+use super::triggers::{AfterRows, BeforeRows};
+use super::{References, Router, RowChecks, store};
+use arrow::array::{ArrayRef, RecordBatch};
+use arrow::compute::concat;
+use quiver_analyzer::bind::LateBinder;
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{ColumnId, Result};
+use quiver_catalog::live_columns;
+use quiver_cluster::{ConflictMode, RowRef, Table, TriggerEvent};
+use std::sync::Arc;
+
+/// The table that a statement names, with what the statement has compiled for it.
+#[derive(Clone, Copy)]
+pub(crate) struct Destination<'a> {
+    pub table: &'a Arc<Table>,
+    pub references: &'a References,
+    pub router: Option<&'a Router>,
+}
+
+/// The new values of the rows of an UPDATE.
+pub(super) struct Update<'a> {
+    pub checks: &'a RowChecks,
+    pub rows: RecordBatch,
+    /// The columns that the statement does not set.
+    pub kept: &'a [ColumnId],
+}
+
+/// The columns that keep their values when an UPDATE sets those at some positions.
+pub(super) fn kept_columns(table: &Table, is_set: impl Fn(usize) -> bool) -> Vec<ColumnId> {
+    live_columns(table)
+        .into_iter()
+        .enumerate()
+        .filter(|(at, it)| !is_set(*at) && it.generated.is_none())
+        .map(|(_, it)| it.id)
+        .collect()
+}
+
+impl Destination<'_> {
+    /// Splits new rows into the groups that are written together, so that a BEFORE trigger which reads tables sees the earlier rows.
+    pub(crate) fn groups(
+        self,
+        ctx: &StatementContext<'_>,
+        rows: RecordBatch,
+        events: &[TriggerEvent],
+    ) -> impl Iterator<Item = RecordBatch> + use<> {
+        let count = rows.num_rows();
+        let sizes = events
+            .iter()
+            .filter_map(|event| Some(BeforeRows::of(ctx, self.table, *event, &[])?.group_size(ctx, count)));
+        // An upsert inserts a group before it updates it, but its AFTER triggers must fire in the order of the rows.
+        let is_mixed =
+            events.len() > 1 && events.iter().all(|it| AfterRows::of(ctx, self.table, *it, &[]).is_some());
+        let size = if is_mixed { 1 } else { sizes.min().unwrap_or(count).max(1) };
+        (0..count)
+            .step_by(size)
+            .map(move |at| if size == count { rows.clone() } else { rows.slice(at, size) })
+    }
+
+    /// The rows of a group as the BEFORE triggers leave them, completed and checked. `binder` evaluates the policies.
+    pub(crate) async fn admitted(
+        self,
+        ctx: &mut StatementContext<'_>,
+        checks: &RowChecks,
+        binder: &LateBinder,
+        mut rows: RecordBatch,
+    ) -> Result<RecordBatch> {
+        if let Some(before) = BeforeRows::of(ctx, self.table, TriggerEvent::Insert, &[]) {
+            let holders = match self.router {
+                Some(router) => Box::pin(router.destinations(ctx, &rows)).await?,
+                None => Vec::new(),
+            };
+            rows = Box::pin(before.fire(ctx, &holders, [None, Some(&rows)])).await?.0;
+        }
+        checks.check_policies(binder, Written::Inserted, &rows).await?;
+        checks.completed(rows)
+    }
+
+    /// Inserts [admitted](Self::admitted) rows, none of which may conflict with another row.
+    pub(crate) async fn insert(self, ctx: &mut StatementContext<'_>, rows: &RecordBatch) -> Result<()> {
+        if let Some(router) = self.router {
+            return Box::pin(router.insert(ctx, rows)).await.map(drop);
+        }
+        let outcome = store::insert(ctx, self.table, rows, ConflictMode::Error).await?;
+        if let Some(modifying_cte) = &mut ctx.modifying_cte {
+            modifying_cte.made.extend(outcome.inserted.iter().map(|(_, row)| *row));
+        }
+        self.references.written(ctx, None, rows).await
+    }
+
+    /// Updates or deletes locked rows, whose columns are `old`. Returns the positions of the rows that no trigger has skipped, and their
+    /// columns as RETURNING sees them, followed by `tableoid` if rows may have moved.
+    pub(super) async fn change(
+        self,
+        ctx: &mut StatementContext<'_>,
+        rows: &[RowRef],
+        old: Vec<ArrayRef>,
+        update: Option<Update<'_>>,
+    ) -> Result<(Vec<usize>, Vec<ArrayRef>)> {
+        let (event, kept) =
+            update.as_ref().map_or((TriggerEvent::Delete, &[][..]), |it| (TriggerEvent::Update, it.kept));
+        match BeforeRows::of(ctx, self.table, event, kept) {
+            _ if rows.is_empty() => Ok((Vec::new(), old)),
+            Some(before) => Box::pin(self.change_with_triggers(ctx, &before, rows, old, update)).await,
+            None => Ok(((0..rows.len()).collect(), self.store_change(ctx, rows, old, update).await?)),
+        }
+    }
+
+    async fn change_with_triggers(
+        self,
+        ctx: &mut StatementContext<'_>,
+        before: &BeforeRows,
+        rows: &[RowRef],
+        old: Vec<ArrayRef>,
+        update: Option<Update<'_>>,
+    ) -> Result<(Vec<usize>, Vec<ArrayRef>)> {
+        let (size, old) = (before.group_size(ctx, rows.len()), batch_of(self.table, old, rows.len())?);
+        let (mut positions, mut groups) = (Vec::new(), Vec::new());
+        for (first, rows) in (0..).step_by(size).zip(rows.chunks(size)) {
+            let (old, new) = (old.slice(first, size), update.as_ref().map(|it| it.rows.slice(first, size)));
+            let (new, left) = before.fire_for_stored(ctx, rows, [Some(&old), new.as_ref()]).await?;
+            if left.is_empty() {
+                continue;
+            }
+            update.iter().try_for_each(|it| it.checks.check_domains(&new))?;
+            let update = update.as_ref().map(|it| Update { rows: new, ..*it });
+            groups.push(
+                self.store_change(
+                    ctx,
+                    &picked(rows, &left),
+                    rows_at(&old, &left)?.columns().to_vec(),
+                    update,
+                )
+                .await?,
+            );
+            positions.extend(left.iter().map(|at| first + at));
+        }
+        let column =
+            |at: usize| Ok(concat(&groups.iter().map(|group| group[at].as_ref()).collect::<Vec<_>>())?);
+        Ok((positions, (0..groups.first().map_or(0, Vec::len)).map(column).collect::<Result<_>>()?))
+    }
+
+    async fn store_change(
+        self,
+        ctx: &mut StatementContext<'_>,
+        rows: &[RowRef],
+        old: Vec<ArrayRef>,
+        update: Option<Update<'_>>,
+    ) -> Result<Vec<ArrayRef>> {
+        let Destination { table, references, router } = self;
+        ctx.modifying_cte.iter_mut().for_each(|modifying_cte| modifying_cte.ended.extend(rows));
+        let needs_old = !references.is_empty() || router.is_some();
+        let old_rows = needs_old.then(|| batch_of(table, old.clone(), rows.len())).transpose()?;
+        let Some(Update { checks, rows: new, kept }) = update else {
+            if let Some(old_rows) = &old_rows {
+                references.ending(ctx, old_rows, None).await?;
+            }
+            match router.zip(old_rows.as_ref()) {
+                Some((router, old_rows)) => Box::pin(router.delete(ctx, rows, old_rows)).await?,
+                None => store::delete(ctx, table, rows).await?,
+            }
+            return Ok(old);
+        };
+        if checks.policies.is_some() {
+            checks.check_policies(&LateBinder::new(ctx), Written::Updated, &new).await?;
+        }
+        let new = checks.completed_in_part(new, |at| !kept.contains(&live_columns(table)[at].id))?;
+        if let Some(old_rows) = &old_rows {
+            references.ending(ctx, old_rows, Some(&new)).await?;
+        }
+        let (made, new) = match router.zip(old_rows.as_ref()) {
+            Some((router, old_rows)) => {
+                let stored = Box::pin(router.update(ctx, rows, (old_rows, &new), kept)).await?;
+                let new = stored.with_table_oids(table)?;
+                (stored.made, new)
+            }
+            None => {
+                let made = store::update(ctx, table, rows, &new, kept).await?;
+                references.written(ctx, old_rows.as_ref(), &new).await?;
+                (made, new)
+            }
+        };
+        ctx.modifying_cte.iter_mut().for_each(|modifying_cte| modifying_cte.made.extend(&made));
+        Ok(new.columns().to_vec())
+    }
+}

@@ -1,0 +1,230 @@
+//! The interpreter of user-defined functions, procedures, triggers and DO blocks. The body of an SQL function is a program, too.
+//!
+//! | file | job |
+//! |---|---|
+//! | `frame.rs` | The variables of a running call, and its result |
+//! | `control.rs` | Blocks, handlers, conditions and loops |
+//! | `sql.rs` | The SQL statements and expressions of a body, and their cached plans |
+//! | `cursors.rs` | OPEN, FETCH and CLOSE |
+//! | `messages.rs` | RAISE, ASSERT and GET DIAGNOSTICS |
+//! | `value.rs` | Values, records and their casts |
+//! | `validate.rs` | The checks of CREATE FUNCTION |
+
+mod control;
+mod cursors;
+mod frame;
+mod messages;
+mod sql;
+mod validate;
+mod value;
+
+use arrow::array::ArrayRef;
+use frame::{Compiled, Frame};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use quiver_analyzer::context::{CallKind, CallSite, Callee, Calls, Interpreter, StatementContext};
+use quiver_base::{Error, Reservation, Result, SqlState};
+use quiver_cluster::{Definitions, Privileges, Routine, Securable};
+use quiver_parser::plpgsql::{self, Program};
+use quiver_settings::NestedSettings;
+use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use value::Collected;
+
+/// The most calls within each other. Each may block a thread.
+const DEPTH_MAX: usize = 100;
+
+/// How much of a thread's stack the calls around a statement may take. The statement itself needs the rest.
+const STACK_BYTES_MAX: usize = 16 << 20;
+
+/// The most compiled routines that a session keeps.
+const INSTANCES_MAX: usize = 128;
+
+/// The interpreter of a new session.
+pub(crate) fn of_session() -> Calls {
+    Calls { interpreter: Arc::new(Instances::default()), site: Arc::default(), depth: 0 }
+}
+
+/// The compiled routines of a session that are not running, the most recently used last. Each level of a recursion has its own.
+#[derive(Default)]
+struct Instances(Mutex<Vec<Instance>>);
+
+/// A routine that is compiled for some types and for one version of the catalog.
+struct Instance {
+    callee: Arc<Callee>,
+    definitions: Definitions,
+    program: Arc<Program>,
+    compiled: Compiled,
+    settings: NestedSettings,
+    site: Arc<CallSite>,
+    _memory: Reservation,
+}
+
+impl Instances {
+    fn take(&self, ctx: &StatementContext<'_>, callee: &Arc<Callee>) -> Result<Instance> {
+        let (mut idle, definitions) = (self.0.lock(), ctx.txn.catalog().definitions);
+        idle.retain(|it| it.definitions == definitions);
+        match idle.iter().rposition(|it| Arc::ptr_eq(&it.callee, callee) || it.callee == *callee) {
+            Some(at) => Ok(idle.remove(at)),
+            None => Instance::new(ctx, callee).map_err(|error| in_compilation(error, &callee.routine)),
+        }
+    }
+
+    fn keep(&self, instance: Instance) {
+        let mut idle = self.0.lock();
+        if idle.len() == INSTANCES_MAX {
+            idle.remove(0);
+        }
+        idle.push(instance);
+    }
+}
+
+impl Interpreter for Instances {
+    fn call<'a>(
+        &'a self,
+        ctx: &'a mut StatementContext<'_>,
+        callee: &'a Arc<Callee>,
+        args: &'a [ArrayRef],
+        rows: usize,
+    ) -> BoxFuture<'a, Result<ArrayRef>> {
+        Box::pin(async move {
+            admit(ctx, callee)?;
+            let mut instance = self.take(ctx, callee)?;
+            let suspended = ctx.pending.suspend();
+            let results = instance.run(ctx, args, rows).await;
+            ctx.pending.resume(suspended);
+            ctx.txn.set_lock_timeout(ctx.settings.timeout("lock_timeout"));
+            if callee.kind != CallKind::Block {
+                self.keep(instance);
+            }
+            results
+        })
+    }
+
+    fn validate<'a>(
+        &'a self,
+        ctx: &'a mut StatementContext<'_>,
+        routine: &'a Arc<Routine>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            validate::validate(ctx, routine).await.map_err(|error| in_compilation(error, routine))
+        })
+    }
+}
+
+fn in_compilation(error: Error, routine: &Routine) -> Error {
+    error.raised_in(&format!("compilation of {} \"{}\"", routine.noun(), routine.name))
+}
+
+/// Checks that a call may begin here.
+fn admit(ctx: &StatementContext<'_>, callee: &Callee) -> Result<()> {
+    if ctx.calls.depth >= DEPTH_MAX || stack_bytes() > STACK_BYTES_MAX {
+        return Err(Error::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"));
+    }
+    if matches!(callee.kind, CallKind::Value | CallKind::Rows) {
+        ctx.txn
+            .access(ctx.current_role())
+            .require(Securable::Function(callee.routine.oid), Privileges::EXECUTE)?;
+        // A follower forwards the statement when it meets this error.
+        if callee.routine.is_volatile() {
+            ctx.cluster.require_lead()?;
+        }
+    }
+    Ok(())
+}
+
+/// The distance from the shallowest point of this thread's stack at which a call has begun.
+fn stack_bytes() -> usize {
+    thread_local!(static TOP: Cell<usize> = const { Cell::new(0) });
+    let marker = 0_u8;
+    let here = std::ptr::from_ref(&marker).addr();
+    TOP.set(TOP.get().max(here));
+    TOP.get() - here
+}
+
+impl Instance {
+    fn new(ctx: &StatementContext<'_>, callee: &Arc<Callee>) -> Result<Instance> {
+        // The text of a DO block has been counted with its statement.
+        let bytes = if callee.kind == CallKind::Block {
+            0
+        } else {
+            callee.routine.body.len() * crate::statement::TEXT_COPIES
+        };
+        let _memory = ctx.memory.try_reserve("a compiled function", bytes)?;
+        let names: Vec<&str> = callee.predefined.iter().map(|(name, _)| name.as_str()).collect();
+        let program = plpgsql::parse(&callee.routine, &names)?;
+        Ok(Instance {
+            callee: callee.clone(),
+            definitions: ctx.txn.catalog().definitions,
+            compiled: Compiled::new(ctx, callee, &program)?,
+            program: Arc::new(program),
+            settings: NestedSettings::default(),
+            site: Arc::default(),
+            _memory,
+        })
+    }
+
+    /// What the routine's own statements need in order to call others.
+    fn calls(&self, caller: &Calls) -> Calls {
+        let triggers = caller.site.trigger_depth.load(Ordering::Relaxed)
+            + i32::from(self.callee.kind == CallKind::Trigger);
+        self.site.trigger_depth.store(triggers, Ordering::Relaxed);
+        Calls { interpreter: caller.interpreter.clone(), site: self.site.clone(), depth: caller.depth + 1 }
+    }
+
+    /// Begins a call.
+    fn frame<'a>(&'a mut self, caller: &'a mut StatementContext<'_>, calls: &'a Calls) -> Result<Frame<'a>> {
+        let (routine, catalog) = (&self.callee.routine, caller.txn.catalog());
+        let owner = || {
+            catalog
+                .roles
+                .get(&routine.owner)
+                .ok_or_else(|| Error::unsupported("SECURITY DEFINER for a predefined role"))
+        };
+        self.settings.enter(
+            caller.settings,
+            &routine.settings,
+            routine.is_definer.then(owner).transpose()?.map(AsRef::as_ref),
+        )?;
+        let ctx = StatementContext {
+            cluster: caller.cluster,
+            engine: caller.engine,
+            memory: caller.memory,
+            txn: caller.txn,
+            settings: &self.settings.settings,
+            session: caller.session,
+            cancel: caller.cancel.clone(),
+            in_block: caller.in_block || self.callee.kind != CallKind::Block,
+            extensions: caller.extensions.clone(),
+            modifying_cte: None,
+            locked_rows: Vec::new(),
+            pending: caller.pending,
+            notices: caller.notices,
+            calls,
+            variables: None,
+        };
+        Ok(Frame::new(ctx, &self.callee, &self.program, &mut self.compiled))
+    }
+
+    async fn run(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        args: &[ArrayRef],
+        rows: usize,
+    ) -> Result<ArrayRef> {
+        let (calls, mut results) = (self.calls(ctx.calls), Collected::new(ctx.memory));
+        let all = self.compiled.arguments(args)?;
+        let mut arguments = all.clone();
+        for row in 0..rows {
+            for ((_, one), (_, all)) in arguments.iter_mut().zip(&all) {
+                if all.array.len() > 1 {
+                    *one = all.row(row);
+                }
+            }
+            results.push(self.frame(ctx, &calls)?.call(&arguments).await?)?;
+            self.settings.leave(ctx.settings, &self.callee.routine.settings);
+        }
+        crate::conform::joined(&self.compiled.value_type, &results.parts)
+    }
+}

@@ -1,0 +1,261 @@
+//! Runs the statements of a body in order: blocks with their handlers, conditions and loops.
+
+use super::frame::Frame;
+use super::messages::is_caught;
+use super::value::Value;
+use arrow::array::{AsArray, Int32Array};
+use arrow::datatypes::Int32Type;
+use futures::future::BoxFuture;
+use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
+use quiver_parser::plpgsql::{Action, Block, Iteration, Query, Sql, Step};
+use std::sync::Arc;
+
+/// Where control goes after a statement.
+pub(super) enum Flow<'a> {
+    Next,
+    Exit { continues: bool, label: Option<&'a str> },
+    Return(Option<Value>),
+}
+
+pub(super) fn null_not_allowed(what: &str) -> Error {
+    Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("{what} cannot be null"))
+}
+
+impl<'a> Frame<'a> {
+    pub(super) async fn block(&mut self, block: &'a Block) -> Result<Flow<'a>> {
+        self.cursors.retain(|slot, _| !block.cursors.contains(slot));
+        for declaration in &block.declarations {
+            self.declare(declaration).await?;
+        }
+        let flow = if block.handlers.is_empty() {
+            self.steps(&block.steps).await?
+        } else {
+            Box::pin(self.guarded(block)).await?
+        };
+        Ok(match flow {
+            Flow::Exit { label: label @ Some(_), .. } if label == block.label.as_deref() => Flow::Next,
+            flow => flow,
+        })
+    }
+
+    /// Runs a block that has handlers. All that it did before an error is undone, apart from its assignments.
+    async fn guarded(&mut self, block: &'a Block) -> Result<Flow<'a>> {
+        let (savepoint, pending, depth) =
+            (self.ctx.txn.savepoint(), self.ctx.pending.clone(), self.ctx.settings.next_depth());
+        let advisory = self.ctx.session.advisory.lock().await.position();
+        self.ctx.settings.savepoint();
+        let done = self.steps(&block.steps).await;
+        if done.is_err() {
+            check_interrupts()?;
+            self.ctx.txn.rollback_to(savepoint);
+            self.ctx.settings.rollback_to(depth);
+            self.ctx.session.advisory.lock().await.back_to(advisory);
+            (*self.ctx.pending, self.ctx.modifying_cte) = (pending, None);
+        }
+        self.ctx.txn.release(savepoint);
+        self.ctx.settings.release(depth);
+        let Err(error) = done else { return done };
+        for handler in &block.handlers {
+            if !is_caught(&handler.conditions, &error)? {
+                continue;
+            }
+            // The client never gets this error, but a handler must not hide a refusal from the audit log.
+            crate::audit::refusal(self.ctx.settings, self.ctx.session, &error);
+            for (slot, text) in block.error_slots.into_iter().zip([error.state().code(), error.message()]) {
+                self.values[slot] = Some(Value::text(Some(text)));
+            }
+            let outer = self.error.replace(error);
+            let handled = self.steps(&handler.steps).await;
+            self.error = outer;
+            return handled;
+        }
+        Err(error)
+    }
+
+    fn steps(&mut self, steps: &'a [Step]) -> BoxFuture<'_, Result<Flow<'a>>> {
+        Box::pin(async move {
+            // Every call and every turn of a loop passes here, even if it has no statement.
+            check_interrupts()?;
+            tokio::task::consume_budget().await;
+            for step in steps {
+                self.line = step.line;
+                match self.action(&step.action).await? {
+                    Flow::Next => {}
+                    flow => return Ok(flow),
+                }
+            }
+            Ok(Flow::Next)
+        })
+    }
+
+    async fn action(&mut self, action: &'a Action) -> Result<Flow<'a>> {
+        match action {
+            Action::Block(block) => return self.block(block).await,
+            Action::Assign { target, subscript, value } => {
+                let mut value = self.value(*value).await?;
+                if let Some(subscript) = subscript {
+                    let at = self.integer(*subscript, "array subscript in assignment").await?;
+                    value = self.read(target)?.with_item(at, &value, &self.ctx)?;
+                }
+                self.assign(target, &value)?;
+            }
+            Action::Choose { operand, branches, otherwise } => {
+                if let Some((slot, value)) = operand {
+                    self.values[*slot] = Some(self.value(*value).await?);
+                }
+                for (condition, steps) in branches {
+                    if self.holds(Some(*condition)).await? {
+                        return self.steps(steps).await;
+                    }
+                }
+                let missing = || {
+                    Error::new(SqlState::CASE_NOT_FOUND, "case not found")
+                        .with_hint("CASE statement is missing ELSE part.")
+                };
+                return self.steps(otherwise.as_ref().ok_or_else(missing)?).await;
+            }
+            Action::Loop { label, over, steps } => {
+                return Box::pin(self.repeat(label.as_deref(), over, steps)).await;
+            }
+            Action::Exit { continues, label, condition } => {
+                if self.holds(*condition).await? {
+                    return Ok(Flow::Exit { continues: *continues, label: label.as_deref() });
+                }
+            }
+            Action::Return(None) => return Ok(Flow::Return(None)),
+            Action::Return(Some(value)) => return Ok(Flow::Return(Some(self.value(*value).await?))),
+            Action::ReturnNext(None) => self.add_rows(self.outputs()?)?,
+            Action::ReturnNext(Some(value)) => {
+                let value = self.value(*value).await?;
+                self.add_rows(self.result(&value)?)?;
+            }
+            Action::ReturnQuery(query) => {
+                let rows = self.query(query, usize::MAX).await?;
+                return self.return_rows(&rows);
+            }
+            Action::Result(sql) => {
+                let rows = self
+                    .query(&Query::Static(*sql), if self.callee.routine.returns_set { usize::MAX } else { 1 })
+                    .await?;
+                return self.return_rows(&rows);
+            }
+            Action::Run { query, into, is_strict } => self.run_into(query, into, *is_strict).await?,
+            Action::Perform(sql) => {
+                self.query(&Query::Static(*sql), 0).await?;
+                self.set_found(self.row_count > 0);
+            }
+            Action::Raise(raise) => Box::pin(self.raise(raise)).await?,
+            Action::Open(cursor, query) => self.open(*cursor, query).await?,
+            Action::Fetch(cursor, into) => self.fetch(*cursor, into)?,
+            Action::Close(cursor) => self.close(*cursor)?,
+            Action::RaiseAgain => return Err(self.handled_error("RAISE without parameters")?.clone()),
+            Action::Assert { condition, message } => self.assert(*condition, *message).await?,
+            Action::Diagnostics(items) => {
+                for (target, item) in items {
+                    self.assign(target, &self.diagnostic(item)?)?;
+                }
+            }
+        }
+        Ok(Flow::Next)
+    }
+
+    /// Whether a condition is true or absent.
+    pub(super) async fn holds(&mut self, condition: Option<Sql>) -> Result<bool> {
+        let Some(condition) = condition else { return Ok(true) };
+        Ok(self.value(condition).await?.cast(&SqlType::Bool, &self.ctx)?.as_boolean().true_count() > 0)
+    }
+
+    async fn integer(&mut self, sql: Sql, what: &str) -> Result<i32> {
+        let value = self.value(sql).await?.cast(&SqlType::Int4, &self.ctx)?;
+        value.as_primitive::<Int32Type>().iter().flatten().next().ok_or_else(|| null_not_allowed(what))
+    }
+
+    /// Runs the body of a loop once. Returns where control goes if that ends the loop.
+    async fn turn(&mut self, own: Option<&str>, steps: &'a [Step]) -> Result<Option<Flow<'a>>> {
+        Ok(match self.steps(steps).await? {
+            Flow::Next => None,
+            Flow::Exit { continues, label } if label.is_none() || label == own => {
+                (!continues).then_some(Flow::Next)
+            }
+            flow => Some(flow),
+        })
+    }
+
+    async fn repeat(
+        &mut self,
+        label: Option<&str>,
+        over: &'a Iteration,
+        steps: &'a [Step],
+    ) -> Result<Flow<'a>> {
+        let rows;
+        let values: Box<dyn Iterator<Item = Value> + Send> = match over {
+            Iteration::While(condition) => {
+                while self.holds(*condition).await? {
+                    if let Some(flow) = self.turn(label, steps).await? {
+                        return Ok(flow);
+                    }
+                }
+                return Ok(Flow::Next);
+            }
+            Iteration::Range { is_reverse, from, to, by, .. } => {
+                let (from, to) = (
+                    self.integer(*from, "lower bound of FOR loop").await?,
+                    self.integer(*to, "upper bound of FOR loop").await?,
+                );
+                let by = match by {
+                    Some(by) => self.integer(*by, "BY value of FOR loop").await?,
+                    None => 1,
+                };
+                let by = usize::try_from(by).ok().filter(|by| *by > 0).ok_or_else(|| {
+                    Error::new(
+                        SqlState::INVALID_PARAMETER_VALUE,
+                        "BY value of FOR loop must be greater than zero",
+                    )
+                })?;
+                let ty = Arc::new(SqlType::Int4);
+                let value =
+                    move |it: i32| Value { ty: ty.clone(), array: Arc::new(Int32Array::from_value(it, 1)) };
+                if *is_reverse {
+                    Box::new((to..=from).rev().step_by(by).map(value))
+                } else {
+                    Box::new((from..=to).step_by(by).map(value))
+                }
+            }
+            Iteration::Rows(targets, query) => {
+                rows = self.query(query, usize::MAX).await?;
+                if self.row_count == 0 {
+                    self.assign_row(targets, &rows.first()?)?;
+                }
+                Box::new(rows.each()?)
+            }
+            Iteration::Items(_, array) => {
+                let array = self.value(*array).await?;
+                if array.is_null() {
+                    return Err(null_not_allowed("FOREACH expression"));
+                }
+                let items = array.items()?;
+                if matches!(*items.ty, SqlType::Array(_)) {
+                    return Err(Error::unsupported("FOREACH over an array of several dimensions"));
+                }
+                Box::new(items.each())
+            }
+        };
+        let (mut found, mut end) = (false, None);
+        for value in values {
+            match over {
+                Iteration::Range { slot, .. } => self.values[*slot] = Some(value),
+                Iteration::Items(targets, _) if !value.is_record() => self.assign(&targets[0], &value)?,
+                Iteration::Rows(targets, _) | Iteration::Items(targets, _) => {
+                    self.assign_row(targets, &value)?
+                }
+                Iteration::While(_) => {}
+            }
+            (found, end) = (true, self.turn(label, steps).await?);
+            if end.is_some() {
+                break;
+            }
+        }
+        self.set_found(found);
+        Ok(end.unwrap_or(Flow::Next))
+    }
+}

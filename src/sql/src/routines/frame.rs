@@ -1,0 +1,392 @@
+//! One running call: its variables, assignments to them, and the result that it returns.
+
+use super::control::Flow;
+use super::cursors::Cursor;
+use super::sql::{Prepared, ResultRows};
+use super::value::{Collected, Value, fields_of, mismatch};
+use crate::conform::list_of;
+use arrow::array::{ArrayRef, BooleanArray};
+use arrow::datatypes::DataType;
+use quiver_analyzer::bind::{Binder, DomainChecks, catalog_context, result_columns};
+use quiver_analyzer::context::{CallKind, Callee, StatementContext};
+use quiver_base::{Error, Reservation, Result, SqlState, SqlType, array_bytes};
+use quiver_catalog::routine_signature;
+use quiver_cluster::{Language, Routine};
+use quiver_parser::plpgsql::{Declaration, Program, Slot, Target};
+use quiver_types::oids::type_oid;
+use quiver_types::without_modifier;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A smaller value of a variable is not counted against the memory limit.
+const UNCOUNTED_BYTES: usize = 4 << 10;
+
+/// The type of a variable or a result, with its constraints.
+#[derive(Clone)]
+struct Declared {
+    null: Value,
+    domain: Option<Arc<DomainChecks>>,
+    not_null: bool,
+}
+
+impl Declared {
+    fn new(ctx: &StatementContext<'_>, ty: &SqlType, oid: u32) -> Result<Declared> {
+        let domain = ctx
+            .txn
+            .database()
+            .domains
+            .get(&oid)
+            .map(|it| DomainChecks::new(&Binder::new(ctx, &[]), it))
+            .transpose()?;
+        Ok(Declared {
+            null: Value::null(&Arc::new(ty.clone())),
+            domain: domain.map(Arc::new),
+            not_null: false,
+        })
+    }
+
+    fn admit(&self, value: &Value, ctx: &StatementContext<'_>) -> Result<Value> {
+        let array = value.cast(&self.null.ty, ctx)?;
+        self.domain.iter().try_for_each(|domain| domain.check(&array))?;
+        Ok(Value { ty: self.null.ty.clone(), array })
+    }
+}
+
+/// What the calls of a routine share.
+pub(super) struct Compiled {
+    /// The analysed form of each fragment that has run.
+    pub statements: Vec<Option<Arc<Prepared>>>,
+    /// The Arrow type of what a call gives.
+    pub value_type: DataType,
+    /// The type of each variable, once its declaration has run. A `record` has none, and takes the type of each value.
+    declared: Vec<Option<Declared>>,
+    /// The variable and the type of each argument.
+    inputs: Vec<(Slot, Arc<SqlType>)>,
+    result: Declared,
+    row_type: Arc<SqlType>,
+    /// False and true.
+    booleans: [Value; 2],
+}
+
+impl Compiled {
+    pub(super) fn new(ctx: &StatementContext<'_>, callee: &Callee, program: &Program) -> Result<Compiled> {
+        let (mut declared, mut inputs) = (vec![None; program.variables.len()], Vec::new());
+        let parameters = callee
+            .routine
+            .parameters
+            .iter()
+            .zip(&callee.parameters)
+            .map(|(it, ty)| (ty, it.ty, it.mode.is_input()));
+        let others =
+            callee.predefined.iter().map(|(_, ty)| (ty, 0, true)).chain([(&SqlType::Bool, 0, false)]);
+        for (slot, (ty, oid, is_input)) in parameters.chain(others).enumerate() {
+            let own = Declared::new(ctx, ty, oid)?;
+            if is_input {
+                inputs.push((
+                    slot,
+                    if own.domain.is_some() { Arc::new(without_modifier(ty)) } else { own.null.ty.clone() },
+                ));
+            }
+            declared[slot] = Some(own);
+        }
+        Ok(Compiled {
+            statements: vec![None; program.fragments.len()],
+            value_type: callee.value_type().arrow_type(),
+            declared,
+            inputs,
+            result: Declared::new(ctx, &callee.result, callee.routine.result)?,
+            row_type: Arc::new(SqlType::Record(Box::new(callee.row_type()))),
+            booleans: [false, true]
+                .map(|it| Value::new(SqlType::Bool, Arc::new(BooleanArray::from(vec![it])))),
+        })
+    }
+
+    /// The arguments of some calls, each with its variable. A plan may carry a value in another Arrow type than the usual one.
+    pub(super) fn arguments(&self, args: &[ArrayRef]) -> Result<Vec<(Slot, Value)>> {
+        let typed = |((slot, ty), array): (&(Slot, Arc<SqlType>), &ArrayRef)| {
+            Ok((
+                *slot,
+                Value { ty: ty.clone(), array: quiver_base::numeric::convert(array, &ty.arrow_type())? },
+            ))
+        };
+        self.inputs.iter().zip(args).map(typed).collect()
+    }
+}
+
+/// The state of one call.
+pub(super) struct Frame<'a> {
+    pub ctx: StatementContext<'a>,
+    pub callee: &'a Callee,
+    pub program: &'a Arc<Program>,
+    pub compiled: &'a mut Compiled,
+    /// The value of each variable. A `record` has none before it is assigned.
+    pub values: Vec<Option<Value>>,
+    /// The number of rows of the last statement.
+    pub row_count: usize,
+    /// The error that the current handler deals with.
+    pub error: Option<Error>,
+    /// The line of the current statement.
+    pub line: u64,
+    pub cursors: BTreeMap<Slot, Cursor>,
+    /// The rows of a set so far.
+    rows: Collected,
+    memory: BTreeMap<Slot, Reservation>,
+}
+
+impl<'a> Frame<'a> {
+    pub(super) fn new(
+        ctx: StatementContext<'a>,
+        callee: &'a Callee,
+        program: &'a Arc<Program>,
+        compiled: &'a mut Compiled,
+    ) -> Frame<'a> {
+        let values = compiled.declared.iter().map(|it| Some(it.as_ref()?.null.clone())).collect();
+        Frame {
+            rows: Collected::new(ctx.memory),
+            ctx,
+            callee,
+            program,
+            compiled,
+            values,
+            row_count: 0,
+            error: None,
+            line: 0,
+            cursors: BTreeMap::new(),
+            memory: BTreeMap::new(),
+        }
+    }
+
+    /// Runs the body, and returns one value of the [callee's type](Callee::value_type).
+    pub(super) async fn call(&mut self, arguments: &[(Slot, Value)]) -> Result<ArrayRef> {
+        let routine = &self.callee.routine;
+        let is_skipped = routine.is_strict
+            && self.callee.kind != CallKind::Trigger
+            && arguments.iter().any(|(_, it)| it.is_null());
+        let result = match is_skipped {
+            true => self.compiled.result.null.clone(),
+            false => self.run(arguments).await.map_err(|error| error.raised_in(&self.whereabouts()))?,
+        };
+        if self.callee.kind != CallKind::Rows {
+            return Ok(result.array);
+        }
+        if !routine.returns_set {
+            self.add_rows(result)?;
+        }
+        list_of(&self.callee.value_type(), &self.rows.parts)
+    }
+
+    async fn run(&mut self, arguments: &[(Slot, Value)]) -> Result<Value> {
+        for (slot, value) in arguments {
+            self.values[*slot] = Some(self.admitted(*slot, value)?);
+        }
+        self.set_found(false);
+        let routine = &self.callee.routine;
+        match self.block(&self.program.block).await? {
+            Flow::Return(Some(value)) => self.result(&value),
+            _ if routine.returns_set || routine.language == Language::Sql => {
+                Ok(self.compiled.result.null.clone())
+            }
+            _ if routine.result == Routine::VOID || routine.outputs().next().is_some() => self.outputs(),
+            _ => Err(Error::new(
+                SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT,
+                "control reached end of function without RETURN",
+            )),
+        }
+    }
+
+    /// The line of an error's context that stands for this call.
+    pub(super) fn whereabouts(&self) -> String {
+        let (routine, line) = (&self.callee.routine, self.line);
+        match (self.callee.kind, routine.language) {
+            (CallKind::Condition, _) => format!("WHEN condition of trigger \"{}\"", routine.name),
+            (CallKind::Block, _) => format!("PL/pgSQL function {} line {line}", routine.name),
+            (_, Language::Plpgsql) => format!(
+                "PL/pgSQL function {} line {line}",
+                routine_signature(&catalog_context(&self.ctx), routine)
+            ),
+            (_, Language::Sql) => format!("SQL function \"{}\"", routine.name),
+        }
+    }
+
+    /// The value of RETURN as the type of the result.
+    pub(super) fn result(&self, value: &Value) -> Result<Value> {
+        match &self.callee.result {
+            SqlType::Void => Ok(self.compiled.result.null.clone()),
+            SqlType::Record(row) if !value.is_null() && fields_of(&value.ty).len() != row.fields.len() => {
+                Err(mismatch("returned record type does not match expected record type"))
+            }
+            _ => self.compiled.result.admit(value, &self.ctx),
+        }
+    }
+
+    /// The result that the output parameters make up.
+    pub(super) fn outputs(&self) -> Result<Value> {
+        let routine = &self.callee.routine;
+        let mut values = routine
+            .parameters
+            .iter()
+            .zip(&self.values)
+            .filter(|(it, _)| it.mode.is_output())
+            .flat_map(|(_, value)| value);
+        match routine.result {
+            Routine::RECORD => {
+                Value::records(&self.compiled.row_type, values.map(|it| it.array.clone()).collect(), None, 1)
+            }
+            _ => Ok(values.next().cloned().unwrap_or_else(|| Value::text(Some("")))),
+        }
+    }
+
+    /// Adds values of the result's type to the rows that the call returns.
+    pub(super) fn add_rows(&mut self, values: Value) -> Result<()> {
+        let count = values.array.len();
+        self.rows.push(
+            if values.is_record() {
+                values
+            } else {
+                Value::records(&self.compiled.row_type, vec![values.array], None, count)?
+            }
+            .array,
+        )
+    }
+
+    /// Returns the rows of RETURN QUERY, or of the last statement of an SQL function.
+    pub(super) fn return_rows(&mut self, rows: &ResultRows) -> Result<Flow<'a>> {
+        let given: Vec<SqlType> = fields_of(&rows.ty).iter().map(|(_, ty)| ty.clone()).collect();
+        let wanted = match self.callee.routine.language {
+            Language::Sql => result_columns(self.callee, &given)?,
+            Language::Plpgsql => self.exact_columns(&given)?,
+        };
+        let is_one_value = wanted == std::slice::from_ref(&self.callee.result);
+        let value = |records: Value| if is_one_value { records.field(0) } else { Ok(records) };
+        if !self.callee.routine.returns_set {
+            return Ok(Flow::Return(Some(value(rows.first()?)?)));
+        }
+        for records in rows.batches() {
+            self.add_rows(self.result(&value(records?)?)?)?;
+        }
+        self.set_found(self.row_count > 0);
+        Ok(Flow::Next)
+    }
+
+    /// The columns of the result. RETURN QUERY must give exactly their types.
+    fn exact_columns(&self, given: &[SqlType]) -> Result<Vec<SqlType>> {
+        let wanted: Vec<SqlType> =
+            fields_of(&self.compiled.row_type).iter().map(|(_, ty)| ty.clone()).collect();
+        let detail = match given.iter().zip(&wanted).position(|(a, b)| type_oid(a) != type_oid(b)) {
+            Some(at) => format!(
+                "Returned type {} does not match expected type {} in column {}.",
+                given[at],
+                wanted[at],
+                at + 1
+            ),
+            None if given.len() == wanted.len() => return Ok(wanted),
+            None => format!(
+                "Number of returned columns ({}) does not match expected column count ({}).",
+                given.len(),
+                wanted.len()
+            ),
+        };
+        Err(mismatch("structure of query does not match function result type").with_detail(detail))
+    }
+
+    pub(super) fn set_found(&mut self, found: bool) {
+        self.values[self.callee.parameters.len() + self.callee.predefined.len()] =
+            Some(self.compiled.booleans[usize::from(found)].clone());
+    }
+
+    /// Resolves the type of a variable, unless an earlier call has.
+    pub(super) fn resolve(&mut self, declaration: &Declaration) -> Result<()> {
+        let &Declaration { slot, ref ty, like, not_null, .. } = declaration;
+        let declared = match like {
+            _ if self.compiled.declared[slot].is_some() => return Ok(()),
+            Some(other) => self.compiled.declared[other].clone(),
+            None => match Binder::new(&self.ctx, &[]).referenced_type(ty)? {
+                (oid, Some(ty)) => Some(Declared::new(&self.ctx, &ty, oid)?),
+                (Routine::RECORD, None) => None,
+                _ => return Err(Error::unsupported("a variable of a pseudo-type")),
+            },
+        };
+        self.compiled.declared[slot] = declared.map(|it| Declared { not_null, ..it });
+        Ok(())
+    }
+
+    pub(super) async fn declare(&mut self, declaration: &Declaration) -> Result<()> {
+        self.resolve(declaration)?;
+        self.values[declaration.slot] = None;
+        let value = match (declaration.default, &self.compiled.declared[declaration.slot]) {
+            (Some(default), _) => self.value(default).await?,
+            (None, Some(declared)) => declared.null.clone(),
+            (None, None) => return Ok(()),
+        };
+        self.set(declaration.slot, &value)
+    }
+
+    fn admitted(&self, slot: Slot, value: &Value) -> Result<Value> {
+        match (&self.compiled.declared[slot], &self.values[slot]) {
+            (Some(declared), _) if declared.not_null && value.is_null() => {
+                let message = format!(
+                    "null value cannot be assigned to variable \"{}\" declared NOT NULL",
+                    self.program.variables[slot]
+                );
+                Err(Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, message))
+            }
+            (Some(declared), _) => declared.admit(value, &self.ctx),
+            (None, Some(old)) if !value.is_record() => {
+                Ok(Value { ty: old.ty.clone(), array: value.cast(&old.ty, &self.ctx)? })
+            }
+            (None, _) => Ok(value.clone()),
+        }
+    }
+
+    fn set(&mut self, slot: Slot, value: &Value) -> Result<()> {
+        let value = self.admitted(slot, value)?;
+        self.memory.remove(&slot);
+        let bytes = array_bytes(&value.array);
+        if bytes > UNCOUNTED_BYTES {
+            self.memory.insert(slot, self.ctx.memory.try_reserve("the variables of a function", bytes)?);
+        }
+        self.values[slot] = Some(value);
+        Ok(())
+    }
+
+    /// The variable of a target, and the position of the field that it names.
+    fn locate(&self, target: &Target) -> Result<(&Value, Option<usize>)> {
+        let name = &self.program.variables[target.slot];
+        let value = self.values[target.slot].as_ref().ok_or_else(|| {
+            Error::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                format!("record \"{name}\" is not assigned yet"),
+            )
+        })?;
+        let position = |field: &String| {
+            fields_of(&value.ty).iter().position(|(it, _)| it == field).ok_or_else(|| {
+                Error::new(SqlState::UNDEFINED_COLUMN, format!("record \"{name}\" has no field \"{field}\""))
+            })
+        };
+        Ok((value, target.field.as_ref().map(position).transpose()?))
+    }
+
+    pub(super) fn read(&self, target: &Target) -> Result<Value> {
+        let (value, field) = self.locate(target)?;
+        field.map_or_else(|| Ok(value.clone()), |at| value.field(at))
+    }
+
+    pub(super) fn assign(&mut self, target: &Target, value: &Value) -> Result<()> {
+        match target.field.as_ref().map(|_| self.locate(target)).transpose()? {
+            Some((record, Some(at))) => self.set(target.slot, &record.with_field(at, value, &self.ctx)?),
+            _ => self.set(target.slot, value),
+        }
+    }
+
+    /// Assigns a row to one record variable, or field by field to several targets.
+    pub(super) fn assign_row(&mut self, targets: &[Target], row: &Value) -> Result<()> {
+        match targets {
+            [Target { slot, field: None }]
+                if self.compiled.declared[*slot].as_ref().is_none_or(|it| it.null.is_record()) =>
+            {
+                self.set(*slot, row)
+            }
+            _ => targets.iter().enumerate().try_for_each(|(at, target)| self.assign(target, &row.field(at)?)),
+        }
+    }
+}

@@ -1,0 +1,371 @@
+//! Runs the SQL statements and expressions of a body. Each is analysed once, with the variables that it names as parameters, and then goes
+//! the way of a prepared statement, including its privileges and policies.
+
+use super::control::null_not_allowed;
+use super::frame::Frame;
+use super::value::{Value, detached, fields_of, scalar};
+use crate::dml::Held;
+use crate::outcome::Outcome;
+use crate::statement::{self, Analyzed, without_hidden_values, writing_command};
+use arrow::array::ArrayRef;
+use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast;
+use futures::future::BoxFuture;
+use futures::{StreamExt, stream};
+use quiver_analyzer::bind::literal;
+use quiver_analyzer::context::{CallKind, VariableUse, Variables};
+use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
+use quiver_exec::Rows;
+use quiver_parser::ddl::Ddl;
+use quiver_parser::plpgsql::{Query, Sql, Target};
+use quiver_parser::session_command::SessionCommand;
+use quiver_parser::{Parsed, Statement, folded, parse};
+use quiver_settings::SetScope;
+use quiver_types::{from_datafusion, without_modifier};
+use std::sync::Arc;
+
+/// An analysed statement.
+pub(super) struct Prepared {
+    analyzed: Analyzed,
+    variables: Option<Arc<Variables>>,
+    used: Vec<VariableUse>,
+    /// The type of the statement's rows, and that of their first column.
+    pub row_type: Arc<SqlType>,
+    first_type: Arc<SqlType>,
+}
+
+impl Prepared {
+    fn tree(&self) -> Option<&ast::Statement> {
+        match &self.analyzed.parsed.statement {
+            Statement::Plannable(tree) => Some(tree),
+            _ => None,
+        }
+    }
+
+    fn is_query(&self) -> bool {
+        matches!(self.tree(), Some(ast::Statement::Query(_))) && !self.analyzed.parsed.writes_in_with()
+    }
+}
+
+/// The rows of a statement, as far as they were wanted.
+pub(super) struct ResultRows {
+    pub ty: Arc<SqlType>,
+    held: Held,
+    count: usize,
+    statement: Arc<Prepared>,
+}
+
+impl ResultRows {
+    pub(super) fn batches(&self) -> impl Iterator<Item = Result<Value>> {
+        self.held.batches.iter().map(|batch| Value::of_batch(&self.ty, batch))
+    }
+
+    pub(super) fn each(&self) -> Result<impl Iterator<Item = Value> + use<>> {
+        Ok(self.batches().collect::<Result<Vec<_>>>()?.into_iter().flat_map(Value::each))
+    }
+
+    /// The first row, or NULL.
+    pub(super) fn first(&self) -> Result<Value> {
+        match self.batches().next() {
+            Some(rows) => Ok(Value { ty: self.ty.clone(), array: detached(&rows?.array)? }),
+            None => Ok(Value::null(&self.ty)),
+        }
+    }
+}
+
+fn syntax_error(message: impl Into<String>) -> Error {
+    Error::new(SqlState::SYNTAX_ERROR, message)
+}
+
+impl Frame<'_> {
+    /// Takes the snapshot of a statement. A function that is not volatile keeps that of its caller.
+    async fn begin_statement(&mut self) -> Result<()> {
+        self.ctx.txn.set_lock_timeout(self.ctx.settings.timeout("lock_timeout"));
+        if self.callee.routine.is_volatile() { Box::pin(self.ctx.begin_statement()).await } else { Ok(()) }
+    }
+
+    /// Begins a statement of the body, and analyses it unless that was done for the same catalog, settings and types of variables.
+    pub(super) async fn prepare(&mut self, Sql(at): Sql) -> Result<Arc<Prepared>> {
+        let known = self.compiled.statements[at].clone();
+        if !known.as_ref().is_some_and(|it| it.analyzed.needs_no_snapshot()) {
+            self.begin_statement().await?;
+        }
+        let has_same_types = |known: &Prepared| {
+            known.variables.iter().all(|then| {
+                known.used.iter().all(|it| {
+                    then.types[it.slot].as_ref() == self.values[it.slot].as_ref().map(|value| &value.ty)
+                })
+            })
+        };
+        let parsed = match known {
+            Some(known) if has_same_types(&known) && known.analyzed.is_current(&self.ctx) => {
+                return Ok(known);
+            }
+            Some(known) => known.analyzed.parsed.clone(),
+            None => Arc::new(parse(&self.program.fragments[at].text)?.swap_remove(0)),
+        };
+        let variables = self.variables(Sql(at), &parsed.statement)?;
+        let prepared = Box::pin(self.analyze(parsed, variables, &[])).await?;
+        self.compiled.statements[at] = Some(prepared.clone());
+        Ok(prepared)
+    }
+
+    /// The variables that a statement sees. Among utility statements only CREATE TABLE AS sees any, and gets their values as constants.
+    fn variables(&self, Sql(at): Sql, statement: &Statement) -> Result<Option<Arc<Variables>>> {
+        let constant = |value: &Option<Value>| {
+            value.as_ref().map_or(Ok(Expr::default()), |it| Ok(literal(scalar(&it.array)?, &it.ty)))
+        };
+        let values = match statement {
+            Statement::Plannable(_) => None,
+            Statement::Ddl(ddl) if matches!(&**ddl, Ddl::CreateTable(create) if create.query.is_some()) => {
+                Some(self.values.iter().map(constant).collect::<Result<_>>()?)
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(Arc::new(Variables {
+            program: self.program.clone(),
+            scope: self.program.fragments[at].scope,
+            types: self.values.iter().map(|it| Some(it.as_ref()?.ty.clone())).collect(),
+            values,
+            is_stored: self.callee.kind == CallKind::Condition,
+            used: Default::default(),
+        })))
+    }
+
+    async fn analyze(
+        &mut self,
+        parsed: Arc<Parsed>,
+        variables: Option<Arc<Variables>>,
+        declared: &[Option<SqlType>],
+    ) -> Result<Arc<Prepared>> {
+        self.ctx.variables = variables;
+        let analyzed = statement::analyze(&mut self.ctx, parsed, declared).await;
+        let (variables, analyzed) = (self.ctx.variables.take(), analyzed?);
+        let used = variables.as_ref().map(|it| it.used.lock().clone()).unwrap_or_default();
+        let columns = analyzed.columns.iter().flat_map(|it| it.fields());
+        let fields: Vec<_> =
+            columns.map(|it| (it.name().clone(), SqlType::of_field(it).unwrap_or(SqlType::Text))).collect();
+        let first_type = Arc::new(fields.first().map_or(SqlType::Text, |(_, ty)| ty.clone()));
+        Ok(Arc::new(Prepared {
+            analyzed,
+            variables,
+            used,
+            row_type: Arc::new(SqlType::Record(Box::new(RecordType { oid: None, fields }))),
+            first_type,
+        }))
+    }
+
+    fn parameters(&self, prepared: &Prepared) -> Result<Vec<ArrayRef>> {
+        let value = |(used, ty): (&VariableUse, &SqlType)| match (&self.values[used.slot], used.field) {
+            (Some(record), Some(at)) => record.field(at)?.cast(ty, &self.ctx),
+            (Some(value), None) => value.cast(ty, &self.ctx),
+            (None, _) => Ok(Value::text(None).array),
+        };
+        prepared.used.iter().zip(&prepared.analyzed.params).map(value).collect()
+    }
+
+    /// The value of an expression.
+    pub(super) async fn value(&mut self, sql: Sql) -> Result<Value> {
+        let prepared = self.prepare(sql).await?;
+        let params = self.parameters(&prepared)?;
+        if let Some(array) = prepared.analyzed.evaluate(&mut self.ctx, &params)? {
+            return Ok(Value { ty: prepared.first_type.clone(), array });
+        }
+        let rows = Box::pin(self.execute(prepared, &params, 2)).await?;
+        match (fields_of(&rows.ty).len(), rows.count) {
+            (1, 0 | 1) => rows.first()?.field(0),
+            (1, _) => Err(Error::new(SqlState::CARDINALITY_VIOLATION, "query returned more than one row")),
+            (columns, _) => Err(syntax_error(format!("query returned {columns} columns"))),
+        }
+    }
+
+    /// Runs a statement until it has given the `wanted` number of rows. If none is wanted, it runs to its end.
+    pub(super) fn query<'q>(
+        &'q mut self,
+        query: &'q Query,
+        wanted: usize,
+    ) -> BoxFuture<'q, Result<ResultRows>> {
+        Box::pin(async move {
+            let rows = match query {
+                Query::Static(sql) => {
+                    let prepared = self.prepare(*sql).await?;
+                    let params = self.parameters(&prepared)?;
+                    self.execute(prepared, &params, wanted).await?
+                }
+                Query::Dynamic { text, using } => self.execute_text(*text, using, wanted).await?,
+            };
+            self.row_count = rows.count.min(if wanted == 0 { usize::MAX } else { wanted });
+            Ok(rows)
+        })
+    }
+
+    /// EXECUTE.
+    async fn execute_text(&mut self, text: Sql, using: &[Sql], wanted: usize) -> Result<ResultRows> {
+        let text =
+            self.text(text).await?.ok_or_else(|| null_not_allowed("query string argument of EXECUTE"))?;
+        let _memory =
+            self.ctx.memory.try_reserve("the statement of EXECUTE", text.len() * statement::TEXT_COPIES)?;
+        quiver_parser::string_literals::check_backslash_quote(&text, self.ctx.settings)?;
+        let (mut params, mut types, mut last) = (Vec::new(), Vec::new(), None);
+        for sql in using {
+            let value = self.value(*sql).await?;
+            let ty = without_modifier(&value.ty);
+            params.push(value.cast(&ty, &self.ctx)?);
+            types.push(Some(ty));
+        }
+        for parsed in parse(&text)? {
+            self.begin_statement().await?;
+            let prepared = self.analyze(Arc::new(parsed), None, &types).await?;
+            if prepared.analyzed.params.len() > params.len() {
+                return Err(Error::new(
+                    SqlState::UNDEFINED_PARAMETER,
+                    format!("there is no parameter ${}", prepared.analyzed.params.len()),
+                ));
+            }
+            last = Some(self.execute(prepared, &params, wanted).await?);
+        }
+        last.ok_or_else(|| Error::internal("a query string without a statement"))
+    }
+
+    async fn execute(
+        &mut self,
+        prepared: Arc<Prepared>,
+        params: &[ArrayRef],
+        wanted: usize,
+    ) -> Result<ResultRows> {
+        let outcome =
+            self.outcome(&prepared, params).await.map_err(|error| without_hidden_values(&self.ctx, error))?;
+        let (mut held, mut count) = (Held::new(self.ctx.memory, "the rows of a query in a function"), 0);
+        match outcome {
+            Outcome::Rows { rows, .. } => {
+                let mut rows = match rows {
+                    Rows::Stream(rows) => rows.boxed(),
+                    Rows::Batches(all) => stream::iter(all).map(Ok).boxed(),
+                };
+                while (wanted == 0 || count < wanted)
+                    && let Some(batch) = rows.next().await
+                {
+                    let batch = batch.map_err(from_datafusion)?;
+                    count += batch.num_rows();
+                    if batch.num_rows() > 0 && (wanted > 0 || held.batches.is_empty()) {
+                        held.push(batch)?;
+                    }
+                }
+            }
+            Outcome::Done(tag) => count = tag.rsplit(' ').next().and_then(|it| it.parse().ok()).unwrap_or(0),
+            Outcome::CopyIn(_) | Outcome::CopyOut { .. } => {
+                return Err(Error::unsupported("COPY in a function or a DO block"));
+            }
+        }
+        Ok(ResultRows { ty: prepared.row_type.clone(), held, count, statement: prepared })
+    }
+
+    async fn outcome(&mut self, prepared: &Prepared, params: &[ArrayRef]) -> Result<Outcome> {
+        let parsed = &prepared.analyzed.parsed;
+        let first_word = || parsed.sql.split_whitespace().next().unwrap_or_default().to_uppercase();
+        let writes = writing_command(parsed).is_some();
+        if !self.callee.routine.is_volatile() && (writes || !prepared.is_query()) {
+            let command = writing_command(parsed).unwrap_or_else(first_word);
+            return Err(Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("{command} is not allowed in a non-volatile function"),
+            ));
+        }
+        if writes && self.ctx.txn.is_reader() {
+            return Err(Error::unsupported("a function that writes in this part of a statement"));
+        }
+        match &parsed.statement {
+            Statement::Empty => {}
+            Statement::Session(command) if self.change_setting(command)? => {}
+            Statement::Session(_) => {
+                return Err(Error::unsupported(format!("{} in a function or a DO block", first_word())));
+            }
+            _ => {
+                let params = params.iter().map(scalar).collect::<Result<Vec<_>>>()?;
+                self.ctx.locked_rows.clear();
+                if let Some(outcome) = statement::execute_kept(&self.ctx, &prepared.analyzed, &params)? {
+                    return Ok(outcome);
+                }
+                self.ctx.variables = prepared.variables.clone();
+                let outcome = Box::pin(statement::execute(&mut self.ctx, &prepared.analyzed, &params)).await;
+                self.ctx.variables = None;
+                return outcome;
+            }
+        }
+        Ok(Outcome::Done(String::new()))
+    }
+
+    /// Runs SET or RESET. False for a command that only the session can run.
+    fn change_setting(&self, command: &SessionCommand) -> Result<bool> {
+        let (name, value, scope) = match command {
+            SessionCommand::Set { name, value, scope } => (name.to_lowercase(), value, *scope),
+            SessionCommand::SetRole { name, scope } => ("role".to_owned(), name, *scope),
+            SessionCommand::Reset(name) => (name.to_lowercase(), &None, SetScope::Session),
+            _ => return Ok(false),
+        };
+        let settings = self.ctx.settings;
+        match (name.as_str(), value) {
+            (
+                "session_authorization" | "is_superuser" | "transaction_isolation" | "transaction_read_only",
+                _,
+            ) => return Ok(false),
+            ("role", role) => {
+                quiver_backends::set_role(&self.ctx.txn.catalog(), settings, role.as_deref(), scope)?
+            }
+            (name, Some(value)) => drop(settings.set(name, value, scope)?),
+            (name, None) => settings.refuse_unprivileged(name).and_then(|()| settings.reset(name, scope))?,
+        }
+        Ok(true)
+    }
+
+    /// Runs an SQL statement or EXECUTE, and assigns its row to the targets of INTO.
+    pub(super) async fn run_into(&mut self, query: &Query, into: &[Target], is_strict: bool) -> Result<()> {
+        let rows = self.query(query, if into.is_empty() { 0 } else { 2 }).await?;
+        let (statement, has_rows) = (&rows.statement, rows.statement.analyzed.columns.is_some());
+        let mut allows_many = !is_strict;
+        if let (Query::Static(sql), Some(tree)) = (query, statement.tree()) {
+            if let ast::Statement::Call(_) = tree {
+                return self.assign_outputs(*sql, &rows);
+            }
+            // The DO blocks of released versions discard the rows of RETURNING.
+            if into.is_empty() && has_rows && (statement.is_query() || self.callee.kind != CallKind::Block) {
+                return Err(syntax_error("query has no destination for result data")
+                    .with_hint("If you want to discard the results of a SELECT, use PERFORM instead."));
+            }
+            self.set_found(rows.count > 0);
+            allows_many &= matches!(tree, ast::Statement::Query(query) if !quiver_parser::is_write(query));
+        }
+        match rows.count {
+            _ if into.is_empty() => Ok(()),
+            _ if !has_rows => Err(syntax_error("INTO used with a command that cannot return data")),
+            0 if is_strict => Err(Error::new(SqlState::NO_DATA_FOUND, "query returned no rows")),
+            2.. if !allows_many => {
+                Err(Error::new(SqlState::TOO_MANY_ROWS, "query returned more than one row"))
+            }
+            count => {
+                self.row_count = count.min(1);
+                self.assign_row(into, &rows.first()?)
+            }
+        }
+    }
+
+    /// Assigns the output parameters of a CALL to the variables that were its arguments.
+    fn assign_outputs(&mut self, Sql(sql): Sql, rows: &ResultRows) -> Result<()> {
+        for (at, argument) in rows.statement.analyzed.call_outputs().iter().enumerate() {
+            let path: Vec<String> = match argument {
+                Some(ast::Expr::Identifier(name)) => vec![folded(name)],
+                Some(ast::Expr::CompoundIdentifier(path)) => path.iter().map(folded).collect(),
+                _ => Vec::new(),
+            };
+            let (name, rest) =
+                self.program.resolve(self.program.fragments[sql].scope, &path).ok_or_else(|| {
+                    syntax_error("the argument for an output parameter of the procedure is not writable")
+                })?;
+            self.assign(
+                &Target { slot: name.slot, field: rest.first().cloned() },
+                &rows.first()?.field(at)?,
+            )?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,226 @@
+//! The values that the interpreter works with, and the casts of PL/pgSQL's assignments.
+
+use crate::conform::{joined, list_of};
+use arrow::array::{
+    Array, ArrayRef, AsArray, RecordBatch, StringArray, StructArray, UInt32Array, new_null_array,
+};
+use arrow::buffer::NullBuffer;
+use arrow::compute::{is_null, nullif, take};
+use arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use quiver_analyzer::bind::{can_assign, cast_style};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{Error, MemoryBudget, Reservation, Result, SqlState, SqlType, array_bytes};
+use quiver_types::{CastContext, cast_array, from_datafusion, only_value, to_text_array};
+use std::sync::Arc;
+
+/// The most items that an assignment to a subscript adds to an array.
+const GAP_MAX: usize = 1 << 16;
+
+/// Values of one type. A variable holds exactly one.
+#[derive(Clone, Debug)]
+pub(super) struct Value {
+    pub ty: Arc<SqlType>,
+    pub array: ArrayRef,
+}
+
+pub(super) fn mismatch(message: impl Into<String>) -> Error {
+    Error::new(SqlState::DATATYPE_MISMATCH, message)
+}
+
+/// The fields of a record type. Any other type has none.
+pub(super) fn fields_of(ty: &SqlType) -> &[(String, SqlType)] {
+    match ty {
+        SqlType::Record(row) => &row.fields,
+        _ => &[],
+    }
+}
+
+impl Value {
+    pub(super) fn new(ty: SqlType, array: ArrayRef) -> Value {
+        Value { ty: Arc::new(ty), array }
+    }
+
+    pub(super) fn null(ty: &Arc<SqlType>) -> Value {
+        Value { ty: ty.clone(), array: new_null_array(&ty.arrow_type(), 1) }
+    }
+
+    pub(super) fn text(text: Option<&str>) -> Value {
+        Value::new(SqlType::Text, Arc::new(StringArray::from(vec![text])))
+    }
+
+    /// Records from the values of their fields.
+    pub(super) fn records(
+        ty: &Arc<SqlType>,
+        columns: Vec<ArrayRef>,
+        nulls: Option<NullBuffer>,
+        rows: usize,
+    ) -> Result<Value> {
+        let DataType::Struct(fields) = ty.arrow_type() else {
+            return Err(Error::internal(format!("{ty} is not a record type")));
+        };
+        Ok(Value {
+            ty: ty.clone(),
+            array: Arc::new(StructArray::try_new_with_length(fields, columns, nulls, rows)?),
+        })
+    }
+
+    pub(super) fn of_batch(ty: &Arc<SqlType>, rows: &RecordBatch) -> Result<Value> {
+        Value::records(ty, rows.columns().to_vec(), None, rows.num_rows())
+    }
+
+    pub(super) fn is_null(&self) -> bool {
+        self.array.logical_null_count() == self.array.len()
+    }
+
+    pub(super) fn is_record(&self) -> bool {
+        matches!(*self.ty, SqlType::Record(_))
+    }
+
+    pub(super) fn row(&self, at: usize) -> Value {
+        Value { ty: self.ty.clone(), array: self.array.slice(at, 1) }
+    }
+
+    pub(super) fn each(self) -> impl Iterator<Item = Value> {
+        (0..self.array.len()).map(move |at| self.row(at))
+    }
+
+    /// The field of a record at a position. A record with fewer fields gives NULL.
+    pub(super) fn field(&self, at: usize) -> Result<Value> {
+        let Some((_, ty)) = fields_of(&self.ty).get(at) else {
+            return Ok(Value::new(SqlType::Text, new_null_array(&DataType::Utf8, self.array.len())));
+        };
+        let column = self.array.as_struct().column(at);
+        Ok(Value::new(
+            ty.clone(),
+            if self.array.null_count() == 0 {
+                column.clone()
+            } else {
+                nullif(column, &is_null(&self.array)?)?
+            },
+        ))
+    }
+
+    /// The record with another value in one field.
+    pub(super) fn with_field(&self, at: usize, value: &Value, ctx: &StatementContext<'_>) -> Result<Value> {
+        let record = if self.is_null() { Value::null(&self.ty).array } else { self.array.clone() };
+        let (fields, mut columns, _) = record.as_struct().clone().into_parts();
+        columns[at] = value.cast(&fields_of(&self.ty)[at].1, ctx)?;
+        Ok(Value { ty: self.ty.clone(), array: Arc::new(StructArray::try_new(fields, columns, None)?) })
+    }
+
+    /// The items of an array.
+    pub(super) fn items(&self) -> Result<Value> {
+        let SqlType::Array(item) = &*self.ty else {
+            return Err(mismatch(format!("an array is required, not type {}", self.ty)));
+        };
+        let items = self.array.as_list::<i32>().value(0);
+        Ok(Value::new(SqlType::clone(item), if self.is_null() { items.slice(0, 0) } else { items }))
+    }
+
+    /// The array with another value at a subscript. NULLs fill the gap behind its end.
+    pub(super) fn with_item(
+        &self,
+        subscript: i32,
+        value: &Value,
+        ctx: &StatementContext<'_>,
+    ) -> Result<Value> {
+        let Value { ty, array } = self.items()?;
+        let Some(at) =
+            usize::try_from(i64::from(subscript) - 1).ok().filter(|at| *at == 0 || !array.is_empty())
+        else {
+            return Err(Error::unsupported("an array whose first subscript is not 1"));
+        };
+        let (before, after) = (at.min(array.len()), array.len().min(at + 1));
+        if at - before > GAP_MAX {
+            return Err(Error::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                format!("an assignment can extend an array by at most {GAP_MAX} items"),
+            ));
+        }
+        let parts = [
+            array.slice(0, before),
+            new_null_array(array.data_type(), at - before),
+            value.cast(&ty, ctx)?,
+            array.slice(after, array.len() - after),
+        ];
+        Ok(Value { ty: self.ty.clone(), array: list_of(&self.ty, &parts)? })
+    }
+
+    /// The values as another type: by an assignment cast if there is one, and otherwise by way of their text.
+    pub(super) fn cast(&self, to: &SqlType, ctx: &StatementContext<'_>) -> Result<ArrayRef> {
+        let (from, rows) = (&*self.ty, self.array.len());
+        match to {
+            _ if std::ptr::eq(from, to) || from == to => Ok(self.array.clone()),
+            _ if self.is_null() => Ok(new_null_array(&to.arrow_type(), rows)),
+            SqlType::Record(row) if self.is_record() => {
+                let columns =
+                    row.fields.iter().enumerate().map(|(at, (_, ty))| self.field(at)?.cast(ty, ctx));
+                Ok(Value::records(
+                    &Arc::new(to.clone()),
+                    columns.collect::<Result<_>>()?,
+                    self.array.nulls().cloned(),
+                    rows,
+                )?
+                .array)
+            }
+            SqlType::Record(_) => Err(mismatch("cannot assign non-composite value to a record variable")),
+            _ if can_assign(from, to) => {
+                cast_array(&self.array, from, to, CastContext::Assignment, &cast_style(ctx))
+            }
+            _ => {
+                let style = cast_style(ctx);
+                let text: ArrayRef = Arc::new(to_text_array(&self.array, from, &style)?);
+                cast_array(&text, &SqlType::Text, to, CastContext::Assignment, &style)
+            }
+        }
+    }
+
+    /// The value as its output function prints it.
+    pub(super) fn shown(&self, ctx: &StatementContext<'_>) -> Result<Option<String>> {
+        let text = to_text_array(&self.array, &self.ty, &cast_style(ctx))?;
+        Ok(text
+            .is_valid(0)
+            .then(|| if *self.ty == SqlType::Bool { &text.value(0)[..1] } else { text.value(0) }.to_owned()))
+    }
+}
+
+/// A copy of a single value that no longer holds the buffers of the batch that it came from.
+pub(super) fn detached(array: &ArrayRef) -> Result<ArrayRef> {
+    Ok(take(array, &UInt32Array::from(vec![0]), None)?)
+}
+
+/// A single value as a parameter of a plan.
+pub(super) fn scalar(array: &ArrayRef) -> Result<ScalarValue> {
+    if array.data_type().is_nested() { only_value(&detached(array)?) } else { only_value(array) }
+        .map_err(from_datafusion)
+}
+
+/// Results that are gathered under the memory limit.
+pub(super) struct Collected {
+    pub parts: Vec<ArrayRef>,
+    /// The number of parts that have been merged already.
+    merged: usize,
+    memory: Reservation,
+}
+
+impl Collected {
+    /// An array of one row takes far more memory than its value, so this many are merged into one.
+    const LOOSE_MAX: usize = 256;
+
+    pub(super) fn new(memory: &Arc<MemoryBudget>) -> Collected {
+        Collected { parts: Vec::new(), merged: 0, memory: memory.empty() }
+    }
+
+    pub(super) fn push(&mut self, part: ArrayRef) -> Result<()> {
+        // The parts are copied once more when they are joined.
+        self.memory.try_grow("the results of a function", 2 * array_bytes(&part))?;
+        self.parts.push(part);
+        if self.parts.len() == self.merged + Self::LOOSE_MAX {
+            let loose = self.parts.split_off(self.merged);
+            self.parts.push(joined(loose[0].data_type(), &loose)?);
+            self.merged += 1;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,174 @@
+"""User-defined functions and triggers where one psql script is not enough: plans, several sessions, followers, restarts and limits."""
+
+import os
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+
+from harness import servers
+
+pytestmark = pytest.mark.skipif("QUIVER_TEST_DSN" in os.environ, reason="tests Quiver's own plans and limits")
+
+SCHEMA = """
+CREATE TABLE counter (id int PRIMARY KEY, n int);
+CREATE TABLE log (n int);
+INSERT INTO counter VALUES (1, 0);
+CREATE FUNCTION logged() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO log VALUES (NEW.n); RETURN NEW; END';
+CREATE TRIGGER logged AFTER UPDATE ON counter FOR EACH ROW EXECUTE FUNCTION logged();
+CREATE FUNCTION bump(step int) RETURNS int LANGUAGE sql AS 'UPDATE counter SET n = n + step RETURNING n';
+CREATE FUNCTION noted(n int) RETURNS int LANGUAGE sql AS 'INSERT INTO log VALUES (-1); SELECT n';
+CREATE FUNCTION peek() RETURNS int LANGUAGE plpgsql STABLE AS 'BEGIN RETURN (SELECT n FROM counter); END';
+CREATE PROCEDURE advance(INOUT n int) LANGUAGE plpgsql AS 'BEGIN n := bump(n); END';
+"""
+
+
+def connect(server) -> psycopg.Connection:
+    return psycopg.connect(server.url(), autocommit=True, options="-c search_path=routines,public")
+
+
+def value(connection, query: str, *params):
+    return connection.execute(query, params or None).fetchone()[0]
+
+
+@pytest.fixture
+def db(server):
+    with connect(server) as connection:
+        connection.execute("CREATE SCHEMA routines;" + SCHEMA)
+        yield connection
+        connection.execute("DROP SCHEMA routines CASCADE")
+
+
+def test_a_search_through_a_function_uses_the_index(db) -> None:
+    search = "SELECT d.id FROM docs d WHERE d.meta @> wanted ORDER BY d.e <=> q LIMIT k"
+    head = "(q vector(2), k int, wanted jsonb DEFAULT '{}') RETURNS TABLE (id int)"
+    db.execute(f"""
+        CREATE TABLE docs AS SELECT id, '{{}}'::jsonb meta, ARRAY[id, 50]::vector(2) e FROM generate_series(1, 99) id;
+        CREATE INDEX by_cosine ON docs USING hnsw (e vector_cosine_ops);
+        CREATE FUNCTION inlined {head} LANGUAGE sql STABLE AS '{search}';
+        CREATE FUNCTION interpreted {head} LANGUAGE plpgsql AS 'BEGIN RETURN QUERY {search}; END';
+        CREATE FUNCTION explained(q vector, k int, wanted jsonb) RETURNS SETOF text LANGUAGE plpgsql
+            AS 'BEGIN RETURN QUERY EXPLAIN {search}; END'""")
+    for query in ["EXPLAIN SELECT * FROM inlined('[1,1]', 3)", "SELECT explained('[1,1]', 3, '{}')"]:
+        assert "index=by_cosine" in str(db.execute(query).fetchall())
+    for function in ["inlined", "interpreted"]:
+        for n in range(1, 12):
+            rows = db.execute(f"SELECT * FROM {function}(%s, %s)", [f"[{n},50]", 1 + n // 4]).fetchall()
+            assert (rows[0], len(rows)) == ((n,), 1 + n // 4)
+
+
+def test_notices_come_in_order_and_before_the_error(db) -> None:
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute("CREATE FUNCTION say(int) RETURNS int LANGUAGE plpgsql AS $$BEGIN RAISE INFO '%', $1; RETURN 1/$1; END$$")
+    with pytest.raises(psycopg.errors.DivisionByZero) as raised:
+        db.execute("SELECT say(n) FROM generate_series(2, 0, -1) n")
+    assert notices == ["2", "1", "0"]
+    assert raised.value.diag.context == "PL/pgSQL function say(integer) line 1"
+
+
+def test_concurrent_calls_lose_no_update(server, db) -> None:
+    def work(_) -> None:
+        with connect(server) as own:
+            for _ in range(20):
+                own.execute("SELECT bump(%s)", [1])
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(work, range(4)))
+    assert value(db, "SELECT array_agg(n ORDER BY n) FROM log") == list(range(1, 81))
+
+
+def test_an_update_that_starts_over_undoes_the_writes_of_its_functions(server, db) -> None:
+    with connect(server) as other, ThreadPoolExecutor(1) as pool:
+        with other.transaction():
+            other.execute("SELECT bump(1)")
+            waiting = pool.submit(db.execute, "UPDATE counter SET n = noted(n) + 1")
+            time.sleep(0.3)
+        waiting.result()
+    assert value(db, "SELECT array_agg(n ORDER BY n) FROM log") == [-1, 1, 2]
+
+
+def test_a_cached_statement_fires_a_trigger_that_another_session_creates(server, db) -> None:
+    for n in range(20):
+        if n == 10:
+            with connect(server) as other:
+                other.execute("CREATE TRIGGER new BEFORE INSERT ON counter FOR EACH ROW EXECUTE FUNCTION logged()")
+        db.execute("INSERT INTO counter VALUES (%s, 0)", [n + 2])
+    assert value(db, "SELECT count(*) FROM log") == 10
+
+
+@pytest.mark.parametrize("body", ["LOOP END LOOP", "PERFORM bump(1)", "PERFORM pg_sleep(60)"])
+@pytest.mark.parametrize("statement", ["SELECT stuck()", "SELECT stuck(), pg_sleep(0)"])
+def test_a_cancel_ends_a_call_and_leaves_the_transaction_usable(server, db, body: str, statement: str) -> None:
+    db.execute(f"CREATE FUNCTION stuck() RETURNS void LANGUAGE plpgsql AS 'BEGIN PERFORM noted(1); {body}; END'")
+    with connect(server) as other, other.transaction(force_rollback=True), db.transaction():
+        other.execute("SELECT bump(1)")
+        db.execute("INSERT INTO log VALUES (7)")
+        threading.Timer(0.5, db.cancel).start()
+        with pytest.raises(psycopg.errors.QueryCanceled), db.transaction():
+            db.execute(statement)
+    assert value(db, "SELECT array_agg(n) FROM log") == [7]
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "CREATE FUNCTION f() RETURNS int LANGUAGE plpython3u AS ''",
+        "CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT 1; END",
+        "CREATE FUNCTION f() RETURNS refcursor LANGUAGE plpgsql AS 'BEGIN END'",
+        "CREATE FUNCTION f() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'",
+        "CREATE INDEX ON log (noted(n))",
+        "CREATE INDEX ON log (n) WHERE noted(n) > 0",
+        "CREATE TABLE t (a int, b int GENERATED ALWAYS AS (noted(a)) STORED)",
+        "CREATE TABLE t (a int) PARTITION BY LIST (noted(a))",
+        "CREATE DOMAIN d AS int CHECK (noted(VALUE) > 0)",
+        "CREATE DOMAIN d AS int DEFAULT peek()",
+        "CREATE TABLE t AS SELECT bump(1)",
+        "CREATE TABLE t (a int CHECK (bump(a) > 0)); INSERT INTO t VALUES (1)",
+        "CREATE VIEW v AS SELECT peek(); ALTER FUNCTION peek RENAME TO other",
+        "WITH once AS (SELECT bump(1)) SELECT * FROM once a, once b",
+        "DO 'BEGIN COMMIT; END'",
+        "CREATE CONSTRAINT TRIGGER t AFTER INSERT ON log FOR EACH ROW EXECUTE FUNCTION logged()",
+        "CREATE VIEW v AS SELECT 1; CREATE TRIGGER t AFTER INSERT ON v EXECUTE FUNCTION logged()",
+        """CREATE TABLE t (at date) WITH (ttl_expiration_expression = at);
+           CREATE TRIGGER t AFTER DELETE ON t FOR EACH ROW EXECUTE FUNCTION logged()""",
+        """CREATE TABLE t (n int) PARTITION BY LIST (n); CREATE TABLE p PARTITION OF t DEFAULT;
+           CREATE TRIGGER t BEFORE INSERT ON p FOR EACH ROW EXECUTE FUNCTION logged(); INSERT INTO t VALUES (1)""",
+    ],
+)
+def test_missing_features_are_refused(db, statement: str) -> None:
+    with pytest.raises(psycopg.errors.FeatureNotSupported):
+        db.execute(statement)
+
+
+def test_a_follower_runs_stable_functions_and_forwards_the_others() -> None:
+    with servers.follower(os.environ["QUIVER_BIN"]) as follower, connect(follower) as db:
+        db.execute(f"""{SCHEMA} CREATE VIEW hidden AS SELECT bump(1);
+            CREATE FUNCTION caught() RETURNS int LANGUAGE plpgsql STABLE
+                AS 'BEGIN RETURN bump(1); EXCEPTION WHEN others THEN RETURN -1; END'""")
+        for n, statement in enumerate(["SELECT bump(1)", "CALL advance(1)", "TABLE hidden", "SELECT caught()"] * 8, 1):
+            assert value(db, statement) == n
+            assert value(db, "SELECT peek()") == n
+        with db.transaction(force_rollback=True):
+            assert value(db, "SELECT * FROM hidden WHERE %s", True) == 33
+            assert value(db, "CALL advance(%s)", 2) == 35
+        assert value(db, "SELECT count(*) FROM log") == 32
+
+
+def test_definitions_survive_restarts(tmp_path) -> None:
+    for n, statement in enumerate([SCHEMA, "CHECKPOINT", "SELECT 1"], 1):
+        with servers.quiver(os.environ["QUIVER_BIN"], str(tmp_path), has_nodes=False) as node, connect(node) as db:
+            db.execute(statement)
+            assert (value(db, "SELECT bump(1)"), value(db, "SELECT count(*) FROM log")) == (n, n)
+
+
+def test_memory_is_bounded() -> None:
+    with servers.quiver(os.environ["QUIVER_BIN"], options=["--memory-limit", "256MB"]) as node, connect(node) as db:
+        db.execute("SET client_min_messages = error")
+        for step in ["RETURN NEXT s", "s := s || s", "RAISE NOTICE '%', s"]:
+            db.execute(f"""CREATE OR REPLACE FUNCTION grow(s text) RETURNS SETOF text LANGUAGE plpgsql
+                AS $$ BEGIN LOOP {step}; END LOOP; END $$""")
+            with pytest.raises(psycopg.errors.OutOfMemory):
+                db.execute("SELECT grow(repeat('x', 1000000))")
