@@ -12,7 +12,9 @@ use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
 use quiver_cluster::{CatalogEdit, ConflictMode, ConstraintKind, Table};
-use quiver_parser::ddl::{CreateTable, TableElement};
+use quiver_parser::ddl::{
+    ColumnConstraint, ConstraintDefinition, CreateTable, TableConstraint, TableElement,
+};
 use quiver_parser::folded;
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
 use quiver_wire::backend::is_told;
@@ -61,18 +63,30 @@ pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &Create
         .as_ref()
         .map(|it| query_columns(ctx, &mut maker, &it.query, &it.column_names, it.with_data))
         .transpose()?;
+    let mut constraints = Vec::new();
     for element in &create.elements {
         match element {
-            TableElement::Column(column) => maker.add_column(ctx, column)?,
+            TableElement::Column(column) => {
+                // The check of a column may read the columns after it.
+                let mut column = column.clone();
+                column.constraints.retain(|clause| match clause {
+                    ColumnConstraint::Table(check)
+                        if matches!(check.definition, ConstraintDefinition::Check(_)) =>
+                    {
+                        constraints.push(TableConstraint::clone(check));
+                        false
+                    }
+                    _ => true,
+                });
+                maker.add_column(ctx, &column)?;
+            }
             TableElement::Like(like) => super::like::copy(ctx, &mut maker, like)?,
-            TableElement::Constraint(_) => {}
+            TableElement::Constraint(constraint) => constraints.push(TableConstraint::clone(constraint)),
         }
     }
     maker.bind_generated(ctx)?;
-    for element in &create.elements {
-        if let TableElement::Constraint(constraint) = element {
-            maker.add_constraint(ctx, constraint)?;
-        }
+    for constraint in &constraints {
+        maker.add_constraint(ctx, constraint)?;
     }
     maker.add_later_foreign_keys(ctx)?;
     super::partitions::partition_by(ctx, &mut maker, create)?;
