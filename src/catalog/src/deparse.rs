@@ -3,6 +3,7 @@
 use super::context::CatalogContext;
 use super::index_text::expression_text;
 use super::names::quote_ident;
+use super::qualified;
 use quiver_base::ColumnId;
 use quiver_cluster::{
     Constraint, ConstraintKind, ForeignKey, Index, IndexMethod, KeyColumn, ReferentialAction, Table,
@@ -36,7 +37,7 @@ pub(super) fn index_definition(
     pretty: bool,
 ) -> String {
     let columns: Vec<String> =
-        index.columns.iter().map(|key| key_column(table, index, key, pretty)).collect();
+        index.columns.iter().map(|key| key_column(context, table, index, key, pretty)).collect();
     let unique = if index.unique { "UNIQUE " } else { "" };
     let table_name = match pretty && context.is_visible(table.schema, &table.name) {
         true => quote_ident(&table.name),
@@ -50,7 +51,10 @@ pub(super) fn index_definition(
     let options: Vec<String> = index.options.iter().map(option).collect();
     let options = if options.is_empty() { String::new() } else { format!(" WITH ({})", options.join(", ")) };
     let predicate = match &index.predicate {
-        Some(predicate) => format!(" WHERE {}", expression_text(table, &predicate.sql, pretty)),
+        Some(predicate) => {
+            let usual = || expression_text(table, &predicate.sql, pretty);
+            format!(" WHERE {}", qualified::text_or(context, Some(table), &predicate.sql, usual))
+        }
         None => String::new(),
     };
     let included: Vec<String> =
@@ -67,10 +71,22 @@ pub(super) fn index_definition(
     )
 }
 
-fn key_column(table: &Table, index: &Index, key: &KeyColumn, pretty: bool) -> String {
-    let mut text = key_name(table, key, pretty);
+fn key_column(
+    context: &CatalogContext,
+    table: &Table,
+    index: &Index,
+    key: &KeyColumn,
+    pretty: bool,
+) -> String {
+    let expression = key.expression.as_ref().filter(|_| qualified::is_wanted(context));
+    let expression = expression.and_then(|it| qualified::expression(context, Some(table), &it.sql));
+    let mut text = expression.map_or_else(|| key_name(table, key, pretty), |it| format!("({})", it.text));
     if let Some(class) = &key.class {
         text.push(' ');
+        let schema = super::operator_classes::extension_schema(context, class);
+        if let Some(schema) = schema.filter(|schema| !context.search_path().contains(schema)) {
+            text.push_str(&format!("{}.", quote_ident(&context.schema_name(schema))));
+        }
         text.push_str(&quote_ident(class));
     }
     if index.method == IndexMethod::BTree {
@@ -186,7 +202,8 @@ pub(super) fn constraint_definition(
         }
         ConstraintKind::Check { sql, not_valid, .. } => {
             let left = if *not_valid { " NOT VALID" } else { "" };
-            format!("CHECK ({}){left}", super::checks::condition(sql, table, pretty))
+            let usual = || super::checks::condition(sql, table, pretty);
+            format!("CHECK ({}){left}", qualified::text_or(context, Some(table), sql, usual))
         }
         ConstraintKind::ForeignKey(key) => foreign_key_definition(context, table, key),
     }

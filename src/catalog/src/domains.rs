@@ -3,7 +3,9 @@
 use super::checks::condition_of_value;
 use super::context::CatalogContext;
 use super::fixed_rows::rows_with;
+use super::index_text::default_text;
 use super::privileges::acl_cell;
+use super::qualified;
 use super::rows::Rows;
 use quiver_cluster::{Domain, DomainCheck, Securable};
 use quiver_types::catalog::fixed;
@@ -20,6 +22,8 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
         let row = rows_with("pg_type", "oid", &base).next();
         let of_base = |column| row.and_then(|row| types.value(row, column)).unwrap_or_default();
         let number = |column| of_base(column).parse::<i64>().unwrap_or(-1);
+        let default =
+            it.default.as_deref().map(|sql| qualified::text_or(context, None, sql, || default_text(sql)));
         let collation =
             it.collation.as_deref().map(|name| quiver_types::catalog::Collation::oid_of(Some(name)));
         rows.push([
@@ -44,7 +48,8 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("typnotnull", it.not_null.into()),
             ("typbasetype", type_oid(&it.base).into()),
             ("typtypmod", i64::from(quiver_types::oids::type_modifier(&it.base)).into()),
-            ("typdefault", it.default.as_deref().map(super::index_text::default_text).into()),
+            ("typdefaultbin", default.clone().into()),
+            ("typdefault", default.into()),
         ]);
     }
 }
@@ -64,7 +69,7 @@ pub(super) fn pg_constraint(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("confdeltype", " ".into()),
                 ("confmatchtype", " ".into()),
                 ("conislocal", true.into()),
-                ("conbin", definition(it, check, false).into()),
+                ("conbin", definition(context, it, check, false).into()),
             ]);
         }
     }
@@ -74,10 +79,11 @@ pub(super) fn pg_constraint(context: &CatalogContext, rows: &mut Rows<'_>) {
 pub(super) fn constraint_definition(context: &CatalogContext, oid: u32, pretty: bool) -> Option<String> {
     let mut domains = context.database.domains.values();
     domains.find_map(|it| {
-        it.checks.iter().find(|check| check.id == oid).map(|check| definition(it, check, pretty))
+        it.checks.iter().find(|check| check.id == oid).map(|check| definition(context, it, check, pretty))
     })
 }
 
-fn definition(domain: &Domain, check: &DomainCheck, pretty: bool) -> String {
-    format!("CHECK ({})", condition_of_value(&check.sql, &domain.base, pretty))
+fn definition(context: &CatalogContext, domain: &Domain, check: &DomainCheck, pretty: bool) -> String {
+    let usual = || condition_of_value(&check.sql, &domain.base, pretty);
+    format!("CHECK ({})", qualified::text_or(context, None, &check.sql, usual))
 }

@@ -4,7 +4,7 @@ use super::context::CatalogContext;
 use super::relations::PG_CLASS;
 use super::rows::Rows;
 use quiver_cluster::{BOOTSTRAP_ROLE, Database, View};
-use quiver_types::catalog::fixed;
+use quiver_types::catalog::{PG_CATALOG, fixed};
 use std::sync::Arc;
 
 /// pg_extension's own oid.
@@ -23,8 +23,10 @@ pub struct Extension {
     pub(super) comment: &'static str,
 }
 
-/// The oid of the extension pg_stat_statements, below those of what is in the packed catalog.
-pub(super) const STAT_STATEMENTS: u32 = 14_999;
+/// The oid of the extension vector in the fixed rows.
+pub(super) const VECTOR: u32 = FIRST_DUMPED - 1;
+/// The oid of the extension pg_stat_statements.
+pub(super) const STAT_STATEMENTS: u32 = FIRST_DUMPED - 2;
 /// The views of pg_stat_statements, over functions of the same names.
 const STAT_STATEMENTS_VIEWS: [&str; 2] = ["pg_stat_statements", "pg_stat_statements_info"];
 
@@ -146,13 +148,13 @@ pub(super) fn pg_extension(context: &CatalogContext, rows: &mut Rows<'_>) {
         ]);
     }
     let Some(known) = fixed().tables.get("pg_extension") else { return };
-    for (name, schema) in &context.database.extensions {
-        let Some(row) = known.rows.iter().find(|row| known.value(row, "extname") == Some(name)) else {
-            continue;
-        };
+    for row in &known.rows {
+        let name = known.value(row, "extname").unwrap_or_default();
+        let built_in = (name == "plpgsql").then_some(&PG_CATALOG);
+        let Some(schema) = built_in.or_else(|| context.database.extensions.get(name)) else { continue };
         rows.push([
             ("oid", known.value(row, "oid").and_then(|it| it.parse::<i64>().ok()).into()),
-            ("extname", name.as_str().into()),
+            ("extname", name.into()),
             ("extowner", BOOTSTRAP_ROLE.into()),
             ("extnamespace", (*schema).into()),
             ("extversion", known.value(row, "extversion").into()),

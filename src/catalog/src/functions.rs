@@ -164,7 +164,7 @@ const FUNCTIONS: &[(&str, Returns, Body)] = &[
             (None, None) => None,
         };
         let view = oid.and_then(|oid| context.database.views.get(&TableId(oid)));
-        Ok(view.map_or(Value::Null, |view| Value::Text(super::views::definition(view))))
+        Ok(view.map_or(Value::Null, |view| Value::Text(super::views::definition(context, view))))
     }),
     ("pg_get_ruledef", Returns::Text, pg_get_ruledef),
     ("pg_get_serial_sequence", Returns::Text, pg_get_serial_sequence),
@@ -428,7 +428,7 @@ fn pg_get_ruledef(context: &CatalogContext, args: Arguments<'_>) -> Result<Value
     Ok(view.map_or(Value::Null, |view| {
         let (schema, name) =
             (names::quote_ident(&context.schema_name(view.schema)), names::quote_ident(&view.name));
-        let query = super::views::definition(view);
+        let query = super::views::definition(context, view);
         Value::Text(format!(
             "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}.{name} DO INSTEAD {query}"
         ))

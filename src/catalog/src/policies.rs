@@ -20,8 +20,14 @@ fn command_names(command: PolicyCommand) -> (&'static str, &'static str) {
     }
 }
 
-fn condition_text(table: &Table, condition: Option<&PolicyCondition>) -> Cell {
-    condition.map(|condition| expression_text(table, &condition.sql, false)).into()
+fn condition_text(context: &CatalogContext, table: &Table, condition: Option<&PolicyCondition>) -> Cell {
+    condition
+        .map(|it| {
+            super::qualified::text_or(context, Some(table), &it.sql, || {
+                expression_text(table, &it.sql, false)
+            })
+        })
+        .into()
 }
 
 pub(super) fn pg_policy(context: &CatalogContext, rows: &mut Rows<'_>) {
@@ -34,8 +40,8 @@ pub(super) fn pg_policy(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("polcmd", command_names(policy.command).0.into()),
                 ("polpermissive", policy.permissive.into()),
                 ("polroles", Cell::Ints(policy.roles.iter().copied().map(i64::from).collect())),
-                ("polqual", condition_text(table, policy.using.as_ref())),
-                ("polwithcheck", condition_text(table, policy.check.as_ref())),
+                ("polqual", condition_text(context, table, policy.using.as_ref())),
+                ("polwithcheck", condition_text(context, table, policy.check.as_ref())),
             ]);
         }
     }
@@ -55,8 +61,8 @@ pub(super) fn pg_policies(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("permissive", if policy.permissive { "PERMISSIVE" } else { "RESTRICTIVE" }.into()),
                 ("roles", roles.into()),
                 ("cmd", command_names(policy.command).1.into()),
-                ("qual", condition_text(table, policy.using.as_ref())),
-                ("with_check", condition_text(table, policy.check.as_ref())),
+                ("qual", condition_text(context, table, policy.using.as_ref())),
+                ("with_check", condition_text(context, table, policy.check.as_ref())),
             ]);
         }
     }

@@ -6,7 +6,6 @@ use super::fixed_rows::rows_with;
 use super::index_text::default_text;
 use super::partitions::{Member, bound_text};
 use super::privileges::{acl_cell, acl_of};
-use super::row_types;
 use super::rows::{Cell, Rows};
 use super::sizes::{index_pages, table_pages};
 use super::table_options::{self, ColumnSettings};
@@ -307,9 +306,11 @@ pub(super) fn default_oid(table: u32, column: u16) -> i64 {
 pub(super) fn pg_attrdef(context: &CatalogContext, rows: &mut Rows<'_>) {
     for table in rows.selection().tables(context) {
         for column in table.columns.iter().filter(|it| !it.dropped) {
-            let generated = column.generated.as_ref().map(|sql| expression_text(table, sql, false));
-            if let Some(text) = generated.or_else(|| column.default.as_ref().map(|it| default_text(&it.sql)))
-            {
+            if let Some(sql) = column.generated.as_ref().or(column.default.as_ref().map(|it| &it.sql)) {
+                let text = super::qualified::text_or(context, Some(table), sql, || match column.generated {
+                    Some(_) => expression_text(table, sql, false),
+                    None => default_text(sql),
+                });
                 rows.push([
                     ("oid", default_oid(table.id.0, column.id.0).into()),
                     ("adrelid", table.id.0.into()),
@@ -322,7 +323,7 @@ pub(super) fn pg_attrdef(context: &CatalogContext, rows: &mut Rows<'_>) {
 }
 
 /// The constraint that an index enforces.
-fn constraint_of(table: &Table, index: &Index) -> Option<(&'static str, u32)> {
+pub(super) fn constraint_of(table: &Table, index: &Index) -> Option<(&'static str, u32)> {
     table.constraints.iter().find_map(|constraint| match constraint.kind {
         ConstraintKind::PrimaryKey { index: own } if own == index.id => Some(("p", constraint.id)),
         ConstraintKind::Unique { index: own } if own == index.id => Some(("u", constraint.id)),
@@ -414,41 +415,5 @@ pub(super) fn pg_sequence(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("seqcache", 1.into()),
             ("seqcycle", sequence.cycle.into()),
         ]);
-    }
-}
-
-/// pg_depend: extension members, sequences owned by columns, defaults that take from sequences.
-pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
-    row_types::pg_depend(context, rows);
-    super::extensions::pg_depend(context, rows);
-    super::text_search::pg_depend(context, rows);
-    for sequence in rows.selection().sequences(context) {
-        if let Some((table, column)) = sequence.owned_by {
-            let is_identity =
-                context.database.tables.get(&table).is_some_and(|table| {
-                    table.columns.iter().any(|it| it.id == column && it.identity.is_some())
-                });
-            rows.push([
-                ("classid", PG_CLASS.into()),
-                ("objid", sequence.id.0.into()),
-                ("refclassid", PG_CLASS.into()),
-                ("refobjid", table.0.into()),
-                ("refobjsubid", i64::from(column.0).into()),
-                ("deptype", if is_identity { "i" } else { "a" }.into()),
-            ]);
-        }
-    }
-    for table in rows.selection().tables(context) {
-        for column in table.columns.iter().filter(|it| !it.dropped) {
-            if let Some(sequence) = column.default.as_ref().and_then(|it| it.sequence) {
-                rows.push([
-                    ("classid", PG_ATTRDEF.into()),
-                    ("objid", default_oid(table.id.0, column.id.0).into()),
-                    ("refclassid", PG_CLASS.into()),
-                    ("refobjid", sequence.0.into()),
-                    ("deptype", "n".into()),
-                ]);
-            }
-        }
     }
 }

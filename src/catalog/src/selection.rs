@@ -6,7 +6,7 @@
 use super::context::CatalogContext;
 use super::{enum_types, extensions};
 use quiver_base::TableId;
-use quiver_cluster::{Database, Domain, Schema, Sequence, Table, UserType, View};
+use quiver_cluster::{Database, Domain, FIRST_USER_OID, Schema, Sequence, Table, UserType, View};
 use quiver_exec::KeySet;
 use quiver_types::oids::{enum_of, relation_of_row_type};
 use std::collections::BTreeSet;
@@ -54,7 +54,21 @@ impl Key {
         for name in &keys.texts {
             self.add_by_name(database, name, &mut found)?;
         }
-        if matches!(self, Key::ReferencedOid | Key::ReferencedRelationName | Key::ReferencedConstraintName) {
+        if self == Key::DependedOn {
+            let readers =
+                database.views.values().filter(|view| view.reads.iter().any(|id| found.contains(&id.0)));
+            let partitions = found.iter().flat_map(|oid| database.partitions(TableId(*oid)));
+            found.extend(
+                readers.map(|view| view.id.0).chain(partitions.map(|it| it.id.0)).collect::<Vec<_>>(),
+            );
+        }
+        if matches!(
+            self,
+            Key::DependedOn
+                | Key::ReferencedOid
+                | Key::ReferencedRelationName
+                | Key::ReferencedConstraintName
+        ) {
             let tables = found.iter().filter_map(|oid| database.tables.get(&TableId(*oid)));
             let referrers: Vec<_> =
                 tables.flat_map(|table| &table.referrers).map(|referrer| referrer.table.0).collect();
@@ -77,8 +91,13 @@ impl Key {
             Key::OptionalOid | Key::ReferencedOid if oid == 0 => return None,
             // The oids of column defaults lie among those of row types, and do not lead back to a table.
             Key::Dependent if relation_of_row_type(oid).is_some() => return None,
-            // No index has the defaults that use a sequence, or the members of an extension.
-            Key::DependedOn if database.sequences.contains_key(&id) || oid == extensions::STAT_STATEMENTS => {
+            // No index has the expressions that use a sequence, a function or a text search object, or the members of an extension.
+            Key::DependedOn
+                if database.sequences.contains_key(&id)
+                    || database.routines.get(oid).is_some()
+                    || database.text_search.get(oid).is_some()
+                    || oid == extensions::STAT_STATEMENTS =>
+            {
                 return None;
             }
             Key::DependedOn => found.extend(database.sequences_owned_by(id).map(|sequence| sequence.id.0)),
@@ -88,7 +107,16 @@ impl Key {
         if database.tables.contains_key(&id) {
             return Some(());
         }
-        found.extend(database.table_with_part(oid).map(|table| table.id.0));
+        let has_trigger_or_policy = |table: &&Arc<Table>| {
+            table.triggers.iter().any(|it| it.oid == oid)
+                || table.row_security.policies.iter().any(|it| it.id == oid)
+        };
+        let is_unknown =
+            self == Key::Dependent && oid >= FIRST_USER_OID && !database.sequences.contains_key(&id);
+        let table = database
+            .table_with_part(oid)
+            .or_else(|| is_unknown.then(|| database.tables.values().find(has_trigger_or_policy))?);
+        found.extend(table.map(|table| table.id.0));
         found.extend(relation_of_row_type(oid).or_else(|| enum_of(oid)).map(|(object, _)| object));
         let domains =
             database.domains.values().filter(|domain| domain.checks.iter().any(|check| check.id == oid));

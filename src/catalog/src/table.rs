@@ -169,7 +169,7 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_inherits" => Source::Made(super::partitions::pg_inherits),
         "pg_partitioned_table" => Source::Made(super::partitions::pg_partitioned_table),
         "pg_sequence" => Source::Made(relations::pg_sequence),
-        "pg_depend" => Source::Extended(relations::pg_depend),
+        "pg_depend" => Source::Extended(super::dependencies::pg_depend),
         "pg_indexes" => Source::Made(table_views::pg_indexes),
         "pg_tables" => Source::Made(table_views::pg_tables),
         "pg_type" => Source::Extended(row_types::pg_type),

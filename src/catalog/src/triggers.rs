@@ -71,10 +71,10 @@ pub(super) fn definition(context: &CatalogContext, args: Arguments<'_>) -> Resul
         .filter_map(|(age, name)| Some(format!(" {age} TABLE AS {}", quote_ident(name.as_ref()?))));
     let referencing =
         named.reduce(|old, new| old + &new).map(|all| format!(" REFERENCING{all}")).unwrap_or_default();
-    let condition = it
-        .condition
-        .as_ref()
-        .map(|sql| if is_pretty { format!("WHEN ({sql}) ") } else { format!("WHEN (({sql})) ") });
+    let condition = it.condition.as_ref().map(|sql| {
+        let usual = || if is_pretty { sql.clone() } else { format!("({sql})") };
+        format!("WHEN ({}) ", super::qualified::text_or(context, Some(table), sql, usual))
+    });
     Ok(Value::Text(format!(
         "CREATE TRIGGER {} {} {} ON {relation}{referencing} FOR EACH {} {}{}",
         quote_ident(&it.name),

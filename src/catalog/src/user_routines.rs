@@ -167,7 +167,9 @@ fn arguments(context: &CatalogContext, routine: &Routine, with_defaults: bool) -
         let mode = (routine.is_procedure || it.mode != ParameterMode::In)
             .then(|| format!("{} ", mode_names(it.mode).1));
         let default =
-            it.default.as_ref().filter(|_| with_defaults).map(|default| format!(" DEFAULT {default}"));
+            it.default.as_ref().filter(|_| with_defaults).map(|sql| {
+                format!(" DEFAULT {}", super::qualified::text_or(context, None, sql, || sql.clone()))
+            });
         mode.unwrap_or_default() + &name_and_type(context, it) + &default.unwrap_or_default()
     });
     shown.collect::<Vec<_>>().join(", ")

@@ -2,6 +2,7 @@
 
 use super::context::CatalogContext;
 use super::privileges::Visibility;
+use super::qualified;
 use super::rows::{Cell, Rows};
 use datafusion::sql::sqlparser::ast::{GroupByExpr, SelectItem, SetExpr};
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
@@ -13,7 +14,12 @@ use quiver_types::Clock;
 use quiver_types::oids;
 
 /// A view's query as pg_get_viewdef lays it out: a line for each column and clause.
-pub(super) fn definition(view: &View) -> String {
+pub(super) fn definition(context: &CatalogContext, view: &View) -> String {
+    if qualified::is_wanted(context)
+        && let Some(query) = qualified::view(context, view)
+    {
+        return format!(" {};", query.text);
+    }
     let parsed =
         Parser::new(&PostgreSqlDialect {}).try_with_sql(&view.sql).and_then(|mut it| it.parse_query());
     // sqlparser alone takes some operators apart, such as `@@@`.
@@ -73,7 +79,7 @@ pub(super) fn views(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("schemaname", context.schema_name(view.schema).into()),
             ("viewname", view.name.as_str().into()),
             ("viewowner", context.role_name(view.owner).into()),
-            ("definition", definition(view).into()),
+            ("definition", definition(context, view).into()),
         ]);
     }
 }
@@ -86,7 +92,7 @@ pub(super) fn standard_views(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("table_catalog", context.database.name.as_str().into()),
             ("table_schema", context.schema_name(view.schema).into()),
             ("table_name", view.name.as_str().into()),
-            ("view_definition", visible.owns(view.id).then(|| definition(view)).into()),
+            ("view_definition", visible.owns(view.id).then(|| definition(context, view)).into()),
             ("check_option", "NONE".into()),
             ("is_updatable", "NO".into()),
             ("is_insertable_into", "NO".into()),

@@ -80,6 +80,18 @@ pub(crate) fn pg_init_privs(context: &CatalogContext, rows: &mut Rows<'_>) {
             push(2615, Some(schema), &found.effective_acl());
         }
     }
+    let Some(columns) = fixed().tables.get("pg_attribute") else { return };
+    for row in &columns.rows {
+        let Some(acl) = columns.value(row, "attacl") else { continue };
+        let number = |name| columns.value(row, name).and_then(|it| it.parse::<u32>().ok());
+        rows.push([
+            ("objoid", number("attrelid").into()),
+            ("classoid", 1259.into()),
+            ("objsubid", number("attnum").into()),
+            ("privtype", "i".into()),
+            ("initprivs", Vec::from_iter(acl.trim_matches(['{', '}']).split(',').map(str::to_owned)).into()),
+        ]);
+    }
 }
 
 /// Default privileges are stored without an oid, so each entry gets one from its key, above those that objects have.

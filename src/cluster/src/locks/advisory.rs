@@ -197,7 +197,10 @@ impl LockInfo {
             Resource::Table(database, table) => LockTarget::Table(database, table),
             Resource::Advisory(key) => LockTarget::Advisory(key),
             Resource::Row(..) | Resource::Key(..) | Resource::Reference(..) => LockTarget::Row,
-            Resource::TableMaintenance(..) | Resource::Object(_) | Resource::Existence(_) | Resource::Name(..) => LockTarget::Object,
+            Resource::TableMaintenance(..)
+            | Resource::Object(_)
+            | Resource::Existence(_)
+            | Resource::Name(..) => LockTarget::Object,
         };
         LockInfo { target, session: lock.session, exclusive: lock.exclusive, granted: lock.granted }
     }

@@ -14,6 +14,15 @@ fn mismatch(message: impl Into<String>) -> Error {
 
 /// `value[index]`.
 pub(in crate::bind) fn item(value: Expr, index: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    // pg_dump reads the first byte of a name in this way.
+    if typing.of(&value)? == SqlType::Name {
+        return match position(index, typing)? {
+            Expr::Literal(ScalarValue::Int32(Some(0)) | ScalarValue::Int64(Some(0)), _) => {
+                typing.cast(typing.cast(value, &SqlType::Text)?, &SqlType::Char)
+            }
+            _ => Err(Error::unsupported("a subscript of a name other than 0")),
+        };
+    }
     if typing.of(&value)? != SqlType::Jsonb {
         return typing.call("array_subscript", vec![array(value, typing)?, position(index, typing)?]);
     }

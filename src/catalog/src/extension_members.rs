@@ -1,0 +1,88 @@
+//! Finds the extension to which a type, function or operator in stored SQL belongs.
+//!
+//! Extensions share some names with pg_catalog, such as `avg` and `%`. The analyser cannot be asked from here, so the type of an operand is
+//! taken from columns, casts and calls. Where that fails, PostgreSQL refuses the dumped statement with 42883.
+
+use super::fixed_rows::rows_with;
+use datafusion::sql::sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
+use quiver_base::SqlType;
+use quiver_parser::{column_name, sql_type};
+use quiver_types::catalog::{PG_CATALOG, fixed};
+use quiver_types::is_text;
+
+/// The kind of an operand's type. Of two operands, the greater kind decides.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Operand {
+    Other,
+    Text,
+    Tsquery,
+    Vector,
+}
+
+impl Operand {
+    pub(super) fn of(expr: &Expr, column: &dyn Fn(&str) -> Option<SqlType>) -> Operand {
+        let of_type = |ty: Option<SqlType>| match ty {
+            Some(SqlType::Vector(_) | SqlType::Halfvec(_) | SqlType::Sparsevec(_)) => Operand::Vector,
+            Some(SqlType::Tsquery) => Operand::Tsquery,
+            Some(ty) if is_text(&ty) => Operand::Text,
+            _ => Operand::Other,
+        };
+        match expr {
+            Expr::Nested(inner) => Operand::of(inner, column),
+            Expr::Identifier(_) | Expr::CompoundIdentifier(_) => of_type(column(&column_name(expr))),
+            Expr::Cast { data_type, .. } => of_type(sql_type(data_type).ok()),
+            Expr::BinaryOp { left, op, right }
+                if matches!(op.to_string().as_str(), "+" | "-" | "*" | "||" | "&&") =>
+            {
+                Operand::of(left, column).max(Operand::of(right, column))
+            }
+            Expr::Function(call) => match (column_name(expr).as_str(), &call.args) {
+                ("l2_normalize" | "subvector", _) => Operand::Vector,
+                ("lower" | "upper" | "unaccent", _) => Operand::Text,
+                (name, _) if name.ends_with("to_tsquery") => Operand::Tsquery,
+                ("avg" | "sum" | "coalesce", FunctionArguments::List(list)) => match list.args.first() {
+                    Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(first))) => Operand::of(first, column),
+                    _ => Operand::Other,
+                },
+                _ => Operand::Other,
+            },
+            _ => Operand::Other,
+        }
+    }
+}
+
+pub(super) fn of_type(name: &str) -> Option<&'static str> {
+    matches!(name, "vector" | "halfvec" | "sparsevec").then_some("vector")
+}
+
+pub(super) fn of_function(name: &str, first: Operand) -> Option<&'static str> {
+    match name {
+        "avg" | "sum" => (first == Operand::Vector).then_some("vector"),
+        "similarity" | "word_similarity" | "strict_word_similarity" | "show_trgm" => Some("pg_trgm"),
+        "unaccent" => Some("unaccent"),
+        "digest" | "hmac" | "gen_random_bytes" => Some("pgcrypto"),
+        _ if quiver_functions::uuid_ossp::function(name).is_some() => Some("uuid-ossp"),
+        _ => {
+            let row = rows_with("pg_proc", "proname", name).next()?;
+            let schema = fixed().tables.get("pg_proc")?.value(row, "pronamespace")?;
+            (schema.parse() != Ok(PG_CATALOG)).then_some("vector")
+        }
+    }
+}
+
+pub(super) fn of_operator(symbol: &str, operands: impl FnOnce() -> Operand) -> Option<&'static str> {
+    match symbol {
+        "<=>" | "<#>" | "<+>" | "<~>" | "<%>" => Some("vector"),
+        "<%" | "%>" | "<<%" | "%>>" | "<<->" | "<->>" | "<<<->" | "<->>>" => Some("pg_trgm"),
+        "<->" => match operands() {
+            Operand::Text => Some("pg_trgm"),
+            Operand::Tsquery => None,
+            Operand::Vector | Operand::Other => Some("vector"),
+        },
+        "%" => (operands() == Operand::Text).then_some("pg_trgm"),
+        "+" | "-" | "*" | "||" | "=" | "<>" | "<" | "<=" | ">" | ">=" => {
+            (operands() == Operand::Vector).then_some("vector")
+        }
+        _ => None,
+    }
+}
