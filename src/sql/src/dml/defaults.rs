@@ -94,7 +94,12 @@ impl DefaultValues<'_> {
                 let options = RecordBatchOptions::new().with_row_count(Some(rows));
                 let nothing =
                     RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &options)?;
-                expr.evaluate(&nothing).and_then(|value| value.into_array(rows)).map_err(from_datafusion)
+                let values = expr
+                    .evaluate(&nothing)
+                    .and_then(|value| value.into_array(rows))
+                    .map_err(from_datafusion)?;
+                // Some functions return another Arrow layout of the column's type.
+                Ok(arrow::compute::cast(&values, &ty.arrow_type())?)
             }
         }
     }
