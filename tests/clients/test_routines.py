@@ -1,5 +1,6 @@
 """User-defined functions and triggers where one psql script is not enough: plans, several sessions, followers, restarts and limits."""
 
+import contextlib
 import os
 import threading
 import time
@@ -62,7 +63,9 @@ def test_a_search_through_a_function_uses_the_index(db) -> None:
 def test_notices_come_in_order_and_before_the_error(db) -> None:
     notices = []
     db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
-    db.execute("CREATE FUNCTION say(int) RETURNS int LANGUAGE plpgsql AS $$BEGIN RAISE INFO '%', $1; RETURN 1/$1; END$$")
+    db.execute(
+        "CREATE FUNCTION say(int) RETURNS int LANGUAGE plpgsql AS $$BEGIN RAISE INFO '%', $1; RETURN 1/$1; END$$"
+    )
     with pytest.raises(psycopg.errors.DivisionByZero) as raised:
         db.execute("SELECT say(n) FROM generate_series(2, 0, -1) n")
     assert notices == ["2", "1", "0"]
@@ -172,3 +175,19 @@ def test_memory_is_bounded() -> None:
                 AS $$ BEGIN LOOP {step}; END LOOP; END $$""")
             with pytest.raises(psycopg.errors.OutOfMemory):
                 db.execute("SELECT grow(repeat('x', 1000000))")
+
+
+def test_hundreds_of_waiting_calls_leave_the_server_responsive(server, db) -> None:
+    db.execute("""SELECT pg_advisory_lock(52); CREATE FUNCTION waits() RETURNS int LANGUAGE plpgsql
+        AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(52); RETURN 1; END'""")
+    with contextlib.ExitStack() as stack:
+        # These are more than the 512 threads that Tokio has for blocking work by default.
+        others = [stack.enter_context(contextlib.closing(connect(server))).pgconn for _ in range(540)]
+        for other in others:
+            other.send_query(b"SELECT waits()")
+        deadline = time.monotonic() + 120
+        while value(db, "SELECT count(*) FROM pg_locks WHERE NOT granted") < len(others):
+            assert time.monotonic() < deadline
+            time.sleep(0.1)
+        db.execute("SELECT pg_advisory_unlock(52)")
+        assert {other.get_result().get_value(0, 0) for other in others} == {b"1"}

@@ -3,7 +3,7 @@
 mod calls;
 mod variables;
 
-pub use calls::{CallKind, CallSite, Callee, Calls, Interpreter, Loan, OpenCalls};
+pub use calls::{BLOCKING_CALLS_MAX, CallKind, CallSite, Callee, Calls, Interpreter, Loan, OpenCalls};
 pub use variables::{VariableUse, Variables, transition_variable};
 
 use crate::constraints::PendingChecks;

@@ -81,6 +81,8 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
         .thread_name("quiver")
         .thread_stack_size(quiver_base::STACK_BYTES)
         .worker_threads(workers())
+        // Tokio's default of 512 remains for file access and other blocking work.
+        .max_blocking_threads(512 + quiver_sql::BLOCKING_CALLS_MAX)
         .build()
         .map_err(|cause| Error::io("cannot start threads", cause))?;
     match &task {

@@ -10,7 +10,7 @@ use quiver_parser::{LockMode, LockTables};
 use std::collections::HashSet;
 
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &LockTables) -> Result<Outcome> {
-    if !ctx.in_block {
+    if !ctx.in_block && ctx.calls.depth == 0 {
         return Err(Error::new(
             SqlState::NO_ACTIVE_SQL_TRANSACTION,
             "LOCK TABLE can only be used in transaction blocks",

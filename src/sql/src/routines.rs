@@ -29,7 +29,6 @@ use quiver_parser::plpgsql::{self, Program};
 use quiver_settings::NestedSettings;
 use std::cell::Cell;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use value::Collected;
 
 /// The most calls within each other. Each may block a thread.
@@ -165,14 +164,6 @@ impl Instance {
         })
     }
 
-    /// What the routine's own statements need in order to call others.
-    fn calls(&self, caller: &Calls) -> Calls {
-        let triggers = caller.site.trigger_depth.load(Ordering::Relaxed)
-            + i32::from(self.callee.kind == CallKind::Trigger);
-        self.site.trigger_depth.store(triggers, Ordering::Relaxed);
-        Calls { interpreter: caller.interpreter.clone(), site: self.site.clone(), depth: caller.depth + 1 }
-    }
-
     /// Begins a call.
     fn frame<'a>(&'a mut self, caller: &'a mut StatementContext<'_>, calls: &'a Calls) -> Result<Frame<'a>> {
         let (routine, catalog) = (&self.callee.routine, caller.txn.catalog());
@@ -187,23 +178,8 @@ impl Instance {
             &routine.settings,
             routine.is_definer.then(owner).transpose()?.map(AsRef::as_ref),
         )?;
-        let ctx = StatementContext {
-            cluster: caller.cluster,
-            engine: caller.engine,
-            memory: caller.memory,
-            txn: caller.txn,
-            settings: &self.settings.settings,
-            session: caller.session,
-            cancel: caller.cancel.clone(),
-            in_block: caller.in_block || self.callee.kind != CallKind::Block,
-            extensions: caller.extensions.clone(),
-            modifying_cte: None,
-            locked_rows: Vec::new(),
-            pending: caller.pending,
-            notices: caller.notices,
-            calls,
-            variables: None,
-        };
+        let mut ctx = caller.nested(&self.settings.settings, calls);
+        ctx.in_block |= self.callee.kind != CallKind::Block;
         Ok(Frame::new(ctx, &self.callee, &self.program, &mut self.compiled))
     }
 
@@ -213,7 +189,8 @@ impl Instance {
         args: &[ArrayRef],
         rows: usize,
     ) -> Result<ArrayRef> {
-        let (calls, mut results) = (self.calls(ctx.calls), Collected::new(ctx.memory));
+        let (calls, mut results) =
+            (ctx.calls.nested(self.site.clone(), Some(&self.callee)), Collected::new(ctx.memory));
         let all = self.compiled.arguments(args)?;
         let mut arguments = all.clone();
         for row in 0..rows {

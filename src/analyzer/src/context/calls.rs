@@ -10,7 +10,8 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quiver_backends::SessionInfo;
 use quiver_base::{
-    Error, InterruptFlag, MemoryBudget, RecordType, Result, SqlType, check_interrupts, interruptible,
+    Error, InterruptFlag, MemoryBudget, RecordType, Result, SqlState, SqlType, check_interrupts,
+    interruptible,
 };
 use quiver_cluster::{Cluster, Routine, Txn};
 use quiver_exec::{Engine, off_the_runtime};
@@ -18,12 +19,19 @@ use quiver_settings::Settings;
 use quiver_wire::notice::Notice;
 use std::mem::swap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicI32;
+use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 
 /// How often a call that waits checks whether its statement has been cancelled.
 const CANCEL_CHECK: Duration = Duration::from_millis(10);
+
+/// The most calls from expressions that run at once on a node. Each may block a thread, and the runtime must have that many to spare:
+/// without a free thread, it could not even deliver the cancel that ends a call.
+pub const BLOCKING_CALLS_MAX: usize = 8_192;
+
+static BLOCKING_CALLS: Semaphore = Semaphore::const_new(BLOCKING_CALLS_MAX);
 
 /// A routine with the types that it has in one place of a statement.
 #[derive(Clone, Debug, PartialEq)]
@@ -110,12 +118,28 @@ pub struct Calls {
 
 quiver_base::opaque_debug!(Calls);
 
+impl Calls {
+    /// What the statements of a callee need, or those that run as another role on behalf of this statement.
+    pub fn nested(&self, site: Arc<CallSite>, callee: Option<&Callee>) -> Calls {
+        let is_trigger = callee.is_some_and(|it| it.kind == CallKind::Trigger);
+        let triggers = self.site.trigger_depth.load(Ordering::Relaxed) + i32::from(is_trigger);
+        site.trigger_depth.store(triggers, Ordering::Relaxed);
+        let mut callers = site.callers.lock();
+        callers.clone_from(&self.site.callers.lock());
+        callers.extend(callee.map(|it| it.routine.oid));
+        drop(callers);
+        Calls { interpreter: self.interpreter.clone(), site, depth: self.depth + 1 }
+    }
+}
+
 /// Connects cached plans with the statement that currently runs them.
 #[derive(Default)]
 pub struct CallSite {
     host: Mutex<Option<Box<Host>>>,
     /// The value of `pg_trigger_depth()`.
     pub trigger_depth: AtomicI32,
+    /// The oids of the routines that are running around the site's statements.
+    pub(crate) callers: Mutex<Vec<u32>>,
 }
 
 quiver_base::opaque_debug!(CallSite);
@@ -138,6 +162,12 @@ struct Host {
 impl CallSite {
     /// Calls a routine from an expression, and blocks until it returns.
     pub(crate) fn call(&self, callee: &Arc<Callee>, args: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
+        let _permit = BLOCKING_CALLS.try_acquire().map_err(|_| {
+            Error::new(
+                SqlState::INSUFFICIENT_RESOURCES,
+                "too many calls of user-defined functions are running",
+            )
+        })?;
         off_the_runtime(|| {
             let mut host = self.host.lock();
             let Some(Host {
@@ -239,6 +269,27 @@ impl Host {
 }
 
 impl<'a> StatementContext<'a> {
+    /// The context of the statements that run within this one, with their own settings.
+    pub fn nested<'n>(&'n mut self, settings: &'n Settings, calls: &'n Calls) -> StatementContext<'n> {
+        StatementContext {
+            cluster: self.cluster,
+            engine: self.engine,
+            memory: self.memory,
+            txn: self.txn,
+            settings,
+            session: self.session,
+            cancel: self.cancel.clone(),
+            in_block: self.in_block,
+            extensions: self.extensions.clone(),
+            modifying_cte: None,
+            locked_rows: Vec::new(),
+            pending: self.pending,
+            notices: self.notices,
+            calls,
+            variables: None,
+        }
+    }
+
     /// Lets the statement's expressions call routines, if it `may_call` any.
     pub fn open_calls(&self, may_call: bool) -> OpenCalls {
         if !may_call || self.txn.database().routines.is_empty() {

@@ -49,6 +49,8 @@ pub(crate) struct BoundInsert {
     router: Option<Router>,
     /// Whether the source calls a function that may write. A query then runs to its end before any row is inserted.
     has_effects: bool,
+    /// Whether a value, default, check or policy calls a volatile function, which must see the rows that were inserted before.
+    is_row_by_row: bool,
 }
 
 #[derive(Debug)]
@@ -120,16 +122,18 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
     let insertion = Insertion { columns: &bound_positions, arbiters, updated };
     let has_default = |at: usize| matches!(&source, Source::Values(rows) if rows.iter().any(|row| matches!(row[at], Cell::Default)));
     let checks = RowChecks::of_insert(binder, &table, insertion, has_default)?;
+    let defaults = Defaults::new(binder, &table)?;
     Ok(BoundInsert {
         returning,
         positions: bound_positions,
         source,
         conflict,
-        defaults: Defaults::new(binder, &table)?,
+        defaults,
         checks,
         references: References::of(&binder.database, &table)?,
         router: Router::of(&table),
         has_effects,
+        is_row_by_row: binder.reads.calls(Routine::is_volatile),
         table,
     })
 }
@@ -305,7 +309,7 @@ pub(crate) async fn run_insert(
     let mut writer = Writer::new(ctx, insert, Run { binder: &binder, params, types })?;
     match &insert.source {
         Source::Values(rows) => {
-            for rows in rows.chunks(VALUES_BATCH_ROWS) {
+            for rows in rows.chunks(if insert.is_row_by_row { 1 } else { VALUES_BATCH_ROWS }) {
                 let batch = writer.values(&ctx.lend(), rows).await?;
                 writer.write(ctx, batch).await?;
             }
@@ -318,8 +322,11 @@ pub(crate) async fn run_insert(
             while let Some(batch) = stream.next().await {
                 let batch = batch.map_err(from_datafusion)?;
                 let batch = crate::conform::conform(&batch, &query.schema)?;
-                let batch = writer.rows_of_query(&ctx.lend(), &batch).await?;
-                writer.write(ctx, batch).await?;
+                let size = if insert.is_row_by_row { 1 } else { batch.num_rows().max(1) };
+                for first in (0..batch.num_rows()).step_by(size) {
+                    let rows = writer.rows_of_query(&ctx.lend(), &batch.slice(first, size)).await?;
+                    writer.write(ctx, rows).await?;
+                }
             }
         }
     }

@@ -189,13 +189,10 @@ impl BeforeRows {
             TABLE_WORDS.contains(&word.as_str()) || routines.named(word).any(|it| it.oid != only.function)
         };
         let mut texts = routines.get(only.function).map(|it| &it.body).into_iter().chain(&only.condition);
-        if texts
-            .all(|text| quiver_parser::plpgsql::words(text).is_ok_and(|all| !all.iter().any(reaches_tables)))
-        {
-            rows
-        } else {
-            1
-        }
+        // An expression of PL/pgSQL can have a FROM clause without the word SELECT.
+        let has_from = |all: &[String]| all.windows(2).any(|two| two[1] == "from" && two[0] != "distinct");
+        let is_local = |all: Vec<String>| !all.iter().any(reaches_tables) && !has_from(&all);
+        if texts.all(|text| quiver_parser::plpgsql::words(text).is_ok_and(is_local)) { rows } else { 1 }
     }
 
     /// As [`Self::fire`], for the locked rows of an UPDATE or a DELETE.

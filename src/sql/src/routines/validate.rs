@@ -27,8 +27,11 @@ pub(super) async fn validate(ctx: &mut StatementContext<'_>, routine: &Arc<Routi
         }
     });
     let mut instance = Instance::new(ctx, &Arc::new(callee))?;
-    let (calls, program, mut reader) =
-        (instance.calls(ctx.calls), instance.program.clone(), ctx.txn.reader());
+    let (calls, program, mut reader) = (
+        ctx.calls.nested(instance.site.clone(), Some(&instance.callee)),
+        instance.program.clone(),
+        ctx.txn.reader(),
+    );
     let mut frame = instance.frame(ctx, &calls)?;
     // The statements of the body must not begin in the transaction, which is in the middle of CREATE FUNCTION.
     frame.ctx.txn = &mut reader;

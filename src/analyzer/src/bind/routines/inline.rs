@@ -19,7 +19,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 /// How many inlined functions may call each other. This also ends the expansion of a recursive function.
-const NESTING_MAX: u8 = 3;
+pub(super) const NESTING_MAX: u8 = 3;
 
 /// The most nodes in an argument, which is copied for each use of its parameter.
 const ARGUMENT_NODES_MAX: usize = 32;

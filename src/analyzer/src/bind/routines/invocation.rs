@@ -37,7 +37,10 @@ impl Analyzer<'_> {
         // A stable call with constant arguments is evaluated during planning, so that an index can use its value. Every other call counts
         // as volatile, which keeps it out of storage's threads and of the filter cache.
         let varies = |arg: &Expr| arg.any_column_refs() || arg.contains_outer() || has_subquery(arg);
-        let volatility = if routine.is_volatile() || args.iter().any(varies) {
+        // Planning also evaluates branches that are not taken, and tries a failed call again, so a recursion would take exponential time.
+        let may_recurse = self.binder.nesting >= super::inline::NESTING_MAX
+            || self.binder.site.as_ref().is_some_and(|site| site.callers.lock().contains(&routine.oid));
+        let volatility = if routine.is_volatile() || may_recurse || args.iter().any(varies) {
             Volatility::Volatile
         } else {
             Volatility::Stable

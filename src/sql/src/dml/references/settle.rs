@@ -22,6 +22,7 @@ use quiver_cluster::{
     TriggerEvent,
 };
 use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
+use quiver_settings::NestedSettings;
 use quiver_types::from_datafusion;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -112,11 +113,11 @@ async fn act(ctx: &mut StatementContext<'_>, event: Event) -> Result<()> {
         ReferentialAction::NoAction => subject.refuse_dangling(ctx, &keys).await,
         ReferentialAction::Restrict => subject.refuse_referring(ctx, &keys).await,
         ReferentialAction::SetDefault => {
-            subject.clone().change_referring(ctx, &keys, to.as_deref(), action).await?;
+            subject.clone().change_as_owner(ctx, &keys, to.as_deref(), action).await?;
             // The default may be what has gone.
             subject.refuse_dangling(ctx, &keys).await
         }
-        action => subject.change_referring(ctx, &keys, to.as_deref(), action).await,
+        action => subject.change_as_owner(ctx, &keys, to.as_deref(), action).await,
     }
 }
 
@@ -229,8 +230,9 @@ impl Subject {
         })
     }
 
-    /// Deletes the rows that refer to keys, or changes what they refer to. `to`: what the keys have become.
-    async fn change_referring(
+    /// Runs an action as the owner of the referring table. That role has chosen the table's triggers, checks and defaults, and must not
+    /// gain the privileges of whoever writes to the referenced table.
+    async fn change_as_owner(
         mut self,
         ctx: &mut StatementContext<'_>,
         keys: &[ArrayRef],
@@ -241,6 +243,30 @@ impl Subject {
             let Some(newer) = Subject::find(ctx, self.referrer) else { return Ok(()) };
             self = newer;
         }
+        if ctx.txn.database().routines.is_empty() || ctx.current_role() == self.table.owner {
+            return self.change_referring(ctx, keys, to, action).await;
+        }
+        let owner = ctx.txn.catalog().roles.get(&self.table.owner).cloned();
+        let owner = owner.ok_or_else(|| {
+            Error::unsupported("the action of a foreign key on a table of a predefined role")
+        })?;
+        let (mut settings, calls) = (NestedSettings::default(), ctx.calls.nested(Arc::default(), None));
+        settings.enter(ctx.settings, &[], Some(&owner))?;
+        let ctx = &mut ctx.nested(&settings.settings, &calls);
+        let open = ctx.open_calls(true);
+        let changed = Box::pin(self.change_referring(ctx, keys, to, action)).await;
+        open.close(ctx);
+        changed
+    }
+
+    /// Deletes the rows that refer to keys, or changes what they refer to. `to`: what the keys have become.
+    async fn change_referring(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        keys: &[ArrayRef],
+        to: Option<&[ArrayRef]>,
+        action: ReferentialAction,
+    ) -> Result<()> {
         let (own, places) = self.in_own_types(ctx, keys)?;
         let sets_some = to.is_none() && !self.key.set_columns.is_empty();
         let columns = if sets_some { &self.key.set_columns } else { &self.key.columns };

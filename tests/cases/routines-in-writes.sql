@@ -1,0 +1,44 @@
+-- The action of a foreign key runs the referring table's code as that table's owner.
+create role child_owner;
+create schema s authorization child_owner;
+create table parent (id int primary key);
+insert into parent values (1), (2), (3);
+grant references on parent to child_owner;
+set role child_owner;
+create table s.log (who text);
+create function s.me() returns text language plpgsql as 'begin return current_user; end';
+create table s.child (id int references parent on delete cascade on update cascade check (s.me() = 'child_owner' or id is null));
+create function s.logged() returns trigger language plpgsql as $$ begin insert into s.log values (tg_level || ' ' || current_user); return old; end $$;
+create trigger a before delete on s.child for each row execute function s.logged();
+create trigger b before delete on s.child execute function s.logged();
+create table s.grandchild (id int references parent on delete set null);
+insert into s.child values (1), (2), (3);
+insert into s.grandchild values (1);
+alter table s.child enable row level security, force row level security;
+reset role;
+delete from parent where id = 1;
+update parent set id = 5 where id = 2;
+table s.log;
+select id from s.child union all table s.grandchild order by 1;
+drop owned by child_owner;
+drop role child_owner;
+-- A volatile function sees the rows that its INSERT has already written.
+create table invoice (n int, x int, token text default md5('a'));
+create function next_number() returns int language sql as 'select coalesce(max(n), 0) + 1 from invoice';
+create function is_new(int) returns bool language sql as 'select not exists (select from invoice where x = $1)';
+alter table invoice alter n set default next_number(), add check (is_new(x));
+insert into invoice (x) values (1), (2), (3) returning n, token;
+insert into invoice (x) select generate_series(4, 6) returning n;
+insert into invoice (x) values (7), (7);
+create table counted (x int check (x < later), later int);
+create function count_rows() returns trigger language plpgsql as 'begin new.x := count(*) from counted; return new; end';
+create trigger c before insert on counted for each row execute function count_rows();
+insert into counted values (9), (9), (9) returning x;
+do 'begin lock table counted; end';
+-- A recursion takes no longer than its calls.
+create function fib(n int) returns int language sql immutable as 'select case when n < 2 then n else fib(n - 1) + fib(n - 2) end';
+select fib(10);
+alter function fib strict;
+select fib(10);
+create function endless(n int) returns int language sql immutable as 'select endless(n) + endless(n + 1)';
+select endless(1);
