@@ -33,6 +33,9 @@ from harness import servers
 PARTS = ["ranked", "bm25", "hybrid", "writes"]
 K, TURNS, COPIED_ROWS, WRITE_SECONDS = 10, 3, 1_000, 5.0
 DIM, CENTRES = 16, 1_000
+# By default, rrf ranks this many rows of each half to find the top ten.
+FUSED_ROWS = 40
+HYBRID_TURNS = 9
 RANKED = f"""SELECT id, ts_rank(tsv, q) FROM ranked, to_tsquery('english', %s) q
     WHERE tsv @@ q ORDER BY ts_rank(tsv, q) DESC LIMIT {K}"""
 BM25 = f"SELECT id FROM docs ORDER BY body <@> %s::text LIMIT {K}"
@@ -106,7 +109,7 @@ def server_milliseconds(connection: psycopg.Connection, statement: str, paramete
     """The mean time of a search inside the server, after a turn that warms the caches."""
     for turn in range(TURNS + 1):
         for values in parameters:
-            assert len(connection.execute(statement, values, prepare=True).fetchall()) == K
+            assert len(connection.execute(statement, values, prepare=True).fetchall()) >= K
         if turn == 0:
             connection.execute("SELECT pg_stat_statements_reset()")
     totals = "SELECT sum(total_exec_time), sum(calls) FROM pg_stat_statements WHERE query LIKE 'SELECT id FROM docs%'"
@@ -188,15 +191,19 @@ def compare_bm25(data: Data, connection: psycopg.Connection) -> None:
 
 def compare_hybrid(data: Data, connection: psycopg.Connection) -> None:
     print(f"\nA hybrid search, with synthetic vectors of {DIM} dimensions: ms inside the server")
-    print("words    BM25  vector     sum  hybrid  hybrid/sum")
+    print("words  rows of a half    BM25  vector     sum  hybrid  hybrid/sum")
     vectors = [wire.Vector(vector + 0.1) for vector in data.vectors[: data.count]]
     for length in [3, 10]:
         pairs = [(" ".join(words), vector) for words, vector in zip(data.queries(length), vectors, strict=True)]
-        words = server_milliseconds(connection, BM25, [pair[:1] for pair in pairs])
-        near = server_milliseconds(connection, NEAREST, [pair[1:] for pair in pairs])
-        both = server_milliseconds(connection, HYBRID, pairs)
-        figures = "".join(f"{it:8.3f}" for it in [words, near, words + near, both])
-        print(f"{length:5}{figures}{both / (words + near):12.2f}", flush=True)
+        halves = [(BM25, [pair[:1] for pair in pairs]), (NEAREST, [pair[1:] for pair in pairs])]
+        deeper = [(sql.replace(f"LIMIT {K}", f"LIMIT {FUSED_ROWS}"), values) for sql, values in halves]
+        searches: list[tuple[str, Sequence[Any]]] = [(HYBRID, pairs), *halves, *deeper]
+        # The searches take turns, so that background work affects them alike.
+        turns = [[server_milliseconds(connection, *search) for search in searches] for _ in range(HYBRID_TURNS)]
+        both, *alone = np.median(turns, axis=0)
+        for limit, (words, near) in [(K, alone[:2]), (FUSED_ROWS, alone[2:])]:
+            figures = "".join(f"{it:8.3f}" for it in [words, near, words + near, both])
+            print(f"{length:5}{limit:16}{figures}{both / (words + near):12.2f}", flush=True)
 
 
 def measure_writes(data: Data, connection: psycopg.Connection) -> None:

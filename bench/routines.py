@@ -1,0 +1,83 @@
+"""Functions, triggers and a PL/pgSQL loop, beside PostgreSQL, in one run.
+
+    target/bench/bin/python bench/routines.py PROGRAM
+
+Each figure is the median time at the client.
+"""
+
+import argparse
+import statistics
+import time
+from collections.abc import Callable
+
+import numpy as np
+import psycopg
+import wire
+from harness import servers
+
+ROWS, VECTORS, DIM = 100_000, 10_000, 16
+SEARCH = "SELECT d.id FROM docs d ORDER BY d.embedding <=> {query} LIMIT {count}"
+BODY = SEARCH.format(query="query", count="k")
+SCHEMA = f"""
+CREATE TABLE docs AS SELECT id, ARRAY[{", ".join(["random()"] * DIM)}]::vector({DIM}) AS embedding
+    FROM generate_series(1, {VECTORS}) AS id;
+CREATE INDEX ON docs USING hnsw (embedding vector_cosine_ops);
+CREATE FUNCTION in_sql(query vector, k int) RETURNS TABLE (id int) LANGUAGE sql STABLE AS '{BODY}';
+CREATE FUNCTION in_plpgsql(query vector, k int) RETURNS TABLE (id int) LANGUAGE plpgsql STABLE
+    AS 'BEGIN RETURN QUERY {BODY}; END';
+CREATE TABLE notes (id int PRIMARY KEY, body text, updated_at timestamptz);
+CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.updated_at := now(); RETURN NEW; END';
+CREATE TRIGGER touch BEFORE INSERT OR UPDATE ON notes FOR EACH ROW EXECUTE FUNCTION touch();
+"""
+LOOP = f"DO 'DECLARE total bigint := 0; BEGIN FOR n IN 1..{ROWS} LOOP total := total + n; END LOOP; END'"
+LINES = "".join(f"{id}\tnote {id}\n" for id in range(ROWS))
+
+
+def milliseconds(work: Callable[[], object], turns: int) -> float:
+    spent = []
+    for _ in range(turns):
+        begun = time.perf_counter()
+        work()
+        spent.append((time.perf_counter() - begun) * 1e3)
+    return statistics.median(spent)
+
+
+def measure(connection: psycopg.Connection) -> dict[str, float]:
+    connection.execute(SCHEMA, prepare=False)
+    connection.execute("VACUUM ANALYZE docs")
+    query = wire.Vector(np.random.default_rng(1).random(DIM, dtype=np.float32))
+
+    def statement(sql: str, turns: int, *values: object) -> float:
+        return milliseconds(lambda: connection.execute(sql, values, prepare=True), turns)
+
+    def load() -> None:
+        connection.execute("TRUNCATE notes")
+        with connection.cursor().copy("COPY notes (id, body) FROM STDIN") as copy:
+            copy.write(LINES)
+
+    return {
+        "search": statement(SEARCH.format(query="%b::vector", count=10), 1_000, query),
+        "search in an SQL function": statement("SELECT * FROM in_sql(%b::vector, 10)", 1_000, query),
+        "search in a PL/pgSQL function": statement("SELECT * FROM in_plpgsql(%b::vector, 10)", 1_000, query),
+        f"COPY of {ROWS:,} rows with a trigger": milliseconds(load, 5),
+        "UPDATE of one row with a trigger": statement("UPDATE notes SET body = 'new' WHERE id = %s", 1_000, 7),
+        f"UPDATE of {ROWS:,} rows with a trigger": statement("UPDATE notes SET body = 'all'", 5),
+        f"loop of {ROWS:,} steps": statement(LOOP, 9),
+    }
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("program", help="a quiver binary")
+    figures = []
+    for start in [servers.quiver(parser.parse_args().program), servers.pgvector(shared_buffers="1GB")]:
+        with start as server, wire.connect(server.url()) as connection:
+            figures.append(measure(connection))
+    own, other = figures
+    print(f"{'ms':40}{'Quiver':>10}{'PostgreSQL':>12}{'ratio':>8}")
+    for name, spent in own.items():
+        print(f"{name:40}{spent:10.3f}{other[name]:12.3f}{spent / other[name]:8.2f}")
+
+
+if __name__ == "__main__":
+    main()
