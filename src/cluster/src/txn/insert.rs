@@ -154,9 +154,9 @@ impl Txn {
         Ok(InsertOutcome { inserted, conflicts: verdict.conflicts })
     }
 
-    /// Ends locked row versions and inserts `new_rows` in their place, row for row; keys are checked after all old versions have
-    /// ended. Returns where the new versions are.
-    pub async fn update(
+    /// Updates rows in which any column may change.
+    #[cfg(test)]
+    pub(crate) async fn update(
         &mut self,
         table: &Arc<Table>,
         rows: &[RowRef],
@@ -165,7 +165,10 @@ impl Txn {
         self.update_in_part(table, rows, new_rows, &[]).await
     }
 
-    /// Updates rows like `update`, where the columns `kept` keep their values. If all unique keys are over those columns, no
+    /// Ends locked row versions and inserts `new_rows` in their place, row for row; keys are checked after all old versions have
+    /// ended. Returns where the new versions are.
+    ///
+    /// The columns `kept` keep their values. If all unique keys are over those columns, no
     /// other transaction can take such a key: one that wants it waits for the old row.
     pub async fn update_in_part(
         &mut self,

@@ -37,6 +37,13 @@ pub(in crate::ddl) async fn alter_tree(
         check_partitioned(table, &partitions, action)?;
         if alter.only && !partitions.is_empty() {
             check_only(table, &partitions, action)?;
+            if matches!(action, TableAction::TriggerFiring(..))
+                && table.triggers.iter().any(|it| it.is_per_row)
+            {
+                return Err(Error::unsupported(
+                    "enabling or disabling the triggers of ONLY a partitioned table",
+                ));
+            }
         }
     }
     alter_found(ctx, table, &alter.actions).await?;
