@@ -258,6 +258,7 @@ fn hashed(characters: [char; 3]) -> Trigram {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
 mod tests {
     use super::*;
     use proptest::prelude::*;

@@ -143,7 +143,7 @@ mod tests {
         }
         for bad in ["", "rabitq", "rabitq0", "rabitq9", "rabitq10", "sq4", "auto "] {
             let error = bad.parse::<Quantization>().err();
-            assert_eq!(error.map(|error| error.state().code()), Some("22023"), "{bad}");
+            assert_eq!(error.map(|error| error.state()), SqlState::of_code("22023"), "{bad}");
         }
         assert_eq!(Quantization::from_code(16), None);
     }
@@ -167,15 +167,15 @@ mod tests {
     fn codes_that_do_not_tell_a_metric_are_refused() {
         let check = |quantization, metric| {
             let params = HnswParams { quantization, ..HnswParams::default() };
-            params.check(metric).err().map(|error| error.state().code())
+            params.check(metric).err().map(|error| error.state())
         };
         for metric in [Metric::L1, Metric::Jaccard] {
-            assert_eq!(check(Quantization::Rabitq(4), metric), Some("0A000"));
+            assert_eq!(check(Quantization::Rabitq(4), metric), SqlState::of_code("0A000"));
             assert_eq!(check(Quantization::Auto, metric), None);
         }
-        assert_eq!(check(Quantization::Sq8, Metric::Jaccard), Some("0A000"));
+        assert_eq!(check(Quantization::Sq8, Metric::Jaccard), SqlState::of_code("0A000"));
         assert_eq!(check(Quantization::Sq8, Metric::L1), None);
-        assert_eq!(check(Quantization::Rabitq(9), Metric::L2), Some("22023"));
+        assert_eq!(check(Quantization::Rabitq(9), Metric::L2), SqlState::of_code("22023"));
         assert_eq!(check(Quantization::Rabitq(1), Metric::Cosine), None);
     }
 }

@@ -52,8 +52,8 @@ impl ComputedVectors for Packed {
         self.element
     }
 
-    fn is_sparse(&self) -> bool {
-        false
+    fn form(&self) -> crate::VectorForm {
+        crate::VectorForm::Dense
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> quiver_base::Result<ArrayRef> {
