@@ -195,9 +195,12 @@ def compare_hybrid(data: Data, connection: psycopg.Connection) -> None:
     vectors = [wire.Vector(vector + 0.1) for vector in data.vectors[: data.count]]
     for length in [3, 10]:
         pairs = [(" ".join(words), vector) for words, vector in zip(data.queries(length), vectors, strict=True)]
-        halves = [(BM25, [pair[:1] for pair in pairs]), (NEAREST, [pair[1:] for pair in pairs])]
+        halves: list[tuple[str, Sequence[Any]]] = [
+            (BM25, [pair[:1] for pair in pairs]),
+            (NEAREST, [pair[1:] for pair in pairs]),
+        ]
         deeper = [(sql.replace(f"LIMIT {K}", f"LIMIT {FUSED_ROWS}"), values) for sql, values in halves]
-        searches: list[tuple[str, Sequence[Any]]] = [(HYBRID, pairs), *halves, *deeper]
+        searches = [(HYBRID, pairs), *halves, *deeper]
         # The searches take turns, so that background work affects them alike.
         turns = [[server_milliseconds(connection, *search) for search in searches] for _ in range(HYBRID_TURNS)]
         both, *alone = np.median(turns, axis=0)

@@ -8,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
-
 from harness import servers
 
 pytestmark = pytest.mark.skipif("QUIVER_TEST_DSN" in os.environ, reason="tests Quiver's own plans and limits")
