@@ -23,9 +23,7 @@ pub struct Extension {
     pub(super) comment: &'static str,
 }
 
-/// The oid of the extension vector in the fixed rows.
-pub(super) const VECTOR: u32 = FIRST_DUMPED - 1;
-/// The oid of the extension pg_stat_statements.
+/// The oid of the extension pg_stat_statements. The next one is that of vector in the fixed rows.
 pub(super) const STAT_STATEMENTS: u32 = FIRST_DUMPED - 2;
 /// The views of pg_stat_statements, over functions of the same names.
 const STAT_STATEMENTS_VIEWS: [&str; 2] = ["pg_stat_statements", "pg_stat_statements_info"];

@@ -144,7 +144,10 @@ const FUNCTIONS: &[(&str, Returns, Body)] = &[
     }),
     ("pg_function_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_proc", "pronamespace")),
     ("pg_operator_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_operator", "oprnamespace")),
-    ("pg_opclass_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_opclass", "opcnamespace")),
+    ("pg_opclass_is_visible", Returns::Bool, |_, args| match oid(args, 0) {
+        Some(class) if super::operator_classes::is_listed(class) => Ok(Value::Bool(true)),
+        _ => is_visible(args, "pg_opclass", "opcnamespace"),
+    }),
     ("pg_opfamily_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_opfamily", "opfnamespace")),
     ("pg_collation_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_collation", "collnamespace")),
     ("pg_conversion_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_conversion", "connamespace")),

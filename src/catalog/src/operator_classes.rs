@@ -1,7 +1,7 @@
 //! The operator classes that PostgreSQL with pgvector lacks, and that are therefore missing from the fixed rows of `pg_opclass`.
 
 use super::context::CatalogContext;
-use super::extensions::{PG_EXTENSION, VECTOR, extension};
+use super::extensions::{PG_EXTENSION, extension};
 use super::fixed_rows::rows_with;
 use super::relations::{GIN, GIST, HNSW, IVFFLAT};
 use super::rows::Rows;
@@ -12,13 +12,13 @@ use quiver_types::oids::type_oid;
 
 const FIRST_OID: u32 = 15_950;
 /// The name, access method and extension of each class, in the order of their oids.
-const CLASSES: [(&str, u32, &str); 6] = [
-    ("gin_trgm_ops", GIN, "pg_trgm"),
-    ("gist_trgm_ops", GIST, "pg_trgm"),
-    ("vector_maxsim_ops", HNSW, "vector"),
-    ("vector_maxsim_ops", IVFFLAT, "vector"),
-    ("halfvec_maxsim_ops", HNSW, "vector"),
-    ("halfvec_maxsim_ops", IVFFLAT, "vector"),
+const CLASSES: [(&str, u32, Option<&str>); 6] = [
+    ("gin_trgm_ops", GIN, Some("pg_trgm")),
+    ("gist_trgm_ops", GIST, Some("pg_trgm")),
+    ("vector_maxsim_ops", HNSW, None),
+    ("vector_maxsim_ops", IVFFLAT, None),
+    ("halfvec_maxsim_ops", HNSW, None),
+    ("halfvec_maxsim_ops", IVFFLAT, None),
 ];
 
 pub(super) fn oid_of(name: &str, method: u32) -> Option<u32> {
@@ -27,7 +27,7 @@ pub(super) fn oid_of(name: &str, method: u32) -> Option<u32> {
 
 /// The schema of an operator class that belongs to an extension.
 pub(super) fn extension_schema(context: &CatalogContext, name: &str) -> Option<u32> {
-    let listed = CLASSES.iter().find(|class| class.0 == name).map(|class| class.2);
+    let listed = CLASSES.iter().find(|class| class.0 == name).and_then(|class| class.2);
     let extension = listed.or_else(|| {
         let row = rows_with("pg_opclass", "opcname", name).next()?;
         let schema = fixed().tables.get("pg_opclass")?.value(row, "opcnamespace")?;
@@ -36,25 +36,37 @@ pub(super) fn extension_schema(context: &CatalogContext, name: &str) -> Option<u
     context.database.extensions.get(extension?).copied()
 }
 
-/// The classes are members of extensions, so that dumps leave them out.
+/// Dumps leave out the classes that are members of extensions.
 pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     const PG_OPCLASS: u32 = 2616;
     for (oid, (_, _, name)) in (FIRST_OID..).zip(CLASSES) {
-        if context.database.extensions.contains_key(name) {
+        if let Some(owner) =
+            name.and_then(extension).filter(|it| context.database.extensions.contains_key(it.name))
+        {
             rows.push([
                 ("classid", PG_OPCLASS.into()),
                 ("objid", oid.into()),
                 ("refclassid", PG_EXTENSION.into()),
-                ("refobjid", extension(name).map_or(VECTOR, |it| it.oid).into()),
+                ("refobjid", owner.oid.into()),
                 ("deptype", "e".into()),
             ]);
         }
     }
 }
 
+pub(super) fn is_listed(oid: u32) -> bool {
+    (FIRST_OID..).take(CLASSES.len()).any(|own| own == oid)
+}
+
+/// Like the access method `bm25`, a class of Quiver's own appears once an index uses it.
 pub(super) fn pg_opclass(context: &CatalogContext, rows: &mut Rows<'_>) {
     for (oid, (name, method, extension)) in (FIRST_OID..).zip(CLASSES) {
-        let Some(schema) = context.database.extensions.get(extension) else { continue };
+        let mut keys = context.tables().flat_map(|table| &table.indexes).flat_map(|index| &index.columns);
+        let schema = match extension {
+            Some(extension) => context.database.extensions.get(extension),
+            None => keys.any(|key| key.class.as_deref() == Some(name)).then_some(&PG_CATALOG),
+        };
+        let Some(schema) = schema else { continue };
         let ty = match name {
             "vector_maxsim_ops" => SqlType::Array(Box::new(SqlType::Vector(None))),
             "halfvec_maxsim_ops" => SqlType::Array(Box::new(SqlType::Halfvec(None))),
