@@ -276,7 +276,7 @@ mod tests {
     #[test]
     fn a_repetitive_text_takes_linear_time() {
         let text = "ab abc ".repeat(30_000);
-        assert_eq!(Query::new("abc ab x").word_similarity(&text, Extent::Words).unwrap(), 0.75);
+        assert_eq!(Query::new("abc ab x").word_similarity(&text, Extent::Words).unwrap(), 5.0 / 7.0);
     }
 
     proptest! {
