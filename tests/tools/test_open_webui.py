@@ -16,6 +16,7 @@ pytestmark = [
 def test_words_and_vectors(database: servers.Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     # The import reads these settings.
     settings = {
+        "FROM_INIT_PY": "true",
         "OFFLINE_MODE": "true",
         "ENABLE_VERSION_UPDATE_CHECK": "false",
         "ENABLE_OTEL": "false",
