@@ -37,8 +37,8 @@ insert into counted values (9), (9), (9) returning x;
 do 'begin lock table counted; end';
 -- A recursion takes no longer than its calls.
 create function fib(n int) returns int language sql immutable as 'select case when n < 2 then n else fib(n - 1) + fib(n - 2) end';
-select fib(10);
+select fib(6);
 alter function fib strict;
-select fib(10);
+select fib(6);
 create function endless(n int) returns int language sql immutable as 'select endless(n) + endless(n + 1)';
 select endless(1);

@@ -42,10 +42,12 @@ def test_text_and_binary_forms(admin, name):
 @pytest.mark.parametrize("name", ["tsvector", "tsquery", "jsonpath"])
 def test_binary_forms_follow_the_client_encoding(admin, name):
     text, binary = FORMS[name]
-    admin.execute("SET client_encoding = 'LATIN1'")
     binary = binary.replace("é".encode(), b"\xe9")
-    assert echo(admin, name, text.encode("latin1"), 0, 1) == binary
-    assert echo(admin, name, binary, 1, 0) == text.encode("latin1")
+    # Later tests share the connection.
+    with admin.transaction():
+        admin.execute("SET LOCAL client_encoding = 'LATIN1'")
+        assert echo(admin, name, text.encode("latin1"), 0, 1) == binary
+        assert echo(admin, name, binary, 1, 0) == text.encode("latin1")
 
 
 @pytest.mark.parametrize("name", ["tsvector", "tsquery", "regconfig"])
