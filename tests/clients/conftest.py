@@ -16,9 +16,10 @@ def empty_database(admin):
     admin.execute("CREATE EXTENSION IF NOT EXISTS vector")
     for kind, schema, name in admin.execute(
         "SELECT c.relkind::text, n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace "
-        "WHERE n.nspname NOT IN ('pg_catalog', 'information_schema', 'pg_toast') AND c.relkind IN ('r', 'p', 'S') "
+        "WHERE n.nspname NOT IN ('pg_catalog', 'information_schema', 'pg_toast') AND c.relkind IN ('v', 'r', 'p', 'm', 'S') "
+        "AND c.relname NOT LIKE 'pg_stat_statements%' "
         "ORDER BY 1 DESC"
     ).fetchall():
         # Dropping a table drops the sequences that it owns.
-        what = "SEQUENCE" if kind == "S" else "TABLE"
+        what = {"S": "SEQUENCE", "v": "VIEW", "m": "MATERIALIZED VIEW"}.get(kind, "TABLE")
         admin.execute(f'DROP {what} IF EXISTS "{schema}"."{name}" CASCADE')

@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterator
 import psycopg
 from harness import copying, network, nodes
 from harness.backups import Backups
+from harness.serial_order import SerialOrder
 from harness.workload import Workload, read_after_seldom_writes
 
 DISK_BYTES = 400 << 20
@@ -308,6 +309,13 @@ def round_of_faults(
             faults.run(upgraded)
         load.ledger.has_levels.set()
         load.tenancy.start()
+        serial = SerialOrder(
+            lambda: load.connect(random.choice([1, 2, 3])),
+            "SERIALIZABLE",
+            pause=lambda: load.ledger.is_awake.wait() and time.sleep(max(pause, 0.05)),
+        )
+        stack.callback(serial.stop)
+        serial.start()
         backups = None
         if backup_pause:
             # Beside the nodes' small disks, not on them.
@@ -328,6 +336,7 @@ def round_of_faults(
                 backups.finish()
                 print(backups.summary())
         load.finish()
+        assert (found := serial.finish()) is None, found
         print("every answer keeps the guarantee of its level")
         return faults
 

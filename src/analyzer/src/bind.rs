@@ -40,6 +40,7 @@ mod statement;
 mod types;
 
 pub use access::requirements::Requirements;
+pub use access::target::WriteTarget;
 pub use access::writes::{Insertion, PolicyCheck, PolicyChecks};
 pub use analyzer::Analyzer;
 pub use build::{has_subquery, with_unique_names};
@@ -49,6 +50,7 @@ pub use context::{Binder, cast_style, catalog_context};
 pub use expressions::rows::row_values;
 pub use late::LateBinder;
 pub use names::relations::{RelationName, find_table, find_view, relation_name};
+pub use names::scope::XMAX_COLUMN;
 pub use names::types::{TypeNames, find_domain, find_type};
 pub use operators::quantified::equals_one_of;
 pub use queries::ctes::check_volatile_ctes;

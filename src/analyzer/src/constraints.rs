@@ -5,7 +5,7 @@ use arrow::array::ArrayRef;
 use hashbrown::HashMap;
 use imbl::Vector;
 use quiver_base::{Reservation, TableId};
-use quiver_cluster::{ForeignKey, Referrer, Table, Trigger, TriggerEvent};
+use quiver_cluster::{Deferral, ForeignKey, Referrer, Table, Trigger, TriggerEvent};
 use std::sync::Arc;
 
 /// What is left to be done for foreign keys. A savepoint keeps a copy: what was checked after it is due again once it is rolled back.
@@ -15,6 +15,8 @@ pub struct PendingChecks {
     statement: Vec<Event>,
     /// At the end of the transaction.
     transaction: Vector<Event>,
+    /// The constraint triggers that wait for the end of the transaction.
+    deferred_rows: Vector<WrittenRows>,
     modes: Modes,
     /// The AFTER triggers of the statement.
     pub triggers: PendingTriggers,
@@ -92,6 +94,12 @@ pub struct Modes {
 }
 
 impl Modes {
+    /// Whether a unique key or a constraint trigger waits. SET CONSTRAINTS may have named it by any of some oids.
+    pub fn defers(&self, oids: impl IntoIterator<Item = u32>, deferral: Deferral) -> bool {
+        let named = oids.into_iter().find_map(|oid| self.each.get(&oid).copied());
+        !deferral.is_never() && named.or(self.all).unwrap_or(deferral == Deferral::Initially)
+    }
+
     /// SET CONSTRAINTS ALL.
     pub fn set_all(&mut self, deferred: bool) {
         *self = Modes { all: Some(deferred), each: HashMap::new() };
@@ -140,20 +148,38 @@ impl PendingChecks {
         self.statement.extend(due);
     }
 
+    /// Takes the triggers that wait for the end of the transaction out of `rows`, and keeps them.
+    pub fn defer_triggers(&mut self, rows: &mut WrittenRows) {
+        let waits = |it: &mut Arc<Trigger>| self.modes.defers([it.oid], it.constraint.unwrap_or_default());
+        let triggers: Vec<_> = rows.triggered.triggers.extract_if(.., waits).collect();
+        if !triggers.is_empty() {
+            self.deferred_rows.push_back(WrittenRows {
+                triggered: Triggered { triggers, ..rows.triggered.clone() },
+                ..rows.clone()
+            });
+        }
+    }
+
+    /// Makes the waiting triggers part of the current statement, at whose end those that still wait are kept again.
+    pub fn call_in_triggers(&mut self) {
+        self.triggers.rows.extend(std::mem::take(&mut self.deferred_rows));
+    }
+
     /// Whether anything waits for the end of the transaction.
     pub fn has_deferred(&self) -> bool {
-        !self.transaction.is_empty()
+        !self.transaction.is_empty() || !self.deferred_rows.is_empty()
     }
 
     /// Whether a table has checks to come: it cannot be altered or truncated meanwhile. `parent`: the table that a foreign key refers to,
     /// whose checks they are if its keys have gone.
     pub fn concerns(&self, table: TableId, parent: impl Fn(&Referrer) -> Option<TableId>) -> bool {
-        self.transaction.iter().any(|event| match event.change {
-            Change::Missing(_) => event.referrer.table == table,
-            Change::Gone(_) | Change::Left(_) | Change::Moved { .. } => {
-                parent(&event.referrer) == Some(table)
-            }
-        })
+        self.deferred_rows.iter().any(|it| it.triggered.table.id == table)
+            || self.transaction.iter().any(|event| match event.change {
+                Change::Missing(_) => event.referrer.table == table,
+                Change::Gone(_) | Change::Left(_) | Change::Moved { .. } => {
+                    parent(&event.referrer) == Some(table)
+                }
+            })
     }
 
     /// What SET CONSTRAINTS has said.

@@ -1,12 +1,12 @@
 //! pg_constraint: the keys, foreign keys and checks of tables.
 
 use super::context::CatalogContext;
-use super::deparse::constraint_definition;
+use super::deparse::{constraint_definition, key_deferral};
 use super::fixed_rows::rows_with;
 use super::relations::numbers;
 use super::rows::Rows;
 use quiver_base::ColumnId;
-use quiver_cluster::{Constraint, ConstraintKind, ForeignKey, ReferentialAction, Table};
+use quiver_cluster::{Constraint, ConstraintKind, Deferral, ForeignKey, ReferentialAction, Table};
 use quiver_types::catalog::fixed;
 use quiver_types::oids;
 
@@ -34,12 +34,14 @@ fn push_constraint(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table,
     if let ConstraintKind::ForeignKey(key) = &constraint.kind {
         return push_foreign_key(context, rows, table, constraint, key);
     }
-    let parent = table.parent_constraint(constraint.id);
+    let (parent, deferral) = (table.parent_constraint(constraint.id), key_deferral(table, constraint));
     rows.push([
         ("oid", constraint.id.into()),
         ("conname", constraint.name.as_str().into()),
         ("connamespace", table.schema.into()),
         ("contype", kind.into()),
+        ("condeferrable", (!deferral.is_never()).into()),
+        ("condeferred", (deferral == Deferral::Initially).into()),
         ("convalidated", (!matches!(constraint.kind, ConstraintKind::Check { not_valid: true, .. })).into()),
         ("conrelid", table.id.0.into()),
         ("conindid", index.into()),

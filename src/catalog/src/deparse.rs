@@ -6,10 +6,10 @@ use super::names::quote_ident;
 use super::qualified;
 use quiver_base::ColumnId;
 use quiver_cluster::{
-    Constraint, ConstraintKind, ForeignKey, Index, IndexMethod, KeyColumn, ReferentialAction, Table,
+    Constraint, ConstraintKind, Deferral, ForeignKey, Index, IndexMethod, KeyColumn, ReferentialAction, Table,
 };
 use quiver_index::VectorIndexKind;
-use quiver_parser::parse_expression;
+use quiver_parser::{for_quiver_only, parse_expression};
 
 /// A live or dropped column's name.
 pub(super) fn column_name(table: &Table, column: ColumnId) -> &str {
@@ -48,8 +48,15 @@ pub(super) fn index_definition(
         true => format!("{name}={value}"),
         false => format!("{name}='{}'", value.replace('\'', "''")),
     };
-    let options: Vec<String> = index.options.iter().map(option).collect();
-    let options = if options.is_empty() { String::new() } else { format!(" WITH ({})", options.join(", ")) };
+    let (commented, options): (Vec<_>, Vec<_>) =
+        index.options.iter().partition(|(name, _)| super::table_options::is_commented(context, name));
+    let options: Vec<String> = options.into_iter().map(option).collect();
+    let options = match options.is_empty() {
+        true => for_quiver_only("WITH (", commented.into_iter(), ")"),
+        false => {
+            format!(" WITH ({}{})", options.join(", "), for_quiver_only(", ", commented.into_iter(), ""))
+        }
+    };
     let predicate = match &index.predicate {
         Some(predicate) => {
             let usual = || expression_text(table, &predicate.sql, pretty);
@@ -187,7 +194,14 @@ pub(super) fn constraint_definition(
     let included = |index| {
         let columns = table.indexes.iter().filter(|it| it.id == index).flat_map(|it| &it.include);
         let names: Vec<String> = columns.map(|column| quote_ident(column_name(table, *column))).collect();
-        if names.is_empty() { String::new() } else { format!(" INCLUDE ({})", names.join(", ")) }
+        let included =
+            if names.is_empty() { String::new() } else { format!(" INCLUDE ({})", names.join(", ")) };
+        included
+            + match key_deferral(table, constraint) {
+                Deferral::Never => "",
+                Deferral::OnRequest => " DEFERRABLE",
+                Deferral::Initially => " DEFERRABLE INITIALLY DEFERRED",
+            }
     };
     match &constraint.kind {
         ConstraintKind::PrimaryKey { index } => format!("PRIMARY KEY ({}){}", keys(*index), included(*index)),
@@ -207,4 +221,12 @@ pub(super) fn constraint_definition(
         }
         ConstraintKind::ForeignKey(key) => foreign_key_definition(context, table, key),
     }
+}
+
+/// When a constraint is checked, if it is a primary or unique key.
+pub(super) fn key_deferral(table: &Table, constraint: &Constraint) -> Deferral {
+    let (ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index }) = constraint.kind else {
+        return Deferral::Never;
+    };
+    table.indexes.iter().find(|it| it.id == index).map_or(Deferral::Never, |it| it.deferral)
 }

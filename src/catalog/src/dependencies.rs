@@ -5,7 +5,8 @@ use super::relations::{PG_ATTRDEF, PG_CLASS, PG_CONSTRAINT, constraint_of, defau
 use super::rows::Rows;
 use super::{live_columns, qualified};
 use quiver_base::{ColumnId, TableId};
-use quiver_cluster::{ConstraintKind, FIRST_USER_OID, Routine, Table};
+use quiver_cluster::{ConstraintKind, FIRST_USER_OID, Routine, Table, Trigger};
+use std::sync::Arc;
 
 const PG_TYPE: u32 = 1247;
 const PG_REWRITE: u32 = 2618;
@@ -94,16 +95,13 @@ pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
                 }
             }
         }
-        for trigger in &table.triggers {
-            let mut dependent = Dependent::new(rows, PG_TRIGGER, trigger.oid);
-            dependent.on(PG_CLASS, table.id.0, AUTOMATIC);
-            dependent.on(Routine::CLASS, trigger.function, NORMAL);
-        }
+        of_triggers(rows, table.id, &table.triggers);
         for policy in &table.row_security.policies {
             Dependent::new(rows, PG_POLICY, policy.id).on(PG_CLASS, table.id.0, AUTOMATIC);
         }
     }
-    for view in rows.selection().views(context) {
+    for view in rows.selection().stored_queries(context) {
+        of_triggers(rows, view.id, &view.triggers);
         // The rule of a view has the oid of the view.
         let mut rule = Dependent::new(rows, PG_REWRITE, view.id.0);
         rule.on(PG_CLASS, view.id.0, INTERNAL);
@@ -119,6 +117,14 @@ pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
             .iter()
             .filter_map(|it| qualified::expression(context, None, it.default.as_ref()?));
         defaults.flat_map(|it| it.needs).for_each(|(class, oid)| dependent.on(class, oid, NORMAL));
+    }
+}
+
+fn of_triggers(rows: &mut Rows<'_>, relation: TableId, triggers: &[Arc<Trigger>]) {
+    for trigger in triggers {
+        let mut dependent = Dependent::new(rows, PG_TRIGGER, trigger.oid);
+        dependent.on(PG_CLASS, relation.0, AUTOMATIC);
+        dependent.on(Routine::CLASS, trigger.function, NORMAL);
     }
 }
 

@@ -26,7 +26,8 @@ pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
         // A view has no storage.
         let is_view = |oid: u32| {
             let classes = fixed().tables.get("pg_class");
-            context.database.views.values().any(|view| view.id.0 == oid)
+            (context.database.views.values().any(|view| view.id.0 == oid)
+                && user_table(context, oid).is_none())
                 || classes.and_then(|table| table.value(row_of(table, oid)?, "relkind")) == Some("v")
         };
         let found = oid(args, 0).filter(|oid| names::relation(context, *oid).is_some() && !is_view(*oid));
@@ -34,10 +35,20 @@ pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
     }),
     ("pg_column_is_updatable", Returns::Bool, |context, args| {
         let (Some(relation), Some(column)) = (oid(args, 0), int(args, 1)) else { return Ok(Value::Null) };
-        // Nothing is written through views.
-        Ok(Value::Bool(column > 0 && user_table(context, relation).is_some()))
+        let view = context.database.views.get(&TableId(relation));
+        let of_view = view.map(|it| {
+            (1..)
+                .zip(super::simple_views::updatable_columns(&context.database, it))
+                .any(|(at, is)| is && at == column)
+        });
+        Ok(Value::Bool(
+            user_table(context, relation)
+                .map_or(of_view == Some(true), |it| column > 0 && !it.is_materialized()),
+        ))
     }),
-    ("pg_my_temp_schema", Returns::Oid, |_, _| Ok(Value::Int(0))),
+    ("pg_my_temp_schema", Returns::Oid, |context, _| {
+        Ok(Value::Int(context.schema(quiver_cluster::TEMPORARY_SCHEMA).map_or(0, |it| it.id.into())))
+    }),
     ("pg_is_other_temp_schema", Returns::Bool, |_, _| Ok(Value::Bool(false))),
     ("row_security_active", Returns::Bool, super::policies::row_security_active),
     ("pg_indexam_has_property", Returns::Bool, method_has_property),

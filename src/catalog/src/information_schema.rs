@@ -5,9 +5,10 @@ use super::deparse::column_name;
 use super::index_text::default_text;
 use super::privileges::Visibility;
 use super::rows::{Cell, Rows};
+use super::simple_views::updatable_columns;
 use crate::index_text::expression_text;
-use quiver_base::{ColumnId, IndexId, SqlType};
-use quiver_cluster::{Column, Constraint, ConstraintKind, ReferentialAction, Table};
+use quiver_base::{IndexId, SqlType};
+use quiver_cluster::{Column, Constraint, ConstraintKind, Deferral, ReferentialAction, Table};
 use quiver_types::oids;
 use std::sync::Arc;
 
@@ -43,39 +44,42 @@ pub(super) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) {
             if *schema == quiver_types::catalog::PG_CATALOG { "pg_catalog" } else { "information_schema" };
         push(schema.to_owned(), name, "VIEW", false);
     }
-    for table in selection.tables(context).into_iter().filter(|it| visible.shows_relation(it.id)) {
-        push(context.schema_name(table.schema), &table.name, "BASE TABLE", true);
+    for table in selection
+        .tables(context)
+        .into_iter()
+        .filter(|it| !it.is_materialized() && visible.shows_relation(it.id))
+    {
+        push(
+            context.schema_name(table.schema),
+            &table.name,
+            if table.is_temporary() { "LOCAL TEMPORARY" } else { "BASE TABLE" },
+            true,
+        );
     }
     for view in selection.views(context).into_iter().filter(|it| visible.shows_relation(it.id)) {
-        push(context.schema_name(view.schema), &view.name, "VIEW", false);
+        push(
+            context.schema_name(view.schema),
+            &view.name,
+            "VIEW",
+            updatable_columns(&context.database, view).contains(&true),
+        );
     }
 }
 
 /// information_schema.columns, of user tables and views.
 pub(super) fn columns(context: &CatalogContext, rows: &mut Rows<'_>) {
     let visible = Visibility::of(context);
-    for table in rows.selection().tables(context) {
+    for table in rows.selection().tables(context).into_iter().filter(|it| !it.is_materialized()) {
         for column in table.columns.iter().filter(|it| !it.dropped && visible.shows_column(table.id, it.id)) {
             push_column(context, rows, (table.schema, &table.name, true), column);
         }
     }
     for view in rows.selection().views(context) {
-        for (position, (name, ty)) in view.columns.iter().enumerate() {
-            let column = Column {
-                id: ColumnId(u16::try_from(position + 1).unwrap_or(u16::MAX)),
-                name: name.clone(),
-                ty: ty.clone(),
-                not_null: false,
-                default: None,
-                identity: None,
-                missing: None,
-                dropped: false,
-                generated: None,
-                domain: None,
-                collation: None,
-            };
+        for (column, is_updatable) in
+            view.as_table().columns.into_iter().zip(updatable_columns(&context.database, view))
+        {
             if visible.shows_column(view.id, column.id) {
-                push_column(context, rows, (view.schema, &view.name, false), &column);
+                push_column(context, rows, (view.schema, &view.name, is_updatable), &column);
             }
         }
     }
@@ -217,7 +221,10 @@ pub(super) fn table_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
             };
             let (deferrable, deferred) = match &constraint.kind {
                 ConstraintKind::ForeignKey(key) => (key.deferrable, key.deferred),
-                _ => (false, false),
+                _ => {
+                    let deferral = super::deparse::key_deferral(table, constraint);
+                    (!deferral.is_never(), deferral == Deferral::Initially)
+                }
             };
             let word = |is: bool| if is { "YES" } else { "NO" };
             rows.push([

@@ -40,6 +40,7 @@ mod selection;
 mod sessions;
 mod settings;
 mod shared;
+pub mod simple_views;
 mod sizes;
 mod stat_statements;
 mod statistics;

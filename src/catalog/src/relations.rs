@@ -12,7 +12,8 @@ use super::table_options::{self, ColumnSettings};
 use crate::index_text::expression_text;
 use quiver_base::{ColumnId, SqlType, TableId};
 use quiver_cluster::{
-    Column, ConstraintKind, Index, IndexMethod, KeyColumn, Securable, Sequence, Table, View,
+    Column, ConstraintKind, Index, IndexMethod, KeyColumn, Securable, Sequence, TEMPORARY_SCHEMA, Table,
+    UNLOGGED_OPTION, View,
 };
 use quiver_index::VectorIndexKind;
 use quiver_parser::{column_name, parse_expression};
@@ -64,14 +65,28 @@ fn push_view(context: &CatalogContext, rows: &mut Rows<'_>, view: &View) {
         ("relowner", view.owner.into()),
         acl_cell(context, rows, "relacl", Securable::Relation(view.id)),
         ("reltuples", Cell::Float(-1.0)),
-        ("relpersistence", "p".into()),
+        ("relpersistence", persistence(view.schema, None)),
         ("relkind", "v".into()),
+        ("relhastriggers", (!view.triggers.is_empty()).into()),
         ("relnatts", view.columns.len().into()),
         ("relhasrules", true.into()),
         ("reloptions", Some(view.options.texts()).filter(|texts| !texts.is_empty()).into()),
         ("relispopulated", true.into()),
         ("relreplident", "n".into()),
     ]);
+}
+
+/// `relpersistence` of a relation that is, or belongs to, `table`.
+fn persistence(schema: u32, table: Option<&Table>) -> Cell {
+    let is_unlogged = table.is_some_and(|it| it.option(UNLOGGED_OPTION).is_some());
+    if schema == TEMPORARY_SCHEMA {
+        "t"
+    } else if is_unlogged {
+        "u"
+    } else {
+        "p"
+    }
+    .into()
 }
 
 fn live_rows(context: &CatalogContext, table: &Table) -> u64 {
@@ -103,16 +118,27 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
         ("relhastriggers", (has_references || !table.triggers.is_empty()).into()),
         ("relrowsecurity", table.row_security.enabled.into()),
         ("relforcerowsecurity", table.row_security.forced.into()),
-        ("relpersistence", "p".into()),
-        ("relkind", if stores_rows { "r" } else { "p" }.into()),
+        ("relpersistence", persistence(table.schema, Some(table))),
+        ("relhasrules", table.is_materialized().into()),
+        (
+            "relkind",
+            if table.is_materialized() {
+                "m"
+            } else if stores_rows {
+                "r"
+            } else {
+                "p"
+            }
+            .into(),
+        ),
         ("relispartition", table.partition_of.is_some().into()),
         ("relhassubclass", context.database.partitions(table.id).next().is_some().into()),
         rows.if_wanted("relpartbound", || bound_text(context, table)),
         ("relnatts", table.columns.len().into()),
         ("relchecks", checks.into()),
-        ("relispopulated", true.into()),
+        ("relispopulated", table.is_populated().into()),
         ("relreplident", table_options::replica_identity(table).into()),
-        ("reloptions", table_options::storage_parameters(table)),
+        ("reloptions", table_options::storage_parameters(context, table)),
     ]);
 }
 
@@ -128,7 +154,7 @@ fn push_index(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table, inde
         ("relfilenode", if table.is_partitioned() { 0 } else { index.id.0 }.into()),
         rows.if_wanted("relpages", || index_pages(&context.cluster, table, index)),
         rows.if_wanted("reltuples", || Cell::Float(entries())),
-        ("relpersistence", "p".into()),
+        ("relpersistence", persistence(table.schema, Some(table))),
         ("relkind", if table.is_partitioned() { "I" } else { "i" }.into()),
         ("relispartition", table.parent_index(index.id).is_some().into()),
         (
@@ -152,7 +178,13 @@ fn push_sequence(context: &CatalogContext, rows: &mut Rows<'_>, sequence: &Seque
         ("relfilenode", sequence.id.0.into()),
         ("relpages", 1.into()),
         ("reltuples", Cell::Float(1.0)),
-        ("relpersistence", "p".into()),
+        (
+            "relpersistence",
+            persistence(
+                sequence.schema,
+                sequence.owned_by.and_then(|(id, _)| context.database.tables.get(&id)).map(AsRef::as_ref),
+            ),
+        ),
         ("relkind", "S".into()),
         ("relnatts", 3.into()),
         ("relispopulated", true.into()),
@@ -170,7 +202,7 @@ pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
                 table.id.0,
                 column.id.0.into(),
                 column,
-                &ColumnSettings::of(table, column.id),
+                &ColumnSettings::of(context, table, column.id),
             );
         }
         for index in &table.indexes {
@@ -189,21 +221,8 @@ pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
         }
     }
     for view in rows.selection().views(context) {
-        for (position, (name, ty)) in view.columns.iter().enumerate() {
-            let column = Column {
-                id: ColumnId(u16::try_from(position + 1).unwrap_or(u16::MAX)),
-                name: name.clone(),
-                ty: ty.clone(),
-                not_null: false,
-                default: None,
-                identity: None,
-                missing: None,
-                dropped: false,
-                generated: None,
-                domain: None,
-                collation: None,
-            };
-            push_column(context, rows, view.id.0, position as i64 + 1, &column, &ColumnSettings::default());
+        for column in view.as_table().columns {
+            push_column(context, rows, view.id.0, column.id.0.into(), &column, &ColumnSettings::default());
         }
     }
 }
@@ -382,7 +401,7 @@ pub(super) fn pg_index(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("indisunique", index.unique.into()),
                 ("indnullsnotdistinct", index.nulls_equal.into()),
                 ("indisprimary", (constraint_of(table, index).is_some_and(|(kind, _)| kind == "p")).into()),
-                ("indimmediate", true.into()),
+                ("indimmediate", index.deferral.is_never().into()),
                 ("indisvalid", table.is_valid_index(index.id).into()),
                 ("indisready", true.into()),
                 ("indislive", true.into()),

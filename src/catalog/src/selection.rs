@@ -208,6 +208,13 @@ impl Selection<'_> {
     }
 
     pub(super) fn views(self, context: &CatalogContext) -> Vec<&Arc<View>> {
+        let mut views = self.stored_queries(context);
+        views.retain(|view| !context.database.tables.contains_key(&view.id));
+        views
+    }
+
+    /// The views and the queries of materialized views.
+    pub(super) fn stored_queries(self, context: &CatalogContext) -> Vec<&Arc<View>> {
         self.among(context.database.views.values(), |oid| context.database.views.get(&TableId(oid)))
     }
 

@@ -209,6 +209,7 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_stat_bgwriter" | "pg_stat_wal" => Source::Made(statistics::one_row),
         "pg_policy" => Source::Made(super::policies::pg_policy),
         "pg_policies" => Source::Made(super::policies::pg_policies),
+        "pg_matviews" => Source::Made(views::materialized_views),
         "pg_views" => Source::Made(views::views),
         "pg_rewrite" => Source::Made(views::rules),
         "pg_sequences" => Source::Awaited(views::sequences),
@@ -226,7 +227,6 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         | "pg_tablespace" | "pg_conversion" => FixedRows::of(name).map(|_| Source::Fixed)?,
         // Things that cannot be made here, or of which there are none.
         "pg_rules"
-        | "pg_matviews"
         | "pg_event_trigger"
         | "pg_foreign_data_wrapper"
         | "pg_foreign_server"

@@ -3,9 +3,10 @@
 //! Besides the table's storage parameters, the list holds its replica identity and the storage settings of its columns. Their keys contain a
 //! space, which the name of no parameter does. Every released version keeps unknown keys, so these settings need no format of their own.
 
+use super::context::CatalogContext;
 use super::rows::Cell;
 use quiver_base::{ColumnId, SqlType};
-use quiver_cluster::Table;
+use quiver_cluster::{EXPIRATION_OPTION, PARTITION_KEY_OPTION, Table};
 use quiver_types::catalog::fixed;
 use quiver_types::oids;
 
@@ -17,6 +18,8 @@ pub const STORAGE: &str = "storage";
 pub const COMPRESSION: &str = "compression";
 /// The column setting that holds `attstattarget`.
 pub const STATISTICS: &str = "statistics";
+
+const N_DISTINCT: &str = "n_distinct";
 
 /// The key of a column's setting or parameter. With an empty name it is the prefix of all keys of the column.
 pub fn column_key(column: ColumnId, name: &str) -> String {
@@ -43,9 +46,15 @@ pub(super) fn shown<'a>(options: impl IntoIterator<Item = &'a (String, String)>)
     if texts.is_empty() { Cell::Null } else { Cell::Texts(texts) }
 }
 
+/// Whether an option of a table or an index has to go into a comment, because pg_dump is asking and PostgreSQL does not know the option.
+pub(super) fn is_commented(context: &CatalogContext, name: &str) -> bool {
+    ["shards", "quantization", EXPIRATION_OPTION, PARTITION_KEY_OPTION].contains(&name)
+        && context.settings.with("application_name", |it| it == "pg_dump")
+}
+
 /// `reloptions` of a table.
-pub(super) fn storage_parameters(table: &Table) -> Cell {
-    shown(table.options.iter().filter(|(name, _)| !name.contains(' ')))
+pub(super) fn storage_parameters(context: &CatalogContext, table: &Table) -> Cell {
+    shown(table.options.iter().filter(|(name, _)| !name.contains(' ') && !is_commented(context, name)))
 }
 
 /// `relreplident` of a table.
@@ -66,14 +75,28 @@ pub(super) struct ColumnSettings {
 }
 
 impl ColumnSettings {
-    pub(super) fn of(table: &Table, column: ColumnId) -> ColumnSettings {
+    pub(super) fn of(context: &CatalogContext, table: &Table, column: ColumnId) -> ColumnSettings {
         let prefix = column_key(column, "");
         let own =
             |(key, value): &(String, String)| Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()));
-        ColumnSettings {
-            options: table.options.iter().filter_map(own).collect(),
-            is_inherited: table.partition_of.is_some(),
+        let mut options: Vec<_> = table.options.iter().filter_map(own).collect();
+        // pg_dump quotes the options of a table, but prints those of a column as they are. So the first column carries the table's options
+        // in a comment after its own `n_distinct`, whose default is 0.
+        if table.columns.iter().find(|it| !it.dropped).is_some_and(|it| it.id == column) {
+            let comment = quiver_parser::for_quiver_only(
+                "), SET (",
+                table.options.iter().filter(|(name, _)| is_commented(context, name)),
+                "",
+            );
+            if !comment.is_empty() {
+                let value = options
+                    .iter()
+                    .position(|(name, _)| name == N_DISTINCT)
+                    .map_or_else(|| "0".to_owned(), |at| options.remove(at).1);
+                options.push((N_DISTINCT.to_owned(), value + &comment));
+            }
         }
+        ColumnSettings { options, is_inherited: table.partition_of.is_some() }
     }
 
     /// `attstorage`.

@@ -35,7 +35,7 @@ pub(super) fn pg_tables(context: &CatalogContext, rows: &mut Rows<'_>) {
             ]);
         }
     }
-    for table in rows.selection().tables(context) {
+    for table in rows.selection().tables(context).into_iter().filter(|it| !it.is_materialized()) {
         rows.push([
             ("schemaname", context.schema_name(table.schema).into()),
             ("tablename", table.name.as_str().into()),

@@ -8,11 +8,23 @@ use super::rows::{Cell, Rows};
 use super::user_routines::shown_name;
 use datafusion::common::ScalarValue;
 use quiver_base::Result;
-use quiver_cluster::{Table, Trigger, TriggerEvent, TriggerFiring};
+use quiver_cluster::{Deferral, Table, Trigger, TriggerEvent, TriggerFiring, View};
 use quiver_functions::quote_literal;
+use std::sync::Arc;
+
+/// Some tables, followed by those of some views that have triggers.
+fn with_views<'a>(
+    tables: impl IntoIterator<Item = &'a Arc<Table>>,
+    views: impl IntoIterator<Item = &'a Arc<View>>,
+) -> impl Iterator<Item = Arc<Table>> {
+    tables
+        .into_iter()
+        .cloned()
+        .chain(views.into_iter().filter(|it| !it.triggers.is_empty()).map(|it| Arc::new(it.as_table())))
+}
 
 pub(super) fn pg_trigger(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in rows.selection().tables(context) {
+    for table in with_views(rows.selection().tables(context), rows.selection().views(context)) {
         for it in &table.triggers {
             let events: u32 = it.events.iter().map(|event| 4 << *event as u32).sum();
             let enabled = match it.firing {
@@ -26,8 +38,16 @@ pub(super) fn pg_trigger(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("tgrelid", table.id.0.into()),
                 ("tgname", it.name.as_str().into()),
                 ("tgfoid", it.function.into()),
-                ("tgtype", (events + 2 * u32::from(it.is_before) + u32::from(it.is_per_row)).into()),
+                (
+                    "tgtype",
+                    (events
+                        + if it.is_instead { 64 } else { 2 * u32::from(it.is_before) }
+                        + u32::from(it.is_per_row))
+                    .into(),
+                ),
                 ("tgenabled", enabled.into()),
+                ("tgdeferrable", it.constraint.is_some_and(|it| !it.is_never()).into()),
+                ("tginitdeferred", (it.constraint == Some(Deferral::Initially)).into()),
                 ("tgnargs", it.arguments.len().into()),
                 ("tgattr", Cell::Ints(it.columns.iter().map(|column| column.0.into()).collect())),
                 ("tgargs", it.arguments.iter().flat_map(|it| [it, "\0"]).collect::<String>().into()),
@@ -51,10 +71,9 @@ fn column_names<'a>(table: &'a Table, trigger: &'a Trigger) -> impl Iterator<Ite
 
 pub(super) fn definition(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
     let wanted = oid(args, 0);
-    let found = context
-        .tables()
-        .find_map(|table| Some((table, table.triggers.iter().find(|it| Some(it.oid) == wanted)?)));
-    let Some((table, it)) = found else { return Ok(Value::Null) };
+    let found = with_views(context.tables(), context.database.views.values())
+        .find_map(|table| Some((table.triggers.iter().find(|it| Some(it.oid) == wanted)?.clone(), table)));
+    let Some((it, table)) = &found else { return Ok(Value::Null) };
     let is_pretty = matches!(args.get(1), Some(ScalarValue::Boolean(Some(true))));
     let columns: Vec<String> = column_names(table, it).map(quote_ident).collect();
     let events = it.events.iter().map(|event| match event {
@@ -75,8 +94,14 @@ pub(super) fn definition(context: &CatalogContext, args: Arguments<'_>) -> Resul
         let usual = || if is_pretty { sql.clone() } else { format!("({sql})") };
         format!("WHEN ({}) ", super::qualified::text_or(context, Some(table), sql, usual))
     });
+    let (kind, deferral) = match it.constraint {
+        None => ("", ""),
+        Some(Deferral::Never) => ("CONSTRAINT ", " NOT DEFERRABLE INITIALLY IMMEDIATE"),
+        Some(Deferral::OnRequest) => ("CONSTRAINT ", " DEFERRABLE INITIALLY IMMEDIATE"),
+        Some(Deferral::Initially) => ("CONSTRAINT ", " DEFERRABLE INITIALLY DEFERRED"),
+    };
     Ok(Value::Text(format!(
-        "CREATE TRIGGER {} {} {} ON {relation}{referencing} FOR EACH {} {}{}",
+        "CREATE {kind}TRIGGER {} {} {} ON {relation}{deferral}{referencing} FOR EACH {} {}{}",
         quote_ident(&it.name),
         it.timing(),
         events.collect::<Vec<_>>().join(" OR "),
@@ -106,14 +131,16 @@ fn identity(
 
 /// information_schema.triggers.
 pub(super) fn triggers(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in Visibility::of(context).owned_tables(context, rows.selection()) {
+    let visible = Visibility::of(context);
+    let views = rows.selection().views(context).into_iter().filter(|it| visible.owns(it.id));
+    for table in with_views(visible.owned_tables(context, rows.selection()), views) {
         for it in &table.triggers {
             for event in it.events.iter().filter(|event| **event != TriggerEvent::Truncate) {
                 let alike = table.triggers.iter().filter(|other| {
                     (other.is_before, other.is_per_row) == (it.is_before, it.is_per_row)
                         && other.events.contains(event)
                 });
-                rows.push_all(identity(context, table, it).chain([
+                rows.push_all(identity(context, &table, it).chain([
                     ("event_manipulation", event.keyword().into()),
                     ("action_order", alike.filter(|other| other.name <= it.name).count().into()),
                     ("action_condition", it.condition.as_ref().map(|sql| format!("({sql})")).into()),

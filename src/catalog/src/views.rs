@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use futures::future::BoxFuture;
 use quiver_base::{Result, SqlType};
-use quiver_cluster::{Privileges, Securable, View};
+use quiver_cluster::{Privileges, Securable, TriggerEvent, View};
 use quiver_types::Clock;
 use quiver_types::oids;
 
@@ -84,28 +84,45 @@ pub(super) fn views(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
+/// pg_matviews.
+pub(super) fn materialized_views(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for view in rows.selection().stored_queries(context) {
+        let Some(table) = context.database.tables.get(&view.id) else { continue };
+        rows.push([
+            ("schemaname", context.schema_name(view.schema).into()),
+            ("matviewname", view.name.as_str().into()),
+            ("matviewowner", context.role_name(view.owner).into()),
+            ("hasindexes", (!table.indexes.is_empty()).into()),
+            ("ispopulated", table.is_populated().into()),
+            ("definition", definition(context, view).into()),
+        ]);
+    }
+}
+
 /// information_schema.views.
 pub(super) fn standard_views(context: &CatalogContext, rows: &mut Rows<'_>) {
     let visible = Visibility::of(context);
     for view in rows.selection().views(context).into_iter().filter(|it| visible.shows_relation(it.id)) {
+        let word = |is: bool| Cell::from(if is { "YES" } else { "NO" });
+        let is_updatable = super::simple_views::updatable_columns(&context.database, view).contains(&true);
         rows.push([
             ("table_catalog", context.database.name.as_str().into()),
             ("table_schema", context.schema_name(view.schema).into()),
             ("table_name", view.name.as_str().into()),
             ("view_definition", visible.owns(view.id).then(|| definition(context, view)).into()),
-            ("check_option", "NONE".into()),
-            ("is_updatable", "NO".into()),
-            ("is_insertable_into", "NO".into()),
-            ("is_trigger_updatable", "NO".into()),
-            ("is_trigger_deletable", "NO".into()),
-            ("is_trigger_insertable_into", "NO".into()),
+            ("check_option", view.options.check_option.map_or("none", |it| it.word()).to_uppercase().into()),
+            ("is_updatable", word(is_updatable)),
+            ("is_insertable_into", word(is_updatable)),
+            ("is_trigger_updatable", word(view.has_instead_trigger(TriggerEvent::Update))),
+            ("is_trigger_deletable", word(view.has_instead_trigger(TriggerEvent::Delete))),
+            ("is_trigger_insertable_into", word(view.has_instead_trigger(TriggerEvent::Insert))),
         ]);
     }
 }
 
 /// pg_rewrite: the rule that each view is.
 pub(super) fn rules(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for view in rows.selection().views(context) {
+    for view in rows.selection().stored_queries(context) {
         rows.push([
             // A rule is nobody's to name: it shares the number of its view.
             ("oid", view.id.0.into()),

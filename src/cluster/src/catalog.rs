@@ -15,10 +15,12 @@ mod privileges;
 mod roles;
 mod routine;
 mod row_security;
+mod temporary;
 mod text_index;
 mod text_search;
 mod trigger;
 mod user_type;
+mod view;
 
 use crate::shared_serde::{arc, arc_map};
 pub(crate) use boot::first_edits;
@@ -40,9 +42,10 @@ use quiver_index::{Metric, VectorIndexKind};
 use quiver_storage::LookupKind;
 pub use roles::{DefaultSetting, Membership, Role};
 pub use routine::{Language, ParameterMode, Routine, RoutineParameter, RoutineVolatility, Routines};
-pub use row_security::{Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
+pub use row_security::{Policy, PolicyCommand, PolicyCondition, RowSecurity};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+pub use temporary::{TEMPORARY_ALIAS, TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME};
 pub use text_index::TextIndex;
 pub use text_search::{
     TextSearchCopy, TextSearchDefinition, TextSearchObject, TextSearchObjects, TokenMappings,
@@ -50,6 +53,7 @@ pub use text_search::{
 };
 pub use trigger::{Trigger, TriggerEvent, TriggerFiring};
 pub use user_type::{UserType, enum_within};
+pub use view::{CheckOption, ViewOptions};
 
 /// Oids below are PostgreSQL's own (pg_type, pg_proc, …) and those of the vector extension.
 pub const FIRST_USER_OID: u32 = 16_384;
@@ -310,6 +314,28 @@ pub struct Index {
     /// NULLS NOT DISTINCT: of rows with NULL for a key there is one, too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub nulls_equal: bool,
+    /// When the key of a constraint is checked.
+    #[serde(default, skip_serializing_if = "Deferral::is_never")]
+    pub deferral: Deferral,
+}
+
+/// Whether the check of a unique key, or a constraint trigger, can wait for the end of the transaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Deferral {
+    /// NOT DEFERRABLE.
+    #[default]
+    Never,
+    /// DEFERRABLE INITIALLY IMMEDIATE.
+    OnRequest,
+    /// DEFERRABLE INITIALLY DEFERRED.
+    Initially,
+}
+
+impl Deferral {
+    /// Whether the constraint is not deferrable.
+    pub fn is_never(&self) -> bool {
+        *self == Deferral::Never
+    }
 }
 
 /// A key column of an index.
@@ -366,7 +392,7 @@ impl Index {
         match self.method {
             IndexMethod::Vector { .. } | IndexMethod::Bm25(_) | IndexMethod::Gin | IndexMethod::Gist => None,
             IndexMethod::BTree | IndexMethod::Hash => {
-                let is_key = self.unique && self.columns.len() == 1 && self.is_plain();
+                let is_key = self.columns.len() == 1 && self.is_strict_key();
                 (!is_key).then_some(LookupKind::Values)
             }
         }
@@ -377,6 +403,11 @@ impl Index {
         self.predicate.is_none()
             && !self.nulls_equal
             && self.columns.iter().all(|key| key.expression.is_none())
+    }
+
+    /// Whether a plan may count on one row at most for any values of its columns. A deferrable key can have duplicates for a while.
+    pub fn is_strict_key(&self) -> bool {
+        self.unique && self.is_plain() && self.deferral.is_never()
     }
 
     /// Whether it is over vectors.
@@ -438,7 +469,7 @@ pub struct Sequence {
     pub owned_by: Option<(TableId, ColumnId)>,
 }
 
-/// A view: a query under a name.
+/// A view: a query under a name. A materialized view is a view and a table that have the same oid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View {
     /// The view's oid.
@@ -461,6 +492,9 @@ pub struct View {
     /// `WITH (…)` options.
     #[serde(default, skip_serializing_if = "ViewOptions::is_empty")]
     pub options: ViewOptions,
+    /// Triggers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub triggers: Vec<Arc<Trigger>>,
 }
 
 /// A change. Whole objects are put, so that applying one needs no look at what was there.

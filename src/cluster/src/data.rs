@@ -18,6 +18,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::{Notify, watch};
 
+/// The shards of temporary tables have the ids from this one on, so that no later leader gives a permanent table one of them.
+pub(crate) const FIRST_TEMPORARY_SHARD: u64 = 1 << 62;
+
+pub(crate) fn is_temporary(shard: ShardId) -> bool {
+    shard.0 >= FIRST_TEMPORARY_SHARD
+}
+
 /// What a group looks like to the rest of its process. Written by the Raft thread.
 #[derive(Debug)]
 pub(crate) struct DataGroup {
@@ -25,6 +32,10 @@ pub(crate) struct DataGroup {
     pub(crate) env: Arc<StorageEnv>,
     oracle: Arc<Oracle>,
     shards: RwLock<HashMap<ShardId, Arc<Shard>>>,
+    /// The shards of this node's temporary tables. They are not part of the replicated state, and background maintenance never sees them.
+    pub(crate) temporary_shards: RwLock<HashMap<ShardId, Arc<Shard>>>,
+    /// The recent commits of serializable transactions, on the leader.
+    pub(crate) serial_history: tokio::sync::Mutex<crate::serializable::History>,
     last_commit: AtomicU64,
     /// Told whenever it has changed.
     pub(crate) applied: Notify,
@@ -65,6 +76,8 @@ impl DataGroup {
             env,
             oracle,
             shards: RwLock::default(),
+            temporary_shards: RwLock::default(),
+            serial_history: Default::default(),
             last_commit: AtomicU64::new(0),
             applied: Notify::new(),
             changes: Changes::default(),
@@ -104,7 +117,8 @@ impl DataGroup {
     }
 
     pub(crate) fn shard(&self, id: ShardId) -> Option<Arc<Shard>> {
-        self.shards.read().get(&id).cloned()
+        let shards = if is_temporary(id) { &self.temporary_shards } else { &self.shards };
+        shards.read().get(&id).cloned()
     }
 
     /// Whether a shard was there and is no more.

@@ -36,6 +36,7 @@ mod planted;
 mod proposer;
 mod recovery;
 mod requests;
+mod serializable;
 mod shared_serde;
 #[cfg(test)]
 mod simulation;
@@ -70,11 +71,12 @@ pub use catalog::{
     BoundValue, PartitionBound, PartitionDirectory, PartitionOf, PartitionStrategy, Partitioning, RangeEdge,
     is_partition_key_type,
 };
+pub use catalog::{CheckOption, Deferral, Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
 pub use catalog::{
     Language, ParameterMode, Routine, RoutineParameter, RoutineVolatility, Routines, Trigger, TriggerEvent,
     TriggerFiring,
 };
-pub use catalog::{Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
+pub use catalog::{TEMPORARY_ALIAS, TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME};
 pub use catalog::{
     TextSearchCopy, TextSearchDefinition, TextSearchObject, TextSearchObjects, TokenMappings,
     may_name_text_search,
@@ -92,10 +94,13 @@ pub use quiver_rpc::{RpcConfig, TlsConfig};
 pub use quiver_storage::objects::{redact_store_urls, redact_url, redact_urls};
 pub use stateless::StatelessNode;
 pub use stats::{GroupStats, TableStats};
-pub use table_options::{EXPIRATION_OPTION, PARTITION_KEY_OPTION};
+pub use table_options::{
+    EXPIRATION_OPTION, MATERIALIZED_OPTION, ON_COMMIT_OPTION, PARTITION_KEY_OPTION, UNLOGGED_OPTION,
+};
 pub use txn::new_indexes::NewIndex;
 pub use txn::read::ReadView;
 pub use txn::snapshots::ExportedSnapshot;
+pub use txn::temporary::TemporarySpace;
 pub use txn::{
     ConflictMode, InsertOutcome, Isolation, LockOutcome, Prior, RowLock, RowRef, RowTry, Savepoint,
     TableLock, Txn, TxnOptions, Undoable,

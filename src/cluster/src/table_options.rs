@@ -1,4 +1,4 @@
-//! Reads the table options that change how rows are stored and which rows are visible: the partition key and the time to live.
+//! Reads the table options that change how rows are stored and which rows are visible.
 
 use crate::Table;
 use quiver_base::ColumnId;
@@ -8,7 +8,24 @@ pub const PARTITION_KEY_OPTION: &str = "partition_key";
 /// The option that holds the SQL expression for the time at which a row expires.
 pub const EXPIRATION_OPTION: &str = "ttl_expiration_expression";
 
+/// The option that a materialized view has. Its value says whether the view is populated. No statement can set a key with a space.
+pub const MATERIALIZED_OPTION: &str = "materialized view";
+/// The option that an unlogged table has. Such a table is stored like any other.
+pub const UNLOGGED_OPTION: &str = "unlogged table";
+/// The option of a temporary table that holds `drop` or `delete rows`.
+pub const ON_COMMIT_OPTION: &str = "on commit";
+
 impl Table {
+    /// Whether it holds the rows of a materialized view.
+    pub fn is_materialized(&self) -> bool {
+        self.option(MATERIALIZED_OPTION).is_some()
+    }
+
+    /// False for a materialized view that was created or refreshed WITH NO DATA.
+    pub fn is_populated(&self) -> bool {
+        self.option(MATERIALIZED_OPTION) != Some("false")
+    }
+
     /// The value of an option.
     pub fn option(&self, name: &str) -> Option<&str> {
         self.options.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())

@@ -2,6 +2,7 @@
 
 pub(crate) mod buffer;
 mod commit;
+mod deferred_keys;
 mod edit_locks;
 mod edits;
 mod expiry;
@@ -15,17 +16,21 @@ pub(crate) mod read;
 mod reader;
 mod references;
 pub(crate) mod snapshots;
+pub(crate) mod temporary;
+mod validation;
 
 use crate::catalog::CatalogObject;
 use crate::cluster::Cluster;
 use crate::cuts::{Cut, Reads};
-use crate::data::DataGroup;
+use crate::data::{DataGroup, FIRST_TEMPORARY_SHARD};
 use crate::leases::Lease;
 use crate::locks::{LockSet, Mode, Resource};
+use crate::serializable::Footprint;
 use crate::txn::read::SnapshotSource;
 use crate::{Catalog, CatalogEdit, Database, ReadView, Table};
 use buffer::Buffer;
 use own_keys::OwnKeys;
+use parking_lot::Mutex;
 use quiver_base::{
     DatabaseId, Error, GroupId, IndexId, MemoryBudget, Reservation, Result, RowId, ShardId, SqlState,
     TableId, Term, TxnId,
@@ -43,8 +48,10 @@ pub enum Isolation {
     /// A snapshot per statement; waits for locked rows and then sees their new versions.
     #[default]
     ReadCommitted,
-    /// One snapshot; the first committer wins, the other gets 40001. SERIALIZABLE is refused or mapped by the caller.
+    /// One snapshot; the first committer wins, the other gets 40001.
     RepeatableRead,
+    /// One snapshot, and the commit fails with 40001 if another serializable transaction has changed the rows that were read.
+    Serializable,
 }
 
 /// How a transaction begins.
@@ -204,6 +211,13 @@ pub struct Txn {
     undoable: Option<Arc<dyn Undoable>>,
     /// Dropped with the transaction.
     kept: Vec<Box<dyn Any + Send + Sync>>,
+    /// The session's temporary objects.
+    temporary: Option<Arc<temporary::TemporarySpace>>,
+    /// The ascending positions in `edits` of those that concern temporary objects.
+    temporary_edits: Vec<usize>,
+    duplicates: deferred_keys::Duplicates,
+    /// What a serializable transaction has read and written, from its snapshot on.
+    footprint: Option<Arc<Mutex<Footprint>>>,
 }
 
 /// What a savepoint goes back to.
@@ -267,6 +281,10 @@ impl Txn {
             lock_memory,
             undoable: None,
             kept: Vec::new(),
+            temporary: None,
+            temporary_edits: Vec::new(),
+            duplicates: Default::default(),
+            footprint: None,
         }
     }
 
@@ -281,6 +299,8 @@ impl Txn {
             return Ok(());
         }
         self.advance_clock();
+        self.check_temporary_space()?;
+        self.begin_footprint();
         if self.follows() {
             return self.begin_statement_here().await;
         }
@@ -316,7 +336,7 @@ impl Txn {
 
     /// Takes the snapshot that the next statement reads, on a follower node.
     async fn begin_statement_here(&mut self) -> Result<()> {
-        if self.has_snapshot && self.options.isolation == Isolation::RepeatableRead {
+        if self.has_snapshot && self.options.isolation != Isolation::ReadCommitted {
             return Ok(());
         }
         let (known, catalog) = self.cluster.cut_here(&self.group, &self.options.reads).await?;
@@ -354,17 +374,17 @@ impl Txn {
 
     /// What the current statement sees, own writes included.
     pub fn read_view(&self) -> ReadView {
-        self.view(self.lease.clone())
+        self.view(self.lease.clone(), self.footprint.clone())
     }
 
     /// What is committed now, own writes included: for a rewrite that must not miss what was committed while it waited for a lock.
     pub fn newest_view(&self) -> ReadView {
-        self.view(Arc::new(self.group.leases.take(|| self.group.last_commit())))
+        self.view(Arc::new(self.group.leases.take(|| self.group.last_commit())), None)
     }
 
-    fn view(&self, lease: Arc<Lease>) -> ReadView {
+    fn view(&self, lease: Arc<Lease>, footprint: Option<Arc<Mutex<Footprint>>>) -> ReadView {
         let (catalog, layouts) = (self.catalog.clone(), self.cluster.layouts.clone());
-        ReadView::new(catalog, self.database.clone(), self.source(), lease, layouts, self.clock_us)
+        ReadView::new(catalog, self.database.clone(), self.source(), lease, layouts, self.clock_us, footprint)
     }
 
     /// The catalog with own DDL.
@@ -455,6 +475,7 @@ impl Txn {
     /// Ends locked row versions. Rows named twice are ended once. Returns how many.
     pub async fn delete(&mut self, table: &Arc<Table>, rows: &[RowRef]) -> Result<usize> {
         self.begin_write(table).await?;
+        self.note_ended(table, rows)?;
         let ended = self.end_rows(rows)?;
         self.cluster.usage().deleted(table.id, ended);
         self.stage_if_large().await?;
@@ -476,9 +497,10 @@ impl Txn {
         self.cluster.next_oid.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Fresh shards for a table.
-    pub fn new_shards(&mut self, count: usize) -> Vec<ShardId> {
-        let first = self.cluster.next_shard.fetch_add(count as u64, Ordering::Relaxed);
+    /// Fresh shards for a table in a schema.
+    pub fn new_shards(&mut self, schema: u32, count: usize) -> Vec<ShardId> {
+        let offset = if schema == crate::TEMPORARY_SCHEMA { FIRST_TEMPORARY_SHARD } else { 0 };
+        let first = offset + self.cluster.next_shard.fetch_add(count as u64, Ordering::Relaxed);
         (first..first + count as u64).map(ShardId).collect()
     }
 
@@ -504,6 +526,7 @@ impl Txn {
         self.memory.shrink(before - self.buffer.bytes());
         self.own_keys.truncate(mark.writes);
         self.undo_edits(mark.edits);
+        self.duplicates.reopen();
         if let Some(actions) = &self.undoable {
             actions.truncate(mark.undoable);
         }

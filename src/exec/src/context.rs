@@ -79,6 +79,10 @@ impl SessionInputs for () {
 pub(crate) trait Statement: Send + Sync + fmt::Debug {
     /// One snapshot a shard, in the order of `table.shards`.
     fn snapshots(&self, table: &Table) -> Result<Vec<Arc<Snapshot>>>;
+    /// The same snapshots for an estimate, or for a caller that records its read itself. [`Self::snapshots`] records a read of all rows.
+    fn unrecorded_snapshots(&self, table: &Table) -> Result<Vec<Arc<Snapshot>>> {
+        self.view().map_or_else(|| self.snapshots(table), |view| view.snapshots(table))
+    }
     /// The table as storage wants it described.
     fn layout(&self, table: &Arc<Table>) -> Arc<TableLayout>;
     /// The catalog in which partitions are found. A plan fragment has none.
@@ -121,6 +125,7 @@ pub(crate) trait Statement: Send + Sync + fmt::Debug {
 
 impl Statement for QueryContext {
     fn snapshots(&self, table: &Table) -> Result<Vec<Arc<Snapshot>>> {
+        self.view.note_read(table, || None);
         self.view.snapshots(table)
     }
 

@@ -247,6 +247,7 @@ fn index_of(table: u32, name: &str, column: &Column) -> Option<Index> {
         predicate: None,
         include: Vec::new(),
         nulls_equal: false,
+        deferral: Default::default(),
     })
 }
 

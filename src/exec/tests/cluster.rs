@@ -129,6 +129,7 @@ async fn create(txn: &mut Txn, shards: usize) -> Arc<Table> {
         predicate: None,
         include: Vec::new(),
         nulls_equal: false,
+        deferral: Default::default(),
     };
     let (key, graph) = (IndexId(txn.new_oid()), IndexId(txn.new_oid()));
     let hnsw = IndexMethod::Vector {
@@ -151,7 +152,7 @@ async fn create(txn: &mut Txn, shards: usize) -> Arc<Table> {
             index(key, "docs_pkey", IndexMethod::BTree, 1, true),
             index(graph, "docs_embedding_idx", hnsw, 3, false),
         ],
-        shards: txn.new_shards(shards),
+        shards: txn.new_shards(quiver_cluster::PUBLIC_SCHEMA, shards),
         shard_key: vec![ColumnId(1)],
         options: vec![],
         version: 1,

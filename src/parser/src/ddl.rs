@@ -24,13 +24,14 @@ pub use routines::{
 pub use table::{
     ColumnConstraint, ColumnDefinition, ConstraintDefinition, CreateTable, ForeignKeyDefinition,
     KeyDefinition, Like, LikeOptions, PartitionBound, PartitionBy, PartitionKey, PartitionOf,
-    PartitionStrategy, RangeBound, TableConstraint, TableElement, TableQuery,
+    PartitionStrategy, RangeBound, TableConstraint, TableElement, TableKind, TableQuery,
 };
 pub use text_search::{DefinitionOption, MappingChange, OptionValue, TextSearchChange};
 
 use crate::admin::RoleSpec;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
-use quiver_base::TextSearchKind;
+use quiver_base::{Error, Result, SqlState, TextSearchKind};
+use quiver_cluster::{TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME};
 
 /// A statement that changes the catalog of the session's database.
 #[derive(Clone, Debug)]
@@ -67,6 +68,12 @@ pub enum Ddl {
     },
     Drop(DropObjects),
     Truncate(Truncate),
+    /// REFRESH MATERIALIZED VIEW.
+    Refresh {
+        name: ObjectName,
+        concurrently: bool,
+        with_data: bool,
+    },
     /// COMMENT ON. No text removes the comment.
     Comment(CommentTarget, Option<String>),
     /// GRANT and REVOKE on objects.
@@ -88,4 +95,20 @@ pub enum Ddl {
     Routine(RoutineStatement),
     /// CREATE, ALTER and DROP TRIGGER.
     Trigger(TriggerStatement),
+}
+
+/// The name of a TEMPORARY relation, with its schema.
+pub(crate) fn temporary_name(name: &ObjectName) -> Result<ObjectName> {
+    match crate::idents(name).as_slice() {
+        [bare] => Ok(vec![Ident::new(TEMPORARY_ALIAS), bare.clone()].into()),
+        [.., schema, _]
+            if [TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME].contains(&crate::folded(schema).as_str()) =>
+        {
+            Ok(name.clone())
+        }
+        _ => Err(Error::new(
+            SqlState::INVALID_TABLE_DEFINITION,
+            "cannot create temporary relation in non-temporary schema",
+        )),
+    }
 }

@@ -4,9 +4,12 @@
 use super::text::{Source, Text};
 use super::{at_word, conflict_target, solid};
 use datafusion::sql::sqlparser::ast::{Expr, Insert};
-use datafusion::sql::sqlparser::tokenizer::{Location, TokenWithSpan};
+use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use quiver_base::Result;
 use std::ops::Range;
+
+/// The column that the action of a MERGE clause writes in place of DO NOTHING. No statement can contain this name.
+pub const DO_NOTHING: &str = "\0do nothing";
 
 /// OVERRIDING … VALUE of an INSERT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +36,8 @@ pub struct Extensions {
     overriding: Vec<(Location, Overriding)>,
     /// By the place of the word INSERT.
     index_targets: Vec<(Location, IndexTarget)>,
+    /// Whether the name `ctid` occurs, for which scans have to say where each row is.
+    pub names_ctid: bool,
 }
 
 impl Extensions {
@@ -42,7 +47,10 @@ impl Extensions {
         tokens: &mut Vec<TokenWithSpan>,
         expression: fn(Source<'_>) -> Result<Expr>,
     ) -> Result<Extensions> {
-        let mut taken = Extensions::default();
+        let names_ctid = tokens
+            .iter()
+            .any(|it| matches!(&it.token, Token::Word(word) if word.value.eq_ignore_ascii_case("ctid")));
+        let mut taken = Extensions { names_ctid, ..Extensions::default() };
         for (word, kind) in [("system", Overriding::System), ("user", Overriding::User)] {
             while let Some(words) = find(tokens, 0, &["overriding", word, "value"]) {
                 let Some(insert) = insert_before(tokens, words.start) else { break };
@@ -66,9 +74,9 @@ impl Extensions {
         Ok(taken)
     }
 
-    /// The OVERRIDING clause of `insert`.
-    pub fn overriding(&self, insert: &Insert) -> Option<Overriding> {
-        at(&self.overriding, insert.insert_token.0.span.start).copied()
+    /// The OVERRIDING clause that follows this word INSERT.
+    pub fn overriding(&self, insert: &TokenWithSpan) -> Option<Overriding> {
+        at(&self.overriding, insert.span.start).copied()
     }
 
     /// The ON CONFLICT target of `insert`, if it has expressions or a predicate.
@@ -100,7 +108,15 @@ fn find(tokens: &[TokenWithSpan], from: usize, words: &[&str]) -> Option<Range<u
 
 /// The place of the INSERT that a token belongs to. An INSERT has no other one between its first word and its end.
 fn insert_before(tokens: &[TokenWithSpan], position: usize) -> Option<Location> {
-    let is_insert =
-        |at: &usize| at_word(&tokens[*at], "insert") && words_at(tokens, *at, &["insert", "into"]).is_some();
+    let follows_then = |at: usize| {
+        tokens[..at]
+            .iter()
+            .rfind(|it| !matches!(it.token, Token::Whitespace(_)))
+            .is_some_and(|it| at_word(it, "then"))
+    };
+    let is_insert = |at: &usize| {
+        at_word(&tokens[*at], "insert")
+            && (words_at(tokens, *at, &["insert", "into"]).is_some() || follows_then(*at))
+    };
     (0..position).rev().find(is_insert).map(|at| tokens[at].span.start)
 }

@@ -1,6 +1,6 @@
 //! Clauses of other databases that sqlparser reads into a statement that writes. To ignore one would change other rows than were meant.
 
-use datafusion::sql::sqlparser::ast::{Statement, visit_statements};
+use datafusion::sql::sqlparser::ast::{MergeAction, MergeClause, Statement, visit_statements};
 use quiver_base::{Error, Result, SqlState};
 use std::ops::ControlFlow;
 
@@ -45,6 +45,18 @@ fn foreign_word(statement: &Statement) -> Option<&'static str> {
             (insert.output.is_some(), "OUTPUT"),
             (!insert.assignments.is_empty(), "SET"),
         ]),
+        Statement::Merge(merge) => {
+            let has_where = |clause: &MergeClause| match &clause.action {
+                MergeAction::Update(it) => it.update_predicate.is_some() || it.delete_predicate.is_some(),
+                MergeAction::Insert(it) => it.insert_predicate.is_some(),
+                MergeAction::Delete { .. } => false,
+            };
+            first(&[
+                (!merge.into, "MERGE"),
+                (merge.clauses.is_empty(), ";"),
+                (merge.clauses.iter().any(has_where), "WHERE"),
+            ])
+        }
         _ => None,
     }
 }

@@ -10,6 +10,7 @@ mod cursor;
 pub mod ddl;
 mod depth;
 mod dialect;
+mod dump_comments;
 mod errors;
 mod extensions;
 mod findings;
@@ -45,7 +46,8 @@ pub use commands::{
     ChannelCommand, CopyOption, CopySource, CopyStatement, CopyTarget, LockMode, LockTables,
     MaintenanceCommand,
 };
-pub use extensions::{Extensions, IndexTarget, Overriding};
+pub use dump_comments::for_quiver_only;
+pub use extensions::{DO_NOTHING, Extensions, IndexTarget, Overriding};
 pub use names::{NAME_BYTES_MAX, column_name, cut, folded};
 pub use only::is_only;
 pub use place::{first_parameter, located, placed};
@@ -83,6 +85,9 @@ pub fn parse(sql: &str) -> Result<Vec<Parsed>> {
 fn parse_all(sql: &str) -> Result<Vec<Parsed>> {
     let text = Text::new(sql);
     let tokens = tokenize(&text)?;
+    if let Some(opened) = dump_comments::opened(&text, &tokens) {
+        return parse_all(&opened);
+    }
     let mut statements = Vec::new();
     for tokens in tokens.split_inclusive(|token| token.token == Token::SemiColon) {
         let next = tokens.last().filter(|last| last.token == Token::SemiColon);

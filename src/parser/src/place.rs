@@ -77,9 +77,9 @@ pub fn first_parameter(sql: &str, given: usize) -> Option<String> {
 }
 
 /// What statements begin with whose names PostgreSQL looks up while it analyses them.
-const QUERIES: [&str; 11] = [
-    "select", "with", "values", "table", "insert", "update", "delete", "explain", "prepare", "declare",
-    "execute",
+const QUERIES: [&str; 12] = [
+    "select", "with", "values", "table", "insert", "update", "delete", "merge", "explain", "prepare",
+    "declare", "execute",
 ];
 
 /// Whether PostgreSQL says where such a thing is in such a statement.

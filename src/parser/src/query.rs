@@ -20,15 +20,18 @@ type Rule<T> = fn(&mut Parser<'_>) -> std::result::Result<T, ParserError>;
 /// The same rule in PostgreSQL's grammar.
 type Check<'a> = fn(&mut Cursor<'a>) -> Result<()>;
 
-/// Parses a query, INSERT, UPDATE, DELETE or EXPLAIN.
+/// Parses a query, INSERT, UPDATE, DELETE, MERGE or EXPLAIN.
 pub(crate) fn plannable(source: Source<'_>, extensions: &mut Extensions) -> Result<ast::Statement> {
     let rule: Rule<ast::Statement> = |parser| {
         let first = parser.peek_token();
         use ast::Statement as S;
         match parser.parse_statement()? {
-            statement @ (S::Query(_) | S::Insert(_) | S::Update(_) | S::Delete(_) | S::Explain { .. }) => {
-                Ok(statement)
-            }
+            statement @ (S::Query(_)
+            | S::Insert(_)
+            | S::Update(_)
+            | S::Delete(_)
+            | S::Merge(_)
+            | S::Explain { .. }) => Ok(statement),
             _ => parser.expected("a query", first),
         }
     };

@@ -1,9 +1,9 @@
 //! Turns `SELECT … INTO table` into the CREATE TABLE AS that it stands for.
 
 use crate::Statement;
-use crate::ddl::{CreateTable, Ddl, TableQuery};
+use crate::ddl::{CreateTable, Ddl, TableKind, TableQuery, temporary_name};
 use datafusion::sql::sqlparser::ast::{self, SelectInto, SetExpr};
-use quiver_base::{Error, Result};
+use quiver_base::Result;
 
 /// The CREATE TABLE AS of a query with INTO. Any other statement stays one that is planned.
 pub(crate) fn classified(statement: ast::Statement) -> Result<Statement> {
@@ -13,14 +13,11 @@ pub(crate) fn classified(statement: ast::Statement) -> Result<Statement> {
     let Some(into) = take_into(&mut query.body) else {
         return Ok(Statement::Plannable(Box::new(ast::Statement::Query(query))));
     };
-    if into.temporary || into.unlogged {
-        return Err(Error::unsupported(format!(
-            "SELECT INTO {}",
-            if into.temporary { "TEMPORARY" } else { "UNLOGGED" }
-        )));
-    }
+
     let create = CreateTable {
-        name: into.name,
+        name: if into.temporary { temporary_name(&into.name)? } else { into.name },
+        kind: if into.unlogged { TableKind::Unlogged } else { TableKind::Ordinary },
+        on_commit: None,
         if_not_exists: false,
         elements: Vec::new(),
         partition_of: None,

@@ -75,7 +75,10 @@ pub enum Statement {
 
 /// Whether a query is a statement that writes, perhaps with a WITH in front.
 pub fn is_write(query: &Query) -> bool {
-    matches!(query.body.as_ref(), SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_))
+    matches!(
+        query.body.as_ref(),
+        SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_)
+    )
 }
 
 /// Whether it or a part of its WITH writes.

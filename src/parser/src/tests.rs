@@ -103,5 +103,5 @@ fn statements_are_sorted_by_who_handles_them() {
     }
     assert!(kind("ALTER SEQUENCE s RESTART WITH 10 NO CYCLE").starts_with("Ddl(AlterSequence"));
     assert!(kind("CREATE OR REPLACE VIEW v AS SELECT 1").starts_with("Ddl"));
-    assert_eq!(error("CREATE MATERIALIZED VIEW v AS SELECT 1").0, "0A000");
+    assert_eq!(error("CREATE PUBLICATION p").0, "0A000");
 }

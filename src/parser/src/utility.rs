@@ -29,7 +29,7 @@ pub use session::isolation_named;
 
 use crate::admin::AdminCommand;
 use crate::cursor::Cursor;
-use crate::ddl::Ddl;
+use crate::ddl::{CreateSequence, CreateTable, CreateView, Ddl, TableKind, temporary_name};
 use crate::extensions::Extensions;
 use crate::session_command::SessionCommand;
 use crate::text::Source;
@@ -84,7 +84,7 @@ fn rule(word: &str) -> Option<Rule> {
         "load" => |_| Err(Error::unsupported("LOAD")),
         "lock" => |cursor| cursor.lock_tables().map(Statement::Lock),
         "import" => |cursor| cursor.missing_statement("import", "foreign schema"),
-        "refresh" => |cursor| cursor.missing_statement("refresh", "materialized view"),
+        "refresh" => |cursor| cursor.refresh().map(Into::into),
         "security" => |cursor| cursor.missing_statement("security", "label"),
         _ => return None,
     };
@@ -180,25 +180,32 @@ impl Cursor<'_> {
         if self.take_any(&["local", "global"]).is_some() && !self.is_any(&["temporary", "temp"]) {
             return Err(self.syntax_error());
         }
-        let persistence =
-            self.choose(&[("temporary", "TEMPORARY"), ("temp", "TEMPORARY"), ("unlogged", "UNLOGGED")]);
-        let kind = match or_replace {
-            true => self.expect_any(&["view", "recursive view"])?,
-            false => self.expect_any(&["table", "collection", "sequence", "view", "recursive view"])?,
-        };
-        if let Some(persistence) = persistence {
-            return Err(Error::unsupported(format!("CREATE {persistence} {}", kind.to_uppercase())));
+        let is_temporary = self.take_any(&["temporary", "temp"]).is_some();
+        let is_unlogged = !is_temporary && self.take("unlogged");
+        let kinds = ["view", "recursive view", "table", "collection", "sequence", "materialized view"];
+        let mut create =
+            match self.expect_any(&kinds[..if or_replace { 2 } else { 6 - usize::from(is_temporary) }])? {
+                "sequence" => self.create_sequence(),
+                "recursive view" => Err(Error::unsupported("CREATE RECURSIVE VIEW")),
+                kind if is_unlogged && kind.ends_with("view") => {
+                    Err(Error::unsupported(format!("an unlogged {kind}")))
+                }
+                "view" => self.create_view(or_replace),
+                "materialized view" => self.create_table(TableKind::MaterializedView),
+                _ => self.create_table(if is_unlogged { TableKind::Unlogged } else { TableKind::Ordinary }),
+            }?;
+        if is_temporary
+            && let Ddl::CreateTable(CreateTable { name, .. })
+            | Ddl::CreateView(CreateView { name, .. })
+            | Ddl::CreateSequence(CreateSequence { name, .. }) = &mut create
+        {
+            *name = temporary_name(name)?;
         }
-        match kind {
-            "sequence" => self.create_sequence(),
-            "view" => self.create_view(or_replace),
-            "recursive view" => Err(Error::unsupported("CREATE RECURSIVE VIEW")),
-            _ => self.create_table(),
-        }
+        Ok(create)
     }
 
     fn alter(&mut self) -> Result<Statement> {
-        use crate::ddl::RelationKind::{Index, Table, View};
+        use crate::ddl::RelationKind::{Index, MaterializedView, Table, View};
         self.refuse_missing_kind("ALTER")?;
         if let Some(statement) = self.alter_routine()? {
             return Ok(Ddl::Routine(statement).into());
@@ -212,9 +219,13 @@ impl Cursor<'_> {
         if self.take("database") {
             return self.alter_database().map(Into::into);
         }
-        if let Some(kind) =
-            self.choose(&[("table", Table), ("collection", Table), ("view", View), ("index", Index)])
-        {
+        if let Some(kind) = self.choose(&[
+            ("table", Table),
+            ("collection", Table),
+            ("view", View),
+            ("materialized view", MaterializedView),
+            ("index", Index),
+        ]) {
             return self.alter_relation(kind).map(Into::into);
         }
         let ddl = match self.expect_any(&[

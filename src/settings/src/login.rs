@@ -3,7 +3,9 @@
 
 use super::{Settings, State};
 use quiver_base::DatabaseId;
-use quiver_cluster::{Access, BOOTSTRAP_ROLE, Catalog, Privileges, Securable};
+use quiver_cluster::{
+    Access, BOOTSTRAP_ROLE, Catalog, Privileges, Securable, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME,
+};
 use std::sync::{Arc, OnceLock};
 
 /// The oid of no role. A session that acts as it has only the privileges of PUBLIC.
@@ -63,13 +65,20 @@ impl State {
         Some(Access::new(catalog.clone(), catalog.databases.get(database)?.clone(), role))
     }
 
-    /// Removes the schemas on which the current role lacks USAGE from a search path.
+    /// Removes the schemas on which the current role lacks USAGE from a search path. The temporary schema comes first
+    /// unless the path lists it.
     pub(super) fn usable_schemas(&self, mut path: Vec<String>) -> Vec<String> {
         if let Some(access) = self.access().filter(|access| !access.is_superuser()) {
             let is_usable = |id| access.has(Securable::Schema(id), Privileges::USAGE);
             path.retain(|name| {
                 access.database().schema_named(name).is_none_or(|schema| is_usable(schema.id))
             });
+        }
+        let database = self.seen.as_ref().and_then(|(catalog, id)| catalog.databases.get(id));
+        if database.is_some_and(|it| it.has_temporary_schema())
+            && !path.iter().any(|it| it == TEMPORARY_ALIAS)
+        {
+            path.insert(0, TEMPORARY_SCHEMA_NAME.to_owned());
         }
         path
     }

@@ -56,9 +56,16 @@ async fn copy_in(
     let options = Options::parse(&copy.options, false, ctx.settings.client_encoding())?;
     let relation = relation_name(name, &ctx.session.database)?;
     let table = loop {
-        let binder = Binder::new(ctx, &[]);
-        let table = binder.table(&relation)?;
-        binder.check_copy_into(&table, &copied_columns(&table, columns)?)?;
+        let target = Binder::new(ctx, &[]).write_target(&relation, quiver_cluster::TriggerEvent::Insert)?;
+        if target.is_indirect() {
+            return Err(Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("cannot copy to view \"{}\"", relation.name),
+            )
+            .with_hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger."));
+        }
+        let table = target.table.clone();
+        target.check_copy(&copied_columns(&table, columns)?)?;
         if !ctx.txn.lock_for_write(&table).await? {
             break table;
         }

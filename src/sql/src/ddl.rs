@@ -23,6 +23,7 @@ mod inverted_class;
 mod ivfflat_notices;
 mod keys;
 mod like;
+mod materialized;
 mod names;
 mod objects;
 mod partitions;
@@ -37,9 +38,11 @@ mod sequence;
 mod storage;
 mod storage_parameters;
 mod table_options;
+pub(crate) mod temporary;
 mod text_index;
 mod text_search;
 mod trigger;
+mod truncate;
 mod type_texts;
 mod types;
 mod view;
@@ -51,16 +54,17 @@ pub(crate) use trigger::begin_truncate;
 
 use crate::outcome::Outcome;
 use crate::privileges::{self, Authorization, DropOwned};
-use datafusion::sql::sqlparser::ast::ObjectName;
+use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Table;
 use quiver_parser::admin::RoleSpec;
-use quiver_parser::ddl::{Ddl, DropObjects, ObjectKind};
+use quiver_parser::ddl::{Ddl, DropObjects, ObjectKind, TableKind};
 use std::sync::Arc;
 
 /// Runs a DDL statement if the current role may.
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
+    temporary::prepare(ctx, statement).await?;
     let authorization = Authorization::begin(ctx, statement)?;
     let before = ctx.txn.database();
     let outcome = Box::pin(execute_unchecked(ctx, statement)).await?;
@@ -81,6 +85,9 @@ async fn execute_unchecked(ctx: &mut StatementContext<'_>, statement: &Ddl) -> R
 
 async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
     match statement {
+        Ddl::CreateTable(create) if create.kind == TableKind::MaterializedView => {
+            Box::pin(materialized::create(ctx, create)).await
+        }
         Ddl::CreateTable(create) => create::create_table(ctx, create).await,
         Ddl::CreateIndex(create) => index::create_index(ctx, create).await,
         Ddl::CreateView(create) => view::create_view(ctx, create).await,
@@ -98,7 +105,10 @@ async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Out
         Ddl::AlterExtension(name, change) => extension::alter_extension(ctx, name, change).await,
         Ddl::AlterTextSearch { kind, name, change } => text_search::alter(ctx, *kind, name, change).await,
         Ddl::Drop(objects) => drop_statement(ctx, objects).await,
-        Ddl::Truncate(truncate) => drop::truncate(ctx, truncate).await,
+        Ddl::Refresh { name, concurrently, with_data } => {
+            Box::pin(materialized::refresh(ctx, name, *concurrently, *with_data)).await
+        }
+        Ddl::Truncate(truncate) => truncate::truncate(ctx, truncate).await,
         Ddl::Comment(target, text) => comment::comment(ctx, target, text.as_deref()).await,
         Ddl::Grant(grant) => privileges::grant(ctx, grant).await,
         Ddl::DefaultPrivileges(alter) => privileges::alter_default_privileges(ctx, alter).await,
@@ -110,6 +120,23 @@ async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Out
         Ddl::AlterPolicy(alter) => policy::alter_policy(ctx, alter).await,
         Ddl::DropPolicy(drop) => policy::drop_policy(ctx, drop).await,
     }
+}
+
+/// DISCARD TEMP.
+pub(crate) async fn discard_temporary(ctx: &mut StatementContext<'_>) -> Result<()> {
+    let names = vec![vec![Ident::new(quiver_cluster::TEMPORARY_ALIAS)].into()];
+    let drop = Ddl::Drop(DropObjects {
+        kind: ObjectKind::Schema,
+        names,
+        if_exists: true,
+        cascade: true,
+        concurrently: false,
+    });
+    let (before, told) = (ctx.txn.database(), ctx.notices.len());
+    Box::pin(execute_unchecked(ctx, &drop)).await?;
+    Box::pin(routine_dependencies::follow_changes(ctx, &drop, &before)).await?;
+    ctx.notices.truncate(told);
+    Ok(())
 }
 
 /// DROP OWNED.

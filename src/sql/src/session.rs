@@ -116,6 +116,7 @@ pub(crate) struct Session {
     /// Statements of the current message that were counted against the quotas.
     counted_statements: usize,
     calls: Calls,
+    temporary: Arc<quiver_cluster::TemporarySpace>,
 }
 
 impl Session {
@@ -133,6 +134,7 @@ impl Session {
         Session {
             quotas: shared.accounts.unread(),
             counted_statements: 0,
+            temporary: Arc::default(),
             calls: crate::routines::of_session(),
             shared,
             info: registered.info.clone(),

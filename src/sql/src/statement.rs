@@ -16,7 +16,7 @@ pub(crate) use error_details::without_hidden_values;
 pub(crate) use writing::writing_command;
 
 use crate::conform::{conform, conform_stream};
-use crate::dml::{BoundChange, BoundInsert};
+use crate::dml::{BoundChange, BoundInsert, BoundMerge};
 use crate::outcome::{Outcome, Tag};
 use crate::plan_cache::{KeptPlan, is_cacheable};
 use crate::statement::explain::ExplainOptions;
@@ -123,7 +123,8 @@ impl Analyzed {
     pub(crate) fn plans(&self) -> PlanCounts {
         let plan = self.plan.lock();
         let kept = plan.as_ref().map(|plan| match &plan.bound {
-            Bound::Change(change) => change.kept_plan(),
+            Bound::Change(change) => &change.finder.kept,
+            Bound::Merge(merge) => &merge.finder.kept,
             _ => &plan.kept,
         });
         kept.map(|kept| kept.counts()).unwrap_or_default()
@@ -212,6 +213,7 @@ impl Plan {
         match &self.bound {
             Bound::Query(query) => is_cacheable(&query.plan),
             Bound::Change(change) => change.is_cacheable(),
+            Bound::Merge(merge) => merge.is_cacheable(),
             Bound::Insert(insert) => insert.is_cacheable(),
             Bound::Call(_) | Bound::With(_) | Bound::Explain(..) => false,
         }
@@ -227,6 +229,8 @@ pub(crate) enum Bound {
     Insert(BoundInsert),
     /// UPDATE and DELETE.
     Change(BoundChange),
+    /// MERGE.
+    Merge(BoundMerge),
     /// One of these, with others in its WITH that write.
     With(BoundWith),
     /// CALL.
@@ -242,6 +246,7 @@ impl Bound {
             Bound::Call(_) | Bound::Query(_) | Bound::Explain(..) => Vec::new(),
             Bound::Insert(insert) => vec![insert.table.clone()],
             Bound::Change(change) => vec![change.table.clone()],
+            Bound::Merge(merge) => vec![merge.table.clone()],
             Bound::With(with) => {
                 let parts = with.parts.iter().map(|part| &part.bound);
                 parts.chain([&*with.main]).flat_map(Bound::targets).collect()
@@ -318,6 +323,7 @@ fn bind_by(binder: &Binder, statement: &ast::Statement) -> Result<Bound> {
         ast::Statement::Insert(insert) => Bound::Insert(dml::bind_insert(binder, insert)?),
         ast::Statement::Update(update) => Bound::Change(dml::bind_update(binder, update, None)?),
         ast::Statement::Delete(delete) => Bound::Change(dml::bind_delete(binder, delete, None)?),
+        ast::Statement::Merge(merge) => Bound::Merge(dml::bind_merge(binder, merge, None)?),
         ast::Statement::Call(call) => Bound::Call(binder.bind_call(call)?),
         other => return Err(Error::unsupported(other)),
     })
@@ -328,6 +334,7 @@ fn columns(bound: &Bound) -> Option<SchemaRef> {
         Bound::Query(query) => Some(query.schema.clone()),
         Bound::Insert(insert) => insert.returning.as_ref().map(|returning| returning.schema.clone()),
         Bound::Change(change) => change.returning.as_ref().map(|returning| returning.schema.clone()),
+        Bound::Merge(_) => None,
         Bound::With(with) => columns(&with.main),
         Bound::Call(call) => (!call.outputs.is_empty()).then(|| call.query.schema.clone()),
         Bound::Explain(options, _) => Some(options.schema()),
@@ -493,6 +500,7 @@ pub(crate) async fn run_bound(
         }
         Bound::Insert(insert) => dml::run_insert(ctx, insert, params, types).await,
         Bound::Change(change) => dml::run_change(ctx, change, params, types).await,
+        Bound::Merge(merge) => Box::pin(merge.run(ctx, params, types)).await,
         Bound::With(with) => modifying_cte::run_with(ctx, with, params, types).await,
         Bound::Explain(options, bound) => explain::execute(ctx, options, bound, params, types).await,
     }

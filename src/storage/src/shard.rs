@@ -1,6 +1,7 @@
 //! The door to one shard: apply, snapshot, background work.
 
 mod backlog;
+mod temporary;
 mod value_indexes;
 
 use crate::arrivals::Arrivals;
@@ -71,17 +72,18 @@ struct Local {
 impl Shard {
     /// An empty shard.
     pub fn new(id: ShardId, env: Arc<StorageEnv>) -> Arc<Shard> {
+        env.note_changed(id);
         Shard::of(id, env, Version::default())
     }
 
     /// A shard from [`Shard::encode_state`]'s bytes. Opens no object: damage there shows, by name, on first use or by [`Shard::verify`].
     pub fn restore(env: Arc<StorageEnv>, state: &[u8]) -> Result<Arc<Shard>> {
         let (id, version) = manifest::decode(&env, state)?;
+        env.note_changed(id);
         Ok(Shard::of(id, env, version))
     }
 
     fn of(id: ShardId, env: Arc<StorageEnv>, version: Version) -> Arc<Shard> {
-        env.note_changed(id);
         let local = Local { retired: Vec::new(), unpublished: Vec::new(), to_sweep: true, destroyed: false };
         Arc::new(Shard {
             id,

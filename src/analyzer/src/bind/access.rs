@@ -8,7 +8,8 @@
 //! |---|---|
 //! | `requirements.rs` | The recorded privileges and policies, and their check |
 //! | `tables.rs` | Tables and views in a FROM clause |
-//! | `writes.rs` | The targets of INSERT, UPDATE and DELETE |
+//! | `target.rs` | Resolves the target of a write, through any views |
+//! | `writes.rs` | The privileges and policies of that target |
 //! | `policies.rs` | Chooses the policies of a table and analyses their conditions |
 //! | `policy_text.rs` | The form in which the catalog stores a condition |
 
@@ -16,6 +17,7 @@ mod policies;
 pub(super) mod policy_text;
 pub(super) mod requirements;
 pub(super) mod tables;
+pub(super) mod target;
 pub(super) mod writes;
 
 use super::context::Binder;
@@ -36,8 +38,6 @@ pub(super) struct Viewpoint {
     defined_reads: Vec<TableId>,
     /// The tables whose policies are being analysed.
     within_policies: Vec<TableId>,
-    /// The target of the INSERT that is being analysed, by its position among the requirements.
-    inserted: Option<usize>,
 }
 
 impl Binder {

@@ -2,6 +2,7 @@
 
 use super::access::policy_text::ResolvedNames;
 use super::access::tables::Locked;
+use super::access::target::WriteTarget;
 use super::build::UniqueNames;
 use super::clause::Clause;
 use super::context::Binder;
@@ -28,8 +29,8 @@ pub struct Analyzer<'a> {
     pub(super) ctes: Vec<Cte>,
     /// The names that the plan has for relations.
     pub(super) qualifiers: UniqueNames,
-    /// Whether the next table is the target of an UPDATE or a DELETE.
-    pub(super) expects_target: bool,
+    /// The target of a write, if it is the next relation of the FROM clause.
+    pub(super) target: Option<&'a WriteTarget>,
     /// The relations that are locked in the next query.
     pub(super) next_locked: Locked,
     /// What the names stand for, if the condition of a policy is being defined.
@@ -85,7 +86,7 @@ impl<'a> Analyzer<'a> {
             outer: Vec::new(),
             ctes: Vec::new(),
             qualifiers: UniqueNames::default(),
-            expects_target: false,
+            target: None,
             next_locked: Locked::default(),
             resolved_names: None,
             is_stored: false,
@@ -118,8 +119,7 @@ impl<'a> Analyzer<'a> {
     /// An analyser with the columns of a schema in scope, of which one relation is a table under its own name.
     pub fn over_table(binder: &'a Binder, table: &Arc<Table>, schema: &DFSchema) -> Analyzer<'a> {
         let mut analyzer = Analyzer::over(binder, schema).with_collations_of(table);
-        // The columns of `excluded` need the same privileges as the table's own.
-        analyzer.scope.relations.iter_mut().for_each(|relation| relation.used = binder.insert_target());
+
         if let Some(own) =
             analyzer.scope.relations.iter_mut().find(|it| it.name.as_ref() == Some(&table.name))
         {

@@ -30,6 +30,8 @@ pub enum Clause {
     WindowArgument,
     /// The SET of an UPDATE.
     Update,
+    /// The condition of a WHEN clause of MERGE.
+    MergeWhen,
     Returning,
     CopyWhere,
     Check,
@@ -65,6 +67,7 @@ impl Clause {
             Clause::Filter => "FILTER",
             Clause::AggregateArgument | Clause::WindowArgument => "arguments",
             Clause::Update => "UPDATE",
+            Clause::MergeWhen => "MERGE WHEN conditions",
             Clause::Returning => "RETURNING",
             Clause::CopyWhere => "COPY FROM WHERE conditions",
             Clause::Check => "check constraints",

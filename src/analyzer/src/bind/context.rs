@@ -12,7 +12,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::ScalarUDF;
 use quiver_backends::functions::{FunctionContext, FunctionSet};
 use quiver_backends::{SessionInfo, StatementInputs};
-use quiver_base::{Error, Result, SqlType, TableId};
+use quiver_base::{Error, Result, SqlState, SqlType, TableId};
 use quiver_catalog::{CatalogContext, CatalogNames};
 use quiver_cluster::{Access, Cluster, Database, ReadView, Table, TextSearchCopy, View};
 use quiver_exec::{CollectionTable, Engine, GeneratedRows, Methods, QueryContext, RuleSet, SearchSettings};
@@ -63,7 +63,7 @@ pub struct Binder {
     /// Session functions by name.
     pub functions: Arc<FunctionSet>,
     system: Arc<CatalogContext>,
-    /// The tables whose scans also give row references: the target of UPDATE and DELETE, those of FOR UPDATE.
+    /// The tables whose scans also give row references: those of FOR UPDATE.
     targets: Vec<TableId>,
     intermediates: Vec<Intermediate>,
     /// The clauses of the statement that its tree has no node for.
@@ -261,11 +261,6 @@ impl Binder {
         &self.system.settings
     }
 
-    /// Whether a scan of some table also gives where each row is.
-    pub(super) fn has_targets(&self) -> bool {
-        !self.targets.is_empty()
-    }
-
     /// What names of types stand for.
     pub fn type_names(&self) -> TypeNames {
         TypeNames::new(self.database.clone(), self.search_path.clone())
@@ -294,17 +289,15 @@ impl Binder {
         Ok(found)
     }
 
-    /// A table that is written to, by its name in a statement; 42P01.
+    /// The table that COPY TO names; 42P01.
     pub fn table(&self, name: &RelationName) -> Result<Arc<Table>> {
         match self.relation(name)? {
-            Relation::Table(table) => {
-                self.reads.note_linked(&self.database, &table);
-                Ok(table)
-            }
-            // What would go through a view to its table is not there.
-            Relation::View(view) => {
-                Err(Error::unsupported(format!("changing rows through view \"{}\"", view.name)))
-            }
+            Relation::Table(table) => Ok(table),
+            Relation::View(view) => Err(Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("cannot copy from view \"{}\"", view.name),
+            )
+            .with_hint("Try the COPY (SELECT ...) TO variant.")),
         }
     }
 
@@ -341,7 +334,10 @@ impl Binder {
         }
         Ok(match self.relation(name)? {
             Relation::Table(table) => {
-                let rows = CollectionTable::in_query(table.clone(), self.targets.contains(&table.id));
+                let rows = CollectionTable::in_query(
+                    table.clone(),
+                    self.extensions.names_ctid || self.targets.contains(&table.id),
+                );
                 Stored::Table(table, rows)
             }
             Relation::View(view) => Stored::View(view),

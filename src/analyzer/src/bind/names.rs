@@ -4,5 +4,6 @@ pub(super) mod columns;
 pub(super) mod errors;
 pub(super) mod relations;
 pub(super) mod scope;
+mod system_columns;
 pub(super) mod types;
 mod views;

@@ -94,17 +94,18 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The rows that an UPDATE or a DELETE finds, with all columns of all relations. These and the WITH queries stay in scope.
+    /// The rows that an UPDATE, a DELETE or a MERGE finds, with all columns of all relations. These and the WITH queries stay in scope.
     pub fn rows_of(
         &mut self,
         with: Option<&ast::With>,
         from: &[TableWithJoins],
         condition: Option<&ast::Expr>,
     ) -> Result<LogicalPlan> {
+        let target = self.target.take();
         if let Some(with) = with {
             self.with(with)?;
         }
-        self.expects_target = self.binder.has_targets();
+        self.target = target;
         let rows = self.relations_of(from)?;
         self.filtered(rows, condition)
     }

@@ -11,7 +11,7 @@ use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::logical_expr::expr::Placeholder;
+use datafusion::logical_expr::expr::{Exists, InSubquery, Placeholder};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
@@ -199,11 +199,14 @@ impl Binder {
         if values.is_empty() {
             return Ok(expr);
         }
-        let filled = expr.transform_up(|expr| {
-            if let Expr::ScalarSubquery(mut inner) = expr {
-                let plan = self.fill(Arc::unwrap_or_clone(inner.subquery), values, types);
+        let filled = expr.transform_up(|mut expr| {
+            if let Expr::ScalarSubquery(inner)
+            | Expr::Exists(Exists { subquery: inner, .. })
+            | Expr::InSubquery(InSubquery { subquery: inner, .. }) = &mut expr
+            {
+                let plan = self.fill(inner.subquery.as_ref().clone(), values, types);
                 inner.subquery = Arc::new(plan.map_err(to_datafusion)?);
-                return Ok(Transformed::yes(Expr::ScalarSubquery(inner)));
+                return Ok(Transformed::yes(expr));
             }
             Ok(match self.fill_expr(expr, values, types).map_err(to_datafusion)? {
                 (expr, true) => Transformed::yes(expr),

@@ -74,7 +74,9 @@ impl FunctionContext {
 
     /// Schemas of the search path that exist.
     fn schemas(&self) -> Vec<String> {
-        let exists = |name: &String| self.database.schema_named(name).is_some();
+        let exists = |name: &String| {
+            name != quiver_cluster::TEMPORARY_SCHEMA_NAME && self.database.schema_named(name).is_some()
+        };
         self.search_path.iter().filter(|name| exists(name)).cloned().collect()
     }
 }

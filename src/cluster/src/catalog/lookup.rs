@@ -38,6 +38,9 @@ fn owner_key(table: TableId) -> u64 {
 impl Database {
     /// A schema by name.
     pub fn schema_named(&self, name: &str) -> Option<&Arc<Schema>> {
+        if name == super::TEMPORARY_ALIAS {
+            return self.schemas.get(&super::TEMPORARY_SCHEMA);
+        }
         self.candidates(name_key(0, name)).filter_map(|id| self.schemas.get(&id.0)).find(|it| it.name == name)
     }
 
@@ -47,10 +50,10 @@ impl Database {
         tables.find(|it| it.schema == schema && it.name == name)
     }
 
-    /// A view of a schema by name.
+    /// A view of a schema by name. A materialized view is found as a table.
     pub fn view_named(&self, schema: u32, name: &str) -> Option<&Arc<View>> {
         let mut views = self.candidates(name_key(schema, name)).filter_map(|id| self.views.get(&id));
-        views.find(|it| it.schema == schema && it.name == name)
+        views.find(|it| it.schema == schema && it.name == name && !self.tables.contains_key(&it.id))
     }
 
     /// A sequence of a schema by name.
@@ -272,6 +275,7 @@ mod tests {
             predicate: None,
             include: Vec::new(),
             nulls_equal: false,
+            deferral: Default::default(),
         };
         let table = Table {
             id: TableId(oid),

@@ -69,29 +69,6 @@ impl Policy {
     }
 }
 
-/// The `WITH (…)` options of a view. `None` stands for an option that was not given.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ViewOptions {
-    /// The view's conditions are evaluated before those of a query that could reveal a row.
-    pub security_barrier: Option<bool>,
-    /// The relations that the view reads are checked as the current role instead of the view's owner.
-    pub security_invoker: Option<bool>,
-}
-
-impl ViewOptions {
-    /// Whether no option was given.
-    pub fn is_empty(&self) -> bool {
-        *self == ViewOptions::default()
-    }
-
-    /// The options as `pg_class.reloptions` lists them.
-    pub fn texts(&self) -> Vec<String> {
-        let named =
-            [("security_barrier", self.security_barrier), ("security_invoker", self.security_invoker)];
-        named.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?))).collect()
-    }
-}
-
 impl View {
     /// The role whose privileges and policies apply to the relations that the view reads; `None` for the current role.
     pub fn reads_as(&self) -> Option<u32> {

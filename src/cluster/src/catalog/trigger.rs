@@ -14,8 +14,12 @@ pub struct Trigger {
     pub function: u32,
     /// The values of `TG_ARGV`.
     pub arguments: Vec<String>,
-    /// BEFORE, or else AFTER.
+    /// BEFORE or INSTEAD OF, or else AFTER.
     pub is_before: bool,
+    /// INSTEAD OF. Such a trigger fires as a BEFORE trigger does, for a relation that stores nothing.
+    pub is_instead: bool,
+    /// When it fires, if it is a constraint trigger.
+    pub constraint: Option<super::Deferral>,
     /// FOR EACH ROW, or else FOR EACH STATEMENT.
     pub is_per_row: bool,
     /// The statements that fire it.
@@ -34,9 +38,15 @@ impl Trigger {
     /// The oid of pg_trigger, which is the class of comments on triggers.
     pub const CLASS: u32 = 2620;
 
-    /// `BEFORE` or `AFTER`.
+    /// `INSTEAD OF`, `BEFORE` or `AFTER`.
     pub fn timing(&self) -> &'static str {
-        if self.is_before { "BEFORE" } else { "AFTER" }
+        if self.is_instead {
+            "INSTEAD OF"
+        } else if self.is_before {
+            "BEFORE"
+        } else {
+            "AFTER"
+        }
     }
 
     /// `ROW` or `STATEMENT`.

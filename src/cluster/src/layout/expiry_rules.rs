@@ -55,6 +55,7 @@ impl Layouts {
             predicate: None,
             include: Vec::new(),
             nulls_equal: false,
+            deferral: Default::default(),
         };
         let times = compiler.compile_key(table, &index, KeyPart::First)?;
         let columns = table.columns.iter().filter(|column| !column.dropped).map(column_def);

@@ -5,12 +5,13 @@
 //! nodes may ignore it (`field: _`) or need a new [`Version`]. Do not use `..` or a wildcard arm.
 
 mod routines;
+mod views;
 
 use super::{CatalogChange, Member, State};
 use crate::catalog::{
     Catalog, CatalogEdit, CatalogObject, Column, ColumnDefault, Constraint, ConstraintKind, Database,
     DefaultSetting, Domain, DomainCheck, ForeignKey, Identity, Index, IndexMethod, IndexText, KeyColumn,
-    Membership, ReferentialAction, Referrer, Role, Schema, Sequence, Table, UserType, View,
+    Membership, ReferentialAction, Referrer, Role, Schema, Sequence, Table, UserType,
 };
 use quiver_base::{EnumLabel, EnumType, SqlType};
 use quiver_index::{HnswParams, IvfParams, Metric, Quantization, VectorIndexKind};
@@ -268,6 +269,7 @@ impl Stored for Table {
             .max(newest(indexes))
             .max(newest(referrers))
             .max(row_security.format())
+            .max(Version::Eighth.when(self.is_materialized()))
             .max(newest(triggers))
             .max(Version::Sixth.when(partitioning.is_some() || partition_of.is_some()))
     }
@@ -359,8 +361,18 @@ impl Stored for Referrer {
 
 impl Stored for Index {
     fn format(&self) -> Version {
-        let Index { id: _, name: _, method, columns, unique: _, options: _, predicate, include, nulls_equal } =
-            self;
+        let Index {
+            id: _,
+            name: _,
+            method,
+            columns,
+            unique: _,
+            options: _,
+            predicate,
+            include,
+            nulls_equal,
+            deferral,
+        } = self;
         // The first version has expressions and predicates for vector indexes only.
         let is_computed = predicate.is_some() || columns.iter().any(|key| key.expression.is_some());
         let own =
@@ -368,6 +380,7 @@ impl Stored for Index {
         let is_new_gin = *method == IndexMethod::Gin
             && (columns.len() > 1 || columns.iter().any(|key| key.class.as_deref() == Some("gin_trgm_ops")));
         own.max(Version::Seventh.when(is_new_gin))
+            .max(Version::Eighth.when(!deferral.is_never()))
             .max(method.format())
             .max(newest(columns))
             .max(newest(predicate))
@@ -434,35 +447,6 @@ impl Stored for Sequence {
             owned_by: _,
         } = self;
         ty.format()
-    }
-}
-
-impl Stored for View {
-    fn format(&self) -> Version {
-        let View { id: _, schema: _, name: _, owner: _, columns, sql: _, search_path: _, reads: _, options } =
-            self;
-        newest(columns.iter().map(|(_, ty)| ty)).max(options.format())
-    }
-}
-
-impl Stored for crate::RowSecurity {
-    fn format(&self) -> Version {
-        let crate::RowSecurity { enabled, forced, policies } = self;
-        Version::Sixth.when(*enabled || *forced).max(newest(policies))
-    }
-}
-
-impl Stored for crate::Policy {
-    fn format(&self) -> Version {
-        let crate::Policy { id: _, name: _, command: _, permissive: _, roles: _, using: _, check: _ } = self;
-        Version::Sixth
-    }
-}
-
-impl Stored for crate::ViewOptions {
-    fn format(&self) -> Version {
-        let crate::ViewOptions { security_barrier, security_invoker } = self;
-        Version::Sixth.when(security_barrier.is_some() || security_invoker.is_some())
     }
 }
 

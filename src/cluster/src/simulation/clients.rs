@@ -228,7 +228,7 @@ pub(super) async fn change(
             let (all, changed) = (txn.try_seen(&table)?, renamed(account, 0, &name));
             let all: Vec<_> =
                 all.iter().map(|(at, old, _)| (*at, if at == key { &*changed } else { old })).collect();
-            let shards = txn.new_shards(table.shards.len());
+            let shards = txn.new_shards(table.schema, table.shards.len());
             let table = Arc::new(Table { shards, version: table.version + 1, ..(*table).clone() });
             txn.edit(vec![CatalogEdit::PutTable(txn.database().id, table.clone())]).await?;
             txn.insert(&table, &batch(&all), ConflictMode::Error).await?;

@@ -375,7 +375,8 @@ async fn an_exclusive_lock_keeps_writers_out_and_a_stale_table_is_refused() {
     let rows = [(1, "a")];
     let mut writer = Box::pin(node.insert(&table, &rows));
     assert!(waits(&mut writer).await);
-    let truncated = Arc::new(Table { shards: ddl.new_shards(1), version: 2, ..Table::clone(&table) });
+    let truncated =
+        Arc::new(Table { shards: ddl.new_shards(table.schema, 1), version: 2, ..Table::clone(&table) });
     ddl.edit(vec![CatalogEdit::PutTable(node.database(), truncated.clone())]).await.unwrap();
     ddl.commit().await.unwrap();
     assert_eq!(writer.await.unwrap_err().state(), SqlState::SERIALIZATION_FAILURE);

@@ -1,5 +1,6 @@
 //! What a transaction has written and not yet sent to the log, by shard, in an order that savepoints can cut. Knows no locks.
 
+use crate::data::is_temporary;
 use arrow::array::BooleanArray;
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
@@ -18,6 +19,8 @@ pub(crate) struct Buffer {
     /// Row versions that ended and that the log has not been told of.
     pending_deletes: BTreeMap<ShardId, Vec<RowId>>,
     bytes: usize,
+    /// The part of `bytes` that belongs to temporary tables.
+    temporary_bytes: usize,
 }
 
 /// What the transaction's own reads see of it. A reader keeps one, so cloning it must stay cheap however many statements
@@ -182,8 +185,13 @@ impl Buffer {
 
     /// About how much the log has to be told.
     pub(crate) fn pending_bytes(&self) -> usize {
-        let deletes: usize = self.pending_deletes.values().map(Vec::len).sum();
-        self.bytes + deletes * size_of::<RowId>()
+        let deletes: usize = self
+            .pending_deletes
+            .iter()
+            .filter(|(shard, _)| !is_temporary(**shard))
+            .map(|(_, rows)| rows.len())
+            .sum();
+        self.bytes - self.temporary_bytes + deletes * size_of::<RowId>()
     }
 
     /// Bytes of buffered rows.
@@ -191,10 +199,17 @@ impl Buffer {
         self.bytes
     }
 
-    /// Whether nothing is buffered that the log has not seen.
+    /// Whether nothing is buffered.
     pub(crate) fn is_flushed(&self) -> bool {
-        self.written.shards.values().all(|shard| shard.inserts.is_empty())
-            && self.pending_deletes.values().all(Vec::is_empty)
+        self.unflushed_shards().next().is_none()
+    }
+
+    /// The shards for which something is buffered. One may appear twice.
+    pub(crate) fn unflushed_shards(&self) -> impl Iterator<Item = ShardId> {
+        let inserted =
+            self.written.shards.iter().filter(|(_, part)| !part.inserts.is_empty()).map(|(shard, _)| *shard);
+        inserted
+            .chain(self.pending_deletes.iter().filter(|(_, rows)| !rows.is_empty()).map(|(shard, _)| *shard))
     }
 
     /// A point to come back to; also the order of writes.
@@ -216,6 +231,7 @@ impl Buffer {
         let bytes = batch_bytes(&rows.batch);
         self.shard_mut(shard).push(rows);
         self.bytes += bytes;
+        self.temporary_bytes += if is_temporary(shard) { bytes } else { 0 };
         self.ops.push(Op::Insert { shard, first, bytes });
     }
 
@@ -245,6 +261,7 @@ impl Buffer {
                 Op::Insert { shard, first, bytes } => {
                     self.shard_mut(shard).cut(first);
                     self.bytes -= bytes;
+                    self.temporary_bytes -= if is_temporary(shard) { bytes } else { 0 };
                 }
                 Op::Delete { shard, count } => {
                     let pending = self.pending_deletes.entry(shard).or_default();
@@ -260,8 +277,16 @@ impl Buffer {
 
     /// What the log has to be told, by shard.
     pub(crate) fn to_writes(&self) -> Result<Vec<(ShardId, ShardWrite)>> {
+        self.writes_to(|shard| !is_temporary(shard))
+    }
+
+    /// The writes to some shards.
+    pub(crate) fn writes_to(
+        &self,
+        is_wanted: impl Fn(ShardId) -> bool,
+    ) -> Result<Vec<(ShardId, ShardWrite)>> {
         let mut writes = Vec::new();
-        for (shard, part) in &self.written.shards {
+        for (shard, part) in self.written.shards.iter().filter(|(shard, _)| is_wanted(**shard)) {
             let pending = self.pending_deletes.get(shard).map_or(&[][..], Vec::as_slice);
             let write = part.to_write(pending)?;
             if !write.is_empty() {
@@ -271,14 +296,16 @@ impl Buffer {
         Ok(writes)
     }
 
-    /// The log has been told everything. Savepoints from before are void.
+    /// The log has been told everything but the writes to temporary tables, which stay. Savepoints from before are void.
     pub(crate) fn set_flushed(&mut self) {
-        for part in Arc::make_mut(&mut self.written).shards.values_mut() {
+        for (_, part) in
+            Arc::make_mut(&mut self.written).shards.iter_mut().filter(|(shard, _)| !is_temporary(**shard))
+        {
             part.inserts.clear();
         }
-        self.pending_deletes.clear();
-        self.ops.clear();
-        self.bytes = 0;
+        self.pending_deletes.retain(|shard, _| is_temporary(*shard));
+        self.ops.retain(|op| matches!(op, Op::Insert { shard, .. } if is_temporary(*shard)));
+        self.bytes = self.temporary_bytes;
     }
 }
 

@@ -32,7 +32,7 @@ impl Txn {
         }
         // Locks must be held until the outcome is known, even if nobody waits for it any more.
         let work = async move {
-            match AssertUnwindSafe(self.commit_writes()).catch_unwind().await {
+            match AssertUnwindSafe(self.commit_all()).catch_unwind().await {
                 Ok(committed) => committed,
                 Err(_) => self.settle().await,
             }
@@ -51,11 +51,25 @@ impl Txn {
         Err(Error::new(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, message))
     }
 
-    async fn commit_writes(&mut self) -> Result<()> {
+    async fn commit_all(&mut self) -> Result<()> {
+        self.check_deferred_keys(|_, _| true)?;
+        let temporary = self.take_temporary_changes()?;
+        let committed = match self.footprint.take() {
+            Some(footprint) => Box::pin(self.commit_validated(footprint)).await,
+            None => self.commit_writes().await,
+        };
+        if let Some(changes) = temporary {
+            self.end_temporary_changes(changes, committed.is_ok());
+        }
+        committed
+    }
+
+    pub(super) async fn commit_writes(&mut self) -> Result<()> {
         if self.buffer.pending_bytes() > ENTRY_BYTES {
             self.stage().await?;
         }
-        let has_rows = self.staged.is_some() || !self.buffer.is_flushed();
+        let has_rows =
+            self.staged.is_some() || !self.buffer.unflushed_shards().all(crate::data::is_temporary);
         let result = match (has_rows, self.edits.is_empty()) {
             (true, true) => self.commit_rows().await,
             (false, false) => self.commit_edits().await,
@@ -136,9 +150,13 @@ impl Txn {
         writes.iter().map(|(shard, write)| Ok((shard.0, Bytes::from(write.encode()?)))).collect()
     }
 
-    /// Sends buffered rows ahead if they are many, unless a savepoint may want to take some of them back.
+    /// Sends buffered rows ahead if they are many, unless a savepoint may want to take some of them back. Storage finds
+    /// one row for a key, so rows also stay while a deferrable key has duplicates.
     pub(super) async fn stage_if_large(&mut self) -> Result<()> {
-        if self.buffer.pending_bytes() > self.cluster.config.txn_stage_bytes && self.savepoints.is_empty() {
+        if self.buffer.pending_bytes() > self.cluster.config.txn_stage_bytes
+            && self.savepoints.is_empty()
+            && self.duplicates.is_empty()
+        {
             self.stage().await?;
         }
         Ok(())
@@ -158,10 +176,9 @@ impl Txn {
         for outcome in futures::future::try_join_all(entries).await? {
             outcome.into_result()?;
         }
-        let bytes = self.memory.bytes();
-        self.memory.shrink(bytes);
         self.buffer.set_flushed();
-        self.own_keys.clear();
+        self.own_keys.set_flushed();
+        self.memory.shrink(self.memory.bytes().saturating_sub(self.buffer.bytes()));
         Ok(())
     }
 

@@ -17,6 +17,8 @@ const PG_NAMESPACE: u32 = 2615;
 pub(super) struct EditLocks {
     pub(super) exclusive: BTreeSet<Resource>,
     pub(super) shared: BTreeSet<Resource>,
+    /// Whether a changed object refers to a temporary one.
+    pub(super) needs_temporary_object: bool,
 }
 
 /// What an object has for itself, and what it cannot do without.
@@ -61,6 +63,10 @@ impl EditLocks {
                 _ => {}
             }
         }
+        let mut needed = needs.iter().filter_map(|object| object.securable());
+        locks.needs_temporary_object = needed.any(|(id, object)| {
+            after.databases.get(&id).is_some_and(|it| it.has_temporary_schema() && it.is_temporary(object))
+        });
         // Nobody knows yet what the edits make, and predefined roles cannot go.
         locks.shared = needs.into_iter().filter(|object| before.has(*object)).map(existence).collect();
         // A GRANT in a database with open access starts from the grants to PUBLIC, which ALTER DATABASE may be about to remove.
@@ -230,6 +236,8 @@ impl Claims {
         }
         if let Some(view) = database.views.get(&id) {
             self.add_named(database.id, view.schema, view.owner, &view.name);
+            self.needs
+                .extend(view.triggers.iter().map(|it| CatalogObject::Routine(database.id, it.function)));
         }
     }
 

@@ -28,7 +28,13 @@ impl Txn {
     pub async fn edit(&mut self, mut edits: Vec<CatalogEdit>) -> Result<()> {
         self.refuse_read_only()?;
         let next = self.catalog.with_edits_and_consequences(&mut edits);
-        let locks = EditLocks::new(&self.catalog, &next, &edits);
+        let is_temporary = self.classify_edits(&next, &edits)?;
+        let permanent: Vec<_> =
+            edits.iter().zip(&is_temporary).filter(|(_, it)| !**it).map(|(edit, _)| edit.clone()).collect();
+        let locks = EditLocks::new(&self.catalog, &next, &permanent);
+        if locks.needs_temporary_object {
+            return Err(Error::unsupported("a permanent object that depends on a temporary one"));
+        }
         self.hold(self.tree_locks(&edits), Mode::Exclusive).await?;
         self.hold(locks.exclusive, Mode::Exclusive).await?;
         self.hold(locks.shared, Mode::Shared).await?;
@@ -38,6 +44,8 @@ impl Txn {
             }
             self.cluster.sequences.own.note(self.options.session, edit, &self.base, &next);
         }
+        self.temporary_edits
+            .extend((self.edits.len()..).zip(is_temporary).filter_map(|(at, it)| it.then_some(at)));
         self.edits.extend(edits);
         self.see(own_version(next));
         Ok(())
@@ -90,6 +98,7 @@ impl Txn {
     pub(super) fn undo_edits(&mut self, keep: usize) {
         if self.edits.len() > keep {
             let undone = self.edits.split_off(keep);
+            self.temporary_edits.retain(|at| *at < keep);
             self.cluster.sequences.own.forget(self.options.session, &undone, &self.edits);
             self.redo_edits();
         }
@@ -126,8 +135,9 @@ impl Txn {
         }
     }
 
-    fn redo_edits(&mut self) {
-        let mut catalog = self.base.clone();
+    pub(super) fn redo_edits(&mut self) {
+        let mut catalog =
+            self.temporary.as_ref().map_or_else(|| self.base.clone(), |space| space.laid_over(&self.base));
         if !self.edits.is_empty() {
             catalog = own_version(catalog.with_edits(&self.edits));
         }
@@ -143,7 +153,7 @@ impl Txn {
 }
 
 /// Catalogs with own edits have versions of their own: a plan made from one must not be found again by anybody else.
-fn own_version(mut catalog: Catalog) -> Arc<Catalog> {
+pub(super) fn own_version(mut catalog: Catalog) -> Arc<Catalog> {
     static OWN_VERSION: AtomicU64 = AtomicU64::new(1 << 63);
     catalog.version = OWN_VERSION.fetch_add(1, Ordering::Relaxed);
     Arc::new(catalog)

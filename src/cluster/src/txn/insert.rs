@@ -12,6 +12,7 @@ use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use hashbrown::{HashMap, HashSet};
 use quiver_base::{ColumnId, Error, IndexId, Result, RowId, ShardId, batch_bytes};
 use quiver_storage::{RowBatch, TableLayout};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Above so many rows look-ups leave the async thread.
@@ -131,6 +132,8 @@ pub(super) fn take_rows(values: &[ArrayRef], wanted: &[u32], rows: usize) -> Res
 struct Verdict {
     accepted: Vec<u32>,
     conflicts: Vec<(usize, Prior)>,
+    /// By the position of a deferrable key, the rows that go in although that key is taken.
+    duplicates: BTreeMap<usize, Vec<u32>>,
     /// Rows were locked on the way.
     met_rows: bool,
 }
@@ -149,6 +152,7 @@ impl Txn {
         let incoming = Arc::new(Incoming::new(self, table, batch)?);
         let verdict = self.check_keys(table, &incoming, &mode).await?;
         let inserted = self.add(&incoming, &verdict.accepted)?;
+        self.note_inserted(table, &incoming.batch, &verdict.accepted, &verdict.conflicts)?;
         self.cluster.usage().inserted(table.id, inserted.len());
         self.stage_if_large().await?;
         Ok(InsertOutcome { inserted, conflicts: verdict.conflicts })
@@ -183,6 +187,7 @@ impl Txn {
             return Err(Error::internal("an update must bring one new row for each old one"));
         }
         let incoming = Arc::new(Incoming::new(self, table, new_rows)?);
+        self.note_ended(table, rows)?;
         self.end_rows(rows)?;
         let accepted = if incoming.has_keys_over(kept) {
             (0..incoming.rows() as u32).collect()
@@ -190,6 +195,7 @@ impl Txn {
             self.check_keys(table, &incoming, &ConflictMode::Error).await?.accepted
         };
         let inserted = self.add(&incoming, &accepted)?;
+        self.note_inserted(table, &incoming.batch, &accepted, &[])?;
         self.cluster.usage().updated(table.id, inserted.len());
         self.stage_if_large().await?;
         Ok(inserted.into_iter().map(|(_, row)| row).collect())
@@ -205,7 +211,16 @@ impl Txn {
         let mut before = self.locks.mark();
         let checked = self.check_keys_since(&mut before, table, incoming, mode).await;
         match &checked {
-            Ok(verdict) => self.release_unneeded(before, incoming, mode, verdict),
+            Ok(verdict) => {
+                self.release_unneeded(before, incoming, mode, verdict);
+                for (key, rows) in &verdict.duplicates {
+                    self.defer_key(
+                        table,
+                        incoming.keys[*key].def.id,
+                        take_record_batch(&incoming.batch, &UInt32Array::from(rows.clone()))?,
+                    )?;
+                }
+            }
             Err(_) => self.release_since(before, |_| true),
         }
         checked
@@ -231,7 +246,10 @@ impl Txn {
             let priors = self.priors(incoming).await?;
             let mut owners: Vec<RowRef> = priors.iter().flatten().flatten().copied().collect();
             owners.retain(|row| !self.is_own(row));
-            if *mode == ConflictMode::Error && table.expiration().is_none() {
+            if *mode == ConflictMode::Error
+                && table.expiration().is_none()
+                && table.indexes.iter().all(|it| it.deferral.is_never())
+            {
                 owners.truncate(1);
             }
             met_rows |= !owners.is_empty();
@@ -250,7 +268,8 @@ impl Txn {
                 *before = self.locks.mark();
                 continue;
             }
-            if *mode != ConflictMode::Error {
+            // A serializable transaction that has looked for the key and not found it must be retried.
+            if *mode != ConflictMode::Error || self.has_read_serializably(table) {
                 self.refuse_unseen_rows(&owners)?;
             }
             return Ok(Verdict { met_rows, ..self.judge(table, incoming, &priors, mode)? });
@@ -323,7 +342,8 @@ impl Txn {
             }
         };
         let accepted = Vec::with_capacity(incoming.rows());
-        let mut verdict = Verdict { accepted, conflicts: Vec::new(), met_rows: false };
+        let mut verdict =
+            Verdict { accepted, conflicts: Vec::new(), duplicates: BTreeMap::new(), met_rows: false };
         let mut taken: Vec<HashMap<&[u8], usize>> =
             incoming.keys.iter().map(|_| HashMap::with_capacity(incoming.rows())).collect();
         #[allow(clippy::needless_range_loop)] // a row's number is its place in many lists
@@ -334,18 +354,17 @@ impl Txn {
                 priors[at][row].map(Prior::Row).or_else(in_batch)
             };
             let found: Vec<Option<Prior>> = (0..incoming.keys.len()).map(prior).collect();
-            let of_kind = |reported: bool| {
-                let keys = incoming.keys.iter().zip(&found);
-                keys.filter(move |(key, _)| is_reported(key.def.id) == reported)
-                    .find_map(|(key, prior)| prior.map(|prior| (key, prior)))
-            };
-            if let Some((_, prior)) = of_kind(true) {
+            let mut clashes = incoming.keys.iter().zip(&found);
+            if let Some(prior) = clashes.find_map(|(key, prior)| prior.filter(|_| is_reported(key.def.id))) {
                 verdict.conflicts.push((row, prior));
                 continue;
             }
-            if let Some((key, _)) = of_kind(false) {
-                let key = as_shown(table, &incoming.layout, key, &incoming.batch)?;
-                return Err(duplicate_key(table, &self.schema_name(table), &key, row));
+            for (at, key) in incoming.keys.iter().enumerate().filter(|(at, _)| found[*at].is_some()) {
+                if table.indexes.iter().all(|it| it.id != key.def.id || it.deferral.is_never()) {
+                    let key = as_shown(table, &incoming.layout, key, &incoming.batch)?;
+                    return Err(duplicate_key(table, &self.schema_name(table), &key, row));
+                }
+                verdict.duplicates.entry(at).or_default().push(row as u32);
             }
             for (key, taken) in incoming.keys.iter().zip(&mut taken) {
                 if let Some(bytes) = key.bytes(row).filter(|_| !incoming.is_expired(row)) {

@@ -22,7 +22,7 @@ impl Txn {
             return Ok(false);
         }
         let is_moved = changed.flatten().is_some_and(|newest| newest.shards != table.shards);
-        if is_moved && self.options.isolation == Isolation::RepeatableRead {
+        if is_moved && self.options.isolation != Isolation::ReadCommitted {
             return Err(outdated(table));
         }
         self.begin_statement().await?;
@@ -50,7 +50,11 @@ impl Txn {
     /// What became of a table that somebody else has changed since the statement began, if somebody has.
     fn changed(&self, table: &Table) -> Option<Option<Arc<Table>>> {
         let newest = self.cluster.meta.catalog();
-        if Arc::ptr_eq(&newest, &self.base) || self.edits_table(table.id) {
+        if Arc::ptr_eq(&newest, &self.base)
+            || table.is_temporary()
+            || table.is_view()
+            || self.edits_table(table.id)
+        {
             return None;
         }
         let newest = newest.databases.get(&self.database_id).and_then(|d| d.tables.get(&table.id));
@@ -119,7 +123,7 @@ impl Txn {
             tried.push(match free {
                 false => RowTry::Busy,
                 true if own || self.are_live(&[*row]) => RowTry::Locked,
-                true if self.options.isolation == Isolation::RepeatableRead => {
+                true if self.options.isolation != Isolation::ReadCommitted => {
                     return Err(concurrent_update());
                 }
                 true => RowTry::Changed,
@@ -130,8 +134,9 @@ impl Txn {
 
     pub(super) fn holds_exclusively(&self, table: &Table) -> bool {
         // Statements that name a partition write to it without a lock on its parent.
-        !table.is_partitioned()
-            && self.locks.holds(Resource::Table(self.database_id, table.id), Mode::Exclusive)
+        table.is_temporary()
+            || (!table.is_partitioned()
+                && self.locks.holds(Resource::Table(self.database_id, table.id), Mode::Exclusive))
     }
 
     /// What every write begins with: allowed, admitted, the table locked and still as the caller knows it.
@@ -171,7 +176,7 @@ impl Txn {
         }
         match self.options.isolation {
             Isolation::ReadCommitted => Ok(LockOutcome::Changed),
-            Isolation::RepeatableRead => Err(concurrent_update()),
+            Isolation::RepeatableRead | Isolation::Serializable => Err(concurrent_update()),
         }
     }
 

@@ -30,7 +30,12 @@ impl Txn {
         });
         let mut found = Vec::new();
         for id in changed.collect::<BTreeSet<_>>() {
-            let Some(table) = self.database.tables.get(&id).filter(|table| !table.is_partitioned()) else {
+            let Some(table) = self
+                .database
+                .tables
+                .get(&id)
+                .filter(|table| !table.is_partitioned() && !table.is_temporary())
+            else {
                 continue;
             };
             let before = self.committed_table(id).filter(|before| before.shards == table.shards);

@@ -63,6 +63,19 @@ impl OwnKeys {
         shards: &[ShardId],
         buffer: &Buffer,
     ) -> Result<Option<RowRef>> {
+        self.find_nth(0, layout, key, row, shards, buffer)
+    }
+
+    /// As [`Self::find`], but skips the first `skipped` of the rows that share a deferrable key.
+    pub(super) fn find_nth(
+        &self,
+        mut skipped: usize,
+        layout: &TableLayout,
+        key: &KeyValues,
+        row: usize,
+        shards: &[ShardId],
+        buffer: &Buffer,
+    ) -> Result<Option<RowRef>> {
         let Some((bytes, hash)) = &key.encoded[row] else { return Ok(None) };
         let candidates = self.0.get(&key.def.id).and_then(|keys| keys.get(hash));
         for OwnKey { row, .. } in candidates.into_iter().flatten() {
@@ -74,7 +87,10 @@ impl OwnKeys {
             };
             let values = columns_by_id(layout, &batch.batch, &key.def.columns)?;
             if encode_key(&values, at)?.as_ref() == Some(bytes) {
-                return Ok(Some(*row));
+                if skipped == 0 {
+                    return Ok(Some(*row));
+                }
+                skipped -= 1;
             }
         }
         Ok(None)
@@ -94,9 +110,12 @@ impl OwnKeys {
         }
     }
 
-    /// Nothing is buffered any more.
-    pub(super) fn clear(&mut self) {
-        self.0.clear();
+    /// Forgets the rows that have gone to the log. Those of temporary tables stay, and no later savepoint takes them back.
+    pub(super) fn set_flushed(&mut self) {
+        self.0.retain(|_, keys| {
+            keys.values().flatten().next().is_some_and(|own| crate::data::is_temporary(own.row.shard))
+        });
+        self.0.values_mut().flat_map(HashMap::values_mut).flatten().for_each(|own| own.position = 0);
     }
 }
 

@@ -4,6 +4,7 @@ use crate::cuts::outdated;
 use crate::data::DataGroup;
 use crate::layout::Layouts;
 use crate::leases::Lease;
+use crate::serializable::Footprint;
 use crate::txn::buffer::Written;
 use crate::{Catalog, Database, ExportedSnapshot, Table, Usage};
 use crate::{Index, IndexMethod, KeyColumn, KeyPart, PartitionDirectory};
@@ -11,7 +12,7 @@ use arrow::array::ArrayRef;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{Result, RowId, ShardId, Timestamp, TxnId};
-use quiver_storage::{ComputedValues, KeyDef, Snapshot, TableLayout};
+use quiver_storage::{ComputedValues, KeyDef, RowFilter, Snapshot, TableLayout};
 use std::sync::Arc;
 
 /// A catalog and a read timestamp that belong together, with the transaction's own writes laid over. Every snapshot of a
@@ -30,6 +31,7 @@ struct Inner {
     /// The time at which rows count as expired.
     clock_us: i64,
     snapshots: Mutex<HashMap<ShardId, Arc<Snapshot>>>,
+    footprint: Option<Arc<Mutex<Footprint>>>,
 }
 
 /// Where snapshots come from: a group, and what the reading transaction has not committed.
@@ -104,6 +106,7 @@ impl ReadView {
         lease: Arc<Lease>,
         layouts: Arc<Layouts>,
         clock_us: i64,
+        footprint: Option<Arc<Mutex<Footprint>>>,
     ) -> ReadView {
         ReadView(Arc::new(Inner {
             catalog,
@@ -113,6 +116,7 @@ impl ReadView {
             layouts,
             clock_us,
             snapshots: Mutex::default(),
+            footprint,
         }))
     }
 
@@ -134,6 +138,14 @@ impl ReadView {
     /// The read timestamp.
     pub fn read_ts(&self) -> Timestamp {
         self.0.lease.read_ts
+    }
+
+    /// In a serializable transaction, records that the result depends on the rows of a table that pass a filter, or on all rows if there is none.
+    pub fn note_read(&self, table: &Table, filter: impl FnOnce() -> Option<Arc<dyn RowFilter>>) {
+        if let Some(footprint) = self.0.footprint.as_ref().filter(|_| !table.is_temporary()) {
+            let filter = filter();
+            footprint.lock().reads_of(table).add_filter(filter);
+        }
     }
 
     /// One snapshot a shard, in the order of `table.shards`. 72000 once the statement has been running for too long, or if this node has merged or
@@ -178,6 +190,7 @@ impl ReadView {
                 predicate: None,
                 include: Vec::new(),
                 nulls_equal: false,
+                deferral: Default::default(),
             };
             // An expression that cannot be compiled prunes nothing.
             self.0.layouts.compiler()?.compile_key(table, &index, KeyPart::First).ok()

@@ -109,7 +109,7 @@ impl Txn {
 
     /// Refuses to change rows that are there but that the transaction's one snapshot does not show: 40001.
     pub fn refuse_unseen_rows(&self, rows: &[RowRef]) -> Result<()> {
-        if self.options.isolation != Isolation::RepeatableRead {
+        if self.options.isolation == Isolation::ReadCommitted {
             return Ok(());
         }
         let source = self.source();

@@ -106,7 +106,7 @@ impl CollectionScanExec {
 
     /// What the scan reads, if no read can wait for another machine.
     pub(super) fn local_shards(&self, query: &dyn Statement) -> Result<Option<Shards>> {
-        let snapshots = query.snapshots(&self.table)?;
+        let snapshots = self.snapshots(query)?;
         let is_local = snapshots.iter().all(|snapshot| snapshot.is_local());
         Ok(is_local.then(|| self.table.shards.iter().copied().zip(snapshots).collect()))
     }
@@ -191,6 +191,6 @@ pub(super) fn at_hand(
     if !scan.finds_few_keys() || scan.table.is_partitioned() {
         return Ok(None);
     }
-    let snapshots = query.snapshots(&scan.table)?;
+    let snapshots = scan.snapshots(query)?;
     Ok(snapshots.iter().all(|snapshot| snapshot.is_local()).then_some(snapshots))
 }

@@ -69,6 +69,6 @@ impl CollectionScanExec {
 pub(crate) fn unique_key(table: &Table, column: ColumnId) -> Option<&Index> {
     table.indexes.iter().find(|index| {
         let [key] = index.columns.as_slice() else { return false };
-        index.unique && index.is_plain() && key.column == column
+        index.is_strict_key() && key.column == column
     })
 }

@@ -21,6 +21,7 @@ mod term_conditions;
 
 use self::in_order::FirstFound;
 pub(crate) use self::ordered::{ASCENDING, OrderedScanExec};
+use crate::context::Statement;
 use crate::expressions::columns::{Output, ScanColumn, substitute};
 use crate::scan::filter::{Predicate, indexed_column};
 use crate::scan::key_lookup::KeyLookup;
@@ -50,7 +51,7 @@ use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use quiver_base::ColumnId;
 use quiver_cluster::Table;
-use quiver_storage::{FirstRows, LookupKind, TableLayout};
+use quiver_storage::{FirstRows, LookupKind, Snapshot, TableLayout};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
@@ -372,6 +373,16 @@ impl ExecutionPlan for CollectionScanExec {
 }
 
 impl CollectionScanExec {
+    /// The snapshots that the scan reads. A serializable transaction records the predicate, unless the scan fetches rows that it has locked.
+    fn snapshots(&self, statement: &dyn Statement) -> quiver_base::Result<Vec<Arc<Snapshot>>> {
+        if let Some(view) =
+            statement.view().filter(|_| self.lookup.as_ref().is_none_or(|it| it.index.is_some()))
+        {
+            view.note_read(&self.table, || self.predicate.as_ref()?.lasting_filter(statement));
+        }
+        statement.unrecorded_snapshots(&self.table)
+    }
+
     pub(crate) fn partitions(&self) -> usize {
         self.properties.partitioning.partition_count()
     }

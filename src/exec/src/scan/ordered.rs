@@ -103,7 +103,7 @@ impl OrderedScanExec {
             let table = &exec.scan.table;
             statement.count_scan(table, Some(exec.index));
             let filter = exec.scan.predicate.as_ref().map(|it| it.prepare(statement)).transpose()?;
-            let snapshots = table.shards.iter().zip(statement.snapshots(table)?);
+            let snapshots = table.shards.iter().zip(exec.scan.snapshots(statement)?);
             shards
                 .extend(snapshots.map(|(shard, snapshot)| (exec.clone(), filter.clone(), *shard, snapshot)));
         }

@@ -174,7 +174,7 @@ impl Reader<'_> {
         }
         // The snapshots keep the rows of a partition that is dropped while an earlier one is read.
         let snapshots =
-            scans.iter().map(|scan| self.query.snapshots(&scan.table)).collect::<Result<Vec<_>>>()?;
+            scans.iter().map(|scan| scan.snapshots(self.query.as_ref())).collect::<Result<Vec<_>>>()?;
         for (scan, snapshots) in scans.into_iter().zip(snapshots) {
             if self.left == 0 || self.is_full || matches!(&self.out, Out::Sent(out) if out.is_closed()) {
                 break;
@@ -189,7 +189,7 @@ impl Reader<'_> {
     fn read_table(&mut self) -> Result<()> {
         let snapshots = match self.snapshots.take() {
             Some(snapshots) => snapshots,
-            None => self.query.snapshots(&self.scan.table)?,
+            None => self.scan.snapshots(self.query.as_ref())?,
         };
         let layout = self.query.layout(&self.scan.table);
         let lookup = self.scan.lookup.clone().filter(|lookup| !lookup.is_too_long());

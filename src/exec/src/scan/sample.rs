@@ -89,7 +89,8 @@ impl CollectionScanExec {
             let own = |id: &ColumnId| table.counterpart(&self.table, *id).map(|column| column.id);
             let columns = columns.iter().map(own).collect::<Option<Vec<_>>>()?;
             // Planning does not wait for another machine.
-            let snapshot = statement.snapshots(table).ok()?.into_iter().next().filter(|it| it.is_local())?;
+            let snapshot =
+                statement.unrecorded_snapshots(table).ok()?.into_iter().next().filter(|it| it.is_local())?;
             let rows =
                 snapshot.sample_runs(RUNS / tables.len(), RUN_ROWS).ok().filter(|rows| !rows.is_empty())?;
             snapshot.fetch(&statement.layout(table), &rows, &columns).ok()

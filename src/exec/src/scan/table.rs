@@ -90,7 +90,7 @@ impl CollectionTable {
 
     fn key_lookup(&self, filters: &[Expr], state: &dyn Session) -> Option<KeyLookup> {
         // Others have keys that no column has, or some rows alone.
-        let unique = self.table.indexes.iter().filter(|index| index.unique && index.is_plain());
+        let unique = self.table.indexes.iter().filter(|index| index.is_strict_key());
         let field_of = |id: ColumnId| {
             let at = self.columns.iter().position(|column| *column == ScanColumn::Stored(id))?;
             Some(self.schema.field(at))
@@ -255,7 +255,7 @@ struct Estimate {
 /// About how many rows pass, if indexes know; what fails does so when the query runs.
 fn passing_rows(statement: &dyn Statement, table: &Arc<Table>, predicate: &Predicate) -> Option<u64> {
     let (filter, layout) = (predicate.prepare(statement).ok()?, statement.layout(table));
-    let snapshots = statement.snapshots(table).ok()?;
+    let snapshots = statement.unrecorded_snapshots(table).ok()?;
     // A plan does not wait for another machine.
     if !snapshots.iter().all(|snapshot| snapshot.is_local()) {
         return None;

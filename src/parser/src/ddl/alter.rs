@@ -26,6 +26,7 @@ pub struct AlterRelation {
 pub enum RelationKind {
     Table,
     View,
+    MaterializedView,
     Index,
 }
 
@@ -83,8 +84,10 @@ pub enum TableAction {
     },
     /// `ALTER INDEX … ATTACH PARTITION`.
     AttachIndex(ObjectName),
-    /// An action that asks for a state which every table has, such as SET LOGGED. It holds the action's name.
+    /// An action that asks for a state which every table has, such as SET WITHOUT OIDS. It holds the action's name.
     AlreadySo(&'static str),
+    /// SET LOGGED, or SET UNLOGGED.
+    SetLogged(bool),
     /// ENABLE or DISABLE TRIGGER, of the named trigger or of all.
     TriggerFiring(Option<String>, quiver_cluster::TriggerFiring),
 }
@@ -162,6 +165,8 @@ impl TableAction {
             TableAction::AttachPartition { .. } | TableAction::AttachIndex(_) => "ATTACH PARTITION",
             TableAction::DetachPartition { .. } => "DETACH PARTITION",
             TableAction::AlreadySo(name) => name,
+            TableAction::SetLogged(true) => "SET LOGGED",
+            TableAction::SetLogged(false) => "SET UNLOGGED",
             TableAction::TriggerFiring(_, quiver_cluster::TriggerFiring::Disabled) => "DISABLE TRIGGER",
             TableAction::TriggerFiring(..) => "ENABLE TRIGGER",
         }

@@ -204,6 +204,7 @@ pub enum ExtensionChange {
 pub enum ObjectKind {
     Table,
     View,
+    MaterializedView,
     Index,
     Sequence,
     Schema,
@@ -219,6 +220,7 @@ impl ObjectKind {
         match self {
             ObjectKind::Table => "TABLE",
             ObjectKind::View => "VIEW",
+            ObjectKind::MaterializedView => "MATERIALIZED VIEW",
             ObjectKind::Index => "INDEX",
             ObjectKind::Sequence => "SEQUENCE",
             ObjectKind::Schema => "SCHEMA",

@@ -82,6 +82,8 @@ pub enum TriggerAction {
 pub struct CreateTrigger {
     pub or_replace: bool,
     pub is_before: bool,
+    pub is_instead: bool,
+    pub constraint: Option<quiver_cluster::Deferral>,
     pub is_per_row: bool,
     pub events: Vec<TriggerEvent>,
     pub columns: Vec<String>,

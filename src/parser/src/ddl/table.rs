@@ -3,9 +3,9 @@
 use super::SequenceOption;
 use crate::{ColumnSetting, Parameter};
 use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, ObjectName, Query};
-use quiver_cluster::ReferentialAction;
+use quiver_cluster::{Deferral, ReferentialAction};
 
-/// CREATE TABLE.
+/// CREATE TABLE or CREATE MATERIALIZED VIEW.
 #[derive(Clone, Debug)]
 pub struct CreateTable {
     /// The table's name.
@@ -22,6 +22,19 @@ pub struct CreateTable {
     pub parameters: Vec<Parameter>,
     /// The query of CREATE TABLE AS.
     pub query: Option<TableQuery>,
+    /// The words before TABLE. TEMPORARY is not among them, because the parser puts such a name into the schema `pg_temp`.
+    pub kind: TableKind,
+    /// `drop` or `delete rows` after ON COMMIT.
+    pub on_commit: Option<&'static str>,
+}
+
+/// The kinds of relations that store rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)] // PostgreSQL's words
+pub enum TableKind {
+    Ordinary,
+    Unlogged,
+    MaterializedView,
 }
 
 /// The query of CREATE TABLE AS.
@@ -105,6 +118,8 @@ pub enum ConstraintDefinition {
         primary: bool,
         /// The existing index.
         index: Ident,
+        /// DEFERRABLE and INITIALLY DEFERRED.
+        deferral: Deferral,
     },
     /// FOREIGN KEY.
     ForeignKey(ForeignKeyDefinition),
@@ -121,6 +136,8 @@ pub struct KeyDefinition {
     pub include: Vec<Ident>,
     /// NULLS NOT DISTINCT.
     pub nulls_equal: bool,
+    /// DEFERRABLE and INITIALLY DEFERRED.
+    pub deferral: Deferral,
     /// `WITH (…)` of the key's index.
     pub parameters: Vec<Parameter>,
 }

@@ -24,7 +24,7 @@ impl Cursor<'_> {
     }
 
     /// A table and the joins that follow it. Returns whether there is a join.
-    fn skip_joined(&mut self) -> Result<bool> {
+    pub(super) fn skip_joined(&mut self) -> Result<bool> {
         self.nested(|cursor| {
             let is_join = cursor.skip_table()?;
             Ok(cursor.skip_joins()? || is_join)

@@ -1,7 +1,9 @@
-//! The syntax of the statements that are planned: EXPLAIN, INSERT, UPDATE, DELETE and queries.
+//! The syntax of the statements that are planned: EXPLAIN, INSERT, UPDATE, DELETE, MERGE and queries.
 
 use super::words;
 use crate::cursor::Cursor;
+use crate::extensions::DO_NOTHING;
+use datafusion::sql::sqlparser::tokenizer::Token;
 use quiver_base::Result;
 
 impl Cursor<'_> {
@@ -36,12 +38,9 @@ impl Cursor<'_> {
     pub(super) fn skip_preparable(&mut self) -> Result<()> {
         self.nested(|cursor| {
             cursor.skip_with()?;
-            if cursor.take_lacking("merge", "MERGE") {
-                cursor.expect("into")?;
-                cursor.skip_to_close();
-                return Ok(());
-            }
-            match cursor.take_any(&["insert", "update", "delete"]) {
+
+            match cursor.take_any(&["insert", "update", "delete", "merge"]) {
+                Some("merge") => cursor.skip_merge()?,
                 Some("insert") => cursor.skip_insert()?,
                 Some("update") => cursor.skip_update()?,
                 Some(_) => cursor.skip_delete()?,
@@ -91,6 +90,59 @@ impl Cursor<'_> {
         if self.expect_any(&["nothing", "update"])? == "update" {
             self.skip_assignments()?;
             self.clause("where", Self::skip_expression)?;
+        }
+        Ok(())
+    }
+
+    fn skip_merge(&mut self) -> Result<()> {
+        self.expect("into")?;
+        self.skip_target()?;
+        self.expect("using")?;
+        let source = self.at;
+        if self.skip_joined()? {
+            self.enclose(source, Vec::new());
+        }
+        self.expect("on")?;
+        self.skip_expression()?;
+        loop {
+            self.skip_merge_clause()?;
+            if !self.is("when") {
+                return Ok(());
+            }
+        }
+    }
+
+    fn skip_merge_clause(&mut self) -> Result<()> {
+        self.expect("when")?;
+        let kinds = ["matched", "not matched by source", "not matched by target", "not matched"];
+        let has_target = kinds[..2].contains(&self.expect_any(&kinds)?);
+        self.clause("and", Self::skip_expression)?;
+        self.expect("then")?;
+        let (start, mark) = (self.at, Token::make_word(DO_NOTHING, Some('"')));
+        let defaults = [words("VALUES"), vec![Token::LParen], words("DEFAULT"), vec![Token::RParen]].concat();
+        match self.expect_any(if has_target {
+            &["do nothing", "update", "delete"]
+        } else {
+            &["do nothing", "insert default values", "insert"]
+        })? {
+            "do nothing" if has_target => {
+                self.respell(start, [words("UPDATE SET"), vec![mark, Token::Eq], words("NULL")].concat())
+            }
+            "do nothing" => self.respell(
+                start,
+                [words("INSERT"), vec![Token::LParen, mark, Token::RParen], defaults].concat(),
+            ),
+            "insert default values" => self.respell(start + 1, defaults),
+            "update" => self.skip_assignments()?,
+            "insert" => {
+                if self.is("(") {
+                    self.parenthesized(Self::skip_assigned_column)?;
+                }
+                self.take_any(&["overriding user value", "overriding system value"]);
+                self.expect("values")?;
+                self.parenthesized(Self::skip_expression)?;
+            }
+            _ => {}
         }
         Ok(())
     }

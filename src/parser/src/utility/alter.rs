@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::ast::{ObjectName, ReplicaIdentity};
 use quiver_base::{Error, Result};
 
 /// The actions that need a feature which Quiver lacks, by their first words.
-const MISSING: [&str; 13] = [
+const MISSING: [&str; 12] = [
     "cluster on",
     "depends on extension",
     "no depends on extension",
@@ -23,15 +23,11 @@ const MISSING: [&str; 13] = [
     "not of",
     "of",
     "options (",
-    "set unlogged",
 ];
 
 /// The actions that ask for a state which every table has, with their names.
-const ALREADY_SO: [(&str, &str); 3] = [
-    ("set logged", "SET LOGGED"),
-    ("set without cluster", "SET WITHOUT CLUSTER"),
-    ("set without oids", "SET WITHOUT OIDS"),
-];
+const ALREADY_SO: [(&str, &str); 2] =
+    [("set without cluster", "SET WITHOUT CLUSTER"), ("set without oids", "SET WITHOUT OIDS")];
 
 const ROW_SECURITY: [(&str, RowSecurity); 4] = [
     ("enable", RowSecurity::Enable),
@@ -89,6 +85,9 @@ impl Cursor<'_> {
     }
 
     pub(super) fn table_action(&mut self) -> Result<TableAction> {
+        if let Some(is_logged) = self.choose(&[("set logged", true), ("set unlogged", false)]) {
+            return Ok(TableAction::SetLogged(is_logged));
+        }
         if let Some(name) = self.choose(&ALREADY_SO) {
             return Ok(TableAction::AlreadySo(name));
         }

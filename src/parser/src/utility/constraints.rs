@@ -6,7 +6,7 @@ use crate::ddl::{
 };
 use datafusion::sql::sqlparser::ast::Ident;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::ReferentialAction;
+use quiver_cluster::{Deferral, ReferentialAction};
 
 /// The clauses that may follow a constraint.
 #[derive(Default)]
@@ -14,6 +14,16 @@ pub(super) struct Attributes {
     pub(super) deferrable: bool,
     pub(super) deferred: bool,
     pub(super) not_valid: bool,
+}
+
+impl Attributes {
+    pub(super) fn deferral(&self) -> Deferral {
+        match (self.deferrable, self.deferred) {
+            (false, _) => Deferral::Never,
+            (true, false) => Deferral::OnRequest,
+            (true, true) => Deferral::Initially,
+        }
+    }
 }
 
 impl Cursor<'_> {
@@ -125,7 +135,11 @@ impl Cursor<'_> {
         if let Some(column) = column {
             key.columns.push(column.clone());
         } else if self.take("using index") {
-            return Ok(ConstraintDefinition::KeyOfIndex { primary, index: self.ident()? });
+            return Ok(ConstraintDefinition::KeyOfIndex {
+                primary,
+                index: self.ident()?,
+                deferral: Deferral::Never,
+            });
         } else {
             key.columns = self.key_columns()?;
             key.include =
@@ -211,16 +225,17 @@ impl Cursor<'_> {
         name: Option<Ident>,
         mut definition: ConstraintDefinition,
     ) -> Result<TableConstraint> {
-        let Attributes { deferrable, deferred, not_valid } = self.constraint_attributes()?;
+        let attributes = self.constraint_attributes()?;
+        let Attributes { deferrable, deferred, not_valid } = attributes;
         let refused = match &mut definition {
             ConstraintDefinition::ForeignKey(key) => {
                 (key.deferrable, key.deferred) = (deferrable, deferred);
                 None
             }
             ConstraintDefinition::Check(_) => deferrable.then_some(("CHECK", "DEFERRABLE")),
-            // Every unique key is checked at the end of each statement, whether or not it is deferrable.
-            ConstraintDefinition::Key(KeyDefinition { primary, .. })
-            | ConstraintDefinition::KeyOfIndex { primary, .. } => {
+            ConstraintDefinition::Key(KeyDefinition { primary, deferral, .. })
+            | ConstraintDefinition::KeyOfIndex { primary, deferral, .. } => {
+                *deferral = attributes.deferral();
                 not_valid.then_some((if *primary { "PRIMARY KEY" } else { "UNIQUE" }, "NOT VALID"))
             }
         };

@@ -7,10 +7,11 @@ use crate::idents;
 use datafusion::sql::sqlparser::ast::{DataType, ObjectName};
 use quiver_base::{Error, Result, SqlState, TextSearchKind};
 
-const KINDS: [(&str, ObjectKind); 11] = [
+const KINDS: [(&str, ObjectKind); 12] = [
     ("table", ObjectKind::Table),
     ("collection", ObjectKind::Table),
     ("view", ObjectKind::View),
+    ("materialized view", ObjectKind::MaterializedView),
     ("index", ObjectKind::Index),
     ("sequence", ObjectKind::Sequence),
     ("schema", ObjectKind::Schema),

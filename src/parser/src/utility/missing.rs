@@ -5,7 +5,7 @@ use crate::cursor::Cursor;
 use quiver_base::{Error, Result};
 
 /// A kind comes before any other kind whose name begins its own.
-const KINDS: [&str; 25] = [
+const KINDS: [&str; 24] = [
     "access method",
     "aggregate",
     "assertion",
@@ -17,7 +17,6 @@ const KINDS: [&str; 25] = [
     "foreign table",
     "language",
     "large object",
-    "materialized view",
     "operator class",
     "operator family",
     "operator",
@@ -34,7 +33,7 @@ const KINDS: [&str; 25] = [
 ];
 
 /// Words between the verb and one of the kinds.
-const MODIFIERS: [&str; 6] = ["or replace", "constraint", "default", "trusted", "procedural", "unlogged"];
+const MODIFIERS: [&str; 5] = ["or replace", "constraint", "default", "trusted", "procedural"];
 
 impl Cursor<'_> {
     /// Fails with 0A000 if a kind of object that Quiver lacks comes next.

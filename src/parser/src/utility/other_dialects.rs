@@ -152,6 +152,8 @@ fn table(create: ast::CreateTable) -> Option<CreateTable> {
         elements,
         partition_of: None,
         partition_by: None,
+        kind: crate::ddl::TableKind::Ordinary,
+        on_commit: None,
         parameters: with_options(create.table_options)?,
         query: create.query.map(|query| TableQuery { column_names, query, with_data: true }),
     })
@@ -255,12 +257,22 @@ fn constraint(constraint: ast::TableConstraint) -> Option<TableConstraint> {
         }
         C::Check(it) => (it.name, ConstraintDefinition::Check(it.expr)),
         C::ForeignKey(it) => (it.name.clone(), foreign_key(it)?),
-        C::PrimaryKeyUsingIndex(it) => {
-            (it.name, ConstraintDefinition::KeyOfIndex { primary: true, index: it.index_name })
-        }
-        C::UniqueUsingIndex(it) => {
-            (it.name, ConstraintDefinition::KeyOfIndex { primary: false, index: it.index_name })
-        }
+        C::PrimaryKeyUsingIndex(it) => (
+            it.name,
+            ConstraintDefinition::KeyOfIndex {
+                primary: true,
+                index: it.index_name,
+                deferral: Default::default(),
+            },
+        ),
+        C::UniqueUsingIndex(it) => (
+            it.name,
+            ConstraintDefinition::KeyOfIndex {
+                primary: false,
+                index: it.index_name,
+                deferral: Default::default(),
+            },
+        ),
         C::Index(_) | C::FulltextOrSpatial(_) => return None,
     };
     Some(TableConstraint { name, definition, not_valid: false })

@@ -15,8 +15,8 @@ impl Cursor<'_> {
         let (start, mut changes) = (self.at, Vec::new());
         loop {
             changes.extend(self.sequence_options()?);
-            self.refuse_clauses("ALTER SEQUENCE", &["set unlogged"])?;
-            match self.take_any(&["rename to", "set schema", "owner to", "set logged"]) {
+
+            match self.take_any(&["rename to", "set schema", "owner to", "set logged", "set unlogged"]) {
                 Some("rename to") => changes.push(SequenceOption::RenameTo(self.ident()?)),
                 Some("set schema") => changes.push(SequenceOption::SetSchema(self.ident()?)),
                 Some("owner to") => changes.push(SequenceOption::OwnerTo(self.role_spec()?)),
@@ -42,8 +42,7 @@ impl Cursor<'_> {
 
     /// An option, if one comes next.
     pub(super) fn sequence_option(&mut self) -> Result<Option<SequenceOption>> {
-        while self.take("logged") {}
-        self.refuse_clauses("a sequence", &["unlogged"])?;
+        while self.take_any(&["logged", "unlogged"]).is_some() {}
         let words = [
             "as",
             "cache",

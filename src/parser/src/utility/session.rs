@@ -247,11 +247,10 @@ impl Cursor<'_> {
     }
 }
 
-/// An isolation level by the name that settings use. SERIALIZABLE is carried out as REPEATABLE READ, READ UNCOMMITTED as
-/// READ COMMITTED.
+/// An isolation level by the name that settings use. READ UNCOMMITTED is carried out as READ COMMITTED.
 pub fn isolation_named(name: &str) -> Result<(Isolation, &'static str)> {
     match name {
-        "serializable" => Ok((Isolation::RepeatableRead, "serializable")),
+        "serializable" => Ok((Isolation::Serializable, "serializable")),
         "repeatable read" => Ok((Isolation::RepeatableRead, "repeatable read")),
         "read uncommitted" => Ok((Isolation::ReadCommitted, "read uncommitted")),
         _ => Ok((Isolation::ReadCommitted, "read committed")),

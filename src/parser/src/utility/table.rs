@@ -1,21 +1,33 @@
-//! Parses CREATE TABLE, with its columns and partitioning.
+//! Parses CREATE TABLE, with its columns and partitioning, and the statements about materialized views.
 
 use crate::ColumnSetting;
 use crate::cursor::Cursor;
 use crate::ddl::{
     ColumnDefinition, CreateTable, Ddl, Like, LikeOptions, PartitionBound, PartitionBy, PartitionKey,
-    PartitionOf, PartitionStrategy, RangeBound, TableElement, TableQuery,
+    PartitionOf, PartitionStrategy, RangeBound, TableElement, TableKind, TableQuery,
 };
 use datafusion::sql::sqlparser::ast::Expr;
 use quiver_base::{Error, Result, SqlState};
 
 impl Cursor<'_> {
-    pub(super) fn create_table(&mut self) -> Result<Ddl> {
+    pub(super) fn refresh(&mut self) -> Result<Ddl> {
+        self.expect("materialized view")?;
+        let (concurrently, name) = (self.take("concurrently"), self.object_name()?);
+        Ok(Ddl::Refresh {
+            name,
+            concurrently,
+            with_data: self.take_any(&["with data", "with no data"]) != Some("with no data"),
+        })
+    }
+
+    pub(super) fn create_table(&mut self, kind: TableKind) -> Result<Ddl> {
         let if_not_exists = self.take("if not exists");
         let name = self.object_name()?;
         self.refuse_clauses("CREATE TABLE", &["of"])?;
         let (mut elements, mut partition_of, mut column_names) = (Vec::new(), None, None);
-        if self.take("partition") {
+        if kind == TableKind::MaterializedView {
+            column_names = Some(self.optional_names()?);
+        } else if self.take("partition") {
             partition_of = Some(self.partition_of(&mut elements)?);
         } else if !self.is("(") || (self.is_name(1) && matches!(self.keyword(2), "," | ")")) {
             column_names = Some(self.optional_names()?);
@@ -29,12 +41,9 @@ impl Cursor<'_> {
             if column_names.is_none() { self.clause("partition", Self::partition_by)? } else { None };
         self.clause("using", Self::table_access_method)?;
         let parameters = if self.take("without oids") { Vec::new() } else { self.with_parameters()? };
-        // PostgreSQL also refuses PRESERVE ROWS and a tablespace that does not exist, but released versions accept both.
-        if !self.take("on commit preserve rows") && self.take("on commit") {
-            self.expect_any(&["drop", "delete rows"])?;
-            let message = "ON COMMIT can only be used on temporary tables";
-            return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
-        }
+        // PostgreSQL refuses PRESERVE ROWS for a permanent table, and a tablespace that does not exist, but released versions accept both.
+        self.take("on commit preserve rows");
+        let on_commit = self.clause("on commit", |cursor| cursor.expect_any(&["drop", "delete rows"]))?;
         self.clause("tablespace", Self::name)?;
         let mut query = None;
         if let Some(column_names) = column_names {
@@ -53,6 +62,8 @@ impl Cursor<'_> {
             partition_by,
             parameters,
             query,
+            kind,
+            on_commit,
         }))
     }
 

@@ -3,7 +3,7 @@
 use crate::cursor::Cursor;
 use crate::ddl::{CreateTrigger, TableAction, TriggerAction, TriggerStatement};
 use datafusion::sql::sqlparser::ast::ObjectName;
-use quiver_base::{Error, Result};
+use quiver_base::Result;
 use quiver_cluster::{TriggerEvent, TriggerFiring};
 
 const EVENTS: [(&str, TriggerEvent); 4] = [
@@ -23,15 +23,14 @@ const FIRINGS: [(&str, TriggerFiring); 4] = [
 impl Cursor<'_> {
     /// The rest of CREATE, if it is about a trigger.
     pub(super) fn create_trigger(&mut self) -> Result<Option<TriggerStatement>> {
-        if self.is_any(&["constraint trigger", "or replace constraint trigger"]) {
-            return Err(Error::unsupported("CREATE CONSTRAINT TRIGGER"));
-        }
+        self.refuse_clauses("CREATE", &["or replace constraint trigger"])?;
+        let is_constraint = self.is("constraint trigger") && self.take("constraint");
         let Some(or_replace) = self.choose(&[("trigger", false), ("or replace trigger", true)]) else {
             return Ok(None);
         };
         let name = self.name()?;
-        self.refuse_clauses("CREATE TRIGGER", &["instead of"])?;
-        let is_before = self.expect_any(&["before", "after"])? == "before";
+        let timing =
+            self.expect_any(if is_constraint { &["after"] } else { &["before", "after", "instead of"] })?;
         let (mut events, mut columns) = (Vec::new(), Vec::new());
         while events.is_empty() || self.take("or") {
             let event = self.choose(&EVENTS).ok_or_else(|| self.syntax_error())?;
@@ -47,6 +46,14 @@ impl Cursor<'_> {
         self.expect("on")?;
         let table = self.object_name()?;
         let mut transition_tables = [None, None];
+        let mut constraint = None;
+        if is_constraint {
+            self.refuse_clauses("CREATE CONSTRAINT TRIGGER", &["from"])?;
+            constraint = Some(self.constraint_attributes()?.deferral());
+            if !self.is("for each row") {
+                return Err(self.syntax_error());
+            }
+        }
         let mut has_more = self.take("referencing");
         while has_more {
             self.refuse_clauses("REFERENCING", &["old row", "new row"])?;
@@ -64,7 +71,9 @@ impl Cursor<'_> {
         let arguments = if self.take("( )") { Vec::new() } else { self.parenthesized(Self::value)? };
         let create = CreateTrigger {
             or_replace,
-            is_before,
+            is_before: timing != "after",
+            is_instead: timing == "instead of",
+            constraint,
             is_per_row,
             events,
             columns,

@@ -106,14 +106,15 @@ async fn see_to_readers(
     drop_views(ctx, &changed).await
 }
 
-/// 55006 while foreign keys of a table are left for the end of the transaction.
+/// 55006 while checks or triggers of a table are left for the end of the transaction.
 pub(super) fn refuse_pending(ctx: &StatementContext<'_>, table: &Table, command: &str) -> Result<()> {
     let database = ctx.txn.database();
     let parent = |referrer: &Referrer| {
         let mut keys = database.tables.get(&referrer.table)?.foreign_keys();
         keys.find(|(constraint, _)| constraint.id == referrer.constraint).map(|(_, key)| key.table)
     };
-    if ctx.pending.concerns(table.id, parent) {
+    if ctx.pending.concerns(table.id, parent) || ctx.txn.tables_with_deferred_keys().any(|id| id == table.id)
+    {
         let message = format!("cannot {command} \"{}\" because it has pending trigger events", table.name);
         return Err(Error::new(SqlState::OBJECT_IN_USE, message));
     }
@@ -222,6 +223,21 @@ async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &
         Op::ReplicaIdentity(identity) => maker.set_replica_identity(identity),
         Op::Storage(change) => super::storage::alter(ctx, maker, change),
         Op::AlreadySo(_) => Ok(()),
+        Op::SetLogged(_) if maker.table.is_temporary() => {
+            let message = format!(
+                "cannot change logged status of table \"{}\" because it is temporary",
+                maker.table.name
+            );
+            Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message))
+        }
+        Op::SetLogged(is_logged) => {
+            super::storage::put(
+                &mut maker.table,
+                quiver_cluster::UNLOGGED_OPTION.to_owned(),
+                (!is_logged).then_some("true"),
+            );
+            Ok(())
+        }
         Op::TriggerFiring(name, firing) => {
             super::trigger::set_firing(ctx, &mut maker.table, name.as_deref(), *firing)
         }
@@ -310,7 +326,7 @@ fn as_kept(ty: &SqlType) -> SqlType {
 }
 
 /// Whether there is any row. The statement's snapshot may be older than the lock.
-fn has_rows(ctx: &StatementContext<'_>, table: &Table) -> Result<bool> {
+pub(super) fn has_rows(ctx: &StatementContext<'_>, table: &Table) -> Result<bool> {
     let snapshots = ctx.txn.newest_view().snapshots(table)?;
     Ok(snapshots.iter().any(|snapshot| snapshot.row_count() > 0))
 }

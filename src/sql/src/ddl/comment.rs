@@ -87,7 +87,9 @@ fn object(ctx: &StatementContext<'_>, kind: ObjectKind, name: &ObjectName) -> Re
     let relation = split(ctx, name)?;
     let is_no = |what: &str| super::relation::is_no(ctx, &relation, what);
     Ok(match kind {
-        ObjectKind::Table => (PG_CLASS, table(ctx, &relation)?.id.0, 0),
+        ObjectKind::Table | ObjectKind::MaterializedView => {
+            (PG_CLASS, super::names::table_of_kind(ctx, &relation, kind != ObjectKind::Table)?.id.0, 0)
+        }
         ObjectKind::View => (PG_CLASS, view(ctx, &relation).ok_or_else(|| is_no("view"))?.id.0, 0),
         ObjectKind::Sequence => {
             (PG_CLASS, sequence(ctx, &relation).ok_or_else(|| is_no("sequence"))?.id.0, 0)

@@ -380,8 +380,8 @@ impl TableMaker {
         let name = constraint.name.as_ref().map(|name| cut(&folded(name)));
         match &constraint.definition {
             ConstraintDefinition::Key(key) => self.add_key(ctx, name, key),
-            ConstraintDefinition::KeyOfIndex { primary, index } => {
-                self.add_key_of_index(ctx, name, index, *primary)
+            ConstraintDefinition::KeyOfIndex { primary, index, deferral } => {
+                self.add_key_of_index(ctx, name, index, *primary, *deferral)
             }
             ConstraintDefinition::Check(condition) => self.add_check(ctx, name, condition),
             ConstraintDefinition::ForeignKey(key) => {

@@ -5,15 +5,19 @@ use super::done;
 use super::names::{creation_schema, is_taken, split};
 use crate::ddl::names::check_row_type;
 use crate::outcome::Outcome;
+use arrow::array::RecordBatch;
 use arrow::datatypes::Field;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
-use quiver_analyzer::bind::Binder;
+use quiver_analyzer::bind::{Binder, BoundQuery};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
-use quiver_cluster::{CatalogEdit, ConflictMode, ConstraintKind, Table};
+use quiver_cluster::{
+    CatalogEdit, ConflictMode, ConstraintKind, MATERIALIZED_OPTION, ON_COMMIT_OPTION, TEMPORARY_SCHEMA,
+    Table, UNLOGGED_OPTION,
+};
 use quiver_parser::ddl::{
-    ColumnConstraint, ConstraintDefinition, CreateTable, TableConstraint, TableElement,
+    ColumnConstraint, ConstraintDefinition, CreateTable, TableConstraint, TableElement, TableKind,
 };
 use quiver_parser::folded;
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
@@ -37,7 +41,8 @@ pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &Create
         ));
     }
     check_row_type(&ctx.txn.database(), schema.id, &name.name)?;
-    let (shards, options) = super::storage::of_new_table(&create.parameters)?;
+    let (shards, mut options) = super::storage::of_new_table(&create.parameters)?;
+    options.extend(kind_option(create, schema.id)?.map(|(name, value)| (name.to_owned(), value.to_owned())));
     let table = Table {
         id: TableId(ctx.txn.new_oid()),
         schema: schema.id,
@@ -46,7 +51,7 @@ pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &Create
         columns: Vec::new(),
         constraints: Vec::new(),
         indexes: Vec::new(),
-        shards: ctx.txn.new_shards(shards),
+        shards: ctx.txn.new_shards(schema.id, shards),
         shard_key: Vec::new(),
         options,
         version: 0,
@@ -101,6 +106,18 @@ pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &Create
     }
 }
 
+/// The option that says what kind of table it is, unless it is an ordinary one.
+fn kind_option(create: &CreateTable, schema: u32) -> Result<Option<(&'static str, &'static str)>> {
+    let invalid = |message| Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    match (create.kind, schema == TEMPORARY_SCHEMA) {
+        (_, false) if create.on_commit.is_some() => invalid("ON COMMIT can only be used on temporary tables"),
+        (TableKind::Ordinary, _) => Ok(create.on_commit.map(|action| (ON_COMMIT_OPTION, action))),
+        (_, true) => invalid("only temporary relations may be created in temporary schemas"),
+        (TableKind::Unlogged, false) => Ok(Some((UNLOGGED_OPTION, "true"))),
+        (TableKind::MaterializedView, false) => Ok(Some((MATERIALIZED_OPTION, "false"))),
+    }
+}
+
 /// Rows go to shards by the hash of their primary key.
 fn shard_key(table: &Table) -> Vec<quiver_base::ColumnId> {
     let primary = table.constraints.iter().find_map(|constraint| match constraint.kind {
@@ -118,7 +135,7 @@ fn query_columns(
     query: &ast::Query,
     names: &[ast::Ident],
     with_data: bool,
-) -> Result<quiver_analyzer::bind::BoundQuery> {
+) -> Result<BoundQuery> {
     let binder = Binder::new(ctx, &[]);
     let bound = if with_data { binder } else { binder.for_definition() }.bind_alone(query)?;
     if names.len() > bound.schema.fields().len() {
@@ -138,11 +155,8 @@ fn own_type(field: &Field) -> SqlType {
     if is_told(field) { ty } else { without_modifier(&ty) }
 }
 
-async fn fill(
-    ctx: &mut StatementContext<'_>,
-    id: TableId,
-    bound: quiver_analyzer::bind::BoundQuery,
-) -> Result<Outcome> {
+/// Inserts the rows of a query into a table that was made for them.
+pub(super) async fn fill(ctx: &mut StatementContext<'_>, id: TableId, bound: BoundQuery) -> Result<Outcome> {
     let database = ctx.txn.database();
     let table = database
         .tables
@@ -153,22 +167,32 @@ async fn fill(
     let mut stream = binder.start(&bound.plan).await?;
     let mut rows = 0;
     while let Some(batch) = stream.next().await {
-        let batch = crate::conform::conform(&batch.map_err(from_datafusion)?, &bound.schema)?;
-        let columns = batch.columns().iter().zip(bound.schema.fields()).zip(&table.columns);
-        let columns = columns.map(|((values, field), column)| {
-            let from = SqlType::of_field(field).unwrap_or(SqlType::Text);
-            match from == column.ty {
-                true => Ok(values.clone()),
-                false => cast_array(values, &from, &column.ty, CastContext::Assignment, &binder.style),
-            }
-        });
-        let columns = columns.collect::<Result<Vec<_>>>()?;
-        let options = arrow::array::RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-        let schema = crate::dml::row_schema(&table);
-        let batch = arrow::array::RecordBatch::try_new_with_options(schema, columns, &options)?;
+        let batch = as_stored(&binder, &table, &bound, &batch.map_err(from_datafusion)?)?;
         rows += ctx.txn.insert(&table, &batch, ConflictMode::Error).await?.inserted.len();
     }
     Ok(Outcome::Done(format!("SELECT {rows}")))
+}
+
+/// Rows of such a query with the types of the table's columns.
+pub(super) fn as_stored(
+    binder: &Binder,
+    table: &Table,
+    bound: &BoundQuery,
+    batch: &RecordBatch,
+) -> Result<RecordBatch> {
+    let batch = crate::conform::conform(batch, &bound.schema)?;
+    let columns = batch.columns().iter().zip(bound.schema.fields()).zip(&table.columns);
+    let columns = columns.map(|((values, field), column)| {
+        let from = SqlType::of_field(field).unwrap_or(SqlType::Text);
+        match from == column.ty {
+            true => Ok(values.clone()),
+            false => cast_array(values, &from, &column.ty, CastContext::Assignment, &binder.style),
+        }
+    });
+    let columns = columns.collect::<Result<Vec<_>>>()?;
+    let options = arrow::array::RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    let schema = crate::dml::row_schema(table);
+    Ok(RecordBatch::try_new_with_options(schema, columns, &options)?)
 }
 
 /// Puts a changed table.

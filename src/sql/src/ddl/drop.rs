@@ -1,21 +1,21 @@
-//! DROP and TRUNCATE.
+//! DROP.
 
 use super::alter::{drop_comments, refuse_pending};
 use super::changes::Changes;
 use super::constraint::{TableMaker, skipping};
-use super::create::put;
+
 use super::done;
 use super::foreign_key::{Going, cascades, drop_referrers, forget};
-use super::names::{index, is_missing, schema, sequence, split, table, view};
+use super::names::{index, is_missing, schema, sequence, split, table, table_of_kind, view};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName, visit_expressions};
 use quiver_analyzer::bind::RelationName;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
 use quiver_cluster::{CatalogEdit, Column, ConstraintKind, ForeignKey, Sequence, Table, View};
-use quiver_parser::ddl::{ObjectKind, Truncate};
+use quiver_parser::ddl::ObjectKind;
 use quiver_parser::{folded, parse_expression};
-use quiver_wire::notice::Notice;
+
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -27,9 +27,9 @@ pub(super) async fn drop_objects(
     names: &[ObjectName],
     cascade: bool,
 ) -> Result<Outcome> {
-    if kind == ObjectKind::Table {
-        drop_tables(ctx, names, if_exists, cascade).await?;
-        return done("DROP TABLE");
+    if matches!(kind, ObjectKind::Table | ObjectKind::MaterializedView) {
+        drop_tables(ctx, kind, names, if_exists, cascade).await?;
+        return done(&format!("DROP {}", kind.keyword()));
     }
     for name in names {
         let dropped = match kind {
@@ -68,13 +68,16 @@ fn missing(
 /// Several together may refer to each other.
 async fn drop_tables(
     ctx: &mut StatementContext<'_>,
+    kind: ObjectKind,
     names: &[ObjectName],
     if_exists: bool,
     cascade: bool,
 ) -> Result<()> {
     let mut tables: Vec<Arc<Table>> = Vec::new();
     for name in names {
-        let found = split(ctx, name).and_then(|name| table(ctx, &name).map_err(|error| named(error, &name)));
+        let found = split(ctx, name).and_then(|name| {
+            table_of_kind(ctx, &name, kind != ObjectKind::Table).map_err(|error| named(error, kind, &name))
+        });
         match found {
             Ok(found) if tables.iter().any(|table| table.id == found.id) => {}
             Ok(found) => tables.push(found),
@@ -110,9 +113,11 @@ pub(super) async fn drop_found_tables(
 }
 
 /// `table "x" does not exist`.
-fn named(error: Error, name: &RelationName) -> Error {
+fn named(error: Error, kind: ObjectKind, name: &RelationName) -> Error {
     match error.state() {
-        SqlState::UNDEFINED_TABLE => Error::new(error.state(), format!("table \"{name}\" does not exist")),
+        SqlState::UNDEFINED_TABLE => {
+            Error::new(error.state(), format!("{} \"{name}\" does not exist", kind.keyword().to_lowercase()))
+        }
         _ => error,
     }
 }
@@ -152,6 +157,14 @@ fn view_edits(
     }
     let mut edits = Vec::new();
     for view in readers {
+        edits.extend(
+            ctx.txn
+                .database()
+                .tables
+                .get(&view.id)
+                .into_iter()
+                .flat_map(|it| super::comment::of_dropped_parts(ctx, it, None)),
+        );
         edits.extend(drop_comments(ctx, view.id.0));
         edits.push(CatalogEdit::DropView(ctx.session.database_id, view.id));
     }
@@ -183,7 +196,7 @@ fn table_edits(ctx: &StatementContext<'_>, changes: &mut Changes, table: &Table)
 }
 
 /// Whether a table, or one column of it, owns a sequence.
-fn is_owned(sequence: &Sequence, table: TableId, column: Option<ColumnId>) -> bool {
+pub(super) fn is_owned(sequence: &Sequence, table: TableId, column: Option<ColumnId>) -> bool {
     sequence.owned_by.is_some_and(|(of, by)| of == table && column.is_none_or(|column| column == by))
 }
 
@@ -326,7 +339,12 @@ async fn drop_schema(
         database.tables.values().filter(|table| table.schema == found.id).cloned().collect();
     let sequences: Vec<_> =
         database.sequences.values().filter(|sequence| sequence.schema == found.id).cloned().collect();
-    let views: Vec<_> = database.views.values().filter(|view| view.schema == found.id).cloned().collect();
+    let views: Vec<_> = database
+        .views
+        .values()
+        .filter(|view| view.schema == found.id && !database.tables.contains_key(&view.id))
+        .cloned()
+        .collect();
     let types: Vec<_> = database.types.values().filter(|it| it.schema == found.id).cloned().collect();
     let domains: Vec<_> = database.domains.values().filter(|it| it.schema == found.id).cloned().collect();
     let first = tables
@@ -530,63 +548,4 @@ pub(super) fn drop_referrers_of_index(
         maker.table.referrers.retain(|referrer| changed.referrers.contains(referrer));
     }
     Ok(())
-}
-
-/// The tables of a TRUNCATE: none may be left whose rows refer to those of another, unless CASCADE takes it along.
-pub(super) fn truncated(ctx: &mut StatementContext<'_>, truncate: &Truncate) -> Result<Vec<Arc<Table>>> {
-    let mut tables: Vec<Arc<Table>> = Vec::new();
-    let (database, mut ids) = (ctx.txn.database(), std::collections::HashSet::new());
-    for (name, only) in &truncate.tables {
-        let found = super::partitions::truncated(&database, &table(ctx, &split(ctx, name)?)?, *only)?;
-        tables.extend(found.into_iter().filter(|table| ids.insert(table.id)));
-    }
-    let mut at = 0;
-    while let Some(table) = tables.get(at).cloned() {
-        for referrer in database.ancestors(&table).chain([&table]).flat_map(|it| &it.referrers) {
-            let Some(other) = database.tables.get(&referrer.table) else { continue };
-            if ids.contains(&other.id) {
-                continue;
-            }
-            if !truncate.cascade {
-                let message = "cannot truncate a table referenced in a foreign key constraint";
-                return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                    .with_detail(format!("Table \"{}\" references \"{}\".", other.name, table.name))
-                    .with_hint(format!(
-                        "Truncate table \"{}\" at the same time, or use TRUNCATE ... CASCADE.",
-                        other.name
-                    )));
-            }
-            for other in database.with_descendants(other).into_iter().filter(|it| ids.insert(it.id)) {
-                let message = format!("truncate cascades to table \"{}\"", other.name);
-                ctx.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
-                tables.push(other);
-            }
-        }
-        at += 1;
-    }
-    Ok(tables)
-}
-
-/// TRUNCATE: new shards; the old ones go after commit.
-pub(super) async fn truncate(ctx: &mut StatementContext<'_>, truncate: &Truncate) -> Result<Outcome> {
-    let mut edits = Vec::new();
-    for table in truncated(ctx, truncate)? {
-        refuse_pending(ctx, &table, "TRUNCATE TABLE")?;
-        let mut changed = (*table).clone();
-        changed.shards = ctx.txn.new_shards(table.shards.len());
-        for column in &mut changed.columns {
-            // No row is older than any column now.
-            column.missing = None;
-        }
-        if truncate.restart_identity {
-            let database = ctx.txn.database();
-            let owned = database.sequences.values().filter(|sequence| is_owned(sequence, table.id, None));
-            let start = |it: &Arc<Sequence>| CatalogEdit::RestartSequence(database.id, it.id, Some(it.start));
-            edits.extend(owned.map(start));
-        }
-        super::ivfflat_notices::notice_of_empty(ctx, &table);
-        edits.push(put(ctx, changed));
-    }
-    ctx.txn.edit(edits).await?;
-    done("TRUNCATE TABLE")
 }

@@ -48,7 +48,8 @@ pub(super) async fn create_extension(
         let message = format!("extension \"{name}\" is not available");
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
     };
-    let mut path = ctx.settings.search_path().into_iter();
+    let mut path =
+        ctx.settings.search_path().into_iter().filter(|it| it != quiver_cluster::TEMPORARY_SCHEMA_NAME);
     let schema = match create.schema.as_ref().map(folded) {
         Some(name) => schema(&database, &name)?,
         // The extensions of released versions go to `public`, whatever the search path.

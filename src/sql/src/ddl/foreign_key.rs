@@ -3,7 +3,7 @@
 use super::changes::Changes;
 use super::constraint::TableMaker;
 use super::drop::depends;
-use super::names::{choose, cut, split, table};
+use super::names::{choose, cut, split, table_of_kind};
 use datafusion::sql::sqlparser::ast::{self, Ident};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId};
@@ -95,7 +95,7 @@ impl TableMaker {
         if name.name == self.table.name && is_own_schema {
             return Ok(Arc::new(self.table.clone()));
         }
-        let found = table(ctx, &name)?;
+        let found = table_of_kind(ctx, &name, false)?;
         Ok(if found.id == self.table.id { Arc::new(self.table.clone()) } else { found })
     }
 

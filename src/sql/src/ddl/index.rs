@@ -100,6 +100,7 @@ fn declared(
         predicate,
         include: create.include.iter().map(included).collect::<Result<_>>()?,
         nulls_equal: create.nulls_equal,
+        deferral: Default::default(),
     };
     Ok((index, names))
 }

@@ -30,6 +30,7 @@ impl TableMaker {
         let mut name = name;
         if include.is_empty()
             && !definition.nulls_equal
+            && definition.deferral.is_never()
             && self.is_double(&mut name, &keys, &columns, primary)
         {
             return Ok(());
@@ -62,6 +63,7 @@ impl TableMaker {
             predicate: None,
             include,
             nulls_equal: definition.nulls_equal,
+            deferral: definition.deferral,
         });
         let kind = match primary {
             true => ConstraintKind::PrimaryKey { index },
@@ -84,6 +86,7 @@ impl TableMaker {
         let is_same = |index: &Index| {
             index.unique
                 && !index.nulls_equal
+                && index.deferral.is_never()
                 && index.predicate.is_none()
                 && index.include.is_empty()
                 && index.columns == keys
@@ -130,6 +133,7 @@ impl TableMaker {
         name: Option<String>,
         index: &Ident,
         primary: bool,
+        deferral: quiver_cluster::Deferral,
     ) -> Result<()> {
         let old = folded(index);
         let at = self.table.indexes.iter().position(|index| index.name == old);
@@ -166,6 +170,7 @@ impl TableMaker {
             self.new_not_null.push(key.column);
         }
         self.table.indexes[at].name.clone_from(&name);
+        self.table.indexes[at].deferral = deferral;
         let kind = kinds[usize::from(primary)].clone();
         self.table.constraints.push(Constraint { id: ctx.txn.new_oid(), name, kind });
         Ok(())

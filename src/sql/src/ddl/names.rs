@@ -8,7 +8,7 @@ use quiver_analyzer::bind::{RelationName, find_table, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::vector_function;
-use quiver_cluster::{Database, Schema, Sequence, Table, View};
+use quiver_cluster::{Database, Schema, Sequence, TEMPORARY_SCHEMA_NAME, Table, View};
 use quiver_parser::NAME_BYTES_MAX;
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::folded;
@@ -61,9 +61,15 @@ pub(super) fn creation_schema(ctx: &StatementContext<'_>, name: &RelationName) -
     let database = ctx.txn.database();
     let found = match &name.schema {
         Some(name) => schema(&database, name)?,
-        None => ctx.settings.search_path().iter().find_map(|name| schema(&database, name).ok()).ok_or_else(
-            || Error::new(SqlState::INVALID_SCHEMA_NAME, "no schema has been selected to create in"),
-        )?,
+        None => ctx
+            .settings
+            .search_path()
+            .iter()
+            .filter(|name| *name != TEMPORARY_SCHEMA_NAME)
+            .find_map(|name| schema(&database, name).ok())
+            .ok_or_else(|| {
+                Error::new(SqlState::INVALID_SCHEMA_NAME, "no schema has been selected to create in")
+            })?,
     };
     if matches!(found.name.as_str(), "pg_catalog" | "information_schema") {
         return Err(Error::new(
@@ -90,6 +96,22 @@ pub(super) fn table(ctx: &StatementContext<'_>, name: &RelationName) -> Result<A
             Err(Error::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", name.name)))
         }
         None => Err(no_relation(name)),
+    }
+}
+
+/// A table by name, or a materialized view if `is_materialized`; 42809 for the other kind.
+pub(super) fn table_of_kind(
+    ctx: &StatementContext<'_>,
+    name: &RelationName,
+    is_materialized: bool,
+) -> Result<Arc<Table>> {
+    match table(ctx, name) {
+        Ok(found) if found.is_materialized() == is_materialized => Ok(found),
+        Err(error) if error.state() != SqlState::WRONG_OBJECT_TYPE => Err(error),
+        _ => {
+            let kind = if is_materialized { "materialized view" } else { "table" };
+            Err(Error::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a {kind}", name.name)))
+        }
     }
 }
 

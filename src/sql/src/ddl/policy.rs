@@ -188,7 +188,7 @@ fn roles_of(ctx: &mut StatementContext<'_>, named: &[Grantee]) -> Result<Vec<u32
 
 /// A table of the current role, locked.
 async fn owned_table(ctx: &mut StatementContext<'_>, name: &ObjectName) -> Result<Arc<Table>> {
-    let found = table(ctx, &split(ctx, name)?)?;
+    let found = super::names::table_of_kind(ctx, &split(ctx, name)?, false)?;
     require_owner(ctx, &found)?;
     ctx.txn.lock_table(found.id, TableLock::Exclusive).await?;
     Ok(found)

@@ -3,7 +3,8 @@
 use super::constraint::skipping;
 use super::create::put;
 use super::names::{
-    index, is_missing, is_taken, last_part, new_owner, no_relation, schema, sequence, split, table, view,
+    index, is_missing, is_taken, last_part, new_owner, no_relation, schema, sequence, split, table,
+    table_of_kind, view,
 };
 use super::{alter_view, done, index as index_ddl, sequence as sequence_ddl};
 use crate::outcome::Outcome;
@@ -21,6 +22,7 @@ pub(super) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &Alter
     let tag = match alter.kind {
         RelationKind::Table => "ALTER TABLE",
         RelationKind::View => "ALTER VIEW",
+        RelationKind::MaterializedView => "ALTER MATERIALIZED VIEW",
         RelationKind::Index => "ALTER INDEX",
     };
     let name = match split(ctx, &alter.name) {
@@ -31,9 +33,25 @@ pub(super) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &Alter
         }
         name => name?,
     };
-    if alter.kind == RelationKind::Table
+    if alter.kind == RelationKind::MaterializedView
+        && let Err(error) = table_of_kind(ctx, &name, true)
+        && !is_missing(&error)
+    {
+        return Err(error);
+    }
+    if matches!(alter.kind, RelationKind::Table | RelationKind::MaterializedView)
         && let Ok(found) = table(ctx, &name)
     {
+        use TableAction::{AlreadySo, Owner, Rename, RenameColumn, SetSchema, Storage};
+        let changes_rows = |it: &&TableAction| {
+            !matches!(
+                it,
+                AlreadySo(_) | Owner(_) | Rename(_) | RenameColumn { .. } | SetSchema(_) | Storage(_)
+            )
+        };
+        if let Some(action) = alter.actions.iter().find(changes_rows).filter(|_| found.is_materialized()) {
+            return Err(refused(action, &found.name, "materialized views"));
+        }
         match alter.actions.as_slice() {
             [TableAction::SetSchema(to)] => move_table(ctx, &name, to).await?,
             _ => super::partitions::alter_tree(ctx, &found, alter).await?,
@@ -55,7 +73,7 @@ pub(super) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &Alter
             skipping(ctx, SqlState::UNDEFINED_TABLE, message);
         }
         _ if !is_other => return Err(no_relation(&name)),
-        RelationKind::View => return Err(is_no(ctx, &name, "view")),
+        RelationKind::View | RelationKind::MaterializedView => return Err(is_no(ctx, &name, "view")),
         RelationKind::Table if sequence(ctx, &name).is_some() => {
             alter_sequence(ctx, &alter.name, &name, &alter.actions).await?;
         }
@@ -129,7 +147,7 @@ async fn alter_sequence(
         TableAction::SetSchema(to) => Some(Ok(SequenceOption::SetSchema(to.clone()))),
         TableAction::Owner(owner) => Some(Ok(SequenceOption::OwnerTo(owner.clone()))),
         TableAction::Rename(new) => Some(Ok(SequenceOption::RenameTo(new.clone()))),
-        TableAction::AlreadySo("SET LOGGED") => None,
+        TableAction::SetLogged(_) => None,
         action => Some(Err(refused(action, &name.name, "sequences"))),
     };
     let changes = actions.iter().filter_map(option).collect::<Result<Vec<_>>>()?;

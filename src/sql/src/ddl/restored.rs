@@ -27,7 +27,7 @@ pub(crate) async fn create_restored(
             schema: schema.id,
             name: split.name,
             owner: ctx.current_role(),
-            shards: ctx.txn.new_shards(source.shards.len().max(1)),
+            shards: ctx.txn.new_shards(schema.id, source.shards.len().max(1)),
             version: 0,
             referrers: Vec::new(),
             triggers: Vec::new(),
@@ -74,6 +74,7 @@ fn own_parts(ctx: &mut StatementContext<'_>, mut table: Table, old_name: &str) -
         names.insert(id, index.name.clone());
     }
     super::policy::adopt_restored(ctx, &mut table);
+    table.options.retain(|(name, _)| name != quiver_cluster::MATERIALIZED_OPTION);
     table.constraints.retain(|constraint| !matches!(constraint.kind, ConstraintKind::ForeignKey(_)));
     for constraint in &mut table.constraints {
         constraint.id = ctx.txn.new_oid();

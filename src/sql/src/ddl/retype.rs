@@ -260,7 +260,7 @@ pub(super) fn move_rows(
         return None;
     }
     let before = super::table_options::without_expiration(as_it_was(&maker.table, conversions));
-    maker.table.shards = ctx.txn.new_shards(before.shards.len());
+    maker.table.shards = ctx.txn.new_shards(before.schema, before.shards.len());
     // No row is older than any column now.
     maker.table.columns.iter_mut().for_each(|column| column.missing = None);
     Some(before)

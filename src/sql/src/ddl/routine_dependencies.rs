@@ -61,7 +61,10 @@ pub(super) fn qualify_calls(ctx: &StatementContext<'_>, tree: &mut impl VisitMut
             } else {
                 &path
             };
-        let mut schemas = path.iter().filter_map(|it| database.schema_named(it));
+        let mut schemas = path
+            .iter()
+            .filter_map(|it| database.schema_named(it))
+            .filter(|it| name.schema.is_some() || it.id != quiver_cluster::TEMPORARY_SCHEMA);
         if let Some(schema) =
             schemas.find(|schema| database.routines.named(&name.name).any(|it| it.schema == schema.id))
         {

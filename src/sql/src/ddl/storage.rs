@@ -1,7 +1,7 @@
 //! Sets the storage parameters of a table and the storage settings of its columns. They are checked and shown as in PostgreSQL, so that
 //! migrations and dumps keep them. Apart from `shards` and those in `table_options`, they tune mechanisms that Quiver does not have and change nothing.
 
-use super::alter::column_id;
+use super::alter::{column_id, has_rows};
 use super::constraint::TableMaker;
 use super::storage_parameters::{SHARDS, check_of_column, check_of_table, is_of_column, shard_count};
 use quiver_analyzer::context::StatementContext;
@@ -38,7 +38,7 @@ pub(super) fn alter(
     change: &StorageChange,
 ) -> Result<()> {
     match change {
-        StorageChange::Table(change) => alter_table(&mut maker.table, change),
+        StorageChange::Table(change) => alter_table(ctx, &mut maker.table, change),
         StorageChange::Column(name, _) if super::column_checks::is_system_column(&folded(name)) => {
             let message = format!("cannot alter system column \"{}\"", folded(name));
             Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message))
@@ -50,7 +50,7 @@ pub(super) fn alter(
     }
 }
 
-fn alter_table(table: &mut Table, change: &ParameterChange) -> Result<()> {
+fn alter_table(ctx: &mut StatementContext<'_>, table: &mut Table, change: &ParameterChange) -> Result<()> {
     let shards = if change.resets {
         refuse_values(change)?;
         kept(&change.parameters).any(|it| it.name == SHARDS).then_some(1)
@@ -58,9 +58,12 @@ fn alter_table(table: &mut Table, change: &ParameterChange) -> Result<()> {
         check_of_table(&change.parameters)?;
         shard_count(&change.parameters)?
     };
-    if shards.is_some_and(|count| count != table.shards.len()) {
-        return Err(Error::unsupported("changing the number of shards of a table")
-            .with_hint("Create a table with the wanted number of shards and copy the rows."));
+    if let Some(count) = shards.filter(|count| *count != table.shards.len() && !table.is_partitioned()) {
+        if has_rows(ctx, table)? {
+            return Err(Error::unsupported("changing the number of shards of a table that has rows")
+                .with_hint("Create a table with the wanted number of shards and copy the rows."));
+        }
+        table.shards = ctx.txn.new_shards(table.schema, count);
     }
     for parameter in kept(&change.parameters) {
         put(table, parameter.name.clone(), (!change.resets).then(|| parameter.text()));
@@ -122,7 +125,7 @@ pub(super) fn forget_column(table: &mut Table, column: ColumnId) {
 }
 
 /// Removes an option and appends its new value, if it has one. That is the order in which PostgreSQL lists options.
-fn put(table: &mut Table, key: String, value: Option<&str>) {
+pub(super) fn put(table: &mut Table, key: String, value: Option<&str>) {
     table.options.retain(|(name, _)| *name != key);
     table.options.extend(value.map(|value| (key, value.to_owned())));
 }

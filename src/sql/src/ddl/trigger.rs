@@ -3,7 +3,7 @@
 use super::constraint::skipping;
 use super::create::put;
 use super::done;
-use super::names::{is_missing, own_text, split, table, view};
+use super::names::{is_missing, own_text, split, table_of_kind, view};
 use crate::dml::{row_schema, triggers};
 use crate::outcome::Outcome;
 use crate::privileges::{Authorization, access, existing_routine};
@@ -14,7 +14,9 @@ use quiver_analyzer::bind::{Binder, Clause};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::live_columns;
-use quiver_cluster::{Privileges, Routine, Securable, Table, Trigger, TriggerEvent, TriggerFiring};
+use quiver_cluster::{
+    CatalogEdit, Privileges, Routine, Securable, Table, Trigger, TriggerEvent, TriggerFiring, View,
+};
 use quiver_parser::Statement;
 use quiver_parser::ddl::{self, CreateTrigger, Ddl, GrantKind, TriggerAction, TriggerStatement};
 use quiver_types::from_datafusion;
@@ -49,16 +51,53 @@ pub(super) async fn execute(ctx: &mut StatementContext<'_>, statement: &TriggerS
             for partition in ctx.txn.database().descendants(changed.id) {
                 ctx.txn.lock_table(partition.id, quiver_cluster::TableLock::Exclusive).await?;
             }
-            ctx.txn.edit(vec![put(ctx, changed)]).await?;
+            let edit = match ctx.txn.database().views.get(&changed.id) {
+                Some(view) => CatalogEdit::PutView(
+                    ctx.session.database_id,
+                    Arc::new(View { triggers: changed.triggers, ..View::clone(view) }),
+                ),
+                None => put(ctx, changed),
+            };
+            ctx.txn.edit(vec![edit]).await?;
         }
     }
     done(tag)
 }
 
+fn table_or_view(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<Arc<Table>> {
+    let name = split(ctx, name)?;
+    table_of_kind(ctx, &name, false)
+        .or_else(|error| view(ctx, &name).map(|it| Arc::new(it.as_table())).ok_or(error))
+}
+
+/// Only views have INSTEAD OF triggers, and they have no other row triggers.
+fn check_timing(table: &Table, create: &CreateTrigger) -> Result<()> {
+    let wrong_kind = |kind, detail| {
+        Err(Error::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is a {kind}", table.name))
+            .with_detail(detail))
+    };
+    let refused =
+        |rule| Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, format!("INSTEAD OF triggers {rule}")));
+    match (table.is_view(), create.is_instead) {
+        (false, true) => wrong_kind("table", "Tables cannot have INSTEAD OF triggers."),
+        (true, false) if create.is_per_row => {
+            wrong_kind("view", "Views cannot have row-level BEFORE or AFTER triggers.")
+        }
+        (true, _) if create.events.contains(&TriggerEvent::Truncate) => {
+            wrong_kind("view", "Views cannot have TRUNCATE triggers.")
+        }
+        (true, _) if create.transition_tables != [None, None] => {
+            wrong_kind("view", "Triggers on views cannot have transition tables.")
+        }
+        (_, true) if !create.is_per_row => refused("must be FOR EACH ROW"),
+        (_, true) if create.condition.is_some() => refused("cannot have WHEN conditions"),
+        (_, true) if !create.columns.is_empty() => refused("cannot have column lists"),
+        _ => Ok(()),
+    }
+}
+
 fn changed_table(ctx: &mut StatementContext<'_>, statement: &TriggerStatement) -> Result<Table> {
-    let relation = split(ctx, &statement.table)?;
-    let found = table(ctx, &relation)
-        .map_err(|error| view(ctx, &relation).map_or(error, |_| Error::unsupported("a trigger on a view")))?;
+    let found = table_or_view(ctx, &statement.table)?;
     let mut changed = Table::clone(&found);
     let old = position(&found, &statement.name);
     let new = match &statement.action {
@@ -94,7 +133,17 @@ fn define(
     name: &str,
     create: &CreateTrigger,
 ) -> Result<Trigger> {
-    let CreateTrigger { is_before, is_per_row, events, transition_tables, arguments, .. } = create.clone();
+    let CreateTrigger {
+        is_before,
+        is_per_row,
+        events,
+        transition_tables,
+        arguments,
+        is_instead,
+        constraint,
+        ..
+    } = create.clone();
+    check_timing(table, create)?;
     if is_per_row && events.contains(&TriggerEvent::Truncate) {
         return Err(Error::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -124,6 +173,8 @@ fn define(
         function: function.oid,
         arguments,
         is_before,
+        is_instead,
+        constraint,
         is_per_row,
         events,
         columns,
@@ -218,7 +269,7 @@ pub(super) fn comment_key(
     name: &str,
     of: &ObjectName,
 ) -> Result<(u32, u32, u32)> {
-    let table = table(ctx, &split(ctx, of)?)?;
+    let table = table_or_view(ctx, of)?;
     Ok((Trigger::CLASS, table.triggers[position(&table, name)?].oid, 0))
 }
 
@@ -232,7 +283,7 @@ pub(crate) async fn begin_truncate(ctx: &mut StatementContext<'_>, statement: &S
     }
     let tables = 'locked: loop {
         drop(Authorization::begin(ctx, statement)?);
-        let (told, tables) = (ctx.notices.len(), super::drop::truncated(ctx, truncate)?);
+        let (told, tables) = (ctx.notices.len(), super::truncate::truncated(ctx, truncate)?);
         ctx.notices.truncate(told);
         for id in tables.iter().map(|it| it.id).collect::<std::collections::BTreeSet<_>>() {
             let locked = ctx.txn.lock_table(id, quiver_cluster::TableLock::Exclusive).await;

@@ -2,25 +2,47 @@
 
 use super::constraint::skipping;
 use super::done;
-use super::names::{creation_schema, is_taken, split, view};
+use super::names::{creation_schema, is_taken, split};
 use super::view_options::changed_options;
 use crate::ddl::names::check_row_type;
 use crate::outcome::Outcome;
-use datafusion::sql::sqlparser::ast::{Query, visit_relations};
+use datafusion::sql::sqlparser::ast::{Ident, Query, visit_relations};
 use quiver_analyzer::bind::{Binder, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
-use quiver_cluster::{CatalogEdit, Database, Table, View};
+use quiver_cluster::{
+    CatalogEdit, Database, Securable, TEMPORARY_ALIAS, TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME, Table, View,
+};
 use quiver_parser::ddl::CreateView;
 use quiver_parser::{folded, text_of};
+use quiver_wire::notice::Notice;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// CREATE [OR REPLACE] VIEW.
 pub(super) async fn create_view(ctx: &mut StatementContext<'_>, create: &CreateView) -> Result<Outcome> {
-    let name = split(ctx, &create.name)?;
+    let mut name = split(ctx, &create.name)?;
+    let is_temporary = [Some(TEMPORARY_ALIAS), Some(TEMPORARY_SCHEMA_NAME)].contains(&name.schema.as_deref());
+    if !is_temporary && reads_temporary(ctx, &create.query)? {
+        if name.schema.replace(TEMPORARY_ALIAS.to_owned()).is_some() {
+            return Err(Error::new(
+                SqlState::INVALID_TABLE_DEFINITION,
+                "cannot create temporary relation in non-temporary schema",
+            ));
+        }
+        ctx.notices.push(Notice::new(
+            SqlState::SUCCESSFUL_COMPLETION,
+            format!("view \"{}\" will be a temporary view", name.name),
+        ));
+    }
     let schema = creation_schema(ctx, &name)?;
-    let before = view(ctx, &name).filter(|found| found.schema == schema.id);
+    let before = ctx.txn.database().view_named(schema.id, &name.name).cloned();
+    // The statement was authorised for the schema that it names, and may have moved to the temporary one.
+    if before.as_ref().is_some_and(|it| {
+        it.schema == TEMPORARY_SCHEMA && !crate::privileges::access(ctx).has_privileges_of(it.owner)
+    }) {
+        return Err(crate::privileges::denied(format!("must be owner of view {}", name.name)));
+    }
     match &before {
         Some(_) if create.or_replace => {}
         Some(_) if create.if_not_exists => {
@@ -35,13 +57,38 @@ pub(super) async fn create_view(ctx: &mut StatementContext<'_>, create: &CreateV
         }
     }
     check_row_type(&ctx.txn.database(), schema.id, &name.name)?;
-    if quiver_parser::writes(&create.query) {
+    let id = before.as_ref().map_or_else(|| TableId(ctx.txn.new_oid()), |before| before.id);
+    let mut made = define(ctx, (id, schema.id, &name.name), &create.query, &create.columns)?;
+    if let Some(before) = &before {
+        check_replacement(before, &made.columns)?;
+        (made.owner, made.triggers) = (before.owner, before.triggers.clone());
+    }
+    let reads = &made.reads;
+    if readers(&ctx.txn.database(), &[id]).iter().any(|reader| reads.contains(&reader.id))
+        || reads.contains(&id)
+    {
+        let message = format!("infinite recursion detected in rules for relation \"{}\"", name.name);
+        return Err(Error::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+    }
+    made.options = changed_options(Default::default(), &create.parameters, false)?;
+
+    ctx.txn.edit(vec![CatalogEdit::PutView(ctx.session.database_id, Arc::new(made))]).await?;
+    done("CREATE VIEW")
+}
+
+/// A new view over a query. `names` renames its first columns.
+pub(super) fn define(
+    ctx: &StatementContext<'_>,
+    (id, schema, name): (TableId, u32, &str),
+    query: &Query,
+    names: &[Ident],
+) -> Result<View> {
+    if quiver_parser::writes(query) {
         let message = "views must not contain data-modifying statements in WITH";
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     // Columns that a table gets later are not those of the view's `*`.
-    let mut query =
-        Binder::new(ctx, &[]).or_with_untyped_columns(|binder| binder.spelled_out(&create.query))?;
+    let mut query = Binder::new(ctx, &[]).or_with_untyped_columns(|binder| binder.spelled_out(query))?;
     super::text_search::qualify_names(ctx, &mut query);
     super::routine_dependencies::qualify_calls(ctx, &mut query);
     let bound = Binder::new(ctx, &[]).for_definition().bind_alone(&query)?;
@@ -51,11 +98,11 @@ pub(super) async fn create_view(ctx: &mut StatementContext<'_>, create: &CreateV
         .iter()
         .map(|field| (field.name().clone(), SqlType::of_field(field).unwrap_or(SqlType::Text)))
         .collect();
-    if create.columns.len() > columns.len() {
+    if names.len() > columns.len() {
         let message = "CREATE VIEW specifies more column names than columns";
         return Err(Error::new(SqlState::SYNTAX_ERROR, message));
     }
-    for (column, given) in columns.iter_mut().zip(&create.columns) {
+    for (column, given) in columns.iter_mut().zip(names) {
         column.0 = folded(given);
     }
     for (position, (column, _)) in columns.iter().enumerate() {
@@ -64,30 +111,29 @@ pub(super) async fn create_view(ctx: &mut StatementContext<'_>, create: &CreateV
             return Err(Error::new(SqlState::DUPLICATE_COLUMN, message));
         }
     }
-    if let Some(before) = &before {
-        check_replacement(before, &columns)?;
-    }
-    let id = before.as_ref().map_or_else(|| TableId(ctx.txn.new_oid()), |before| before.id);
-    let reads = relations_of(ctx, &query)?;
-    if readers(&ctx.txn.database(), &[id]).iter().any(|reader| reads.contains(&reader.id))
-        || reads.contains(&id)
-    {
-        let message = format!("infinite recursion detected in rules for relation \"{}\"", name.name);
-        return Err(Error::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-    }
-    let made = View {
+    let mut search_path = ctx.settings.search_path();
+    search_path.retain(|it| {
+        schema == TEMPORARY_SCHEMA || ![TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME].contains(&it.as_str())
+    });
+    Ok(View {
         id,
-        schema: schema.id,
-        name: name.name,
-        owner: before.map_or(ctx.current_role(), |before| before.owner),
+        schema,
+        name: name.to_owned(),
+        owner: ctx.current_role(),
         columns,
         sql: text_of(&query),
-        search_path: ctx.settings.search_path(),
-        reads,
-        options: changed_options(Default::default(), &create.parameters, false)?,
-    };
-    ctx.txn.edit(vec![CatalogEdit::PutView(ctx.session.database_id, Arc::new(made))]).await?;
-    done("CREATE VIEW")
+        search_path,
+        reads: relations_of(ctx, &query)?,
+        options: Default::default(),
+        triggers: Vec::new(),
+    })
+}
+
+/// Whether a query names a temporary table or view.
+pub(super) fn reads_temporary(ctx: &StatementContext<'_>, query: &Query) -> Result<bool> {
+    let database = ctx.txn.database();
+    Ok(database.has_temporary_schema()
+        && relations_of(ctx, query)?.into_iter().any(|id| database.is_temporary(Securable::Relation(id))))
 }
 
 /// A replaced view keeps its columns; new ones come after them.

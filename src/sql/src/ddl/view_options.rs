@@ -2,11 +2,11 @@
 
 use super::storage_parameters::unrecognized_namespace;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::ViewOptions;
+use quiver_cluster::{CheckOption, ViewOptions};
 use quiver_parser::Parameter;
 use quiver_types::decode::bool_word;
 
-/// The options after some have been set or reset. `check_option` is validated and has no effect, because no view can be written to.
+/// The options after some have been set or reset.
 pub(super) fn changed_options(
     mut options: ViewOptions,
     parameters: &[Parameter],
@@ -21,7 +21,12 @@ pub(super) fn changed_options(
         let option = match name {
             "security_barrier" => &mut options.security_barrier,
             "security_invoker" => &mut options.security_invoker,
-            "check_option" if resets || matches!(text.as_str(), "local" | "cascaded") => continue,
+            "check_option" if resets || matches!(text.as_str(), "local" | "cascaded") => {
+                options.check_option = [CheckOption::Local, CheckOption::Cascaded]
+                    .into_iter()
+                    .find(|it| !resets && it.word() == text);
+                continue;
+            }
             "check_option" => {
                 let message = format!("invalid value for enum option \"check_option\": {text}");
                 return Err(invalid(message).with_detail("Valid values are \"local\" and \"cascaded\"."));

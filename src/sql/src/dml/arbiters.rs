@@ -5,7 +5,7 @@ use super::target::{column_position, last_ident, qualified};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::sql::sqlparser::ast::{self, ConflictTarget};
-use quiver_analyzer::bind::{Binder, Clause};
+use quiver_analyzer::bind::{Analyzer, Binder, Clause, WriteTarget};
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
 use quiver_catalog::live_columns;
 use quiver_cluster::{ConstraintKind, Index, Table};
@@ -22,19 +22,20 @@ struct Wanted {
 /// The key indexes that a conflict target means; none without a target.
 pub(super) fn arbiters(
     binder: &Binder,
-    table: &Table,
+    target: &WriteTarget,
     plain: Option<&ConflictTarget>,
     index: Option<&IndexTarget>,
 ) -> Result<Vec<IndexId>> {
+    let table = &target.table;
     let wanted = match (plain, index) {
         (Some(ConflictTarget::OnConstraint(name)), _) => {
             return of_constraint(table, &folded(&last_ident(name)?));
         }
         (Some(ConflictTarget::Columns(names)), _) => {
             let keys: Vec<_> = names.iter().cloned().map(ast::Expr::Identifier).collect();
-            Wanted::of(binder, table, &keys, None)?
+            Wanted::of(binder, target, &keys, None)?
         }
-        (None, Some(target)) => Wanted::of(binder, table, &target.keys, target.condition.as_ref())?,
+        (None, Some(index)) => Wanted::of(binder, target, &index.keys, index.condition.as_ref())?,
         (None, None) => return Ok(Vec::new()),
     };
     let mut found = Vec::new();
@@ -76,24 +77,35 @@ fn over_row(binder: &Binder, table: &Table, expr: &ast::Expr) -> Result<Expr> {
 impl Wanted {
     fn of(
         binder: &Binder,
-        table: &Table,
+        target: &WriteTarget,
         keys: &[ast::Expr],
         condition: Option<&ast::Expr>,
     ) -> Result<Wanted> {
-        let mut wanted = Wanted::default();
+        let (mut wanted, table) = (Wanted::default(), &target.table);
+        let named = |expr: &ast::Expr| match target.is_indirect() {
+            true => Analyzer::over_target(binder, target, &*qualified(table, &table.name)?)?
+                .expression(expr, Clause::IndexExpression),
+            false => over_row(binder, table, expr),
+        };
         for mut key in keys {
             while let ast::Expr::Nested(inner) = key {
                 key = inner;
             }
-            if let ast::Expr::Identifier(name) = key {
-                let name = folded(name);
+            let column = match key {
+                ast::Expr::Identifier(_) if target.is_indirect() => {
+                    named(key)?.try_as_col().map(|it| it.name.clone())
+                }
+                ast::Expr::Identifier(name) => Some(folded(name)),
+                _ => None,
+            };
+            if let Some(name) = column {
                 let position = column_position(table, &name).map_err(|_| undefined(&name))?;
                 wanted.columns.push(live_columns(table)[position].id);
             } else {
-                wanted.expressions.push(over_row(binder, table, key)?);
+                wanted.expressions.push(named(key)?);
             }
         }
-        wanted.condition = condition.map(|condition| over_row(binder, table, condition)).transpose()?;
+        wanted.condition = condition.map(named).transpose()?;
         wanted.columns.sort();
         wanted.columns.dedup();
         Ok(wanted)

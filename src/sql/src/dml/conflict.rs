@@ -1,7 +1,7 @@
 //! ON CONFLICT: which keys, and what happens to rows that are there already.
 
 use super::arbiters::arbiters;
-use super::change::new_value;
+use super::assignments::bind_assignments;
 use super::checks::RowChecks;
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use super::insert::take_rows;
@@ -9,20 +9,20 @@ use super::partitions::{Leaf, picked};
 use super::policies::Written::{Conflicting, Updated};
 use super::references::References;
 use super::store;
-use super::target::{column_position, last_ident, row_schema};
+use super::target::row_schema;
 use super::triggers::BeforeRows;
 use super::write::kept_columns;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{Field, Schema};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
-use datafusion::sql::sqlparser::ast::{AssignmentTarget, OnConflict, OnConflictAction, OnInsert};
-use quiver_analyzer::bind::{Analyzer, Binder, Clause, row_values};
+use datafusion::sql::sqlparser::ast::{OnConflict, OnConflictAction, OnInsert};
+use quiver_analyzer::bind::{Analyzer, Binder, Clause, WriteTarget};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
 use quiver_catalog::live_columns;
 use quiver_cluster::{ConflictMode, Prior, RowRef, Table, TriggerEvent};
 use quiver_parser::IndexTarget;
-use quiver_parser::folded;
+
 use quiver_types::from_datafusion;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -61,13 +61,14 @@ pub(super) fn bind_conflict(
     binder: &Binder,
     on: &OnInsert,
     index_target: Option<&IndexTarget>,
-    table: &Arc<Table>,
+    target: &WriteTarget,
     alias: &str,
 ) -> Result<BoundConflict> {
     let OnInsert::OnConflict(OnConflict { conflict_target, action }) = on else {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"DUPLICATE\""));
     };
-    let keys = arbiters(binder, table, conflict_target.as_ref(), index_target)?;
+    let table = &target.table;
+    let keys = arbiters(binder, target, conflict_target.as_ref(), index_target)?;
     let update = match action {
         OnConflictAction::DoNothing => None,
         OnConflictAction::DoUpdate(_) if keys.is_empty() => {
@@ -79,31 +80,14 @@ pub(super) fn bind_conflict(
         }
         OnConflictAction::DoUpdate(update) => {
             let schema = both_rows(table, alias)?;
-            let mut assignments = Vec::new();
-            for assignment in &update.assignments {
-                let (names, values) = match &assignment.target {
-                    AssignmentTarget::ColumnName(name) => (vec![name], vec![&assignment.value]),
-                    AssignmentTarget::Tuple(names) => match row_values(&assignment.value) {
-                        Some(values) if values.len() == names.len() => (names.iter().collect(), values),
-                        _ => return Err(Error::unsupported("a row assignment from a query in ON CONFLICT")),
-                    },
-                };
-                for (name, value) in names.into_iter().zip(values) {
-                    let position = column_position(table, &folded(&last_ident(name)?))?;
-                    let value = new_value(
-                        &mut Analyzer::over_table(binder, table, &schema),
-                        table,
-                        position,
-                        value,
-                        &schema,
-                    )?;
-                    assignments.push((position, RowExpr::new(value)));
-                }
-            }
+            let analyzer = &mut Analyzer::over_target(binder, target, &schema)?;
+            let assignments = bind_assignments(analyzer, target, &update.assignments, &schema)?;
+            let assignments: Vec<_> =
+                assignments.into_iter().map(|(at, value)| (at, RowExpr::new(value))).collect();
             let condition = match &update.selection {
                 Some(condition) => {
                     let expr =
-                        Analyzer::over_table(binder, table, &schema).expression(condition, Clause::Update)?;
+                        binder.boolean(analyzer.expression(condition, Clause::Update)?, &schema, "WHERE")?;
                     Some(RowExpr::new(expr))
                 }
                 None => None,
@@ -153,7 +137,8 @@ impl BoundConflict {
         !exprs.into_iter().any(RowExpr::has_subquery)
     }
 
-    /// Inserts what has no conflict, updates or leaves the rest. Returns the rows written, and their ascending positions in `batch`.
+    /// Inserts what has no conflict, updates or leaves the rest. Returns the rows written, and their ascending positions in `batch`,
+    /// each with whether the row was updated.
     pub(super) async fn write(
         &self,
         ctx: &mut StatementContext<'_>,
@@ -161,7 +146,7 @@ impl BoundConflict {
         target: Target<'_>,
         batch: &RecordBatch,
         written: &mut Written,
-    ) -> Result<(RecordBatch, Vec<usize>)> {
+    ) -> Result<(RecordBatch, Vec<(usize, bool)>)> {
         let Target { table, references, leaf, .. } = target;
         let mode = if self.update.is_some() { ConflictMode::Report } else { ConflictMode::Skip };
         let outcome = match leaf {
@@ -179,6 +164,7 @@ impl BoundConflict {
             written.0.extend(&modifying_cte.made);
         }
         let inserted = take_rows(batch, &positions)?;
+        let positions: Vec<_> = positions.into_iter().map(|at| (at, false)).collect();
         references.written(ctx, None, &inserted).await?;
         let Some(update) = &self.update else { return Ok((inserted, positions)) };
         if outcome.conflicts.is_empty() {
@@ -205,14 +191,13 @@ impl BoundConflict {
                 return Err(twice());
             }
             batches.push(updated);
-            places.extend(kept.into_iter().map(|at| proposed[at]));
+            places.extend(kept.into_iter().map(|at| (proposed[at], true)));
             pending = later;
         }
         // RETURNING gives rows in the order in which they were proposed.
-        let mut order: Vec<(usize, usize)> =
-            places.into_iter().enumerate().map(|(at, place)| (place, at)).collect();
+        let mut order: Vec<_> = places.into_iter().enumerate().map(|(at, place)| (place, at)).collect();
         order.sort_unstable();
-        let (places, order): (Vec<usize>, Vec<usize>) = order.into_iter().unzip();
+        let (places, order): (Vec<_>, Vec<usize>) = order.into_iter().unzip();
         Ok((take_rows(&arrow::compute::concat_batches(&row_schema(table), &batches)?, &order)?, places))
     }
 }

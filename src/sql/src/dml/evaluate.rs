@@ -12,13 +12,13 @@ use datafusion::physical_expr::expressions::lit;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::scalar::ScalarValue;
 use futures::TryStreamExt;
-use quiver_analyzer::bind::{LateBinder, has_subquery};
+use quiver_analyzer::bind::{Binder, LateBinder, has_subquery};
 use quiver_base::{Error, Result, SqlType};
 use quiver_types::from_datafusion;
 use std::sync::{Arc, OnceLock};
 
 /// Numbers the rows: a join may give them in another order.
-const ROW: &str = "row";
+const ROW: &str = "__quiver_position";
 
 /// What a run of a statement gives its expressions.
 #[derive(Clone, Copy)]
@@ -83,7 +83,16 @@ pub(super) async fn evaluate_over(
         return quiver_exec::evaluate(&ready, rows);
     }
     let (binder, exprs) = (run.binder.get(), exprs.map(|expr| expr.filled(run)).collect::<Result<Vec<_>>>()?);
-    let plan = over(&exprs, schema, rows)?;
+    Box::pin(evaluate_as_query(binder, &exprs, schema, rows)).await
+}
+
+async fn evaluate_as_query(
+    binder: &Binder,
+    exprs: &[Expr],
+    schema: &DFSchemaRef,
+    rows: &RecordBatch,
+) -> Result<Vec<ArrayRef>> {
+    let plan = over(exprs, schema, rows)?;
     let found: Vec<RecordBatch> = binder.start(&plan).await?.try_collect().await.map_err(from_datafusion)?;
     let schema = found.first().map(RecordBatch::schema).ok_or_else(|| Error::internal("no row came back"))?;
     let found = arrow::compute::concat_batches(&schema, &found)?;

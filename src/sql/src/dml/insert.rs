@@ -1,10 +1,12 @@
 //! INSERT: rows from VALUES or a query, defaults for what they leave out, checks, keys.
 
+use super::assignments::refuse_repeated;
 use super::checks::RowChecks;
 use super::conflict::{BoundConflict, Target, bind_conflict};
 use super::defaults::{DefaultValues, Defaults};
 use super::evaluate::Run;
 use super::partitions::{Leaf, Router, StoredRows, returned_columns, rows_at};
+use super::policies::CheckOptions;
 use super::references::References;
 use super::returning::Returning;
 use super::target::{last_ident, row_schema, target_columns};
@@ -13,16 +15,16 @@ use super::{Destination, all_rows, triggers};
 use crate::dml::Held;
 use crate::dml::target::target;
 use crate::outcome::{Outcome, Tag};
-use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
-use datafusion::physical_plan::PhysicalExpr;
+use arrow::array::{ArrayRef, Int64Array, RecordBatch, RecordBatchOptions, UInt32Array};
+
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, SetExpr};
 use futures::StreamExt;
-use quiver_analyzer::bind::{Analyzer, Binder, BoundQuery, Insertion, LateBinder, can_assign};
+use quiver_analyzer::bind::{Analyzer, Binder, BoundQuery, Insertion, LateBinder, WriteTarget, can_assign};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{Routine, Table, TriggerEvent};
+use quiver_cluster::{Column, Routine, Table, TriggerEvent};
 use quiver_parser::Overriding;
 use quiver_parser::{folded, idents};
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
@@ -45,6 +47,7 @@ pub(crate) struct BoundInsert {
     conflict: Option<BoundConflict>,
     defaults: Defaults,
     checks: RowChecks,
+    check_options: CheckOptions,
     references: References,
     router: Option<Router>,
     /// Whether the source calls a function that may write. A query then runs to its end before any row is inserted.
@@ -68,7 +71,12 @@ impl BoundInsert {
         };
         let Source::Values(rows) = &self.source else { return false };
         rows.iter().flatten().all(is_cacheable)
+            && !self.reads_after_write()
             && self.conflict.as_ref().is_none_or(BoundConflict::is_cacheable)
+    }
+
+    fn reads_after_write(&self) -> bool {
+        !self.check_options.is_empty() || self.returning.as_ref().is_some_and(Returning::has_subquery)
     }
 
     fn conflict_target<'a>(&'a self, leaf: Option<&'a Leaf>) -> Target<'a> {
@@ -89,39 +97,44 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
     let ast::TableObject::TableName(name) = &insert.table else {
         return Err(Error::unsupported("INSERT into a function"));
     };
-    let (table, _) = target(binder, name)?;
-    let binder = &binder.inserting_into(&table);
+    let target = target(binder, name, TriggerEvent::Insert)?;
+    let (table, named) = (target.table.clone(), target.named());
     let names = insert.columns.iter().map(last_ident).collect::<Result<Vec<_>>>()?;
-    let mut positions = target_columns(&table, &names)?;
+    let mut positions = target_columns(&named, &names)?;
     let mut source = match &insert.source {
         None => {
             positions.clear();
             Source::Values(vec![Vec::new()])
         }
-        Some(query) => bind_source(binder, query, &table, &mut positions, !names.is_empty())?,
+        Some(query) => bind_source(binder, query, &target, &mut positions, !names.is_empty())?,
     };
     let bound_positions = positions;
     let has_effects = binder.reads.calls(Routine::is_volatile);
-    check_identity(&table, &bound_positions, &mut source, binder.extensions.overriding(insert))?;
+    check_identity(
+        &table,
+        &bound_positions,
+        &mut source,
+        binder.extensions.overriding(&insert.insert_token.0),
+    )?;
     let alias = match &insert.table_alias {
         Some(alias) => folded(&alias.alias),
-        None => table.name.clone(),
+        None => named.name.clone(),
     };
-    let schema = returned_columns(&table, &alias)?;
+    let schema = returned_columns(&table, &alias, insert.on.is_some())?;
     let returning = match &insert.returning {
         Some(items) => {
-            Some(Returning::bind(&mut Analyzer::over_table(binder, &table, &schema), items, &schema)?)
+            Some(Returning::bind(&mut Analyzer::over_target(binder, &target, &schema)?, items, &schema)?)
         }
         None => None,
     };
     let conflict = match &insert.on {
-        Some(on) => Some(bind_conflict(binder, on, binder.extensions.index_target(insert), &table, &alias)?),
+        Some(on) => Some(bind_conflict(binder, on, binder.extensions.index_target(insert), &target, &alias)?),
         None => None,
     };
     let (arbiters, updated) = conflict.as_ref().map(BoundConflict::keys_and_columns).unwrap_or_default();
     let insertion = Insertion { columns: &bound_positions, arbiters, updated };
     let has_default = |at: usize| matches!(&source, Source::Values(rows) if rows.iter().any(|row| matches!(row[at], Cell::Default)));
-    let checks = RowChecks::of_insert(binder, &table, insertion, has_default)?;
+    let checks = RowChecks::of_insert(binder, &target, insertion, has_default)?;
     let defaults = Defaults::new(binder, &table)?;
     Ok(BoundInsert {
         returning,
@@ -130,6 +143,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         conflict,
         defaults,
         checks,
+        check_options: CheckOptions::of(&target)?,
         references: References::of(&binder.database, &table)?,
         router: Router::of(&table),
         has_effects,
@@ -141,10 +155,11 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
 fn bind_source(
     binder: &Binder,
     query: &ast::Query,
-    table: &Table,
+    target: &WriteTarget,
     positions: &mut Vec<usize>,
     named: bool,
 ) -> Result<Source> {
+    let table = &target.table;
     if let SetExpr::Values(values) = query.body.as_ref()
         && query.with.is_none()
         && query.order_by.is_none()
@@ -152,7 +167,7 @@ fn bind_source(
     {
         let values = with_fields_spelled_out(binder, values)?;
         let width = values.rows.first().map_or(0, |row| row.content.len());
-        limit_width(positions, width, named)?;
+        fit_columns(target, positions, width, named)?;
         let live = live_columns(table);
         let mut rows = Vec::with_capacity(values.rows.len());
         for row in &values.rows {
@@ -177,12 +192,14 @@ fn bind_source(
     }
     let bound = match body {
         SetExpr::Select(select) if select.distinct.is_none() => {
-            let types: Vec<_> = positions.iter().map(|position| live[*position].ty.clone()).collect();
+            let relation = target.named();
+            let columns = live_columns(&relation);
+            let types: Vec<_> = positions.iter().map(|position| columns[*position].ty.clone()).collect();
             binder.bind_as(query, &types)?
         }
         _ => binder.bind(query)?,
     };
-    limit_width(positions, bound.schema.fields().len(), named)?;
+    fit_columns(target, positions, bound.schema.fields().len(), named)?;
     for (field, position) in bound.schema.fields().iter().zip(positions.iter()) {
         let from = SqlType::of_field(field).unwrap_or(SqlType::Text);
         let column = live[*position];
@@ -224,15 +241,24 @@ fn with_fields_spelled_out<'v>(binder: &Binder, values: &'v ast::Values) -> Resu
     Ok(Cow::Owned(values))
 }
 
-fn limit_width(positions: &mut Vec<usize>, width: usize, named: bool) -> Result<()> {
+/// Keeps as many of the named relation's columns as there are values, and turns them into positions in the table.
+pub(super) fn fit_columns(
+    target: &WriteTarget,
+    positions: &mut Vec<usize>,
+    width: usize,
+    named: bool,
+) -> Result<()> {
     if width > positions.len() {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "INSERT has more expressions than target columns"));
     }
     if named && width < positions.len() {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "INSERT has more target columns than expressions"));
     }
-    positions.truncate(width);
-    Ok(())
+    *positions = positions[..width]
+        .iter()
+        .map(|at| target.assigned(*at, TriggerEvent::Insert))
+        .collect::<Result<_>>()?;
+    refuse_repeated(&target.table, positions.iter().copied())
 }
 
 /// GENERATED ALWAYS refuses values, unless OVERRIDING says what to do with them.
@@ -244,51 +270,35 @@ fn check_identity(
 ) -> Result<()> {
     let live = live_columns(table);
     for (index, position) in positions.iter().enumerate() {
-        let column = live[*position];
-        if column.generated.is_some() {
-            let given = match source {
-                Source::Values(rows) => !rows.iter().all(|row| matches!(row[index], Cell::Default)),
-                Source::Query(_) => true,
+        let is_given = !matches!(source, Source::Values(rows) if rows.iter().all(|row| matches!(row[index], Cell::Default)));
+        if is_given && !takes_value(live[*position], overriding)? {
+            let Source::Values(rows) = source else {
+                return Err(Error::unsupported("OVERRIDING USER VALUE with a query"));
             };
-            if given {
-                return Err(Error::new(
-                    SqlState::GENERATED_ALWAYS,
-                    format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name),
-                )
-                .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
-            }
-            continue;
-        }
-        let Some(identity) = column.identity else { continue };
-        if overriding == Some(Overriding::User) {
-            match source {
-                Source::Values(rows) => rows.iter_mut().for_each(|row| row[index] = Cell::Default),
-                Source::Query(_) => {
-                    return Err(Error::unsupported("OVERRIDING USER VALUE with a query"));
-                }
-            }
-            continue;
-        }
-        if !identity.always || overriding == Some(Overriding::System) {
-            continue;
-        }
-        let all_default = match source {
-            Source::Values(rows) => rows.iter().all(|row| matches!(row[index], Cell::Default)),
-            Source::Query(_) => false,
-        };
-        if !all_default {
-            return Err(Error::new(
-                SqlState::GENERATED_ALWAYS,
-                format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name),
-            )
-            .with_detail(format!(
-                "Column \"{}\" is an identity column defined as GENERATED ALWAYS.",
-                column.name
-            ))
-            .with_hint("Use OVERRIDING SYSTEM VALUE to override."));
+            rows.iter_mut().for_each(|row| row[index] = Cell::Default);
         }
     }
     Ok(())
+}
+
+/// Whether a column takes the value that an INSERT gives it, or else its default; 428C9 if it must not be given one.
+pub(super) fn takes_value(column: &Column, overriding: Option<Overriding>) -> Result<bool> {
+    let refused = |kind: &str| {
+        Error::new(
+            SqlState::GENERATED_ALWAYS,
+            format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name),
+        )
+        .with_detail(format!("Column \"{}\" is {kind}.", column.name))
+    };
+    match (column.identity, overriding) {
+        _ if column.generated.is_some() => Err(refused("a generated column")),
+        (Some(identity), None) if identity.always => {
+            Err(refused("an identity column defined as GENERATED ALWAYS")
+                .with_hint("Use OVERRIDING SYSTEM VALUE to override."))
+        }
+        (Some(_), Some(Overriding::User)) => Ok(false),
+        _ => Ok(true),
+    }
 }
 
 /// Runs a bound INSERT.
@@ -306,7 +316,9 @@ pub(crate) async fn run_insert(
         // The AFTER triggers of the UPDATE come first.
         ctx.pending.triggers.statements[queued..].reverse();
     }
-    let mut writer = Writer::new(ctx, insert, Run { binder: &binder, params, types })?;
+    let mut writer = Writer::new(ctx, insert, Run { binder: &binder, params, types });
+    // Subqueries read the tables as they were before the write. The savepoint keeps the new rows out of the shards meanwhile.
+    let savepoint = insert.reads_after_write().then(|| ctx.txn.savepoint());
     match &insert.source {
         Source::Values(rows) => {
             for rows in rows.chunks(if insert.is_row_by_row { 1 } else { VALUES_BATCH_ROWS }) {
@@ -330,6 +342,7 @@ pub(crate) async fn run_insert(
             }
         }
     }
+    savepoint.into_iter().for_each(|it| ctx.txn.release(it));
     writer.finish()
 }
 
@@ -337,26 +350,21 @@ pub(crate) async fn run_insert(
 struct Writer<'a> {
     insert: &'a BoundInsert,
     run: Run<'a>,
-    returning: Vec<Arc<dyn PhysicalExpr>>,
+
     returned: Held,
     written: super::conflict::Written,
     rows: usize,
 }
 
 impl<'a> Writer<'a> {
-    fn new(ctx: &StatementContext<'_>, insert: &'a BoundInsert, run: Run<'a>) -> Result<Writer<'a>> {
-        let returning = match &insert.returning {
-            Some(returning) => returning.prepare(run)?,
-            None => Vec::new(),
-        };
-        Ok(Writer {
+    fn new(ctx: &StatementContext<'_>, insert: &'a BoundInsert, run: Run<'a>) -> Writer<'a> {
+        Writer {
             insert,
             run,
-            returning,
             returned: Held::new(ctx.memory, "rows of RETURNING"),
             written: super::conflict::Written::default(),
             rows: 0,
-        })
+        }
     }
 
     async fn values(&self, ctx: &StatementContext<'_>, rows: &[Vec<Cell>]) -> Result<RecordBatch> {
@@ -395,23 +403,32 @@ impl<'a> Writer<'a> {
         if let Some(router) = &self.insert.router {
             return Box::pin(self.write_routed(ctx, router, &batch)).await;
         }
-        let written = match &self.insert.conflict {
-            None => {
-                destination.insert(ctx, &batch).await?;
-                self.rows += batch.num_rows();
-                batch
-            }
-            Some(conflict) => {
-                let target = self.insert.conflict_target(None);
-                let (rows, _) = conflict.write(ctx, self.run, target, &batch, &mut self.written).await?;
-                self.rows += rows.num_rows();
-                rows
-            }
+        let Some(conflict) = &self.insert.conflict else {
+            destination.insert(ctx, &batch).await?;
+            return self.report(ctx, batch, &[]).await;
         };
-        if let Some(returning) = &self.insert.returning {
-            self.returned.push(returning.evaluate(ctx, &self.returning, &written)?)?;
+        let (rows, places) = conflict
+            .write(ctx, self.run, self.insert.conflict_target(None), &batch, &mut self.written)
+            .await?;
+        self.report(ctx, rows, &places).await
+    }
+
+    /// Counts, checks and returns written rows. For an upsert, `places` says which of them were updated.
+    async fn report(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        mut rows: RecordBatch,
+        places: &[(usize, bool)],
+    ) -> Result<()> {
+        self.rows += rows.num_rows();
+        self.insert.check_options.check(self.run.binder, rows.columns(), rows.num_rows()).await?;
+        let Some(returning) = &self.insert.returning else { return Ok(()) };
+        if self.insert.conflict.is_some() {
+            let xmax: ArrayRef =
+                Arc::new(places.iter().map(|(_, is_updated)| i64::from(*is_updated)).collect::<Int64Array>());
+            rows = RecordBatch::try_new(returning.input.inner().clone(), [rows.columns(), &[xmax]].concat())?;
         }
-        Ok(())
+        self.returned.push(returning.evaluate(ctx, self.run, &rows).await?)
     }
 
     /// Writes completed rows to the partitions of the table.
@@ -421,29 +438,28 @@ impl<'a> Writer<'a> {
         router: &Router,
         batch: &RecordBatch,
     ) -> Result<()> {
-        let mut stored = StoredRows::default();
+        let (mut stored, mut places) = (StoredRows::default(), Vec::new());
         if let Some(conflict) = &self.insert.conflict {
             for (leaf, positions) in router.route(ctx, batch).await? {
                 let (target, rows) =
                     (self.insert.conflict_target(Some(&leaf)), leaf.completed(&rows_at(batch, &positions)?)?);
                 let (rows, written) = conflict.write(ctx, self.run, target, &rows, &mut self.written).await?;
-                stored.push(&leaf, written.into_iter().map(|at| positions[at]), rows);
+                stored.push(&leaf, written.iter().map(|(at, _)| positions[*at]), rows);
+                places.extend(written.into_iter().map(|(at, is_updated)| (positions[at], is_updated)));
             }
         } else {
             stored = router.insert(ctx, batch).await?;
         }
-        self.rows += stored.count();
+
         if let Some(modifying_cte) = &mut ctx.modifying_cte {
             modifying_cte.made.extend(&stored.made);
         }
-        if let Some(returning) = &self.insert.returning {
-            self.returned.push(returning.evaluate(
-                ctx,
-                &self.returning,
-                &stored.with_table_oids(&self.insert.table)?,
-            )?)?;
+        if self.insert.returning.is_none() && self.insert.check_options.is_empty() {
+            self.rows += stored.count();
+            return Ok(());
         }
-        Ok(())
+        places.sort_unstable();
+        self.report(ctx, stored.with_table_oids(&self.insert.table)?, &places).await
     }
 
     fn finish(self) -> Result<Outcome> {
@@ -521,7 +537,7 @@ pub(super) fn batch_of(table: &Table, columns: Vec<ArrayRef>, rows: usize) -> Re
 }
 
 /// Some rows of a batch.
-pub(super) fn take_rows(batch: &RecordBatch, rows: &[usize]) -> Result<RecordBatch> {
+pub(crate) fn take_rows(batch: &RecordBatch, rows: &[usize]) -> Result<RecordBatch> {
     let indices: UInt32Array = rows.iter().map(|row| u32::try_from(*row).ok()).collect();
     Ok(arrow::compute::take_record_batch(batch, &indices)?)
 }

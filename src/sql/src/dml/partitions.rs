@@ -10,7 +10,7 @@ pub(crate) use bounds::PartitionConstraint;
 pub(super) use leaf::Leaf;
 
 use super::insert::take_rows;
-use super::target::{qualified, row_schema};
+use super::target::row_schema;
 use super::triggers::BeforeRows;
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::compute::concat_batches;
@@ -18,7 +18,7 @@ use arrow::datatypes::Schema;
 use bounds::{PartitionKeys, no_partition};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
 use parking_lot::Mutex;
-use quiver_analyzer::bind::{Binder, cast_style};
+use quiver_analyzer::bind::{Binder, XMAX_COLUMN, cast_style};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType, TableId};
 use quiver_cluster::{ConflictMode, RowRef, Table, TriggerEvent};
@@ -84,14 +84,17 @@ fn with_table_column(rows: &Schema) -> Schema {
 }
 
 /// The columns over which the RETURNING clause of an INSERT is evaluated.
-pub(super) fn returned_columns(table: &Table, alias: &str) -> Result<DFSchemaRef> {
-    if !table.is_partitioned() {
-        return qualified(table, alias);
-    }
-    let schema = DFSchema::try_from_qualified_schema(
-        TableReference::bare(alias),
-        &with_table_column(&row_schema(table)),
-    );
+pub(super) fn returned_columns(table: &Table, alias: &str, is_upsert: bool) -> Result<DFSchemaRef> {
+    let hidden = [(table.is_partitioned(), TABLE_COLUMN), (is_upsert, XMAX_COLUMN)]
+        .into_iter()
+        .filter(|(is_there, _)| *is_there);
+    let fields: Vec<_> = row_schema(table)
+        .fields()
+        .iter()
+        .cloned()
+        .chain(hidden.map(|(_, name)| Arc::new(SqlType::Oid.field(name, true))))
+        .collect();
+    let schema = DFSchema::try_from_qualified_schema(TableReference::bare(alias), &Schema::new(fields));
     Ok(Arc::new(schema.map_err(from_datafusion)?))
 }
 
@@ -252,9 +255,7 @@ impl Router {
                     "moving a row between partitions with BEFORE INSERT or DELETE triggers",
                 ));
             }
-            for (leaf, _) in self.holders(ctx, &picked(rows, &moved))? {
-                BeforeRows::refuse_below(ctx, &leaf.table, self.table.id, TriggerEvent::Update)?;
-            }
+
             self.delete(ctx, &picked(rows, &moved), &take_rows(old, &moved)?).await?;
         }
         let mut stored = StoredRows::default();

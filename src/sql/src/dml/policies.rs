@@ -1,12 +1,15 @@
-//! Checks the rows that a statement writes against the policies of their table. As in PostgreSQL, this comes before the constraints.
+//! Checks the rows that a statement writes against the policies of their table and the check options of views. As in PostgreSQL,
+//! policies come before the constraints, and check options after them.
 
 use super::checks::RowChecks;
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use super::target::qualified;
-use arrow::array::{AsArray, RecordBatch};
+use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use datafusion::common::DFSchemaRef;
 use datafusion::logical_expr::LogicalPlan;
-use quiver_analyzer::bind::{Analyzer, Binder, Insertion, LateBinder, PolicyCheck, PolicyChecks};
+use quiver_analyzer::bind::{
+    Analyzer, Binder, Insertion, LateBinder, PolicyCheck, PolicyChecks, WriteTarget,
+};
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::live_columns;
 use quiver_cluster::Table;
@@ -17,10 +20,12 @@ use std::sync::Arc;
 pub(super) enum Written {
     /// The rows that an INSERT proposes.
     Inserted,
-    /// The existing rows that ON CONFLICT DO UPDATE meets.
+    /// The existing rows that ON CONFLICT or MERGE is about to update.
     Conflicting,
     /// The new versions of updated rows.
     Updated,
+    /// The rows that MERGE is about to delete.
+    Deleted,
 }
 
 /// The policy checks of a statement whose role is restricted by row-level security.
@@ -28,12 +33,12 @@ pub(super) enum Written {
 pub(super) struct RowPolicies {
     row: DFSchemaRef,
     /// The conditions for each kind of [`Written`] rows, with their messages.
-    conditions: [Vec<(RowExpr, String)>; 3],
+    conditions: [Vec<(RowExpr, String)>; 4],
 }
 
 impl RowPolicies {
-    fn of(table: &Arc<Table>, checks: PolicyChecks) -> Result<Option<Box<RowPolicies>>> {
-        let lists = [checks.inserted, checks.conflicting, checks.updated];
+    pub(super) fn of(table: &Arc<Table>, checks: PolicyChecks) -> Result<Option<Box<RowPolicies>>> {
+        let lists = [checks.inserted, checks.conflicting, checks.updated, checks.deleted];
         if lists.iter().all(Vec::is_empty) {
             return Ok(None);
         }
@@ -43,19 +48,72 @@ impl RowPolicies {
     }
 
     async fn check(&self, binder: &LateBinder, written: Written, rows: &RecordBatch) -> Result<()> {
-        let run = Run { binder, params: &[], types: &[] };
-        for (condition, message) in &self.conditions[written as usize] {
-            let values = evaluate_over(run, std::iter::once(condition), &self.row, rows).await?;
-            let passed = values.first().and_then(|values| values.as_boolean_opt());
-            if passed.is_none_or(|passed| passed.true_count() < rows.num_rows()) {
-                return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message.clone()));
-            }
+        match first_violated(binder, &self.conditions[written as usize], &self.row, rows).await? {
+            Some(message) => Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message)),
+            None => Ok(()),
         }
-        Ok(())
     }
 }
 
-fn row_of(table: &Table) -> Result<DFSchemaRef> {
+/// The text that goes with the first condition that is not true for all rows.
+async fn first_violated(
+    binder: &LateBinder,
+    conditions: &[(RowExpr, String)],
+    row: &DFSchemaRef,
+    rows: &RecordBatch,
+) -> Result<Option<String>> {
+    for (condition, text) in conditions {
+        let values =
+            evaluate_over(Run { binder, params: &[], types: &[] }, std::iter::once(condition), row, rows)
+                .await?;
+        let passed = values.first().and_then(|values| values.as_boolean_opt());
+        if passed.is_none_or(|passed| passed.true_count() < rows.num_rows()) {
+            return Ok(Some(text.clone()));
+        }
+    }
+    Ok(None)
+}
+
+/// The conditions of WITH CHECK OPTION with the names of their views, and the row that they are over.
+#[derive(Debug)]
+pub(super) struct CheckOptions(Option<(Vec<(RowExpr, String)>, DFSchemaRef)>);
+
+impl CheckOptions {
+    pub(super) fn of(target: &WriteTarget) -> Result<CheckOptions> {
+        let conditions = target.check_options(|| row_of(&target.table))?;
+        let conditions: Vec<_> =
+            conditions.into_iter().map(|(condition, view)| (RowExpr::new(condition), view)).collect();
+        Ok(CheckOptions(if conditions.is_empty() {
+            None
+        } else {
+            Some((conditions, row_of(&target.table)?))
+        }))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Checks `count` written rows. The error does not show the row, because the view may hide some of its columns.
+    pub(super) async fn check(&self, binder: &LateBinder, columns: &[ArrayRef], count: usize) -> Result<()> {
+        let Some((conditions, row)) = self.0.as_ref().filter(|_| count > 0) else { return Ok(()) };
+        let options = RecordBatchOptions::new().with_row_count(Some(count));
+        let rows = RecordBatch::try_new_with_options(
+            row.inner().clone(),
+            columns[..row.fields().len()].to_vec(),
+            &options,
+        )?;
+        let Some(view) = Box::pin(first_violated(binder, conditions, row, &rows)).await? else {
+            return Ok(());
+        };
+        Err(Error::new(
+            SqlState::WITH_CHECK_OPTION_VIOLATION,
+            format!("new row violates check option for view \"{view}\""),
+        ))
+    }
+}
+
+pub(super) fn row_of(table: &Table) -> Result<DFSchemaRef> {
     qualified(table, &table.name)
 }
 
@@ -64,10 +122,11 @@ impl RowChecks {
     /// its columns, by their order in the statement.
     pub(super) fn of_insert(
         binder: &Binder,
-        table: &Arc<Table>,
+        target: &WriteTarget,
         insertion: Insertion<'_>,
         has_default: impl Fn(usize) -> bool,
     ) -> Result<RowChecks> {
+        let table = &target.table;
         for (position, column) in live_columns(table).into_iter().enumerate() {
             if column.default.is_some()
                 && insertion.columns.iter().position(|it| *it == position).is_none_or(&has_default)
@@ -75,7 +134,7 @@ impl RowChecks {
                 binder.use_default(column);
             }
         }
-        let policies = binder.insert_checks(table, insertion, || row_of(table))?;
+        let policies = target.insert_checks(insertion, || row_of(table))?;
         let mut checks = RowChecks::new(binder, table)?;
         checks.policies = RowPolicies::of(table, policies)?;
         Ok(checks)
@@ -101,13 +160,14 @@ impl RowChecks {
 /// `new` and `old` say where that plan has the values of the table's columns.
 pub(super) fn restricted_change(
     analyzer: &mut Analyzer<'_>,
-    table: &Arc<Table>,
+    target: &WriteTarget,
     plan: LogicalPlan,
     (new, old): (Option<&[usize]>, &[usize]),
     checks: Option<&mut RowChecks>,
 ) -> Result<LogicalPlan> {
     let updated = new.map(|new| (0..new.len()).filter(|at| new[*at] != old[*at]).collect());
-    let (plan, policies) = analyzer.restrict_change(plan, table, updated, || row_of(table))?;
+    let table = &target.table;
+    let (plan, policies) = analyzer.restrict_change(plan, target, updated, || row_of(table))?;
     if let Some(checks) = checks {
         checks.policies = RowPolicies::of(table, policies)?;
     }

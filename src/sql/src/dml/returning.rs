@@ -1,15 +1,15 @@
 //! RETURNING: expressions over the rows that were written.
 
-use super::evaluate::{RowExpr, Run};
+use super::evaluate::{RowExpr, Run, evaluate_over};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::DFSchemaRef;
 use datafusion::logical_expr::ExprSchemable;
-use datafusion::physical_plan::PhysicalExpr;
+
 use datafusion::sql::sqlparser::ast::SelectItem;
 use quiver_analyzer::bind::{Analyzer, Clause, of_expression};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Result, SqlType};
+use quiver_base::{Result, SqlType};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
@@ -19,7 +19,8 @@ pub(crate) struct Returning {
     /// What the client is told.
     pub schema: SchemaRef,
     exprs: Vec<RowExpr>,
-    input: DFSchemaRef,
+    /// The columns that it is evaluated over.
+    pub input: DFSchemaRef,
 }
 
 impl Returning {
@@ -45,23 +46,22 @@ impl Returning {
         Ok(Returning { schema: Arc::new(Schema::new(fields)), exprs, input: input.clone() })
     }
 
-    /// Ready to evaluate, parameters filled in.
-    pub(super) fn prepare(&self, run: Run<'_>) -> Result<Vec<Arc<dyn PhysicalExpr>>> {
-        if self.exprs.iter().any(RowExpr::has_subquery) {
-            return Err(Error::unsupported("a subquery in RETURNING"));
-        }
-        self.exprs.iter().map(|expr| expr.ready(run, &self.input)).collect()
+    pub(super) fn has_subquery(&self) -> bool {
+        self.exprs.iter().any(RowExpr::has_subquery)
     }
 
     /// Evaluates over written rows.
-    pub(crate) fn evaluate(
+    pub(super) async fn evaluate(
         &self,
         ctx: &mut StatementContext<'_>,
-        exprs: &[Arc<dyn PhysicalExpr>],
+        run: Run<'_>,
         rows: &RecordBatch,
     ) -> Result<RecordBatch> {
+        if rows.num_rows() == 0 {
+            return Ok(RecordBatch::new_empty(self.schema.clone()));
+        }
         let _loan = ctx.lend();
-        let columns = quiver_exec::evaluate(exprs, rows)?;
+        let columns = evaluate_over(run, self.exprs.iter(), &self.input, rows).await?;
         let fields: Vec<_> = columns
             .iter()
             .enumerate()

@@ -5,9 +5,12 @@ use super::partitions::rows_at;
 use super::triggers::{AfterRows, BeforeRows};
 use arrow::array::RecordBatch;
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ColumnId, Error, Result, SqlState};
+use quiver_base::{ColumnId, Error, Result, RowId, ShardId, SqlState};
 use quiver_cluster::{ConflictMode, InsertOutcome, RowRef, Table, TriggerEvent};
 use std::sync::Arc;
+
+/// The place of a row that an INSTEAD OF trigger has dealt with.
+const NOWHERE: RowRef = RowRef { shard: ShardId(0), row: RowId(0) };
 
 /// Inserts rows that have passed their checks.
 pub(super) async fn insert(
@@ -16,6 +19,12 @@ pub(super) async fn insert(
     rows: &RecordBatch,
     mode: ConflictMode,
 ) -> Result<InsertOutcome> {
+    if table.is_view() {
+        return Ok(InsertOutcome {
+            inserted: (0..rows.num_rows()).map(|at| (at, NOWHERE)).collect(),
+            conflicts: Vec::new(),
+        });
+    }
     check_undisturbed(ctx, table, &[])?;
     let outcome = ctx.txn.insert(table, rows, mode).await?;
     if let Some(after) = AfterRows::of(ctx, table, TriggerEvent::Insert, &[]) {
@@ -59,6 +68,7 @@ pub(super) async fn delete(
 /// Fails if a function that the statement has called has altered the table, or has changed one of the rows that are about to be written.
 pub(super) fn check_undisturbed(ctx: &StatementContext<'_>, table: &Table, rows: &[RowRef]) -> Result<()> {
     if ctx.txn.has_edits()
+        && !table.is_view()
         && ctx.txn.database().tables.get(&table.id).is_none_or(|now| now.version != table.version)
     {
         return Err(Error::new(

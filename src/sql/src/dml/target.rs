@@ -2,11 +2,11 @@
 
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
-use quiver_analyzer::bind::{Binder, RelationName, relation_name};
+use datafusion::sql::sqlparser::ast::{Ident, ObjectName, TableFactor};
+use quiver_analyzer::bind::{Binder, WriteTarget, relation_name};
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::live_columns;
-use quiver_cluster::Table;
+use quiver_cluster::{Table, TriggerEvent};
 use quiver_parser::folded;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -26,11 +26,11 @@ pub(crate) fn qualified(table: &Table, qualifier: &str) -> Result<DFSchemaRef> {
     Ok(Arc::new(schema))
 }
 
-/// The table of an INSERT, UPDATE or DELETE; system relations cannot be written.
-pub(crate) fn target(binder: &Binder, name: &ObjectName) -> Result<(Arc<Table>, RelationName)> {
+/// The target of a write; system relations cannot be written.
+pub(super) fn target(binder: &Binder, name: &ObjectName, event: TriggerEvent) -> Result<WriteTarget> {
     let name = relation_name(name, &binder.database.name)?;
-    match binder.table(&name) {
-        Ok(table) => Ok((table, name)),
+    match binder.write_target(&name, event) {
+        Ok(target) => Ok(target),
         Err(error) => match name.schema.as_deref() {
             Some("pg_catalog" | "information_schema") => Err(Error::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
@@ -38,6 +38,14 @@ pub(crate) fn target(binder: &Binder, name: &ObjectName) -> Result<(Arc<Table>, 
             )),
             _ => Err(error),
         },
+    }
+}
+
+/// The target of an UPDATE, a DELETE or a MERGE.
+pub(super) fn target_in(binder: &Binder, factor: &TableFactor, event: TriggerEvent) -> Result<WriteTarget> {
+    match factor {
+        TableFactor::Table { name, args: None, .. } => target(binder, name, event),
+        other => Err(Error::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{other}\""))),
     }
 }
 

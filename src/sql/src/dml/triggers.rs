@@ -4,6 +4,7 @@ mod call;
 
 use super::insert::batch_of;
 use super::store::check_undisturbed;
+use super::target::column_position;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, new_null_array};
 use arrow::compute::kernels::merge::merge;
 use arrow::compute::{filter, is_not_null};
@@ -11,13 +12,14 @@ use call::{Call, as_records};
 use quiver_analyzer::bind::row_type;
 use quiver_analyzer::constraints::{PendingTriggers, Triggered, WrittenRows};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ColumnId, Error, Result, TableId, batch_bytes};
+use quiver_base::{ColumnId, Result, batch_bytes};
+use quiver_catalog::live_columns;
 use quiver_cluster::{Database, RowRef, Table, Trigger, TriggerEvent, TriggerFiring};
 use std::sync::Arc;
 
 /// A function without any of these words, and without a call of another user-defined function, reads and writes no table.
-const TABLE_WORDS: [&str; 8] =
-    ["call", "delete", "execute", "insert", "perform", "select", "table", "update"];
+const TABLE_WORDS: [&str; 9] =
+    ["call", "delete", "execute", "insert", "merge", "perform", "select", "table", "update"];
 
 /// OLD and NEW.
 type Versions<'a> = [Option<&'a RecordBatch>; 2];
@@ -40,8 +42,13 @@ fn triggered(
             is_of_kind(it) && it.events.contains(&event) && (it.is_per_row || level.id == table.id)
         });
         triggers.extend(
-            own.filter(|it| is_enabled(ctx, it) && (it.columns.is_empty() || it.columns.iter().any(is_set)))
-                .cloned(),
+            own.filter(|it| {
+                is_enabled(ctx, it)
+                    && (event != TriggerEvent::Update
+                        || it.columns.is_empty()
+                        || it.columns.iter().any(is_set))
+            })
+            .cloned(),
         );
     }
     triggers.sort_by(|a, b| a.name.cmp(&b.name));
@@ -86,7 +93,11 @@ async fn fire_for_statement(
 }
 
 /// Fires the AFTER triggers that a statement has queued.
-pub(super) async fn end_statement(ctx: &mut StatementContext<'_>, pending: PendingTriggers) -> Result<()> {
+pub(super) async fn end_statement(
+    ctx: &mut StatementContext<'_>,
+    mut pending: PendingTriggers,
+) -> Result<()> {
+    pending.rows.iter_mut().for_each(|rows| ctx.pending.defer_triggers(rows));
     for WrittenRows { triggered, versions, .. } in &pending.rows {
         let calls = triggered
             .triggers
@@ -141,7 +152,11 @@ impl AfterRows {
 }
 
 /// The BEFORE ROW triggers of a write.
-pub(super) struct BeforeRows(Triggered);
+pub(super) struct BeforeRows {
+    own: Triggered,
+    /// The columns that the statement does not set, if partitions have triggers of their own. Each row then fires those of its partition.
+    by_partition: Option<Vec<ColumnId>>,
+}
 
 impl BeforeRows {
     pub(super) fn of(
@@ -150,7 +165,14 @@ impl BeforeRows {
         event: TriggerEvent,
         kept: &[ColumnId],
     ) -> Option<BeforeRows> {
-        triggered(ctx, table, event, kept, |it| it.is_before && it.is_per_row).map(BeforeRows)
+        let is_of_kind = |it: &Trigger| it.is_before && it.is_per_row && it.events.contains(&event);
+        if table.is_partitioned() && ctx.txn.database().has_trigger_below(table.id, &is_of_kind) {
+            return Some(BeforeRows {
+                own: Triggered { table: table.clone(), event, triggers: Vec::new() },
+                by_partition: Some(kept.to_vec()),
+            });
+        }
+        triggered(ctx, table, event, kept, is_of_kind).map(|own| BeforeRows { own, by_partition: None })
     }
 
     /// Whether a trigger may change columns that an UPDATE does not set.
@@ -161,29 +183,34 @@ impl BeforeRows {
             .any(|it| it.is_before && it.is_per_row)
     }
 
-    /// 0A000 if a partition has triggers that the table which a statement has `named` lacks. They would have to fire after routing.
-    pub(super) fn refuse_below(
-        ctx: &StatementContext<'_>,
+    /// Fires the triggers of the partition that holds one row. The partition may have its columns in another order.
+    async fn fire_in_partition(
+        &self,
+        ctx: &mut StatementContext<'_>,
         leaf: &Arc<Table>,
-        named: TableId,
-        event: TriggerEvent,
-    ) -> Result<()> {
-        let Some(BeforeRows(all)) = BeforeRows::of(ctx, leaf, event, &[]) else { return Ok(()) };
-        let database = ctx.txn.database();
-        let below = std::iter::once(leaf).chain(database.ancestors(leaf)).take_while(|it| it.id != named);
-        let Some(own) = below.flat_map(|it| &it.triggers).find(|it| all.triggers.contains(it)) else {
-            return Ok(());
+        kept: &[ColumnId],
+        rows: Versions<'_>,
+    ) -> Result<(RecordBatch, Vec<usize>)> {
+        let Triggered { table: named, event, .. } = &self.own;
+        let reordered = |rows: &RecordBatch, from: &Table, to: &Table| {
+            let columns = live_columns(to)
+                .into_iter()
+                .map(|it| Ok(rows.column(column_position(from, &it.name)?).clone()));
+            batch_of(to, columns.collect::<Result<_>>()?, rows.num_rows())
         };
-        Err(Error::unsupported(format!(
-            "firing the BEFORE trigger \"{}\" of a partition through its parent",
-            own.name
-        ))
-        .with_hint("Create the trigger on the partitioned table."))
+        let kept: Vec<ColumnId> =
+            kept.iter().filter_map(|id| Some(leaf.counterpart(named, *id)?.id)).collect();
+        let none =
+            || BeforeRows { own: Triggered { table: leaf.clone(), ..self.own.clone() }, by_partition: None };
+        let before = BeforeRows::of(ctx, leaf, *event, &kept).unwrap_or_else(none);
+        let [old, new] = rows.map(|rows| rows.map(|it| reordered(it, named, leaf)).transpose());
+        let (returned, left) = before.fire_own(ctx, &[], [old?.as_ref(), new?.as_ref()]).await?;
+        Ok((reordered(&returned, leaf, named)?, left))
     }
 
     /// How many of some rows go through the triggers before they are written: all of them if nobody can tell the difference, or else one.
     pub(super) fn group_size(&self, ctx: &StatementContext<'_>, rows: usize) -> usize {
-        let ([only], 2..) = (self.0.triggers.as_slice(), rows) else { return 1 };
+        let ([only], 2..) = (self.own.triggers.as_slice(), rows) else { return 1 };
         let routines = &ctx.txn.database().routines;
         let reaches_tables = |word: &String| {
             TABLE_WORDS.contains(&word.as_str()) || routines.named(word).any(|it| it.oid != only.function)
@@ -202,10 +229,10 @@ impl BeforeRows {
         stored: &[RowRef],
         rows: Versions<'_>,
     ) -> Result<(RecordBatch, Vec<usize>)> {
-        check_undisturbed(ctx, &self.0.table, stored)?;
+        check_undisturbed(ctx, &self.own.table, stored)?;
         let holders = stored
             .iter()
-            .filter(|_| self.0.table.is_partitioned())
+            .filter(|_| self.own.table.is_partitioned())
             .map(|row| ctx.txn.table_of_row(*row))
             .collect::<Result<Vec<_>>>()?;
         self.fire(ctx, &holders, rows).await
@@ -219,11 +246,24 @@ impl BeforeRows {
         holders: &[Arc<Table>],
         rows: Versions<'_>,
     ) -> Result<(RecordBatch, Vec<usize>)> {
-        let ([old, mut new], is_delete) = (as_records(&self.0.table, rows)?, rows[1].is_none());
+        match self.by_partition.as_ref().zip(holders.first()) {
+            Some((kept, leaf)) => Box::pin(self.fire_in_partition(ctx, leaf, kept, rows)).await,
+            None => self.fire_own(ctx, holders, rows).await,
+        }
+    }
+
+    async fn fire_own(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        holders: &[Arc<Table>],
+        rows: Versions<'_>,
+    ) -> Result<(RecordBatch, Vec<usize>)> {
+        let ([old, mut new], is_delete) = (as_records(&self.own.table, rows)?, rows[1].is_none());
         let mut returned: ArrayRef = if is_delete { old.clone() } else { new.clone() };
-        for trigger in &self.0.triggers {
-            let (fired, results) =
-                Call::new(ctx, &self.0, trigger, holders, &[])?.run(ctx, [old.clone(), new.clone()]).await?;
+        for trigger in &self.own.triggers {
+            let (fired, results) = Call::new(ctx, &self.own, trigger, holders, &[])?
+                .run(ctx, [old.clone(), new.clone()])
+                .await?;
             returned = match results.len() == fired.len() {
                 true => results,
                 false => merge(&fired, &results, &filter(&returned, &arrow::compute::not(&fired)?)?)?,
@@ -238,7 +278,7 @@ impl BeforeRows {
         let is_left: BooleanArray = is_not_null(&returned)?;
         let left = filter(&returned, &is_left)?;
         Ok((
-            batch_of(&self.0.table, left.as_struct().columns().to_vec(), left.len())?,
+            batch_of(&self.own.table, left.as_struct().columns().to_vec(), left.len())?,
             is_left.values().set_indices().collect(),
         ))
     }

@@ -1,5 +1,5 @@
 //! The steps between a statement's rows and their storage, in PostgreSQL's order: BEFORE triggers, policies, generated columns and checks,
-//! routing to partitions, and foreign keys. INSERT, UPDATE, DELETE, COPY and the actions of foreign keys all write through here.
+//! routing to partitions, and foreign keys. INSERT, UPDATE, DELETE, MERGE, COPY and the actions of foreign keys all write through here.
 
 use super::insert::batch_of;
 use super::partitions::{picked, rows_at};
@@ -153,6 +153,9 @@ impl Destination<'_> {
         update: Option<Update<'_>>,
     ) -> Result<Vec<ArrayRef>> {
         let Destination { table, references, router } = self;
+        if table.is_view() {
+            return Ok(update.map_or(old, |it| it.rows.columns().to_vec()));
+        }
         ctx.modifying_cte.iter_mut().for_each(|modifying_cte| modifying_cte.ended.extend(rows));
         let needs_old = !references.is_empty() || router.is_some();
         let old_rows = needs_old.then(|| batch_of(table, old.clone(), rows.len())).transpose()?;

@@ -66,7 +66,7 @@ impl<'a> Check<'a> {
             Ddl::CreateView(create) => {
                 self.create(&create.name)?;
                 let (name, database) = (self.names.split(&create.name)?, self.access.database());
-                let schema = self.names.schemas(&name).into_iter().next().filter(|_| create.or_replace);
+                let schema = self.names.creation_schema(&name).filter(|_| create.or_replace);
                 let replaced = schema.and_then(|schema| database.view_named(schema, &name.name));
                 let replaced = replaced.and_then(|view| database.protected(Securable::Relation(view.id)));
                 replaced.iter().try_for_each(|view| self.own(view))
@@ -92,6 +92,7 @@ impl<'a> Check<'a> {
                 let mut tables = tables.iter().filter(|it| kind_of(it) == Kind::Table);
                 tables.try_for_each(|it| self.access.require(it.object.securable, Privileges::TRUNCATE))
             }),
+            Ddl::Refresh { name, concurrently: _, with_data: _ } => self.own_named(Kind::Table, name),
             Ddl::Comment(target, _) => self.comment(target),
             Ddl::CreatePolicy(policy) => self.own_named(Kind::Table, &policy.table),
             Ddl::AlterPolicy(policy) => self.own_named(Kind::Table, &policy.table),
@@ -166,6 +167,7 @@ impl<'a> Check<'a> {
                 self.own_relation(kind, name).map(drop)
             }
             Kind::Type | Kind::Domain => self.names.types(name)?.iter().try_for_each(|ty| self.own(ty)),
+            Kind::MaterializedView => self.own_named(Kind::Table, name),
             Kind::Schema => self.own_schema(&self.names.split(name)?.name),
             Kind::Extension => self.own_extension(&self.names.split(name)?.name),
             Kind::TextSearch(kind) => self.own_text_search(kind, name),
@@ -229,8 +231,8 @@ impl<'a> Check<'a> {
     }
 
     fn create(&self, name: &ObjectName) -> Result<()> {
-        let schemas = self.names.schemas(&self.names.split(name)?);
-        schemas.first().map_or(Ok(()), |it| self.access.require(Securable::Schema(*it), Privileges::CREATE))
+        let schema = self.names.creation_schema(&self.names.split(name)?);
+        schema.map_or(Ok(()), |it| self.access.require(Securable::Schema(it), Privileges::CREATE))
     }
 
     fn create_beside(&self, relation: &Relation) -> Result<()> {
@@ -314,7 +316,7 @@ impl<'a> Check<'a> {
 
     fn alter_relation(&mut self, alter: &AlterRelation) -> Result<()> {
         let kind = match alter.kind {
-            RelationKind::Table => ddl::ObjectKind::Table,
+            RelationKind::Table | RelationKind::MaterializedView => ddl::ObjectKind::Table,
             RelationKind::View => ddl::ObjectKind::View,
             RelationKind::Index => ddl::ObjectKind::Index,
         };
@@ -344,7 +346,8 @@ impl<'a> Check<'a> {
             | TableAction::Storage(_)
             | TableAction::RowSecurity(_)
             | TableAction::TriggerFiring(..)
-            | TableAction::AlreadySo(_) => Ok(()),
+            | TableAction::AlreadySo(_)
+            | TableAction::SetLogged(_) => Ok(()),
         })
     }
 
@@ -378,7 +381,7 @@ impl<'a> Check<'a> {
                     self.own_text_search(kind, name)
                 }
             }
-            Kind::Schema | Kind::Extension => self.own_named(objects.kind, name),
+            Kind::Schema | Kind::Extension | Kind::MaterializedView => self.own_named(objects.kind, name),
         })
     }
 

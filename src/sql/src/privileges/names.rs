@@ -6,7 +6,10 @@ use quiver_analyzer::bind::{RelationName, TypeNames, find_domain, find_type, rel
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, INFORMATION_SCHEMA, IndexId, Result, SqlState, TableId, TextSearchKind};
 use quiver_catalog::privileges::{functions_named, protected, system_relation, type_named};
-use quiver_cluster::{Access, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, Privileges, Protected, Securable};
+use quiver_cluster::{
+    Access, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, Privileges, Protected, Securable, TEMPORARY_SCHEMA,
+    TEMPORARY_SCHEMA_NAME,
+};
 use quiver_parser::ddl::Routine;
 use quiver_types::oids::type_oid;
 
@@ -35,10 +38,17 @@ impl<'a> Names<'a> {
         Ok(RelationName { schema, name: quiver_parser::cut(&name).to_owned() })
     }
 
-    /// The schemas in which a name is looked up, in order. The first is the one in which an object of that name is created.
+    /// The schemas in which a name is looked up, in order.
     pub(super) fn schemas(&self, name: &RelationName) -> Vec<u32> {
         let path = if name.schema.is_some() { name.schema.as_slice() } else { &self.search_path };
         path.iter().filter_map(|name| self.access.database().schema_named(name)).map(|it| it.id).collect()
+    }
+
+    /// The schema in which an object of this name is created.
+    pub(super) fn creation_schema(&self, name: &RelationName) -> Option<u32> {
+        let is_implicit =
+            name.schema.is_none() && self.search_path.iter().any(|it| it == TEMPORARY_SCHEMA_NAME);
+        self.schemas(name).into_iter().find(|id| !is_implicit || *id != TEMPORARY_SCHEMA)
     }
 
     /// Takes apart the name of an existing object.

@@ -197,6 +197,9 @@ fn next_to_drop(database: &Database, roles: &[u32]) -> Option<(ddl::ObjectKind, 
     let read: Vec<_> = own_views.flat_map(|view| &view.reads).map(|id| Securable::Relation(*id)).collect();
     let kind_of = |object: &Protected| match (object.kind, object.securable) {
         (ObjectKind::View, view) => (!read.contains(&view)).then_some(Kind::View),
+        (_, view @ Securable::Relation(id)) if database.views.contains_key(&id) => {
+            (!read.contains(&view)).then_some(Kind::MaterializedView)
+        }
         (ObjectKind::Table, _) => Some(Kind::Table),
         (ObjectKind::Sequence, _) => Some(Kind::Sequence),
         (_, Securable::Type(id)) => {
@@ -211,6 +214,7 @@ fn next_to_drop(database: &Database, roles: &[u32]) -> Option<(ddl::ObjectKind, 
     };
     let order = [
         Kind::View,
+        Kind::MaterializedView,
         Kind::Table,
         Kind::Sequence,
         Kind::Domain,

@@ -91,6 +91,7 @@ impl Session {
             || self.portals.values().any(|portal| portal.is_held())
             || self.info.mailbox.is_listening()
             || self.statements.has_from_sql()
+            || !self.temporary.is_empty()
             || self.info.advisory.try_lock().map_or(true, |locks| locks.holds_any());
         if holds {
             return Ok(None);

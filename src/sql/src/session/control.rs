@@ -199,6 +199,9 @@ impl Session {
             SessionCommand::ShowAll => return self.show_all(),
             SessionCommand::Discard(what) => {
                 let tag = self.discard(what, step)?;
+                if matches!(what, Discard::All | Discard::Temp) {
+                    Box::pin(self.discard_temporary()).await?;
+                }
                 if what == Discard::All {
                     self.info.advisory.lock().await.unlock_all();
                 }

@@ -163,7 +163,8 @@ impl Session {
                 self.shared
                     .cluster
                     .begin(self.info.database_id, options)
-                    .with_undoable(self.info.mailbox.clone()),
+                    .with_undoable(self.info.mailbox.clone())
+                    .with_temporary_space(self.temporary.clone()),
             )),
             block,
             ..Transaction::default()
@@ -280,7 +281,10 @@ impl Session {
             return Ok("ROLLBACK");
         }
         self.check_deferred().await?;
-        let held = self.hold_cursors().await;
+        let mut held = self.hold_cursors().await;
+        if held.is_ok() && self.transaction.txn.as_ref().is_some_and(|txn| txn.has_edits()) {
+            held = Box::pin(self.drop_on_commit()).await;
+        }
         let Some(txn) = self.transaction.txn.take() else {
             return Ok("COMMIT");
         };
@@ -318,6 +322,25 @@ impl Session {
         }
         self.end(committed.is_ok()).await;
         committed.map(|()| "COMMIT")
+    }
+
+    async fn drop_on_commit(&mut self) -> Result<()> {
+        let watch = self.watch();
+        crate::ddl::temporary::drop_on_commit(&mut self.context(&watch, true)?).await
+    }
+
+    /// DISCARD TEMP.
+    pub(super) async fn discard_temporary(&mut self) -> Result<()> {
+        let watch = self.watch();
+        self.ensure_transaction()?;
+        let mut ctx = self.context(&watch, true)?;
+        if !ctx.txn.database().has_temporary_schema() {
+            return Ok(());
+        }
+        ctx.begin_statement().await?;
+        crate::ddl::discard_temporary(&mut ctx).await?;
+        self.transaction.queried = true;
+        Ok(())
     }
 
     /// ROLLBACK.
@@ -452,7 +475,7 @@ impl Session {
     pub(super) fn visible_catalog(&self) -> Arc<Catalog> {
         match &self.transaction.txn {
             Some(txn) => txn.catalog(),
-            None => self.shared.cluster.catalog(),
+            None => self.temporary.laid_over(&self.shared.cluster.catalog()),
         }
     }
 

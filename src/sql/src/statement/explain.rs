@@ -105,8 +105,9 @@ pub(crate) async fn execute(
         Bound::Insert(insert) => (insert.query_plan(), Some(format!("Insert on {}", insert.table.name))),
         Bound::Change(change) => {
             let word = if change.is_update() { "Update" } else { "Delete" };
-            (Some(change.plan()), Some(format!("{word} on {}", change.table.name)))
+            (Some(&change.finder.plan), Some(format!("{word} on {}", change.table.name)))
         }
+        Bound::Merge(merge) => (Some(&merge.finder.plan), Some(format!("Merge on {}", merge.table.name))),
         Bound::Call(_) => return Err(Error::unsupported("EXPLAIN of CALL")),
         Bound::With(_) => return Err(Error::unsupported("EXPLAIN of a WITH that writes")),
         Bound::Explain(..) => return Err(Error::unsupported("EXPLAIN of EXPLAIN")),

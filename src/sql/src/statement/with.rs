@@ -2,17 +2,16 @@
 //! expressions; where one of them writes, a query takes its place that reads the rows it returned.
 
 use super::modifying_cte::{BoundWith, Part};
-use crate::dml::target_factor;
-use crate::dml::target_of;
-use crate::dml::{bind_delete, bind_insert, bind_update};
+
+use crate::dml::{bind_delete, bind_insert, bind_merge, bind_update};
 use crate::statement::Bound;
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::MemTable;
 use datafusion::sql::sqlparser::ast::{
-    Cte, FromTable, Ident, ObjectName, Query, SetExpr, Statement, TableAlias, TableFactor, TableWithJoins,
-    VisitMut, Visitor, VisitorMut, With,
+    Cte, Ident, Query, SetExpr, Statement, TableAlias, TableFactor, TableWithJoins, VisitMut, Visitor,
+    VisitorMut, With,
 };
-use datafusion::sql::sqlparser::ast::{Delete, Insert, Update, Visit};
+use datafusion::sql::sqlparser::ast::{Insert, Visit};
 use quiver_analyzer::bind::{Binder, INTERMEDIATE_SCHEMA, check_volatile_ctes, with_unique_names};
 use quiver_base::{Error, Result, SqlState};
 use quiver_parser::folded;
@@ -106,20 +105,9 @@ fn inner_with(visible: &With, query: &mut Query) -> With {
 fn bind_one(binder: &Binder, query: &Query, with: Option<&With>) -> Result<Bound> {
     let with = with.filter(|with| !with.cte_tables.is_empty());
     match query.body.as_ref() {
-        SetExpr::Update(Statement::Update(update)) => {
-            let mut update = update.clone();
-            if let Some(with) = with {
-                prepare_update(binder, &mut update, with)?;
-            }
-            Ok(Bound::Change(bind_update(binder, &update, with)?))
-        }
-        SetExpr::Delete(Statement::Delete(delete)) => {
-            let mut delete = delete.clone();
-            if let Some(with) = with {
-                prepare_delete(binder, &mut delete, with)?;
-            }
-            Ok(Bound::Change(bind_delete(binder, &delete, with)?))
-        }
+        SetExpr::Update(Statement::Update(update)) => Ok(Bound::Change(bind_update(binder, update, with)?)),
+        SetExpr::Delete(Statement::Delete(delete)) => Ok(Bound::Change(bind_delete(binder, delete, with)?)),
+        SetExpr::Merge(Statement::Merge(merge)) => Ok(Bound::Merge(bind_merge(binder, merge, with)?)),
         SetExpr::Insert(Statement::Insert(insert)) => {
             let mut insert = insert.clone();
             if let Some(with) = with {
@@ -141,22 +129,6 @@ fn bind_one(binder: &Binder, query: &Query, with: Option<&With>) -> Result<Bound
     }
 }
 
-fn prepare_update(binder: &Binder, update: &mut Update, with: &With) -> Result<()> {
-    name_whole(binder, &mut update.table, with)?;
-    give_with(&mut update.assignments, with);
-    give_with(&mut update.returning, with);
-    Ok(())
-}
-
-fn prepare_delete(binder: &Binder, delete: &mut Delete, with: &With) -> Result<()> {
-    let (FromTable::WithFromKeyword(tables) | FromTable::WithoutKeyword(tables)) = &mut delete.from;
-    if let [table] = tables.as_mut_slice() {
-        name_whole(binder, table, with)?;
-    }
-    give_with(&mut delete.returning, with);
-    Ok(())
-}
-
 fn prepare_insert(insert: &mut Insert, with: &With) -> Result<()> {
     give_with(&mut insert.on, with);
     give_with(&mut insert.returning, with);
@@ -167,24 +139,6 @@ fn prepare_insert(insert: &mut Insert, with: &With) -> Result<()> {
         }
         source.with = Some(with.clone());
     }
-    Ok(())
-}
-
-/// The table that is written is never the WITH query of its name.
-fn name_whole(binder: &Binder, factor: &mut TableWithJoins, with: &With) -> Result<()> {
-    let (name, _) = target_factor(factor)?;
-    let TableFactor::Table { name: written, alias, .. } = &mut factor.relation else { return Ok(()) };
-    let [part] = name.0.as_slice() else { return Ok(()) };
-    let Some(ident) = part.as_ident() else { return Ok(()) };
-    if !with.cte_tables.iter().any(|cte| folded(&cte.alias.name) == folded(ident)) {
-        return Ok(());
-    }
-    let (table, _) = target_of(binder, &name)?;
-    let schema = binder.database.schemas.get(&table.schema);
-    let schema = schema.ok_or_else(|| Error::internal("a table without its schema"))?;
-    *written = ObjectName::from(vec![Ident::with_quote('"', &schema.name), ident.clone()]);
-    let own = || TableAlias { explicit: true, name: ident.clone(), columns: Vec::new(), at: None };
-    alias.get_or_insert_with(own);
     Ok(())
 }
 

@@ -12,6 +12,7 @@ pub(crate) fn writing_command(parsed: &Parsed) -> Option<String> {
             ast::SetExpr::Insert(_) => Some("INSERT"),
             ast::SetExpr::Update(_) => Some("UPDATE"),
             ast::SetExpr::Delete(_) => Some("DELETE"),
+            ast::SetExpr::Merge(_) => Some("MERGE"),
             _ => writes(query).then_some("SELECT"),
         },
     };
@@ -20,6 +21,7 @@ pub(crate) fn writing_command(parsed: &Parsed) -> Option<String> {
             ast::Statement::Insert(_) => Some("INSERT"),
             ast::Statement::Update(_) => Some("UPDATE"),
             ast::Statement::Delete(_) => Some("DELETE"),
+            ast::Statement::Merge(_) => Some("MERGE"),
             ast::Statement::Query(query) => of_query(query),
             _ => None,
         },

@@ -82,7 +82,7 @@ impl Binder {
     /// A binder for a condition that the catalog stores, in which all names are qualified.
     pub(super) fn for_stored_condition(&self) -> Binder {
         let mut binder = self.inside(Params::default(), Vec::new());
-        binder.viewpoint = Viewpoint { is_stored_text: true, inserted: None, ..binder.viewpoint };
+        binder.viewpoint = Viewpoint { is_stored_text: true, ..binder.viewpoint };
         binder
     }
 }

@@ -12,7 +12,7 @@ use crate::bind::types::params::Params;
 use datafusion::common::TableReference;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::LockClause;
-use quiver_base::{Error, Result, TableId};
+use quiver_base::{Error, Result, SqlState, TableId};
 use quiver_cluster::{PolicyCommand, Table, View};
 use quiver_parser::{folded, idents};
 use quiver_types::from_datafusion;
@@ -49,7 +49,6 @@ impl Binder {
             role: view.reads_as(),
             is_stored_text: true,
             defined_reads: view.reads.clone(),
-            inserted: None,
             ..binder.viewpoint
         };
         binder
@@ -80,9 +79,10 @@ impl Analyzer<'_> {
         name: &str,
     ) -> Result<(LogicalPlan, usize)> {
         let relation = Relation::Table(table.clone());
-        // What the target of an UPDATE or a DELETE needs is known only when all clauses have been read.
-        if std::mem::take(&mut self.expects_target) {
-            return Ok((scan, self.binder.use_relation(relation)));
+        if !table.is_populated() && !self.binder.is_for_definition() {
+            let message = format!("materialized view \"{}\" has not been populated", table.name);
+            return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
         }
         let is_locked = self.scope.locked.within(Some(name)).all;
         let used = self.read(relation, is_locked);

@@ -1,18 +1,18 @@
-//! The target of an INSERT, an UPDATE, a DELETE or a COPY FROM: the privileges that writing needs, and the checks that its policies make
+//! The target of an INSERT, an UPDATE, a DELETE, a MERGE or a COPY FROM: the privileges that writing needs, and the checks that its policies make
 //! on rows. As in PostgreSQL, the SELECT policies apply too if the statement reads any column of its target.
 
 use super::policies::{Part, Policies};
+use super::target::WriteTarget;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::clause::Clause;
 use crate::bind::context::Binder;
-use crate::bind::reads::Relation;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::utils::disjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use quiver_base::{Error, IndexId, Result};
 use quiver_catalog::live_columns;
-use quiver_cluster::{PolicyCommand, Table};
+use quiver_cluster::PolicyCommand;
 use quiver_types::{from_datafusion, to_datafusion};
 use std::sync::Arc;
 
@@ -30,10 +30,12 @@ pub struct PolicyCheck {
 pub struct PolicyChecks {
     /// For the rows that an INSERT proposes.
     pub inserted: Vec<PolicyCheck>,
-    /// For the existing rows that ON CONFLICT DO UPDATE meets.
+    /// For the existing rows that ON CONFLICT or MERGE is about to update.
     pub conflicting: Vec<PolicyCheck>,
     /// For the new versions of updated rows.
     pub updated: Vec<PolicyCheck>,
+    /// For the rows that MERGE is about to delete.
+    pub deleted: Vec<PolicyCheck>,
 }
 
 /// What an INSERT does to its table. Columns are given by their positions among the live ones.
@@ -47,28 +49,15 @@ pub struct Insertion<'a> {
     pub updated: Option<Vec<usize>>,
 }
 
-impl Binder {
-    /// A binder for an INSERT, which records the columns that RETURNING and ON CONFLICT read.
-    pub fn inserting_into(&self, table: &Arc<Table>) -> Binder {
-        let mut binder = self.clone();
-        binder.viewpoint.inserted = Some(self.use_relation(Relation::Table(table.clone())));
-        binder
-    }
-
-    /// The position of the INSERT's target among the requirements.
-    pub(in crate::bind) fn insert_target(&self) -> Option<usize> {
-        self.viewpoint.inserted
-    }
-
-    /// Records the privileges of an INSERT whose clauses have all been analysed by this binder, and returns its checks over `row`.
+impl WriteTarget {
+    /// Records the privileges of an INSERT whose clauses have all been analysed, and returns its checks over `row`.
     pub fn insert_checks(
         &self,
-        table: &Arc<Table>,
         insertion: Insertion<'_>,
         row: impl FnOnce() -> Result<Arc<DFSchema>>,
     ) -> Result<PolicyChecks> {
-        let at = self.insert_target().ok_or_else(|| Error::internal("an INSERT without its target"))?;
-        let (requirements, is_upsert) = (&self.reads.requirements, insertion.updated.is_some());
+        let &WriteTarget { ref table, ref binder, used: at, .. } = self;
+        let (requirements, is_upsert) = (&binder.reads.requirements, insertion.updated.is_some());
         for index in table.indexes.iter().filter(|index| insertion.arbiters.contains(&index.id)) {
             let is_key = |id| index.reads(id) && !index.include.contains(&id);
             let keys = live_columns(table).into_iter().enumerate().filter(|(_, column)| is_key(column.id));
@@ -78,8 +67,8 @@ impl Binder {
             (used.inserted, used.updated) = (Some(insertion.columns.to_vec()), insertion.updated);
             used.selected.is_some()
         });
-        let Some(policies) = self.policies(table)? else { return Ok(PolicyChecks::default()) };
-        let checker = Checker { binder: self, policies: &policies, row: &*row()?, is_read };
+        let Some(policies) = binder.policies(table)? else { return Ok(PolicyChecks::default()) };
+        let checker = Checker { binder, policies: &policies, row: &*row()?, is_read };
         let mut checks = PolicyChecks {
             inserted: checker.checks(PolicyCommand::Insert, Part::Check)?,
             ..PolicyChecks::default()
@@ -91,14 +80,14 @@ impl Binder {
         Ok(checks)
     }
 
-    /// Raises an error unless the current role may COPY into these columns of a table.
-    pub fn check_copy_into(&self, table: &Arc<Table>, columns: &[usize]) -> Result<()> {
-        let at = self.use_relation(Relation::Table(table.clone()));
-        self.reads.requirements.with_use(at, |used| used.inserted = Some(columns.to_vec()));
+    /// Raises an error unless the current role may COPY into these columns.
+    pub fn check_copy(&self, columns: &[usize]) -> Result<()> {
+        let &WriteTarget { ref table, ref binder, used: at, .. } = self;
+        binder.reads.requirements.with_use(at, |used| used.inserted = Some(columns.to_vec()));
         let omitted = live_columns(table).into_iter().enumerate().filter(|(at, _)| !columns.contains(at));
-        omitted.for_each(|(_, column)| self.use_default(column));
-        self.check_privileges()?;
-        match self.policies(table)? {
+        omitted.for_each(|(_, column)| binder.use_default(column));
+        binder.check_privileges()?;
+        match binder.policies(table)? {
             None => Ok(()),
             Some(_) => {
                 let message = "COPY FROM not supported with row-level security";
@@ -115,35 +104,82 @@ impl Analyzer<'_> {
     pub fn restrict_change(
         &mut self,
         plan: LogicalPlan,
-        table: &Arc<Table>,
+        target: &WriteTarget,
         updated: Option<Vec<usize>>,
         row: impl FnOnce() -> Result<Arc<DFSchema>>,
     ) -> Result<(LogicalPlan, PolicyChecks)> {
-        let no_target = || Error::internal("a change without its target");
-        let target = self.scope.relations.first().ok_or_else(no_target)?;
-        let (at, name) = target.used.zip(target.qualifier.clone()).ok_or_else(no_target)?;
         let command = if updated.is_some() { PolicyCommand::Update } else { PolicyCommand::Delete };
-        let is_read = self.binder.reads.requirements.with_use(at, |used| {
+        let is_read = self.binder.reads.requirements.with_use(target.used, |used| {
             (used.is_deleted, used.updated) = (updated.is_none(), updated);
             used.selected.is_some()
         });
-        let Some(policies) = self.binder.policies(table)? else { return Ok((plan, PolicyChecks::default())) };
-        let commands = &[command, PolicyCommand::Select][..1 + usize::from(is_read)];
+        let Some(policies) = target.binder.policies(&target.table)? else {
+            return Ok((plan, PolicyChecks::default()));
+        };
+        let plan = self.restrict_target(
+            plan,
+            target,
+            &policies,
+            &[command, PolicyCommand::Select][..1 + usize::from(is_read)],
+        )?;
+        let mut checks = PolicyChecks::default();
+        if command == PolicyCommand::Update {
+            let checker = Checker { binder: &target.binder, policies: &policies, row: &*row()?, is_read };
+            checks.updated = checker.checks(command, Part::Check)?;
+        }
+        Ok((plan, checks))
+    }
+
+    /// The same for a MERGE, which inserts and updates some columns and may delete. It matches the rows that it may select, and fails for
+    /// those among them that it may not change.
+    pub fn restrict_merge(
+        &mut self,
+        plan: LogicalPlan,
+        target: &WriteTarget,
+        [inserted, updated]: [Option<Vec<usize>>; 2],
+        deletes: bool,
+        row: &DFSchema,
+    ) -> Result<(LogicalPlan, PolicyChecks)> {
+        self.binder.reads.requirements.with_use(target.used, |used| {
+            (used.inserted, used.updated, used.is_deleted) = (inserted, updated, deletes);
+            used.selected.get_or_insert_default();
+        });
+        let Some(policies) = self.binder.policies(&target.table)? else {
+            return Ok((plan, PolicyChecks::default()));
+        };
+        let checker = |is_read| Checker { binder: &target.binder, policies: &policies, row, is_read };
+        let checks = PolicyChecks {
+            inserted: checker(false).checks(PolicyCommand::Insert, Part::Check)?,
+            conflicting: checker(false).checks(PolicyCommand::Update, Part::Using)?,
+            updated: checker(true).checks(PolicyCommand::Update, Part::Check)?,
+            deleted: checker(false).checks(PolicyCommand::Delete, Part::Using)?,
+        };
+        Ok((self.restrict_target(plan, target, &policies, &[PolicyCommand::Select])?, checks))
+    }
+
+    fn restrict_target(
+        &mut self,
+        plan: LogicalPlan,
+        target: &WriteTarget,
+        policies: &Policies<'_>,
+        commands: &[PolicyCommand],
+    ) -> Result<LogicalPlan> {
+        let name = self.scope.relations.first().and_then(|it| it.qualifier.as_ref());
+        let mut reader =
+            Analyzer { qualifiers: std::mem::take(&mut self.qualifiers), ..Analyzer::new(&target.binder) };
         let restricted = plan.transform_down(|node| match &node {
-            LogicalPlan::TableScan(scan) if scan.table_name == name => {
-                let rows = self.restricted(node, &policies, commands).map_err(to_datafusion)?;
+            LogicalPlan::TableScan(scan) if Some(&scan.table_name) == name => {
+                let rows = reader.restricted(node, policies, commands).map_err(to_datafusion)?;
                 Ok(Transformed::new(rows, true, TreeNodeRecursion::Stop))
             }
             _ => Ok(Transformed::no(node)),
         });
-        let restricted =
-            Some(restricted.map_err(from_datafusion)?).filter(|it| it.transformed).ok_or_else(no_target)?;
-        let mut checks = PolicyChecks::default();
-        if command == PolicyCommand::Update {
-            let checker = Checker { binder: self.binder, policies: &policies, row: &*row()?, is_read };
-            checks.updated = checker.checks(command, Part::Check)?;
-        }
-        Ok((restricted.data, checks))
+        self.qualifiers = reader.qualifiers;
+        let restricted = restricted.map_err(from_datafusion)?;
+        restricted
+            .transformed
+            .then_some(restricted.data)
+            .ok_or_else(|| Error::internal("a change without its target"))
     }
 }
 

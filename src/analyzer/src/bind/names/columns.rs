@@ -3,20 +3,16 @@
 use super::errors;
 use super::scope::{Item, Match, Reference, Relation, Scope, Source};
 use crate::bind::analyzer::Analyzer;
-use crate::bind::build::{replace, untyped};
+use crate::bind::build::replace;
 use crate::bind::clause::Clause;
 use crate::bind::operators::records;
 use datafusion::common::ExprSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::Ident;
-use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_exec::TABLE_COLUMN;
-use quiver_functions::quote_ident;
+use quiver_base::{Error, Result, SqlState};
+
 use quiver_parser::folded;
 use std::sync::Arc;
-
-/// The one system column that clients ask for: the relation's oid.
-const TABLEOID: &str = "tableoid";
 
 impl Analyzer<'_> {
     /// The query levels from the innermost outwards. A level's position is its distance.
@@ -47,13 +43,19 @@ impl Analyzer<'_> {
             match scope.column(&name) {
                 Match::One(reference) => return self.permitted(distance, &reference, (None, ident)),
                 Match::Many => return Err(errors::ambiguous(ident, &name)),
-                Match::None if name == TABLEOID => {
-                    let visible = scope.visible.relations.iter().map(|at| &scope.relations[*at]);
-                    if let Match::One(oid) = visible.filter_map(|it| self.table_oid(distance, it)).collect() {
-                        return oid;
+                Match::None => {
+                    match scope
+                        .visible
+                        .relations
+                        .iter()
+                        .filter_map(|at| self.system_column(distance, &scope.relations[*at], &name))
+                        .collect()
+                    {
+                        Match::One(value) => return value,
+                        Match::Many => return Err(errors::ambiguous(ident, &name)),
+                        Match::None => {}
                     }
                 }
-                Match::None => {}
             }
         }
         // A name that is no column's may be a relation's.
@@ -72,8 +74,8 @@ impl Analyzer<'_> {
                 self.permitted(distance, &Reference::Column(at, position), (qualifier.last(), column))
             }
             Match::Many => Err(errors::ambiguous(column, &name)),
-            Match::None => match (name == TABLEOID).then(|| self.table_oid(distance, relation)).flatten() {
-                Some(oid) => oid,
+            Match::None => match self.system_column(distance, relation, &name) {
+                Some(value) => value,
                 None => Err(errors::no_column(self.levels(), Some(relation.label()), &name, &qualifier[0])),
             },
         }
@@ -188,28 +190,6 @@ impl Analyzer<'_> {
         let oid = id.map(|id| quiver_types::oids::row_type(id.0));
         records::row(self.columns_of(distance, at)?, oid, relation.is_nullable, &self.typing())
     }
-
-    /// The value of `tableoid`, if the relation has that column. It differs from row to row only in a partitioned table.
-    fn table_oid(&self, distance: usize, relation: &Relation) -> Option<Result<Expr>> {
-        if let Some(at) = relation.find(TABLE_COLUMN).next() {
-            let column = Expr::Column(relation.column(at));
-            return Some(if distance == 0 {
-                Ok(column)
-            } else {
-                seen_from_within(column, self.level(distance))
-            });
-        }
-        match &relation.source {
-            Source::Table(table) if table.is_partitioned() => None,
-            Source::Table(table) => Some(self.oid_of(table.id.to_string())),
-            _ => stored_name(relation).map(|name| self.oid_of(name)),
-        }
-    }
-
-    fn oid_of(&self, name: String) -> Result<Expr> {
-        let typing = self.typing();
-        typing.cast(typing.cast(untyped(name), &SqlType::Regclass)?, &SqlType::Oid)
-    }
 }
 
 /// An expression over the columns of a level, as a subquery of that level reads it.
@@ -221,13 +201,4 @@ pub(in crate::bind) fn seen_from_within(mut expr: Expr, level: &dyn ExprSchema) 
         Some(Expr::OuterReferenceColumn(Arc::new(field), column.clone()))
     })?;
     Ok(expr)
-}
-
-/// The name of a table or a system relation as regclass reads it.
-fn stored_name(relation: &Relation) -> Option<String> {
-    let stored = relation.stored.as_ref().filter(|_| !matches!(relation.source, Source::View(_)))?;
-    Some(match &stored.schema {
-        Some(schema) => format!("{}.{}", quote_ident(schema), quote_ident(&stored.name)),
-        None => quote_ident(&stored.name),
-    })
 }

@@ -15,6 +15,9 @@ use quiver_exec::{ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
 use quiver_parser::cut;
 use std::sync::Arc;
 
+/// Hidden column of the rows that an upsert returns: their `xmax`.
+pub const XMAX_COLUMN: &str = "__quiver_xmax";
+
 /// What a look-up finds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::bind) enum Match<T> {
@@ -65,7 +68,7 @@ pub(in crate::bind) struct Relation {
     pub has_alias: bool,
     /// Whether an outer join may have no row of it.
     pub is_nullable: bool,
-    /// By position, the NULLs and parameters that stand for columns without a type.
+    /// By position, the values that stand for columns: NULLs and parameters without a type, and the select list of a view that is written to.
     pub untyped: Vec<(usize, Expr)>,
     /// Its position among the statement's requirements, if reading its columns needs a privilege.
     pub used: Option<usize>,
@@ -128,7 +131,7 @@ impl Relation {
     }
 
     fn is_hidden(&self, at: usize) -> bool {
-        matches!(self.fields[at].name().as_str(), SHARD_COLUMN | ROW_COLUMN | TABLE_COLUMN)
+        matches!(self.fields[at].name().as_str(), SHARD_COLUMN | ROW_COLUMN | TABLE_COLUMN | XMAX_COLUMN)
     }
 
     /// The positions of the columns that have a name.

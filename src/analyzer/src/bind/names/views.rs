@@ -5,7 +5,7 @@ use crate::bind::access::tables::Locked;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{columns, project};
 use crate::bind::context::Binder;
-use crate::bind::statement::shown_type;
+use crate::bind::statement::{BoundQuery, shown_type};
 use datafusion::sql::sqlparser::ast::{self, Ident, SelectItem, SelectItemQualifiedWildcardKind, SetExpr};
 use quiver_base::{Error, Result, SqlType};
 use quiver_cluster::View;
@@ -23,7 +23,8 @@ impl Analyzer<'_> {
             }
             _ => return Err(Error::internal("a view is no query")),
         };
-        let binder = self.binder.for_view(view);
+        let mut binder = self.binder.for_view(view);
+        binder.extensions = parsed[0].extensions.clone();
         let rows;
         (rows, self.qualifiers) = binder.or_with_untyped_columns(|binder| {
             let mut inside = Analyzer {
@@ -48,6 +49,18 @@ impl Analyzer<'_> {
 }
 
 impl Binder {
+    /// Plans the query of a materialized view, which reads as its owner.
+    pub fn bind_view(&self, view: &View) -> Result<BoundQuery> {
+        let plan = self
+            .functions
+            .assuming_fixed_settings(|| Analyzer::new(self).view(view, &Locked::default()))?
+            .plan;
+        self.check_privileges()?;
+        let fields: Vec<_> =
+            plan.schema().fields().iter().map(|field| shown_type(field).field(field.name(), true)).collect();
+        Ok(BoundQuery { plan, schema: arrow::datatypes::Schema::new(fields).into() })
+    }
+
     /// The names of a view's columns, with the types that its query gives them.
     pub fn view_columns(&self, view: &View) -> Result<Vec<(String, SqlType)>> {
         let plan = Analyzer::new(&self.clone().for_definition()).view(view, &Locked::default())?.plan;

@@ -198,6 +198,12 @@ impl Analyzer<'_> {
     fn stored(&mut self, name: &ObjectName, given: Option<&TableAlias>) -> Result<FromItem> {
         let written = relation_name(name, &self.binder.database.name)?;
         let called = given.map_or_else(|| written.name.clone(), |alias| folded(&alias.name));
+        if let Some(target) = self.target.take() {
+            let (plan, at) = self.target_rows(target, &called)?;
+            (self.scope.relations[at].stored, self.scope.relations[at].has_alias) =
+                (Some(written), given.is_some());
+            return Ok(FromItem { plan, visible: Visible::of(at) });
+        }
         if let Some(cte) =
             self.ctes.iter().rev().find(|cte| written.schema.is_none() && cte.name == written.name)
         {

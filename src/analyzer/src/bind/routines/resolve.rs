@@ -69,7 +69,12 @@ impl Analyzer<'_> {
         let is_stored = self.is_stored || self.variables().is_some_and(|it| it.is_stored);
         let path =
             if name.schema.is_some() || is_stored { name.schema.as_slice() } else { &binder.search_path };
-        let schemas: Vec<u32> = path.iter().filter_map(|it| Some(database.schema_named(it)?.id)).collect();
+        // Any role may create temporary functions, so they must not take over a call without a schema.
+        let schemas: Vec<u32> = path
+            .iter()
+            .filter_map(|it| Some(database.schema_named(it)?.id))
+            .filter(|id| name.schema.is_some() || *id != quiver_cluster::TEMPORARY_SCHEMA)
+            .collect();
         let found = database.routines.along(&schemas, &name.name);
         if found.is_empty() {
             return Ok(None);

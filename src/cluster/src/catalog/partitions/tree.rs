@@ -18,6 +18,8 @@ struct Partitions {
     ids: OrdSet<TableId>,
     /// Built on first use, and shared by all versions of the catalog until a partition changes.
     directory: Arc<OnceLock<Arc<PartitionDirectory>>>,
+    /// The partitions that have triggers, or partitions of their own.
+    may_have_triggers: OrdSet<TableId>,
 }
 
 impl PartitionTrees {
@@ -26,6 +28,9 @@ impl PartitionTrees {
         let Some(place) = &table.partition_of else { return };
         let partitions = self.0.entry(place.parent).or_default();
         partitions.ids.insert(table.id);
+        if table.is_partitioned() || !table.triggers.is_empty() {
+            partitions.may_have_triggers.insert(table.id);
+        }
         partitions.directory = Arc::default();
     }
 
@@ -34,13 +39,23 @@ impl PartitionTrees {
         let Some(place) = &table.partition_of else { return };
         let Some(mut partitions) = self.0.remove(&place.parent) else { return };
         partitions.ids.remove(&table.id);
+        partitions.may_have_triggers.remove(&table.id);
         if !partitions.ids.is_empty() {
-            self.0.insert(place.parent, Partitions { ids: partitions.ids, directory: Arc::default() });
+            self.0.insert(place.parent, Partitions { directory: Arc::default(), ..partitions });
         }
     }
 }
 
 impl Database {
+    /// Whether a partition at any level below a table has a trigger of its own that passes a test.
+    pub fn has_trigger_below(&self, table: TableId, test: &dyn Fn(&crate::Trigger) -> bool) -> bool {
+        let candidates =
+            self.partition_trees().0.get(&table).into_iter().flat_map(|it| &it.may_have_triggers);
+        candidates
+            .filter_map(|id| self.tables.get(id))
+            .any(|it| it.triggers.iter().any(|it| test(it)) || self.has_trigger_below(it.id, test))
+    }
+
     /// The partitions of a table by their bounds; `None` if it has none.
     pub fn partition_directory(&self, table: TableId) -> Option<&Arc<PartitionDirectory>> {
         let directory = &self.partition_trees().0.get(&table)?.directory;

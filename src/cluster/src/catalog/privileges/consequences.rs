@@ -32,7 +32,7 @@ impl CatalogEdit {
 }
 
 impl Catalog {
-    /// Applies `edits` and their consequences for privileges, which it appends to them.
+    /// Applies `edits` and their consequences for privileges and materialized views, which it appends to them.
     pub(crate) fn with_edits_and_consequences(&self, edits: &mut Vec<CatalogEdit>) -> Catalog {
         let (mut catalog, mut done) = (self.with_edits(edits), 0);
         // A second round rewrites the ACLs of the sequences that followed their table to a new owner.
@@ -42,6 +42,9 @@ impl Catalog {
             for (id, object) in objects {
                 if let (Some(before), Some(after)) = (self.databases.get(&id), catalog.databases.get(&id)) {
                     add_consequences(before, after, object, edits);
+                    if let Securable::Relation(id) = object {
+                        edits.extend(crate::catalog::view::other_half(before, after, id));
+                    }
                 }
             }
             if done < edits.len() {

@@ -180,6 +180,8 @@ impl Database {
         let public = match securable {
             Securable::Schema(PG_CATALOG_SCHEMA | INFORMATION_SCHEMA) => Privileges::USAGE,
             Securable::Column(..) | Securable::Type(_) | Securable::Function(_) => return None,
+            // Only its session can reach it, as whichever role.
+            Securable::Schema(crate::TEMPORARY_SCHEMA) => kind.all_privileges(),
             _ if self.open_access => kind.all_privileges(),
             Securable::Schema(PUBLIC_SCHEMA) => Privileges::USAGE,
             _ => return None,
@@ -197,7 +199,8 @@ impl Database {
 
     /// The keys of this database's schemas, relations, types and routines.
     pub fn securables(&self) -> impl Iterator<Item = Securable> {
-        let relations = self.tables.keys().chain(self.sequences.keys()).chain(self.views.keys());
+        let views = self.views.keys().filter(|id| !self.tables.contains_key(id));
+        let relations = self.tables.keys().chain(self.sequences.keys()).chain(views);
         let types = self.types.keys().chain(self.domains.keys());
         let schemas = self.schemas.keys().map(|id| Securable::Schema(*id));
         schemas

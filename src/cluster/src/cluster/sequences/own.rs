@@ -1,5 +1,5 @@
 //! Sequences as a transaction has made or restarted them. Its session takes values of them in memory; their positions go to the log with its
-//! edits, and are gone if it rolls back. Others go on with what is committed.
+//! edits, and are gone if it rolls back. Others go on with what is committed. Temporary sequences stay here after their commit.
 
 use crate::cluster::sequences::Key;
 use crate::{Catalog, CatalogEdit, Sequence};
@@ -17,6 +17,10 @@ struct Own {
     sequence: Sequence,
     /// The last value that the session took.
     last: Option<i64>,
+    /// Whether it is a committed temporary sequence.
+    is_kept: bool,
+    /// The state of such a sequence before the open transaction altered it.
+    before: Option<(Sequence, Option<i64>)>,
 }
 
 impl OwnSequences {
@@ -33,17 +37,17 @@ impl OwnSequences {
                 match own.get_mut(&(session, key)) {
                     Some(own) => own.redefine(sequence),
                     None if is_known => {}
-                    None => drop(
-                        own.insert((session, key), Own { sequence: Sequence::clone(sequence), last: None }),
-                    ),
+                    None => drop(own.insert((session, key), Own::new(sequence))),
                 }
             }
             CatalogEdit::RestartSequence(database, id, position) => {
                 let key = (*database, *id);
                 if let Some(mut restarted) = sequence_in(after, key) {
                     Arc::make_mut(&mut restarted).set_position(*position);
-                    let own = Own { sequence: Sequence::clone(&restarted), last: None };
-                    self.0.lock().insert((session, key), own);
+                    let mut all = self.0.lock();
+                    let own = all.entry((session, key)).or_insert_with(|| Own::new(&restarted));
+                    own.remember();
+                    (own.sequence, own.last) = (Sequence::clone(&restarted), None);
                 }
             }
             _ => {}
@@ -68,8 +72,31 @@ impl OwnSequences {
     pub(crate) fn forget(&self, session: u64, edits: &[CatalogEdit], kept: &[CatalogEdit]) {
         let kept: HashSet<Key> = kept.iter().filter_map(sequence_of).collect();
         for key in edits.iter().filter_map(sequence_of).filter(|key| !kept.contains(key)) {
-            self.0.lock().remove(&(session, key));
+            let mut all = self.0.lock();
+            match all.get_mut(&(session, key)).filter(|own| own.is_kept) {
+                Some(own) => {
+                    own.before.take().into_iter().for_each(|before| (own.sequence, own.last) = before)
+                }
+                None => drop(all.remove(&(session, key))),
+            }
         }
+    }
+
+    /// Commits edits of a session's temporary objects.
+    pub(crate) fn keep(&self, session: u64, edits: &[CatalogEdit]) {
+        let mut all = self.0.lock();
+        for edit in edits {
+            if let CatalogEdit::DropSequence(database, id) = edit {
+                all.remove(&(session, (*database, *id)));
+            } else if let Some(own) = sequence_of(edit).and_then(|key| all.get_mut(&(session, key))) {
+                (own.is_kept, own.before) = (true, None);
+            }
+        }
+    }
+
+    /// Forgets the temporary sequences of a session.
+    pub(crate) fn forget_kept(&self, session: u64) {
+        self.0.lock().retain(|(owner, _), own| *owner != session || !own.is_kept);
     }
 
     /// A sequence of the session, if it has made or restarted it, and the last value that it took.
@@ -95,7 +122,7 @@ impl OwnSequences {
     /// Values of such a sequence.
     pub(super) fn take(&self, session: u64, key: Key, count: usize) -> Option<Result<Vec<i64>>> {
         let mut all = self.0.lock();
-        let Own { sequence, last } = all.get_mut(&(session, key))?;
+        let Own { sequence, last, .. } = all.get_mut(&(session, key))?;
         let mut values = Vec::with_capacity(count);
         while values.len() < count {
             let Some(value) = sequence.position() else { return Some(Err(sequence.used_up())) };
@@ -109,8 +136,17 @@ impl OwnSequences {
 }
 
 impl Own {
+    fn new(sequence: &Sequence) -> Own {
+        Own { sequence: sequence.clone(), last: None, is_kept: false, before: None }
+    }
+
+    fn remember(&mut self) {
+        self.before.get_or_insert_with(|| (self.sequence.clone(), self.last));
+    }
+
     /// Goes on from the last value in the new way.
     fn redefine(&mut self, new: &Sequence) {
+        self.remember();
         let position = match self.last {
             Some(last) => new.after(last),
             None => self.sequence.position(),

@@ -44,6 +44,8 @@ impl Stored for Trigger {
             function: _,
             arguments: _,
             is_before: _,
+            is_instead: _,
+            constraint: _,
             is_per_row: _,
             events: _,
             columns: _,

@@ -122,6 +122,11 @@ impl Predicate {
         Ok(self.filter(statement)?)
     }
 
+    /// The filter, if its answers do not depend on the session, so that it can be evaluated after the statement.
+    pub(crate) fn lasting_filter(&self, statement: &dyn Statement) -> Option<Arc<dyn RowFilter>> {
+        self.dependence.text(statement).is_none().then(|| self.prepare(statement).ok())?
+    }
+
     fn filter(&self, statement: &dyn Statement) -> Result<Arc<ExprFilter>> {
         let seen = self.dependence.text(statement);
         match &self.prepared {

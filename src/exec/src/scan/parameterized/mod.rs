@@ -71,7 +71,7 @@ struct ProbedShard {
 impl ProbedShard {
     /// Opens the shards of a table that stores rows.
     fn all_of(scan: CollectionScanExec, statement: &dyn Statement) -> Result<Vec<ProbedShard>> {
-        let (layout, snapshots) = (statement.layout(&scan.table), statement.snapshots(&scan.table)?);
+        let (layout, snapshots) = (statement.layout(&scan.table), scan.snapshots(statement)?);
         let filter = scan.predicate.as_ref().map(|it| it.prepare(statement)).transpose()?;
         let table = Arc::new(ProbedTable { scan, layout, filter });
         let open = |(id, snapshot): (&ShardId, _)| {

@@ -22,7 +22,11 @@ fn spaced<T>(items: &[T], most: usize) -> impl Iterator<Item = &T> {
 /// The approximate number of rows of any table, in a time that does not depend on the number of its partitions.
 pub(crate) fn rough_rows(statement: &dyn Statement, table: &Table) -> Result<u64> {
     if !table.is_partitioned() {
-        return Ok(statement.snapshots(table)?.iter().map(|snapshot| snapshot.rows_estimate()).sum());
+        return Ok(statement
+            .unrecorded_snapshots(table)?
+            .iter()
+            .map(|snapshot| snapshot.rows_estimate())
+            .sum());
     }
     let directory = statement.view().and_then(|view| view.database().partition_directory(table.id));
     let Some(members) = directory.map(|directory| directory.members()) else { return Ok(0) };

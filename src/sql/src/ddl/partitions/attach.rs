@@ -99,7 +99,7 @@ pub(super) async fn attach(
     if !parent.is_partitioned() {
         return Err(not_partitioned(&format!("table \"{}\"", parent.name)));
     }
-    let partition = table(ctx, &split(ctx, name)?)?;
+    let partition = crate::ddl::names::table_of_kind(ctx, &split(ctx, name)?, false)?;
     if partition.partition_of.is_some() {
         return Err(Error::new(
             SqlState::WRONG_OBJECT_TYPE,

@@ -2,7 +2,7 @@
 
 use crate::dml::insert::take_rows;
 use crate::dml::target::{column_position, row_schema};
-use crate::dml::triggers::BeforeRows;
+
 use crate::dml::{References, RowChecks, store};
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::SchemaRef;
@@ -10,7 +10,7 @@ use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result};
 use quiver_catalog::live_columns;
-use quiver_cluster::{ConflictMode, InsertOutcome, RowRef, Table, TriggerEvent};
+use quiver_cluster::{ConflictMode, InsertOutcome, RowRef, Table};
 use std::sync::Arc;
 
 /// A leaf partition with its own checks.
@@ -80,7 +80,7 @@ impl Leaf {
         mode: ConflictMode,
     ) -> Result<InsertOutcome> {
         let mut rows = self.in_own_order(rows)?;
-        BeforeRows::refuse_below(ctx, &self.table, self.named.id, TriggerEvent::Insert)?;
+
         let outcome = store::insert(ctx, &self.table, &rows, mode).await?;
         if outcome.inserted.len() < rows.num_rows() {
             rows = take_rows(&rows, &outcome.inserted.iter().map(|(at, _)| *at).collect::<Vec<_>>())?;
@@ -108,7 +108,7 @@ impl Leaf {
         let kept: Vec<ColumnId> =
             kept.iter().filter_map(|id| Some(self.table.counterpart(&self.named, *id)?.id)).collect();
         references.ending(ctx, &old, Some(&new)).await?;
-        BeforeRows::refuse_below(ctx, &self.table, self.named.id, TriggerEvent::Update)?;
+
         let made = store::update(ctx, &self.table, rows, &new, &kept).await?;
         references.written(ctx, Some(&old), &new).await?;
         Ok(made)
@@ -123,7 +123,7 @@ impl Leaf {
     ) -> Result<()> {
         let (old, references) = (self.in_own_order(old)?, self.references(ctx)?);
         references.ending(ctx, &old, None).await?;
-        BeforeRows::refuse_below(ctx, &self.table, self.named.id, TriggerEvent::Delete)?;
+
         store::delete(ctx, &self.table, rows).await
     }
 }

@@ -3,7 +3,7 @@
 
 use super::keys::{KeySet, as_keys, assigned, converted, in_order, shown};
 use super::{OwnKey, References, find, none_null, places, push, some_of};
-use crate::dml::change::{ATTEMPTS_MAX, outrun};
+use crate::dml::find::{ATTEMPTS_MAX, outrun};
 use crate::dml::insert::{batch_of, take_rows};
 use crate::dml::write::{Destination, Update, kept_columns};
 use crate::dml::{DefaultValues, Defaults, Held, Router, RowChecks, triggers};
@@ -35,6 +35,9 @@ pub(crate) async fn settle(ctx: &mut StatementContext<'_>) -> Result<()> {
         act(ctx, event).await?;
         due.extend(ctx.pending.take_statement());
     }
+    let modes = &*ctx.pending.modes();
+    ctx.txn
+        .check_deferred_keys(|indexes, deferral| !modes.defers(indexes.iter().map(|it| it.0), deferral))?;
     let pending = std::mem::take(&mut ctx.pending.triggers);
     if pending.rows.is_empty() && pending.statements.is_empty() {
         return Ok(());
@@ -46,6 +49,7 @@ pub(crate) async fn settle(ctx: &mut StatementContext<'_>) -> Result<()> {
 pub(crate) async fn settle_transaction(ctx: &mut StatementContext<'_>) -> Result<()> {
     ctx.pending.modes().set_all(false);
     ctx.pending.call_in(|_| true);
+    ctx.pending.call_in_triggers();
     settle(ctx).await
 }
 

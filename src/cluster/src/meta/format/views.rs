@@ -1,0 +1,45 @@
+//! The format versions of views and policies. As in the parent module, every pattern names all fields.
+
+use super::{Stored, Version, newest};
+use crate::View;
+
+impl Stored for View {
+    fn format(&self) -> Version {
+        let View {
+            id: _,
+            schema: _,
+            name: _,
+            owner: _,
+            columns,
+            sql: _,
+            search_path: _,
+            reads: _,
+            options,
+            triggers,
+        } = self;
+        newest(columns.iter().map(|(_, ty)| ty)).max(options.format()).max(newest(triggers))
+    }
+}
+
+impl Stored for crate::RowSecurity {
+    fn format(&self) -> Version {
+        let crate::RowSecurity { enabled, forced, policies } = self;
+        Version::Sixth.when(*enabled || *forced).max(newest(policies))
+    }
+}
+
+impl Stored for crate::Policy {
+    fn format(&self) -> Version {
+        let crate::Policy { id: _, name: _, command: _, permissive: _, roles: _, using: _, check: _ } = self;
+        Version::Sixth
+    }
+}
+
+impl Stored for crate::ViewOptions {
+    fn format(&self) -> Version {
+        let crate::ViewOptions { security_barrier, security_invoker, check_option } = self;
+        Version::Sixth
+            .when(security_barrier.is_some() || security_invoker.is_some())
+            .max(Version::Eighth.when(check_option.is_some()))
+    }
+}

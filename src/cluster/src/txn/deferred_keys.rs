@@ -1,0 +1,108 @@
+//! Deferrable unique keys. A row whose key is taken goes in nevertheless, and the key is counted again later. The transaction keeps the
+//! lock on that key, so no other transaction adds a row with it meanwhile.
+
+use super::Txn;
+use crate::keys::{KeyValues, as_shown, duplicate_key};
+use crate::{Deferral, Table};
+use arrow::record_batch::RecordBatch;
+use quiver_base::{IndexId, Result, TableId, batch_bytes};
+
+/// The rows that had a duplicate key when they were written.
+#[derive(Debug, Default)]
+pub(super) struct Duplicates {
+    open: Vec<Duplicate>,
+    /// Those that have passed their check under a savepoint, which may undo the correction.
+    passed: Vec<Duplicate>,
+}
+
+#[derive(Debug)]
+struct Duplicate {
+    table: TableId,
+
+    index: IndexId,
+    deferral: Deferral,
+    batches: Vec<RecordBatch>,
+}
+
+impl Duplicates {
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// Has all keys checked again after a rollback to a savepoint.
+    pub(super) fn reopen(&mut self) {
+        self.open.append(&mut self.passed);
+    }
+}
+
+impl Txn {
+    /// Leaves the check of one key of some rows for later.
+    pub(super) fn defer_key(&mut self, table: &Table, index: IndexId, rows: RecordBatch) -> Result<()> {
+        self.lock_memory.try_grow("rows with deferred keys", batch_bytes(&rows))?;
+        let deferral =
+            table.indexes.iter().find(|it| it.id == index).map(|it| it.deferral).unwrap_or_default();
+        match self.duplicates.open.iter_mut().find(|it| it.index == index) {
+            Some(known) => known.batches.push(rows),
+            None => {
+                self.duplicates.open.push(Duplicate { table: table.id, index, deferral, batches: vec![rows] })
+            }
+        }
+        Ok(())
+    }
+
+    /// The tables with keys that still have to be checked. Their columns must not change meanwhile.
+    pub fn tables_with_deferred_keys(&self) -> impl Iterator<Item = TableId> {
+        self.duplicates.open.iter().map(|it| it.table)
+    }
+
+    /// Raises 23505 if a deferrable key that is due has duplicates.
+    pub fn check_deferred_keys(&mut self, is_due: impl Fn(&[IndexId], Deferral) -> bool) -> Result<()> {
+        for at in (0..self.duplicates.open.len()).rev() {
+            let duplicate = &self.duplicates.open[at];
+            // SET CONSTRAINTS may have named the key of an ancestor.
+            let indexes = std::iter::successors(Some(duplicate.index), |id| {
+                self.database.index(*id)?.0.parent_index(*id)
+            });
+            if is_due(&indexes.collect::<Vec<_>>(), duplicate.deferral) {
+                self.count_keys(duplicate)?;
+                let passed = self.duplicates.open.remove(at);
+                if !self.savepoints.is_empty() {
+                    self.duplicates.passed.push(passed);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn count_keys(&self, duplicate: &Duplicate) -> Result<()> {
+        let Some(table) = self.database.tables.get(&duplicate.table) else { return Ok(()) };
+        let (layout, source, newest) = (self.layout(table), self.source(), self.group.last_commit());
+        let Some(def) = layout.keys.iter().find(|it| it.id == duplicate.index) else { return Ok(()) };
+        // Rows with other columns have been rolled back, or had passed their check before the table was altered.
+        let fits = |rows: &&RecordBatch| {
+            rows.columns()
+                .iter()
+                .map(|it| it.data_type())
+                .eq(layout.columns.iter().map(|it| it.field.data_type()))
+        };
+        for rows in duplicate.batches.iter().filter(fits) {
+            let key = KeyValues::new(&layout, def, rows)?;
+            let stored =
+                table.shards.iter().map(|shard| source.find_keys(*shard, newest, &layout, def, &key.values));
+            let stored = stored.collect::<Result<Vec<_>>>()?;
+            for row in 0..rows.num_rows() {
+                let allowed = usize::from(stored.iter().all(|found| found[row].is_none()));
+                if self.own_keys.find_nth(allowed, &layout, &key, row, &table.shards, &self.buffer)?.is_some()
+                {
+                    return Err(duplicate_key(
+                        table,
+                        &self.schema_name(table),
+                        &as_shown(table, &layout, &key, rows)?,
+                        row,
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}

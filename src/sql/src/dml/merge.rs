@@ -1,0 +1,355 @@
+//! MERGE. One query joins the source with the target and numbers each row with the first WHEN clause that applies to it. The rows of each
+//! clause are then written together, on the same path as those of the other statements.
+
+use super::assignments::{bind_assignments, refuse_repeated};
+use super::checks::RowChecks;
+use super::defaults::{DefaultValues, Defaults};
+use super::evaluate::{RowExpr, Run, evaluate_over};
+use super::find::{Chosen, Places, RowFinder, all_columns, as_type, row_at};
+use super::insert::{fit_columns, takes_value};
+use super::partitions::{Router, rows_at};
+use super::policies::{RowPolicies, Written, row_of};
+use super::references::References;
+use super::target::{last_ident, target_columns, target_in};
+use super::triggers;
+use super::values::is_default;
+use super::write::{Destination, Update, kept_columns};
+use crate::outcome::Outcome;
+use crate::plan_cache::is_cacheable;
+use arrow::array::{ArrayRef, AsArray, RecordBatch};
+use arrow::datatypes::Int64Type;
+use datafusion::common::DFSchema;
+use datafusion::logical_expr::{Case, Expr, LogicalPlanBuilder, lit};
+use datafusion::scalar::ScalarValue;
+use datafusion::sql::sqlparser::ast::{
+    self, AssignmentTarget, Join, JoinConstraint, JoinOperator, MergeAction, MergeClauseKind,
+    MergeInsertKind, ObjectName, TableWithJoins,
+};
+use quiver_analyzer::bind::{Analyzer, Binder, Clause, LateBinder, WriteTarget};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
+use quiver_catalog::live_columns;
+use quiver_cluster::{RowRef, Table, TriggerEvent};
+use quiver_parser::DO_NOTHING;
+use quiver_types::{CastContext, from_datafusion};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// The last column of the query: the position of the row's action, or -1.
+const ACTION_COLUMN: &str = "__quiver_action";
+
+/// A bound MERGE.
+#[derive(Debug)]
+pub(crate) struct BoundMerge {
+    pub table: Arc<Table>,
+    pub finder: RowFinder,
+    places: Places,
+    /// The WHEN clauses without DO NOTHING.
+    actions: Vec<Action>,
+    /// The columns that no clause updates.
+    kept_columns: Vec<ColumnId>,
+    defaults: Defaults,
+    checks: RowChecks,
+    references: References,
+    router: Option<Router>,
+}
+
+#[derive(Debug)]
+struct Action {
+    event: TriggerEvent,
+    /// The positions of the columns that get a value, and those values over a row of the query.
+    columns: Vec<usize>,
+    values: Vec<RowExpr>,
+}
+
+pub(crate) fn bind_merge(
+    binder: &Binder,
+    merge: &ast::Merge,
+    with: Option<&ast::With>,
+) -> Result<BoundMerge> {
+    check_clauses(merge)?;
+    let target = target_in(binder, &merge.table, TriggerEvent::Update)?;
+    let table = target.table.clone();
+    if target.is_indirect() || table.is_view() {
+        return Err(Error::unsupported("MERGE into a view"));
+    }
+    let is_outer = merge.clauses.iter().any(|it| it.clause_kind != MergeClauseKind::Matched);
+    let join_operator = if is_outer { JoinOperator::Right } else { JoinOperator::Inner }(JoinConstraint::On(
+        (*merge.on).clone(),
+    ));
+    let joins = vec![Join { relation: merge.source.clone(), global: false, join_operator }];
+    let mut analyzer = Analyzer::writing(binder, &target);
+    let plan = analyzer.rows_of(with, &[TableWithJoins { relation: merge.table.clone(), joins }], None)?;
+    let (places, mut columns, schema) =
+        (Places::find(&plan, &table)?, all_columns(&plan), plan.schema().clone());
+    let (mut actions, mut branches) = (Vec::new(), Vec::new());
+    for clause in &merge.clauses {
+        let bind = |analyzer: &mut Analyzer<'_>| {
+            let condition = clause
+                .predicate
+                .as_ref()
+                .map(|it| binder.boolean(analyzer.expression(it, Clause::MergeWhen)?, &schema, "WHEN"));
+            Ok((condition.transpose()?, bind_action(analyzer, &target, &clause.action, &schema)?))
+        };
+        let row = columns[places.row[1]].clone();
+        let (side, (condition, action)) = match clause.clause_kind {
+            MergeClauseKind::Matched => (row.is_not_null(), bind(&mut analyzer)?),
+            _ => (row.is_null(), analyzer.without_target(bind)?),
+        };
+        let number = if action.is_some() { actions.len() as i64 } else { -1 };
+        branches.push((Box::new(condition.into_iter().fold(side, Expr::and)), Box::new(lit(number))));
+        actions.extend(action);
+    }
+    columns.push(Expr::Case(Case::new(None, branches, Some(Box::new(lit(-1_i64))))).alias(ACTION_COLUMN));
+    let plan = LogicalPlanBuilder::from(plan)
+        .project(columns)
+        .and_then(LogicalPlanBuilder::build)
+        .map_err(from_datafusion)?;
+    let written = |event| {
+        actions
+            .iter()
+            .filter(|it| it.event == event)
+            .map(|it| it.columns.clone())
+            .reduce(|a, b| [a, b].concat())
+    };
+    let [inserted, updated, deleted] =
+        [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete].map(written);
+    let kept_columns = kept_columns(&table, |at| updated.as_ref().is_some_and(|it| it.contains(&at)));
+    let (plan, policies) =
+        analyzer.restrict_merge(plan, &target, [inserted, updated], deleted.is_some(), &*row_of(&table)?)?;
+    let mut checks = RowChecks::new(binder, &table)?;
+    checks.policies = RowPolicies::of(&table, policies)?;
+    Ok(BoundMerge {
+        defaults: Defaults::new(binder, &table)?,
+        references: References::of(&binder.database, &table)?,
+        router: Router::of(&table),
+        finder: RowFinder::new(binder, plan),
+        table,
+        places,
+        actions,
+        kept_columns,
+        checks,
+    })
+}
+
+fn check_clauses(merge: &ast::Merge) -> Result<()> {
+    if merge.output.is_some() {
+        return Err(Error::unsupported("MERGE ... RETURNING"));
+    }
+    let mut is_exhausted = [false; 2];
+    for clause in &merge.clauses {
+        if clause.clause_kind == MergeClauseKind::NotMatchedBySource {
+            return Err(Error::unsupported("WHEN NOT MATCHED BY SOURCE"));
+        }
+        if std::mem::replace(
+            &mut is_exhausted[usize::from(clause.clause_kind == MergeClauseKind::Matched)],
+            clause.predicate.is_none(),
+        ) {
+            return Err(Error::new(
+                SqlState::SYNTAX_ERROR,
+                "unreachable WHEN clause specified after unconditional WHEN clause",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// `None` for DO NOTHING.
+fn bind_action(
+    analyzer: &mut Analyzer<'_>,
+    target: &WriteTarget,
+    action: &MergeAction,
+    schema: &DFSchema,
+) -> Result<Option<Action>> {
+    let is_nothing = |name: &ObjectName| last_ident(name).is_ok_and(|it| it.value == DO_NOTHING);
+    let (event, values) = match action {
+        MergeAction::Insert(insert) if insert.columns.iter().any(is_nothing) => return Ok(None),
+        MergeAction::Update(update) if matches!(&update.assignments[0].target, AssignmentTarget::ColumnName(it) if is_nothing(it)) =>
+        {
+            return Ok(None);
+        }
+        MergeAction::Insert(insert) => {
+            (TriggerEvent::Insert, inserted_values(analyzer, target, insert, schema)?)
+        }
+        MergeAction::Update(update) => {
+            (TriggerEvent::Update, bind_assignments(analyzer, target, &update.assignments, schema)?)
+        }
+        MergeAction::Delete { .. } => (TriggerEvent::Delete, Vec::new()),
+    };
+    refuse_repeated(&target.table, values.iter().map(|(at, _)| *at))?;
+    let (columns, values) = values.into_iter().map(|(at, value)| (at, RowExpr::new(value))).unzip();
+    Ok(Some(Action { event, columns, values }))
+}
+
+/// The values of the columns that do not get their defaults.
+fn inserted_values(
+    analyzer: &mut Analyzer<'_>,
+    target: &WriteTarget,
+    insert: &ast::MergeInsertExpr,
+    schema: &DFSchema,
+) -> Result<Vec<(usize, Expr)>> {
+    let row = match &insert.kind {
+        MergeInsertKind::Values(values) if let [row] = values.rows.as_slice() => &row.content,
+        _ => return Err(Error::new(SqlState::SYNTAX_ERROR, "the INSERT of a MERGE takes one row of VALUES")),
+    };
+    let (binder, names) =
+        (analyzer.binder, insert.columns.iter().map(last_ident).collect::<Result<Vec<_>>>()?);
+    let mut positions = target_columns(&target.table, &names)?;
+    fit_columns(target, &mut positions, row.len(), !names.is_empty())?;
+    let mut values = Vec::new();
+    for (position, column) in live_columns(&target.table).into_iter().enumerate() {
+        match positions.iter().position(|it| *it == position).map(|at| &row[at]) {
+            Some(value)
+                if !is_default(value)
+                    && takes_value(column, binder.extensions.overriding(&insert.insert_token.0))? =>
+            {
+                let value = analyzer.expression(value, Clause::Values)?;
+                values.push((
+                    position,
+                    binder.assigned(value, schema, &column.ty, &column.name, CastContext::Assignment)?,
+                ));
+            }
+            _ => binder.use_default(column),
+        }
+    }
+    Ok(values)
+}
+
+impl BoundMerge {
+    /// Whether it means the same in every statement.
+    pub(crate) fn is_cacheable(&self) -> bool {
+        is_cacheable(&self.finder.plan)
+            && !self.actions.iter().flat_map(|it| &it.values).any(RowExpr::has_subquery)
+    }
+
+    pub(crate) async fn run(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        params: &[ScalarValue],
+        types: &[SqlType],
+    ) -> Result<Outcome> {
+        let (events, queued) = (
+            [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete],
+            ctx.pending.triggers.statements.len(),
+        );
+        for event in events.into_iter().filter(|event| self.actions.iter().any(|it| it.event == *event)) {
+            triggers::begin_statement(ctx, &self.table, event, &self.kept_columns).await?;
+        }
+        ctx.pending.triggers.statements[queued..].reverse();
+        let ((_, found), _memory) = self
+            .finder
+            .lock(ctx, &self.table, (params, types), &|found, ended| self.changed_rows(found, ended))
+            .await?;
+        let (binder, mut groups) = (LateBinder::new(ctx), Vec::new());
+        // All values are computed before the first write, which their subqueries must not see.
+        for (number, action) in (0..).zip(&self.actions) {
+            let positions: Vec<usize> =
+                (0..found.num_rows()).filter(|at| action_at(&found, *at) == number).collect();
+            if !positions.is_empty() {
+                let rows = rows_at(&found, &positions)?;
+                groups.push((
+                    action.event,
+                    self.new_rows(&ctx.lend(), Run { binder: &binder, params, types }, action, &rows).await?,
+                    rows,
+                ));
+            }
+        }
+        // A key that one row gives up is free for another.
+        groups.sort_by_key(|(event, ..)| events.iter().rev().position(|it| it == event));
+        let mut count = 0;
+        for (event, new, rows) in groups {
+            count += self.write(ctx, &binder, event, &rows, new).await?;
+        }
+        Ok(Outcome::Done(format!("MERGE {count}")))
+    }
+
+    /// The rows of the target that are updated or deleted; 21000 if two rows of the source would change one.
+    fn changed_rows(&self, found: RecordBatch, ended: Option<&HashSet<RowRef>>) -> Result<Chosen> {
+        let acting = (0..found.num_rows()).filter(|at| action_at(&found, *at) >= 0);
+        let (rows, mut seen): (Vec<_>, _) =
+            (acting.filter_map(|at| row_at(&found, self.places.row, at)).collect(), HashSet::new());
+        if rows.iter().any(|row| !seen.insert(*row) || ended.is_some_and(|it| it.contains(row))) {
+            return Err(Error::new(
+                SqlState::CARDINALITY_VIOLATION,
+                "MERGE command cannot affect row a second time",
+            )
+            .with_hint("Ensure that not more than one source row matches any one target row."));
+        }
+        Ok((rows, found))
+    }
+
+    fn old_columns(&self, found: &RecordBatch) -> Result<Vec<ArrayRef>> {
+        self.places
+            .old
+            .iter()
+            .zip(live_columns(&self.table))
+            .map(|(at, column)| as_type(found.column(*at), &column.ty))
+            .collect()
+    }
+
+    async fn new_rows(
+        &self,
+        ctx: &StatementContext<'_>,
+        run: Run<'_>,
+        action: &Action,
+        found: &RecordBatch,
+    ) -> Result<RecordBatch> {
+        let (mut columns, live) = (self.old_columns(found)?, live_columns(&self.table));
+        for (at, value) in action
+            .columns
+            .iter()
+            .zip(evaluate_over(run, action.values.iter(), self.finder.plan.schema(), found).await?)
+        {
+            columns[*at] = as_type(&value, &live[*at].ty)?;
+        }
+        let defaults = DefaultValues { cluster: ctx.cluster, session: ctx.session };
+        for at in
+            (0..live.len()).filter(|at| action.event == TriggerEvent::Insert && !action.columns.contains(at))
+        {
+            columns[at] = defaults.column(&self.defaults, at, found.num_rows()).await?;
+        }
+        self.checks.rows(columns, found.num_rows())
+    }
+
+    /// Returns the number of rows that no trigger has skipped.
+    async fn write(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        binder: &LateBinder,
+        event: TriggerEvent,
+        found: &RecordBatch,
+        new: RecordBatch,
+    ) -> Result<usize> {
+        let destination =
+            Destination { table: &self.table, references: &self.references, router: self.router.as_ref() };
+        if event == TriggerEvent::Insert {
+            let mut count = 0;
+            for rows in destination.groups(ctx, new, &[event]) {
+                let rows = destination.admitted(ctx, &self.checks, binder, rows).await?;
+                destination.insert(ctx, &rows).await?;
+                count += rows.num_rows();
+            }
+            return Ok(count);
+        }
+        let update = (event == TriggerEvent::Update).then_some(Update {
+            checks: &self.checks,
+            rows: new,
+            kept: &self.kept_columns,
+        });
+        let old = self.checks.rows(self.old_columns(found)?, found.num_rows())?;
+        self.checks
+            .check_policies(
+                binder,
+                if update.is_some() { Written::Conflicting } else { Written::Deleted },
+                &old,
+            )
+            .await?;
+        let rows: Vec<RowRef> =
+            (0..found.num_rows()).filter_map(|at| row_at(found, self.places.row, at)).collect();
+        Ok(destination.change(ctx, &rows, old.columns().to_vec(), update).await?.0.len())
+    }
+}
+
+fn action_at(found: &RecordBatch, position: usize) -> i64 {
+    found.column(found.num_columns() - 1).as_primitive::<Int64Type>().value(position)
+}

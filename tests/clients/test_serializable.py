@@ -1,0 +1,66 @@
+"""SERIALIZABLE refuses the commits that have no serial order, and lets independent ones pass."""
+
+import time
+
+import psycopg
+import pytest
+from harness.serial_order import SerialOrder
+
+SETUP = """
+    CREATE TABLE t (id int PRIMARY KEY, kind varchar(9), n int, e vector(2));
+    INSERT INTO t VALUES (1, 'a', 1, '[1,0]'), (2, 'b', 1, '[2,0]');
+    CREATE OR REPLACE FUNCTION serial_total() RETURNS bigint STABLE LANGUAGE plpgsql AS 'BEGIN RETURN sum(n) FROM t; END'"""
+
+
+@pytest.fixture
+def sessions(server, admin):
+    admin.execute(SETUP)
+    with psycopg.connect(server.url()) as first, psycopg.connect(server.url()) as second:
+        first.isolation_level = second.isolation_level = psycopg.IsolationLevel.SERIALIZABLE
+        yield {1: first, 2: second}
+    admin.execute("DROP FUNCTION serial_total")
+
+
+def interleave(sessions, *statements):
+    for statement in statements:
+        for me, session in sessions.items():
+            session.execute(statement.format(me=me, other=3 - me))
+    for session in sessions.values():
+        session.commit()
+
+
+@pytest.mark.parametrize(
+    ("read", "write"),
+    [
+        ("SELECT n FROM t WHERE id = {other}", "UPDATE t SET n = 0 WHERE id = {me}"),
+        ("SELECT count(*) FROM t WHERE n = 1", "DELETE FROM t WHERE id = {me}"),
+        ("SELECT FROM t WHERE kind = 'c'", "INSERT INTO t VALUES (1{me}, 'c')"),
+        ("SELECT FROM t WHERE id = 1{other}", "INSERT INTO t VALUES (1{me})"),
+        ("SELECT FROM t WHERE n = 7", "INSERT INTO t SELECT {me} * 10000 + g, '', g FROM generate_series(1, 2500) g"),
+        ("SELECT id FROM t ORDER BY e <-> '[0,0]' LIMIT 1", "INSERT INTO t (id, e) VALUES (1{me}, '[0,0]')"),
+        ("SELECT serial_total()", "UPDATE t SET n = 0 WHERE id = {me}"),
+        ("INSERT INTO t VALUES ({other}) ON CONFLICT DO NOTHING", "DELETE FROM t WHERE id = {me}"),
+    ],
+)
+def test_write_skew_is_refused(sessions, read, write):
+    with pytest.raises(psycopg.errors.SerializationFailure):
+        interleave(sessions, read, write)
+
+
+def test_transactions_on_different_rows_both_commit(sessions, admin):
+    for _ in range(4):
+        reads = ["SELECT n FROM t WHERE id = {me} FOR UPDATE", "SELECT FROM t WHERE kind = 'z'"]
+        interleave(sessions, *reads, "UPDATE t SET n = n + 1 WHERE id = {me}")
+    assert admin.execute("SELECT n FROM t").fetchall() == [(5,), (5,)]
+
+
+@pytest.mark.parametrize("level", ["SERIALIZABLE", "REPEATABLE READ"])
+def test_the_checker_finds_a_cycle_only_under_repeatable_read(server, level):
+    load = SerialOrder(lambda: psycopg.connect(server.url(), autocommit=True), level, pause=lambda: None)
+    load.start()
+    deadline = time.monotonic() + 60
+    while len(load.reads) < 500 and time.monotonic() < deadline:
+        time.sleep(0.1)
+    found = load.finish()
+    assert len(load.acknowledged) > 50
+    assert found is None if level == "SERIALIZABLE" else found.startswith("cycle")
