@@ -13,8 +13,10 @@ mod interrupts;
 mod intervals;
 mod memory;
 mod message_text;
+mod network;
 pub mod numeric;
 mod qualified_name;
+pub mod ranges;
 mod records;
 mod scheduling;
 mod secret;
@@ -37,6 +39,7 @@ pub use interrupts::{
 pub use intervals::{IntervalField, IntervalFields, IntervalModifier};
 pub use memory::{MemoryBudget, MemoryQuota, Reservation};
 pub use message_text::{bounded_field, without_debug_output};
+pub use network::Network;
 pub use qualified_name::split_name;
 pub use records::RecordType;
 pub use scheduling::{STACK_BYTES, Turns, allow_blocking, may_block, take_turns, yield_to_others};

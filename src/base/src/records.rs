@@ -10,9 +10,10 @@ const ROW_TYPE_KEY: &str = "quiver.row";
 /// The type of rows as values.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RecordType {
-    /// The type's oid, if it has a name: that of a relation's rows.
+    /// The type's oid, if it has a name: a composite type, or the type of a relation's rows.
     pub oid: Option<u32>,
     /// Names and types.
+    #[serde(with = "stored_fields")]
     pub fields: Vec<(String, SqlType)>,
 }
 
@@ -33,6 +34,28 @@ impl RecordType {
         let oid = fields.first().and_then(|first| first.metadata().get(ROW_TYPE_KEY)?.parse().ok());
         let typed = fields.iter().map(|field| Some((field.name().clone(), SqlType::of_field(field)?)));
         Some(RecordType { oid, fields: typed.collect::<Option<_>>()? })
+    }
+}
+
+/// Serialises the fields with the precisions of their types.
+mod stored_fields {
+    use crate::SqlType;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    #[derive(Serialize, Deserialize)]
+    struct Field(String, #[serde(with = "crate::stored_type")] SqlType);
+
+    pub(super) fn serialize<S: Serializer>(
+        fields: &[(String, SqlType)],
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(fields.iter().map(|(name, ty)| Field(name.clone(), ty.clone())))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Vec<(String, SqlType)>, D::Error> {
+        Ok(Vec::<Field>::deserialize(deserializer)?.into_iter().map(|Field(name, ty)| (name, ty)).collect())
     }
 }
 

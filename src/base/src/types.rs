@@ -4,6 +4,7 @@
 use crate::enums::EnumType;
 use crate::intervals::{IntervalFields, IntervalModifier};
 use crate::numeric::Fixed;
+use crate::ranges::RangeKind;
 use crate::records::RecordType;
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 use serde::{Deserialize, Serialize};
@@ -88,6 +89,16 @@ pub enum SqlType {
     Jsonpath,
     /// The words of a BM25 search, optionally after the name of an index and a colon. It is carried by that text.
     Bm25query,
+    /// Text that compares without regard to case.
+    Citext,
+    /// Carried by the bytes of [`crate::Network`].
+    Inet,
+    /// Carried as [`SqlType::Inet`] is.
+    Cidr,
+    /// Carried by the bytes of [`crate::ranges`].
+    Range(RangeKind),
+    /// A block number and an offset, carried as `block << 16 | offset`.
+    Tid,
 }
 
 impl SqlType {
@@ -115,6 +126,7 @@ impl SqlType {
             | SqlType::Jsonb
             | SqlType::Jsonpath
             | SqlType::Bm25query
+            | SqlType::Citext
             | SqlType::Name
             | SqlType::Char
             | SqlType::Unknown
@@ -123,6 +135,9 @@ impl SqlType {
             | SqlType::Sparsevec(_)
             | SqlType::Bit(_)
             | SqlType::Varbit(_)
+            | SqlType::Inet
+            | SqlType::Cidr
+            | SqlType::Range(_)
             | SqlType::Tsvector
             | SqlType::Tsquery => DataType::Binary,
             SqlType::Date => DataType::Date32,
@@ -148,6 +163,7 @@ impl SqlType {
             | SqlType::Regoperator
             | SqlType::Regconfig
             | SqlType::Regdictionary
+            | SqlType::Tid
             | SqlType::Enum(_) => DataType::Int64,
             SqlType::Int2Vector => DataType::List(Arc::new(SqlType::Int2.field("item", true))),
             SqlType::OidVector => DataType::List(Arc::new(SqlType::Oid.field("item", true))),
@@ -164,6 +180,16 @@ impl SqlType {
     /// Whether this is a numeric type in the variable-length form, in which each value has its own scale.
     pub fn is_variable_numeric(&self) -> bool {
         matches!(self, SqlType::Numeric(_)) && self.fixed().is_none()
+    }
+
+    /// The type of an array's innermost items, or the type itself if it is not an array.
+    pub fn leaf(&self) -> &SqlType {
+        if let SqlType::Array(item) = self { item.leaf() } else { self }
+    }
+
+    /// Whether indexes hold a canonical form of the values, because equal values can be stored differently.
+    pub fn has_canonical_form(&self) -> bool {
+        matches!(self.leaf(), SqlType::Citext | SqlType::Range(RangeKind::Numeric) | SqlType::Record(_))
     }
 
     /// The digits of its seconds that a type of times keeps, if it says so.
@@ -342,6 +368,11 @@ impl SqlType {
             ("oidvector", None) => SqlType::OidVector,
             ("unknown", None) => SqlType::Unknown,
             ("void", None) => SqlType::Void,
+            ("citext", None) => SqlType::Citext,
+            ("tid", None) => SqlType::Tid,
+            ("inet", None) => SqlType::Inet,
+            ("cidr", None) => SqlType::Cidr,
+            (name, None) => SqlType::Range(RangeKind::ALL.into_iter().find(|it| it.name() == name)?),
             _ => return None,
         })
     }
@@ -476,6 +507,11 @@ impl fmt::Display for SqlType {
             SqlType::OidVector => "oidvector",
             SqlType::Unknown => "unknown",
             SqlType::Void => "void",
+            SqlType::Citext => "citext",
+            SqlType::Inet => "inet",
+            SqlType::Tid => "tid",
+            SqlType::Cidr => "cidr",
+            SqlType::Range(kind) => kind.name(),
             SqlType::Record(_) => "record",
             SqlType::Enum(it) => &it.name,
         };

@@ -69,6 +69,12 @@ pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     super::extensions::pg_depend(context, rows);
     super::operator_classes::pg_depend(context, rows);
     super::text_search::pg_depend(context, rows);
+    super::citext::pg_depend(context, rows);
+    for composite in context.database.composites.values() {
+        let mut dependent = Dependent::new(rows, PG_CLASS, composite.relation);
+        let types = composite.row.fields.iter().map(|(_, ty)| quiver_types::oids::told_oid(ty.leaf()));
+        types.filter(|ty| *ty >= FIRST_USER_OID).for_each(|ty| dependent.on(PG_TYPE, ty, NORMAL));
+    }
     for sequence in rows.selection().sequences(context) {
         let Some((table, column)) = sequence.owned_by else { continue };
         let mut columns = context.database.tables.get(&table).into_iter().flat_map(|it| &it.columns);

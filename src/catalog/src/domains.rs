@@ -7,6 +7,7 @@ use super::index_text::default_text;
 use super::privileges::acl_cell;
 use super::qualified;
 use super::rows::Rows;
+use quiver_base::SqlType;
 use quiver_cluster::{Domain, DomainCheck, Securable};
 use quiver_types::catalog::fixed;
 use quiver_types::oids::type_oid;
@@ -18,7 +19,8 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
     const RECEIVE: u32 = 2598;
     let Some(types) = fixed().tables.get("pg_type") else { return };
     for it in rows.selection().domains(context) {
-        let base = type_oid(&it.base).to_string();
+        // `citext` has no fixed row.
+        let base = type_oid(if it.base == SqlType::Citext { &SqlType::Text } else { &it.base }).to_string();
         let row = rows_with("pg_type", "oid", &base).next();
         let of_base = |column| row.and_then(|row| types.value(row, column)).unwrap_or_default();
         let number = |column| of_base(column).parse::<i64>().unwrap_or(-1);
@@ -85,5 +87,7 @@ pub(super) fn constraint_definition(context: &CatalogContext, oid: u32, pretty: 
 
 fn definition(context: &CatalogContext, domain: &Domain, check: &DomainCheck, pretty: bool) -> String {
     let usual = || condition_of_value(&check.sql, &domain.base, pretty);
-    format!("CHECK ({})", qualified::text_or(context, None, &check.sql, usual))
+    let qualified = qualified::is_wanted(context)
+        .then(|| qualified::expression_over(context, None, Some(&domain.base), &check.sql));
+    format!("CHECK ({})", qualified.flatten().map_or_else(usual, |it| it.text))
 }

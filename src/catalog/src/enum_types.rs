@@ -4,12 +4,15 @@ use super::context::CatalogContext;
 use super::privileges::acl_cell;
 use super::rows::{Cell, Rows};
 use quiver_cluster::{Securable, UserType};
-use quiver_types::oids::enum_of;
+use quiver_types::oids::{CITEXT, enum_of};
 
-/// The schema and name of an enum type or a domain, and whether the oid is that of arrays of it; `None` for other types.
+/// The schema and name of an enum type, a domain or `citext`, and whether the oid is that of arrays of it; `None` for other types.
 pub(super) fn find(context: &CatalogContext, oid: u32) -> Option<(u32, String, bool)> {
     if let Some(domain) = context.database.domains.get(&oid) {
         return Some((domain.schema, domain.name.clone(), false));
+    }
+    if oid & !1 == CITEXT {
+        return Some((*context.database.extensions.get("citext")?, "citext".to_owned(), oid != CITEXT));
     }
     let (oid, is_array) = enum_of(oid)?;
     let found = context.database.types.get(&oid)?;
@@ -18,6 +21,9 @@ pub(super) fn find(context: &CatalogContext, oid: u32) -> Option<(u32, String, b
 
 /// The type with a name in a schema.
 pub(super) fn named(context: &CatalogContext, schema: u32, name: &str) -> Option<u32> {
+    if name == "citext" && context.database.extensions.get(name) == Some(&schema) {
+        return Some(CITEXT);
+    }
     let mut domains = context.database.domains.values();
     if let Some(domain) = domains.find(|it| it.schema == schema && it.name == name) {
         return Some(domain.oid);

@@ -14,6 +14,7 @@ use quiver_types::is_text;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Operand {
     Other,
+    Citext,
     Text,
     Tsquery,
     Vector,
@@ -23,6 +24,7 @@ impl Operand {
     pub(super) fn of(expr: &Expr, column: &dyn Fn(&str) -> Option<SqlType>) -> Operand {
         let of_type = |ty: Option<SqlType>| match ty {
             Some(SqlType::Vector(_) | SqlType::Halfvec(_) | SqlType::Sparsevec(_)) => Operand::Vector,
+            Some(SqlType::Citext) => Operand::Citext,
             Some(SqlType::Tsquery) => Operand::Tsquery,
             Some(ty) if is_text(&ty) => Operand::Text,
             _ => Operand::Other,
@@ -30,11 +32,19 @@ impl Operand {
         match expr {
             Expr::Nested(inner) => Operand::of(inner, column),
             Expr::Identifier(_) | Expr::CompoundIdentifier(_) => of_type(column(&column_name(expr))),
+            Expr::Cast { data_type, .. }
+                if data_type.to_string().to_lowercase().rsplit('.').next() == Some("citext") =>
+            {
+                Operand::Citext
+            }
             Expr::Cast { data_type, .. } => of_type(sql_type(data_type).ok()),
             Expr::BinaryOp { left, op, right }
                 if matches!(op.to_string().as_str(), "+" | "-" | "*" | "||" | "&&") =>
             {
-                Operand::of(left, column).max(Operand::of(right, column))
+                match Operand::of(left, column).max(Operand::of(right, column)) {
+                    Operand::Citext => Operand::Text,
+                    other => other,
+                }
             }
             Expr::Function(call) => match (column_name(expr).as_str(), &call.args) {
                 ("l2_normalize" | "subvector", _) => Operand::Vector,
@@ -52,13 +62,28 @@ impl Operand {
 }
 
 pub(super) fn of_type(name: &str) -> Option<&'static str> {
-    matches!(name, "vector" | "halfvec" | "sparsevec").then_some("vector")
+    match name {
+        "vector" | "halfvec" | "sparsevec" => Some("vector"),
+        "citext" => Some("citext"),
+        _ => None,
+    }
 }
 
 pub(super) fn of_function(name: &str, first: Operand) -> Option<&'static str> {
     match name {
         "avg" | "sum" => (first == Operand::Vector).then_some("vector"),
         "similarity" | "word_similarity" | "strict_word_similarity" | "show_trgm" => Some("pg_trgm"),
+        "min"
+        | "max"
+        | "regexp_match"
+        | "regexp_matches"
+        | "regexp_replace"
+        | "regexp_split_to_array"
+        | "regexp_split_to_table"
+        | "replace"
+        | "split_part"
+        | "strpos"
+        | "translate" => (first == Operand::Citext).then_some("citext"),
         "unaccent" => Some("unaccent"),
         "digest" | "hmac" | "gen_random_bytes" => Some("pgcrypto"),
         _ if quiver_functions::uuid_ossp::function(name).is_some() => Some("uuid-ossp"),
@@ -75,14 +100,17 @@ pub(super) fn of_operator(symbol: &str, operands: impl FnOnce() -> Operand) -> O
         "<=>" | "<#>" | "<+>" | "<~>" | "<%>" => Some("vector"),
         "<%" | "%>" | "<<%" | "%>>" | "<<->" | "<->>" | "<<<->" | "<->>>" => Some("pg_trgm"),
         "<->" => match operands() {
-            Operand::Text => Some("pg_trgm"),
+            Operand::Citext | Operand::Text => Some("pg_trgm"),
             Operand::Tsquery => None,
             Operand::Vector | Operand::Other => Some("vector"),
         },
         "%" => (operands() == Operand::Text).then_some("pg_trgm"),
-        "+" | "-" | "*" | "||" | "=" | "<>" | "<" | "<=" | ">" | ">=" => {
-            (operands() == Operand::Vector).then_some("vector")
-        }
+        "=" | "<>" | "<" | "<=" | ">" | ">=" | "~" | "!~" | "~~" | "!~~" => match operands() {
+            Operand::Vector => Some("vector"),
+            Operand::Citext => Some("citext"),
+            _ => None,
+        },
+        "+" | "-" | "*" | "||" => (operands() == Operand::Vector).then_some("vector"),
         _ => None,
     }
 }

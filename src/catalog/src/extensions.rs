@@ -32,7 +32,7 @@ const STAT_STATEMENTS_VIEWS: [&str; 2] = ["pg_stat_statements", "pg_stat_stateme
 const FIRST_DUMPED: u32 = 1_000_000_000;
 
 /// The extensions that a new database does not have yet.
-pub static EXTENSIONS: [Extension; 7] = [
+pub static EXTENSIONS: [Extension; 8] = [
     Extension {
         name: "pg_stat_statements",
         version: "1.10",
@@ -81,6 +81,13 @@ pub static EXTENSIONS: [Extension; 7] = [
         is_trusted: true,
         oid: FIRST_DUMPED + 5,
         comment: "generate universally unique identifiers (UUIDs)",
+    },
+    Extension {
+        name: "citext",
+        version: "1.6",
+        is_trusted: true,
+        oid: FIRST_DUMPED + 6,
+        comment: "data type for case-insensitive character strings",
     },
 ];
 

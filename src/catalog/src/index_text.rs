@@ -443,6 +443,7 @@ fn typed(printed: &Printed, neighbour: Option<&SqlType>, pretty: bool) -> String
         return printed.text.clone();
     }
     match (&printed.ty, neighbour) {
+        (_, Some(ty)) if matches!(ty.leaf(), SqlType::Record(_)) => printed.text.clone(),
         (Some(SqlType::Unknown), Some(ty)) if !is_text(ty) && *ty != SqlType::Unknown => {
             format!("{}::{}", printed.text, without_modifier(ty))
         }

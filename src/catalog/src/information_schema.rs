@@ -171,7 +171,7 @@ fn octet_length(ty: &SqlType) -> Cell {
 
 /// data_type, udt_schema and udt_name.
 fn type_names(context: &CatalogContext, ty: &SqlType) -> (String, String, String) {
-    if let Some((schema, name, is_array)) = super::names::made_type(context, oids::type_oid(ty)) {
+    if let Some((schema, name, is_array)) = super::names::made_type(context, oids::told_oid(ty)) {
         let (kind, name) = if is_array { ("ARRAY", format!("_{name}")) } else { ("USER-DEFINED", name) };
         return (kind.to_owned(), context.schema_name(schema), name);
     }

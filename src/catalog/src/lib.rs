@@ -5,6 +5,7 @@
 use quiver_cluster::{Column, Table};
 
 mod checks;
+mod citext;
 mod constraints;
 mod context;
 mod deparse;

@@ -32,7 +32,8 @@ fn fixed_relations() -> &'static HashMap<(u32, String), u32> {
 /// The relation (table, index, sequence, system relation) with this name in a schema.
 pub(super) fn relation_in(context: &CatalogContext, schema: u32, name: &str) -> Option<u32> {
     let own = context.database.relation_named(schema, name);
-    own.or_else(|| fixed_relations().get(&(schema, name.to_owned())).copied())
+    own.or_else(|| Some(context.database.composite_named(schema, name)?.relation))
+        .or_else(|| fixed_relations().get(&(schema, name.to_owned())).copied())
 }
 
 /// `text::regclass`: an oid in digits, or a relation's name. `None` if there is none.
@@ -67,6 +68,9 @@ pub(super) fn relation(context: &CatalogContext, oid: u32) -> Option<(u32, Strin
     }
     if let Some(view) = context.database.views.get(&TableId(oid)) {
         return Some((view.schema, view.name.clone()));
+    }
+    if let Some(composite) = context.database.composites.get(&oids::row_type(oid)) {
+        return Some((composite.schema, composite.name.clone()));
     }
     let ((schema, name), _) = fixed_relations().iter().find(|(_, fixed)| **fixed == oid)?;
     Some((*schema, name.clone()))
@@ -203,7 +207,7 @@ pub(super) fn regtype(context: &CatalogContext, text: &str) -> Result<Option<u32
         let Some(item) = regtype(context, item)? else { return Ok(None) };
         return Ok(match oids::relation_of_row_type(item) {
             Some((relation, _)) => Some(oids::row_array_type(relation)),
-            None if oids::enum_of(item).is_some() => Some(item | 1),
+            None if oids::enum_of(item).is_some() || item == oids::CITEXT => Some(item | 1),
             None => types().iter().find(|(_, it)| it.item == Some(item)).map(|(oid, _)| *oid),
         });
     }
@@ -256,7 +260,7 @@ fn spelled_type(text: &str) -> Option<u32> {
         "float" => "double precision",
         other => other,
     };
-    SqlType::parse(alias).map(|ty| oids::type_oid(&ty))
+    SqlType::parse(alias).filter(|ty| *ty != SqlType::Citext).map(|ty| oids::type_oid(&ty))
 }
 
 /// A function's name and schema.

@@ -11,7 +11,7 @@ use datafusion::sql::sqlparser::ast::{
     GroupByExpr, Ident, ObjectName, ObjectNamePart, Query, Select, SelectItem, SetExpr, TableFactor, Value,
     ValueWithSpan, VisitMut, VisitorMut, With,
 };
-use quiver_base::TableId;
+use quiver_base::{SqlType, TableId};
 use quiver_cluster::{ConstraintKind, Routine, Table, View};
 use quiver_parser::{Statement, column_name, folded, idents, parse_expression, text_of};
 use quiver_types::catalog::PG_CATALOG;
@@ -42,13 +42,24 @@ pub(super) fn text_or(
 
 /// An expression that may read the columns of `table`. Its text is in parentheses unless it is a single operand.
 pub(super) fn expression(context: &CatalogContext, table: Option<&Table>, sql: &str) -> Option<Qualified> {
+    expression_over(context, table, None, sql)
+}
+
+/// An expression that may also read the VALUE of a domain with the base type `value`.
+pub(super) fn expression_over(
+    context: &CatalogContext,
+    table: Option<&Table>,
+    value: Option<&SqlType>,
+    sql: &str,
+) -> Option<Qualified> {
     let mut expr = parse_expression(sql).ok()?;
     while let Expr::Nested(inner) = expr {
         expr = *inner;
     }
     // Stored expressions leave out no other schema.
     let needs =
-        Names::new(context, &["public".to_owned()], table.map(|it| it.id).as_slice()).qualify(&mut expr);
+        Names { value, ..Names::new(context, &["public".to_owned()], table.map(|it| it.id).as_slice()) }
+            .qualify(&mut expr);
     if !matches!(expr, Expr::Value(_) | Expr::Identifier(_) | Expr::Function(_) | Expr::Cast { .. }) {
         expr = Expr::Nested(Box::new(expr));
     }
@@ -90,6 +101,8 @@ struct Names<'a> {
     path: Vec<u32>,
     /// The relations whose columns the SQL reads.
     relations: &'a [TableId],
+    /// The type of VALUE in the constraint of a domain.
+    value: Option<&'a SqlType>,
     /// The names of the WITH queries that are in scope.
     with_names: Vec<String>,
     /// The WITH clause of each query that is being visited. It is taken out so that it is visited only once.
@@ -105,6 +118,7 @@ impl<'a> Names<'a> {
             context,
             path,
             relations,
+            value: None,
             with_names: Vec::new(),
             with_clauses: Vec::new(),
             needs: BTreeSet::new(),
@@ -166,7 +180,10 @@ impl<'a> Names<'a> {
             DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => self.data_type(item),
             DataType::Custom(name, _) => {
                 let parts = parts_of(name);
-                let own = self.resolve(&parts, |schema, name| enum_types::named(self.context, schema, name));
+                let own = self.resolve(&parts, |schema, name| {
+                    enum_types::named(self.context, schema, name)
+                        .or_else(|| super::row_types::named(self.context, schema, name))
+                });
                 let of_extension = || self.extension_schema(extension_members::of_type(parts.last()?));
                 self.set_schema(name, own.map(|(schema, _)| schema).or_else(of_extension));
             }
@@ -190,6 +207,48 @@ impl<'a> Names<'a> {
         }
     }
 
+    /// Rewrites LIKE, IN and BETWEEN over `citext` with operators, which can be qualified. Without a search path, PostgreSQL would
+    /// silently choose the case-sensitive operators of `text`.
+    fn with_citext_operators(&self, expr: &Expr) -> Option<Expr> {
+        use BinaryOperator::{And, Eq, GtEq, LtEq, PGLikeMatch};
+        let (Expr::Like { expr: value, negated, .. }
+        | Expr::InList { expr: value, negated, .. }
+        | Expr::Between { expr: value, negated, .. }) = expr
+        else {
+            return None;
+        };
+        let schema =
+            self.extension_schema(Some("citext")).filter(|_| self.operand(value) == Operand::Citext)?;
+        let test = |op, right: &Expr| {
+            Box::new(Expr::BinaryOp { left: value.clone(), op, right: Box::new(right.clone()) })
+        };
+        let explicit = Expr::Nested(match expr {
+            Expr::Like { pattern, any: false, escape_char: None, .. } => test(PGLikeMatch, pattern),
+            Expr::Between { low, high, .. } => {
+                Box::new(Expr::BinaryOp { left: test(GtEq, low), op: And, right: test(LtEq, high) })
+            }
+            Expr::InList { list, .. } => {
+                let (schema, items) = (
+                    quote_ident(&self.context.schema_name(schema)),
+                    list.iter().map(text_of).collect::<Vec<_>>(),
+                );
+                let right = Box::new(
+                    parse_expression(&format!("ARRAY[{}]::{schema}.citext[]", items.join(", "))).ok()?,
+                );
+                let compare_op = BinaryOperator::PGCustomBinaryOperator(vec![schema, Eq.to_string()]);
+                Box::new(Expr::AnyOp { left: value.clone(), compare_op, right, is_some: false })
+            }
+            _ => return None,
+        });
+        Some(match negated {
+            true => Expr::Nested(Box::new(Expr::UnaryOp {
+                op: ast::UnaryOperator::Not,
+                expr: Box::new(explicit),
+            })),
+            false => explicit,
+        })
+    }
+
     fn operand(&self, expr: &Expr) -> Operand {
         Operand::of(expr, &|name| {
             let database = &self.context.database;
@@ -197,7 +256,7 @@ impl<'a> Names<'a> {
             let of_tables = tables.flat_map(|table| live_columns(table)).map(|it| (&it.name, &it.ty));
             let views = self.relations.iter().filter_map(|id| database.views.get(id));
             let of_views = views.flat_map(|view| &view.columns).map(|(name, ty)| (name, ty));
-            of_tables.chain(of_views).find(|(own, _)| *own == name).map(|(_, ty)| ty.clone())
+            of_tables.chain(of_views).find(|(own, _)| *own == name).map(|(_, ty)| ty).or(self.value).cloned()
         })
     }
 
@@ -284,6 +343,9 @@ impl VisitorMut for Names<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        if let Some(explicit) = self.with_citext_operators(expr) {
+            *expr = explicit;
+        }
         match expr {
             Expr::Cast { expr, data_type: DataType::Regclass, .. } => self.relation_constant(expr),
             Expr::Cast { data_type, .. } | Expr::TypedString(ast::TypedString { data_type, .. }) => {
@@ -301,8 +363,10 @@ impl VisitorMut for Names<'_> {
             }
             Expr::BinaryOp { left, op, right } => {
                 let symbol = op.to_string();
-                let extension =
-                    extension_members::of_operator(&symbol, || self.operand(left).max(self.operand(right)));
+                let extension = extension_members::of_operator(&symbol, || match symbol.ends_with('~') {
+                    true => self.operand(left),
+                    false => self.operand(left).max(self.operand(right)),
+                });
                 if let Some(schema) = self.extension_schema(extension) {
                     *op = BinaryOperator::PGCustomBinaryOperator(vec![
                         quote_ident(&self.context.schema_name(schema)),

@@ -33,6 +33,7 @@ const HASH: u32 = 405;
 pub(super) const GIN: u32 = 2742;
 pub(super) const GIST: u32 = 783;
 const ANYARRAY: u32 = 2277;
+const ANYRANGE: u32 = 3831;
 /// Of any enum.
 const ANYENUM: u32 = 3500;
 pub(super) const HNSW: u32 = 15_065;
@@ -52,6 +53,21 @@ pub(super) fn pg_class(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
     for view in rows.selection().views(context) {
         push_view(context, rows, view);
+    }
+    for composite in rows.selection().composites(context) {
+        rows.push([
+            ("oid", composite.relation.into()),
+            ("relname", composite.name.as_str().into()),
+            ("relnamespace", composite.schema.into()),
+            ("reltype", composite.oid.into()),
+            ("relowner", composite.owner.into()),
+            ("reltuples", Cell::Float(-1.0)),
+            ("relpersistence", "p".into()),
+            ("relkind", "c".into()),
+            ("relnatts", composite.row.fields.len().into()),
+            ("relispopulated", true.into()),
+            ("relreplident", "n".into()),
+        ]);
     }
 }
 
@@ -188,8 +204,10 @@ pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
             }
         }
     }
-    for view in rows.selection().views(context) {
-        for (position, (name, ty)) in view.columns.iter().enumerate() {
+    let views = rows.selection().views(context).into_iter().map(|it| (it.id.0, &it.columns));
+    let composites = rows.selection().composites(context).into_iter().map(|it| (it.relation, &it.row.fields));
+    for (relation, columns) in views.chain(composites).collect::<Vec<_>>() {
+        for (position, (name, ty)) in columns.iter().enumerate() {
             let column = Column {
                 id: ColumnId(u16::try_from(position + 1).unwrap_or(u16::MAX)),
                 name: name.clone(),
@@ -203,7 +221,7 @@ pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
                 domain: None,
                 collation: None,
             };
-            push_column(context, rows, view.id.0, position as i64 + 1, &column, &ColumnSettings::default());
+            push_column(context, rows, relation, position as i64 + 1, &column, &ColumnSettings::default());
         }
     }
 }
@@ -261,6 +279,7 @@ fn push_column(
 ) {
     let length = oids::type_len(&column.ty);
     let is_text = matches!(column.ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar(_))
+        || *column.ty.leaf() == SqlType::Citext
         || column.collation.is_some();
     let dropped_name = format!("........pg.dropped.{number}........");
     let identity = column.identity.map_or("", |it| if it.always { "a" } else { "d" });
@@ -271,7 +290,7 @@ fn push_column(
         ("attname", if column.dropped { dropped_name.as_str() } else { column.name.as_str() }.into()),
         (
             "atttypid",
-            if column.dropped { 0 } else { column.domain.unwrap_or_else(|| oids::type_oid(&column.ty)) }
+            if column.dropped { 0 } else { column.domain.unwrap_or_else(|| oids::told_oid(&column.ty)) }
                 .into(),
         ),
         ("attlen", i64::from(length).into()),
@@ -337,9 +356,11 @@ fn operator_class_oid(index: &Index, key: &KeyColumn, ty: &SqlType) -> i64 {
     let (method, name) = (access_method_oid(index), key.class.as_deref());
     let ty = match ty {
         // varchar has no class of its own in PostgreSQL: text's is taken.
-        SqlType::Varchar(_) => oids::type_oid(&SqlType::Text),
+        SqlType::Varchar(_) | SqlType::Citext => oids::type_oid(&SqlType::Text),
         SqlType::Array(_) => ANYARRAY,
         SqlType::Enum(_) => ANYENUM,
+        SqlType::Range(_) => ANYRANGE,
+        SqlType::Cidr => oids::type_oid(&SqlType::Inet),
         other => oids::type_oid(other),
     };
     let fits = |row: &&Vec<Option<String>>| {

@@ -1,10 +1,12 @@
-//! The types that tables and views bring along: one of their rows, and one of arrays of these.
+//! The types that tables, views and composite types bring along: one of their rows, and one of arrays of these.
 
 use super::context::CatalogContext;
 use super::enum_types;
+use super::privileges::acl_cell;
 use super::relations::PG_CLASS;
 use super::rows::Rows;
 use super::selection::{CUT_NAME_BYTES_MIN, Selection, relations_with_type_name};
+use quiver_cluster::Securable;
 use quiver_types::oids::{relation_of_row_type, row_array_type, row_type};
 use std::collections::HashSet;
 
@@ -35,7 +37,13 @@ fn relations<'a>(
         name: &it.name,
         owner: it.owner,
     });
-    tables.chain(views)
+    let composites = selection.composites(context).into_iter().map(|it| Relation {
+        oid: it.relation,
+        schema: it.schema,
+        name: &it.name,
+        owner: it.owner,
+    });
+    tables.chain(views).chain(composites)
 }
 
 /// The schema and name of the relation whose rows, or arrays of them, are of a type; `None` for other types and where it is gone.
@@ -44,7 +52,9 @@ pub(super) fn relation_of(context: &CatalogContext, ty: u32) -> Option<(u32, Str
     let id = quiver_base::TableId(relation);
     let database = &context.database;
     let table = database.tables.get(&id).map(|it| (it.schema, &it.name));
-    let (schema, name) = table.or_else(|| database.views.get(&id).map(|it| (it.schema, &it.name)))?;
+    let composite = database.composites.get(&row_type(relation)).map(|it| (it.schema, &it.name));
+    let (schema, name) =
+        table.or(composite).or_else(|| database.views.get(&id).map(|it| (it.schema, &it.name)))?;
     Some((schema, name.clone(), is_array))
 }
 
@@ -62,10 +72,12 @@ pub(super) fn named(context: &CatalogContext, schema: u32, name: &str) -> Option
     found.map(|(relation, _)| row_array_type(relation.oid))
 }
 
-/// The table or view with a name in a schema.
+/// The table, view or composite type with a name in a schema.
 fn relation_named(context: &CatalogContext, schema: u32, name: &str) -> Option<u32> {
     let table = context.database.table_named(schema, name).map(|table| table.id.0);
-    table.or_else(|| context.database.view_named(schema, name).map(|view| view.id.0))
+    table
+        .or_else(|| context.database.view_named(schema, name).map(|view| view.id.0))
+        .or_else(|| Some(context.database.composite_named(schema, name)?.relation))
 }
 
 /// The selected relations, each with the name of its array type. All relations are visited only if one of these names may collide with another.
@@ -115,6 +127,7 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
     const ANALYZE: u32 = 3816;
     enum_types::pg_type(context, rows);
     super::domains::pg_type(context, rows);
+    super::citext::pg_type(context, rows);
     for (relation, array) in named_arrays(context, rows.selection()) {
         let mut push = |name: &str, is_array: bool| {
             let (of_rows, of_arrays) = (row_type(relation.oid), row_array_type(relation.oid));
@@ -125,6 +138,7 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("typname", name.into()),
                 ("typnamespace", relation.schema.into()),
                 ("typowner", relation.owner.into()),
+                acl_cell(context, rows, "typacl", Securable::Type(of_rows + u32::from(is_array))),
                 ("typlen", (-1).into()),
                 ("typtype", if is_array { "b" } else { "c" }.into()),
                 ("typcategory", if is_array { "A" } else { "C" }.into()),
@@ -154,9 +168,14 @@ pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     const PG_TYPE: u32 = 1247;
     for relation in relations(context, rows.selection()) {
         let (of_rows, of_arrays) = (row_type(relation.oid), row_array_type(relation.oid));
-        for (object, class, on) in [(of_rows, PG_CLASS, relation.oid), (of_arrays, PG_TYPE, of_rows)] {
+        let mut of_relation = [(PG_TYPE, of_rows), (PG_CLASS, relation.oid)];
+        // The relation of a composite type belongs to the type.
+        if context.database.composites.contains_key(&of_rows) {
+            of_relation.reverse();
+        }
+        for [(own_class, object), (class, on)] in [of_relation, [(PG_TYPE, of_arrays), (PG_TYPE, of_rows)]] {
             rows.push([
-                ("classid", PG_TYPE.into()),
+                ("classid", own_class.into()),
                 ("objid", object.into()),
                 ("refclassid", class.into()),
                 ("refobjid", on.into()),

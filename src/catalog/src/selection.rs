@@ -6,9 +6,9 @@
 use super::context::CatalogContext;
 use super::{enum_types, extensions};
 use quiver_base::TableId;
-use quiver_cluster::{Database, Domain, FIRST_USER_OID, Schema, Sequence, Table, UserType, View};
+use quiver_cluster::{Composite, Database, Domain, FIRST_USER_OID, Schema, Sequence, Table, UserType, View};
 use quiver_exec::KeySet;
-use quiver_types::oids::{enum_of, relation_of_row_type};
+use quiver_types::oids::{CITEXT, enum_of, relation_of_row_type, row_type};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -132,6 +132,7 @@ impl Key {
             Key::TypeKind if matches!(name, "b" | "c") => return None,
             Key::TypeKind => found.extend(types.map(|ty| ty.ty.oid).chain(domains.map(|domain| domain.oid))),
             Key::TypeName => {
+                found.extend(name.ends_with("citext").then_some(CITEXT));
                 found.extend(relations_with_type_name(database, name)?);
                 let is_array = name.starts_with('_');
                 let types =
@@ -149,10 +150,16 @@ impl Key {
                         .and_then(|name| name.split('_').nth(1)?.parse::<u32>().ok()),
                 );
             }
-            _ => found.extend(database.relations_using_name(name).map(|id| id.0)),
+            _ => found.extend(relations_named(database, name)),
         }
         Some(())
     }
+}
+
+/// The relations that use a name, including those of composite types.
+fn relations_named(database: &Database, name: &str) -> impl Iterator<Item = u32> {
+    let composites = database.composites.values().filter(move |it| it.name == name);
+    database.relations_using_name(name).map(|id| id.0).chain(composites.map(|it| it.relation))
 }
 
 /// The relations whose row type or array type may have this name. An array type has the name of its relation behind one or more underscores.
@@ -162,12 +169,7 @@ pub(super) fn relations_with_type_name(database: &Database, name: &str) -> Optio
     if underscores > 0 && name.len() >= CUT_NAME_BYTES_MIN {
         return None;
     }
-    Some(
-        (0..=underscores)
-            .flat_map(|skipped| database.relations_using_name(&name[skipped..]))
-            .map(|id| id.0)
-            .collect(),
-    )
+    Some((0..=underscores).flat_map(|skipped| relations_named(database, &name[skipped..])).collect())
 }
 
 /// The objects for which rows are generated. The default is all objects. They are always visited in the order of their oids.
@@ -217,6 +219,12 @@ impl Selection<'_> {
 
     pub(super) fn types(self, context: &CatalogContext) -> Vec<&Arc<UserType>> {
         self.among(context.database.types.values(), |oid| context.database.types.get(&oid))
+    }
+
+    /// Composite types are selected by the oids of their relations.
+    pub(super) fn composites(self, context: &CatalogContext) -> Vec<&Arc<Composite>> {
+        let all = &context.database.composites;
+        self.among(all.values(), |oid| all.get(&row_type(oid)).filter(|it| it.relation == oid))
     }
 
     pub(super) fn domains(self, context: &CatalogContext) -> Vec<&Arc<Domain>> {

@@ -3,6 +3,7 @@
 //! edit is proposed, so applying one cannot fail.
 
 mod boot;
+mod composite;
 mod definitions;
 mod domain;
 mod edit;
@@ -23,6 +24,7 @@ mod user_type;
 use crate::shared_serde::{arc, arc_map};
 pub(crate) use boot::first_edits;
 pub use boot::{BOOTSTRAP_ROLE, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA};
+pub use composite::{Composite, row_within};
 pub use definitions::Definitions;
 pub use domain::{Domain, DomainCheck};
 pub use foreign_key::{ForeignKey, ReferentialAction, Referrer};
@@ -118,6 +120,9 @@ pub struct Database {
     /// Types that statements made, by oid.
     #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
     pub types: OrdMap<u32, Arc<UserType>>,
+    /// Composite types by oid.
+    #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
+    pub composites: OrdMap<u32, Arc<Composite>>,
     /// Domains by oid.
     #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
     pub domains: OrdMap<u32, Arc<Domain>>,
@@ -499,6 +504,8 @@ pub enum CatalogEdit {
     DropTextSearch(DatabaseId, u32),
     PutRoutine(DatabaseId, Arc<Routine>),
     DropRoutine(DatabaseId, u32),
+    /// [`CatalogEdit::DropType`] drops it.
+    PutComposite(DatabaseId, Arc<Composite>),
 }
 
 /// Names and types of a view's columns, the types as [`Column`] keeps them.

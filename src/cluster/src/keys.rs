@@ -8,8 +8,9 @@ use arrow::record_batch::RecordBatch;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use quiver_base::bits::BitsRef;
 use quiver_base::numeric::Numerics;
+use quiver_base::ranges::{Element, Range};
 use quiver_base::sparse::SparseRef;
-use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType};
+use quiver_base::{ColumnId, Error, IndexId, Network, Result, SqlState, SqlType};
 use quiver_storage::{KeyDef, KeyEncoder, TableLayout, key_hash};
 use quiver_text::{Query, Vector};
 
@@ -93,7 +94,7 @@ pub(crate) fn is_routed_by(table: &Table, key: &KeyDef) -> bool {
     !table.shard_key.is_empty() && table.shard_key.iter().all(|column| key.columns.contains(column))
 }
 
-/// The key as an error shows it: of an index in which NULLs are equal, its columns instead of their bytes.
+/// The key as an error shows it: the index's columns instead of the bytes or canonical forms that it computes from them.
 pub(crate) fn as_shown(
     table: &Table,
     layout: &TableLayout,
@@ -102,7 +103,9 @@ pub(crate) fn as_shown(
 ) -> Result<KeyValues> {
     let index = unique_indexes(table).find(|index| index.id == key.def.id);
     let values = match index {
-        Some(index) if index.nulls_equal => {
+        Some(index)
+            if index.nulls_equal || key.def.columns.iter().any(|id| layout.computed(*id).is_some()) =>
+        {
             let ids: Vec<ColumnId> = index.columns.iter().map(|key| key.column).collect();
             columns(layout, batch, &ids).unwrap_or_else(|_| key.values.clone())
         }
@@ -168,7 +171,7 @@ fn shown_value(array: &ArrayRef, ty: Option<&SqlType>, row: usize) -> String {
     if array.is_null(row) {
         return "null".to_owned();
     }
-    if let Some(text) = ty.and_then(|ty| shown_vector(array, ty, row)) {
+    if let Some(text) = ty.and_then(|ty| shown_encoded(array, ty, row)) {
         return text;
     }
     if let (Some(SqlType::Enum(ty)), Some(values)) = (ty, array.as_primitive_opt::<Int64Type>()) {
@@ -199,8 +202,8 @@ fn shown_value(array: &ArrayRef, ty: Option<&SqlType>, row: usize) -> String {
         .map_or_else(|_| "?".to_owned(), |formatter| formatter.value(row).to_string())
 }
 
-/// pgvector's types, bit strings, tsvector and tsquery; `None` for all others.
-fn shown_vector(array: &ArrayRef, ty: &SqlType, row: usize) -> Option<String> {
+/// The types whose text forms Arrow does not know; `None` for all others.
+fn shown_encoded(array: &ArrayRef, ty: &SqlType, row: usize) -> Option<String> {
     let list = |items: ArrayRef| {
         let items = arrow::compute::cast(&items, &DataType::Float32).ok()?;
         let items = items.as_primitive::<Float32Type>().values().iter().map(ToString::to_string);
@@ -215,6 +218,22 @@ fn shown_vector(array: &ArrayRef, ty: &SqlType, row: usize) -> Option<String> {
             let value = SparseRef::read(array.as_binary_opt::<i32>()?.value(row)).ok()?;
             let elements = value.iter().map(|(index, element)| format!("{}:{element}", index + 1));
             Some(format!("{{{}}}/{}", elements.collect::<Vec<_>>().join(","), value.dim()))
+        }
+        SqlType::Inet | SqlType::Cidr => {
+            Some(Network::decode(array.as_binary_opt::<i32>()?.value(row)).ok()?.text(*ty == SqlType::Cidr))
+        }
+        SqlType::Range(kind) => {
+            let range = Range::decode(*kind, array.as_binary_opt::<i32>()?.value(row)).ok()?;
+            let bounds = Element::to_array(range.bounds().into_iter(), &kind.element()).ok()?;
+            let [lower, upper] = [0, 1].map(|side| shown_value(&bounds, Some(&kind.element()), side));
+            Some(range.text([&lower, &upper]))
+        }
+        SqlType::Record(record) => {
+            let fields = array.as_struct_opt()?.columns().iter().zip(&record.fields);
+            let texts = fields.map(|(field, (_, ty))| {
+                if field.is_null(row) { String::new() } else { shown_value(field, Some(ty), row) }
+            });
+            Some(format!("({})", texts.collect::<Vec<_>>().join(",")))
         }
         SqlType::Tsvector => Some(Vector::new(array.as_binary_opt::<i32>()?.value(row)).to_string()),
         SqlType::Tsquery => Some(Query::decode(array.as_binary_opt::<i32>()?.value(row)).ok()?.to_string()),

@@ -128,7 +128,7 @@ impl Layouts {
                 id
             };
             if is_key {
-                let of_key = |(at, key): (usize, &KeyColumn)| match key.expression.is_some()
+                let of_key = |(at, key): (usize, &KeyColumn)| match is_computed(table, key)
                     || (at == 0 && index.predicate.is_some())
                     || key_type(table, key) == SqlType::Jsonb
                 {
@@ -141,12 +141,14 @@ impl Layouts {
                 };
                 keys.push(KeyDef { id: index.id, columns });
             }
-            if let (Some(kind), Some(first)) = (index.lookup(), index.columns.first()) {
+            if let Some(first) = index.columns.first()
+                && let Some(kind) = lookup_kind(table, index, first)
+            {
                 let known = keys.last().filter(|key| key.id == index.id && !index.nulls_equal);
-                let column = match (&first.expression, known) {
-                    (None, _) => first.column,
-                    (Some(_), Some(key)) if index.predicate.is_none() => key.columns[0],
-                    (Some(_), _) => column(KeyPart::First),
+                let column = match (is_computed(table, first), known) {
+                    (false, _) => first.column,
+                    (true, Some(key)) if index.predicate.is_none() => key.columns[0],
+                    (true, _) => column(KeyPart::First),
                 };
                 lookups.push(LookupDef { id: index.id, column, kind });
             }
@@ -176,7 +178,8 @@ impl Layouts {
         };
         // After all others: manifests name computed columns by ids that depend on those before them.
         for index in table.indexes.iter().filter(|index| index.method == IndexMethod::BTree) {
-            is_whole &= index.is_plain() || self.compiler.get().is_some();
+            is_whole &= self.compiler.get().is_some()
+                || index.is_plain() && !index.columns.iter().any(|key| is_computed(table, key));
             let order = self.order(table, index, &mut layout);
             layout.orders.extend(order);
         }
@@ -218,10 +221,10 @@ impl Layouts {
         let has_order = |key: &&KeyColumn| OrderDef::takes(&key_type(table, key).arrow_type());
         let mut keys = Vec::new();
         for (at, key) in index.columns.iter().take_while(has_order).enumerate() {
-            let column = match (&key.expression, at) {
-                (None, _) => key.column,
-                (Some(_), 0) => layout.lookups.iter().find(|lookup| lookup.id == index.id)?.column,
-                (Some(_), _) => computed(KeyPart::One(at))?,
+            let column = match (is_computed(table, key), at) {
+                (false, _) => key.column,
+                (true, 0) => layout.lookups.iter().find(|lookup| lookup.id == index.id)?.column,
+                (true, _) => computed(KeyPart::One(at))?,
             };
             keys.push(OrderKey { column, descending: key.descending, nulls_first: key.nulls_first });
         }
@@ -292,6 +295,20 @@ impl Layouts {
             Indexed::Unknown
         })
     }
+}
+
+/// Whether a btree or hash index holds something other than the stored values of a column.
+fn is_computed(table: &Table, key: &KeyColumn) -> bool {
+    key.expression.is_some() || key_type(table, key).has_canonical_form()
+}
+
+/// How rows are found by the first key of an index. Queries cannot use the file of a unique key that holds canonical forms.
+fn lookup_kind(table: &Table, index: &Index, first: &KeyColumn) -> Option<LookupKind> {
+    let ty = key_type(table, first);
+    if ty.has_canonical_form() && matches!(index.method, IndexMethod::BTree | IndexMethod::Hash) {
+        return (!ty.arrow_type().is_nested()).then_some(LookupKind::Values);
+    }
+    index.lookup()
 }
 
 /// The type of a key.

@@ -61,10 +61,10 @@ pub use catalog::{
     Access, Acl, AclItem, ObjectKind, PUBLIC_ROLE, PredefinedRole, Privileges, Protected, Securable,
 };
 pub use catalog::{
-    BOOTSTRAP_ROLE, Catalog, CatalogEdit, Column, ColumnDefault, Constraint, ConstraintKind, Database,
-    DefaultSetting, Definitions, Domain, DomainCheck, FIRST_USER_OID, ForeignKey, Identity, Index,
+    BOOTSTRAP_ROLE, Catalog, CatalogEdit, Column, ColumnDefault, Composite, Constraint, ConstraintKind,
+    Database, DefaultSetting, Definitions, Domain, DomainCheck, FIRST_USER_OID, ForeignKey, Identity, Index,
     IndexMethod, IndexText, KeyColumn, Membership, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, ReferentialAction,
-    Referrer, Role, Schema, Sequence, Table, TextIndex, UserType, View, enum_within,
+    Referrer, Role, Schema, Sequence, Table, TextIndex, UserType, View, enum_within, row_within,
 };
 pub use catalog::{
     BoundValue, PartitionBound, PartitionDirectory, PartitionOf, PartitionStrategy, Partitioning, RangeEdge,

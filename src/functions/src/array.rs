@@ -283,6 +283,8 @@ fn places<T>(
         | SqlType::Tsquery
         | SqlType::Bpchar(_)
         | SqlType::Record(_)
+        | SqlType::Citext
+        | SqlType::Range(_)
         | SqlType::Numeric(_) => (comparable(items, &item)?, comparable(wanted, &item)?),
         _ => (unsigned_zeros(&items), unsigned_zeros(&wanted)),
     };

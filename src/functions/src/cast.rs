@@ -141,6 +141,7 @@ pub fn is_time(ty: &SqlType) -> bool {
         | SqlType::Timestamp(_)
         | SqlType::Timestamptz(_)
         | SqlType::Interval(_) => true,
+        SqlType::Range(kind) => is_time(&kind.element()),
         SqlType::Array(item) => is_time(item) || is_oid(item),
         _ => false,
     }

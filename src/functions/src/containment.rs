@@ -81,9 +81,13 @@ fn in_one_form(lists: &ListArray, item: &SqlType) -> Result<ListArray> {
             let (field, offsets, elements, nulls) = vectors.as_list::<i32>().clone().into_parts();
             Arc::new(ListArray::try_new(field, offsets, unsigned_zeros(&elements), nulls)?)
         }
-        SqlType::Jsonb | SqlType::Interval(_) | SqlType::Bpchar(_) | SqlType::Numeric(_) => {
-            comparable(items, item)?
-        }
+        SqlType::Jsonb
+        | SqlType::Interval(_)
+        | SqlType::Bpchar(_)
+        | SqlType::Numeric(_)
+        | SqlType::Citext
+        | SqlType::Range(_)
+        | SqlType::Record(_) => comparable(items, item)?,
         _ => unsigned_zeros(&items),
     };
     let field = Arc::new(Field::new_list_field(items.data_type().clone(), true));

@@ -4,19 +4,24 @@
 use super::Function;
 use super::json::{Show, each_text, member};
 use super::json_text::{as_text, as_written, elements};
+use arrow::array::{Array, ArrayRef, AsArray, StringArray};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_types::{CastStyle, from_text, to_text_array};
 use std::borrow::Cow;
+use std::sync::Arc;
 
 /// The most dimensions that PostgreSQL's arrays have.
 const DIMENSIONS_MAX: usize = 6;
+
+type ShowItem<'a> = &'a dyn Fn(&str) -> Result<Option<Cow<'_, str>>>;
 
 pub(super) fn functions() -> Vec<Function> {
     vec![
         column("record_text", as_text),
         column("record_json", as_written),
-        column("record_text_array", |value| array_literal(value, as_text)),
-        column("record_json_array", |value| array_literal(value, as_written)),
+        column("record_text_array", |value| array_literal(value, &as_text)),
+        column("record_json_array", |value| array_literal(value, &as_written)),
     ]
 }
 
@@ -35,7 +40,7 @@ fn column(name: &str, show: Show) -> Function {
 }
 
 /// A JSON array as an array literal. A JSON string is taken to be such a literal already.
-fn array_literal(value: &str, show: Show) -> Result<Option<Cow<'_, str>>> {
+fn array_literal<'a>(value: &'a str, show: ShowItem<'_>) -> Result<Option<Cow<'a, str>>> {
     if value.starts_with('"') {
         return as_text(value);
     }
@@ -53,7 +58,7 @@ fn array_literal(value: &str, show: Show) -> Result<Option<Cow<'_, str>>> {
     Ok(Some(Cow::Owned(literal)))
 }
 
-fn write_items(array: &str, dimensions: usize, show: Show, out: &mut String) -> Result<()> {
+fn write_items(array: &str, dimensions: usize, show: ShowItem<'_>, out: &mut String) -> Result<()> {
     if !array.starts_with('[') {
         return Err(Error::new(SqlState::INVALID_TEXT_REPRESENTATION, "expected JSON array"));
     }
@@ -67,10 +72,64 @@ fn write_items(array: &str, dimensions: usize, show: Show, out: &mut String) -> 
             continue;
         }
         match show(item)?.filter(|_| item != "null") {
-            Some(text) => out.extend(["\"", &text.replace('\\', "\\\\").replace('"', "\\\""), "\""]),
+            Some(text) => out.push_str(&quoted(&text)),
             None => out.push_str("NULL"),
         }
     }
     out.push('}');
     Ok(())
+}
+
+fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+}
+
+/// `json_populate_record(base, document)` for a row type, or for an array of one.
+pub fn populate(ty: &SqlType, style: &Arc<CastStyle>) -> Function {
+    let (ty, style) = (ty.clone(), style.clone());
+    Function::new("populate_record", Volatility::Stable, ty.clone(), move |args| {
+        let (documents, style) = (args.text(1)?, style.at_run());
+        let literals = documents
+            .iter()
+            .enumerate()
+            .map(|(row, value)| literal(value, Some(&args.array(0).slice(row, 1)), &ty, &style));
+        let literals: ArrayRef = Arc::new(literals.collect::<Result<StringArray>>()?);
+        from_text(&literals, &ty, &style)
+    })
+}
+
+/// A JSON value in the text form of a type. Missing values and members are taken from the only row of `base`.
+fn literal(
+    value: Option<&str>,
+    base: Option<&ArrayRef>,
+    ty: &SqlType,
+    style: &CastStyle,
+) -> Result<Option<String>> {
+    let base = base.filter(|base| base.is_valid(0));
+    let Some(value) = value.map(str::trim) else {
+        return base.map(|base| Ok(to_text_array(base, ty, style)?.value(0).to_owned())).transpose();
+    };
+    Ok(match ty {
+        _ if value == "null" => None,
+        SqlType::Json | SqlType::Jsonb => Some(value.to_owned()),
+        SqlType::Array(item) => {
+            array_literal(value, &|it| Ok(literal(Some(it), None, item, style)?.map(Cow::Owned)))?
+                .map(Cow::into_owned)
+        }
+        SqlType::Record(row) if value.starts_with('{') => {
+            let fields = row.fields.iter().enumerate().map(|(at, (name, ty))| {
+                let base = base.and_then(|base| base.as_struct_opt()?.columns().get(at));
+                Ok(literal(member(value, name)?, base, ty, style)?.map_or_else(String::new, |it| quoted(&it)))
+            });
+            Some(format!("({})", fields.collect::<Result<Vec<_>>>()?.join(",")))
+        }
+        SqlType::Record(_) if !value.starts_with('"') => {
+            let kind = if value.starts_with('[') { "an array" } else { "a scalar" };
+            return Err(Error::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("cannot call populate_composite on {kind}"),
+            ));
+        }
+        _ => as_text(value)?.map(Cow::into_owned),
+    })
 }

@@ -54,6 +54,7 @@ mod numeric;
 mod ordered_sets;
 mod ordering;
 mod overlaps;
+mod overloads;
 mod pattern;
 pub mod pgcrypto;
 pub mod pgvector;
@@ -94,6 +95,7 @@ pub use identifiers::quote_ident;
 pub use interval_extreme::interval_extreme_aggregate;
 pub use item_labels::keeping_item_labels;
 pub use json::json_operator;
+pub use json_record::populate;
 pub use labelled::labelled_aggregate;
 pub use math::{date_math, int_math};
 pub use maxsim::{MAXSIM, VectorItems};
@@ -103,8 +105,10 @@ pub use numeric::{
     numeric_result_type, under_numeric_key,
 };
 pub use ordering::{
-    extreme, frame_key, grouping_key, has_key, has_several_forms, in_one_form, is_key, key, one_zero,
+    canonical_form, extreme, frame_key, grouping_key, has_key, has_several_forms, in_one_form, is_key, key,
+    one_zero,
 };
+pub use overloads::{has_overloads, overload};
 pub use pattern::{like_escape, similar_to_escape};
 pub use portable::{PortableAggregate, PortableFunction};
 pub use properties::{Effect, Fails, Properties, Reads};
@@ -467,6 +471,7 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             numeric::functions(),
             ordered_sets::functions(),
             maxsim::functions(),
+            overloads::functions(),
             trigram::functions(),
             text_search::functions(),
             vec![

@@ -16,6 +16,7 @@ use arrow::row::{RowConverter, SortField};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, ScalarUDF, Volatility};
 use quiver_base::numeric::trimmed_documents;
+use quiver_base::ranges::{Range, RangeKind};
 use quiver_base::{Result, SqlType};
 use quiver_types::nan::{canonical_float4, canonical_float8};
 use quiver_types::{CastContext, CastStyle, cast_array};
@@ -26,6 +27,8 @@ const JSONB_KEY: &str = "jsonb_key";
 const ARRAY_KEY: &str = "array_key";
 const QUERY_KEY: &str = "tsquery_key";
 const ROW_KEY: &str = "row_key";
+const CITEXT_KEY: &str = "citext_key";
+const RANGE_KEY: &str = "numrange_key";
 
 /// greatest or least of values that compare by their keys.
 pub fn extreme(greatest: bool, ty: &SqlType) -> Function {
@@ -45,7 +48,7 @@ pub fn has_key(ty: &SqlType) -> bool {
     match ty {
         SqlType::Interval(_) | SqlType::Jsonb | SqlType::Tsquery | SqlType::Record(_) => true,
         SqlType::Array(item) => !quiver_types::is_vector_like(item),
-        ty => ty.is_variable_numeric(),
+        ty => ty.is_variable_numeric() || ty.has_canonical_form(),
     }
 }
 
@@ -69,6 +72,8 @@ pub(crate) fn key_function(ty: &SqlType) -> Option<Function> {
     let function = match ty {
         SqlType::Interval(_) => interval_key(),
         SqlType::Jsonb => jsonb_key(),
+        SqlType::Citext => canonical(CITEXT_KEY, ty, SqlType::Text),
+        SqlType::Range(RangeKind::Numeric) => canonical(RANGE_KEY, ty, SqlType::Bytea),
         SqlType::Tsquery => {
             Function::new(QUERY_KEY, Volatility::Immutable, SqlType::Bytea, |args| query_keys(args.array(0)))
         }
@@ -82,13 +87,44 @@ pub(crate) fn key_function(ty: &SqlType) -> Option<Function> {
     Some(function.made_by(Recipe::Key(Type::of(ty))))
 }
 
+fn canonical(name: &str, ty: &SqlType, result: SqlType) -> Function {
+    let ty = ty.clone();
+    Function::new(name, Volatility::Immutable, result, move |args| in_one_form(args.array(0), &ty))
+}
+
+/// The form in which an index holds a value; see [`SqlType::has_canonical_form`]. For scalars it is the key that queries compare.
+pub fn canonical_form(value: Expr, ty: &SqlType) -> Expr {
+    match ty {
+        _ if !ty.has_canonical_form() => value,
+        SqlType::Array(_) | SqlType::Record(_) => {
+            canonical("canonical_form", ty, ty.clone()).udf().call(vec![value])
+        }
+        _ => key(ty, value.clone()).unwrap_or(value),
+    }
+}
+
+/// Maps each character to one in lower case, whatever its neighbours are.
+fn folded(text: &str) -> String {
+    match text.is_ascii() {
+        true => text.to_ascii_lowercase(),
+        false => text.chars().filter_map(|it| it.to_lowercase().next()).collect(),
+    }
+}
+
 /// Whether an expression is the key of another.
 pub fn is_key(expr: &Expr) -> bool {
     match expr {
         Expr::ScalarFunction(function) => {
             matches!(
                 function.func.name(),
-                INTERVAL_KEY | JSONB_KEY | QUERY_KEY | ARRAY_KEY | ROW_KEY | NUMERIC_KEY
+                CITEXT_KEY
+                    | INTERVAL_KEY
+                    | JSONB_KEY
+                    | QUERY_KEY
+                    | ARRAY_KEY
+                    | ROW_KEY
+                    | NUMERIC_KEY
+                    | RANGE_KEY
             )
         }
         _ => false,
@@ -118,12 +154,20 @@ pub(crate) fn trimmed_jsonb() -> Function {
     Function::new("trimmed_jsonb", Volatility::Immutable, SqlType::Text, body).made_by(Recipe::TrimmedJsonb)
 }
 
-/// An array of the same Arrow type in which numerics, also those inside jsonb, arrays and rows, have lost their scales. It serves
-/// only to find equal values.
+/// An array of the same Arrow type in which numerics, also those inside jsonb, arrays and rows, have lost their scales, and
+/// citext its case. It serves only to find equal values.
 pub fn in_one_form(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     Ok(match ty {
         ty if ty.is_variable_numeric() => numeric_keys(values)?,
         SqlType::Tsquery => query_keys(values)?,
+        SqlType::Citext => {
+            let texts = arrow::compute::cast(values, &ty.arrow_type())?;
+            Arc::new(texts.as_string::<i32>().iter().map(|it| it.map(folded)).collect::<StringArray>())
+        }
+        SqlType::Range(kind @ RangeKind::Numeric) if let Some(ranges) = values.as_binary_opt::<i32>() => {
+            let key = |bytes| Range::decode(*kind, bytes).map(|range| range.key());
+            Arc::new(ranges.iter().map(|it| it.map(key).transpose()).collect::<Result<BinaryArray>>()?)
+        }
         SqlType::Jsonb if let Some(documents) = values.as_string_opt() => {
             Arc::new(trimmed_documents(documents))
         }
@@ -150,7 +194,10 @@ pub fn in_one_form(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
 pub fn frame_key(expr: Expr) -> Expr {
     match &expr {
         Expr::ScalarFunction(function)
-            if matches!(function.func.name(), JSONB_KEY | QUERY_KEY | ARRAY_KEY | ROW_KEY | NUMERIC_KEY) =>
+            if matches!(
+                function.func.name(),
+                JSONB_KEY | QUERY_KEY | ARRAY_KEY | ROW_KEY | NUMERIC_KEY | RANGE_KEY
+            ) =>
         {
             let digits = Function::new("key_digits", Volatility::Immutable, SqlType::Text, |args| {
                 let keys = arrow::compute::cast(args.array(0), &SqlType::Bytea.arrow_type())?;
@@ -290,6 +337,7 @@ pub(super) fn comparable(values: ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
         SqlType::Jsonb => documents(&values)?,
         SqlType::Tsquery => query_keys(&values)?,
         SqlType::Numeric(_) => numeric_keys(&values)?,
+        SqlType::Citext | SqlType::Range(_) => in_one_form(&values, ty)?,
         SqlType::Bpchar(_) => wider(SqlType::Text)?,
         SqlType::Float4 | SqlType::Float8 => {
             let floats = wider(SqlType::Float8)?;
@@ -338,6 +386,7 @@ fn keys_of(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
         SqlType::Tsquery => query_keys(values),
         SqlType::Record(_) => row_keys(values, ty),
         SqlType::Numeric(_) => numeric_keys(values),
+        SqlType::Citext | SqlType::Range(_) => in_one_form(values, ty),
         ty => array_keys(values, ty),
     }
 }

@@ -13,9 +13,9 @@ pub use access::{
 };
 pub use alter::{AlterRelation, ColumnAction, DetachMode, RelationKind, TableAction};
 pub use objects::{
-    AlterSequence, CommentTarget, CreateDomain, CreateExtension, CreateIndex, CreateSchema, CreateSequence,
-    CreateView, DomainChange, DropObjects, ExtensionChange, LabelPosition, ObjectKind, SchemaChange,
-    SequenceOption, Truncate, TypeChange,
+    AlterSequence, AttributeChange, CommentTarget, CreateDomain, CreateExtension, CreateIndex, CreateSchema,
+    CreateSequence, CreateView, DomainChange, DropObjects, ExtensionChange, LabelPosition, ObjectKind,
+    SchemaChange, SequenceOption, Truncate, TypeChange,
 };
 pub use routines::{
     CreateRoutine, CreateTrigger, ParameterDefinition, RoutineOption, RoutineStatement, TriggerAction,
@@ -29,7 +29,7 @@ pub use table::{
 pub use text_search::{DefinitionOption, MappingChange, OptionValue, TextSearchChange};
 
 use crate::admin::RoleSpec;
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
+use datafusion::sql::sqlparser::ast::{DataType, Ident, ObjectName};
 use quiver_base::TextSearchKind;
 
 /// A statement that changes the catalog of the session's database.
@@ -45,6 +45,10 @@ pub enum Ddl {
     CreateEnum {
         name: ObjectName,
         labels: Vec<String>,
+    },
+    CreateComposite {
+        name: ObjectName,
+        attributes: Vec<(Ident, DataType)>,
     },
     CreateDomain(CreateDomain),
     CreateExtension(CreateExtension),

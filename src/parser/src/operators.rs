@@ -96,6 +96,8 @@ pub(super) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Opt
             | Token::AtAt
             | Token::AtQuestion
             | Token::Overlap
+            | Token::ShiftLeft
+            | Token::ShiftRight
             | Token::Question
     );
     if !others || quantifier(parser, 1).is_none() {

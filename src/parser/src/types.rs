@@ -299,6 +299,10 @@ pub fn needs_label(ty: &SqlType) -> bool {
             is_oid(ty)
                 || is_vector_like(ty)
                 || matches!(ty, SqlType::Json | SqlType::Jsonb | SqlType::Enum(_))
+                || matches!(
+                    ty,
+                    SqlType::Citext | SqlType::Inet | SqlType::Cidr | SqlType::Range(_) | SqlType::Tid
+                )
                 || matches!(ty, SqlType::Tsvector | SqlType::Tsquery | SqlType::Jsonpath | SqlType::Bm25query)
         }
     }

@@ -7,6 +7,7 @@ mod changes;
 mod collations;
 mod column_checks;
 mod comment;
+mod composites;
 mod constant;
 mod constraint;
 mod create;
@@ -74,6 +75,7 @@ async fn execute_unchecked(ctx: &mut StatementContext<'_>, statement: &Ddl) -> R
     let (before, trees) = (ctx.txn.database(), partitions::Trees::before(ctx, statement));
     let outcome = Box::pin(dispatch(ctx, statement)).await?;
     Box::pin(trees.reconcile(ctx)).await?;
+    Box::pin(composites::follow_changes(ctx, &before)).await?;
     Box::pin(text_search::follow_changes(ctx, &before)).await?;
     table_options::refuse_expiring_references(ctx)?;
     Ok(outcome)
@@ -87,6 +89,7 @@ async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Out
         Ddl::CreateSchema(create) => objects::create_schema(ctx, create).await,
         Ddl::CreateSequence(create) => sequence::create_sequence(ctx, create).await,
         Ddl::CreateEnum { name, labels } => types::create_type(ctx, name, labels).await,
+        Ddl::CreateComposite { name, attributes } => composites::create(ctx, name, attributes).await,
         Ddl::CreateDomain(create) => domains::create_domain(ctx, create).await,
         Ddl::CreateExtension(create) => extension::create_extension(ctx, create).await,
         Ddl::CreateTextSearch { kind, name, options } => text_search::create(ctx, *kind, name, options).await,
@@ -134,6 +137,7 @@ async fn drop_statement(ctx: &mut StatementContext<'_>, objects: &DropObjects) -
     }
     if kind == ObjectKind::Schema {
         text_search::leave_schemas(ctx, names, cascade).await?;
+        Box::pin(composites::leave_schemas(ctx, names, cascade)).await?;
     }
     if kind == ObjectKind::Schema && cascade {
         types::leave_schemas(ctx, names).await?;

@@ -141,6 +141,21 @@ fn append(column: &ArrayRef) -> Result<Append<'_>> {
                 (lists.values(), append(lists.values())?, lists.value_length() as usize);
             Box::new(move |row, out| put_items(items, &item, row * width..(row + 1) * width, out))
         }
+        DataType::Struct(_) => {
+            let fields = column.as_struct().columns();
+            let appends = fields.iter().map(append).collect::<Result<Vec<_>>>()?;
+            Box::new(move |row, out| {
+                // Trailing NULLs are left out, so that a key survives ALTER TYPE … ADD ATTRIBUTE.
+                let count = fields.iter().rposition(|field| field.is_valid(row)).map_or(0, |last| last + 1);
+                out.extend((count as u32).to_be_bytes());
+                for (field, append) in fields[..count].iter().zip(&appends) {
+                    out.push(u8::from(field.is_valid(row)));
+                    if field.is_valid(row) {
+                        append(row, out);
+                    }
+                }
+            })
+        }
         other => {
             let message = format!("a column of type {other} cannot be part of a key");
             return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));

@@ -8,7 +8,7 @@ use crate::encode::{ColumnEncoder, OutputStyle};
 use crate::errors::out_of_range;
 use crate::oids::type_oid;
 use crate::vector::{cast_vectors, has_cast};
-use crate::{is_integer, is_number, is_oid, is_text, numeric_casts, without_modifier};
+use crate::{is_integer, is_number, is_oid, is_text, network, numeric_casts, without_modifier};
 use arrow::array::*;
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::{CastOptions, cast_with_options};
@@ -119,6 +119,8 @@ pub fn cast_array(
         (SqlType::Int4, SqlType::Char) => integer_to_char(array),
         // To its canonical form.
         (SqlType::Json, SqlType::Jsonb) => from_text(array, to, style),
+        (SqlType::Inet, SqlType::Cidr) => network::to_cidr(array),
+        (SqlType::Inet, _) if is_string(to) => limit_length(&network::to_text(array)?, to, context),
         _ if is_string(to) => {
             let text = to_text(array, from, style)?;
             limit_length(&text, to, context)
@@ -169,7 +171,11 @@ pub fn can_cast(from: &SqlType, to: &SqlType) -> bool {
     use SqlType::{Array, Int2Vector, OidVector, Record};
     match (from, to) {
         _ if from == to || has_cast(from, to) => true,
-        (Record(a), Record(b)) => a.fields.len() == b.fields.len(),
+        (Record(a), Record(b)) => {
+            a.fields.len() == b.fields.len()
+                && a.fields.iter().zip(&b.fields).all(|(a, b)| can_cast(&a.1, &b.1))
+        }
+        (Array(a), Array(b)) if matches!(**b, Record(_)) => can_cast(a, b),
         (Int2Vector | OidVector, Array(_)) | (Array(_), Int2Vector | OidVector) => true,
         (from, to) => can_coerce(type_oid(from), type_oid(to), Reach::Explicit),
     }
@@ -177,7 +183,7 @@ pub fn can_cast(from: &SqlType, to: &SqlType) -> bool {
 
 /// Carried by strings and read with an input function.
 fn is_string(ty: &SqlType) -> bool {
-    is_text(ty) || *ty == SqlType::Unknown
+    is_text(ty) || matches!(ty, SqlType::Unknown | SqlType::Citext)
 }
 
 /// Types whose input function refuses a value that an explicit cast cuts to their length, and arrays of them.

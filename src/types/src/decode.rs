@@ -10,6 +10,7 @@ mod json_tree;
 pub mod jsonpath;
 mod number;
 mod precision;
+mod range;
 mod record;
 #[cfg(test)]
 mod tests;

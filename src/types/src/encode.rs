@@ -3,6 +3,7 @@
 mod binary;
 mod column;
 mod list;
+pub(crate) mod range;
 mod record;
 pub mod scalar;
 mod shortest;

@@ -11,6 +11,7 @@ mod errors;
 mod json_casts;
 mod kinds;
 pub mod nan;
+mod network;
 mod numeric_casts;
 pub mod oids;
 pub mod regexp;

@@ -1,6 +1,7 @@
 //! SQL types as PostgreSQL numbers them: type oids, lengths and modifiers. pg_type shows the same.
 
 use quiver_base::SqlType;
+use quiver_base::ranges::RangeKind;
 
 /// `vector` of the vector extension. Extensions get oids from 16384 on in PostgreSQL; clients look this one up by name.
 pub const VECTOR: u32 = 15_001;
@@ -8,6 +9,8 @@ pub const VECTOR: u32 = 15_001;
 pub const VECTOR_ARRAY: u32 = 15_007;
 /// `bm25query` of the extension pg_textsearch. The type of its arrays has the next oid.
 pub const BM25QUERY: u32 = 15_901;
+/// `citext` of the extension with that name. The type of its arrays has the next oid.
+pub const CITEXT: u32 = 15_910;
 
 /// Where the types of relations' rows begin: above every oid that is given out, below what a signed number of 32 bits holds.
 const ROW_TYPES: u32 = 1 << 30;
@@ -90,6 +93,16 @@ fn base(ty: &SqlType) -> (u32, u32, i16) {
         SqlType::Regdictionary => (3769, 3770, 4),
         SqlType::Jsonpath => (4072, 4073, -1),
         SqlType::Bm25query => (BM25QUERY, BM25QUERY + 1, -1),
+        SqlType::Citext => (CITEXT, CITEXT + 1, -1),
+        SqlType::Tid => (27, 1010, 6),
+        SqlType::Inet => (869, 1041, -1),
+        SqlType::Cidr => (650, 651, -1),
+        SqlType::Range(RangeKind::Int4) => (3904, 3905, -1),
+        SqlType::Range(RangeKind::Numeric) => (3906, 3907, -1),
+        SqlType::Range(RangeKind::Timestamp) => (3908, 3909, -1),
+        SqlType::Range(RangeKind::Timestamptz) => (3910, 3911, -1),
+        SqlType::Range(RangeKind::Date) => (3912, 3913, -1),
+        SqlType::Range(RangeKind::Int8) => (3926, 3927, -1),
         SqlType::Enum(it) => (it.oid, it.oid + 1, 4),
         // An array of arrays is the same type in PostgreSQL.
         SqlType::Array(item) => base(item),
@@ -199,11 +212,15 @@ pub fn type_of_oid(oid: u32) -> Option<SqlType> {
         SqlType::Regdictionary,
         SqlType::Jsonpath,
         SqlType::Bm25query,
+        SqlType::Citext,
+        SqlType::Inet,
+        SqlType::Cidr,
+        SqlType::Tid,
     ];
     if oid == 0 {
         return None;
     }
-    types.into_iter().find_map(|ty| match base(&ty) {
+    types.into_iter().chain(RangeKind::ALL.map(SqlType::Range)).find_map(|ty| match base(&ty) {
         (own, _, _) if own == oid => Some(ty),
         (_, array, _) if array == oid => Some(SqlType::Array(Box::new(ty))),
         _ => None,
@@ -215,10 +232,13 @@ pub fn type_among(oid: u32, types: &[SqlType]) -> Option<SqlType> {
     let of = |ty: &SqlType| match ty {
         ty if type_oid(ty) == oid => Some(ty.clone()),
         SqlType::Array(item) if type_oid(item) == oid => Some((**item).clone()),
-        SqlType::Enum(it) if it.oid + 1 == oid => Some(SqlType::Array(Box::new(ty.clone()))),
+        SqlType::Enum(_) | SqlType::Record(_) if base(ty).1 == oid => {
+            Some(SqlType::Array(Box::new(ty.clone())))
+        }
         _ => None,
     };
-    type_of_oid(oid).or_else(|| enum_of(oid).and_then(|_| types.iter().find_map(of)))
+    let is_named = |ty: &&SqlType| told_oid(ty) >= ENUM_TYPES;
+    type_of_oid(oid).or_else(|| types.iter().filter(is_named).find_map(of))
 }
 
 #[cfg(test)]

@@ -69,6 +69,7 @@ fn convert(ty: &SqlType, bytes: &[u8], text: &dyn Fn(&[u8]) -> Result<Vec<u8>>) 
         | SqlType::Name
         | SqlType::Json
         | SqlType::Bm25query
+        | SqlType::Citext
         | SqlType::Unknown
         | SqlType::Enum(_) => text(bytes),
         // A version goes before it.

@@ -3,10 +3,13 @@
 pub(super) mod aggregates;
 pub(super) mod bm25;
 mod call;
+mod citext;
 mod export_snapshot;
 mod extensions;
 pub(super) mod maxsim;
 pub(super) mod nesting;
+pub(super) mod overloads;
+mod populate;
 pub(super) mod resolve;
 pub(super) mod text_search;
 pub(super) mod trigram;

@@ -92,6 +92,7 @@ impl Reads {
             && now.schemas.ptr_eq(&before.schemas)
             && now.types.ptr_eq(&before.types)
             && now.domains.ptr_eq(&before.domains)
+            && now.composites.ptr_eq(&before.composites)
             && now.routines.ptr_eq(&before.routines)
             && now.text_search.ptr_eq(&before.text_search)
             && now.extensions.ptr_eq(&before.extensions)

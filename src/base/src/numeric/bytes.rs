@@ -107,6 +107,17 @@ pub fn key(value: &[u8]) -> &[u8] {
     if has_scale { &value[..value.len() - SCALE_BYTES] } else { value }
 }
 
+/// The length of the key with which some bytes begin.
+pub(crate) fn key_length(bytes: &[u8]) -> Option<usize> {
+    let (header, rest) = bytes.split_first_chunk()?;
+    let header = u16::from_be_bytes(*header);
+    if matches!(header, NEGATIVE_INFINITY | ZERO | INFINITY | NAN) {
+        return Some(HEADER_BYTES);
+    }
+    let last = rest.as_chunks::<8>().0.iter().position(|limb| limb[7] & 1 == u8::from(header < ZERO))?;
+    Some(HEADER_BYTES + (last + 1) * size_of::<u64>())
+}
+
 /// The keys of a column's values.
 pub fn keys(values: &LargeBinaryArray) -> LargeBinaryArray {
     let (offsets, data) = (values.value_offsets(), values.value_data());

@@ -41,6 +41,7 @@ impl Database {
             sequences: OrdMap::new(),
             views: OrdMap::new(),
             types: OrdMap::new(),
+            composites: OrdMap::new(),
             domains: OrdMap::new(),
             text_search: TextSearchObjects::default(),
             routines: super::Routines::default(),

@@ -97,6 +97,10 @@ impl Catalog {
             }),
             CatalogEdit::DropType(database, id) => self.change(*database, |database| {
                 database.types.remove(id);
+                database.composites.remove(id);
+            }),
+            CatalogEdit::PutComposite(database, made) => self.change(*database, |database| {
+                database.composites.insert(made.oid, made.clone());
             }),
             CatalogEdit::PutDomain(database, made) => self.change(*database, |database| {
                 database.domains.insert(made.oid, made.clone());

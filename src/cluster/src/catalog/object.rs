@@ -16,7 +16,7 @@ pub(crate) enum CatalogObject {
     Relation(DatabaseId, TableId),
     /// All extensions of a database: they have no oids.
     Extensions(DatabaseId),
-    /// An enum type or a domain.
+    /// An enum type, a composite type or a domain.
     Type(DatabaseId, u32),
     /// A stored ACL.
     Acl(DatabaseId, Securable),
@@ -95,6 +95,7 @@ impl CatalogEdit {
                 CatalogObject::Extensions(*database)
             }
             CatalogEdit::PutType(database, made) => CatalogObject::Type(*database, made.ty.oid),
+            CatalogEdit::PutComposite(database, made) => CatalogObject::Type(*database, made.oid),
             CatalogEdit::PutDomain(database, made) => CatalogObject::Type(*database, made.oid),
             CatalogEdit::DropType(database, id) | CatalogEdit::DropDomain(database, id) => {
                 CatalogObject::Type(*database, *id)
@@ -125,7 +126,9 @@ impl Catalog {
             }
             (CatalogObject::Extensions(_) | CatalogObject::TextSearch(_), Some(_)) => true,
             (CatalogObject::Type(_, id), Some(database)) => {
-                database.types.contains_key(&id) || database.domains.contains_key(&id)
+                database.types.contains_key(&id)
+                    || database.domains.contains_key(&id)
+                    || database.composites.contains_key(&id)
             }
             (CatalogObject::Acl(_, securable), Some(database)) => database.acls.contains_key(&securable),
             (CatalogObject::Routine(_, id), Some(database)) => database.routines.get(id).is_some(),

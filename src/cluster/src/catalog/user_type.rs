@@ -36,12 +36,10 @@ fn renew(ty: &mut SqlType, changed: &EnumType) {
 }
 
 impl Database {
-    /// An enum type, or arrays of it, with the labels that it has by now; `None` if they are those that it has, or it is another type.
+    /// A type with the current labels of its enums and attributes of its composite types; `None` if nothing has changed.
     pub fn renewed_type(&self, ty: &SqlType) -> Option<SqlType> {
-        let found = self.types.get(&enum_within(ty)?)?;
-        let mut renewed = ty.clone();
-        renew(&mut renewed, &found.ty);
-        (renewed != *ty).then_some(renewed)
+        let is_defined = matches!(ty.leaf(), SqlType::Enum(_) | SqlType::Record(_));
+        is_defined.then(|| self.current_type(ty)).filter(|renewed| renewed != ty)
     }
 }
 

@@ -20,7 +20,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Version {
     First,
-    /// Enum types, domains, foreign keys, generated columns, indexes on expressions and over some rows.
+    /// Enum types, composites, domains, foreign keys, generated columns, indexes on expressions and over some rows.
     Second,
     /// Other nodes.
     Third,
@@ -66,7 +66,9 @@ fn newest<'a, T: Stored + 'a>(values: impl IntoIterator<Item = &'a T>) -> Versio
 
 /// Older nodes would list an extension as installed without having its functions.
 fn of_extension(name: &str) -> Version {
-    Version::Seventh.when(!matches!(name, "vector" | "plpgsql" | "pg_stat_statements"))
+    Version::Seventh
+        .when(!matches!(name, "vector" | "plpgsql" | "pg_stat_statements"))
+        .max(Version::Eighth.when(name == "citext"))
 }
 
 impl Stored for State {
@@ -101,6 +103,7 @@ impl Stored for CatalogEdit {
             CatalogEdit::PutSequence(_, sequence) => sequence.format(),
             CatalogEdit::PutView(_, view) => view.format(),
             CatalogEdit::PutType(_, ty) => ty.format(),
+            CatalogEdit::PutComposite(_, ty) => ty.format(),
             CatalogEdit::PutDomain(_, domain) => domain.format(),
             CatalogEdit::DropType(_, _) | CatalogEdit::DropDomain(_, _) => Version::Second,
             CatalogEdit::PutAcl(_, _, _) => Version::Sixth,
@@ -226,6 +229,7 @@ impl Stored for Database {
             .max(newest(sequences.values()))
             .max(newest(views.values()))
             .max(newest(types.values()))
+            .max(newest(composites.values()))
             .max(newest(domains.values()))
             .max(newest(text_search.iter()))
             .max(newest(routines.iter()))
@@ -473,6 +477,13 @@ impl Stored for UserType {
     }
 }
 
+impl Stored for crate::Composite {
+    fn format(&self) -> Version {
+        let crate::Composite { oid: _, relation: _, schema: _, name: _, owner: _, row: _ } = self;
+        Version::Eighth
+    }
+}
+
 impl Stored for EnumType {
     fn format(&self) -> Version {
         let EnumType { oid: _, name: _, labels } = self;
@@ -515,6 +526,12 @@ impl Stored for SqlType {
         match self {
             SqlType::Array(item) => item.format(),
             SqlType::Enum(ty) => ty.format(),
+            SqlType::Record(row) => newest(row.fields.iter().map(|(_, ty)| ty)).max(
+                Version::Eighth.when(row.fields.iter().any(|(_, ty)| *ty != ty.clone().with_precision(None))),
+            ),
+            SqlType::Citext | SqlType::Inet | SqlType::Cidr | SqlType::Range(_) | SqlType::Tid => {
+                Version::Eighth
+            }
             SqlType::Numeric(modifier) => Version::Fifth.when(modifier.is_some() && self.fixed().is_none()),
             SqlType::Tsvector
             | SqlType::Tsquery
@@ -559,8 +576,7 @@ impl Stored for SqlType {
             | SqlType::Int2Vector
             | SqlType::OidVector
             | SqlType::Unknown
-            | SqlType::Void
-            | SqlType::Record(_) => Version::First,
+            | SqlType::Void => Version::First,
         }
     }
 }

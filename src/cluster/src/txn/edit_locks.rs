@@ -3,7 +3,7 @@
 
 use crate::catalog::CatalogObject;
 use crate::locks::Resource;
-use crate::{Catalog, CatalogEdit, Database, Securable, enum_within, may_name_text_search};
+use crate::{Catalog, CatalogEdit, Database, Securable, enum_within, may_name_text_search, row_within};
 use quiver_base::{DatabaseId, IndexId, TableId};
 use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64;
@@ -166,6 +166,12 @@ impl Claims {
                 if let Some(found) = found.types.get(&id) {
                     claims.add_named(database, found.schema, found.owner, &found.name);
                 }
+                if let Some(found) = found.composites.get(&id) {
+                    claims.add_named(database, found.schema, found.owner, &found.name);
+                    let types =
+                        found.row.fields.iter().filter_map(|(_, ty)| enum_within(ty).or(row_within(ty)));
+                    claims.needs.extend(types.map(|ty| CatalogObject::Type(database, ty)));
+                }
                 if let Some(found) = found.domains.get(&id) {
                     claims.add_named(database, found.schema, found.owner, &found.name);
                 }
@@ -217,7 +223,8 @@ impl Claims {
                 let default = column.default.as_ref().and_then(|default| default.sequence);
                 let sequences = default.into_iter().chain(column.identity.map(|identity| identity.sequence));
                 self.needs.extend(sequences.map(|sequence| CatalogObject::Relation(database.id, sequence)));
-                let ty = if column.dropped { None } else { enum_within(&column.ty) };
+                let ty =
+                    if column.dropped { None } else { enum_within(&column.ty).or(row_within(&column.ty)) };
                 self.needs.extend(
                     ty.into_iter().chain(column.domain).map(|ty| CatalogObject::Type(database.id, ty)),
                 );

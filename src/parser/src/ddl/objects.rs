@@ -126,6 +126,17 @@ pub enum TypeChange {
     Owner(RoleSpec),
     AddValue { label: String, if_not_exists: bool, position: Option<LabelPosition> },
     RenameValue { from: String, to: String },
+    Attributes(Vec<AttributeChange>),
+}
+
+/// A change to the attributes of a composite type.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)] // the variants and fields are named after the clauses
+pub enum AttributeChange {
+    Add(Ident, DataType),
+    Drop { name: Ident, if_exists: bool },
+    Type(Ident, DataType),
+    Rename(Ident, Ident),
 }
 
 /// The position of a new enum label.

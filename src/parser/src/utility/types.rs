@@ -1,18 +1,23 @@
-//! Parses the statements that create or alter enum types and domains.
+//! Parses the statements that create or alter enum types, composite types and domains.
 
 use crate::cursor::Cursor;
 use crate::ddl::{
-    ColumnConstraint, ConstraintDefinition, CreateDomain, Ddl, DomainChange, LabelPosition, TableConstraint,
-    TypeChange,
+    AttributeChange, ColumnConstraint, ConstraintDefinition, CreateDomain, Ddl, DomainChange, LabelPosition,
+    TableConstraint, TypeChange,
 };
-use datafusion::sql::sqlparser::ast::{Expr, Ident};
+use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident};
 use quiver_base::{Error, Result, SqlState};
 
 impl Cursor<'_> {
     pub(super) fn create_type(&mut self) -> Result<Ddl> {
         let name = self.object_name()?;
-        let missing =
-            self.choose(&[("as (", "a composite type"), ("as range", "a range type"), ("(", "a base type")]);
+        if self.is("as (") {
+            self.expect("as")?;
+            let attribute = |this: &mut Self| Ok((this.ident()?, this.attribute_type()?));
+            let attributes = if self.take("( )") { Vec::new() } else { self.parenthesized(attribute)? };
+            return Ok(Ddl::CreateComposite { name, attributes });
+        }
+        let missing = self.choose(&[("as range", "a range type"), ("(", "a base type")]);
         if let Some(kind) = missing.or(self.at_end().then_some("a shell type")) {
             return Err(Error::unsupported(format!("CREATE TYPE of {kind}")));
         }
@@ -23,9 +28,10 @@ impl Cursor<'_> {
 
     pub(super) fn alter_type(&mut self) -> Result<Ddl> {
         let name = self.object_name()?;
-        let missing =
-            ["add attribute", "drop attribute", "alter attribute", "rename attribute", "drop value", "set ("];
-        self.refuse_clauses("ALTER TYPE", &missing)?;
+        if self.is_ahead(1, "attribute") {
+            return Ok(Ddl::AlterType(name, TypeChange::Attributes(self.list(Self::attribute_change)?)));
+        }
+        self.refuse_clauses("ALTER TYPE", &["drop value", "set ("])?;
         let change = match self.expect_any(&["rename", "add", "owner", "set"])? {
             "rename" if self.take("value") => {
                 let from = self.string()?;
@@ -47,6 +53,28 @@ impl Cursor<'_> {
             _ => TypeChange::SetSchema(self.expect("schema").and_then(|()| self.ident())?),
         };
         Ok(Ddl::AlterType(name, change))
+    }
+
+    fn attribute_change(&mut self) -> Result<AttributeChange> {
+        let verb = self.expect_any(&["add", "drop", "alter", "rename"])?;
+        self.expect("attribute")?;
+        let (if_exists, name) = (verb == "drop" && self.take("if exists"), self.ident()?);
+        let change = match verb {
+            "add" => AttributeChange::Add(name, self.attribute_type()?),
+            "drop" => AttributeChange::Drop { name, if_exists },
+            "alter" => {
+                self.expect_any(&["type", "set data type"])?;
+                AttributeChange::Type(name, self.attribute_type()?)
+            }
+            _ => AttributeChange::Rename(name, self.expect("to").and_then(|()| self.ident())?),
+        };
+        self.cascade();
+        Ok(change)
+    }
+
+    fn attribute_type(&mut self) -> Result<DataType> {
+        let ty = self.data_type()?;
+        if self.is("collate") { Err(Error::unsupported("COLLATE in a composite type")) } else { Ok(ty) }
     }
 
     pub(super) fn create_domain(&mut self) -> Result<Ddl> {

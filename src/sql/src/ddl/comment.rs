@@ -1,6 +1,6 @@
 //! COMMENT ON, and the removal of comments whose objects are dropped from a table.
 
-use super::names::{index, last_part, no_relation, schema, sequence, split, table, view};
+use super::names::{index, last_part, no_relation, schema, sequence, split, table, type_names, view};
 use super::{domains, done};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
@@ -96,6 +96,7 @@ fn object(ctx: &StatementContext<'_>, kind: ObjectKind, name: &ObjectName) -> Re
             let (found, position) = index(ctx, &relation).ok_or_else(|| no_relation(&relation))?;
             (PG_CLASS, found.indexes[position].id.0, 0)
         }
+        ObjectKind::Type if let Some(found) = type_names(ctx).composite(&relation) => (PG_TYPE, found.oid, 0),
         ObjectKind::Type if find_domain(&database, &path, &relation).is_none() => {
             let missing =
                 || Error::new(SqlState::UNDEFINED_OBJECT, format!("type \"{relation}\" does not exist"));
@@ -120,7 +121,13 @@ fn column(ctx: &StatementContext<'_>, relation: &ObjectName, name: &Ident) -> Re
         (Err(_), Some(view)) => {
             (view.id, (1..).zip(&view.columns).find(|(_, it)| it.0 == name).map(|(at, _)| at))
         }
-        (Err(error), None) => return Err(error),
+        (Err(error), None) => {
+            let found = type_names(ctx).composite(&relation).ok_or(error)?;
+            (
+                quiver_base::TableId(found.relation),
+                (1..).zip(&found.row.fields).find(|(_, it)| it.0 == name).map(|(at, _)| at),
+            )
+        }
     };
     let number = number.ok_or_else(|| {
         let message = format!("column \"{name}\" of relation \"{}\" does not exist", relation.name);

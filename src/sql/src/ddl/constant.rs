@@ -35,7 +35,8 @@ fn string_in(expr: &Expr) -> Option<&str> {
 
 /// The constant as an expression; `None` if what it means depends on the session, or it is NULL.
 pub(super) fn text_of_constant(value: &ScalarValue, ty: &SqlType) -> Result<Option<String>> {
-    if is_oid(ty) {
+    // The name of a composite type is not known here.
+    if is_oid(ty) || matches!(ty.leaf(), SqlType::Record(_)) {
         return Ok(None);
     }
     let array = value.to_array().map_err(from_datafusion)?;

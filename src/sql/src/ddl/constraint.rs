@@ -162,7 +162,7 @@ impl TableMaker {
         let serial_type = serial(&definition.data_type);
         let ty = match &serial_type {
             Some(ty) => ty.clone(),
-            None => type_names(ctx).sql_type(&definition.data_type)?,
+            None => type_names(ctx).stored_type(&definition.data_type)?,
         };
         let id = self.push_column(name.clone(), ty.clone())?;
         check_column(&name, &self.table.name, &ty, definition)?;

@@ -5,7 +5,7 @@ use super::drop::{depends, drop_views};
 use super::foreign_key::cascades;
 use super::type_texts::{names_type, view_names_type};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::Result;
+use quiver_base::{Result, SqlType};
 use quiver_cluster::{Column, ConstraintKind, Database, Domain, Index, Table, UserType, View, enum_within};
 use quiver_functions::quote_ident;
 use quiver_parser::Statement;
@@ -50,6 +50,7 @@ impl Dependents {
         let oid = ty.ty.oid;
         let of_type = |column: &Column| (enum_within(&column.ty) == Some(oid)).then(|| column.ty.to_string());
         let mut found = Dependents::of_type(ctx, &ty.ty.name, of_type, concerns, |view| view.has_type(oid))?;
+        found.add_attributes(&ctx.txn.database(), |ty| enum_within(ty) == Some(oid));
         // The type of arrays comes first, as it goes first.
         found.objects.sort_by_key(|it| it.of == found.name);
         Ok(found)
@@ -66,7 +67,7 @@ impl Dependents {
         Dependents::of_type(ctx, &name, of_type, concerns, |_| false)
     }
 
-    fn of_type(
+    pub(super) fn of_type(
         ctx: &StatementContext<'_>,
         name: &str,
         of_type: impl Fn(&Column) -> Option<String>,
@@ -107,6 +108,28 @@ impl Dependents {
     /// Adds an object with the statement that drops it.
     pub(super) fn add(&mut self, what: String, dropped_by: String) {
         self.objects.push(Dependent { what, of: self.name.clone(), dropped_by });
+    }
+
+    /// Adds the attributes of composite types whose types `is_dependent` accepts.
+    pub(super) fn add_attributes(&mut self, database: &Database, is_dependent: impl Fn(&SqlType) -> bool) {
+        for composite in database.composites.values() {
+            let schema = database.schemas.get(&composite.schema).map_or("", |schema| &schema.name);
+            let alter = format!("ALTER TYPE {}.{}", quote_ident(schema), quote_ident(&composite.name));
+            for (name, _) in composite.row.fields.iter().filter(|(_, ty)| is_dependent(ty)) {
+                self.add(
+                    format!("column {name} of composite type {}", composite.name),
+                    format!("{alter} DROP ATTRIBUTE {}", quote_ident(name)),
+                );
+            }
+        }
+    }
+
+    /// Describes one of the dependents, if there are any.
+    pub(super) fn first(&self) -> Option<String> {
+        self.objects
+            .first()
+            .map(|it| it.what.clone())
+            .or_else(|| Some(format!("view {}", self.views.first()?.name)))
     }
 
     /// Adds the defaults and constraints of domains whose expressions `is_dependent` accepts.

@@ -55,6 +55,9 @@ pub(super) async fn create_domain(ctx: &mut StatementContext<'_>, create: &Creat
         return Err(Error::unsupported("a domain over a domain"));
     }
     let base = names.sql_type(&create.base)?;
+    if quiver_cluster::row_within(&base).is_some() {
+        return Err(Error::unsupported("a domain over a composite type"));
+    }
     if enum_within(&base).is_some() {
         return Err(Error::unsupported("a domain over an enum type"));
     }

@@ -184,8 +184,9 @@ async fn dependents(ctx: &mut StatementContext<'_>, name: &str) -> Result<Depend
     ctx.txn.edit(restore).await?;
     let with = Binder::new(ctx, &[]);
     let binds = |binder: &Binder, table: &Arc<Table>, sql: &str| row_condition(binder, table, sql).is_ok();
+    let is_member = |ty: &SqlType| name == "citext" && *ty.leaf() == SqlType::Citext;
     let needs = Needs {
-        column: &|_| None,
+        column: &|column| is_member(&column.ty).then(|| name.to_owned()),
         expression: &|table, sql| Ok(!binds(&without, table, sql) && binds(&with, table, sql)),
         index: &|table, index| is_index_of(name, table, index),
         view: &|view| Ok(without.view_columns(view).is_err() && with.view_columns(view).is_ok()),
@@ -195,6 +196,14 @@ async fn dependents(ctx: &mut StatementContext<'_>, name: &str) -> Result<Depend
         let binds = |binder| DomainChecks::validate(binder, domain, &format!("({sql}) IS NULL")).is_ok();
         Ok(!binds(&without) && binds(&with))
     })?;
+    found.add_attributes(&database, is_member);
+    for domain in database.domains.values().filter(|it| is_member(&it.base)) {
+        let schema = quote_ident(database.schemas.get(&domain.schema).map_or("", |it| &it.name));
+        found.add(
+            format!("type {}", domain.name),
+            format!("DROP DOMAIN {schema}.{} CASCADE", quote_ident(&domain.name)),
+        );
+    }
     let own: Vec<u32> = members(&database, name).map(|object| object.oid).collect();
     text_search::add_dependent_objects(ctx, &mut found, |object| match object.definition {
         TextSearchDefinition::Configuration(_) => object.dictionaries().any(|oid| own.contains(&oid)),

@@ -221,7 +221,7 @@ fn are_comparable(own: &SqlType, other: &SqlType) -> bool {
     ];
     own == other
         || families.iter().any(|family| family(&own) && family(&other))
-        || can_coerce(type_oid(&own), type_oid(&other), Reach::Implicit)
+        || !own.has_canonical_form() && can_coerce(type_oid(&own), type_oid(&other), Reach::Implicit)
 }
 
 /// Takes a foreign key of a table off the list of the table that it refers to.

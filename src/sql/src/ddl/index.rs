@@ -194,10 +194,12 @@ pub(super) fn check_used(method: Method, ty: &SqlType) -> Result<()> {
 fn finds_rows(ty: &SqlType) -> bool {
     match ty {
         SqlType::Array(item) => {
-            !matches!(**item, SqlType::Interval(_) | SqlType::Bpchar(_)) && finds_rows(item)
+            !matches!(**item, SqlType::Interval(_) | SqlType::Bpchar(_))
+                && !ty.has_canonical_form()
+                && finds_rows(item)
         }
         SqlType::Json | SqlType::Jsonb | SqlType::Bit(_) | SqlType::Varbit(_) => false,
-        SqlType::Vector(_) | SqlType::Halfvec(_) | SqlType::Sparsevec(_) => false,
+        SqlType::Vector(_) | SqlType::Halfvec(_) | SqlType::Sparsevec(_) | SqlType::Record(_) => false,
         _ => true,
     }
 }

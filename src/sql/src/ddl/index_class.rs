@@ -231,7 +231,7 @@ pub(super) fn is_key_class(name: &str) -> bool {
     KEY_CLASSES.contains(&name)
 }
 
-const KEY_CLASSES: [&str; 18] = [
+const KEY_CLASSES: [&str; 21] = [
     "bool_ops",
     "int2_ops",
     "int4_ops",
@@ -250,6 +250,9 @@ const KEY_CLASSES: [&str; 18] = [
     "vector_ops",
     "array_ops",
     "enum_ops",
+    "citext_ops",
+    "inet_ops",
+    "range_ops",
 ];
 
 pub(super) fn default_key_class(ty: &SqlType) -> Option<&'static str> {
@@ -272,6 +275,9 @@ pub(super) fn default_key_class(ty: &SqlType) -> Option<&'static str> {
         SqlType::Vector(_) => "vector_ops",
         SqlType::Array(_) => "array_ops",
         SqlType::Enum(_) => "enum_ops",
+        SqlType::Citext => "citext_ops",
+        SqlType::Inet | SqlType::Cidr => "inet_ops",
+        SqlType::Range(_) => "range_ops",
         _ => return None,
     })
 }

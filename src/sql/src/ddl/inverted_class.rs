@@ -23,10 +23,12 @@ pub(super) fn inverted_class(
         SqlType::Text if has_scalars => Some("text_ops"),
         SqlType::Varchar(_) if has_scalars => Some("varchar_ops"),
         SqlType::Bpchar(_) if has_scalars => Some("bpchar_ops"),
-        SqlType::Vector(_) => None,
+        SqlType::Vector(_) | SqlType::Citext | SqlType::Range(_) => None,
         _ => default_key_class(ty).filter(|_| has_scalars),
     };
-    let Some(name) = class.map(class_name) else {
+    let Some(name) =
+        class.map(class_name).filter(|name| is_gin || !matches!(name.as_str(), "inet_ops" | "range_ops"))
+    else {
         return match default {
             Some(_) => Ok(None),
             None if is_gin => Err(no_default(ty, method)),
@@ -42,7 +44,7 @@ pub(super) fn inverted_class(
         ("gin_trgm_ops", Method::Gin) | ("gist_trgm_ops", Method::Gist)
             if database.extensions.contains_key("pg_trgm") =>
         {
-            matches!(ty, SqlType::Text | SqlType::Varchar(_))
+            matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Citext)
         }
         ("jsonb_path_ops", Method::Gin) => *ty == SqlType::Jsonb,
         ("tsvector_ops", _) | ("array_ops" | "jsonb_ops", Method::Gin) => false,

@@ -113,9 +113,10 @@ pub(super) fn type_names(ctx: &StatementContext<'_>) -> TypeNames {
     TypeNames::new(ctx.txn.database(), ctx.settings.search_path())
 }
 
-/// Whether an enum type or a domain has a name.
+/// Whether an enum type, a composite type or a domain has a name.
 pub(super) fn is_type(database: &Database, schema: u32, name: &str) -> bool {
     database.types.values().any(|it| it.schema == schema && it.name == name)
+        || database.composite_named(schema, name).is_some()
         || database.domains.values().any(|it| it.schema == schema && it.name == name)
 }
 

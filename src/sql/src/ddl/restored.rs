@@ -47,7 +47,10 @@ pub(crate) async fn create_restored(
 fn own_parts(ctx: &mut StatementContext<'_>, mut table: Table, old_name: &str) -> Result<Table> {
     let database = ctx.txn.database();
     for column in table.columns.iter_mut().filter(|column| !column.dropped) {
-        if enum_within(&column.ty).is_some_and(|oid| !database.types.contains_key(&oid)) {
+        let is_lost = |oid| database.composites.get(&oid).is_none_or(|it| it.sql_type() != *column.ty.leaf());
+        if enum_within(&column.ty).is_some_and(|oid| !database.types.contains_key(&oid))
+            || quiver_cluster::row_within(&column.ty).is_some_and(is_lost)
+        {
             let message = format!("the type of column \"{}\" does not exist", column.name);
             return Err(Error::new(SqlState::UNDEFINED_OBJECT, message)
                 .with_hint("Restore the whole backup into a data folder of its own, and copy the table."));

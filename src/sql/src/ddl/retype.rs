@@ -64,7 +64,7 @@ pub(super) fn change_type(
     data_type: &DataType,
     using: Option<&ast::Expr>,
 ) -> Result<()> {
-    let new = type_names(ctx).sql_type(data_type)?;
+    let new = type_names(ctx).stored_type(data_type)?;
     let place = usize::from(id.0) - 1;
     let domain = type_names(ctx).domain(data_type).map(|domain| domain.oid);
     maker.table.columns[place].domain = domain;

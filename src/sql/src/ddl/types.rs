@@ -5,9 +5,9 @@ use super::constraint::skipping;
 use super::create::put;
 use super::dependents::Dependents;
 use super::domains::{self, drop_domain};
-use super::done;
 use super::names::{creation_schema, cut, new_owner, schema, split};
 use super::type_texts::TypeTexts;
+use super::{composites, done};
 use crate::ddl::names::is_type;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::ObjectName;
@@ -88,6 +88,9 @@ pub(super) async fn alter_type(
     name: &ObjectName,
     change: &TypeChange,
 ) -> Result<Outcome> {
+    if let Some(found) = composites::find(ctx, name) {
+        return Box::pin(composites::alter(ctx, &found, change)).await;
+    }
     if let Ok(domain) = domains::find(ctx, name) {
         let change = match change.clone() {
             TypeChange::Rename(new) => DomainChange::Rename(new),
@@ -122,6 +125,7 @@ pub(super) async fn alter_type(
                 return done("ALTER TYPE");
             }
         }
+        TypeChange::Attributes(_) => return Err(super::names::no_relation(&split(ctx, name)?)),
         TypeChange::RenameValue { from, to } => {
             let to = checked(to)?;
             let place = place(&changed.ty, from)?;
@@ -230,7 +234,10 @@ pub(super) async fn drop_types(
     if_exists: bool,
     cascade: bool,
 ) -> Result<Outcome> {
-    for name in names {
+    let rows: Vec<_> = names.iter().filter_map(|name| composites::find(ctx, name)).collect();
+    let others: Vec<_> = names.iter().filter(|name| composites::find(ctx, name).is_none()).collect();
+    Box::pin(composites::drop_types(ctx, &rows, cascade)).await?;
+    for name in others {
         let path = ctx.settings.search_path();
         let domain = split(ctx, name).ok();
         let domain = domain.and_then(|name| find_domain(&ctx.txn.database(), &path, &name).cloned());

@@ -73,9 +73,9 @@ impl<'a> Check<'a> {
             }
             Ddl::CreateSchema(_) => self.access.require(Securable::Database, Privileges::CREATE),
             Ddl::CreateSequence(create) => self.create(&create.name),
-            Ddl::CreateEnum { name, labels: _ } | Ddl::CreateTextSearch { name, kind: _, options: _ } => {
-                self.create(name)
-            }
+            Ddl::CreateEnum { name, labels: _ }
+            | Ddl::CreateComposite { name, attributes: _ }
+            | Ddl::CreateTextSearch { name, kind: _, options: _ } => self.create(name),
             Ddl::CreateDomain(create) => {
                 self.create(&create.name).and_then(|()| self.name_type(&create.base))
             }
@@ -385,8 +385,12 @@ impl<'a> Check<'a> {
     fn comment(&mut self, target: &CommentTarget) -> Result<()> {
         match target {
             CommentTarget::Object(kind, name) => self.own_named(*kind, name),
-            CommentTarget::Column { relation: table, column: _ }
-            | CommentTarget::Constraint { name: _, table }
+            // The relation may be that of a composite type.
+            CommentTarget::Column { relation, column: _ } => {
+                self.own_part_of(relation)?;
+                self.own_named(ddl::ObjectKind::Type, relation)
+            }
+            CommentTarget::Constraint { name: _, table }
             | CommentTarget::Trigger { name: _, table }
             | CommentTarget::Policy { name: _, table } => self.own_part_of(table),
             // The look-up of a routine checks its owner.

@@ -6,7 +6,7 @@ use super::names::Names;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
 use quiver_cluster::{Access, CatalogEdit, Database, ObjectKind, Privileges, Protected, Securable};
 use quiver_parser::ddl::Ddl;
-use quiver_types::oids::type_oid;
+use quiver_types::oids::told_oid;
 use std::collections::BTreeSet;
 
 /// `names` has the role's privileges by the catalog without the edits, and `after` by the one with them.
@@ -146,7 +146,7 @@ fn columns(database: &Database, object: Securable) -> usize {
 /// The oids of the types that the columns of a relation have, or on which a domain is based. An array counts as its element type.
 fn types(database: &Database, object: Securable) -> BTreeSet<u32> {
     fn element(ty: &SqlType) -> u32 {
-        if let SqlType::Array(item) = ty { element(item) } else { type_oid(ty) }
+        if let SqlType::Array(item) = ty { element(item) } else { told_oid(ty) }
     }
     match object {
         Securable::Relation(id) => {
@@ -157,7 +157,12 @@ fn types(database: &Database, object: Securable) -> BTreeSet<u32> {
             of_table.chain(of_view.map(|(_, ty)| element(ty))).collect()
         }
         Securable::Type(id) => {
-            database.domains.get(&id).map(|domain| element(&domain.base)).into_iter().collect()
+            let attributes = database.composites.get(&id).into_iter().flat_map(|it| &it.row.fields);
+            attributes
+                .map(|(_, ty)| ty)
+                .chain(database.domains.get(&id).map(|it| &it.base))
+                .map(element)
+                .collect()
         }
         Securable::Function(id) => database.routines.get(id).iter().flat_map(|it| it.types()).collect(),
         _ => BTreeSet::new(),

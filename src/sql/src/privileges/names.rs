@@ -8,7 +8,7 @@ use quiver_base::{Error, INFORMATION_SCHEMA, IndexId, Result, SqlState, TableId,
 use quiver_catalog::privileges::{functions_named, protected, system_relation, type_named};
 use quiver_cluster::{Access, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, Privileges, Protected, Securable};
 use quiver_parser::ddl::Routine;
-use quiver_types::oids::type_oid;
+use quiver_types::oids::told_oid;
 
 /// Resolves names for the current role.
 pub(super) struct Names<'a> {
@@ -86,14 +86,16 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// The enum type and the domain that have this name.
+    /// The enum type, the domain and the composite type that have this name.
     pub(super) fn types(&self, name: &ObjectName) -> Result<Vec<Protected>> {
         let (name, database) = (self.usable(name)?, self.access.database());
         let of_enum = find_type(database, &self.search_path, &name).map(|it| it.ty.oid);
         let of_domain = find_domain(database, &self.search_path, &name).map(|it| it.oid);
+        let composite = TypeNames::new(database.clone(), self.search_path.clone()).composite(&name);
         Ok(of_enum
             .into_iter()
             .chain(of_domain)
+            .chain(composite.map(|it| it.oid))
             .filter_map(|it| database.protected(Securable::Type(it)))
             .collect())
     }
@@ -140,7 +142,7 @@ impl<'a> Names<'a> {
         let schema = name.schema.as_deref().map(|it| self.schema(it)).transpose()?.map(|it| it.securable);
         let types = TypeNames::new(database.clone(), self.search_path.clone());
         let oid_of = |ty: &DataType| match types.sql_type(ty) {
-            Ok(ty) => Ok(type_oid(&ty)),
+            Ok(ty) => Ok(told_oid(&ty)),
             Err(error) => self.listed_type(ty, "").ok_or(error),
         };
         let arguments: Option<Vec<u32>> =

@@ -8,8 +8,9 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, TextSearchKind};
 use quiver_catalog::privileges::protected;
 use quiver_cluster::{
-    Access, Acl, BOOTSTRAP_ROLE, CatalogEdit, Database, Domain, ObjectKind, PUBLIC_ROLE, PredefinedRole,
-    Protected, Role, Routine, Schema, Securable, Sequence, Table, TextSearchObject, UserType, View,
+    Access, Acl, BOOTSTRAP_ROLE, CatalogEdit, Composite, Database, Domain, ObjectKind, PUBLIC_ROLE,
+    PredefinedRole, Protected, Role, Routine, Schema, Securable, Sequence, Table, TextSearchObject, UserType,
+    View,
 };
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::ddl::{self, Ddl, DropObjects};
@@ -109,6 +110,9 @@ fn given_to(database: &Database, object: Securable, owner: u32) -> Option<Catalo
                 CatalogEdit::PutSequence(here, Arc::new(sequence))
             }
         }),
+        Securable::Type(id) if let Some(it) = database.composites.get(&id) => {
+            Some(CatalogEdit::PutComposite(here, Arc::new(Composite { owner, ..Composite::clone(it) })))
+        }
         Securable::Type(id) => Some(match database.types.get(&id) {
             Some(it) => CatalogEdit::PutType(here, Arc::new(UserType { owner, ..UserType::clone(it) })),
             None => CatalogEdit::PutDomain(

@@ -381,7 +381,7 @@ impl Session {
 
     /// What a client said about a parameter: nothing, or the oid of a type. `unknown` says nothing either.
     fn declared_type(&self, oid: u32) -> Result<Option<SqlType>> {
-        match oids::type_of_oid(oid).or_else(|| self.enum_type(oid)) {
+        match oids::type_of_oid(oid).or_else(|| self.user_type(oid)) {
             Some(SqlType::Unknown) => Ok(None),
             Some(ty) => Ok(Some(ty)),
             None if oid == 0 => Ok(None),
@@ -391,13 +391,11 @@ impl Session {
         }
     }
 
-    fn enum_type(&self, oid: u32) -> Option<SqlType> {
-        let (oid, is_array) = oids::enum_of(oid)?;
-        let catalog = self.visible_catalog();
-        let ty = SqlType::Enum(Box::new(
-            catalog.databases.get(&self.info.database_id)?.types.get(&oid)?.ty.clone(),
-        ));
-        Some(if is_array { SqlType::Array(Box::new(ty)) } else { ty })
+    fn user_type(&self, oid: u32) -> Option<SqlType> {
+        quiver_analyzer::bind::type_of_routine(
+            self.visible_catalog().databases.get(&self.info.database_id)?,
+            oid,
+        )
     }
 
     /// A prepared statement by name; 26000.

@@ -4,9 +4,9 @@ pub(crate) mod numerics;
 
 use self::numerics::converted;
 use crate::{ColumnDef, TableLayout};
-use arrow::array::{ArrayRef, UInt32Array, new_null_array};
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, StructArray, UInt32Array, new_null_array};
 use arrow::compute::{cast, take};
-use arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
+use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quiver_base::{ColumnId, Error, FIELD_ID_KEY, Result};
 use std::cell::RefCell;
@@ -53,10 +53,30 @@ pub(crate) fn conform(def: &ColumnDef, stored: Option<ArrayRef>, rows: usize) ->
     let wanted = def.field.data_type();
     match (stored, &def.missing) {
         (Some(array), _) if array.data_type() == wanted => Ok(array),
-        (Some(array), _) => converted(&array, wanted)?.map_or_else(|| Ok(cast(&array, wanted)?), Ok),
+        (Some(array), _) => converted(&array, wanted)?.map_or_else(|| reshaped(&array, wanted), Ok),
         (None, Some(value)) => Ok(take(value, &UInt32Array::from(vec![0; rows]), None)?),
         (None, None) => Ok(new_null_array(wanted, rows)),
     }
+}
+
+/// Casts a column. The attributes of a composite type may have been renamed or added since, so they are matched by position.
+fn reshaped(array: &ArrayRef, wanted: &DataType) -> Result<ArrayRef> {
+    Ok(match (array.data_type(), wanted) {
+        (DataType::Struct(_), DataType::Struct(fields)) => {
+            let rows = array.as_struct();
+            let columns = fields.iter().enumerate().map(|(at, field)| match rows.columns().get(at) {
+                Some(column) => reshaped(column, field.data_type()),
+                None => Ok(new_null_array(field.data_type(), rows.len())),
+            });
+            let (columns, nulls) = (columns.collect::<Result<_>>()?, rows.nulls().cloned());
+            Arc::new(StructArray::try_new_with_length(fields.clone(), columns, nulls, rows.len())?)
+        }
+        (DataType::List(_), DataType::List(item)) if matches!(item.data_type(), DataType::Struct(_)) => {
+            let (_, offsets, items, nulls) = array.as_list::<i32>().clone().into_parts();
+            Arc::new(ListArray::try_new(item.clone(), offsets, reshaped(&items, item.data_type())?, nulls)?)
+        }
+        _ => cast(array, wanted)?,
+    })
 }
 
 /// The schema of columns as the layout names them.

@@ -2,7 +2,9 @@
 //! several values meet (select_common_type). Types are oids, since the catalog has more of them than the server computes with.
 
 use super::fixed::fixed;
-use crate::oids::enum_of;
+use crate::oids::{CITEXT, enum_of, relation_of_row_type, type_oid};
+use quiver_base::SqlType;
+use quiver_base::ranges::RangeKind;
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
@@ -17,6 +19,8 @@ const ANYARRAY: u32 = 2277;
 const ANYELEMENT: u32 = 2283;
 const ANYNONARRAY: u32 = 2776;
 const ANYENUM: u32 = 3500;
+const ANYRANGE: u32 = 3831;
+const RECORD_ARRAY: u32 = 2287;
 const ANYCOMPATIBLE: u32 = 5077;
 const ANYCOMPATIBLEARRAY: u32 = 5078;
 const ANYCOMPATIBLENONARRAY: u32 = 5079;
@@ -64,7 +68,7 @@ fn read() -> Types {
             let ty = Type {
                 category,
                 preferred: table.value(row, "typispreferred") == Some("t"),
-                item: if category == 'A' { number("typelem") } else { 0 },
+                item: if category == 'A' || number("oid") == RECORD_ARRAY { number("typelem") } else { 0 },
                 array: number("typarray"),
             };
             all.types.insert(number("oid"), ty);
@@ -81,7 +85,26 @@ fn read() -> Types {
             all.casts.insert((number("castsource"), number("casttarget")), reach);
         }
     }
+    add_citext(&mut all);
     all
+}
+
+/// The dumped server does not have the extension.
+fn add_citext(all: &mut Types) {
+    all.types.insert(CITEXT, Type { category: 'S', preferred: false, item: 0, array: CITEXT + 1 });
+    all.types.insert(CITEXT + 1, Type { category: 'A', preferred: false, item: CITEXT, array: 0 });
+    all.casts
+        .extend([SqlType::Text, SqlType::Varchar(None)].map(|to| ((CITEXT, type_oid(&to)), Reach::Implicit)));
+}
+
+/// Each range type with the type of its elements.
+fn ranges() -> impl Iterator<Item = (u32, u32)> {
+    RangeKind::ALL.into_iter().map(|kind| (type_oid(&SqlType::Range(kind)), type_oid(&kind.element())))
+}
+
+/// An enum or a composite type, and whether the oid is that of its arrays.
+fn user_defined(ty: u32) -> Option<(u32, bool)> {
+    enum_of(ty).or(relation_of_row_type(ty)).map(|(_, is_array)| (ty & !1, is_array))
 }
 
 /// typcategory.
@@ -99,14 +122,14 @@ pub(super) fn is_preferred(ty: u32) -> bool {
 
 /// The type of an array's items.
 pub(super) fn item_of(ty: u32) -> Option<u32> {
-    if let Some((of, is_array)) = enum_of(ty) {
+    if let Some((of, is_array)) = user_defined(ty) {
         return is_array.then_some(of);
     }
     all().types.get(&ty).map(|ty| ty.item).filter(|item| *item != 0)
 }
 
 fn array_of(ty: u32) -> Option<u32> {
-    if let Some((of, is_array)) = enum_of(ty) {
+    if let Some((of, is_array)) = user_defined(ty) {
         return (!is_array).then_some(of + 1);
     }
     all().types.get(&ty).map(|ty| ty.array).filter(|array| *array != 0)
@@ -140,6 +163,7 @@ pub(super) fn is_polymorphic(ty: u32) -> bool {
             | ANYELEMENT
             | ANYNONARRAY
             | ANYENUM
+            | ANYRANGE
             | ANYCOMPATIBLE
             | ANYCOMPATIBLEARRAY
             | ANYCOMPATIBLENONARRAY
@@ -182,6 +206,7 @@ pub(super) fn real_types(declared: &[u32], args: &[u32]) -> Option<Vec<u32>> {
             ANYARRAY if element == UNKNOWN => Some(UNKNOWN),
             ANYARRAY => array_of(element),
             ANYELEMENT => Some(element),
+            ANYRANGE => Some(ranges().find(|(_, of)| *of == element).map_or(ANYRANGE, |(range, _)| range)),
             ANYENUM => (category(element) == 'E').then_some(element),
             ANYNONARRAY => item_of(element).is_none().then_some(element),
             ANYCOMPATIBLEARRAY => match compatible {
@@ -208,6 +233,7 @@ fn element(declared: &[u32], args: &[u32]) -> Option<u32> {
         let says = match *ty {
             ANYELEMENT | ANYNONARRAY | ANYENUM => *arg,
             ANYARRAY => item_of(*arg)?,
+            ANYRANGE => ranges().find(|(range, _)| range == arg)?.1,
             _ => continue,
         };
         if found != UNKNOWN && found != says {

@@ -5,6 +5,8 @@ use super::coercions::{
     Reach, UNKNOWN, can_coerce, category, is_polymorphic, is_preferred, is_undetermined, real_types,
 };
 use super::fixed::fixed;
+use crate::oids::{CITEXT, type_oid};
+use quiver_base::SqlType;
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
@@ -110,6 +112,10 @@ fn operators() -> HashMap<(String, usize), Vec<Signature>> {
         let name = table.value(row, "oprname").unwrap_or_default().to_owned();
         let signature = Signature { args: operands, result: number("oprresult"), strict: false };
         all.entry((name, signature.args.len())).or_default().push(signature);
+    }
+    for symbol in ["=", "<>", "<", "<=", ">", ">="] {
+        let signature = Signature { args: vec![CITEXT; 2], result: type_oid(&SqlType::Bool), strict: false };
+        all.entry((symbol.to_owned(), 2)).or_default().push(signature);
     }
     all
 }

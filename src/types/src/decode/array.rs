@@ -265,7 +265,7 @@ pub(super) fn read_array(bytes: &[u8], items: &mut ColumnBuilder) -> Result<()> 
     if !matches!(flags, 0 | 1) {
         return Err(invalid("invalid array flags"));
     }
-    let wanted = oids::type_oid(items.ty());
+    let wanted = oids::told_oid(items.ty());
     if item_oid != wanted {
         return Err(Error::new(
             SqlState::DATATYPE_MISMATCH,

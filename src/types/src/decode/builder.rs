@@ -6,12 +6,13 @@ use super::number::*;
 use super::precision::rounded;
 use super::record::RecordBuilder;
 use super::vector::{DenseBuilder, list_end, nulls, offsets};
-use super::{datetime, interval, json};
+use super::{datetime, interval, json, range};
 use crate::calendar::Zone;
 use crate::calendar::{
     DAY_US, FIRST_DAY, LAST_DAY, POSTGRES_EPOCH_DAYS, POSTGRES_EPOCH_US, is_day, is_instant,
 };
 use crate::nan::{canonical_float4, canonical_float8};
+use crate::network;
 use crate::vector::{BitLength, parse_sparse, read_sparse};
 use arrow::array::*;
 use arrow::datatypes::{DataType, Field};
@@ -176,6 +177,7 @@ impl ColumnBuilder {
             Values::Int8(values) => values.append_value(match &self.ty {
                 SqlType::Int8 => parse_int(text, "bigint", i64::MIN, i64::MAX)?,
                 SqlType::Enum(it) => parse_label(it, text)?,
+                SqlType::Tid => parse_tid(text)?,
                 _ => parse_oid(text)?,
             }),
             Values::Float4(values) => values.append_value(canonical_float4(parse_float4(text)?)),
@@ -195,6 +197,10 @@ impl ColumnBuilder {
                 SqlType::Tsquery => {
                     append_carrier(values, |out| Query::parse(text).map(|query| query.encode(out)))?
                 }
+                SqlType::Inet | SqlType::Cidr => {
+                    values.append_value(network::parse(&self.ty, text)?.encode())
+                }
+                SqlType::Range(kind) => values.append_value(range::parse(kind, text, style)?.encode()),
                 _ => values.append_value(parse_bytea(text)?),
             },
             Values::Uuid(values) => values.append_value(parse_uuid(text)?)?,
@@ -235,6 +241,7 @@ impl ColumnBuilder {
             Values::Int8(values) => values.append_value(match &self.ty {
                 SqlType::Int8 => i64::from_be_bytes(word(bytes)?),
                 SqlType::Enum(it) => parse_label(it, utf8(bytes)?)?,
+                SqlType::Tid => word::<6>(bytes)?.into_iter().fold(0, |tid, byte| tid << 8 | i64::from(byte)),
                 _ => i64::from(u32::from_be_bytes(word(bytes)?)),
             }),
             Values::Float4(values) => values.append_value(canonical_float4(f32::from_be_bytes(word(bytes)?))),
@@ -247,6 +254,10 @@ impl ColumnBuilder {
                 SqlType::Tsquery => {
                     append_carrier(values, |out| Query::receive(bytes).map(|query| query.encode(out)))?
                 }
+                SqlType::Inet | SqlType::Cidr => {
+                    values.append_value(network::receive(&self.ty, bytes)?.encode())
+                }
+                SqlType::Range(kind) => values.append_value(range::receive(kind, bytes)?.encode()),
                 _ => values.append_value(bytes),
             },
             Values::Uuid(values) => values.append_value(word::<16>(bytes)?)?,
@@ -493,6 +504,20 @@ fn parse_label(ty: &EnumType, text: &str) -> Result<i64> {
     ty.value(text).ok_or_else(|| {
         let message = format!("invalid input value for enum {}: \"{text}\"", ty.name);
         Error::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
+    })
+}
+
+/// Reads `(block,offset)`.
+fn parse_tid(text: &str) -> Result<i64> {
+    let read = || {
+        let (block, offset) = text.trim().strip_prefix('(')?.strip_suffix(')')?.split_once(',')?;
+        Some(parse_oid(block).ok()? << 16 | i64::from(offset.trim_start().parse::<u16>().ok()?))
+    };
+    read().ok_or_else(|| {
+        Error::new(
+            SqlState::INVALID_TEXT_REPRESENTATION,
+            format!("invalid input syntax for type tid: \"{text}\""),
+        )
     })
 }
 

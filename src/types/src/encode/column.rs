@@ -2,12 +2,13 @@
 
 use super::scalar::*;
 use super::vector::Floats;
-use super::{binary, list, record, vector};
+use super::{binary, list, range, record, vector};
 use crate::calendar::Zone;
+use crate::network;
 use arrow::array::*;
 use arrow::datatypes::{DataType, TimeUnit};
 use quiver_base::numeric::{Numerics, convert};
-use quiver_base::{Error, Result, SqlType};
+use quiver_base::{Error, Network, Result, SqlType};
 use quiver_text::{Query, Vector};
 use std::fmt;
 use std::io::Write;
@@ -112,6 +113,10 @@ impl ColumnEncoder {
                 SqlType::Bit(_) | SqlType::Varbit(_) => vector::put_bits(array.value(row), out)?,
                 SqlType::Tsvector => write!(out, "{}", Vector::new(array.value(row))).expect(VEC_WRITES),
                 SqlType::Tsquery => write!(out, "{}", Query::decode(array.value(row))?).expect(VEC_WRITES),
+                SqlType::Inet | SqlType::Cidr => {
+                    out.extend(Network::decode(array.value(row))?.text(self.ty == SqlType::Cidr).bytes())
+                }
+                SqlType::Range(kind) => range::text(kind, array.value(row), &self.style, out)?,
                 _ => self.put_bytes(array.value(row), out),
             },
             Source::Fixed(array) if self.ty == SqlType::Uuid => put_uuid(array.value(row), out),
@@ -148,6 +153,9 @@ impl ColumnEncoder {
             Source::Int8(array) if matches!(self.ty, SqlType::Enum(_)) => {
                 self.put_int8(array.value(row), out)
             }
+            Source::Int8(array) if self.ty == SqlType::Tid => {
+                out.extend(&array.value(row).to_be_bytes()[2..])
+            }
             // oids: four bytes.
             Source::Int8(array) => out.extend_from_slice(&(array.value(row) as u32).to_be_bytes()),
             Source::Float4(array) => out.extend_from_slice(&array.value(row).to_be_bytes()),
@@ -166,6 +174,10 @@ impl ColumnEncoder {
                 SqlType::Bit(_) | SqlType::Varbit(_) => vector::send_bits(array.value(row), out)?,
                 SqlType::Tsvector => Vector::new(array.value(row)).send(out),
                 SqlType::Tsquery => Query::decode(array.value(row))?.send(out),
+                SqlType::Inet | SqlType::Cidr => {
+                    network::send(&self.ty, Network::decode(array.value(row))?, out)
+                }
+                SqlType::Range(kind) => range::binary(kind, array.value(row), out)?,
                 _ => out.extend_from_slice(array.value(row)),
             },
             Source::Fixed(array) => out.extend_from_slice(array.value(row)),
@@ -189,6 +201,7 @@ impl ColumnEncoder {
         let name = match &self.ty {
             SqlType::Int8 | SqlType::Oid => None,
             SqlType::Enum(it) => it.label(value).map(str::to_owned),
+            SqlType::Tid => Some(format!("({},{})", value >> 16, value & 0xffff)),
             // Oid 0 stands for no object.
             _ if value == 0 => Some("-".to_owned()),
             _ => self.style.names.as_ref().and_then(|names| names.name(&self.ty, value)),

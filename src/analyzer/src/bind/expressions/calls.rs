@@ -18,12 +18,15 @@ use quiver_types::catalog::operator_function;
 use quiver_types::oids::type_of_oid;
 
 /// Types whose names are called to cast: `date(at)`.
-const CALLED_TYPES: [&str; 20] = [
+const CALLED_TYPES: [&str; 23] = [
     "bool",
     "bpchar",
+    "cidr",
+    "citext",
     "date",
     "float4",
     "float8",
+    "inet",
     "int2",
     "int4",
     "int8",

@@ -1,6 +1,6 @@
 //! Casts and array constructors. A cast of a constructor is a cast of its items, which gives those without a type theirs.
 
-use super::{bare, literals};
+use super::{bare, literals, rows};
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{boxed, call, untyped};
 use crate::bind::legacy::{as_released_decimal, of_released_decimal};
@@ -22,6 +22,12 @@ impl Analyzer<'_> {
         }
         let types = self.binder.type_names();
         let to = types.sql_type(written)?;
+        // The row type of a table changes with the table.
+        if quiver_cluster::row_within(&to)
+            .is_some_and(|oid| !self.binder.database.composites.contains_key(&oid))
+        {
+            self.binder.reads.note_all();
+        }
         // An array type does not keep the fields of its intervals, so each item of a constructor is cast as the type is written.
         if let (DataType::Array(ArrayElemTypeDef::SquareBracket(item_type, _)), ast::Expr::Array(array)) =
             (written, bare(operand))
@@ -66,6 +72,17 @@ impl Analyzer<'_> {
         let value = match bare(operand) {
             ast::Expr::Array(array) if matches!(to, SqlType::Array(_)) => {
                 return self.array(&array.elem, Some(to));
+            }
+            row if let SqlType::Record(record) = to
+                && let Some(items) = rows::row_values(row)
+                && items.len() == record.fields.len() =>
+            {
+                let values = items
+                    .into_iter()
+                    .zip(&record.fields)
+                    .map(|(item, (_, ty))| Ok(self.with_collation(|this| this.cast_to(item, ty))?.0));
+                return Ok(quiver_functions::make_row((**record).clone(), false)
+                    .call(values.collect::<Result<_>>()?));
             }
             // Read as a numeric first, the number might have too many digits.
             number

@@ -101,6 +101,8 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
     let differ_in_scale = |of: &SqlType| holds_numerics(of) && own != ty;
     let has_key = |of: &&SqlType| grouping_key(&operand, of).is_some() || differ_in_scale(of);
     let with_key = [&own, &ty].into_iter().find(has_key).map(without_modifier);
+    // Beside another string type, citext compares as text.
+    let with_key = with_key.map(|it| if it == SqlType::Citext && own != ty { SqlType::Text } else { it });
     let keyed = |expr: Expr, from: &SqlType| {
         let to = with_key.as_ref().unwrap_or(from);
         let value = cast(expr, from, to)?;

@@ -51,6 +51,7 @@ pub(in crate::bind) fn typed(
         ("array_agg", Some(ty)) if !matches!(ty, SqlType::Array(_)) => Some(SqlType::Array(Box::new(ty))),
         // There is no minimum of names, only of text.
         ("min" | "max", Some(SqlType::Name | SqlType::Varchar(_))) => Some(SqlType::Text),
+        ("min" | "max", Some(SqlType::Cidr)) => Some(SqlType::Inet),
         ("min" | "max" | "any_value" | "first_value" | "last_value", ty) => ty,
         _ => None,
     };
@@ -133,7 +134,9 @@ fn collects_structures(args: &[Expr], typing: &Typing<'_>) -> Result<bool> {
 fn sorted_items(args: &[Expr], typing: &Typing<'_>) -> Result<Vec<Sort>> {
     let [item] = args else { return Ok(Vec::new()) };
     let ty = typing.of(item)?;
-    let has_order = matches!(ty, SqlType::Enum(_)) || !(needs_label(&ty) || matches!(ty, SqlType::Array(_)));
+    let has_order = matches!(ty, SqlType::Enum(_) | SqlType::Citext | SqlType::Tid)
+        || super::overloads::is_own(&ty)
+        || !(needs_label(&ty) || matches!(ty, SqlType::Array(_)));
     let by = Sort { expr: item.clone(), asc: true, nulls_first: false };
     Ok(has_order.then_some(by).into_iter().collect())
 }

@@ -30,6 +30,9 @@ const RESOLVERS: &[Resolver] = &[
     super::export_snapshot::function,
     super::extensions::function,
     super::trigram::function,
+    super::citext::function,
+    super::overloads::function,
+    super::populate::function,
     crate::bind::types::collations::function,
 ];
 

@@ -7,6 +7,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, ScalarUDF};
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_cluster::row_within;
 use quiver_functions::{exact, extension_function};
 use quiver_types::catalog::{ANY, Choice, Signature, chosen_function, chosen_operator, is_open};
 use quiver_types::oids::{type_among, type_of_oid, type_oid};
@@ -149,6 +150,7 @@ pub(in crate::bind) fn argument(
     match from {
         SqlType::Unknown => typing.adapt(arg, to),
         SqlType::Text if *to == SqlType::Text => Ok(without_text_label(arg)),
+        from if row_within(to).is_some() && row_within(from).is_none() => typing.cast(arg, to),
         // An array of arrays is of the type of one.
         from if from == to || type_oid(from) == type_oid(to) => Ok(arg),
         // The same strings.

@@ -48,7 +48,8 @@ pub(in crate::bind) fn operator(
     typing: &Typing<'_>,
 ) -> Result<Option<Expr>> {
     let Some((_, name, ..)) = OPERATORS.iter().find(|(own, ..)| *own == symbol) else { return Ok(None) };
-    if !types.iter().all(|ty| is_text(ty) || *ty == SqlType::Unknown) || !is_installed(PG_TRGM, None, typing)
+    if !types.iter().all(|ty| is_text(ty) || matches!(ty, SqlType::Unknown | SqlType::Citext))
+        || !is_installed(PG_TRGM, None, typing)
     {
         return Ok(None);
     }

@@ -1,11 +1,13 @@
 //! Names of types: those that everybody has, then those that statements made, along search_path.
 
-use super::relations::{RelationName, find_table, find_view, relation_name};
+use super::relations::{RelationName, relation_name};
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, Ident, visit_expressions_mut};
-use quiver_base::{Error, Result, SqlType};
-use quiver_cluster::{Database, Domain, UserType};
+use quiver_base::{Error, RecordType, Result, SqlType};
+use quiver_catalog::live_columns;
+use quiver_cluster::{Composite, Database, Domain, UserType, row_within};
 use quiver_functions::quote_ident;
 use quiver_parser::{sql_type, sql_type_or};
+use quiver_types::oids;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -31,37 +33,60 @@ impl TypeNames {
         }
         sql_type_or(ty, &|name| {
             let name = relation_name(name, &self.database.name).ok()?;
-            match find_type(&self.database, &self.search_path, &name) {
-                Some(found) => Some(SqlType::Enum(Box::new(found.ty.clone()))),
-                None => Some(find_domain(&self.database, &self.search_path, &name)?.base.clone()),
-            }
-        })
-        .map_err(|error| match self.is_row_type(ty) {
-            true => Error::unsupported(format!("the row type {ty}")),
-            false => error,
+            let (database, path) = (&*self.database, &self.search_path);
+            find_type(database, path, &name)
+                .map(|it| SqlType::Enum(Box::new(it.ty.clone())))
+                .or_else(|| Some(find_domain(database, path, &name)?.base.clone()))
+                .or_else(|| self.added_type(&name))
+                .or_else(|| Some(SqlType::Record(Box::new(self.row_type(&name)?.1))))
         })
     }
 
-    /// Whether a type is named after a table or a view.
-    fn is_row_type(&self, ty: &DataType) -> bool {
-        match ty {
-            DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => self.is_row_type(item),
-            DataType::Custom(name, modifiers) if modifiers.is_empty() => {
-                relation_name(name, &self.database.name).is_ok_and(|name| {
-                    find_table(&self.database, &self.search_path, &name).is_some()
-                        || find_view(&self.database, &self.search_path, &name).is_some()
-                })
+    /// The type of a column or an attribute. Its values are stored, so it cannot follow the changes of a table's columns.
+    pub fn stored_type(&self, written: &DataType) -> Result<SqlType> {
+        let ty = self.sql_type(written)?;
+        match row_within(&ty).map(|oid| self.database.composites.get(&oid)) {
+            Some(None) => Err(Error::unsupported(format!("a column of the row type {written}"))
+                .with_hint("Create a composite type with CREATE TYPE.")),
+            Some(Some(found)) if found.row.fields.is_empty() => {
+                Err(Error::unsupported("a column of a composite type without attributes"))
+            }
+            _ => Ok(ty),
+        }
+    }
+
+    /// A built-in type that earlier releases lacked. A database may have a domain in its place, which therefore takes precedence.
+    fn added_type(&self, name: &RelationName) -> Option<SqlType> {
+        let ty = SqlType::parse(&name.name)?;
+        let exists = match ty {
+            // The extension may have moved since a definition was stored, so the schema is not checked.
+            SqlType::Citext => self.database.extensions.contains_key("citext"),
+            SqlType::Inet | SqlType::Cidr | SqlType::Range(_) | SqlType::Tid => {
+                name.schema.as_ref().is_none_or(|it| it == "pg_catalog")
             }
             _ => false,
-        }
+        };
+        exists.then_some(ty)
+    }
+
+    /// A composite type or the row type of a relation, and the oid of its schema.
+    fn row_type(&self, name: &RelationName) -> Option<(u32, RecordType)> {
+        let database = &self.database;
+        schemas(database, &self.search_path, name).find_map(|schema| {
+            let (id, fields) = if let Some(table) = database.table_named(schema, &name.name) {
+                (table.id, live_columns(table).iter().map(|it| (it.name.clone(), it.ty.clone())).collect())
+            } else if let Some(view) = database.view_named(schema, &name.name) {
+                (view.id, view.columns.clone())
+            } else {
+                return Some((schema, database.composite_named(schema, &name.name)?.row.clone()));
+            };
+            Some((schema, RecordType { oid: Some(oids::row_type(id.0)), fields }))
+        })
     }
 
     /// Gives the types in an expression that statements made the schemas that they are in: a text that is kept means the same under any
     /// search_path.
     pub fn with_schemas(&self, expr: &mut Expr) {
-        if self.database.types.is_empty() && self.database.domains.is_empty() {
-            return;
-        }
         let _ = visit_expressions_mut(expr, |expr| {
             if let Expr::Cast { data_type, .. } = expr {
                 self.give_schema(data_type);
@@ -81,6 +106,8 @@ impl TypeNames {
                 let found = found.or_else(|| {
                     find_domain(&self.database, &self.search_path, &said).map(|it| (it.schema, &it.name))
                 });
+                let of_rows = || self.row_type(&said).filter(|_| self.added_type(&said).is_none());
+                let found = found.or_else(|| Some((of_rows()?.0, &said.name)));
                 if let Some((schema, own)) = found
                     && let Some(schema) = self.database.schemas.get(&schema)
                 {
@@ -93,6 +120,11 @@ impl TypeNames {
             }
             _ => {}
         }
+    }
+
+    /// A composite type by name.
+    pub fn composite(&self, name: &RelationName) -> Option<Arc<Composite>> {
+        self.database.composites.get(&self.row_type(name)?.1.oid?).cloned()
     }
 
     /// The domain that a name in a statement stands for.
@@ -138,4 +170,10 @@ pub fn find_domain<'a>(
         Some(schema) => in_schema(schema),
         None => path.iter().find_map(in_schema),
     }
+}
+
+/// The oids of the schemas in which a name is looked up.
+fn schemas(database: &Database, path: &[String], name: &RelationName) -> impl Iterator<Item = u32> {
+    let path = path.iter().filter(|_| name.schema.is_none());
+    name.schema.iter().chain(path).filter_map(|schema| Some(database.schema_named(schema)?.id))
 }

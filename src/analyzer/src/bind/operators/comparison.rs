@@ -35,6 +35,9 @@ impl Typing<'_> {
             return Err(no_operator(operator, &a, &b));
         }
         records::check_alike(&a, &b)?;
+        if a != b && [&a, &b].contains(&&SqlType::Citext) {
+            return self.pair(self.cast(left, &SqlType::Text)?, self.cast(right, &SqlType::Text)?, operator);
+        }
         // Beside a `char(n)`, the blanks at the end of a text count and those of a varchar do not.
         let (left, right) = match [&a, &b].iter().any(|ty| matches!(ty, SqlType::Bpchar(_))) {
             true => (left, right),

@@ -157,13 +157,15 @@ fn like_pattern(like: Like, typing: &Typing<'_>) -> Result<Like> {
             false => Err(crate::bind::types::typing::no_operator("~~", &ty, &SqlType::Text)),
         }
     };
-    let (expr, mut pattern) = (text(*like.expr)?, text(*like.pattern)?);
+    let (expr, pattern, ignores_case) = typing.pattern_operands(*like.expr, *like.pattern)?;
+    let case_insensitive = like.case_insensitive || ignores_case;
+    let (expr, mut pattern) = (text(expr)?, text(pattern)?);
     // The engine knows the backslash alone.
     if let Some(escape) = like.escape_char.filter(|escape| *escape != '\\') {
         let escape = Expr::Literal(ScalarValue::Utf8(Some(escape.to_string())), None);
         pattern = call(like_escape(), vec![pattern, escape]);
     }
-    Ok(Like { expr: boxed(expr), pattern: boxed(pattern), escape_char: None, ..like })
+    Ok(Like { expr: boxed(expr), pattern: boxed(pattern), escape_char: None, case_insensitive, ..like })
 }
 
 /// SIMILAR TO is a match of the whole text with the pattern as a regular expression.
@@ -172,7 +174,9 @@ pub(in crate::bind) fn similar_to(like: Like, typing: &Typing<'_>) -> Result<Exp
     let like = like_pattern(Like { escape_char: None, ..like }, typing)?;
     let escape = Expr::Literal(ScalarValue::Utf8(Some(escape.unwrap_or('\\').to_string())), None);
     let pattern = call(similar_to_escape(), vec![*like.pattern, escape]);
-    Ok(call(regex_operator(if negated { "!~" } else { "~" }), vec![*like.expr, pattern]))
+    let symbol = if negated { "!~" } else { "~" };
+    let symbol = if like.case_insensitive { super::patterns::ignoring_case(symbol) } else { symbol };
+    Ok(call(regex_operator(symbol), vec![*like.expr, pattern]))
 }
 
 /// Whether any of some conditions holds.

@@ -16,6 +16,7 @@ const RESOLVERS: &[Resolver] = &[
     functions::text_search::operator,
     functions::bm25::operator,
     functions::maxsim::operator,
+    functions::overloads::operator,
 ];
 
 /// The call that the first resolver finds.

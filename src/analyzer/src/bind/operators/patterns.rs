@@ -27,6 +27,8 @@ pub(in crate::bind) fn regex(
     symbol: &'static str,
     right: Expr,
 ) -> Result<Expr> {
+    let (left, right, ignores_case) = typing.pattern_operands(left, right)?;
+    let symbol = if ignores_case { ignoring_case(symbol) } else { symbol };
     let (left, right) = text_pair(typing, left, right, symbol)?;
     if let Expr::Literal(ScalarValue::Utf8(Some(pattern)), _) = &right {
         quiver_functions::check_pattern(pattern)?;
@@ -56,10 +58,23 @@ pub(in crate::bind) fn like(
     negated: bool,
     fold: bool,
 ) -> Result<Expr> {
+    let (left, right, ignores_case) = typing.pattern_operands(left, right)?;
+    let fold = fold || ignores_case;
     if !fold && typing.of(&left)? == SqlType::Bytea {
         let found = typing.call("bytea_like", vec![left, right])?;
         return Ok(if negated { Expr::Not(Box::new(found)) } else { found });
     }
     let (left, right) = text_pair(typing, left, right, if fold { "~~*" } else { "~~" })?;
     Ok(Expr::Like(Like::new(negated, Box::new(left), Box::new(right), None, fold)))
+}
+
+/// The variant of a pattern operator that ignores case.
+pub(super) fn ignoring_case(symbol: &str) -> &str {
+    match symbol {
+        "~" => "~*",
+        "!~" => "!~*",
+        "~~" => "~~*",
+        "!~~" => "!~~*",
+        other => other,
+    }
 }

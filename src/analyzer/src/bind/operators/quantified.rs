@@ -2,6 +2,7 @@
 
 use super::{conditions, numeric_comparison};
 use crate::bind::build::{boxed, call};
+use crate::bind::functions::overloads::is_own;
 use crate::bind::types::casts::literal;
 use crate::bind::types::collations::Derivation;
 use crate::bind::types::typing::{Typing, operand_type};
@@ -30,7 +31,9 @@ pub(in crate::bind) fn quantified(
     right: Expr,
     typing: &Typing<'_>,
 ) -> Result<Expr> {
-    if super::pairwise::applies(operator) {
+    let is_positional = matches!(operator, "<<" | "<<=" | ">>" | ">>=" | "&&" | "@>" | "<@")
+        && (is_own(&typing.of(&left)?) || is_own(typing.of(&right)?.leaf()));
+    if is_positional || super::pairwise::applies(operator) {
         return super::pairwise::quantified(left, operator, quantifier, right, typing);
     }
     let left_type = typing.of(&left)?;
@@ -45,6 +48,7 @@ pub(in crate::bind) fn quantified(
     let Some(name) = name else {
         return Err(Error::unsupported(format!("{operator} with ANY or ALL")));
     };
+    let name = if left_type == SqlType::Citext { super::patterns::ignoring_case(name) } else { name };
     let is_pattern = name.contains('~');
     let in_list = matches!((quantifier, name), (Quantifier::Any, "=") | (Quantifier::All, "<>"));
     if in_list && let Some(list) = written(&right).filter(|_| !is_vector_like(&item)) {
@@ -73,9 +77,10 @@ fn is_one_of(left: Expr, right: Expr, negated: bool) -> Expr {
     Expr::ScalarFunction(ScalarFunction { func, args: vec![left, right] })
 }
 
-/// Whether a column has one of so many values of its type. Values of type jsonb must be without the scales of their numbers.
+/// Whether a column has one of so many values of its type. The values must be in the form that unique keys hold.
 pub fn equals_one_of(column: Expr, values: &ArrayRef, ty: &SqlType) -> Result<Expr> {
     let column = grouping_key(&column, ty).filter(|_| *ty == SqlType::Jsonb).unwrap_or(column);
+    let column = quiver_functions::canonical_form(column, ty);
     // Numbers with a scale of their own are carried by another type than those without.
     let any_length = without_modifier(ty);
     let ty = if any_length.arrow_type() == *values.data_type() { any_length } else { ty.clone() };

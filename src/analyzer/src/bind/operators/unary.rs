@@ -82,6 +82,7 @@ pub(in crate::bind) fn bit_not(operand: Expr, typing: &Typing<'_>) -> Result<Exp
             Ok(Expr::BinaryExpr(BinaryExpr::new(boxed(operand), Operator::BitwiseXor, boxed(minus_one))))
         }
         SqlType::Bit(_) | SqlType::Varbit(_) => vectors::call("bitnot", vec![operand]),
+        SqlType::Inet | SqlType::Cidr => typing.call("inetnot", vec![operand]),
         ty => Err(no_operator("~", &ty)),
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct Functions<'t> {
     calls: Vec<Call<'t>>,
     ordinality: bool,
     pub alias: Option<&'t TableAlias>,
-    /// Set once the call has been resolved to a user-defined function that returns records.
+    /// Set once the call has been resolved to a function that returns records or a composite type.
     has_record_routine: Cell<bool>,
 }
 
@@ -200,6 +200,15 @@ impl Analyzer<'_> {
                 return Ok(AnalyzedQuery::new(plan, names));
             }
             let Outputs { mut columns, mut lists } = self.outputs(call, args)?;
+            if let [(None, row)] = columns.as_slice()
+                && matches!(self.typing().of(row)?, SqlType::Record(it) if it.oid.is_some())
+            {
+                functions.has_record_routine.set(true);
+                columns = records::fields(row.clone(), &self.typing())?
+                    .into_iter()
+                    .map(|(name, value)| (Some(name), value))
+                    .collect();
+            }
             if lists.is_empty() {
                 let typing = self.typing();
                 lists.push(typing.call("make_array", vec![lit(true)])?);
@@ -272,6 +281,16 @@ impl Analyzer<'_> {
             return Err(Error::unsupported(format!("{name} in ROWS FROM or WITH ORDINALITY")));
         }
         let outputs = match returns_set(name) {
+            _ if let (Some(kind @ ("json" | "jsonb")), [base, array]) =
+                (name.strip_suffix("_populate_recordset"), args.as_slice()) =>
+            {
+                let list = typing.call(&format!("{kind}_array_elements_list"), vec![array.clone()])?;
+                let row = typing.call(
+                    &format!("{kind}_populate_record"),
+                    vec![base.clone(), unnested(list.clone(), &typing)?],
+                )?;
+                Outputs { columns: vec![(None, row)], lists: vec![list] }
+            }
             false => Outputs { columns: vec![(None, self.named_call(name, args)?)], lists: Vec::new() },
             true => {
                 let lists = lists(name, args, &typing)?;
@@ -317,6 +336,15 @@ impl Analyzer<'_> {
         let types = self.binder.type_names();
         let column = |(name, ty): &(&Ident, &DataType)| {
             let (name, ty) = (folded(name), types.sql_type(ty)?);
+            if let SqlType::Record(_) = ty.leaf() {
+                self.binder.reads.note_all();
+                let member = typing.call("record_json", vec![item.clone(), untyped(name.clone())])?;
+                let base = typing.adapt(lit(ScalarValue::Null), &ty)?;
+                return Ok((
+                    Some(name),
+                    quiver_functions::populate(&ty, typing.style).udf().call(vec![base, member]),
+                ));
+            }
             let function = match &ty {
                 SqlType::Json | SqlType::Jsonb => "record_json",
                 SqlType::Array(of) if matches!(**of, SqlType::Json | SqlType::Jsonb) => "record_json_array",

@@ -154,6 +154,9 @@ pub(in crate::bind) fn in_window(
             ("min" | "max", Some(argument)) => Some(typing.of(argument)?).filter(is_lost),
             _ => None,
         };
+        if ty == Some(SqlType::Citext) {
+            return Err(Error::unsupported("min or max of citext as a window function"));
+        }
         function.fun = WindowFunctionDefinition::AggregateUDF(windowed(aggregate, ty));
     }
     function.params.order_by = sorted(function.params.order_by, typing)?;

@@ -266,6 +266,22 @@ impl Typing<'_> {
         }
     }
 
+    /// Casts a `citext` to `text`, and returns whether it was one.
+    pub(crate) fn case_sensitive(&self, expr: Expr) -> Result<(Expr, bool)> {
+        match self.binder.database.extensions.contains_key("citext") && self.of(&expr)? == SqlType::Citext {
+            true => Ok((self.cast(expr, &SqlType::Text)?, true)),
+            false => Ok((expr, false)),
+        }
+    }
+
+    /// The operands of a pattern match without `citext`, and whether the match ignores case because of that type.
+    pub(crate) fn pattern_operands(&self, value: Expr, pattern: Expr) -> Result<(Expr, Expr, bool)> {
+        let ((value, of_value), (pattern, of_pattern)) =
+            (self.case_sensitive(value)?, self.case_sensitive(pattern)?);
+        let ignores_case = of_value || of_pattern && is_untyped(&value);
+        Ok((value, pattern, ignores_case))
+    }
+
     /// `char` of any length without its blanks, for rows to be told apart by: of different lengths equal ones differ in nothing else.
     pub(crate) fn in_one_form(&self, expr: Expr) -> Result<Expr> {
         match self.of(&expr) {
@@ -279,6 +295,7 @@ impl Typing<'_> {
 pub(crate) fn operand_type(ty: &SqlType) -> SqlType {
     match ty {
         SqlType::Varchar(_) | SqlType::Char => SqlType::Text,
+        SqlType::Cidr => SqlType::Inet,
         other => without_modifier(other),
     }
 }

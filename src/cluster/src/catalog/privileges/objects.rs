@@ -143,7 +143,8 @@ impl Database {
             Securable::Type(id) => {
                 let of_enum = self.types.get(&id).map(|it| (&it.name, it.schema, it.owner));
                 let of_domain = || self.domains.get(&id).map(|it| (&it.name, it.schema, it.owner));
-                let (name, schema, owner) = of_enum.or_else(of_domain)?;
+                let of_composite = || self.composites.get(&id).map(|it| (&it.name, it.schema, it.owner));
+                let (name, schema, owner) = of_enum.or_else(of_domain).or_else(of_composite)?;
                 (ObjectKind::Type, name, Some(schema), owner)
             }
             Securable::Function(id) => {
@@ -198,7 +199,7 @@ impl Database {
     /// The keys of this database's schemas, relations, types and routines.
     pub fn securables(&self) -> impl Iterator<Item = Securable> {
         let relations = self.tables.keys().chain(self.sequences.keys()).chain(self.views.keys());
-        let types = self.types.keys().chain(self.domains.keys());
+        let types = self.types.keys().chain(self.domains.keys()).chain(self.composites.keys());
         let schemas = self.schemas.keys().map(|id| Securable::Schema(*id));
         schemas
             .chain(types.map(|id| Securable::Type(*id)))

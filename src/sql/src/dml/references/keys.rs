@@ -86,12 +86,20 @@ pub(super) fn in_order(parent: &Table, key: &ForeignKey, values: &[ArrayRef]) ->
     let ordered =
         ordered.ok_or_else(|| Error::internal("a foreign key to other columns than its index has"))?;
     match index.nulls_equal {
-        true => Ok(vec![one_key(&ordered)?]),
+        true => {
+            let canonical = ordered.iter().zip(&index.columns).map(|(values, key)| {
+                match column_type(parent, key.column)? {
+                    ty if ty.has_canonical_form() => in_one_form(values, &ty),
+                    _ => Ok(values.clone()),
+                }
+            });
+            Ok(vec![one_key(&canonical.collect::<Result<Vec<_>>>()?)?])
+        }
         false => as_keys(parent, index.columns.iter().map(|key| key.column), &ordered),
     }
 }
 
-/// The values of some columns as unique keys hold them: jsonb without the scales of its numbers.
+/// The values of some columns as unique keys hold them: in their canonical forms, and jsonb without the scales of its numbers.
 pub(super) fn as_keys(
     table: &Table,
     columns: impl Iterator<Item = ColumnId>,
@@ -99,6 +107,7 @@ pub(super) fn as_keys(
 ) -> Result<Vec<ArrayRef>> {
     let key = |(values, column): (&ArrayRef, ColumnId)| match column_type(table, column)? {
         SqlType::Jsonb => in_one_form(values, &SqlType::Jsonb),
+        ty if ty.has_canonical_form() => in_one_form(values, &ty),
         _ => Ok(values.clone()),
     };
     values.iter().zip(columns).map(key).collect()

@@ -1,0 +1,286 @@
+//! Values of the built-in range types.
+//!
+//! A bound is a cut between elements: just before a value, just after it, or beyond all values. A range holds everything between two
+//! cuts, so every operator only compares cuts. The stored bytes are the two cuts, which sort as the ranges do. A `numrange` is
+//! followed by the scales of its bounds.
+
+use crate::numeric::bytes as numeric;
+use crate::{Error, Result, SqlState, SqlType};
+use arrow::array::{ArrayRef, AsArray, Int64Array, LargeBinaryArray};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Int64Type};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+// The first byte of a stored range or cut.
+const EMPTY: u8 = 0;
+const BELOW_ALL: u8 = 1;
+const FINITE: u8 = 2;
+const ABOVE_ALL: u8 = 3;
+
+/// A built-in range type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[allow(missing_docs)] // the variants are named after the element types
+pub enum RangeKind {
+    Int4,
+    Int8,
+    Numeric,
+    Date,
+    Timestamp,
+    Timestamptz,
+}
+
+/// A value of a range's element type.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Element {
+    /// An integer, a day or a microsecond.
+    Integer(i64),
+    /// The key of a numeric, and its scale.
+    Numeric(Vec<u8>, Scale),
+}
+
+/// The stored scale of a numeric. All scales are equal, because they do not affect comparisons.
+#[derive(Clone, Copy, Debug, Eq)]
+pub struct Scale([u8; numeric::SCALE_BYTES]);
+
+/// A position between elements.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cut {
+    /// No lower bound.
+    BelowAll,
+    /// Just before an element, or just after it if the flag is set.
+    At(Element, bool),
+    /// No upper bound.
+    AboveAll,
+}
+
+/// The lower and the upper cut of a range, or `None` if the range is empty.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Range(pub Option<[Cut; 2]>);
+
+impl RangeKind {
+    /// All range types.
+    pub const ALL: [RangeKind; 6] =
+        [Self::Int4, Self::Int8, Self::Numeric, Self::Date, Self::Timestamp, Self::Timestamptz];
+
+    /// The name of the type.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Int4 => "int4range",
+            Self::Int8 => "int8range",
+            Self::Numeric => "numrange",
+            Self::Date => "daterange",
+            Self::Timestamp => "tsrange",
+            Self::Timestamptz => "tstzrange",
+        }
+    }
+
+    /// The type of the bounds.
+    pub fn element(self) -> SqlType {
+        match self {
+            Self::Int4 => SqlType::Int4,
+            Self::Int8 => SqlType::Int8,
+            Self::Numeric => SqlType::Numeric(None),
+            Self::Date => SqlType::Date,
+            Self::Timestamp => SqlType::Timestamp(None),
+            Self::Timestamptz => SqlType::Timestamptz(None),
+        }
+    }
+
+    /// A cut in its canonical form. For a discrete type, that is before the next element instead of after this one.
+    fn canonical(self, cut: Cut) -> Result<Cut> {
+        /// 5874897-12-31.
+        const LAST_DAY: i64 = 2_145_042_905;
+        let Cut::At(Element::Integer(value), true) = cut else { return Ok(cut) };
+        let (last, state) = match self {
+            Self::Int4 => (i32::MAX.into(), SqlState::NUMERIC_VALUE_OUT_OF_RANGE),
+            Self::Int8 => (i64::MAX, SqlState::NUMERIC_VALUE_OUT_OF_RANGE),
+            Self::Date if value.abs() < i32::MAX.into() => (LAST_DAY, SqlState::DATETIME_FIELD_OVERFLOW),
+            _ => return Ok(cut),
+        };
+        if value >= last {
+            return Err(Error::new(state, format!("{} out of range", self.element())));
+        }
+        Ok(Cut::At(Element::Integer(value + 1), false))
+    }
+}
+
+impl Element {
+    /// Reads a column of an element type.
+    pub fn from_array(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Option<Element>>> {
+        if !ty.is_variable_numeric() {
+            let integers = cast(values, &DataType::Int64)?;
+            return Ok(integers
+                .as_primitive::<Int64Type>()
+                .iter()
+                .map(|it| it.map(Element::Integer))
+                .collect());
+        }
+        let element = |stored: &[u8]| {
+            let key = numeric::key(stored);
+            Element::Numeric(
+                key.to_vec(),
+                Scale(stored[key.len()..].try_into().unwrap_or(numeric::ABOVE_ALL_SCALES)),
+            )
+        };
+        let values = crate::numeric::convert(values, &DataType::LargeBinary)?;
+        Ok(values.as_binary::<i64>().iter().map(|it| it.map(element)).collect())
+    }
+
+    /// Builds a column of an element type.
+    pub fn to_array<'a>(
+        elements: impl Iterator<Item = Option<&'a Element>>,
+        ty: &SqlType,
+    ) -> Result<ArrayRef> {
+        if ty.is_variable_numeric() {
+            let stored = elements.map(|element| match element? {
+                Element::Numeric(key, scale) => Some([&key[..], &scale.0[..]].concat()),
+                Element::Integer(_) => None,
+            });
+            return Ok(Arc::new(stored.collect::<LargeBinaryArray>()));
+        }
+        let integers = elements.map(|element| match element? {
+            Element::Integer(value) => Some(*value),
+            Element::Numeric(..) => None,
+        });
+        Ok(cast(&integers.collect::<Int64Array>(), &ty.arrow_type())?)
+    }
+}
+
+impl PartialEq for Scale {
+    fn eq(&self, _: &Scale) -> bool {
+        true
+    }
+}
+
+impl PartialOrd for Scale {
+    fn partial_cmp(&self, other: &Scale) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Scale {
+    fn cmp(&self, _: &Scale) -> std::cmp::Ordering {
+        std::cmp::Ordering::Equal
+    }
+}
+
+impl Cut {
+    /// The element beside the cut.
+    pub fn element(&self) -> Option<&Element> {
+        if let Cut::At(element, _) = self { Some(element) } else { None }
+    }
+
+    fn take(kind: RangeKind, bytes: &mut &[u8]) -> Option<Cut> {
+        let element = match *bytes.split_off_first()? {
+            BELOW_ALL => return Some(Cut::BelowAll),
+            ABOVE_ALL => return Some(Cut::AboveAll),
+            FINITE if kind == RangeKind::Numeric => {
+                let length = numeric::key_length(bytes)?;
+                Element::Numeric(bytes.split_off(..length)?.to_vec(), Scale(numeric::ABOVE_ALL_SCALES))
+            }
+            FINITE => Element::Integer(i64::from_be_bytes(bytes.split_off(..8)?.try_into().ok()?) ^ i64::MIN),
+            _ => return None,
+        };
+        Some(Cut::At(element, *bytes.split_off_first()? != 0))
+    }
+}
+
+impl Range {
+    /// The range with a lower and an upper bound, of which `None` is unbounded; 22000 if they are in the wrong order.
+    pub fn new(
+        kind: RangeKind,
+        [lower, upper]: [Option<Element>; 2],
+        is_inclusive: [bool; 2],
+    ) -> Result<Range> {
+        if upper.is_some() && lower > upper {
+            let message = "range lower bound must be less than or equal to range upper bound";
+            return Err(Error::new(SqlState::DATA_EXCEPTION, message));
+        }
+        let lower = lower.map_or(Cut::BelowAll, |it| Cut::At(it, !is_inclusive[0]));
+        let upper = upper.map_or(Cut::AboveAll, |it| Cut::At(it, is_inclusive[1]));
+        if lower >= upper {
+            return Ok(Range(None));
+        }
+        Ok(Range::between(&kind.canonical(lower)?, &kind.canonical(upper)?))
+    }
+
+    /// The elements between two canonical cuts.
+    pub fn between(lower: &Cut, upper: &Cut) -> Range {
+        Range((lower < upper).then(|| [lower.clone(), upper.clone()]))
+    }
+
+    /// The lower and the upper bound, where the range has them.
+    pub fn bounds(&self) -> [Option<&Element>; 2] {
+        self.0.as_ref().map_or([None; 2], |cuts| cuts.each_ref().map(Cut::element))
+    }
+
+    /// Whether the range includes its lower and its upper bound.
+    pub fn is_inclusive(&self) -> [bool; 2] {
+        [matches!(self.0, Some([Cut::At(_, false), _])), matches!(self.0, Some([_, Cut::At(_, true)]))]
+    }
+
+    /// The text form, given the texts of the bounds. That of a missing bound is ignored.
+    pub fn text(&self, bounds: [&str; 2]) -> String {
+        if self.0.is_none() {
+            return "empty".to_owned();
+        }
+        let [lower, upper] = [0, 1].map(|side| match bounds[side] {
+            _ if self.bounds()[side].is_none() => String::new(),
+            text if text.contains(' ') => format!("\"{text}\""),
+            text => text.to_owned(),
+        });
+        let [has_lower, has_upper] = self.is_inclusive();
+        format!("{}{lower},{upper}{}", if has_lower { '[' } else { '(' }, if has_upper { ']' } else { ')' })
+    }
+
+    /// Reads the stored bytes, or a key.
+    pub fn decode(kind: RangeKind, mut bytes: &[u8]) -> Result<Range> {
+        if bytes == [EMPTY] {
+            return Ok(Range(None));
+        }
+        let mut cut = || Cut::take(kind, &mut bytes).ok_or_else(|| Error::corrupt("malformed range value"));
+        let mut cuts = [cut()?, cut()?];
+        let mut scales = bytes.as_chunks().0.iter();
+        for cut in &mut cuts {
+            if let Cut::At(Element::Numeric(_, scale), _) = cut
+                && let Some(stored) = scales.next()
+            {
+                *scale = Scale(*stored);
+            }
+        }
+        Ok(Range(Some(cuts)))
+    }
+
+    /// The stored bytes without the scales, which equal ranges share.
+    pub fn key(&self) -> Vec<u8> {
+        let Some(cuts) = &self.0 else { return vec![EMPTY] };
+        let mut bytes = Vec::new();
+        for cut in cuts {
+            match cut {
+                Cut::BelowAll => bytes.push(BELOW_ALL),
+                Cut::AboveAll => bytes.push(ABOVE_ALL),
+                Cut::At(element, is_after) => {
+                    bytes.push(FINITE);
+                    match element {
+                        Element::Integer(value) => bytes.extend((value ^ i64::MIN).to_be_bytes()),
+                        Element::Numeric(key, _) => bytes.extend(key),
+                    }
+                    bytes.push(u8::from(*is_after));
+                }
+            }
+        }
+        bytes
+    }
+
+    /// The stored bytes.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = self.key();
+        for bound in self.bounds() {
+            if let Some(Element::Numeric(_, scale)) = bound {
+                bytes.extend(scale.0);
+            }
+        }
+        bytes
+    }
+}

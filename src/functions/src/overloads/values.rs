@@ -1,0 +1,155 @@
+//! Makes a function over columns from a closure over values. The result is NULL for a NULL argument, unless the closure takes an `Option`.
+
+use crate::{Args, Function};
+use arrow::array::{ArrayRef, AsArray, BinaryArray, BooleanArray, Int64Array, StringArray};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Int64Type};
+use datafusion::logical_expr::Volatility;
+use quiver_base::ranges::{Element, Range};
+use quiver_base::{Error, Network, Result, SqlType};
+use std::sync::Arc;
+
+/// The Rust type of an argument or a result.
+pub(super) trait Value: Sized {
+    fn read(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Option<Self>>>;
+    fn write(values: Vec<Option<Self>>, ty: &SqlType) -> Result<ArrayRef>;
+}
+
+pub(super) fn signature(name: &str, types: &[SqlType]) -> String {
+    format!("{name}({})", types.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+}
+
+/// A function of one argument. Here and below, the last of `types` is that of the result.
+pub(super) fn unary<A: Value, R: Value>(
+    name: &'static str,
+    types: [&SqlType; 2],
+    body: impl Fn(&A) -> Result<R> + Send + Sync + 'static,
+) -> Function {
+    function(name, &types, move |args, types| {
+        A::read(args.array(0), &types[0])?.iter().map(|a| a.as_ref().map(&body).transpose()).collect()
+    })
+}
+
+pub(super) fn binary<A: Value, B: Value, R: Value>(
+    name: &'static str,
+    types: [&SqlType; 3],
+    body: impl Fn(&A, &B) -> Result<R> + Send + Sync + 'static,
+) -> Function {
+    let function = function(name, &types, move |args, types| {
+        let (a, b) = (A::read(args.array(0), &types[0])?, B::read(args.array(1), &types[1])?);
+        let row = |row| Some(body(at(&a, row)?, at(&b, row)?));
+        (0..args.rows()).map(row).map(Option::transpose).collect()
+    });
+    if name.starts_with(char::is_alphabetic) { function } else { function.operator(name) }
+}
+
+pub(super) fn ternary<A: Value, B: Value, R: Value>(
+    name: &'static str,
+    types: [&SqlType; 4],
+    body: impl Fn(&A, &A, &B) -> Result<R> + Send + Sync + 'static,
+) -> Function {
+    function(name, &types, move |args, types| {
+        let (a, b) = (A::read(args.array(0), &types[0])?, A::read(args.array(1), &types[1])?);
+        let c = B::read(args.array(2), &types[2])?;
+        let row = |row| Some(body(at(&a, row)?, at(&b, row)?, at(&c, row)?));
+        (0..args.rows()).map(row).map(Option::transpose).collect()
+    })
+}
+
+fn function<R: Value>(
+    name: &str,
+    types: &[&SqlType],
+    body: impl Fn(&Args<'_>, &[SqlType]) -> Result<Vec<Option<R>>> + Send + Sync + 'static,
+) -> Function {
+    let mut types: Vec<SqlType> = types.iter().copied().cloned().collect();
+    let result = types.pop().expect("every signature has a result");
+    let name = signature(name, &types);
+    Function::new(&name, Volatility::Immutable, result.clone(), move |args| {
+        R::write(body(args, &types)?, &result)
+    })
+    .keeping_constants()
+}
+
+/// A constant is a single value that stands for all rows.
+fn at<T>(values: &[Option<T>], row: usize) -> Option<&T> {
+    values.get(row).or(values.first())?.as_ref()
+}
+
+fn decoded<T>(values: &ArrayRef, decode: impl Fn(&[u8]) -> Result<T>) -> Result<Vec<Option<T>>> {
+    cast(values, &DataType::Binary)?
+        .as_binary::<i32>()
+        .iter()
+        .map(|bytes| bytes.map(&decode).transpose())
+        .collect()
+}
+
+impl<T: Value> Value for Option<T> {
+    fn read(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Option<Self>>> {
+        Ok(T::read(values, ty)?.into_iter().map(Some).collect())
+    }
+
+    fn write(values: Vec<Option<Self>>, ty: &SqlType) -> Result<ArrayRef> {
+        T::write(values.into_iter().map(Option::flatten).collect(), ty)
+    }
+}
+
+impl Value for bool {
+    fn read(values: &ArrayRef, _: &SqlType) -> Result<Vec<Option<Self>>> {
+        Ok(cast(values, &DataType::Boolean)?.as_boolean().iter().collect())
+    }
+
+    fn write(values: Vec<Option<Self>>, _: &SqlType) -> Result<ArrayRef> {
+        Ok(Arc::new(BooleanArray::from(values)))
+    }
+}
+
+impl Value for i64 {
+    fn read(values: &ArrayRef, _: &SqlType) -> Result<Vec<Option<Self>>> {
+        Ok(cast(values, &DataType::Int64)?.as_primitive::<Int64Type>().iter().collect())
+    }
+
+    fn write(values: Vec<Option<Self>>, ty: &SqlType) -> Result<ArrayRef> {
+        Ok(cast(&Int64Array::from(values), &ty.arrow_type())?)
+    }
+}
+
+impl Value for String {
+    fn read(values: &ArrayRef, _: &SqlType) -> Result<Vec<Option<Self>>> {
+        Ok(cast(values, &DataType::Utf8)?.as_string::<i32>().iter().map(|it| it.map(str::to_owned)).collect())
+    }
+
+    fn write(values: Vec<Option<Self>>, _: &SqlType) -> Result<ArrayRef> {
+        Ok(Arc::new(StringArray::from(values)))
+    }
+}
+
+impl Value for Network {
+    fn read(values: &ArrayRef, _: &SqlType) -> Result<Vec<Option<Self>>> {
+        decoded(values, Network::decode)
+    }
+
+    fn write(values: Vec<Option<Self>>, _: &SqlType) -> Result<ArrayRef> {
+        Ok(Arc::new(values.into_iter().map(|it| it.map(Network::encode)).collect::<BinaryArray>()))
+    }
+}
+
+impl Value for Range {
+    fn read(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Option<Self>>> {
+        let SqlType::Range(kind) = ty else { return Err(Error::internal("expected a range type")) };
+        decoded(values, |bytes| Range::decode(*kind, bytes))
+    }
+
+    fn write(values: Vec<Option<Self>>, _: &SqlType) -> Result<ArrayRef> {
+        Ok(Arc::new(values.iter().map(|it| it.as_ref().map(Range::encode)).collect::<BinaryArray>()))
+    }
+}
+
+impl Value for Element {
+    fn read(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Option<Self>>> {
+        Element::from_array(values, ty)
+    }
+
+    fn write(values: Vec<Option<Self>>, ty: &SqlType) -> Result<ArrayRef> {
+        Element::to_array(values.iter().map(Option::as_ref), ty)
+    }
+}
