@@ -52,10 +52,10 @@ impl CheckOption {
     }
 }
 
-impl View {
-    /// A table without storage that has the view's columns and triggers.
-    pub fn as_table(&self) -> Table {
-        let columns = self.columns.iter().zip(1..).map(|((name, ty), id)| Column {
+impl Column {
+/// The columns of a view or a composite type, which have only names and types.
+pub fn of_fields(fields: &[(String, SqlType)]) -> Vec<Column> {
+        let columns = fields.iter().zip(1..).map(|((name, ty), id)| Column {
             id: ColumnId(id),
             name: name.clone(),
             ty: ty.clone(),
@@ -68,12 +68,17 @@ impl View {
             domain: None,
             collation: None,
         });
+columns.collect()}}
+
+impl View {
+    /// A table without storage that has the view's columns and triggers.
+    pub fn as_table(&self) -> Table {
         Table {
             id: self.id,
             schema: self.schema,
             name: self.name.clone(),
             owner: self.owner,
-            columns: columns.collect(),
+            columns: Column::of_fields(&self.columns),
             constraints: Vec::new(),
             indexes: Vec::new(),
             shards: Vec::new(),
