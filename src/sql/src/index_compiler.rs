@@ -5,10 +5,13 @@ use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, DataType, visit_expressions_mut};
 use quiver_analyzer::bind::{Binder, Clause};
 use quiver_base::{Error, Result, SqlType};
-use quiver_cluster::{Cluster, Index, IndexCompiler, KeyColumn, KeyPart, Table, TextSearchCopy, enum_within};
+use quiver_cluster::{
+    Cluster, Index, IndexCompiler, IndexMethod, KeyColumn, KeyPart, Table, TextSearchCopy, enum_within,
+};
 use quiver_exec::{
     CollectionTable, ComputedValues, Engine, Indexed, IndexedType, compile_index, compile_key,
 };
+use quiver_functions::canonical_form;
 use quiver_parser::{folded, parse_expression};
 use quiver_types::from_datafusion;
 use std::ops::ControlFlow;
@@ -86,7 +89,12 @@ impl IndexCompiler for Compiler {
         let values = keys.iter().map(|key| value_of(&binder, &table, key, &schema));
         let (values, types): (Vec<Expr>, Vec<SqlType>) =
             values.collect::<Result<Vec<_>>>()?.into_iter().unzip();
-        let named = values.into_iter().enumerate().map(|(at, value)| value.alias(format!("key{at}")));
+        let is_by_value = matches!(index.method, IndexMethod::BTree | IndexMethod::Hash);
+        let values = values
+            .into_iter()
+            .zip(&types)
+            .map(|(value, ty)| if is_by_value { canonical_form(value, ty) } else { value });
+        let named = values.enumerate().map(|(at, value)| value.alias(format!("key{at}")));
         let plan = plan.project(named).and_then(LogicalPlanBuilder::build).map_err(from_datafusion)?;
         let ty = match (part, types.as_slice()) {
             (KeyPart::One(_) | KeyPart::First, [ty]) => Some(ty.arrow_type()),

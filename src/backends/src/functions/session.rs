@@ -132,8 +132,8 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     let client = session.client;
     list.push(Function::new("inet_client_addr", Volatility::Stable, SqlType::Inet, move |args| {
         let address = client.map(|client| client.ip().to_string());
-        let texts: arrow::array::ArrayRef = Arc::new(StringArray::from(vec![address; args.rows()]));
-        quiver_types::from_text(&texts, &SqlType::Inet, &quiver_types::CastStyle::utc())
+        let texts: ArrayRef = Arc::new(StringArray::from(vec![address; args.rows()]));
+        quiver_types::from_text(&texts, &SqlType::Inet, &CastStyle::utc())
     }));
     list.push(Function::new("inet_client_port", Volatility::Stable, SqlType::Int4, move |args| {
         let port = client.map(|client| i32::from(client.port()));

@@ -20,7 +20,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Version {
     First,
-    /// Enum types, composites, domains, foreign keys, generated columns, indexes on expressions and over some rows.
+    /// Enum types, domains, foreign keys, generated columns, indexes on expressions and over some rows.
     Second,
     /// Other nodes.
     Third,
@@ -212,6 +212,7 @@ impl Stored for Database {
             sequences,
             views,
             types,
+            composites,
             domains,
             text_search,
             routines,

@@ -333,8 +333,11 @@ pub(super) async fn follow_changes(ctx: &mut StatementContext<'_>, before: &Data
     let renewed = |table: &Table| -> Result<Option<Table>> {
         let mut renewed = table.clone();
         renewed.columns.iter_mut().filter(|it| !it.dropped).for_each(|column| renew(&mut column.ty));
-        renames.iter().try_for_each(|texts| texts.rewrite_table(&mut renewed).map(drop))?;
-        Ok((renewed != *table).then_some(renewed))
+        let mut has_changed = renewed.columns != table.columns;
+        for texts in &renames {
+            has_changed |= texts.rewrite_table(&mut renewed)?;
+        }
+        Ok(has_changed.then_some(renewed))
     };
     for table in now.tables.values() {
         if renewed(table)?.is_some() {

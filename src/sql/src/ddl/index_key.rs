@@ -1,6 +1,6 @@
 //! What CREATE INDEX is over: columns and expressions, and the condition of a partial index; named, typed and found fit to be kept.
 
-use crate::ddl::names::own_text;
+use crate::ddl::names::{own_text, type_names};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
 use datafusion::logical_expr::{Expr, Volatility};
@@ -12,6 +12,7 @@ use quiver_catalog::live_columns;
 use quiver_cluster::{Column, IndexText, KeyColumn, Table};
 use quiver_parser::{column_name, folded};
 use quiver_types::{from_datafusion, without_modifier};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// A key of an index to be.
@@ -67,6 +68,17 @@ pub(super) fn stored(
     ty: SqlType,
     columns: Vec<ColumnId>,
 ) -> Result<IndexText> {
+    // Indexes are compiled without their database, so they cannot look up composite types.
+    let (names, is_row) = (type_names(ctx), |ty: &SqlType| quiver_cluster::row_within(ty).is_some());
+    let cast = ast::visit_expressions(expr, |expr| match expr {
+        ast::Expr::Cast { data_type, .. } if names.sql_type(data_type).is_ok_and(|ty| is_row(&ty)) => {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    if cast.is_break() || is_row(&ty) {
+        return Err(Error::unsupported("an index expression that builds a value of a composite type"));
+    }
     let sql = own_text(ctx, expr, &table.name);
     let text_search = super::text_search::copy_for(&ctx.txn.database(), &table.columns, &sql, &columns)?;
     Ok(IndexText { sql, ty, columns, text_search })

@@ -216,7 +216,7 @@ fn default_text(
     );
     let Some(ty) = ty.map(without_modifier) else { return Ok(text) };
     let needs_cast = binder.type_of(&value, &row)? == SqlType::Unknown
-        && quiver_types::oids::type_oid(&ty) < quiver_cluster::FIRST_USER_OID
+        && quiver_types::oids::told_oid(&ty) < quiver_cluster::FIRST_USER_OID
         && !matches!(ty, SqlType::Bpchar(_) | SqlType::Bit(_));
     binder.assigned(value, &row, &ty, name, CastContext::Assignment)?;
     Ok(if needs_cast { format!("{text}::{ty}") } else { text })

@@ -169,6 +169,7 @@ impl Change<'_, '_> {
                 _ if new_schema.is_none() => format!("schema {}", old_schema.unwrap_or_default()),
                 Some(ty) => {
                     let relation = quiver_types::oids::relation_of_row_type(ty)
+                        .filter(|_| !before.composites.contains_key(&(ty & !1)))
                         .map(|(id, _)| quiver_cluster::Securable::Relation(quiver_base::TableId(id)));
                     let object =
                         before.protected(relation.unwrap_or(quiver_cluster::Securable::Type(ty & !1)));

@@ -9,7 +9,7 @@ use super::partitions::{Router, rows_at};
 use super::policies::restricted_change;
 use super::references::References;
 use super::returning::Returning;
-use super::target::{column_position, last_ident};
+use super::target::{assigned_column, column_position};
 use super::triggers;
 use super::values::is_default;
 use super::write::{Destination, Update, kept_columns};
@@ -93,7 +93,7 @@ pub(crate) fn bind_update(
     let mut found = Places::find(&plan, &table)?;
     let mut assigned: Vec<Option<Expr>> = vec![None; live_columns(&table).len()];
     for assignment in &update.assignments {
-        for (column, value) in pairs(assignment)? {
+        for (column, value) in pairs(&table, assignment)? {
             let position = column_position(&table, &folded(&column))?;
             if assigned[position].is_some() {
                 return Err(Error::new(
@@ -251,10 +251,14 @@ fn pick(schema: &DFSchema, positions: &[usize]) -> Result<DFSchemaRef> {
 }
 
 /// Columns and their values: one, or a row of them.
-fn pairs(assignment: &ast::Assignment) -> Result<Vec<(ast::Ident, ast::Expr)>> {
+fn pairs(table: &Table, assignment: &ast::Assignment) -> Result<Vec<(ast::Ident, ast::Expr)>> {
     let names = match &assignment.target {
-        AssignmentTarget::ColumnName(name) => return Ok(vec![(last_ident(name)?, assignment.value.clone())]),
-        AssignmentTarget::Tuple(names) => names.iter().map(last_ident).collect::<Result<Vec<_>>>()?,
+        AssignmentTarget::ColumnName(name) => {
+            return Ok(vec![(assigned_column(table, name)?, assignment.value.clone())]);
+        }
+        AssignmentTarget::Tuple(names) => {
+            names.iter().map(|name| assigned_column(table, name)).collect::<Result<Vec<_>>>()?
+        }
     };
     let mismatch = || Error::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values");
     let values: Vec<ast::Expr> = match &assignment.value {

@@ -9,7 +9,7 @@ use super::partitions::{Leaf, picked};
 use super::policies::Written::{Conflicting, Updated};
 use super::references::References;
 use super::store;
-use super::target::{column_position, last_ident, row_schema};
+use super::target::{assigned_column, column_position, row_schema};
 use super::triggers::BeforeRows;
 use super::write::kept_columns;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
@@ -89,7 +89,7 @@ pub(super) fn bind_conflict(
                     },
                 };
                 for (name, value) in names.into_iter().zip(values) {
-                    let position = column_position(table, &folded(&last_ident(name)?))?;
+                    let position = column_position(table, &folded(&assigned_column(table, name)?))?;
                     let value = new_value(
                         &mut Analyzer::over_table(binder, table, &schema),
                         table,

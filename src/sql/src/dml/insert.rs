@@ -7,7 +7,7 @@ use super::evaluate::Run;
 use super::partitions::{Leaf, Router, StoredRows, returned_columns, rows_at};
 use super::references::References;
 use super::returning::Returning;
-use super::target::{last_ident, row_schema, target_columns};
+use super::target::{assigned_column, row_schema, target_columns};
 use super::values::{Cell, Evaluation, bind_cell};
 use super::{Destination, all_rows, triggers};
 use crate::dml::Held;
@@ -91,7 +91,8 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
     };
     let (table, _) = target(binder, name)?;
     let binder = &binder.inserting_into(&table);
-    let names = insert.columns.iter().map(last_ident).collect::<Result<Vec<_>>>()?;
+    let names =
+        insert.columns.iter().map(|name| assigned_column(&table, name)).collect::<Result<Vec<_>>>()?;
     let mut positions = target_columns(&table, &names)?;
     let mut source = match &insert.source {
         None => {

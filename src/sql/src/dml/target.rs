@@ -71,6 +71,18 @@ pub(crate) fn column_position(table: &Table, name: &str) -> Result<usize> {
     })
 }
 
+/// The name of a column that is assigned to; 0A000 for `column.field`, which must not be mistaken for `table.column`.
+pub(crate) fn assigned_column(table: &Table, name: &ObjectName) -> Result<Ident> {
+    if let [first, _, ..] = quiver_parser::idents(name).as_slice()
+        && live_columns(table)
+            .iter()
+            .any(|it| it.name == folded(first) && quiver_cluster::row_within(&it.ty).is_some())
+    {
+        return Err(Error::unsupported("assignment to a field of a composite column"));
+    }
+    last_ident(name)
+}
+
 /// A column's name from `a` or `t.a`.
 pub(crate) fn last_ident(name: &ObjectName) -> Result<Ident> {
     name.0

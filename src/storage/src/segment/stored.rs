@@ -1,5 +1,5 @@
 //! How Arrow types are stored where Parquet cannot hold them: an interval is 16 bytes, months i32, days i32, nanoseconds
-//! i64, little-endian; also inside arrays. [`crate::columns::numerics`] covers numerics. Everything else is stored as it is.
+//! i64, little-endian; also inside arrays and rows. [`crate::columns::numerics`] covers numerics. Everything else is stored as it is.
 
 use arrow::array::{Array, ArrayData, ArrayRef, make_array};
 use arrow::compute::{CastOptions, cast_with_options};
@@ -29,6 +29,8 @@ fn stored_type(data_type: &DataType) -> DataType {
     match data_type {
         DataType::Interval(IntervalUnit::MonthDayNano) => DataType::FixedSizeBinary(INTERVAL_BYTES),
         DataType::List(field) => DataType::List(item(field)),
+        // A row may hold both intervals and uuids, so each field states its own encoding.
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(|it| stored_field(it)).collect()),
         DataType::FixedSizeList(field, width) => DataType::FixedSizeList(item(field), *width),
         other => other.clone(),
     }
@@ -48,6 +50,7 @@ fn original_type(stored: &DataType) -> DataType {
         |field: &FieldRef| Arc::new(field.as_ref().clone().with_data_type(original_type(field.data_type())));
     match stored {
         DataType::FixedSizeBinary(INTERVAL_BYTES) => DataType::Interval(IntervalUnit::MonthDayNano),
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(|it| original_field(it)).collect()),
         DataType::List(field) => DataType::List(item(field)),
         other => other.clone(),
     }
@@ -87,6 +90,14 @@ fn convert_data(data: ArrayData, to: &DataType) -> Result<ArrayData> {
             .iter()
             .map(|child| convert_data(child.clone(), item.data_type()))
             .collect::<Result<_>>()?,
+        // Attributes that were added to a composite type later are NULL.
+        (DataType::Struct(_), DataType::Struct(fields)) => {
+            let child = |(at, field): (usize, &FieldRef)| match data.child_data().get(at) {
+                Some(child) => convert_data(child.clone(), field.data_type()),
+                None => Ok(ArrayData::new_null(field.data_type(), data.offset() + data.len())),
+            };
+            fields.iter().enumerate().map(child).collect::<Result<_>>()?
+        }
         (from, to) => return Err(Error::internal(format!("a stored {from} cannot be read as {to}"))),
     };
     let builder = data.into_builder().data_type(to.clone()).child_data(children).align_buffers(true);

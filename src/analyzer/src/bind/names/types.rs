@@ -173,7 +173,7 @@ pub fn find_domain<'a>(
 }
 
 /// The oids of the schemas in which a name is looked up.
-fn schemas(database: &Database, path: &[String], name: &RelationName) -> impl Iterator<Item = u32> {
+fn schemas<'a>(database: &Database, path: &'a [String], name: &'a RelationName) -> impl Iterator<Item = u32> {
     let path = path.iter().filter(|_| name.schema.is_none());
     name.schema.iter().chain(path).filter_map(|schema| Some(database.schema_named(schema)?.id))
 }

@@ -10,7 +10,7 @@ use quiver_catalog::privileges::type_named;
 use quiver_cluster::{Database, Routine, Securable, Table};
 use quiver_parser::ddl::TypeReference;
 use quiver_parser::{folded, idents};
-use quiver_types::oids::{self, enum_of, relation_of_row_type, type_of_oid, type_oid};
+use quiver_types::oids::{self, enum_of, relation_of_row_type, told_oid, type_of_oid};
 use std::sync::Arc;
 
 const PSEUDO_TYPES: [&str; 8] = [
@@ -42,6 +42,8 @@ pub fn type_of_routine(database: &Database, oid: u32) -> Option<SqlType> {
         (domain.base.clone(), false)
     } else if let Some((oid, is_array)) = enum_of(oid) {
         (SqlType::Enum(Box::new(database.types.get(&oid)?.ty.clone())), is_array)
+    } else if let Some(composite) = database.composites.get(&(oid & !1)) {
+        (composite.sql_type(), oid != composite.oid)
     } else if let Some((id, is_array)) = relation_of_row_type(oid) {
         let of_view =
             || Some(record(Some(oids::row_type(id)), database.views.get(&TableId(id))?.columns.clone()));
@@ -108,7 +110,7 @@ impl Binder {
         }
         let names = self.type_names();
         match names.sql_type(written) {
-            Ok(ty) => Ok((names.domain(written).map_or_else(|| type_oid(&ty), |it| it.oid), Some(ty))),
+            Ok(ty) => Ok((names.domain(written).map_or_else(|| told_oid(&ty), |it| it.oid), Some(ty))),
             Err(error) => {
                 let oid = self.row_type_oid(written).ok_or(error)?;
                 Ok((oid, type_of_routine(&self.database, oid)))
@@ -150,6 +152,6 @@ impl Binder {
                 format!("column \"{column}\" of relation \"{relation}\" does not exist"),
             )
         })?;
-        Ok((domain.unwrap_or_else(|| type_oid(&ty)), Some(ty)))
+        Ok((domain.unwrap_or_else(|| told_oid(&ty)), Some(ty)))
     }
 }
