@@ -9,7 +9,7 @@ use super::partitions::{Leaf, Router, StoredRows, returned_columns, rows_at};
 use super::policies::CheckOptions;
 use super::references::References;
 use super::returning::Returning;
-use super::target::{last_ident, row_schema, target_columns};
+use super::target::{assigned_column, row_schema, target_columns};
 use super::values::{Cell, Evaluation, bind_cell};
 use super::{Destination, all_rows, triggers};
 use crate::dml::Held;
@@ -99,7 +99,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
     };
     let target = target(binder, name, TriggerEvent::Insert)?;
     let (table, named) = (target.table.clone(), target.named());
-    let names = insert.columns.iter().map(last_ident).collect::<Result<Vec<_>>>()?;
+    let names = insert.columns.iter().map(|name| assigned_column(&named, name)).collect::<Result<Vec<_>>>()?;
     let mut positions = target_columns(&named, &names)?;
     let mut source = match &insert.source {
         None => {
