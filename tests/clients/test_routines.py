@@ -118,20 +118,16 @@ def test_a_cancel_ends_a_call_and_leaves_the_transaction_usable(server, db, body
     "statement",
     [
         "CREATE FUNCTION f() RETURNS int LANGUAGE plpython3u AS ''",
-        "CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT 1; END",
-        "CREATE FUNCTION f() RETURNS refcursor LANGUAGE plpgsql AS 'BEGIN END'",
+        "CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT n FROM log; END; ALTER TABLE log RENAME n TO m",
         "CREATE FUNCTION f() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'",
-        "CREATE INDEX ON log (noted(n))",
-        "CREATE INDEX ON log (n) WHERE noted(n) > 0",
-        "CREATE TABLE t (a int, b int GENERATED ALWAYS AS (noted(a)) STORED)",
-        "CREATE TABLE t (a int) PARTITION BY LIST (noted(a))",
-        "CREATE DOMAIN d AS int CHECK (noted(VALUE) > 0)",
-        "CREATE DOMAIN d AS int DEFAULT peek()",
+        "ALTER FUNCTION noted IMMUTABLE; CREATE INDEX ON log (noted(n))",
+        "CREATE FUNCTION f(int) RETURNS text IMMUTABLE RETURN current_user || $1; CREATE INDEX ON log (f(n))",
+        "CREATE FUNCTION f(int) RETURNS int IMMUTABLE RETURN $1; CREATE TABLE t (a int) PARTITION BY LIST (f(a))",
+        "SELECT coalesce(peek(), (SELECT bump(1)))",
         "CREATE TABLE t AS SELECT bump(1)",
         "CREATE TABLE t (a int CHECK (bump(a) > 0)); INSERT INTO t VALUES (1)",
-        "CREATE VIEW v AS SELECT peek(); ALTER FUNCTION peek RENAME TO other",
+        "CREATE POLICY p ON log USING (n = peek()); ALTER FUNCTION peek RENAME TO other",
         "WITH once AS (SELECT bump(1)) SELECT * FROM once a, once b",
-        "DO 'BEGIN COMMIT; END'",
         "CREATE CONSTRAINT TRIGGER t AFTER INSERT ON log FOR EACH ROW EXECUTE FUNCTION logged()",
         "CREATE VIEW v AS SELECT 1; CREATE TRIGGER t AFTER INSERT ON v EXECUTE FUNCTION logged()",
         """CREATE TABLE t (at date) WITH (ttl_expiration_expression = at);
@@ -157,6 +153,8 @@ def test_a_follower_runs_stable_functions_and_forwards_the_others() -> None:
             assert value(db, "SELECT * FROM hidden WHERE %s", True) == 33
             assert value(db, "CALL advance(%s)", 2) == 35
         assert value(db, "SELECT count(*) FROM log") == 32
+        db.execute("DO 'BEGIN PERFORM bump(1); COMMIT; PERFORM bump(1); ROLLBACK; END'", prepare=True)
+        assert value(db, "SELECT peek()") == 33
 
 
 def test_definitions_survive_restarts(tmp_path) -> None:
@@ -164,6 +162,19 @@ def test_definitions_survive_restarts(tmp_path) -> None:
         with servers.quiver(os.environ["QUIVER_BIN"], str(tmp_path), has_nodes=False) as node, connect(node) as db:
             db.execute(statement)
             assert (value(db, "SELECT bump(1)"), value(db, "SELECT count(*) FROM log")) == (n, n)
+
+
+def test_an_index_on_a_function_is_used_and_follows_its_changes(tmp_path) -> None:
+    define = "CREATE OR REPLACE FUNCTION f(n int) RETURNS int IMMUTABLE STRICT RETURN n * "
+    create = "CREATE TABLE t AS SELECT generate_series(1, 2000) n; CREATE UNIQUE INDEX by_f ON t (f(n))"
+    for statement, found in [(f"{define} 2; {create}", 6), (f"{define} 3", 4)]:
+        with servers.quiver(os.environ["QUIVER_BIN"], str(tmp_path), has_nodes=False) as node, connect(node) as db:
+            db.execute(statement)
+            with pytest.raises(psycopg.errors.UniqueViolation):
+                db.execute(f"{define} 0")
+            db.execute("VACUUM t")
+            assert value(db, "SELECT n FROM t WHERE f(n) = 12") == found
+            assert "by_f" in str(db.execute("EXPLAIN SELECT n FROM t WHERE f(n) = 12").fetchall())
 
 
 def test_memory_is_bounded() -> None:
@@ -183,7 +194,7 @@ def test_hundreds_of_waiting_calls_leave_the_server_responsive(server, db) -> No
         # These are more than the 512 threads that Tokio has for blocking work by default.
         others = [stack.enter_context(contextlib.closing(connect(server))).pgconn for _ in range(540)]
         for other in others:
-            other.send_query(b"SELECT waits()")
+            other.send_query(b"SELECT waits() * 1")
         deadline = time.monotonic() + 120
         while value(db, "SELECT count(*) FROM pg_locks WHERE NOT granted") < len(others):
             assert time.monotonic() < deadline

@@ -53,7 +53,9 @@ pub use names::types::{TypeNames, find_domain, find_type};
 pub use operators::quantified::equals_one_of;
 pub use queries::ctes::check_volatile_ctes;
 pub use reads::Reads;
-pub use routines::{BoundCall, declared_callee, result_columns, row_type, type_of_routine};
+pub use routines::{
+    BoundCall, callee_of, declared_callee, has_call, result_columns, row_type, type_of_routine,
+};
 pub use statement::BoundQuery;
 pub use types::casts::literal;
 pub use types::casts::{about_literal, can_assign, cast_scalar, names_time};

@@ -1,9 +1,14 @@
 //! What a statement can reach while it is analysed and executed.
 
 mod calls;
+mod cursors;
 mod variables;
 
-pub use calls::{BLOCKING_CALLS_MAX, CallKind, CallSite, Callee, Calls, Interpreter, Loan, OpenCalls};
+pub use calls::{
+    BLOCKING_CALLS_MAX, CallKind, CallSite, Callee, Calls, EndRequest, Host, Interpreter, Loan, OpenCalls,
+    TransactionControl,
+};
+pub use cursors::{Cursors, OpenCursor};
 pub use variables::{VariableUse, Variables, transition_variable};
 
 use crate::constraints::PendingChecks;

@@ -111,9 +111,20 @@ pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
             rule.on(class, oid, NORMAL);
         }
     }
+    for domain in context.database.domains.values().filter(|_| !context.database.routines.is_empty()) {
+        let checks = domain.checks.iter().map(|it| (PG_CONSTRAINT, it.id, &it.sql));
+        for (class, oid, sql) in checks.chain(domain.default.iter().map(|sql| (PG_TYPE, domain.oid, sql))) {
+            let needs = qualified::expression(context, None, sql).into_iter().flat_map(|it| it.needs);
+            for (_, called) in needs.filter(|(class, _)| *class == Routine::CLASS) {
+                Dependent::new(rows, class, oid).on(Routine::CLASS, called, NORMAL);
+            }
+        }
+    }
     for routine in context.database.routines.iter() {
         let mut dependent = Dependent::new(rows, Routine::CLASS, routine.oid);
         routine.types().filter(|ty| *ty >= FIRST_USER_OID).for_each(|ty| dependent.on(PG_TYPE, ty, NORMAL));
+        routine.reads.iter().for_each(|id| dependent.on(PG_CLASS, id.0, NORMAL));
+        routine.calls.iter().for_each(|oid| dependent.on(Routine::CLASS, *oid, NORMAL));
         let defaults = routine
             .parameters
             .iter()
@@ -144,6 +155,8 @@ fn of_keys_and_checks(context: &CatalogContext, rows: &mut Rows<'_>, table: &Tab
     for index in &table.indexes {
         let columns: Vec<ColumnId> = index.columns.iter().map(|key| key.column).collect();
         let mut dependent = Dependent::new(rows, PG_CLASS, index.id.0);
+        let called = index.texts().filter_map(|it| it.routines.as_ref()).flat_map(|it| &it.routines);
+        called.for_each(|it| dependent.on(Routine::CLASS, it.oid, NORMAL));
         if let Some((_, constraint)) = constraint_of(table, index) {
             dependent.on(PG_CONSTRAINT, constraint, INTERNAL);
             dependent = Dependent::new(rows, PG_CONSTRAINT, constraint);

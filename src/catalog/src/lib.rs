@@ -4,6 +4,7 @@
 
 use quiver_cluster::{Column, Table};
 
+pub mod built_in_triggers;
 mod checks;
 mod constraints;
 mod context;

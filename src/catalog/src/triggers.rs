@@ -41,6 +41,8 @@ pub(super) fn pg_trigger(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 fn action(context: &CatalogContext, trigger: &Trigger) -> String {
     let function = context.database.routines.get(trigger.function).map(|it| shown_name(context, it));
+    let function =
+        function.or_else(|| crate::built_in_triggers::name_of(trigger.function).map(str::to_owned));
     let arguments: Vec<String> = trigger.arguments.iter().map(|it| quote_literal(it)).collect();
     format!("EXECUTE FUNCTION {}({})", function.unwrap_or_default(), arguments.join(", "))
 }

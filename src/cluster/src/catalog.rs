@@ -14,6 +14,7 @@ mod predefined_roles;
 mod privileges;
 mod roles;
 mod routine;
+mod routine_copy;
 mod row_security;
 mod text_index;
 mod text_search;
@@ -40,6 +41,7 @@ use quiver_index::{Metric, VectorIndexKind};
 use quiver_storage::LookupKind;
 pub use roles::{DefaultSetting, Membership, Role};
 pub use routine::{Language, ParameterMode, Routine, RoutineParameter, RoutineVolatility, Routines};
+pub use routine_copy::RoutineCopy;
 pub use row_security::{Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -339,6 +341,9 @@ pub struct IndexText {
     /// The text search objects that it needs. `None` if it can never need one that a statement has created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text_search: Option<Box<TextSearchCopy>>,
+    /// The user-defined functions that it calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub routines: Option<Box<RoutineCopy>>,
 }
 
 impl KeyColumn {

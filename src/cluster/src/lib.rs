@@ -71,8 +71,8 @@ pub use catalog::{
     is_partition_key_type,
 };
 pub use catalog::{
-    Language, ParameterMode, Routine, RoutineParameter, RoutineVolatility, Routines, Trigger, TriggerEvent,
-    TriggerFiring,
+    Language, ParameterMode, Routine, RoutineCopy, RoutineParameter, RoutineVolatility, Routines, Trigger,
+    TriggerEvent, TriggerFiring,
 };
 pub use catalog::{Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
 pub use catalog::{

@@ -120,6 +120,15 @@ impl Dialect for Bounded {
         if self.reading == Reading::Strict && is_misread(parser) {
             return Some(parser.expected_ref("an expression", parser.peek_token_ref()));
         }
+        // sqlparser has no node for VARIADIC before an argument, but this one prints the same.
+        if self.reading == Reading::Strict
+            && super::at_word(parser.peek_token_ref(), "variadic")
+            && !matches!(parser.peek_nth_token_ref(1).token, Token::Plus | Token::Minus | Token::LBracket)
+        {
+            parser.advance_token();
+            let marked = |value| Expr::Prefixed { prefix: "VARIADIC".into(), value: Box::new(value) };
+            return Some(parser.parse_expr().map(marked));
+        }
         super::operators::prefix(parser, self)
     }
 

@@ -36,6 +36,11 @@ pub struct Extensions {
 }
 
 impl Extensions {
+    /// Whether the tree alone says all about the statement.
+    pub fn is_empty(&self) -> bool {
+        self.overriding.is_empty() && self.index_targets.is_empty()
+    }
+
     /// Takes the clauses out of the tokens. `expression` parses the expressions in them.
     pub(super) fn take(
         text: &Text<'_>,

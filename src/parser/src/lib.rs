@@ -27,6 +27,7 @@ mod row_expansion;
 mod rows_from;
 mod select_into;
 pub mod session_command;
+mod split;
 mod statement;
 mod storage;
 pub mod string_literals;
@@ -84,7 +85,7 @@ fn parse_all(sql: &str) -> Result<Vec<Parsed>> {
     let text = Text::new(sql);
     let tokens = tokenize(&text)?;
     let mut statements = Vec::new();
-    for tokens in tokens.split_inclusive(|token| token.token == Token::SemiColon) {
+    for tokens in tokens.split_inclusive(split::statement_ends()) {
         let next = tokens.last().filter(|last| last.token == Token::SemiColon);
         let tokens = &tokens[..tokens.len() - usize::from(next.is_some())];
         let first = tokens.iter().position(|token| !matches!(token.token, Token::Whitespace(_)));

@@ -35,6 +35,8 @@ pub struct Fragment {
     pub text: String,
     /// The last of the names that are in scope.
     pub scope: Option<usize>,
+    /// How many rows of a query are read at most, as by INTO.
+    pub rows_max: Option<usize>,
 }
 
 /// A name of a variable.
@@ -77,7 +79,6 @@ impl Program {
 pub struct Block {
     pub label: Option<String>,
     pub declarations: Vec<Declaration>,
-    pub cursors: Vec<Slot>,
     pub steps: Vec<Step>,
     pub handlers: Vec<Handler>,
     /// The variables SQLSTATE and SQLERRM of the handlers.
@@ -120,6 +121,23 @@ pub struct Target {
 pub enum Query {
     Static(Sql),
     Dynamic { text: Sql, using: Vec<Sql> },
+    OfCursor { arguments: Vec<(Slot, Sql)>, query: Sql },
+}
+
+/// The direction of FETCH or MOVE. The first two give at most one row.
+#[derive(Clone, Copy, Debug)]
+pub enum Movement {
+    Absolute,
+    Relative,
+    Forward,
+    Backward,
+}
+
+/// The number that goes with a [`Movement`].
+#[derive(Clone, Copy, Debug)]
+pub enum Count {
+    Fixed(i32),
+    Computed(Sql),
 }
 
 #[derive(Debug)]
@@ -157,8 +175,20 @@ pub enum Action {
         is_strict: bool,
     },
     Perform(Sql),
-    Open(Slot, Query),
-    Fetch(Slot, Vec<Target>),
+    /// COMMIT and ROLLBACK.
+    EndTransaction {
+        commits: bool,
+    },
+    Open {
+        cursor: Slot,
+        query: Query,
+        scrolls: bool,
+    },
+    Fetch {
+        cursor: Slot,
+        movement: (Movement, Count),
+        into: Vec<Target>,
+    },
     Close(Slot),
     Raise(Raise),
     RaiseAgain,

@@ -48,7 +48,6 @@ fn a_form_that_sqlparser_lacks_is_respelled_or_named() {
         let Statement::Plannable(tree) = parse(sql).unwrap().remove(0).statement else { panic!("{sql}") };
         assert_eq!(text_of(&*tree), expected);
     }
-    assert_eq!(error("SELECT f(VARIADIC a)"), ("0A000".into(), "VARIADIC is not supported".into(), Some(10)));
 }
 
 #[test]

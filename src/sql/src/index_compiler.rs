@@ -5,7 +5,9 @@ use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, DataType, visit_expressions_mut};
 use quiver_analyzer::bind::{Binder, Clause};
 use quiver_base::{Error, Result, SqlType};
-use quiver_cluster::{Cluster, Index, IndexCompiler, KeyColumn, KeyPart, Table, TextSearchCopy, enum_within};
+use quiver_cluster::{
+    Cluster, Index, IndexCompiler, IndexText, KeyColumn, KeyPart, Table, TextSearchCopy, enum_within,
+};
 use quiver_exec::{
     CollectionTable, ComputedValues, Engine, Indexed, IndexedType, compile_index, compile_key,
 };
@@ -32,13 +34,21 @@ impl Compiler {
 impl Compiler {
     fn binder(&self, index: &Index) -> Result<Binder> {
         let cluster = self.cluster.upgrade().ok_or_else(|| Error::internal("the server has stopped"))?;
-        let mut text_search = TextSearchCopy::default();
-        index
-            .texts()
-            .filter_map(|text| text.text_search.as_deref())
-            .for_each(|copy| text_search.extend(copy));
-        Binder::of_server(&cluster, &self.engine, &text_search)
+        server_binder(&cluster, &self.engine, &index.texts().collect::<Vec<_>>())
     }
+}
+
+/// A binder that knows only the objects which some index expressions carry.
+pub(crate) fn server_binder(
+    cluster: &Arc<Cluster>,
+    engine: &Arc<Engine>,
+    texts: &[&IndexText],
+) -> Result<Binder> {
+    let mut text_search = TextSearchCopy::default();
+    let routines: Vec<_> = texts.iter().filter_map(|text| text.routines.as_deref()).collect();
+    let copies = texts.iter().filter_map(|text| text.text_search.as_deref());
+    copies.chain(routines.iter().map(|it| &it.text_search)).for_each(|copy| text_search.extend(copy));
+    Ok(Binder::of_server(cluster, engine, &text_search)?.with_routines(&routines))
 }
 
 /// The rows of an index.
@@ -116,7 +126,7 @@ impl IndexCompiler for Compiler {
 
 /// An expression as people write it in queries, and not as PostgreSQL prints it: a dump says `(name)::text = ANY (ARRAY['a'])`
 /// and `~~` where a query says `name IN ('a')` and LIKE, and the index must be found for both.
-fn as_written(table: &Table, sql: &str) -> Result<ast::Expr> {
+pub(crate) fn as_written(table: &Table, sql: &str) -> Result<ast::Expr> {
     let mut expr = parse_expression(sql)?;
     let _ = visit_expressions_mut(&mut expr, |expr| {
         if let Some(written) = written(table, expr) {

@@ -5,7 +5,8 @@
 //! | `frame.rs` | The variables of a running call, and its result |
 //! | `control.rs` | Blocks, handlers, conditions and loops |
 //! | `sql.rs` | The SQL statements and expressions of a body, and their cached plans |
-//! | `cursors.rs` | OPEN, FETCH and CLOSE |
+//! | `native.rs` | Simple expressions over native scalars |
+//! | `cursors.rs` | OPEN, FETCH, MOVE and CLOSE |
 //! | `messages.rs` | RAISE, ASSERT and GET DIAGNOSTICS |
 //! | `value.rs` | Values, records and their casts |
 //! | `validate.rs` | The checks of CREATE FUNCTION |
@@ -14,6 +15,7 @@ mod control;
 mod cursors;
 mod frame;
 mod messages;
+mod native;
 mod sql;
 mod validate;
 mod value;
@@ -42,7 +44,13 @@ const INSTANCES_MAX: usize = 128;
 
 /// The interpreter of a new session.
 pub(crate) fn of_session() -> Calls {
-    Calls { interpreter: Arc::new(Instances::default()), site: Arc::default(), depth: 0 }
+    Calls {
+        interpreter: Arc::new(Instances::default()),
+        site: Arc::default(),
+        depth: 0,
+        cursors: Arc::default(),
+        control: None,
+    }
 }
 
 /// The compiled routines of a session that are not running, the most recently used last. Each level of a recursion has its own.
@@ -178,6 +186,9 @@ impl Instance {
             &routine.settings,
             routine.is_definer.then(owner).transpose()?.map(AsRef::as_ref),
         )?;
+        if calls.control.is_some() {
+            self.settings.settings.begin();
+        }
         let mut ctx = caller.nested(&self.settings.settings, calls);
         ctx.in_block |= self.callee.kind != CallKind::Block;
         Ok(Frame::new(ctx, &self.callee, &self.program, &mut self.compiled))
@@ -189,8 +200,10 @@ impl Instance {
         args: &[ArrayRef],
         rows: usize,
     ) -> Result<ArrayRef> {
-        let (calls, mut results) =
+        let (mut calls, mut results) =
             (ctx.calls.nested(self.site.clone(), Some(&self.callee)), Collected::new(ctx.memory));
+        calls.control =
+            ctx.calls.control.as_ref().and_then(|it| it.within(&self.callee, &self.settings.settings));
         let all = self.compiled.arguments(args)?;
         let mut arguments = all.clone();
         for row in 0..rows {

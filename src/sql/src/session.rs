@@ -18,6 +18,7 @@ mod placement;
 mod portal;
 mod prepare_statement;
 mod prepared;
+mod procedures;
 mod recall;
 mod rows;
 mod run;

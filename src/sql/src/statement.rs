@@ -173,6 +173,8 @@ struct Plan {
     kept: Arc<KeptPlan>,
     /// The query as a single expression, once a function has evaluated it.
     expression: OnceLock<Option<calls::Expression>>,
+    /// The statement as one call and a query over its result, once it has run.
+    leading_call: OnceLock<Option<calls::LeadingCall>>,
 }
 
 impl Plan {
@@ -189,6 +191,7 @@ impl Plan {
             locks: locked::locks_rows(statement).then(OnceLock::new),
             kept: Arc::default(),
             expression: OnceLock::new(),
+            leading_call: OnceLock::new(),
         }
     }
 
@@ -417,10 +420,14 @@ async fn run_plan(
     params: &[ParamValue],
     types: &[SqlType],
 ) -> Result<Outcome> {
+    plan.refuse_conditional_writes(statement)?;
     let outcome = match (plan.locks(ctx, statement, types)?, &plan.bound) {
         (Some(locks), _) => Box::pin(locks.run(ctx, params, types)).await?,
         (None, Bound::Query(query)) if !ctx.has_open_calls() => {
             rows_of(query, plan.kept.rows(ctx, &query.plan, params, types).await?)?
+        }
+        (None, _) if let Some(call) = plan.leading_call(ctx, types) => {
+            Box::pin(call.run(ctx, params, types)).await?
         }
         (None, bound) => run_bound(ctx, bound, params, types).await?,
     };

@@ -4,7 +4,7 @@ use super::access::requirements::Requirements;
 use super::names::relations::{RelationName, find_table, find_view};
 use parking_lot::Mutex;
 use quiver_base::TableId;
-use quiver_cluster::{Database, Routine, Table, View};
+use quiver_cluster::{Database, Routine, RoutineCopy, Table, View};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -20,6 +20,8 @@ pub struct Reads {
     has_snapshot: AtomicBool,
     /// The user-defined functions that the plan calls, without those that were inlined.
     pub(super) calls: Mutex<Vec<Arc<Routine>>>,
+    /// The user-defined functions that were compiled for an index.
+    pub compiled: Mutex<RoutineCopy>,
     /// The privileges that the statement needs, and the policies that apply to it.
     pub requirements: Requirements,
 }

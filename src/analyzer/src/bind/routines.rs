@@ -1,13 +1,16 @@
 //! Calls of user-defined functions and procedures. `resolve` chooses the overload, `inline` replaces calls of simple SQL functions with
-//! their bodies, and the calls that remain become an `invocation` of the interpreter.
+//! their bodies, and the calls that remain become an `invocation` of the interpreter. A function that an index calls is `compiled`.
 
+mod compiled;
 mod inline;
 mod invocation;
 mod resolve;
 mod types;
 mod variables;
+mod variadic;
 
-pub(super) use invocation::{has_call, trigger_depth};
+pub(super) use invocation::trigger_depth;
+pub use invocation::{callee_of, has_call};
 pub use types::{declared_callee, result_columns, row_type, type_of_routine};
 
 use super::analyzer::{AnalyzedQuery, Analyzer};
@@ -23,6 +26,7 @@ use arrow::datatypes::Schema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, DataType, FunctionArguments, Ident};
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
+use quiver_cluster::RoutineVolatility;
 use quiver_parser::folded;
 use std::sync::Arc;
 
@@ -85,7 +89,23 @@ impl Analyzer<'_> {
                 "calling a function that returns record without a column definition list",
             ));
         }
-        if !call.callee.routine.returns_set {
+        let (binder, routine) = (self.binder, &call.callee.routine);
+        if !routine.returns_set {
+            let is_immutable = routine.volatility == RoutineVolatility::Immutable;
+            if matches!(self.scope.clause, Clause::IndexExpression | Clause::IndexPredicate) {
+                return if is_immutable {
+                    binder.compiled_call(&call)
+                } else {
+                    Ok(self.invocation(call, CallKind::Value))
+                };
+            }
+            if is_immutable
+                && !binder.is_for_definition()
+                && binder.database.is_indexed(routine.oid)
+                && let Ok(value) = binder.compiled_call(&call)
+            {
+                return Ok(value);
+            }
             return Ok(self.inlined_value(&call).unwrap_or_else(|| self.invocation(call, CallKind::Value)));
         }
         self.scope.clause.allow_set()?;

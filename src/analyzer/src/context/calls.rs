@@ -4,6 +4,7 @@
 //! thread, one at a time. While the statement itself only reads, it lends the real transaction, and functions can write.
 
 use super::StatementContext;
+use super::cursors::Cursors;
 use crate::constraints::PendingChecks;
 use arrow::array::ArrayRef;
 use futures::future::BoxFuture;
@@ -13,7 +14,7 @@ use quiver_base::{
     Error, InterruptFlag, MemoryBudget, RecordType, Result, SqlState, SqlType, check_interrupts,
     interruptible,
 };
-use quiver_cluster::{Cluster, Routine, Txn};
+use quiver_cluster::{Cluster, Language, Routine, Txn};
 use quiver_exec::{Engine, off_the_runtime};
 use quiver_settings::Settings;
 use quiver_wire::notice::Notice;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 /// How often a call that waits checks whether its statement has been cancelled.
 const CANCEL_CHECK: Duration = Duration::from_millis(10);
@@ -30,6 +31,8 @@ const CANCEL_CHECK: Duration = Duration::from_millis(10);
 /// The most calls from expressions that run at once on a node. Each may block a thread, and the runtime must have that many to spare:
 /// without a free thread, it could not even deliver the cancel that ends a call.
 pub const BLOCKING_CALLS_MAX: usize = 8_192;
+
+const INVALID_TRANSACTION_TERMINATION: SqlState = SqlState::of_code("2D000").expect("a valid code");
 
 static BLOCKING_CALLS: Semaphore = Semaphore::const_new(BLOCKING_CALLS_MAX);
 
@@ -114,6 +117,10 @@ pub struct Calls {
     pub site: Arc<CallSite>,
     /// The number of calls around the statement.
     pub depth: usize,
+    /// The cursors that the session's routines have opened.
+    pub cursors: Arc<Mutex<Cursors>>,
+    /// Present if a routine that the statement runs may end the transaction.
+    pub control: Option<TransactionControl>,
 }
 
 quiver_base::opaque_debug!(Calls);
@@ -128,7 +135,63 @@ impl Calls {
         callers.clone_from(&self.site.callers.lock());
         callers.extend(callee.map(|it| it.routine.oid));
         drop(callers);
-        Calls { interpreter: self.interpreter.clone(), site, depth: self.depth + 1 }
+        Calls {
+            interpreter: self.interpreter.clone(),
+            site,
+            depth: self.depth + 1,
+            cursors: self.cursors.clone(),
+            control: None,
+        }
+    }
+}
+
+/// Lets a procedure or a DO block ask its session for a COMMIT or a ROLLBACK.
+#[derive(Clone)]
+pub struct TransactionControl {
+    session: mpsc::Sender<EndRequest>,
+    /// The settings of the routines that are running.
+    settings: Vec<Settings>,
+    /// Has a weak reference for each running block with handlers.
+    subtransactions: Arc<()>,
+}
+
+/// A request to end the transaction and to begin the next one.
+pub struct EndRequest {
+    /// COMMIT, or else ROLLBACK.
+    pub commits: bool,
+    /// Holds the transaction.
+    pub host: Box<Host>,
+    /// The settings of the routines that are running.
+    pub settings: Vec<Settings>,
+    /// Receives the next transaction.
+    pub reply: oneshot::Sender<Box<Host>>,
+}
+
+quiver_base::opaque_debug!(TransactionControl);
+quiver_base::opaque_debug!(EndRequest);
+quiver_base::opaque_debug!(Host);
+
+impl TransactionControl {
+    /// The control of a top-level statement, and the requests that its session must serve.
+    pub fn channel() -> (TransactionControl, mpsc::Receiver<EndRequest>) {
+        let (session, requests) = mpsc::channel(1);
+        (TransactionControl { session, settings: Vec::new(), subtransactions: Arc::default() }, requests)
+    }
+
+    /// The control of a callee that has these settings, if it may end transactions.
+    pub fn within(&self, callee: &Callee, settings: &Settings) -> Option<TransactionControl> {
+        let it = &callee.routine;
+        let is_plain = it.language == Language::Plpgsql && !it.is_definer && it.settings.is_empty();
+        (is_plain && (it.is_procedure || callee.kind == CallKind::Block)).then(|| {
+            let mut inner = self.clone();
+            inner.settings.push(settings.clone());
+            inner
+        })
+    }
+
+    /// Forbids ending the transaction while the result lives.
+    pub fn subtransaction(&self) -> std::sync::Weak<()> {
+        Arc::downgrade(&self.subtransactions)
     }
 }
 
@@ -145,7 +208,7 @@ pub struct CallSite {
 quiver_base::opaque_debug!(CallSite);
 
 /// The owned counterpart of a [`StatementContext`].
-struct Host {
+pub struct Host {
     cluster: Arc<Cluster>,
     engine: Arc<Engine>,
     memory: Arc<MemoryBudget>,
@@ -170,43 +233,15 @@ impl CallSite {
         })?;
         off_the_runtime(|| {
             let mut host = self.host.lock();
-            let Some(Host {
-                cluster,
-                engine,
-                memory,
-                txn,
-                settings,
-                session,
-                cancel,
-                pending,
-                notices,
-                calls,
-                runtime,
-            }) = host.as_deref_mut()
-            else {
+            let Some(host) = host.as_deref_mut() else {
                 return Err(Error::unsupported(format!(
                     "calling function {} in this statement",
                     callee.routine.name
                 )));
             };
-            let mut ctx = StatementContext {
-                cluster,
-                engine,
-                memory,
-                txn,
-                settings,
-                session,
-                cancel: cancel.clone(),
-                in_block: true,
-                extensions: Arc::default(),
-                modifying_cte: None,
-                locked_rows: Vec::new(),
-                pending,
-                notices,
-                calls,
-                variables: None,
-            };
-            let mut call = calls.interpreter.call(&mut ctx, callee, args, rows);
+            let (cancel, runtime) = (host.cancel.clone(), host.runtime.clone());
+            let mut ctx = host.context();
+            let mut call = ctx.calls.interpreter.call(&mut ctx, callee, args, rows);
             let watched = async {
                 loop {
                     match tokio::time::timeout(CANCEL_CHECK, &mut call).await {
@@ -215,7 +250,7 @@ impl CallSite {
                     }
                 }
             };
-            interruptible(Some(cancel.clone()), || runtime.block_on(watched))
+            interruptible(Some(cancel), || runtime.block_on(watched))
         })
     }
 }
@@ -261,7 +296,56 @@ impl Drop for Loan<'_, '_> {
 }
 
 impl Host {
-    fn exchange(&mut self, ctx: &mut StatementContext<'_>) {
+    /// A copy of a context that can only read.
+    fn reading(ctx: &StatementContext<'_>) -> Box<Host> {
+        Box::new(Host {
+            cluster: ctx.cluster.clone(),
+            engine: ctx.engine.clone(),
+            memory: ctx.memory.clone(),
+            txn: ctx.txn.reader(),
+            settings: ctx.settings.clone(),
+            session: ctx.session.clone(),
+            cancel: ctx.cancel.clone(),
+            pending: PendingChecks::default(),
+            notices: Vec::new(),
+            calls: Calls { control: None, ..ctx.calls.clone() },
+            runtime: Handle::current(),
+        })
+    }
+
+    /// Takes the transaction out of a context, and leaves a read-only copy there until [`Self::exchange`] gives it back.
+    pub fn taking(ctx: &mut StatementContext<'_>, control: Option<TransactionControl>) -> Box<Host> {
+        let mut host = Host::reading(ctx);
+        host.exchange(ctx);
+        host.calls.control = control;
+        host
+    }
+
+    /// The context of a statement that runs here.
+    pub fn context(&mut self) -> StatementContext<'_> {
+        let Host { cluster, engine, memory, txn, settings, session, cancel, pending, notices, calls, .. } =
+            self;
+        StatementContext {
+            cluster,
+            engine,
+            memory,
+            txn,
+            settings,
+            session,
+            cancel: cancel.clone(),
+            in_block: calls.control.is_none(),
+            extensions: Arc::default(),
+            modifying_cte: None,
+            locked_rows: Vec::new(),
+            pending,
+            notices,
+            calls,
+            variables: None,
+        }
+    }
+
+    /// Swaps transactions with a context, and gives it the notices.
+    pub fn exchange(&mut self, ctx: &mut StatementContext<'_>) {
         swap(&mut self.txn, ctx.txn);
         swap(&mut self.pending, ctx.pending);
         ctx.notices.append(&mut self.notices);
@@ -295,20 +379,26 @@ impl<'a> StatementContext<'a> {
         if !may_call || self.txn.database().routines.is_empty() {
             return OpenCalls(None);
         }
-        *self.calls.site.host.lock() = Some(Box::new(Host {
-            cluster: self.cluster.clone(),
-            engine: self.engine.clone(),
-            memory: self.memory.clone(),
-            txn: self.txn.reader(),
-            settings: self.settings.clone(),
-            session: self.session.clone(),
-            cancel: self.cancel.clone(),
-            pending: PendingChecks::default(),
-            notices: Vec::new(),
-            calls: self.calls.clone(),
-            runtime: Handle::current(),
-        }));
+        *self.calls.site.host.lock() = Some(Host::reading(self));
         OpenCalls(Some(self.calls.site.clone()))
+    }
+
+    /// COMMIT or ROLLBACK in a routine. The context continues in a new transaction.
+    pub async fn end_transaction(&mut self, commits: bool) -> Result<()> {
+        let invalid = |message: &str| Err(Error::new(INVALID_TRANSACTION_TERMINATION, message));
+        let Some(control) = &self.calls.control else { return invalid("invalid transaction termination") };
+        if Arc::weak_count(&control.subtransactions) > 0 {
+            let verb = if commits { "commit" } else { "roll back" };
+            return invalid(&format!("cannot {verb} while a subtransaction is active"));
+        }
+        self.calls.cursors.lock().open.clear();
+        let (mut host, (reply, next)) = (Host::taking(self, None), oneshot::channel());
+        host.notices.append(self.notices);
+        let gone = || Error::internal("the session did not end the transaction");
+        let request = EndRequest { commits, host, settings: control.settings.clone(), reply };
+        control.session.try_send(request).map_err(|_| gone())?;
+        next.await.map_err(|_| gone())?.exchange(self);
+        self.begin_statement().await
     }
 
     /// Whether the statement's expressions can call routines.

@@ -1,6 +1,7 @@
 //! User-defined functions and procedures. Their types are stored as oids, so that they follow changes of tables, enum types and domains.
 
 use imbl::{OrdMap, OrdSet};
+use quiver_base::TableId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -43,7 +44,16 @@ pub struct Routine {
     pub cost: Option<f64>,
     /// ROWS.
     pub rows: Option<f64>,
+    /// The relations that a body in the form of the SQL standard names. Any other body records no dependencies, as in PostgreSQL.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reads: Vec<TableId>,
+    /// The oids of the routines that such a body calls.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub calls: Vec<u32>,
 }
+
+// COST and ROWS are positive numbers, never NaN.
+impl Eq for Routine {}
 
 /// A parameter of a routine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,6 +113,8 @@ pub enum RoutineVolatility {
 impl Routine {
     /// The oid of pg_proc, which is the class of comments on routines.
     pub const CLASS: u32 = 1255;
+    /// The oid of the type `refcursor`.
+    pub const REFCURSOR: u32 = 1790;
     /// The oid of the pseudo-type `record`.
     pub const RECORD: u32 = 2249;
     /// The oid of the pseudo-type `void`.

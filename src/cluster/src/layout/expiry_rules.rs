@@ -44,7 +44,13 @@ impl Layouts {
         let starting = || Error::new(SqlState::CANNOT_CONNECT_NOW, "the database system is starting up");
         let compiler = self.compiler.get().ok_or_else(starting)?;
         let sql = format!("CAST(({expression}) AS timestamp with time zone)");
-        let text = IndexText { sql, ty: SqlType::Timestamptz(None), columns: Vec::new(), text_search: None };
+        let text = IndexText {
+            sql,
+            ty: SqlType::Timestamptz(None),
+            columns: Vec::new(),
+            text_search: None,
+            routines: None,
+        };
         let index = Index {
             id: IndexId(0),
             name: table.name.clone(),

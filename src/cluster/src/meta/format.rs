@@ -411,8 +411,10 @@ impl Stored for KeyColumn {
 
 impl Stored for IndexText {
     fn format(&self) -> Version {
-        let IndexText { sql: _, ty, columns: _, text_search } = self;
-        ty.format().max(Version::Seventh.when(text_search.is_some()))
+        let IndexText { sql: _, ty, columns: _, text_search, routines } = self;
+        ty.format()
+            .max(Version::Seventh.when(text_search.is_some()))
+            .max(Version::Eighth.when(routines.is_some()))
     }
 }
 

@@ -194,6 +194,7 @@ impl Claims {
                         &format!("{}{:?}", it.name, it.input_types()),
                     );
                     claims.needs.extend(it.types().map(|ty| CatalogObject::Type(database, ty)));
+                    claims.needs.extend(it.calls.iter().map(|oid| CatalogObject::Routine(database, *oid)));
                 }
             }
             CatalogObject::Extensions(_) => {}
@@ -212,6 +213,8 @@ impl Claims {
                 .extend(table.triggers.iter().map(|it| CatalogObject::Routine(database.id, it.function)));
             for index in &table.indexes {
                 self.names.insert(local_name(database.id, table.schema, &index.name));
+                let called = index.texts().filter_map(|it| it.routines.as_ref()).flat_map(|it| &it.routines);
+                self.needs.extend(called.map(|it| CatalogObject::Routine(database.id, it.oid)));
             }
             for column in &table.columns {
                 let default = column.default.as_ref().and_then(|default| default.sequence);

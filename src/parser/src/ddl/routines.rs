@@ -49,7 +49,8 @@ pub enum TypeReference {
 pub enum RoutineOption {
     Language(Language),
     Body(String),
-    Return(Box<Expr>),
+    /// RETURN or BEGIN ATOMIC, as the texts of statements.
+    StandardBody(Vec<String>),
     Volatility(RoutineVolatility),
     Strict(bool),
     Definer(bool),

@@ -5,6 +5,7 @@ use super::{Action, Block, Conflict, Declaration, Handler, Iteration, Step};
 use crate::ddl::TypeReference;
 use crate::{folded, idents};
 use quiver_base::{Error, Result, SqlState, check_interrupts};
+use std::collections::HashSet;
 
 /// The most lists of statements within each other.
 const DEPTH_MAX: usize = 200;
@@ -57,16 +58,16 @@ impl Reader<'_> {
     }
 
     fn block(&mut self, label: Option<String>) -> Result<Block> {
-        let (mut block, first) = (Block { label, ..Block::default() }, self.program.names.len());
+        let (mut block, mut names) = (Block { label, ..Block::default() }, HashSet::new());
         while self.cursor.take("declare") {
             while !self.cursor.is_any(&["begin", "declare"]) {
                 check_interrupts()?;
                 let name = self.cursor.name()?;
-                if self.program.names[first..].iter().any(|it| it.name == name) {
+                if !names.insert(name.clone()) {
                     return invalid(format!("duplicate declaration at or near \"{name}\""));
                 }
                 match self.cursor_declaration(&name)? {
-                    Some(slot) => block.cursors.push(slot),
+                    Some(variables) => block.declarations.extend(variables),
                     None => block.declarations.extend(self.declaration(&name)?),
                 }
                 self.cursor.expect(";")?;
@@ -106,6 +107,7 @@ impl Reader<'_> {
             self.name(name, slot, None);
             return Ok(None);
         }
+        let is_cursor = self.cursor.is_any(&["refcursor", "constant refcursor"]);
         let (is_constant, ty) = (self.cursor.take("constant"), self.cursor.type_reference()?);
         if self.cursor.is("collate") {
             return Err(Error::unsupported("COLLATE in the declaration of a variable"));
@@ -123,6 +125,7 @@ impl Reader<'_> {
         let default =
             self.cursor.take_any(&[":=", "=", "default"]).map(|_| self.expression(&[])).transpose()?;
         let slot = self.declare(name, None);
+        self.cursor_variables.extend(is_cursor.then_some(slot));
         self.constants.extend(is_constant.then_some(slot));
         Ok(Some(Declaration { slot, ty, like, not_null, default }))
     }

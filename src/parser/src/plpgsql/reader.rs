@@ -1,5 +1,6 @@
 //! The state of the parser for a routine's body: the names in scope, and the extent of the SQL inside.
 
+use super::cursors::BoundCursor;
 use super::{Action, Conflict, Fragment, Name, Program, Slot, Sql, Step, Target};
 use crate::cursor::Cursor;
 use crate::text::{Source, Text};
@@ -14,8 +15,8 @@ pub(super) struct Reader<'a> {
     pub program: Program,
     pub scope: Option<usize>,
     pub constants: Vec<Slot>,
-    /// The query of each cursor that was declared with one.
-    pub bound_cursors: Vec<(Slot, Sql)>,
+    pub cursor_variables: Vec<Slot>,
+    pub bound_cursors: Vec<BoundCursor>,
     /// The labels of the enclosing blocks and loops, each with whether it belongs to a loop.
     pub labels: Vec<(Option<String>, bool)>,
     /// The number of enclosing lists of statements.
@@ -35,6 +36,7 @@ pub fn parse(routine: &Routine, predefined: &[&str]) -> Result<Program> {
         scope: None,
         constants: Vec::new(),
         bound_cursors: Vec::new(),
+        cursor_variables: Vec::new(),
         labels,
         depth: 0,
     };
@@ -42,6 +44,7 @@ pub fn parse(routine: &Routine, predefined: &[&str]) -> Result<Program> {
     for parameter in &routine.parameters {
         let is_visible = !is_sql || parameter.mode.is_input();
         let slot = reader.declare(if is_visible { &parameter.name } else { "" }, None);
+        reader.cursor_variables.extend((parameter.ty == Routine::REFCURSOR).then_some(slot));
         if is_visible {
             number += 1;
             reader.name(&format!("${number}"), slot, None);
@@ -109,6 +112,7 @@ impl<'a> Reader<'a> {
             let sql = self.fragment(text.to_owned());
             while self.cursor.take(";") {}
             let is_result = self.cursor.at_end() && self.routine.result != Routine::VOID;
+            self.program.fragments[sql.0].rows_max = (is_result && !self.routine.returns_set).then_some(1);
             self.program.block.steps.push(Step {
                 line,
                 action: if is_result { Action::Result(sql) } else { Action::Perform(sql) },
@@ -189,7 +193,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn fragment(&mut self, text: String) -> Sql {
-        self.program.fragments.push(Fragment { text, scope: self.scope });
+        self.program.fragments.push(Fragment { text, scope: self.scope, rows_max: None });
         Sql(self.program.fragments.len() - 1)
     }
 

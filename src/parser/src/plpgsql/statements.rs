@@ -26,6 +26,11 @@ impl Reader<'_> {
         if matches!(self.cursor.keyword(1), ":=" | "=" | "." | "[") {
             return self.assignment();
         }
+        if let Some(commits) = self.cursor.choose(&[("commit", true), ("rollback", false)]) {
+            // A body cannot change the modes of its transaction, so the next one has the same either way.
+            self.cursor.take_any(&["and chain", "and no chain"]);
+            return Ok(Action::EndTransaction { commits });
+        }
         if let Some(action) = self.cursor_statement()? {
             return Ok(action);
         }
@@ -75,7 +80,9 @@ impl Reader<'_> {
         if !self.cursor.is(";") {
             text = format!("{text} {}", self.text_until(&[])?);
         }
-        Ok(Action::Run { query: Query::Static(self.fragment(text)), into, is_strict })
+        let sql = self.fragment(text);
+        self.program.fragments[sql.0].rows_max = (!into.is_empty()).then_some(1 + usize::from(is_strict));
+        Ok(Action::Run { query: Query::Static(sql), into, is_strict })
     }
 
     fn using(&mut self) -> Result<Vec<Sql>> {

@@ -140,11 +140,15 @@ impl Cursor<'_> {
     }
 
     fn definition_clause(&mut self) -> Result<RoutineOption> {
-        self.refuse_clauses("CREATE FUNCTION", &["begin atomic", "window", "transform", "support"])?;
-        match self.take_any(&["as", "return", "language"]) {
+        self.refuse_clauses("CREATE FUNCTION", &["window", "transform", "support"])?;
+        match self.take_any(&["as", "return", "begin atomic", "language"]) {
             Some("as") if self.is_ahead(1, ",") => Err(Error::unsupported("a function in language c")),
             Some("as") => self.string().map(RoutineOption::Body),
-            Some("return") => Ok(RoutineOption::Return(Box::new(self.last_expression()?))),
+            Some("return") => Ok(RoutineOption::StandardBody(vec![format!(
+                "SELECT {}",
+                crate::text_of(&self.last_expression()?)
+            )])),
+            Some("begin atomic") => self.atomic_body().map(RoutineOption::StandardBody),
             Some(_) => match self.name_or_string()?.as_str() {
                 "sql" => Ok(RoutineOption::Language(Language::Sql)),
                 "plpgsql" => Ok(RoutineOption::Language(Language::Plpgsql)),
@@ -152,6 +156,19 @@ impl Cursor<'_> {
             },
             None => self.routine_property(),
         }
+    }
+
+    fn atomic_body(&mut self) -> Result<Vec<String>> {
+        let mut statements = Vec::new();
+        while !self.take("end") {
+            let (verb, start) = (if self.take("return") { "SELECT " } else { "" }, self.at);
+            while !self.at_end() && !self.is(";") {
+                self.at += 1;
+            }
+            statements.extend((self.at > start).then(|| format!("{verb}{}", self.since(start).sql().1)));
+            self.expect(";")?;
+        }
+        self.expect_end().map(|()| statements)
     }
 
     /// A clause that CREATE and ALTER share.

@@ -84,10 +84,9 @@ pub(super) async fn create_domain(ctx: &mut StatementContext<'_>, create: &Creat
 /// A default as the catalog keeps it; `None` for NULL.
 fn default_text(ctx: &StatementContext<'_>, expr: &ast::Expr, base: &SqlType) -> Result<Option<String>> {
     let (binder, schema) = (Binder::new(ctx, &[]), DFSchema::empty());
-    if super::routine_dependencies::qualify_calls(ctx, &mut expr.clone()) {
-        return Err(Error::unsupported("a user-defined function in the default of a domain"));
-    }
-    let bound = binder.expression(expr, &schema, Clause::Default)?;
+    let mut qualified = expr.clone();
+    super::routine_dependencies::qualify_calls(ctx, &mut qualified);
+    let bound = binder.expression(&qualified, &schema, Clause::Default)?;
     let plain = without_modifier(base);
     match binder.assigned(bound, &schema, &literal_type(base), "value", CastContext::Assignment)? {
         Expr::Literal(value, _) if value.is_null() => Ok(None),

@@ -1,15 +1,16 @@
 //! What CREATE INDEX is over: columns and expressions, and the condition of a partial index; named, typed and found fit to be kept.
 
 use crate::ddl::names::own_text;
+use crate::index_compiler::{as_written, server_binder};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
 use datafusion::logical_expr::{Expr, Volatility};
 use datafusion::sql::sqlparser::ast;
-use quiver_analyzer::bind::{Binder, Clause};
+use quiver_analyzer::bind::{Binder, Clause, callee_of};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{Column, IndexText, KeyColumn, Table};
+use quiver_cluster::{Column, IndexText, KeyColumn, Privileges, RoutineVolatility, Securable, Table};
 use quiver_parser::{column_name, folded};
 use quiver_types::{from_datafusion, without_modifier};
 use std::sync::Arc;
@@ -69,7 +70,33 @@ pub(super) fn stored(
 ) -> Result<IndexText> {
     let sql = own_text(ctx, expr, &table.name);
     let text_search = super::text_search::copy_for(&ctx.txn.database(), &table.columns, &sql, &columns)?;
-    Ok(IndexText { sql, ty, columns, text_search })
+    let mut text = IndexText { sql, ty, columns, text_search, routines: None };
+    if super::routine_dependencies::qualify_calls(ctx, &mut expr.clone()) {
+        copy_routines(ctx, table, &mut text)?;
+    }
+    Ok(text)
+}
+
+/// Gives an expression the user-defined functions that it calls, and checks that they mean the same without a session.
+pub(super) fn copy_routines(ctx: &StatementContext<'_>, table: &Table, text: &mut IndexText) -> Result<()> {
+    let (binder, schema, expr) = (Binder::new(ctx, &[]), row(table)?, as_written(table, &text.sql)?);
+    let bind =
+        |binder: &Binder| binder.expression(&expr, &schema, Clause::IndexExpression).map(|it| it.to_string());
+    let own = bind(&binder)?;
+    if binder.reads.calls(|_| true) {
+        return Err(Error::unsupported("a function in an index that is no longer IMMUTABLE"));
+    }
+    let copy = std::mem::take(&mut *binder.reads.compiled.lock());
+    if copy.routines.is_empty() {
+        return Ok(());
+    }
+    text.routines = Some(Box::new(copy));
+    match bind(&server_binder(ctx.cluster, ctx.engine, &[text])?) {
+        Ok(stored) if stored == own => Ok(()),
+        _ => Err(Error::unsupported(
+            "an index on a function that depends on the search path or on a user-defined type",
+        )),
+    }
 }
 
 fn find<'a>(table: &'a Table, name: &str) -> Option<&'a Column> {
@@ -96,6 +123,12 @@ impl Bound {
         let binder = Binder::new(ctx, &[]);
         let schema = row(table)?;
         let bound = binder.row_expression(expr, table, &schema, place)?;
+        // A compiled function does not check the privilege when it is called.
+        let access = crate::privileges::access(ctx);
+        let compiled = binder.reads.compiled.lock().routines.clone();
+        compiled
+            .iter()
+            .try_for_each(|it| access.require(Securable::Function(it.oid), Privileges::EXECUTE))?;
         let mut columns = Vec::new();
         let mut problem = None;
         bound
@@ -136,6 +169,12 @@ pub(super) fn bound(
 
 fn refused(expr: &Expr, place: Clause) -> Option<Error> {
     match expr {
+        _ if place == Clause::Generation
+            && callee_of(expr)
+                .is_some_and(|(it, _)| it.routine.volatility == RoutineVolatility::Immutable) =>
+        {
+            None
+        }
         Expr::ScalarFunction(call)
             if place != Clause::Transform && call.func.signature().volatility != Volatility::Immutable =>
         {

@@ -1,6 +1,8 @@
 //! CREATE, ALTER and DROP of functions and procedures. Only its real owner may change a routine, even in a database with open access,
 //! because its body runs with the privileges of other roles.
 
+mod standard_body;
+
 use super::constraint::skipping;
 use super::done;
 use super::names::{creation_schema, new_owner, own_text, split};
@@ -21,7 +23,6 @@ use quiver_parser::ddl::{self, CreateRoutine, GrantKind, RoutineOption, RoutineS
 use quiver_settings::NestedSettings;
 use quiver_types::catalog::is_open;
 use quiver_types::{CastContext, without_modifier};
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// The most input parameters, as in PostgreSQL.
@@ -134,11 +135,17 @@ async fn create_routine(ctx: &mut StatementContext<'_>, create: &CreateRoutine) 
     };
     create.options.iter().try_for_each(|option| apply(ctx, &mut routine, option))?;
     let has = |test: fn(&RoutineOption) -> bool| create.options.iter().any(test);
-    match (has(|it| matches!(it, RoutineOption::Body(_))), has(|it| matches!(it, RoutineOption::Return(_)))) {
+    match (
+        has(|it| matches!(it, RoutineOption::Body(_))),
+        has(|it| matches!(it, RoutineOption::StandardBody(_))),
+    ) {
         (true, true) => return invalid("duplicate function body specified"),
         (false, false) => return invalid("no function body specified"),
         (true, false) if !has(|it| matches!(it, RoutineOption::Language(_))) => {
             return invalid("no language specified");
+        }
+        (false, true) if routine.inputs().any(|it| it.ty != Routine::RECORD && is_open(it.ty)) => {
+            return invalid("SQL function with unquoted function body cannot have polymorphic arguments");
         }
         (false, true) if routine.language != Language::Sql => {
             return invalid("inline SQL function body only valid for language SQL");
@@ -297,11 +304,7 @@ fn apply(ctx: &StatementContext<'_>, routine: &mut Routine, option: &RoutineOpti
         }
         O::Language(language) => routine.language = *language,
         O::Body(body) => routine.body.clone_from(body),
-        // PostgreSQL binds the tables of such a body when it is created, and a text would look them up at each call.
-        O::Return(value) if ast::visit_relations(value, |_| ControlFlow::Break(())).is_break() => {
-            return Err(Error::unsupported("reading a table in the RETURN clause of CREATE FUNCTION"));
-        }
-        O::Return(value) => routine.body = format!("SELECT {}", own_text(ctx, value, "")),
+        O::StandardBody(statements) => standard_body::define(ctx, routine, statements)?,
         O::Volatility(volatility) => routine.volatility = *volatility,
         O::Strict(is_strict) => routine.is_strict = *is_strict,
         O::Definer(is_definer) => routine.is_definer = *is_definer,

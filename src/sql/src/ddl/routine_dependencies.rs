@@ -1,75 +1,31 @@
 //! What a DDL statement does to routines and triggers that depend on its objects, and to the objects that call a routine. They go with a
 //! dropped object under CASCADE, and otherwise make the statement fail. A stored expression is analysed to learn which routines it calls.
 
+mod calls;
+
+pub(super) use calls::{qualified_name, qualify_calls, visit_calls};
+
 use super::alter::drop_comments;
 use super::create::put;
 use super::drop::depends;
 use super::foreign_key::cascades;
 use super::trigger::bind_condition;
 use crate::dml::row_condition;
-use datafusion::sql::sqlparser::ast::{self, Ident, ObjectName, TableFactor, VisitMut, VisitorMut};
-use quiver_analyzer::bind::{Binder, catalog_context, relation_name, type_of_routine};
+use calls::ident;
+use datafusion::sql::sqlparser::ast;
+use quiver_analyzer::bind::{Binder, DomainChecks, catalog_context, type_of_routine};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, IndexId, Result, SqlState, TableId};
 use quiver_catalog::{live_columns, routine_signature};
 use quiver_cluster::{
-    CatalogEdit, ConstraintKind, Database, FIRST_USER_OID, Routine, Table, Trigger, TriggerEvent,
+    CatalogEdit, ConstraintKind, Database, Domain, FIRST_USER_OID, Routine, Table, Trigger, TriggerEvent,
 };
-use quiver_functions::quote_ident;
 use quiver_parser::ddl::{Ddl, RoutineStatement, TableAction};
 use quiver_parser::{folded, parse_expression, text_of};
-use quiver_types::catalog::is_function;
 use quiver_types::oids::type_oid;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
-
-fn ident(name: &str) -> Ident {
-    if quote_ident(name) == name { Ident::new(name) } else { Ident::with_quote('"', name) }
-}
-
-/// Gives the calls of user-defined functions in a tree that is about to be stored their schemas. Returns whether there are any.
-pub(super) fn qualify_calls(ctx: &StatementContext<'_>, tree: &mut impl VisitMut) -> bool {
-    struct Calls<F>(F);
-    impl<F: FnMut(&mut ObjectName)> VisitorMut for Calls<F> {
-        type Break = ();
-
-        fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
-            if let ast::Expr::Function(call @ ast::Function { args: ast::FunctionArguments::List(_), .. }) =
-                expr
-            {
-                self.0(&mut call.name);
-            }
-            ControlFlow::Continue(())
-        }
-
-        fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
-            if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } =
-                factor
-            {
-                self.0(name);
-            }
-            ControlFlow::Continue(())
-        }
-    }
-    let (database, path, mut has_any) = (ctx.txn.database(), ctx.settings.search_path(), false);
-    let _ = tree.visit(&mut Calls(|written: &mut ObjectName| {
-        let Ok(name) = relation_name(written, &database.name) else { return };
-        let path =
-            if name.schema.is_some() || is_function(&name.name) || quiver_parser::is_call_syntax(written) {
-                name.schema.as_slice()
-            } else {
-                &path
-            };
-        let mut schemas = path.iter().filter_map(|it| database.schema_named(it));
-        if let Some(schema) =
-            schemas.find(|schema| database.routines.named(&name.name).any(|it| it.schema == schema.id))
-        {
-            (*written, has_any) = (vec![ident(&schema.name), ident(&name.name)].into(), true);
-        }
-    }));
-    has_any
-}
 
 /// Follows a statement that has just run. `before` is the database as the statement found it.
 pub(super) async fn follow_changes(
@@ -77,8 +33,9 @@ pub(super) async fn follow_changes(
     statement: &Ddl,
     before: &Arc<Database>,
 ) -> Result<()> {
-    if before.routines.is_empty() {
-        return Ok(());
+    let respelled = calls::follow_names(ctx, before)?;
+    if !respelled.is_empty() {
+        ctx.txn.edit(respelled).await?;
     }
     let cascade = match statement {
         Ddl::Drop(drop) => drop.cascade,
@@ -98,22 +55,87 @@ pub(super) async fn follow_changes(
             cascade,
             edits: Vec::new(),
             dropped: &mut dropped,
+            statements: Vec::new(),
         };
         change.follow_routines()?;
-        let edits = change.edits;
-        if edits.is_empty() {
+        let Change { edits, statements, .. } = change;
+        if edits.is_empty() && statements.is_empty() {
             break;
         }
-        ctx.txn.edit(edits).await?;
+        if !edits.is_empty() {
+            ctx.txn.edit(edits).await?;
+        }
+        for parsed in quiver_parser::parse(&statements.join(";"))? {
+            if let quiver_parser::Statement::Ddl(statement) = parsed.statement {
+                Box::pin(super::dispatch(ctx, &statement)).await?;
+            }
+        }
     }
-    let mut change =
-        Change { ctx, before, now: ctx.txn.database(), cascade, edits: Vec::new(), dropped: &mut dropped };
+    renew_indexes(ctx, before).await?;
+    let mut change = Change {
+        ctx,
+        before,
+        now: ctx.txn.database(),
+        cascade,
+        edits: Vec::new(),
+        dropped: &mut dropped,
+        statements: Vec::new(),
+    };
     change.follow_tables()?;
     let edits = change.edits;
     if !dropped.is_empty() {
         ctx.notices.push(cascades(dropped));
     }
     if edits.is_empty() { Ok(()) } else { ctx.txn.edit(edits).await }
+}
+
+/// Rebuilds the indexes whose functions have changed, so that a query has the same result with and without them.
+async fn renew_indexes(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
+    let now = ctx.txn.database();
+    if now.routines.ptr_eq(&before.routines)
+        && now.text_search.ptr_eq(&before.text_search)
+        && now.schemas.ptr_eq(&before.schemas)
+    {
+        return Ok(());
+    }
+    let (mut tables, mut new_ids) = (Vec::new(), BTreeMap::new());
+    for table in now
+        .tables
+        .values()
+        .filter(|it| it.indexes.iter().flat_map(|it| it.texts()).any(|it| it.routines.is_some()))
+    {
+        let mut changed = Table::clone(table);
+        for (index, old) in changed.indexes.iter_mut().zip(&table.indexes) {
+            let keys = index.columns.iter_mut().filter_map(|key| key.expression.as_mut());
+            for text in keys
+                .chain(&mut index.predicate)
+                .filter(|it| it.routines.as_ref().is_some_and(|it| it.may_differ(before, &now)))
+            {
+                super::index_key::copy_routines(ctx, table, text).map_err(|error| {
+                    error.with_detail(format!("Index \"{}\" depends on the changed object.", old.name))
+                })?;
+            }
+            if index != old {
+                new_ids.insert(old.id, IndexId(ctx.txn.new_oid()));
+            }
+        }
+        tables.extend((changed.indexes != table.indexes).then_some(changed));
+    }
+    super::text_search::rebuild_indexes(ctx, Vec::new(), tables, new_ids, "function").await
+}
+
+/// The kind and the name of a relation, and the names and type oids of its columns.
+fn relation_of(database: &Database, id: TableId) -> Option<(String, Vec<(&str, u32)>)> {
+    if let Some(table) = database.tables.get(&id) {
+        let columns = live_columns(table).into_iter().map(|it| (it.name.as_str(), type_oid(&it.ty)));
+        return Some((
+            format!("table {}", qualified_name(database, table.schema, &table.name)),
+            columns.collect(),
+        ));
+    }
+    let view = database.views.get(&id)?;
+    let columns = view.columns.iter().map(|(name, ty)| (name.as_str(), type_oid(ty)));
+    Some((format!("view {}", qualified_name(database, view.schema, &view.name)), columns.collect()))
 }
 
 struct Change<'a, 'c> {
@@ -123,6 +145,8 @@ struct Change<'a, 'c> {
     cascade: bool,
     edits: Vec<CatalogEdit>,
     dropped: &'a mut Vec<String>,
+    /// The statements that drop indexes and columns, which takes more than an edit.
+    statements: Vec<String>,
 }
 
 /// Removes the items for which a test is true.
@@ -169,11 +193,12 @@ impl Change<'_, '_> {
                 _ if new_schema.is_none() => format!("schema {}", old_schema.unwrap_or_default()),
                 Some(ty) => {
                     let relation = quiver_types::oids::relation_of_row_type(ty)
-                        .map(|(id, _)| quiver_cluster::Securable::Relation(quiver_base::TableId(id)));
+                        .map(|(id, _)| quiver_cluster::Securable::Relation(TableId(id)));
                     let object =
                         before.protected(relation.unwrap_or(quiver_cluster::Securable::Type(ty & !1)));
                     object.map(|it| format!("{} {}", it.kind.noun(), it.name)).unwrap_or_default()
                 }
+                None if let Some(needed) = self.lost_by_body(new)? => needed,
                 None => {
                     changed.extend(((old_schema, &old.name) != (new_schema, &new.name)).then(|| old.clone()));
                     continue;
@@ -185,14 +210,104 @@ impl Change<'_, '_> {
         if changed.is_empty() {
             return Ok(());
         }
-        for view in before.views.values().filter(|it| now.views.contains_key(&it.id)) {
+        for view in now.views.values() {
             if self.calls_lost(&changed, (view.id.0, format!("view {}", view.name)), |binder| {
                 binder.view_columns(view)
             })? {
                 self.edits.push(CatalogEdit::DropView(now.id, view.id));
             }
         }
+        now.domains.values().try_for_each(|domain| self.follow_domain(&changed, domain))?;
         now.tables.values().try_for_each(|table| self.follow_calls(&changed, table))
+    }
+
+    /// The object that a body in the form of the SQL standard has lost, if any; 0A000 if a name in its text is out of date.
+    fn lost_by_body(&self, routine: &Routine) -> Result<Option<String>> {
+        let outdated = |what: &str| {
+            Err(Error::unsupported(format!(
+                "changing {what}, which the body of {} names,",
+                self.describe(routine)
+            )))
+        };
+        for old in routine.calls.iter().filter_map(|oid| self.before.routines.get(*oid)) {
+            let Some(new) =
+                self.now.routines.get(old.oid).filter(|it| self.now.schemas.contains_key(&it.schema))
+            else {
+                return Ok(Some(self.describe(old)));
+            };
+            if qualified_name(self.before, old.schema, &old.name)
+                != qualified_name(&self.now, new.schema, &new.name)
+            {
+                return outdated(&self.describe(old));
+            }
+        }
+        for id in &routine.reads {
+            let Some((name, columns)) = relation_of(self.before, *id) else { continue };
+            let Some((new_name, new_columns)) = relation_of(&self.now, *id) else { return Ok(Some(name)) };
+            if name != new_name {
+                return outdated(&name);
+            }
+            for (column, _) in columns.iter().filter(|it| !new_columns.contains(it)) {
+                if quiver_parser::plpgsql::words(&routine.body)?.iter().any(|word| word == column) {
+                    return outdated(&format!("column {column} of {name}"));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn follow_domain(&mut self, changed: &[Arc<Routine>], domain: &Arc<Domain>) -> Result<()> {
+        if let Some(sql) = &domain.default {
+            let bind = |binder: &Binder| DomainChecks::validate(binder, domain, &format!("({sql}) IS NULL"));
+            if self.calls_lost(changed, (0, format!("type {}", domain.name)), bind)? {
+                self.statements.push(format!(
+                    "DROP DOMAIN IF EXISTS {} CASCADE",
+                    qualified_name(&self.now, domain.schema, &domain.name)
+                ));
+            }
+        }
+        let mut new = Domain::clone(domain);
+        remove(&mut new.checks, |it| {
+            self.calls_lost(changed, (it.id, format!("constraint {}", it.name)), |binder| {
+                DomainChecks::validate(binder, domain, &it.sql)
+            })
+        })?;
+        self.edits.extend((new != **domain).then(|| CatalogEdit::PutDomain(self.now.id, Arc::new(new))));
+        Ok(())
+    }
+
+    /// Indexes and generated columns. Those that a partition has from its parent go with the parent's.
+    fn follow_computed(&mut self, changed: &[Arc<Routine>], table: &Arc<Table>) -> Result<()> {
+        let is_inherited =
+            |id: IndexId| table.partition_of.iter().flat_map(|it| &it.indexes).any(|(_, own)| *own == id);
+        for index in table.indexes.iter().filter(|it| !is_inherited(it.id)) {
+            let mut called = index.texts().filter_map(|it| it.routines.as_ref()).flat_map(|it| &it.routines);
+            if let Some(lost) = called.find(|it| {
+                changed.iter().any(|old| old.oid == it.oid) && self.now.routines.get(it.oid).is_none()
+            }) {
+                self.lose((0, format!("index {}", index.name)), &self.describe(lost))?;
+                self.statements.push(format!(
+                    "DROP INDEX IF EXISTS {}",
+                    qualified_name(&self.now, table.schema, &index.name)
+                ));
+            }
+        }
+        let mut drops = Vec::new();
+        for column in live_columns(table).into_iter().filter(|_| table.partition_of.is_none()) {
+            let Some(sql) = &column.generated else { continue };
+            let name = format!("column {} of table {}", column.name, table.name);
+            if self.calls_lost(changed, (0, name), |binder| row_condition(binder, table, sql))? {
+                drops.push(format!("DROP COLUMN IF EXISTS {} CASCADE", ident(&column.name)));
+            }
+        }
+        if !drops.is_empty() {
+            self.statements.push(format!(
+                "ALTER TABLE {} {}",
+                qualified_name(&self.now, table.schema, &table.name),
+                drops.join(", ")
+            ));
+        }
+        Ok(())
     }
 
     /// Whether an object goes because its expression, which `bind` analyses, calls one of the routines that were dropped or renamed.
@@ -203,7 +318,14 @@ impl Change<'_, '_> {
         bind: impl FnOnce(&Binder) -> T,
     ) -> Result<bool> {
         let mut binder = Binder::new(self.ctx, &[]).for_definition();
+        // A cast to a domain does not depend on the functions that the domain's checks call.
         binder.database = self.before.clone();
+        for domain in
+            self.before.domains.values().filter(|it| it.checks.iter().any(|it| it.sql.contains('.')))
+        {
+            let unchecked = Arc::new(Domain { checks: Vec::new(), ..Domain::clone(domain) });
+            Arc::make_mut(&mut binder.database).domains.insert(domain.oid, unchecked);
+        }
         bind(&binder);
         let Some(called) = changed.iter().find(|it| binder.reads.calls(|called| called.oid == it.oid)) else {
             return Ok(false);
@@ -219,6 +341,7 @@ impl Change<'_, '_> {
     }
 
     fn follow_calls(&mut self, changed: &[Arc<Routine>], table: &Arc<Table>) -> Result<()> {
+        self.follow_computed(changed, table)?;
         let (mut new, count) = (Table::clone(table), self.dropped.len());
         let part = |oid: u32, kind: &str, name: &str| (oid, format!("{kind} {name} on table {}", table.name));
         for column in new.columns.iter_mut().filter(|it| !it.dropped) {

@@ -4,7 +4,7 @@ mod definition;
 mod follow;
 mod references;
 
-pub(super) use follow::{follow_changes, renew_copies};
+pub(super) use follow::{follow_changes, rebuild_indexes, renew_copies};
 pub(super) use references::{copy_for, qualify_names, stored_name};
 
 use super::alter::drop_comments;

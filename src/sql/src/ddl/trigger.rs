@@ -103,15 +103,7 @@ fn define(
     }
     check_transition_tables(table, create)?;
     let condition = create.condition.as_ref().map(|it| condition_text(ctx, table, create, it)).transpose()?;
-    let function = existing_routine(
-        ctx,
-        GrantKind::Routine,
-        &ddl::Routine { name: create.function.clone(), arguments: Some(Vec::new()) },
-    )?;
-    access(ctx).require(Securable::Function(function.oid), Privileges::EXECUTE)?;
-    if function.result != Routine::TRIGGER {
-        return invalid(format!("function {} must return type trigger", function.name));
-    }
+    let function = trigger_function(ctx, &create.function)?;
     let names: Vec<Ident> = create.columns.iter().map(|it| Ident::with_quote('"', it)).collect();
     let columns = crate::dml::target_columns(table, &names)?
         .into_iter()
@@ -121,7 +113,7 @@ fn define(
     Ok(Trigger {
         oid,
         name: name.to_owned(),
-        function: function.oid,
+        function,
         arguments,
         is_before,
         is_per_row,
@@ -131,6 +123,19 @@ fn define(
         transition_tables,
         firing: TriggerFiring::Origin,
     })
+}
+
+fn trigger_function(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<u32> {
+    if let Some(oid) = quiver_catalog::built_in_triggers::named(name) {
+        return Ok(oid);
+    }
+    let written = ddl::Routine { name: name.clone(), arguments: Some(Vec::new()) };
+    let function = existing_routine(ctx, GrantKind::Routine, &written)?;
+    access(ctx).require(Securable::Function(function.oid), Privileges::EXECUTE)?;
+    if function.result != Routine::TRIGGER {
+        return invalid(format!("function {} must return type trigger", function.name));
+    }
+    Ok(function.oid)
 }
 
 fn check_transition_tables(table: &Table, create: &CreateTrigger) -> Result<()> {

@@ -39,6 +39,7 @@ fn triggered(
         let own = level.triggers.iter().filter(|it| {
             is_of_kind(it) && it.events.contains(&event) && (it.is_per_row || level.id == table.id)
         });
+        let own = own.filter(|it| !quiver_catalog::built_in_triggers::is_idle(it, level, is_set));
         triggers.extend(
             own.filter(|it| is_enabled(ctx, it) && (it.columns.is_empty() || it.columns.iter().any(is_set)))
                 .cloned(),

@@ -2,13 +2,15 @@
 
 use super::frame::Frame;
 use super::messages::is_caught;
+use super::native::{Cell, Kind, Scalar};
 use super::value::Value;
-use arrow::array::{AsArray, Int32Array};
+use arrow::array::AsArray;
 use arrow::datatypes::Int32Type;
 use futures::future::BoxFuture;
+use quiver_analyzer::context::TransactionControl;
 use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
-use quiver_parser::plpgsql::{Action, Block, Iteration, Query, Sql, Step};
-use std::sync::Arc;
+use quiver_parser::plpgsql::{Action, Block, Iteration, Query, Sql, Step, Target};
+use std::ops::ControlFlow;
 
 /// Where control goes after a statement.
 pub(super) enum Flow<'a> {
@@ -23,7 +25,6 @@ pub(super) fn null_not_allowed(what: &str) -> Error {
 
 impl<'a> Frame<'a> {
     pub(super) async fn block(&mut self, block: &'a Block) -> Result<Flow<'a>> {
-        self.cursors.retain(|slot, _| !block.cursors.contains(slot));
         for declaration in &block.declarations {
             self.declare(declaration).await?;
         }
@@ -44,10 +45,14 @@ impl<'a> Frame<'a> {
             (self.ctx.txn.savepoint(), self.ctx.pending.clone(), self.ctx.settings.next_depth());
         let advisory = self.ctx.session.advisory.lock().await.position();
         self.ctx.settings.savepoint();
+        let cursors = self.ctx.calls.cursors.lock().opened;
+        let subtransaction = self.ctx.calls.control.as_ref().map(TransactionControl::subtransaction);
         let done = self.steps(&block.steps).await;
+        drop(subtransaction);
         if done.is_err() {
             check_interrupts()?;
             self.ctx.txn.rollback_to(savepoint);
+            self.ctx.calls.cursors.lock().open.retain(|_, it| it.number <= cursors);
             self.ctx.settings.rollback_to(depth);
             self.ctx.session.advisory.lock().await.back_to(advisory);
             (*self.ctx.pending, self.ctx.modifying_cte) = (pending, None);
@@ -62,7 +67,7 @@ impl<'a> Frame<'a> {
             // The client never gets this error, but a handler must not hide a refusal from the audit log.
             crate::audit::refusal(self.ctx.settings, self.ctx.session, &error);
             for (slot, text) in block.error_slots.into_iter().zip([error.state().code(), error.message()]) {
-                self.values[slot] = Some(Value::text(Some(text)));
+                self.values[slot] = Cell::Array(Value::text(Some(text)));
             }
             let outer = self.error.replace(error);
             let handled = self.steps(&handler.steps).await;
@@ -74,18 +79,71 @@ impl<'a> Frame<'a> {
 
     fn steps(&mut self, steps: &'a [Step]) -> BoxFuture<'_, Result<Flow<'a>>> {
         Box::pin(async move {
-            // Every call and every turn of a loop passes here, even if it has no statement.
+            // Every call passes here, even if it has no statement.
             check_interrupts()?;
             tokio::task::consume_budget().await;
-            for step in steps {
+            let mut rest = steps;
+            loop {
+                let step = match self.native_steps(rest) {
+                    ControlFlow::Break(flow) => return Ok(flow),
+                    ControlFlow::Continue(at) => {
+                        let step = &rest[at];
+                        rest = &rest[at + 1..];
+                        step
+                    }
+                };
                 self.line = step.line;
                 match self.action(&step.action).await? {
                     Flow::Next => {}
                     flow => return Ok(flow),
                 }
             }
-            Ok(Flow::Next)
         })
+    }
+
+    /// Runs statements for as long as they are native. Continues with the position of the first one that is not.
+    fn native_steps(&mut self, steps: &'a [Step]) -> ControlFlow<Flow<'a>, usize> {
+        for (at, step) in steps.iter().enumerate() {
+            match self.native_action(&step.action) {
+                Some(Flow::Next) => {}
+                Some(flow) => return ControlFlow::Break(flow),
+                None => return ControlFlow::Continue(at),
+            }
+        }
+        ControlFlow::Break(Flow::Next)
+    }
+
+    /// Runs a statement without a future. `None` if that is not possible, and nothing has changed.
+    fn native_action(&mut self, action: &'a Action) -> Option<Flow<'a>> {
+        match action {
+            Action::Assign { target: Target { slot, field: None }, subscript: None, value } => {
+                self.assign_native(*slot, *value).map(|()| Flow::Next)
+            }
+            Action::Exit { continues, label, condition } => Some(match self.holds_natively(*condition)? {
+                true => Flow::Exit { continues: *continues, label: label.as_deref() },
+                false => Flow::Next,
+            }),
+            Action::Choose { operand: None, branches, otherwise } => {
+                let mut chosen = otherwise.as_ref();
+                for (condition, steps) in branches {
+                    if self.holds_natively(Some(*condition))? {
+                        chosen = Some(steps);
+                        break;
+                    }
+                }
+                // A longer branch might have to give up after it has changed a variable.
+                match chosen?.as_slice() {
+                    [] => Some(Flow::Next),
+                    [only] => self.native_action(&only.action),
+                    _ => None,
+                }
+            }
+            _ => None,
+        }
+    }
+
+    fn holds_natively(&self, condition: Option<Sql>) -> Option<bool> {
+        condition.map_or(Some(true), |it| Some(self.native(it, Kind::Bool)? == Scalar::Bool(true)))
     }
 
     async fn action(&mut self, action: &'a Action) -> Result<Flow<'a>> {
@@ -101,7 +159,7 @@ impl<'a> Frame<'a> {
             }
             Action::Choose { operand, branches, otherwise } => {
                 if let Some((slot, value)) = operand {
-                    self.values[*slot] = Some(self.value(*value).await?);
+                    self.values[*slot] = Cell::Array(self.value(*value).await?);
                 }
                 for (condition, steps) in branches {
                     if self.holds(Some(*condition)).await? {
@@ -145,8 +203,11 @@ impl<'a> Frame<'a> {
                 self.set_found(self.row_count > 0);
             }
             Action::Raise(raise) => Box::pin(self.raise(raise)).await?,
-            Action::Open(cursor, query) => self.open(*cursor, query).await?,
-            Action::Fetch(cursor, into) => self.fetch(*cursor, into)?,
+            Action::EndTransaction { commits } => Box::pin(self.ctx.end_transaction(*commits)).await?,
+            Action::Open { cursor, query, scrolls } => Box::pin(self.open(*cursor, query, *scrolls)).await?,
+            Action::Fetch { cursor, movement, into } => {
+                Box::pin(self.fetch(*cursor, *movement, into)).await?
+            }
             Action::Close(cursor) => self.close(*cursor)?,
             Action::RaiseAgain => return Err(self.handled_error("RAISE without parameters")?.clone()),
             Action::Assert { condition, message } => self.assert(*condition, *message).await?,
@@ -161,18 +222,27 @@ impl<'a> Frame<'a> {
 
     /// Whether a condition is true or absent.
     pub(super) async fn holds(&mut self, condition: Option<Sql>) -> Result<bool> {
+        if let Some(holds) = self.holds_natively(condition) {
+            return Ok(holds);
+        }
         let Some(condition) = condition else { return Ok(true) };
         Ok(self.value(condition).await?.cast(&SqlType::Bool, &self.ctx)?.as_boolean().true_count() > 0)
     }
 
-    async fn integer(&mut self, sql: Sql, what: &str) -> Result<i32> {
+    pub(super) async fn integer(&mut self, sql: Sql, what: &str) -> Result<i32> {
         let value = self.value(sql).await?.cast(&SqlType::Int4, &self.ctx)?;
         value.as_primitive::<Int32Type>().iter().flatten().next().ok_or_else(|| null_not_allowed(what))
     }
 
     /// Runs the body of a loop once. Returns where control goes if that ends the loop.
     async fn turn(&mut self, own: Option<&str>, steps: &'a [Step]) -> Result<Option<Flow<'a>>> {
-        Ok(match self.steps(steps).await? {
+        self.turns = self.turns.wrapping_add(1);
+        // `steps` checks for a cancel and yields the thread, so even a native loop takes that way now and then.
+        let flow = match if self.turns == 0 { ControlFlow::Continue(0) } else { self.native_steps(steps) } {
+            ControlFlow::Break(flow) => flow,
+            ControlFlow::Continue(at) => self.steps(&steps[at..]).await?,
+        };
+        Ok(match flow {
             Flow::Next => None,
             Flow::Exit { continues, label } if label.is_none() || label == own => {
                 (!continues).then_some(Flow::Next)
@@ -188,7 +258,7 @@ impl<'a> Frame<'a> {
         steps: &'a [Step],
     ) -> Result<Flow<'a>> {
         let rows;
-        let values: Box<dyn Iterator<Item = Value> + Send> = match over {
+        let values: Box<dyn Iterator<Item = Cell> + Send> = match over {
             Iteration::While(condition) => {
                 while self.holds(*condition).await? {
                     if let Some(flow) = self.turn(label, steps).await? {
@@ -212,9 +282,7 @@ impl<'a> Frame<'a> {
                         "BY value of FOR loop must be greater than zero",
                     )
                 })?;
-                let ty = Arc::new(SqlType::Int4);
-                let value =
-                    move |it: i32| Value { ty: ty.clone(), array: Arc::new(Int32Array::from_value(it, 1)) };
+                let value = |it: i32| Cell::Native(Kind::Int4, Scalar::Int(it.into()));
                 if *is_reverse {
                     Box::new((to..=from).rev().step_by(by).map(value))
                 } else {
@@ -226,7 +294,7 @@ impl<'a> Frame<'a> {
                 if self.row_count == 0 {
                     self.assign_row(targets, &rows.first()?)?;
                 }
-                Box::new(rows.each()?)
+                Box::new(rows.each()?.map(Cell::Array))
             }
             Iteration::Items(_, array) => {
                 let array = self.value(*array).await?;
@@ -237,18 +305,20 @@ impl<'a> Frame<'a> {
                 if matches!(*items.ty, SqlType::Array(_)) {
                     return Err(Error::unsupported("FOREACH over an array of several dimensions"));
                 }
-                Box::new(items.each())
+                Box::new(items.each().map(Cell::Array))
             }
         };
         let (mut found, mut end) = (false, None);
         for value in values {
-            match over {
-                Iteration::Range { slot, .. } => self.values[*slot] = Some(value),
-                Iteration::Items(targets, _) if !value.is_record() => self.assign(&targets[0], &value)?,
-                Iteration::Rows(targets, _) | Iteration::Items(targets, _) => {
+            match (over, value) {
+                (Iteration::Range { slot, .. }, value) => self.values[*slot] = value,
+                (Iteration::Items(targets, _), Cell::Array(value)) if !value.is_record() => {
+                    self.assign(&targets[0], &value)?
+                }
+                (Iteration::Rows(targets, _) | Iteration::Items(targets, _), Cell::Array(value)) => {
                     self.assign_row(targets, &value)?
                 }
-                Iteration::While(_) => {}
+                _ => {}
             }
             (found, end) = (true, self.turn(label, steps).await?);
             if end.is_some() {

@@ -1,18 +1,18 @@
 //! One running call: its variables, assignments to them, and the result that it returns.
 
 use super::control::Flow;
-use super::cursors::Cursor;
+use super::native::{Cell, Kind, Native, Scalar};
 use super::sql::{Prepared, ResultRows};
 use super::value::{Collected, Value, fields_of, mismatch};
 use crate::conform::list_of;
-use arrow::array::{ArrayRef, BooleanArray};
+use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use quiver_analyzer::bind::{Binder, DomainChecks, catalog_context, result_columns};
 use quiver_analyzer::context::{CallKind, Callee, StatementContext};
 use quiver_base::{Error, Reservation, Result, SqlState, SqlType, array_bytes};
 use quiver_catalog::routine_signature;
 use quiver_cluster::{Language, Routine};
-use quiver_parser::plpgsql::{Declaration, Program, Slot, Target};
+use quiver_parser::plpgsql::{Declaration, Program, Slot, Sql, Target};
 use quiver_types::oids::type_oid;
 use quiver_types::without_modifier;
 use std::collections::BTreeMap;
@@ -47,7 +47,10 @@ impl Declared {
 
     fn admit(&self, value: &Value, ctx: &StatementContext<'_>) -> Result<Value> {
         let array = value.cast(&self.null.ty, ctx)?;
-        self.domain.iter().try_for_each(|domain| domain.check(&array))?;
+        if let Some(domain) = &self.domain {
+            let _calls = ctx.open_calls(true);
+            domain.check(&array)?;
+        }
         Ok(Value { ty: self.null.ty.clone(), array })
     }
 }
@@ -56,6 +59,8 @@ impl Declared {
 pub(super) struct Compiled {
     /// The analysed form of each fragment that has run.
     pub statements: Vec<Option<Arc<Prepared>>>,
+    /// The native form of each of these that has one.
+    pub natives: Vec<Option<Native>>,
     /// The Arrow type of what a call gives.
     pub value_type: DataType,
     /// The type of each variable, once its declaration has run. A `record` has none, and takes the type of each value.
@@ -64,8 +69,6 @@ pub(super) struct Compiled {
     inputs: Vec<(Slot, Arc<SqlType>)>,
     result: Declared,
     row_type: Arc<SqlType>,
-    /// False and true.
-    booleans: [Value; 2],
 }
 
 impl Compiled {
@@ -96,8 +99,7 @@ impl Compiled {
             inputs,
             result: Declared::new(ctx, &callee.result, callee.routine.result)?,
             row_type: Arc::new(SqlType::Record(Box::new(callee.row_type()))),
-            booleans: [false, true]
-                .map(|it| Value::new(SqlType::Bool, Arc::new(BooleanArray::from(vec![it])))),
+            natives: vec![None; program.fragments.len()],
         })
     }
 
@@ -119,15 +121,16 @@ pub(super) struct Frame<'a> {
     pub callee: &'a Callee,
     pub program: &'a Arc<Program>,
     pub compiled: &'a mut Compiled,
-    /// The value of each variable. A `record` has none before it is assigned.
-    pub values: Vec<Option<Value>>,
+    /// The value of each variable.
+    pub values: Vec<Cell>,
     /// The number of rows of the last statement.
     pub row_count: usize,
     /// The error that the current handler deals with.
     pub error: Option<Error>,
     /// The line of the current statement.
     pub line: u64,
-    pub cursors: BTreeMap<Slot, Cursor>,
+    /// The number of turns of all loops, modulo 256.
+    pub turns: u8,
     /// The rows of a set so far.
     rows: Collected,
     memory: BTreeMap<Slot, Reservation>,
@@ -140,7 +143,11 @@ impl<'a> Frame<'a> {
         program: &'a Arc<Program>,
         compiled: &'a mut Compiled,
     ) -> Frame<'a> {
-        let values = compiled.declared.iter().map(|it| Some(it.as_ref()?.null.clone())).collect();
+        let values = compiled
+            .declared
+            .iter()
+            .map(|it| it.as_ref().map_or(Cell::Unassigned, |it| Cell::Array(it.null.clone())))
+            .collect();
         Frame {
             rows: Collected::new(ctx.memory),
             ctx,
@@ -151,7 +158,7 @@ impl<'a> Frame<'a> {
             row_count: 0,
             error: None,
             line: 0,
-            cursors: BTreeMap::new(),
+            turns: 0,
             memory: BTreeMap::new(),
         }
     }
@@ -177,7 +184,7 @@ impl<'a> Frame<'a> {
 
     async fn run(&mut self, arguments: &[(Slot, Value)]) -> Result<Value> {
         for (slot, value) in arguments {
-            self.values[*slot] = Some(self.admitted(*slot, value)?);
+            self.values[*slot] = Cell::Array(self.admitted(*slot, value)?);
         }
         self.set_found(false);
         let routine = &self.callee.routine;
@@ -227,12 +234,12 @@ impl<'a> Frame<'a> {
             .iter()
             .zip(&self.values)
             .filter(|(it, _)| it.mode.is_output())
-            .flat_map(|(_, value)| value);
+            .filter_map(|(_, cell)| cell.value());
         match routine.result {
             Routine::RECORD => {
-                Value::records(&self.compiled.row_type, values.map(|it| it.array.clone()).collect(), None, 1)
+                Value::records(&self.compiled.row_type, values.map(|it| it.array).collect(), None, 1)
             }
-            _ => Ok(values.next().cloned().unwrap_or_else(|| Value::text(Some("")))),
+            _ => Ok(values.next().unwrap_or_else(|| Value::text(Some("")))),
         }
     }
 
@@ -291,7 +298,21 @@ impl<'a> Frame<'a> {
 
     pub(super) fn set_found(&mut self, found: bool) {
         self.values[self.callee.parameters.len() + self.callee.predefined.len()] =
-            Some(self.compiled.booleans[usize::from(found)].clone());
+            Cell::Native(Kind::Bool, Scalar::Bool(found));
+    }
+
+    /// The value of an expression as a kind, if it can be computed natively.
+    pub(super) fn native(&self, Sql(at): Sql, kind: Kind) -> Option<Scalar> {
+        self.compiled.natives[at].as_ref()?.evaluate(&self.values)?.cast(kind)
+    }
+
+    /// Runs an assignment natively. `None` if that is not possible, and nothing has changed.
+    pub(super) fn assign_native(&mut self, slot: Slot, value: Sql) -> Option<()> {
+        let declared = self.compiled.declared[slot].as_ref().filter(|it| it.domain.is_none())?;
+        let kind = Kind::of(&declared.null.ty)?;
+        let value = self.native(value, kind).filter(|it| !declared.not_null || *it != Scalar::Null)?;
+        self.values[slot] = Cell::Native(kind, value);
+        Some(())
     }
 
     /// Resolves the type of a variable, unless an earlier call has.
@@ -312,7 +333,7 @@ impl<'a> Frame<'a> {
 
     pub(super) async fn declare(&mut self, declaration: &Declaration) -> Result<()> {
         self.resolve(declaration)?;
-        self.values[declaration.slot] = None;
+        self.values[declaration.slot] = Cell::Unassigned;
         let value = match (declaration.default, &self.compiled.declared[declaration.slot]) {
             (Some(default), _) => self.value(default).await?,
             (None, Some(declared)) => declared.null.clone(),
@@ -322,7 +343,7 @@ impl<'a> Frame<'a> {
     }
 
     fn admitted(&self, slot: Slot, value: &Value) -> Result<Value> {
-        match (&self.compiled.declared[slot], &self.values[slot]) {
+        match (&self.compiled.declared[slot], self.values[slot].ty()) {
             (Some(declared), _) if declared.not_null && value.is_null() => {
                 let message = format!(
                     "null value cannot be assigned to variable \"{}\" declared NOT NULL",
@@ -332,27 +353,27 @@ impl<'a> Frame<'a> {
             }
             (Some(declared), _) => declared.admit(value, &self.ctx),
             (None, Some(old)) if !value.is_record() => {
-                Ok(Value { ty: old.ty.clone(), array: value.cast(&old.ty, &self.ctx)? })
+                Ok(Value { ty: old.clone(), array: value.cast(old, &self.ctx)? })
             }
             (None, _) => Ok(value.clone()),
         }
     }
 
-    fn set(&mut self, slot: Slot, value: &Value) -> Result<()> {
+    pub(super) fn set(&mut self, slot: Slot, value: &Value) -> Result<()> {
         let value = self.admitted(slot, value)?;
         self.memory.remove(&slot);
         let bytes = array_bytes(&value.array);
         if bytes > UNCOUNTED_BYTES {
             self.memory.insert(slot, self.ctx.memory.try_reserve("the variables of a function", bytes)?);
         }
-        self.values[slot] = Some(value);
+        self.values[slot] = Cell::Array(value);
         Ok(())
     }
 
     /// The variable of a target, and the position of the field that it names.
-    fn locate(&self, target: &Target) -> Result<(&Value, Option<usize>)> {
+    fn locate(&self, target: &Target) -> Result<(Value, Option<usize>)> {
         let name = &self.program.variables[target.slot];
-        let value = self.values[target.slot].as_ref().ok_or_else(|| {
+        let value = self.values[target.slot].value().ok_or_else(|| {
             Error::new(
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
                 format!("record \"{name}\" is not assigned yet"),
@@ -363,7 +384,8 @@ impl<'a> Frame<'a> {
                 Error::new(SqlState::UNDEFINED_COLUMN, format!("record \"{name}\" has no field \"{field}\""))
             })
         };
-        Ok((value, target.field.as_ref().map(position).transpose()?))
+        let field = target.field.as_ref().map(position).transpose()?;
+        Ok((value, field))
     }
 
     pub(super) fn read(&self, target: &Target) -> Result<Value> {

@@ -3,11 +3,13 @@
 
 use super::control::null_not_allowed;
 use super::frame::Frame;
+use super::native::{Cell, Kind, Native};
 use super::value::{Value, detached, fields_of, scalar};
 use crate::dml::Held;
 use crate::outcome::Outcome;
 use crate::statement::{self, Analyzed, without_hidden_values, writing_command};
 use arrow::array::ArrayRef;
+use arrow::datatypes::SchemaRef;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
@@ -22,6 +24,7 @@ use quiver_parser::session_command::SessionCommand;
 use quiver_parser::{Parsed, Statement, folded, parse};
 use quiver_settings::SetScope;
 use quiver_types::{from_datafusion, without_modifier};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// An analysed statement.
@@ -42,6 +45,27 @@ impl Prepared {
         }
     }
 
+    /// An expression that names a function has no native form: the function may have been inlined, and can be replaced or revoked.
+    fn native(&self, cells: &[Cell]) -> Option<Native> {
+        let call = ast::visit_expressions(self.tree()?, |it| match it {
+            ast::Expr::Function(_) => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        });
+        let value = self.analyzed.only_expression().filter(|_| call.is_continue())?;
+        Native::of(&value, &self.used, cells).filter(|it| Some(it.kind) == Kind::of(&self.first_type))
+    }
+
+    /// The query with a LIMIT, if it has none and would otherwise call a volatile function for rows that are then discarded.
+    fn limited(&self, rows: usize) -> Option<Parsed> {
+        let Some(ast::Statement::Query(query)) = self.tree() else { return None };
+        let is_unlimited = self.is_query() && query.limit_clause.is_none() && query.fetch.is_none();
+        let has_from = query.body.as_select().is_none_or(|it| !it.from.is_empty());
+        if !is_unlimited || !has_from || !self.analyzed.calls_volatile() {
+            return None;
+        }
+        parse(&format!("{} LIMIT {rows}", self.analyzed.parsed.sql)).ok()?.pop()
+    }
+
     fn is_query(&self) -> bool {
         matches!(self.tree(), Some(ast::Statement::Query(_))) && !self.analyzed.parsed.writes_in_with()
     }
@@ -50,12 +74,21 @@ impl Prepared {
 /// The rows of a statement, as far as they were wanted.
 pub(super) struct ResultRows {
     pub ty: Arc<SqlType>,
-    held: Held,
+    pub held: Held,
     count: usize,
     statement: Arc<Prepared>,
 }
 
 impl ResultRows {
+    /// The columns, if the statement returns rows.
+    pub(super) fn columns(&self) -> Option<SchemaRef> {
+        self.statement.analyzed.columns.clone()
+    }
+
+    pub(super) fn sql(&self) -> &str {
+        &self.statement.analyzed.parsed.sql
+    }
+
     pub(super) fn batches(&self) -> impl Iterator<Item = Result<Value>> {
         self.held.batches.iter().map(|batch| Value::of_batch(&self.ty, batch))
     }
@@ -92,9 +125,7 @@ impl Frame<'_> {
         }
         let has_same_types = |known: &Prepared| {
             known.variables.iter().all(|then| {
-                known.used.iter().all(|it| {
-                    then.types[it.slot].as_ref() == self.values[it.slot].as_ref().map(|value| &value.ty)
-                })
+                known.used.iter().all(|it| then.types[it.slot].as_ref() == self.values[it.slot].ty())
             })
         };
         let parsed = match known {
@@ -105,15 +136,19 @@ impl Frame<'_> {
             None => Arc::new(parse(&self.program.fragments[at].text)?.swap_remove(0)),
         };
         let variables = self.variables(Sql(at), &parsed.statement)?;
-        let prepared = Box::pin(self.analyze(parsed, variables, &[])).await?;
+        let mut prepared = Box::pin(self.analyze(parsed, variables.clone(), &[])).await?;
+        if let Some(limited) = self.program.fragments[at].rows_max.and_then(|rows| prepared.limited(rows)) {
+            prepared = Box::pin(self.analyze(Arc::new(limited), variables, &[])).await?;
+        }
+        self.compiled.natives[at] = prepared.native(&self.values);
         self.compiled.statements[at] = Some(prepared.clone());
         Ok(prepared)
     }
 
     /// The variables that a statement sees. Among utility statements only CREATE TABLE AS sees any, and gets their values as constants.
     fn variables(&self, Sql(at): Sql, statement: &Statement) -> Result<Option<Arc<Variables>>> {
-        let constant = |value: &Option<Value>| {
-            value.as_ref().map_or(Ok(Expr::default()), |it| Ok(literal(scalar(&it.array)?, &it.ty)))
+        let constant = |cell: &Cell| {
+            cell.value().map_or(Ok(Expr::default()), |it| Ok(literal(scalar(&it.array)?, &it.ty)))
         };
         let values = match statement {
             Statement::Plannable(_) => None,
@@ -125,7 +160,7 @@ impl Frame<'_> {
         Ok(Some(Arc::new(Variables {
             program: self.program.clone(),
             scope: self.program.fragments[at].scope,
-            types: self.values.iter().map(|it| Some(it.as_ref()?.ty.clone())).collect(),
+            types: self.values.iter().map(|it| it.ty().cloned()).collect(),
             values,
             is_stored: self.callee.kind == CallKind::Condition,
             used: Default::default(),
@@ -156,7 +191,8 @@ impl Frame<'_> {
     }
 
     fn parameters(&self, prepared: &Prepared) -> Result<Vec<ArrayRef>> {
-        let value = |(used, ty): (&VariableUse, &SqlType)| match (&self.values[used.slot], used.field) {
+        let value = |(used, ty): (&VariableUse, &SqlType)| match (self.values[used.slot].value(), used.field)
+        {
             (Some(record), Some(at)) => record.field(at)?.cast(ty, &self.ctx),
             (Some(value), None) => value.cast(ty, &self.ctx),
             (None, _) => Ok(Value::text(None).array),
@@ -166,6 +202,12 @@ impl Frame<'_> {
 
     /// The value of an expression.
     pub(super) async fn value(&mut self, sql: Sql) -> Result<Value> {
+        if let Some(native) = &self.compiled.natives[sql.0]
+            && let Some(value) =
+                native.evaluate(&self.values).and_then(|it| Cell::Native(native.kind, it).value())
+        {
+            return Ok(value);
+        }
         let prepared = self.prepare(sql).await?;
         let params = self.parameters(&prepared)?;
         if let Some(array) = prepared.analyzed.evaluate(&mut self.ctx, &params)? {
@@ -191,6 +233,13 @@ impl Frame<'_> {
                     let prepared = self.prepare(*sql).await?;
                     let params = self.parameters(&prepared)?;
                     self.execute(prepared, &params, wanted).await?
+                }
+                Query::OfCursor { arguments, query } => {
+                    for (slot, value) in arguments {
+                        let value = self.value(*value).await?;
+                        self.set(*slot, &value)?;
+                    }
+                    self.query(&Query::Static(*query), wanted).await?
                 }
                 Query::Dynamic { text, using } => self.execute_text(*text, using, wanted).await?,
             };

@@ -9,7 +9,7 @@ use arrow::array::{RecordBatch, UInt64Array};
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
-use quiver_analyzer::context::ParamValue;
+use quiver_analyzer::context::{OpenCursor, ParamValue};
 use quiver_backends::ListedCursor;
 use quiver_base::{Error, Reservation, Result, SqlState};
 use quiver_parser::session_command::Direction;
@@ -243,6 +243,33 @@ impl Session {
                 created_us: portal.created_us,
             }
         }));
+    }
+
+    /// Makes portals of the cursors that the routines of a statement have left open, if the statement has succeeded.
+    pub(super) fn adopt_cursors(&mut self, has_succeeded: bool) {
+        let open = std::mem::take(&mut self.calls.cursors.lock().open);
+        for (name, cursor) in open.into_iter().filter(|_| has_succeeded) {
+            let OpenCursor { sql, rows, position, scrolls, memory, .. } = cursor;
+            let (columns, keep) = (rows.schema(), if scrolls { Keep::All } else { Keep::Nothing });
+            let empty = ScrollRows::new(RowSource::of_batches(columns.clone(), Vec::new()), keep, memory);
+            // With no bytes counted, the only batch is never forgotten.
+            let rows =
+                ScrollRows { rows: rows.num_rows(), batches: [rows].into(), position, ended: true, ..empty };
+            let portal = Portal {
+                state: PortalState::Scroll(rows),
+                columns: Some(columns),
+                formats: Vec::new(),
+                depth: self.transaction.depth(),
+                hold: false,
+                created_us: quiver_backends::now_us(),
+                query: sql,
+                statement: String::new(),
+                run: None,
+                memory: None,
+                bind: None,
+            };
+            self.portals.insert(name, Box::new(portal));
+        }
     }
 
     /// A portal by name, taken out of the list.

@@ -192,6 +192,12 @@ impl Session {
         self.transaction.queried |=
             !matches!(analyzed.parsed.statement, Statement::Lock(_) | Statement::Channel(_));
         self.measure(&analyzed.parsed);
+        self.calls.cursors.lock().open.clear();
+        if !in_block && super::procedures::may_commit(&analyzed.parsed.statement) {
+            let outcome = Box::pin(self.run_procedure(conn, analyzed, params, &watch)).await;
+            self.adopt_cursors(outcome.is_ok());
+            return outcome.map(|outcome| Executed { outcome, watch });
+        }
         let info = self.info.clone();
         let mut ctx = self.context(&watch, in_block)?;
         let execute = async {
@@ -206,6 +212,7 @@ impl Session {
             }
         };
         let outcome = guarded(&mut conn.input, &info, &watch, execute).await;
+        self.adopt_cursors(outcome.is_ok());
         let outcome =
             outcome.map_err(|error| placed(located(error, &analyzed.parsed), &analyzed.parsed.sql))?;
         if !self.transaction.queried

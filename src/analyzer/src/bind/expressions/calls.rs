@@ -232,6 +232,9 @@ impl Analyzer<'_> {
         {
             return Ok(value);
         }
+        if let Some(value) = self.variadic_call(name, call.args)? {
+            return Ok(value);
+        }
         let args = self.arguments(name, call.args)?;
         if set_returning::returns_set(name) {
             self.scope.clause.allow_set()?;

@@ -34,6 +34,16 @@ fn can_be_repeated(arg: &Expr) -> bool {
         })
 }
 
+/// The expression of a query of the form `SELECT expression`.
+pub(super) fn only_expression(query: &Query) -> Option<&ast::Expr> {
+    let [item @ (SelectItem::UnnamedExpr(body) | SelectItem::ExprWithAlias { expr: body, .. })] =
+        query.body.as_select()?.projection.as_slice()
+    else {
+        return None;
+    };
+    (query.to_string() == format!("SELECT {item}")).then_some(body)
+}
+
 impl Analyzer<'_> {
     /// The only query of a function that may be inlined, and a binder in which `args` stand for its parameters.
     fn inlined_body(&self, call: &RoutineCall, args: Vec<Expr>) -> Option<(Binder, Box<Query>)> {
@@ -87,14 +97,7 @@ impl Analyzer<'_> {
         };
         let (binder, query) =
             self.inlined_body(call, call.args.iter().zip(&names).map(stand_in).collect())?;
-        let [item @ (SelectItem::UnnamedExpr(body) | SelectItem::ExprWithAlias { expr: body, .. })] =
-            query.body.as_select()?.projection.as_slice()
-        else {
-            return None;
-        };
-        if query.to_string() != format!("SELECT {item}") {
-            return None;
-        }
+        let body = only_expression(&query)?;
         let types = self.typing().all_of(&call.args).ok()?;
         let row = DFSchema::try_from(Schema::new(
             types.iter().zip(&names).map(|(ty, name)| ty.field(name, true)).collect::<Vec<_>>(),

@@ -78,8 +78,14 @@ impl Analyzer<'_> {
 }
 
 /// Whether an expression calls the interpreter.
-pub(in crate::bind) fn has_call(expr: &Expr) -> bool {
-    contains(expr, |part| matches!(part, Expr::ScalarFunction(call) if call.func.inner().is::<Invocation>()))
+pub fn has_call(expr: &Expr) -> bool {
+    contains(expr, |part| callee_of(part).is_some())
+}
+
+/// The callee and the arguments, if an expression is a call of the interpreter.
+pub fn callee_of(expr: &Expr) -> Option<(&Arc<Callee>, &[Expr])> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    Some((&call.func.inner().downcast_ref::<Invocation>()?.callee, &call.args))
 }
 
 /// `pg_trigger_depth()`.

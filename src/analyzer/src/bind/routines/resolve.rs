@@ -2,6 +2,7 @@
 
 use super::RoutineCall;
 use super::types::{callee_with, type_of_routine};
+use super::variadic::variadic_array;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::clause::Clause;
 use crate::bind::functions::resolve::{ambiguous_function, undefined_function, undetermined};
@@ -26,6 +27,8 @@ pub(super) struct Argument {
     name: Option<String>,
     written: ast::Expr,
     pub value: Expr,
+    /// Whether it is marked as VARIADIC.
+    is_array: bool,
 }
 
 /// A routine that takes the arguments of a call, with the position of the parameter for each of them.
@@ -36,6 +39,16 @@ fn is_variadic(routine: &Routine) -> bool {
 }
 
 fn candidate(routine: &Arc<Routine>, args: &[Argument]) -> Option<Candidate> {
+    // A call that passes the array itself sees an ordinary parameter.
+    if is_variadic(routine) && args.last().is_some_and(|it| it.is_array) {
+        let mut plain = Routine::clone(routine);
+        plain
+            .parameters
+            .iter_mut()
+            .filter(|it| it.mode == ParameterMode::Variadic)
+            .for_each(|it| it.mode = ParameterMode::In);
+        return candidate(&Arc::new(plain), args);
+    }
     let all = &routine.parameters;
     let passed: Vec<usize> =
         (0..all.len()).filter(|at| routine.is_procedure || all[*at].mode.is_input()).collect();
@@ -67,6 +80,11 @@ impl Analyzer<'_> {
         let name = relation_name(written, &database.name)?;
         // Definitions in the catalog name these functions with their schemas, so that no function created later can take over a call.
         let is_stored = self.is_stored || self.variables().is_some_and(|it| it.is_stored);
+        // The target of ON CONFLICT is analysed like the index that it names, but is written by the client.
+        let is_stored = is_stored
+            && (self.scope.clause != Clause::IndexExpression
+                || self.is_built_in(&name)
+                || name.schema.is_some());
         let path =
             if name.schema.is_some() || is_stored { name.schema.as_slice() } else { &binder.search_path };
         let schemas: Vec<u32> = path.iter().filter_map(|it| Some(database.schema_named(it)?.id)).collect();
@@ -94,6 +112,10 @@ impl Analyzer<'_> {
     pub(super) fn given_arguments(&mut self, args: &[FunctionArg]) -> Result<Vec<Argument>> {
         let mut given: Vec<Argument> = Vec::new();
         for arg in args {
+            if given.last().is_some_and(|it| it.is_array) {
+                return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \",\""));
+            }
+            let array = variadic_array(arg);
             let (name, arg) = match arg {
                 FunctionArg::Named { name, arg, .. }
                 | FunctionArg::ExprNamed { name: ast::Expr::Identifier(name), arg, .. } => {
@@ -108,14 +130,14 @@ impl Analyzer<'_> {
                 }
             };
             let written = match arg {
-                FunctionArgExpr::Expr(written) => written.clone(),
+                FunctionArgExpr::Expr(written) => array.unwrap_or(written).clone(),
                 FunctionArgExpr::QualifiedWildcard(row) => ast::Expr::QualifiedWildcard(
                     row.clone(),
                     ast::helpers::attached_token::AttachedToken::empty(),
                 ),
                 _ => return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"*\"")),
             };
-            given.push(Argument { name, value: self.expr(&written)?, written });
+            given.push(Argument { name, value: self.expr(&written)?, written, is_array: array.is_some() });
         }
         Ok(given)
     }
@@ -125,6 +147,7 @@ impl Analyzer<'_> {
         let taken =
             positions.iter().map(|at| &routine.parameters[*at]).zip(given).map(|(it, given)| match given {
                 _ if it.mode == ParameterMode::Variadic => variadic_item(it.ty).unwrap_or(it.ty),
+                _ if it.ty == Routine::REFCURSOR => type_oid(&SqlType::Text),
                 SqlType::Record(row)
                     if it.ty == Routine::RECORD
                         || (row.oid.is_none() && relation_of_row_type(it.ty).is_some()) =>
@@ -134,6 +157,10 @@ impl Analyzer<'_> {
                 _ => self.binder.database.domains.get(&it.ty).map_or(it.ty, |domain| type_oid(&domain.base)),
             });
         Signature { args: taken.collect(), result: Routine::VOID, strict: false }
+    }
+
+    fn is_built_in(&self, name: &RelationName) -> bool {
+        is_function(&name.name) || self.binder.function(&name.name).is_some()
     }
 
     fn choose(
@@ -154,8 +181,7 @@ impl Analyzer<'_> {
         }
         let best = best_candidates(&signatures, &oids);
         let Some(first) = best.first() else {
-            let may_be_built_in = is_function(&name.name) || self.binder.function(&name.name).is_some();
-            return if may_be_built_in {
+            return if self.is_built_in(name) {
                 Ok(None)
             } else {
                 Err(undefined_function(&name.to_string(), types))
@@ -181,7 +207,10 @@ impl Analyzer<'_> {
     /// Whether the expression belongs to a table, or is evaluated without a check of the statement's requirements. The interpreter then
     /// checks the privilege when it is called.
     pub(super) fn is_checked_at_call(&self) -> bool {
-        matches!(self.scope.clause, Clause::Check | Clause::Default | Clause::CopyWhere | Clause::Transform)
+        matches!(
+            self.scope.clause,
+            Clause::Check | Clause::Default | Clause::CopyWhere | Clause::Transform | Clause::Generation
+        )
     }
 
     fn check_use(&self, routine: &Routine, name: &RelationName, is_procedure: bool) -> Result<()> {
@@ -200,15 +229,20 @@ impl Analyzer<'_> {
                 "trigger functions can only be called as triggers",
             ));
         }
-        if matches!(
-            clause,
-            Clause::IndexExpression | Clause::IndexPredicate | Clause::Generation | Clause::Expiration
-        ) {
+        if clause == Clause::Expiration {
             return Err(Error::unsupported(format!("a user-defined function in {}", clause.name())));
         }
         if name.schema.is_none()
             && is_function(&name.name)
-            && (self.binder.is_for_definition() || matches!(clause, Clause::Check | Clause::Default))
+            && (self.binder.is_for_definition()
+                || matches!(
+                    clause,
+                    Clause::Check
+                        | Clause::Default
+                        | Clause::Generation
+                        | Clause::IndexExpression
+                        | Clause::IndexPredicate
+                ))
         {
             return Err(Error::unsupported(format!(
                 "storing an unqualified call of an overload of the built-in function {name}"

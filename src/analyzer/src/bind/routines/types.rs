@@ -13,13 +13,15 @@ use quiver_parser::{folded, idents};
 use quiver_types::oids::{self, enum_of, relation_of_row_type, type_of_oid, type_oid};
 use std::sync::Arc;
 
-const PSEUDO_TYPES: [&str; 8] = [
+/// The types that only routines have. A `refcursor` is carried as text.
+const PSEUDO_TYPES: [&str; 9] = [
     "anyarray",
     "anycompatible",
     "anycompatiblearray",
     "anyelement",
     "anynonarray",
     "record",
+    "refcursor",
     "trigger",
     "void",
 ];
@@ -40,6 +42,8 @@ pub fn row_type(table: &Table) -> SqlType {
 pub fn type_of_routine(database: &Database, oid: u32) -> Option<SqlType> {
     let (item, is_array) = if let Some(domain) = database.domains.get(&oid) {
         (domain.base.clone(), false)
+    } else if oid == Routine::REFCURSOR {
+        (SqlType::Text, false)
     } else if let Some((oid, is_array)) = enum_of(oid) {
         (SqlType::Enum(Box::new(database.types.get(&oid)?.ty.clone())), is_array)
     } else if let Some((id, is_array)) = relation_of_row_type(oid) {
@@ -104,7 +108,7 @@ impl Binder {
         if PSEUDO_TYPES.contains(&name)
             && let Some(Securable::Type(oid)) = type_named(&self.database, name).map(|it| it.securable)
         {
-            return Ok((oid, None));
+            return Ok((oid, (oid == Routine::REFCURSOR).then_some(SqlType::Text)));
         }
         let names = self.type_names();
         match names.sql_type(written) {

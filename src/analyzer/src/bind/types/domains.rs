@@ -71,17 +71,18 @@ fn compiled(binder: &Binder, domain: &Domain, sql: &str, is_stored: bool) -> Res
     // As in PostgreSQL, VALUE has the collation of the base type, not that of the domain.
     let mut analyzer = Analyzer { is_stored, ..Analyzer::over(binder, &schema) };
     let expr = analyzer.expression(&parse_expression(sql)?, Clause::Check)?;
-    if crate::bind::routines::has_call(&expr) {
-        return Err(Error::unsupported("a user-defined function in the constraint of a domain"));
-    }
     binder.engine.bind_expr(&binder.state, binder.boolean(expr, &schema, "CHECK")?, &schema)
 }
 
 /// The function that checks the values of a cast to a domain, and passes them on.
 pub(in crate::bind) fn checking_function(binder: &Binder, domain: &Arc<Domain>) -> Result<Function> {
+    let calls = binder.reads.calls.lock().len();
     let checks = DomainChecks::new(binder, domain)?;
+    // A check that calls the interpreter must stay out of cached plans and of storage's threads.
+    let has_call = binder.reads.calls.lock().len() > calls;
+    let volatility = if has_call { Volatility::Volatile } else { Volatility::Immutable };
     let name = format!("domain {} {}", domain.name, domain.oid);
-    Ok(Function::new(&name, Volatility::Immutable, domain.base.clone(), move |args| {
+    Ok(Function::new(&name, volatility, domain.base.clone(), move |args| {
         let values = args.array(0).clone();
         checks.check(&values).map(|()| values)
     }))

@@ -24,6 +24,8 @@ impl Stored for Routine {
             parallel: _,
             cost: _,
             rows: _,
+            reads: _,
+            calls: _,
         } = self;
         Version::Eighth.max(newest(parameters))
     }

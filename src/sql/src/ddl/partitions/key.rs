@@ -83,6 +83,9 @@ fn bind_key(ctx: &StatementContext<'_>, maker: &TableMaker, key: &PartitionKey) 
     let ty = if matches!(expr, Expr::Cast { .. }) { ty } else { without_modifier(&ty) };
     let text = index_key::stored(ctx, &maker.table, expr, ty, columns)?;
     // Rows would be in the wrong partitions after the object has been altered.
+    if text.routines.is_some() {
+        return Err(Error::unsupported("a user-defined function in a partition key"));
+    }
     if text.text_search.is_some() {
         return Err(Error::unsupported("a partition key with a text search object that is not built in"));
     }

@@ -127,7 +127,7 @@ pub(in crate::ddl) async fn follow_changes(ctx: &mut StatementContext<'_>, befor
         return Ok(());
     }
     let renamed = Renamed::between(before, &now);
-    let mut edits = renamed.edits(&now)?;
+    let edits = renamed.edits(&now)?;
     // The files of an index go by its oid, so an index with a new oid is built from the rows when the transaction commits.
     let (mut tables, mut new_ids) = (Vec::new(), BTreeMap::new());
     for table in now.tables.values().filter(|table| table.may_use_text_search()) {
@@ -140,6 +140,18 @@ pub(in crate::ddl) async fn follow_changes(ctx: &mut StatementContext<'_>, befor
             tables.push(changed);
         }
     }
+    rebuild_indexes(ctx, edits, tables, new_ids, "text search objects").await
+}
+
+/// Stores changed tables along with other edits, and gives the outdated indexes among them their new oids. `cause` names what has changed.
+pub(in crate::ddl) async fn rebuild_indexes(
+    ctx: &mut StatementContext<'_>,
+    mut edits: Vec<CatalogEdit>,
+    tables: Vec<Table>,
+    new_ids: BTreeMap<IndexId, IndexId>,
+    cause: &str,
+) -> Result<()> {
+    let now = ctx.txn.database();
     for (old, new) in &new_ids {
         if let Some(comment) = now.comments.get(&(PG_CLASS, old.0, 0)) {
             edits.push(CatalogEdit::PutComment(now.id, (PG_CLASS, old.0, 0), None));
@@ -154,7 +166,7 @@ pub(in crate::ddl) async fn follow_changes(ctx: &mut StatementContext<'_>, befor
         ctx.txn.edit(edits).await?;
     }
     for id in new_ids.into_values() {
-        check_rebuilt(ctx, id).await?;
+        check_rebuilt(ctx, id, cause).await?;
     }
     Ok(())
 }
@@ -170,7 +182,7 @@ fn renumber(table: &mut Table, new_ids: &BTreeMap<IndexId, IndexId>) {
 }
 
 /// Checks the rows of a table against an index that will be rebuilt, as CREATE INDEX does.
-async fn check_rebuilt(ctx: &mut StatementContext<'_>, id: IndexId) -> Result<()> {
+async fn check_rebuilt(ctx: &mut StatementContext<'_>, id: IndexId, cause: &str) -> Result<()> {
     let database = ctx.txn.database();
     let Some((table, position)) = database.index(id).filter(|(table, _)| !table.is_partitioned()) else {
         return Ok(());
@@ -182,7 +194,7 @@ async fn check_rebuilt(ctx: &mut StatementContext<'_>, id: IndexId) -> Result<()
     }
     let is_owner = crate::privileges::access(ctx).has_privileges_of(table.owner);
     checked.map_err(|error| {
-        let message = format!("cannot rebuild index \"{}\" with the changed text search objects", index.name);
+        let message = format!("cannot rebuild index \"{}\" with the changed {cause}", index.name);
         match error.state() {
             // A row holds the oid of an object that has been dropped.
             SqlState::INTERNAL_ERROR if error.message().starts_with("cache lookup failed") => {

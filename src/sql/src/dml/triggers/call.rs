@@ -54,7 +54,8 @@ impl Call {
         written: &[WrittenRows],
     ) -> Result<Call> {
         let (database, row) = (ctx.txn.database(), row_type(&due.table));
-        let routine = database.routines.get(trigger.function).cloned().ok_or_else(|| {
+        let built_in = quiver_catalog::built_in_triggers::routine(trigger, &due.table, due.event)?;
+        let routine = database.routines.get(trigger.function).cloned().or(built_in).ok_or_else(|| {
             Error::new(
                 SqlState::OBJECT_IN_USE,
                 format!("trigger \"{}\" was dropped while it had pending events", trigger.name),

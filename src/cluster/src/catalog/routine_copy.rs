@@ -1,0 +1,55 @@
+//! The copy of user-defined functions that an index expression carries. An index is compiled from its table alone, which may not be
+//! committed yet. A statement that changes one of the functions renews the copy and rebuilds the index.
+
+use super::{Database, Routine, Schema, TextSearchCopy};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The functions that an expression calls, directly or not, with all that they name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RoutineCopy {
+    /// The functions.
+    pub routines: Vec<Arc<Routine>>,
+    schemas: Vec<Schema>,
+    /// The text search objects that their bodies use.
+    pub text_search: TextSearchCopy,
+}
+
+impl RoutineCopy {
+    /// Whether a change of the database touches one of the functions, an overload of it, or anything that it names.
+    pub fn may_differ(&self, before: &Database, now: &Database) -> bool {
+        let mut schemas = self.schemas.iter().chain(&self.text_search.schemas);
+        self.routines.iter().any(|it| !before.routines.named(&it.name).eq(now.routines.named(&it.name)))
+            || schemas.any(|it| now.schemas.get(&it.id).is_none_or(|new| new.name != it.name))
+            || (!self.text_search.is_empty() && !now.text_search.ptr_eq(&before.text_search))
+    }
+
+    /// Adds a function, without the properties that cannot change its results.
+    pub fn add(&mut self, database: &Database, routine: &Routine, text_search: &TextSearchCopy) {
+        if self.routines.iter().all(|it| it.oid != routine.oid) {
+            self.routines.push(Arc::new(Routine { owner: 0, parallel: None, cost: None, ..routine.clone() }));
+            self.schemas.extend(
+                database.schemas.get(&routine.schema).map(|it| Schema { owner: 0, ..Schema::clone(it) }),
+            );
+        }
+        self.text_search.extend(text_search);
+    }
+}
+
+impl Database {
+    /// This database with the functions of some copies in place of its own, and without user-defined types, which are not copied.
+    #[must_use]
+    pub fn with_routines(&self, copies: &[&RoutineCopy]) -> Database {
+        let mut database = self.clone();
+        database.routines = copies.iter().flat_map(|it| it.routines.clone()).collect::<Vec<_>>().into();
+        copies.iter().flat_map(|it| &it.schemas).for_each(|schema| database.replace_schema(schema));
+        (database.types, database.domains) = Default::default();
+        database
+    }
+
+    /// Whether an index expression calls a routine.
+    pub fn is_indexed(&self, routine: u32) -> bool {
+        let texts = self.tables.values().flat_map(|it| &it.indexes).flat_map(|it| it.texts());
+        texts.filter_map(|it| it.routines.as_ref()).flat_map(|it| &it.routines).any(|it| it.oid == routine)
+    }
+}

@@ -1,0 +1,91 @@
+//! Bodies in the form of the SQL standard: RETURN and BEGIN ATOMIC. PostgreSQL resolves their names when the routine is created, so they
+//! are stored with the schemas of all that they name, and with their dependencies.
+
+use crate::ddl::names::type_names;
+use crate::ddl::routine_dependencies::{qualified_name, qualify_calls, visit_calls};
+use datafusion::sql::sqlparser::ast::{self, ObjectName, Query, VisitMut, VisitorMut};
+use quiver_analyzer::bind::{find_table, find_view, relation_name};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{Error, Result, SqlState, TableId};
+use quiver_cluster::Routine;
+use quiver_parser::{Statement, folded, parse, text_of};
+use std::ops::ControlFlow;
+
+/// Makes some statements the body of a routine.
+pub(super) fn define(ctx: &StatementContext<'_>, routine: &mut Routine, statements: &[String]) -> Result<()> {
+    let (database, mut texts) = (ctx.txn.database(), Vec::new());
+    for sql in statements {
+        let parsed = parse(sql)?.swap_remove(0);
+        let Statement::Plannable(mut tree) = parsed.statement else {
+            let message = "a utility statement is not yet supported in unquoted SQL function body";
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        };
+        if !parsed.extensions.is_empty() {
+            return Err(Error::unsupported(
+                "OVERRIDING, or an expression as the target of ON CONFLICT, in BEGIN ATOMIC",
+            ));
+        }
+        qualify_calls(ctx, &mut tree);
+        crate::ddl::text_search::qualify_names(ctx, &mut tree);
+        let _ = tree.visit(&mut Names { ctx, reads: &mut routine.reads, hidden: Vec::new() });
+        visit_calls(&mut tree, |written| {
+            let Ok(name) = relation_name(written, &database.name) else { return };
+            let schema = name.schema.and_then(|it| Some(database.schema_named(&it)?.id));
+            // Which of several overloads is meant is decided when the body runs.
+            if let [only] = database.routines.along(schema.as_slice(), &name.name)[..] {
+                routine.calls.push(only.oid);
+            }
+        });
+        texts.push(text_of(&tree));
+    }
+    routine.reads.sort_unstable();
+    routine.reads.dedup();
+    routine.calls.sort_unstable();
+    routine.calls.dedup();
+    routine.body = texts.join(";\n");
+    Ok(())
+}
+
+/// Gives relations and types their schemas.
+struct Names<'a, 'c> {
+    ctx: &'a StatementContext<'c>,
+    reads: &'a mut Vec<TableId>,
+    /// The names of the WITH queries of each enclosing query.
+    hidden: Vec<Vec<String>>,
+}
+
+impl VisitorMut for Names<'_, '_> {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        self.hidden
+            .push(query.with.iter().flat_map(|it| &it.cte_tables).map(|it| folded(&it.alias.name)).collect());
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
+        self.hidden.pop();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
+        if matches!(expr, ast::Expr::Cast { .. }) {
+            type_names(self.ctx).with_schemas(expr);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_relation(&mut self, written: &mut ObjectName) -> ControlFlow<()> {
+        let (database, path) = (self.ctx.txn.database(), self.ctx.settings.search_path());
+        if let Ok(name) = relation_name(written, &database.name)
+            && (name.schema.is_some() || !self.hidden.iter().any(|it| it.contains(&name.name)))
+            && let Some((id, schema)) = find_table(&database, &path, &name)
+                .map(|it| (it.id, it.schema))
+                .or_else(|| find_view(&database, &path, &name).map(|it| (it.id, it.schema)))
+        {
+            *written = qualified_name(&database, schema, &name.name);
+            self.reads.push(id);
+        }
+        ControlFlow::Continue(())
+    }
+}
