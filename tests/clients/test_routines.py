@@ -126,7 +126,7 @@ def test_a_cancel_ends_a_call_and_leaves_the_transaction_usable(server, db, body
         "SELECT coalesce(peek(), (SELECT bump(1)))",
         "CREATE TABLE t AS SELECT bump(1)",
         "CREATE TABLE t (a int CHECK (bump(a) > 0)); INSERT INTO t VALUES (1)",
-        "CREATE POLICY p ON log USING (n = peek()); ALTER FUNCTION peek RENAME TO other",
+        "CREATE VIEW v AS SELECT peek FROM peek(); ALTER FUNCTION peek RENAME TO other",
         "WITH once AS (SELECT bump(1)) SELECT * FROM once a, once b",
         "CREATE CONSTRAINT TRIGGER t AFTER INSERT ON log FOR EACH ROW EXECUTE FUNCTION logged()",
         "CREATE VIEW v AS SELECT 1; CREATE TRIGGER t AFTER INSERT ON v EXECUTE FUNCTION logged()",

@@ -279,6 +279,11 @@ impl SessionInfo {
         self.transaction_id.store(0, Ordering::Relaxed);
     }
 
+    /// The open transaction has begun in the middle of its statement, after a COMMIT or a ROLLBACK in a procedure.
+    pub fn restart_transaction_clock(&self) {
+        self.transaction_start_us.store(now_us(), Ordering::Relaxed);
+    }
+
     /// The id of the open transaction. The first call in a transaction gets it from `assign`.
     pub(crate) fn transaction_id(
         &self,

@@ -58,6 +58,7 @@ pub use extensions::{EXTENSIONS, Extension, extension, extension_version, extens
 pub use functions::function;
 pub use oid_names::CatalogNames;
 pub use partitions::{bound_values_text, partition_key_names};
+pub use qualified::qualify_statement;
 pub(crate) use references::{object_name, object_oid};
 pub use table::{is_table_function, sequence_row, table, table_function};
 pub use table_options::{COMPRESSION, REPLICA_IDENTITY, STATISTICS, STORAGE, column_key, type_storage};

@@ -71,6 +71,11 @@ pub(super) fn view(context: &CatalogContext, view: &View) -> Option<Qualified> {
     Some(Qualified { text, needs })
 }
 
+/// Gives the names in a statement over some relations their schemas, by the session's search path.
+pub fn qualify_statement(context: &CatalogContext, statement: &mut ast::Statement, relations: &[TableId]) {
+    Names::new(context, &context.settings.search_path(), relations).qualify(statement);
+}
+
 fn output_names(body: &SetExpr) -> Vec<String> {
     let name = |item: &SelectItem| match item {
         SelectItem::UnnamedExpr(expr) => Some(column_name(expr)),

@@ -67,7 +67,7 @@ pub(super) async fn follow_changes(
         }
         for parsed in quiver_parser::parse(&statements.join(";"))? {
             if let quiver_parser::Statement::Ddl(statement) = parsed.statement {
-                Box::pin(super::dispatch(ctx, &statement)).await?;
+                Box::pin(super::execute_unchecked(ctx, &statement)).await?;
             }
         }
     }
@@ -112,7 +112,14 @@ async fn renew_indexes(ctx: &mut StatementContext<'_>, before: &Database) -> Res
                 .filter(|it| it.routines.as_ref().is_some_and(|it| it.may_differ(before, &now)))
             {
                 super::index_key::copy_routines(ctx, table, text).map_err(|error| {
-                    error.with_detail(format!("Index \"{}\" depends on the changed object.", old.name))
+                    let state = match error.state() {
+                        SqlState::UNDEFINED_OBJECT | SqlState::UNDEFINED_FUNCTION => {
+                            SqlState::DEPENDENT_OBJECTS_STILL_EXIST
+                        }
+                        state => state,
+                    };
+                    Error::new(state, format!("cannot rebuild index \"{}\" after this change", old.name))
+                        .with_detail(error.message())
                 })?;
             }
             if index != old {

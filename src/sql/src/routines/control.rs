@@ -292,7 +292,7 @@ impl<'a> Frame<'a> {
             Iteration::Rows(targets, query) => {
                 rows = self.query(query, usize::MAX).await?;
                 if self.row_count == 0 {
-                    self.assign_row(targets, &rows.first()?)?;
+                    self.assign_row(targets, &Value::without_row(&rows.ty)?)?;
                 }
                 Box::new(rows.each()?.map(Cell::Array))
             }

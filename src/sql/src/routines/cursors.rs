@@ -59,7 +59,7 @@ impl Frame<'_> {
         let cursor = cursors.open.get_mut(&name).ok_or_else(|| self.not_open(&name))?;
         self.row_count = advance(cursor, movement, count.into())?;
         let row = match self.row_count == 0 || into.is_empty() {
-            true => Value::null(&cursor.ty),
+            true => Value::without_row(&cursor.ty)?,
             false => Value::of_batch(&cursor.ty, &cursor.rows.slice(cursor.position - 1, 1))?,
         };
         drop(cursors);

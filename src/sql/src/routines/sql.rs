@@ -15,11 +15,12 @@ use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use quiver_analyzer::bind::literal;
-use quiver_analyzer::context::{CallKind, VariableUse, Variables};
+use quiver_analyzer::context::{CallKind, VariableUse, Variables, transition_variable};
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
+use quiver_cluster::{Language, Routine};
 use quiver_exec::Rows;
 use quiver_parser::ddl::Ddl;
-use quiver_parser::plpgsql::{Query, Sql, Target};
+use quiver_parser::plpgsql::{self, Query, Sql, Target};
 use quiver_parser::session_command::SessionCommand;
 use quiver_parser::{Parsed, Statement, folded, parse};
 use quiver_settings::SetScope;
@@ -248,6 +249,29 @@ impl Frame<'_> {
         })
     }
 
+    /// The transition tables of a trigger, which are the only variables that EXECUTE sees.
+    fn transition_tables(&self) -> Result<Option<Arc<Variables>>> {
+        let all = self.program.variables.iter().zip(&self.values);
+        let tables = all.filter(|(name, _)| name.starts_with(&transition_variable("")));
+        let (names, values): (Vec<&str>, Vec<Value>) =
+            tables.filter_map(|(name, cell)| Some((name.as_str(), cell.value()?))).unzip();
+        if names.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(Arc::new(Variables {
+            program: Arc::new(plpgsql::parse(
+                &Routine { language: Language::Sql, ..Routine::default() },
+                &names,
+            )?),
+            scope: Some(names.len() - 1),
+            types: values.iter().map(|it| Some(it.ty.clone())).collect(),
+            values: Some(
+                values.iter().map(|it| Ok(literal(scalar(&it.array)?, &it.ty))).collect::<Result<_>>()?,
+            ),
+            ..Variables::default()
+        })))
+    }
+
     /// EXECUTE.
     async fn execute_text(&mut self, text: Sql, using: &[Sql], wanted: usize) -> Result<ResultRows> {
         let text =
@@ -262,9 +286,10 @@ impl Frame<'_> {
             params.push(value.cast(&ty, &self.ctx)?);
             types.push(Some(ty));
         }
+        let tables = if using.is_empty() { self.transition_tables()? } else { None };
         for parsed in parse(&text)? {
             self.begin_statement().await?;
-            let prepared = self.analyze(Arc::new(parsed), None, &types).await?;
+            let prepared = self.analyze(Arc::new(parsed), tables.clone(), &types).await?;
             if prepared.analyzed.params.len() > params.len() {
                 return Err(Error::new(
                     SqlState::UNDEFINED_PARAMETER,
@@ -393,7 +418,7 @@ impl Frame<'_> {
             }
             count => {
                 self.row_count = count.min(1);
-                self.assign_row(into, &rows.first()?)
+                self.assign_row(into, &if count == 0 { Value::without_row(&rows.ty)? } else { rows.first()? })
             }
         }
     }

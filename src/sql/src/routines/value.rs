@@ -65,6 +65,11 @@ impl Value {
         })
     }
 
+    /// The record that a target receives if there is no row. Its fields are NULL, but it is not.
+    pub(super) fn without_row(ty: &Arc<SqlType>) -> Result<Value> {
+        Value::records(ty, Value::null(ty).array.as_struct().columns().to_vec(), None, 1)
+    }
+
     pub(super) fn of_batch(ty: &Arc<SqlType>, rows: &RecordBatch) -> Result<Value> {
         Value::records(ty, rows.columns().to_vec(), None, rows.num_rows())
     }

@@ -90,6 +90,7 @@ impl Session {
         conn.output.flush().await?;
         self.ensure_transaction()?;
         self.transaction.queried = true;
+        self.info.restart_transaction_clock();
         for own in settings {
             own.end(commits);
             own.begin();

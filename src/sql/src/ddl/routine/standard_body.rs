@@ -1,10 +1,9 @@
 //! Bodies in the form of the SQL standard: RETURN and BEGIN ATOMIC. PostgreSQL resolves their names when the routine is created, so they
 //! are stored with the schemas of all that they name, and with their dependencies.
 
-use crate::ddl::names::type_names;
 use crate::ddl::routine_dependencies::{qualified_name, qualify_calls, visit_calls};
-use datafusion::sql::sqlparser::ast::{self, ObjectName, Query, VisitMut, VisitorMut};
-use quiver_analyzer::bind::{find_table, find_view, relation_name};
+use datafusion::sql::sqlparser::ast::{ObjectName, Query, VisitMut, VisitorMut};
+use quiver_analyzer::bind::{catalog_context, find_table, find_view, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, TableId};
 use quiver_cluster::Routine;
@@ -36,6 +35,7 @@ pub(super) fn define(ctx: &StatementContext<'_>, routine: &mut Routine, statemen
                 routine.calls.push(only.oid);
             }
         });
+        quiver_catalog::qualify_statement(&catalog_context(ctx), &mut tree, &routine.reads);
         texts.push(text_of(&tree));
     }
     routine.reads.sort_unstable();
@@ -46,7 +46,7 @@ pub(super) fn define(ctx: &StatementContext<'_>, routine: &mut Routine, statemen
     Ok(())
 }
 
-/// Gives relations and types their schemas.
+/// Finds the relations of a statement, including its target, and gives them their schemas.
 struct Names<'a, 'c> {
     ctx: &'a StatementContext<'c>,
     reads: &'a mut Vec<TableId>,
@@ -65,13 +65,6 @@ impl VisitorMut for Names<'_, '_> {
 
     fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
         self.hidden.pop();
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
-        if matches!(expr, ast::Expr::Cast { .. }) {
-            type_names(self.ctx).with_schemas(expr);
-        }
         ControlFlow::Continue(())
     }
 

@@ -94,12 +94,22 @@ pub(super) fn follow_names(ctx: &StatementContext<'_>, before: &Database) -> Res
         }
         Ok(is_changed)
     };
-    for mut table in now.tables.values().map(|it| Table::clone(it)) {
+    for old in now.tables.values() {
+        let mut table = Table::clone(old);
         let mut is_changed = respell(&mut table.texts_mut().map(|(sql, _)| sql))?;
         is_changed |=
             respell(&mut table.columns.iter_mut().filter_map(|it| Some(&mut it.default.as_mut()?.sql)))?;
         is_changed |=
             respell(&mut table.triggers.iter_mut().filter_map(|it| Arc::make_mut(it).condition.as_mut()))?;
+        let conditions =
+            table.row_security.policies.iter_mut().flat_map(|it| it.using.iter_mut().chain(&mut it.check));
+        for condition in conditions {
+            let mut new = condition.clone();
+            if respell(&mut std::iter::once(&mut new.sql))? && Binder::new(ctx, &[]).still_resolves(old, &new)
+            {
+                (*condition, is_changed) = (new, true);
+            }
+        }
         edits.extend(is_changed.then(|| put(ctx, table)));
     }
     for mut domain in now.domains.values().map(|it| Domain::clone(it)) {
