@@ -10,6 +10,7 @@ mod statements;
 pub use reader::{parse, words};
 
 use crate::ddl::TypeReference;
+use quiver_base::{Error, Result, SqlState};
 
 /// The number of a variable. The predefined variables come first, and FOUND follows them.
 pub type Slot = usize;
@@ -24,6 +25,9 @@ pub struct Program {
     /// The name under which each variable was declared.
     pub variables: Vec<String>,
     pub conflict: Conflict,
+    /// The variables that are declared CONSTANT, and those declared NOT NULL.
+    pub constants: Vec<Slot>,
+    pub not_null: Vec<Slot>,
 }
 
 /// The position of a fragment in its program.
@@ -62,6 +66,15 @@ pub enum Conflict {
 }
 
 impl Program {
+    /// Raises 22005 for a constant.
+    pub fn check_assignable(&self, slot: Slot) -> Result<()> {
+        if !self.constants.contains(&slot) {
+            return Ok(());
+        }
+        let message = format!("variable \"{}\" is declared CONSTANT", self.variables[slot]);
+        Err(Error::new(SqlState::ERROR_IN_ASSIGNMENT, message))
+    }
+
     /// The variable that a path begins with, and the rest of the path, which names a field.
     pub fn resolve<'p>(&self, scope: Option<usize>, path: &'p [String]) -> Option<(&Name, &'p [String])> {
         let mut names = std::iter::successors(scope, |at| self.names[*at].previous).map(|at| &self.names[at]);

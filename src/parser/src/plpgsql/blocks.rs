@@ -16,6 +16,11 @@ const CASE_OPERAND: &str = "operand of CASE";
 impl Reader<'_> {
     pub(super) fn body(&mut self) -> Result<()> {
         while self.cursor.take("#") {
+            // This option only adds a detail to some errors.
+            if self.cursor.take("print_strict_params") {
+                self.cursor.expect_any(&["on", "off"])?;
+                continue;
+            }
             if !self.cursor.take("variable_conflict") {
                 return Err(Error::unsupported(format!("the PL/pgSQL option #{}", self.cursor.name()?)));
             }
@@ -126,7 +131,13 @@ impl Reader<'_> {
             self.cursor.take_any(&[":=", "=", "default"]).map(|_| self.expression(&[])).transpose()?;
         let slot = self.declare(name, None);
         self.cursor_variables.extend(is_cursor.then_some(slot));
-        self.constants.extend(is_constant.then_some(slot));
+        if not_null && default.is_none() {
+            let message =
+                format!("variable \"{name}\" must have a default value, since it's declared NOT NULL");
+            return Err(Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+        }
+        self.program.not_null.extend(not_null.then_some(slot));
+        self.program.constants.extend(is_constant.then_some(slot));
         Ok(Some(Declaration { slot, ty, like, not_null, default }))
     }
 

@@ -14,7 +14,6 @@ pub(super) struct Reader<'a> {
     pub routine: &'a Routine,
     pub program: Program,
     pub scope: Option<usize>,
-    pub constants: Vec<Slot>,
     pub cursor_variables: Vec<Slot>,
     pub bound_cursors: Vec<BoundCursor>,
     /// The labels of the enclosing blocks and loops, each with whether it belongs to a loop.
@@ -34,7 +33,6 @@ pub fn parse(routine: &Routine, predefined: &[&str]) -> Result<Program> {
         routine,
         program: Program::default(),
         scope: None,
-        constants: Vec::new(),
         bound_cursors: Vec::new(),
         cursor_variables: Vec::new(),
         labels,
@@ -147,11 +145,10 @@ impl<'a> Reader<'a> {
     pub(super) fn target(&mut self) -> Result<Target> {
         let path = self.path()?;
         match self.program.resolve(self.scope, &path) {
-            Some((it, _)) if self.constants.contains(&it.slot) => Err(Error::new(
-                SqlState::ERROR_IN_ASSIGNMENT,
-                format!("variable \"{}\" is declared CONSTANT", it.name),
-            )),
-            Some((it, rest @ ([] | [_]))) => Ok(Target { slot: it.slot, field: rest.first().cloned() }),
+            Some((it, rest @ ([] | [_]))) => {
+                self.program.check_assignable(it.slot)?;
+                Ok(Target { slot: it.slot, field: rest.first().cloned() })
+            }
             _ => invalid(format!("\"{}\" is not a known variable", path.join("."))),
         }
     }

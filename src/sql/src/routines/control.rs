@@ -173,7 +173,10 @@ impl<'a> Frame<'a> {
                 return self.steps(otherwise.as_ref().ok_or_else(missing)?).await;
             }
             Action::Loop { label, over, steps } => {
-                return Box::pin(self.repeat(label.as_deref(), over, steps)).await;
+                let outer = self.is_in_writing_loop;
+                let flow = Box::pin(self.repeat(label.as_deref(), over, steps)).await;
+                self.is_in_writing_loop = outer;
+                return flow;
             }
             Action::Exit { continues, label, condition } => {
                 if self.holds(*condition).await? {
@@ -203,6 +206,11 @@ impl<'a> Frame<'a> {
                 self.set_found(self.row_count > 0);
             }
             Action::Raise(raise) => Box::pin(self.raise(raise)).await?,
+            Action::EndTransaction { .. } if self.is_in_writing_loop => {
+                let message =
+                    "cannot perform transaction commands inside a cursor loop that is not read-only";
+                return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
             Action::EndTransaction { commits } => Box::pin(self.ctx.end_transaction(*commits)).await?,
             Action::Open { cursor, query, scrolls } => Box::pin(self.open(*cursor, query, *scrolls)).await?,
             Action::Fetch { cursor, movement, into } => {
@@ -291,6 +299,7 @@ impl<'a> Frame<'a> {
             }
             Iteration::Rows(targets, query) => {
                 rows = self.query(query, usize::MAX).await?;
+                self.is_in_writing_loop |= !rows.is_of_query();
                 if self.row_count == 0 {
                     self.assign_row(targets, &Value::without_row(&rows.ty)?)?;
                 }

@@ -18,6 +18,9 @@ impl Frame<'_> {
         {
             return Err(Error::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already in use")));
         }
+        if name.is_none() {
+            self.program.check_assignable(slot)?;
+        }
         let result = self.query(query, usize::MAX).await?;
         let columns = result.columns().ok_or_else(|| {
             Error::new(

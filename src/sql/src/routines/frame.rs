@@ -26,7 +26,6 @@ const UNCOUNTED_BYTES: usize = 4 << 10;
 struct Declared {
     null: Value,
     domain: Option<Arc<DomainChecks>>,
-    not_null: bool,
 }
 
 impl Declared {
@@ -38,11 +37,7 @@ impl Declared {
             .get(&oid)
             .map(|it| DomainChecks::new(&Binder::new(ctx, &[]), it))
             .transpose()?;
-        Ok(Declared {
-            null: Value::null(&Arc::new(ty.clone())),
-            domain: domain.map(Arc::new),
-            not_null: false,
-        })
+        Ok(Declared { null: Value::null(&Arc::new(ty.clone())), domain: domain.map(Arc::new) })
     }
 
     fn admit(&self, value: &Value, ctx: &StatementContext<'_>) -> Result<Value> {
@@ -131,6 +126,8 @@ pub(super) struct Frame<'a> {
     pub line: u64,
     /// The number of turns of all loops, modulo 256.
     pub turns: u8,
+    /// Whether a loop over the rows of a statement that writes is running.
+    pub is_in_writing_loop: bool,
     /// The rows of a set so far.
     rows: Collected,
     memory: BTreeMap<Slot, Reservation>,
@@ -159,6 +156,7 @@ impl<'a> Frame<'a> {
             error: None,
             line: 0,
             turns: 0,
+            is_in_writing_loop: false,
             memory: BTreeMap::new(),
         }
     }
@@ -310,14 +308,16 @@ impl<'a> Frame<'a> {
     pub(super) fn assign_native(&mut self, slot: Slot, value: Sql) -> Option<()> {
         let declared = self.compiled.declared[slot].as_ref().filter(|it| it.domain.is_none())?;
         let kind = Kind::of(&declared.null.ty)?;
-        let value = self.native(value, kind).filter(|it| !declared.not_null || *it != Scalar::Null)?;
+        let value = self
+            .native(value, kind)
+            .filter(|it| *it != Scalar::Null || !self.program.not_null.contains(&slot))?;
         self.values[slot] = Cell::Native(kind, value);
         Some(())
     }
 
     /// Resolves the type of a variable, unless an earlier call has.
     pub(super) fn resolve(&mut self, declaration: &Declaration) -> Result<()> {
-        let &Declaration { slot, ref ty, like, not_null, .. } = declaration;
+        let &Declaration { slot, ref ty, like, .. } = declaration;
         let declared = match like {
             _ if self.compiled.declared[slot].is_some() => return Ok(()),
             Some(other) => self.compiled.declared[other].clone(),
@@ -327,7 +327,7 @@ impl<'a> Frame<'a> {
                 _ => return Err(Error::unsupported("a variable of a pseudo-type")),
             },
         };
-        self.compiled.declared[slot] = declared.map(|it| Declared { not_null, ..it });
+        self.compiled.declared[slot] = declared;
         Ok(())
     }
 
@@ -344,7 +344,7 @@ impl<'a> Frame<'a> {
 
     fn admitted(&self, slot: Slot, value: &Value) -> Result<Value> {
         match (&self.compiled.declared[slot], self.values[slot].ty()) {
-            (Some(declared), _) if declared.not_null && value.is_null() => {
+            _ if self.program.not_null.contains(&slot) && value.is_null() => {
                 let message = format!(
                     "null value cannot be assigned to variable \"{}\" declared NOT NULL",
                     self.program.variables[slot]

@@ -119,7 +119,9 @@ impl Frame<'_> {
     }
 
     pub(super) async fn assert(&mut self, condition: Sql, message: Option<Sql>) -> Result<()> {
-        if self.holds(Some(condition)).await? {
+        let setting = self.ctx.settings.show("plpgsql.check_asserts");
+        let is_off = setting.is_ok_and(|it| quiver_types::decode::bool_word(&it) == Some(false));
+        if is_off || self.holds(Some(condition)).await? {
             return Ok(());
         }
         let message = match message {

@@ -15,7 +15,7 @@ use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use quiver_analyzer::bind::literal;
-use quiver_analyzer::context::{CallKind, VariableUse, Variables, transition_variable};
+use quiver_analyzer::context::{CallKind, TransactionControl, VariableUse, Variables, transition_variable};
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use quiver_cluster::{Language, Routine};
 use quiver_exec::Rows;
@@ -84,6 +84,10 @@ impl ResultRows {
     /// The columns, if the statement returns rows.
     pub(super) fn columns(&self) -> Option<SchemaRef> {
         self.statement.analyzed.columns.clone()
+    }
+
+    pub(super) fn is_of_query(&self) -> bool {
+        self.statement.is_query()
     }
 
     pub(super) fn sql(&self) -> &str {
@@ -286,6 +290,8 @@ impl Frame<'_> {
             params.push(value.cast(&ty, &self.ctx)?);
             types.push(Some(ty));
         }
+        // A procedure that EXECUTE calls cannot end the transaction.
+        let _atomic = self.ctx.calls.control.as_ref().map(TransactionControl::subtransaction);
         let tables = if using.is_empty() { self.transition_tables()? } else { None };
         for parsed in parse(&text)? {
             self.begin_statement().await?;
@@ -435,6 +441,7 @@ impl Frame<'_> {
                 self.program.resolve(self.program.fragments[sql].scope, &path).ok_or_else(|| {
                     syntax_error("the argument for an output parameter of the procedure is not writable")
                 })?;
+            self.program.check_assignable(name.slot)?;
             self.assign(
                 &Target { slot: name.slot, field: rest.first().cloned() },
                 &rows.first()?.field(at)?,
