@@ -15,6 +15,7 @@ mod predefined_roles;
 mod privileges;
 mod roles;
 mod routine;
+mod routine_copy;
 mod row_security;
 mod temporary;
 mod text_index;
@@ -44,6 +45,7 @@ use quiver_index::{Metric, VectorIndexKind};
 use quiver_storage::LookupKind;
 pub use roles::{DefaultSetting, Membership, Role};
 pub use routine::{Language, ParameterMode, Routine, RoutineParameter, RoutineVolatility, Routines};
+pub use routine_copy::RoutineCopy;
 pub use row_security::{Policy, PolicyCommand, PolicyCondition, RowSecurity};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -370,6 +372,9 @@ pub struct IndexText {
     /// The text search objects that it needs. `None` if it can never need one that a statement has created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text_search: Option<Box<TextSearchCopy>>,
+    /// The user-defined functions that it calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub routines: Option<Box<RoutineCopy>>,
 }
 
 impl KeyColumn {

@@ -10,6 +10,7 @@ mod statements;
 pub use reader::{parse, words};
 
 use crate::ddl::TypeReference;
+use quiver_base::{Error, Result, SqlState};
 
 /// The number of a variable. The predefined variables come first, and FOUND follows them.
 pub type Slot = usize;
@@ -24,6 +25,9 @@ pub struct Program {
     /// The name under which each variable was declared.
     pub variables: Vec<String>,
     pub conflict: Conflict,
+    /// The variables that are declared CONSTANT, and those declared NOT NULL.
+    pub constants: Vec<Slot>,
+    pub not_null: Vec<Slot>,
 }
 
 /// The position of a fragment in its program.
@@ -35,6 +39,8 @@ pub struct Fragment {
     pub text: String,
     /// The last of the names that are in scope.
     pub scope: Option<usize>,
+    /// How many rows of a query are read at most, as by INTO.
+    pub rows_max: Option<usize>,
 }
 
 /// A name of a variable.
@@ -60,6 +66,15 @@ pub enum Conflict {
 }
 
 impl Program {
+    /// Raises 22005 for a constant.
+    pub fn check_assignable(&self, slot: Slot) -> Result<()> {
+        if !self.constants.contains(&slot) {
+            return Ok(());
+        }
+        let message = format!("variable \"{}\" is declared CONSTANT", self.variables[slot]);
+        Err(Error::new(SqlState::ERROR_IN_ASSIGNMENT, message))
+    }
+
     /// The variable that a path begins with, and the rest of the path, which names a field.
     pub fn resolve<'p>(&self, scope: Option<usize>, path: &'p [String]) -> Option<(&Name, &'p [String])> {
         let mut names = std::iter::successors(scope, |at| self.names[*at].previous).map(|at| &self.names[at]);
@@ -77,7 +92,6 @@ impl Program {
 pub struct Block {
     pub label: Option<String>,
     pub declarations: Vec<Declaration>,
-    pub cursors: Vec<Slot>,
     pub steps: Vec<Step>,
     pub handlers: Vec<Handler>,
     /// The variables SQLSTATE and SQLERRM of the handlers.
@@ -120,6 +134,23 @@ pub struct Target {
 pub enum Query {
     Static(Sql),
     Dynamic { text: Sql, using: Vec<Sql> },
+    OfCursor { arguments: Vec<(Slot, Sql)>, query: Sql },
+}
+
+/// The direction of FETCH or MOVE. The first two give at most one row.
+#[derive(Clone, Copy, Debug)]
+pub enum Movement {
+    Absolute,
+    Relative,
+    Forward,
+    Backward,
+}
+
+/// The number that goes with a [`Movement`].
+#[derive(Clone, Copy, Debug)]
+pub enum Count {
+    Fixed(i32),
+    Computed(Sql),
 }
 
 #[derive(Debug)]
@@ -157,8 +188,20 @@ pub enum Action {
         is_strict: bool,
     },
     Perform(Sql),
-    Open(Slot, Query),
-    Fetch(Slot, Vec<Target>),
+    /// COMMIT and ROLLBACK.
+    EndTransaction {
+        commits: bool,
+    },
+    Open {
+        cursor: Slot,
+        query: Query,
+        scrolls: bool,
+    },
+    Fetch {
+        cursor: Slot,
+        movement: (Movement, Count),
+        into: Vec<Target>,
+    },
     Close(Slot),
     Raise(Raise),
     RaiseAgain,

@@ -1,7 +1,7 @@
 //! The SET list of an UPDATE, of ON CONFLICT DO UPDATE and of MERGE.
 
 use super::defaults::default_of;
-use super::target::{column_position, last_ident};
+use super::target::{assigned_column, column_position};
 use super::values::is_default;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
@@ -23,7 +23,7 @@ pub(super) fn bind_assignments(
 ) -> Result<Vec<(usize, Expr)>> {
     let (named, mut values) = (target.named(), Vec::new());
     for assignment in assignments {
-        for (column, value) in pairs(assignment)? {
+        for (column, value) in pairs(&named, assignment)? {
             let position =
                 target.assigned(column_position(&named, &folded(&column))?, TriggerEvent::Update)?;
             values.push((position, new_value(analyzer, &target.table, position, &value, schema)?));
@@ -46,10 +46,10 @@ pub(super) fn refuse_repeated(table: &Table, positions: impl IntoIterator<Item =
 }
 
 /// Columns and their values: one, or a row of them.
-fn pairs(assignment: &ast::Assignment) -> Result<Vec<(ast::Ident, ast::Expr)>> {
+fn pairs(table: &Table, assignment: &ast::Assignment) -> Result<Vec<(ast::Ident, ast::Expr)>> {
     let names = match &assignment.target {
-        AssignmentTarget::ColumnName(name) => return Ok(vec![(last_ident(name)?, assignment.value.clone())]),
-        AssignmentTarget::Tuple(names) => names.iter().map(last_ident).collect::<Result<Vec<_>>>()?,
+        AssignmentTarget::ColumnName(name) => return Ok(vec![(assigned_column(table, name)?, assignment.value.clone())]),
+        AssignmentTarget::Tuple(names) => names.iter().map(|name| assigned_column(table, name)).collect::<Result<Vec<_>>>()?,
     };
     let mismatch = || Error::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values");
     let values: Vec<ast::Expr> = match &assignment.value {

@@ -10,7 +10,7 @@ use super::insert::{fit_columns, takes_value};
 use super::partitions::{Router, rows_at};
 use super::policies::{RowPolicies, Written, row_of};
 use super::references::References;
-use super::target::{last_ident, target_columns, target_in};
+use super::target::{assigned_column, last_ident, target_columns, target_in};
 use super::triggers;
 use super::values::is_default;
 use super::write::{Destination, Update, kept_columns};
@@ -193,7 +193,7 @@ fn inserted_values(
         _ => return Err(Error::new(SqlState::SYNTAX_ERROR, "the INSERT of a MERGE takes one row of VALUES")),
     };
     let (binder, names) =
-        (analyzer.binder, insert.columns.iter().map(last_ident).collect::<Result<Vec<_>>>()?);
+        (analyzer.binder, insert.columns.iter().map(|name| assigned_column(&target.table, name)).collect::<Result<Vec<_>>>()?);
     let mut positions = target_columns(&target.table, &names)?;
     fit_columns(target, &mut positions, row.len(), !names.is_empty())?;
     let mut values = Vec::new();
