@@ -35,7 +35,7 @@ def test_temporary_tables_through_a_follower(tmp_path):
 
 def test_temporary_tables_are_bounded_and_freed():
     fill = "INSERT INTO big SELECT repeat('x', 100000) FROM generate_series(1, 200)"
-    with servers.quiver(nodes.binary(), "--memory-limit", "512MB") as server:
+    with servers.quiver(nodes.binary(), options=["--memory-limit", "512MB"]) as server:
         for _ in range(2):
             with psycopg.connect(server.url(), autocommit=True) as session:
                 session.execute("CREATE TEMP TABLE big (body text)")

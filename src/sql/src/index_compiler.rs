@@ -6,7 +6,8 @@ use datafusion::sql::sqlparser::ast::{self, BinaryOperator, DataType, visit_expr
 use quiver_analyzer::bind::{Binder, Clause};
 use quiver_base::{Error, Result, SqlType};
 use quiver_cluster::{
-IndexMethod,    Cluster, Index, IndexCompiler, IndexText, KeyColumn, KeyPart, Table, TextSearchCopy, enum_within,
+    Cluster, Index, IndexCompiler, IndexMethod, IndexText, KeyColumn, KeyPart, Table, TextSearchCopy,
+    enum_within,
 };
 use quiver_exec::{
     CollectionTable, ComputedValues, Engine, Indexed, IndexedType, compile_index, compile_key,

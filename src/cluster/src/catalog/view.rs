@@ -1,7 +1,7 @@
 //! The options of views, and the two ways in which a view is also a table: for its triggers, and as a materialized view.
 
 use super::{CatalogEdit, Column, Database, Table, TriggerEvent, View};
-use quiver_base::{ColumnId, TableId};
+use quiver_base::{ColumnId, SqlType, TableId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -53,8 +53,8 @@ impl CheckOption {
 }
 
 impl Column {
-/// The columns of a view or a composite type, which have only names and types.
-pub fn of_fields(fields: &[(String, SqlType)]) -> Vec<Column> {
+    /// The columns of a view or a composite type, which have only names and types.
+    pub fn of_fields(fields: &[(String, SqlType)]) -> Vec<Column> {
         let columns = fields.iter().zip(1..).map(|((name, ty), id)| Column {
             id: ColumnId(id),
             name: name.clone(),
@@ -68,7 +68,9 @@ pub fn of_fields(fields: &[(String, SqlType)]) -> Vec<Column> {
             domain: None,
             collation: None,
         });
-columns.collect()}}
+        columns.collect()
+    }
+}
 
 impl View {
     /// A table without storage that has the view's columns and triggers.

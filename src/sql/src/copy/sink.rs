@@ -262,6 +262,8 @@ impl CopyIn {
     }
 
     fn row(&mut self, fields: &[Option<Vec<u8>>], line: &[u8]) -> Result<()> {
+        // An empty line has one empty field, unless the table has no columns.
+        let fields = if self.names.is_empty() && line.is_empty() { &[] } else { fields };
         if fields.len() > self.names.len() {
             let message = "extra data after last expected column";
             let error = Error::new(SqlState::BAD_COPY_FILE_FORMAT, message);

@@ -53,7 +53,7 @@ pub(super) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &Alter
             return Err(refused(action, &found.name, "materialized views"));
         }
         match alter.actions.as_slice() {
-            [TableAction::SetSchema(to)] => move_table(ctx, &name, to).await?,
+            [SetSchema(to)] => move_table(ctx, &name, to).await?,
             _ => super::partitions::alter_tree(ctx, &found, alter).await?,
         }
         return done(tag);

@@ -19,6 +19,7 @@ use quiver_base::{Error, IndexId, Result, SqlState, TableId};
 use quiver_catalog::{live_columns, routine_signature};
 use quiver_cluster::{
     CatalogEdit, ConstraintKind, Database, Domain, FIRST_USER_OID, Routine, Table, Trigger, TriggerEvent,
+    View,
 };
 use quiver_parser::ddl::{Ddl, RoutineStatement, TableAction};
 use quiver_parser::{folded, parse_expression, text_of};
@@ -26,7 +27,6 @@ use quiver_types::oids::type_oid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
-
 
 /// Follows a statement that has just run. `before` is the database as the statement found it.
 pub(super) async fn follow_changes(
@@ -201,7 +201,7 @@ impl Change<'_, '_> {
                 _ if new_schema.is_none() => format!("schema {}", old_schema.unwrap_or_default()),
                 Some(ty) => {
                     let relation = quiver_types::oids::relation_of_row_type(ty)
-.filter(|_| !before.composites.contains_key(&(ty & !1)))
+                        .filter(|_| !before.composites.contains_key(&(ty & !1)))
                         .map(|(id, _)| quiver_cluster::Securable::Relation(TableId(id)));
                     let object =
                         before.protected(relation.unwrap_or(quiver_cluster::Securable::Type(ty & !1)));
@@ -224,6 +224,12 @@ impl Change<'_, '_> {
                 binder.view_columns(view)
             })? {
                 self.edits.push(CatalogEdit::DropView(now.id, view.id));
+            } else if !view.triggers.is_empty() {
+                let triggers = self.remaining_triggers(&changed, &Arc::new(view.as_table()), "view")?;
+                if triggers != view.triggers {
+                    self.edits
+                        .push(CatalogEdit::PutView(now.id, Arc::new(View { triggers, ..View::clone(view) })));
+                }
             }
         }
         now.domains.values().try_for_each(|domain| self.follow_domain(&changed, domain))?;
@@ -374,8 +380,23 @@ impl Change<'_, '_> {
                 it.conditions().all(|condition| binder.still_resolves(table, condition))
             })
         })?;
-        remove(&mut new.triggers, |it| {
-            let trigger = part(it.oid, "trigger", &it.name);
+        new.triggers = self.remaining_triggers(changed, table, "table")?;
+        if self.dropped.len() > count {
+            self.edits.push(put(self.ctx, new));
+        }
+        Ok(())
+    }
+
+    /// The triggers of a table or a view that do not go with a dropped function.
+    fn remaining_triggers(
+        &mut self,
+        changed: &[Arc<Routine>],
+        table: &Arc<Table>,
+        kind: &str,
+    ) -> Result<Vec<Arc<Trigger>>> {
+        let mut triggers = table.triggers.clone();
+        remove(&mut triggers, |it| {
+            let trigger = (it.oid, format!("trigger {} on {kind} {}", it.name, table.name));
             match (
                 changed.iter().find(|old| old.oid == it.function && self.now.routines.get(old.oid).is_none()),
                 &it.condition,
@@ -387,10 +408,7 @@ impl Change<'_, '_> {
                 (None, None) => Ok(false),
             }
         })?;
-        if self.dropped.len() > count {
-            self.edits.push(put(self.ctx, new));
-        }
-        Ok(())
+        Ok(triggers)
     }
 
     /// Brings the triggers of the tables that the statement has changed up to date.

@@ -19,7 +19,7 @@ pub(super) async fn prepare(ctx: &mut StatementContext<'_>, statement: &Ddl) -> 
         Ddl::CreateSequence(create) => &create.name,
         Ddl::CreateDomain(create) => &create.name,
         Ddl::Routine(RoutineStatement::Create(create)) => &create.name,
-        Ddl::CreateEnum { name, .. } => name,
+        Ddl::CreateEnum { name, .. } | Ddl::CreateComposite { name, .. } => name,
         _ => return Ok(()),
     };
     let database = ctx.txn.database();

@@ -48,8 +48,12 @@ pub(super) fn refuse_repeated(table: &Table, positions: impl IntoIterator<Item =
 /// Columns and their values: one, or a row of them.
 fn pairs(table: &Table, assignment: &ast::Assignment) -> Result<Vec<(ast::Ident, ast::Expr)>> {
     let names = match &assignment.target {
-        AssignmentTarget::ColumnName(name) => return Ok(vec![(assigned_column(table, name)?, assignment.value.clone())]),
-        AssignmentTarget::Tuple(names) => names.iter().map(|name| assigned_column(table, name)).collect::<Result<Vec<_>>>()?,
+        AssignmentTarget::ColumnName(name) => {
+            return Ok(vec![(assigned_column(table, name)?, assignment.value.clone())]);
+        }
+        AssignmentTarget::Tuple(names) => {
+            names.iter().map(|name| assigned_column(table, name)).collect::<Result<Vec<_>>>()?
+        }
     };
     let mismatch = || Error::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values");
     let values: Vec<ast::Expr> = match &assignment.value {

@@ -168,7 +168,6 @@ fn pick(schema: &DFSchema, positions: &[usize]) -> Result<DFSchemaRef> {
     Ok(Arc::new(picked))
 }
 
-
 /// Runs a bound UPDATE or DELETE.
 pub(crate) async fn run_change(
     ctx: &mut StatementContext<'_>,

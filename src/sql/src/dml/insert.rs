@@ -99,7 +99,8 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
     };
     let target = target(binder, name, TriggerEvent::Insert)?;
     let (table, named) = (target.table.clone(), target.named());
-    let names = insert.columns.iter().map(|name| assigned_column(&named, name)).collect::<Result<Vec<_>>>()?;
+    let names =
+        insert.columns.iter().map(|name| assigned_column(&named, name)).collect::<Result<Vec<_>>>()?;
     let mut positions = target_columns(&named, &names)?;
     let mut source = match &insert.source {
         None => {

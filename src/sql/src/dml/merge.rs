@@ -192,8 +192,10 @@ fn inserted_values(
         MergeInsertKind::Values(values) if let [row] = values.rows.as_slice() => &row.content,
         _ => return Err(Error::new(SqlState::SYNTAX_ERROR, "the INSERT of a MERGE takes one row of VALUES")),
     };
-    let (binder, names) =
-        (analyzer.binder, insert.columns.iter().map(|name| assigned_column(&target.table, name)).collect::<Result<Vec<_>>>()?);
+    let (binder, names) = (
+        analyzer.binder,
+        insert.columns.iter().map(|name| assigned_column(&target.table, name)).collect::<Result<Vec<_>>>()?,
+    );
     let mut positions = target_columns(&target.table, &names)?;
     fit_columns(target, &mut positions, row.len(), !names.is_empty())?;
     let mut values = Vec::new();

@@ -4,9 +4,10 @@ use super::columns::seen_from_within;
 use super::scope::{Relation, Source, XMAX_COLUMN};
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::untyped;
-use datafusion::logical_expr::Expr;
-use quiver_base::{Result, SqlType};
-use quiver_exec::TABLE_COLUMN;
+use crate::bind::types::casts::labelled;
+use datafusion::logical_expr::{Expr, lit};
+use quiver_base::{Error, Result, SqlType};
+use quiver_exec::{ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
 use quiver_functions::quote_ident;
 
 impl Analyzer<'_> {
@@ -25,6 +26,13 @@ impl Analyzer<'_> {
             ("tableoid", _) => self.oid_of(stored_name(relation)?),
             ("xmax", _) if let Some(column) = hidden(XMAX_COLUMN) => Ok(column),
             ("xmax", Source::Table(_)) => self.typing().cast(untyped("0"), &SqlType::Oid),
+            ("ctid", Source::Table(table)) => match hidden(SHARD_COLUMN).zip(hidden(ROW_COLUMN)) {
+                Some((shard, row)) => {
+                    let leaves = self.binder.database.leaves(table);
+                    Ok(tuple_id(shard, row, leaves.iter().map(|it| it.shards.len()).max().unwrap_or(1)))
+                }
+                None => Err(Error::unsupported("ctid in this clause")),
+            },
             _ => return None,
         };
         Some(if distance == 0 {
@@ -38,6 +46,14 @@ impl Analyzer<'_> {
         let typing = self.typing();
         typing.cast(typing.cast(untyped(name), &SqlType::Regclass)?, &SqlType::Oid)
     }
+}
+
+/// Numbers the rows of a table's shards alternately, in blocks of 256. The shards of a table have consecutive identifiers.
+fn tuple_id(shard: Expr, row: Expr, shards: usize) -> Expr {
+    let (shards, per_block) = (lit(shards.max(1) as i64), lit(256_i64));
+    let position = row * shards.clone() + shard % shards - lit(1_i64);
+    let block = position.clone() / per_block.clone();
+    labelled(block * lit(1_i64 << 16) + position % per_block + lit(1_i64), &SqlType::Tid)
 }
 
 /// The name of a table or a system relation as regclass reads it.

@@ -60,7 +60,10 @@ pub(in crate::ddl) fn qualify_calls(ctx: &StatementContext<'_>, tree: &mut impl 
             } else {
                 &path
             };
-        let mut schemas = path.iter().filter_map(|it| database.schema_named(it));
+        let mut schemas = path
+            .iter()
+            .filter_map(|it| database.schema_named(it))
+            .filter(|it| name.schema.is_some() || it.id != quiver_cluster::TEMPORARY_SCHEMA);
         if let Some(schema) =
             schemas.find(|schema| database.routines.named(&name.name).any(|it| it.schema == schema.id))
         {
