@@ -32,8 +32,7 @@ fn fixed_relations() -> &'static HashMap<(u32, String), u32> {
 /// The relation (table, index, sequence, system relation) with this name in a schema.
 pub(super) fn relation_in(context: &CatalogContext, schema: u32, name: &str) -> Option<u32> {
     let own = context.database.relation_named(schema, name);
-    own.or_else(|| Some(context.database.composite_named(schema, name)?.relation))
-        .or_else(|| fixed_relations().get(&(schema, name.to_owned())).copied())
+    own.or_else(|| fixed_relations().get(&(schema, name.to_owned())).copied())
 }
 
 /// `text::regclass`: an oid in digits, or a relation's name. `None` if there is none.

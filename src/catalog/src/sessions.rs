@@ -44,7 +44,7 @@ pub(super) fn pg_locks(context: &CatalogContext, rows: &mut Rows<'_>) {
 /// pg_prepared_statements.
 pub(super) fn pg_prepared_statements(context: &CatalogContext, rows: &mut Rows<'_>) {
     let types = |list: &[SqlType]| {
-        Cell::Ints(list.iter().map(|ty| quiver_types::oids::type_oid(ty).into()).collect())
+        Cell::Ints(list.iter().map(|ty| quiver_types::oids::told_oid(ty).into()).collect())
     };
     let count = |plans: u64| Cell::from(i64::try_from(plans).unwrap_or(i64::MAX));
     for listed in context.session.listed_statements() {

@@ -139,7 +139,7 @@ pub fn copy_response(out: &mut Vec<u8>, ty: u8, format: CopyFormat) {
 pub fn parameter_description(out: &mut Vec<u8>, types: &[SqlType]) {
     message(out, b't', |out| {
         out.extend_from_slice(&(types.len() as u16).to_be_bytes());
-        types.iter().for_each(|ty| out.extend_from_slice(&oids::type_oid(ty).to_be_bytes()));
+        types.iter().for_each(|ty| out.extend_from_slice(&oids::told_oid(ty).to_be_bytes()));
     });
 }
 

@@ -73,13 +73,14 @@ impl Database {
         tables.find_map(|table| Some((table, table.indexes.iter().position(|index| index.id == id)?)))
     }
 
-    /// The oid of the table, index, sequence or view that has a name in a schema.
+    /// The oid of the table, index, sequence, view or composite type that has a name in a schema.
     pub fn relation_named(&self, schema: u32, name: &str) -> Option<u32> {
         let table = self.table_named(schema, name).map(|table| table.id.0);
         table
             .or_else(|| self.index_named(schema, name).map(|(table, at)| table.indexes[at].id.0))
             .or_else(|| self.sequence_named(schema, name).map(|sequence| sequence.id.0))
             .or_else(|| self.view_named(schema, name).map(|view| view.id.0))
+            .or_else(|| self.composite_named(schema, name).map(|ty| ty.relation))
     }
 
     /// The table that has an index or a constraint with this oid.

@@ -160,7 +160,9 @@ pub(in crate::bind) fn frame_key(expr: Expr, typing: &Typing<'_>) -> Result<Expr
         // Texts of them sort as they do.
         SqlType::Uuid => typing.cast(expr, &SqlType::Text),
         SqlType::Bytea => typing.call("encode", vec![expr, crate::bind::build::untyped("hex")]),
-        SqlType::Tsvector => frame_key(labelled(expr, &SqlType::Bytea), typing),
+        SqlType::Tsvector | SqlType::Inet | SqlType::Cidr | SqlType::Range(_) => {
+            frame_key(labelled(expr, &SqlType::Bytea), typing)
+        }
         // Microseconds, since the engine knows no frames of times.
         SqlType::Time(_) => Ok(Expr::Cast(Cast::new(Box::new(expr), DataType::Int64))),
         _ => Ok(expr),

@@ -200,14 +200,19 @@ impl Analyzer<'_> {
                 return Ok(AnalyzedQuery::new(plan, names));
             }
             let Outputs { mut columns, mut lists } = self.outputs(call, args)?;
-            if let [(None, row)] = columns.as_slice()
-                && matches!(self.typing().of(row)?, SqlType::Record(it) if it.oid.is_some())
-            {
-                functions.has_record_routine.set(true);
-                columns = records::fields(row.clone(), &self.typing())?
-                    .into_iter()
-                    .map(|(name, value)| (Some(name), value))
-                    .collect();
+            for (name, value) in std::mem::take(&mut columns) {
+                if name.is_none()
+                    && matches!(self.typing().of(&value)?, SqlType::Record(it) if it.oid.is_some())
+                {
+                    functions.has_record_routine.set(true);
+                    columns.extend(
+                        records::fields(value, &self.typing())?
+                            .into_iter()
+                            .map(|(name, field)| (Some(name), field)),
+                    );
+                } else {
+                    columns.push((name, value));
+                }
             }
             if lists.is_empty() {
                 let typing = self.typing();
