@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import {PgBoss} from 'pg-boss';
 
 // Without a listener for 'error', a failure in the background ends the process.
-const boss = await new PgBoss(process.env.DATABASE_URL).start();
+// Maintenance runs on request only, because on a timer it would race with the removal of a queue's table.
+const boss = await new PgBoss({connectionString: process.env.DATABASE_URL, supervise: false}).start();
 await boss.createQueue('dead');
 await boss.createQueue('mail', {retryLimit: 1, deadLetter: 'dead'});
 await boss.createQueue('report', {partition: true, policy: 'short'});
@@ -30,6 +31,7 @@ await boss.offWork('report', {wait: true});
 await boss.schedule('report', '0 3 1 1 *');
 assert.equal((await boss.getSchedules()).length, 1);
 await boss.supervise();
+await boss.resolveFlow();
 assert.equal((await boss.getQueue('mail')).totalCount, 2);
 
 const queues = ['report', 'mail', 'dead'];
