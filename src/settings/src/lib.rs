@@ -310,7 +310,8 @@ impl Settings {
                     None => reset.remove(*name),
                 };
             }
-            *values = Arc::new(reset);
+            for name in values.keys().filter(|name| is_custom(name)) { reset.entry_ref(name.as_str()).or_default(); }
+*values = Arc::new(reset);
         }
         state.changed();
     }
@@ -582,6 +583,12 @@ impl State {
 
     fn put(&mut self, name: &str, kept: String, scope: SetScope) {
         let lower = name.to_ascii_lowercase();
+if !self.current.contains_key(&lower) && is_custom(&lower) {
+// A custom parameter stays known when its first value is undone.
+let saved = self.levels.iter_mut().flat_map(|(current, lasting)| [current, lasting]);
+for values in saved.chain([&mut self.lasting]) {
+Arc::make_mut(values).entry_ref(lower.as_str()).or_default();
+}}
         if scope == SetScope::Session {
             Arc::make_mut(&mut self.lasting).insert(lower.clone(), kept.clone());
         }
@@ -597,6 +604,8 @@ impl State {
         self.changed();
     }
 }
+
+fn is_custom(name: &str) -> bool { name.contains('.') && definition(name).is_none() }
 
 fn unrecognized(name: &str) -> Error {
     Error::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))

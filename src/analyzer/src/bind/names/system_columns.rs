@@ -1,4 +1,4 @@
-//! The system columns `tableoid`, `ctid` and `xmax`.
+//! The system columns `tableoid`, `ctid`, `xmin` and `xmax`.
 
 use super::columns::seen_from_within;
 use super::scope::{Relation, Source, XMAX_COLUMN};
@@ -24,7 +24,9 @@ impl Analyzer<'_> {
             ("tableoid", Source::Table(table)) if table.is_partitioned() => return None,
             ("tableoid", Source::Table(table)) => self.oid_of(table.id.to_string()),
             ("tableoid", _) => self.oid_of(stored_name(relation)?),
-            ("xmax", _) if let Some(column) = hidden(XMAX_COLUMN) => Ok(column),
+            // pgAdmin reads it to notice changes, and works with a constant.
+("xmin", _) if relation.stored.is_some() && !matches!(relation.source, Source::Table(_) | Source::View(_)) => self.typing().cast(untyped("1"), &SqlType::Oid),
+("xmax", _) if let Some(column) = hidden(XMAX_COLUMN) => Ok(column),
             ("xmax", Source::Table(_)) => self.typing().cast(untyped("0"), &SqlType::Oid),
             ("ctid", Source::Table(table)) => match hidden(SHARD_COLUMN).zip(hidden(ROW_COLUMN)) {
                 Some((shard, row)) => {
