@@ -260,7 +260,8 @@ def own_cause(difference: Difference) -> str:
     message = re.sub(r"\(.*\)", "(…)", actual.summary)
     if not re.match(r"type |syntax error|unrecognized|language ", message):
         message = re.sub(r'"[^"]*"|\b\d+\b', "…", message)
-    return f"{actual.sqlstate} {message[:120]}" + (" (PostgreSQL gives another error)" if expected.sqlstate else "")
+    note = " (PostgreSQL gives another error)" if expected.sqlstate and actual.sqlstate != "0A000" else ""
+    return f"{actual.sqlstate} {message[:120]}{note}"
 
 
 def by_root_cause(differences: list[Difference]) -> dict[str, list[Difference]]:
