@@ -128,12 +128,8 @@ def test_a_cancel_ends_a_call_and_leaves_the_transaction_usable(server, db, body
         "CREATE TABLE t (a int CHECK (bump(a) > 0)); INSERT INTO t VALUES (1)",
         "CREATE VIEW v AS SELECT peek FROM peek(); ALTER FUNCTION peek RENAME TO other",
         "WITH once AS (SELECT bump(1)) SELECT * FROM once a, once b",
-        "CREATE CONSTRAINT TRIGGER t AFTER INSERT ON log FOR EACH ROW EXECUTE FUNCTION logged()",
-        "CREATE VIEW v AS SELECT 1; CREATE TRIGGER t AFTER INSERT ON v EXECUTE FUNCTION logged()",
         """CREATE TABLE t (at date) WITH (ttl_expiration_expression = at);
            CREATE TRIGGER t AFTER DELETE ON t FOR EACH ROW EXECUTE FUNCTION logged()""",
-        """CREATE TABLE t (n int) PARTITION BY LIST (n); CREATE TABLE p PARTITION OF t DEFAULT;
-           CREATE TRIGGER t BEFORE INSERT ON p FOR EACH ROW EXECUTE FUNCTION logged(); INSERT INTO t VALUES (1)""",
     ],
 )
 def test_missing_features_are_refused(db, statement: str) -> None:

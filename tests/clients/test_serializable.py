@@ -64,3 +64,12 @@ def test_the_checker_finds_a_cycle_only_under_repeatable_read(server, level):
     found = load.finish()
     assert len(load.acknowledged) > 50
     assert found is None if level == "SERIALIZABLE" else found.startswith("cycle")
+
+
+@pytest.mark.parametrize("change", ["REFRESH MATERIALIZED VIEW m", "TRUNCATE t; INSERT INTO t VALUES (3)"])
+def test_replaced_rows_do_not_seem_to_be_missing(sessions, admin, change):
+    admin.execute("CREATE MATERIALIZED VIEW m AS SELECT 1")
+    assert sessions[1].execute("SELECT count(*) FROM m, t").fetchone() == (2,)
+    admin.execute(change)
+    with pytest.raises(psycopg.errors.SerializationFailure):
+        sessions[1].execute("SELECT count(*) FROM m, t")

@@ -45,3 +45,13 @@ def test_temporary_tables_are_bounded_and_freed():
                     for _ in range(8):
                         session.execute(fill)
                 session.execute("DISCARD TEMP")
+
+
+def test_a_temporary_table_follows_the_types_that_another_session_extends():
+    with servers.quiver(nodes.binary()) as server, psycopg.connect(server.url(), autocommit=True) as own:
+        own.execute("CREATE TYPE e AS ENUM ('a', 'c'); CREATE TYPE pair AS (x int); CREATE TEMP TABLE t (e e, p pair)")
+        own.execute("INSERT INTO t VALUES ('c', '(1)')")
+        with psycopg.connect(server.url(), autocommit=True) as other:
+            other.execute("ALTER TYPE e ADD VALUE 'b' BEFORE 'c'; ALTER TYPE pair ADD ATTRIBUTE y text")
+        own.execute("INSERT INTO t VALUES ('b', '(2,y)')")
+        assert own.execute("TABLE t ORDER BY e").fetchall() == [("b", "(2,y)"), ("c", "(1,)")]

@@ -64,3 +64,16 @@ SELECT 1 + n % 2, 'Katzen ' || n, jsonb_build_object('n', n), ARRAY['a,b', NULL]
        '\x00ff', ARRAY[n / 3.0, 1, 2], '{2:0.1}/9'
 FROM generate_series(1, 50) n;
 INSERT INTO events VALUES ('2026-05-05', 1), ('2030-01-01', 2);
+
+CREATE UNLOGGED TABLE seats (place int UNIQUE DEFERRABLE INITIALLY DEFERRED);
+CREATE VIEW front_seats AS SELECT place FROM seats WHERE place < 10 WITH LOCAL CHECK OPTION;
+CREATE FUNCTION keep_seat() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+CREATE TRIGGER keep INSTEAD OF DELETE ON front_seats FOR EACH ROW EXECUTE FUNCTION keep_seat();
+CREATE CONSTRAINT TRIGGER late AFTER UPDATE ON seats DEFERRABLE FOR EACH ROW EXECUTE FUNCTION keep_seat();
+INSERT INTO front_seats VALUES (1), (2);
+CREATE MATERIALIZED VIEW taken AS SELECT place FROM front_seats;
+CREATE UNIQUE INDEX ON taken (place);
+CREATE MATERIALIZED VIEW all_taken AS SELECT count(*) AS places FROM taken;
+CREATE MATERIALIZED VIEW unfilled AS SELECT place FROM seats WITH NO DATA;
+COMMENT ON MATERIALIZED VIEW taken IS 'a copy';
+CREATE TEMPORARY TABLE never_dumped (i int);

@@ -102,6 +102,21 @@ def test_a_view_keeps_the_names_of_its_columns(run, source, postgres):
     assert execute(moved(run, views, postgres), 'SELECT "B", a FROM v') == [(3, 0)]
 
 
+def test_options_of_quiver_come_back_and_do_not_stop_postgresql(run, source, postgres):
+    database = new_database(
+        source,
+        """CREATE EXTENSION vector;
+        CREATE TABLE t (id int PRIMARY KEY, tenant int NOT NULL, at timestamp, e vector(2)) WITH (fillfactor = 70,
+            shards = 2, partition_key = 'tenant', ttl_expiration_expression = 'at + 2 * interval ''1 day''');
+        CREATE INDEX ON t USING hnsw (e vector_l2_ops) WITH (m = 8, quantization = 'none');
+        CREATE INDEX ON t USING hnsw (e vector_ip_ops) WITH (quantization = 'none');
+        INSERT INTO t VALUES (1, 2, NULL, '[1,2]')""",
+    )
+    options = "SELECT relname, unnest(reloptions) FROM pg_class ORDER BY 1, 2"
+    assert execute(moved(run, database, source), options) == execute(database, options)
+    assert execute(moved(run, database, postgres), "TABLE t") == [(1, 2, None, "[1,2]")]
+
+
 def test_pg_dumpall_moves_roles_and_what_only_quiver_has(run):
     with servers.quiver(os.environ["QUIVER_BIN"]) as old, servers.quiver(os.environ["QUIVER_BIN"]) as new:
         database = new_database(
@@ -121,7 +136,7 @@ def test_pg_dumpall_moves_roles_and_what_only_quiver_has(run):
         run("psql", new, "-X", script=dump)
         assert run("pg_dumpall", new, "--restrict-key=same") == dump
         for part in [
-            "partition_key=tenant",
+            "partition_key=E'tenant'",
             "k1='1.5'",
             "OPERATOR(public.%)",
             "SCRAM-SHA-256",

@@ -50,7 +50,9 @@ def database():
 
 def run(program, server, *arguments, script=None):
     command = [PROGRAMS / program, "--dbname", server.url(), *arguments]
-    done = subprocess.run(command, input=script, capture_output=True, text=True, timeout=60, check=False)
+    done = subprocess.run(
+        command, input=script, capture_output=True, text=True, timeout=60, check=False
+    )
     assert (done.returncode, done.stderr) == (0, "")
     return done.stdout
 
@@ -77,7 +79,11 @@ def test_binary_forms(server, postgres, database):
         await connection.execute("TRUNCATE t")
         # asyncpg would take a record within an array for another dimension.
         entries = [{"spots": [{"x": 1}], "mood": "sad"}]
-        await connection.execute("INSERT INTO t VALUES ($1, $2, $3, $4, $5, $6, $7, $8)", *rows[0][:7], entries)
+        await connection.execute(
+            "INSERT INTO t VALUES ($1, $2, $3, $4, $5, $6, $7, $8)",
+            *rows[0][:7],
+            entries,
+        )
         await connection.copy_records_to_table("t", records=rows[1:])
         assert await connection.fetch("TABLE t ORDER BY a") == rows
         await connection.close()
@@ -101,6 +107,11 @@ def test_a_dump_names_the_operators_of_citext(server, database):
         CREATE VIEW v AS SELECT a FROM t WHERE a = 'AB' AND a LIKE 'a%';
         INSERT INTO t VALUES (DEFAULT, 'X', '{Y}')"""
     script = dump(database(server, schema))
-    for part in ["a public.citext", "OPERATOR(public.=) 'AB'", "OPERATOR(public.~~)", "OPERATOR(public.~)"]:
+    for part in [
+        "a public.citext",
+        "OPERATOR(public.=) 'AB'",
+        "OPERATOR(public.~~)",
+        "OPERATOR(public.~)",
+    ]:
         assert part in script
     assert psql(database(server, script), "TABLE v") == "Ab\n"

@@ -544,7 +544,13 @@ impl ScalarUDFImpl for CatalogFunction {
             })
             .collect();
         if let Some(scalars) = scalars {
-            return Ok(ColumnarValue::Scalar(self.call(&scalars)?));
+            return match self.call(&scalars) {
+                // A call for no rows must not raise an error.
+                Err(_) if args.number_rows == 0 => {
+                    Ok(ColumnarValue::Array(arrow::array::new_empty_array(&self.returns.arrow_type())))
+                }
+                value => value.map(ColumnarValue::Scalar),
+            };
         }
         let arrays = ColumnarValue::values_to_arrays(&args.args)?;
         let mut values = Vec::with_capacity(args.number_rows);

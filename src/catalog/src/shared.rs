@@ -375,6 +375,10 @@ pub(super) fn ssl(context: &CatalogContext, rows: &mut Rows<'_>) {
 pub(super) fn gssapi(context: &CatalogContext, rows: &mut Rows<'_>) {
     let Some(backends) = context.session.backends.upgrade() else { return };
     for session in backends.list() {
-        rows.push([("pid", session.pid.into()), ("gss_authenticated", false.into()), ("encrypted", false.into())]);
+        rows.push([
+            ("pid", session.pid.into()),
+            ("gss_authenticated", false.into()),
+            ("encrypted", false.into()),
+        ]);
     }
 }

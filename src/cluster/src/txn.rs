@@ -198,6 +198,8 @@ pub struct Txn {
     database: Arc<Database>,
     lease: Arc<Lease>,
     has_snapshot: bool,
+    /// The committed catalog at the time of a snapshot that lasts for the whole transaction.
+    snapshot_catalog: Option<Arc<Catalog>>,
     /// Whether it was made by [`Txn::reader`].
     is_reader: bool,
     /// The time at which rows count as expired, in microseconds since 1970.
@@ -273,6 +275,7 @@ impl Txn {
             database,
             lease,
             has_snapshot: false,
+            snapshot_catalog: None,
             is_reader: false,
             clock_us: crate::usage::now_us(),
             installs,
@@ -321,6 +324,10 @@ impl Txn {
             }
             // A transaction that changed both the catalog and rows in the meantime must be seen whole.
             if self.cluster.meta.catalog().version == view.catalog.version {
+                if !self.has_snapshot && self.options.isolation != Isolation::ReadCommitted {
+                    self.snapshot_catalog = Some(view.catalog.clone());
+                }
+
                 self.has_snapshot = true;
                 self.options.reads.seen = Cut { catalog: view.catalog.version, ts: self.lease.read_ts };
                 return self.rebase(view.catalog);
@@ -384,7 +391,10 @@ impl Txn {
 
     fn view(&self, lease: Arc<Lease>, footprint: Option<Arc<Mutex<Footprint>>>) -> ReadView {
         let (catalog, layouts) = (self.catalog.clone(), self.cluster.layouts.clone());
-        ReadView::new(catalog, self.database.clone(), self.source(), lease, layouts, self.clock_us, footprint)
+        let first = self.snapshot_catalog.clone().filter(|_| Arc::ptr_eq(&lease, &self.lease));
+        let source =
+            SnapshotSource { catalogs: first.map(|first| [first, self.base.clone()]), ..self.source() };
+        ReadView::new(catalog, self.database.clone(), source, lease, layouts, self.clock_us, footprint)
     }
 
     /// The catalog with own DDL.
@@ -408,6 +418,7 @@ impl Txn {
             staged: self.staged,
             own: self.buffer.written().clone(),
             installs: self.installs,
+            catalogs: None,
         }
     }
 

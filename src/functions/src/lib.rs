@@ -326,6 +326,10 @@ impl ScalarUDFImpl for Function {
         let arrays = args.args.iter().map(array).collect::<DfResult<Vec<_>>>()?;
         let types = types(&args.arg_fields);
         let result = self.pace.timed(rows, || (self.body)(&Args { arrays: &arrays, types: &types, rows }));
+        // Constants are evaluated even for a batch without rows, which must not raise an error.
+        if result.is_err() && args.number_rows == 0 {
+            return Ok(ColumnarValue::Array(arrow::array::new_empty_array(args.return_field.data_type())));
+        }
         let result = result.map_err(to_datafusion)?;
         // Items of lists carry their SQL type as metadata, which builders do not know.
         let promised = args.return_field.data_type();

@@ -1,4 +1,4 @@
-//! Run-time settings (GUCs) of one session: SET, SET LOCAL, RESET, SHOW, and what transactions do to them.
+//! Run-time settings (GUCs) of one session: SET, SET LOCAL, RESET and SHOW.
 
 mod carried;
 mod kind;
@@ -6,15 +6,10 @@ mod login;
 mod nested;
 mod quotas;
 mod table;
-mod text_search;
-/// Whether a part of a setting's name could be written without quotes.
-fn is_identifier(part: &str) -> bool {
-    let is_first = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
-    part.starts_with(is_first) && part.chars().all(|c| is_first(c) || c.is_ascii_digit() || c == '$')
-}
-
 #[cfg(test)]
 mod tests;
+mod text_search;
+mod transactions;
 mod value;
 
 pub use carried::CarriedSettings;
@@ -310,8 +305,10 @@ impl Settings {
                     None => reset.remove(*name),
                 };
             }
-            for name in values.keys().filter(|name| is_custom(name)) { reset.entry_ref(name.as_str()).or_default(); }
-*values = Arc::new(reset);
+            for name in values.keys().filter(|name| is_custom(name)) {
+                reset.entry_ref(name.as_str()).or_default();
+            }
+            *values = Arc::new(reset);
         }
         state.changed();
     }
@@ -366,49 +363,6 @@ impl Settings {
         }
         all.sort_by_key(|(name, _, _)| name.to_ascii_lowercase());
         all
-    }
-
-    /// A transaction begins.
-    pub fn begin(&self) {
-        let mut state = self.state.write();
-        let level = (state.current.clone(), state.lasting.clone());
-        state.levels.clear();
-        state.levels.push(level);
-    }
-
-    /// A savepoint begins.
-    pub fn savepoint(&self) {
-        let mut state = self.state.write();
-        let level = (state.current.clone(), state.lasting.clone());
-        state.levels.push(level);
-    }
-
-    /// Back to how it was at a savepoint; `depth` 1 is the outermost one. The savepoint itself stays.
-    pub fn rollback_to(&self, depth: usize) {
-        let mut state = self.state.write();
-        state.levels.truncate(depth + 1);
-        if let Some((current, lasting)) = state.levels.last().cloned() {
-            (state.current, state.lasting) = (current, lasting);
-            state.changed();
-        }
-    }
-
-    /// Forgets a savepoint and those inside it; values stay.
-    pub fn release(&self, depth: usize) {
-        self.state.write().levels.truncate(depth);
-    }
-
-    /// The transaction ends: SET LOCAL ends with it, and with ROLLBACK everything it set.
-    pub fn end(&self, committed: bool) {
-        let mut state = self.state.write();
-        if !committed && let Some((_, lasting)) = state.levels.first().cloned() {
-            state.lasting = lasting;
-        }
-        state.levels.clear();
-        if !Arc::ptr_eq(&state.current, &state.lasting) {
-            state.current = state.lasting.clone();
-            state.changed();
-        }
     }
 
     /// Rises with every change: nothing to tell the client while it stays.
@@ -583,12 +537,13 @@ impl State {
 
     fn put(&mut self, name: &str, kept: String, scope: SetScope) {
         let lower = name.to_ascii_lowercase();
-if !self.current.contains_key(&lower) && is_custom(&lower) {
-// A custom parameter stays known when its first value is undone.
-let saved = self.levels.iter_mut().flat_map(|(current, lasting)| [current, lasting]);
-for values in saved.chain([&mut self.lasting]) {
-Arc::make_mut(values).entry_ref(lower.as_str()).or_default();
-}}
+        if !self.current.contains_key(&lower) && is_custom(&lower) {
+            // A custom parameter stays known when its first value is undone.
+            let saved = self.levels.iter_mut().flat_map(|(current, lasting)| [current, lasting]);
+            for values in saved.chain([&mut self.lasting]) {
+                Arc::make_mut(values).entry_ref(lower.as_str()).or_default();
+            }
+        }
         if scope == SetScope::Session {
             Arc::make_mut(&mut self.lasting).insert(lower.clone(), kept.clone());
         }
@@ -605,7 +560,15 @@ Arc::make_mut(values).entry_ref(lower.as_str()).or_default();
     }
 }
 
-fn is_custom(name: &str) -> bool { name.contains('.') && definition(name).is_none() }
+/// Whether a part of a setting's name could be written without quotes.
+fn is_identifier(part: &str) -> bool {
+    let is_first = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
+    part.starts_with(is_first) && part.chars().all(|c| is_first(c) || c.is_ascii_digit() || c == '$')
+}
+
+fn is_custom(name: &str) -> bool {
+    name.contains('.') && definition(name).is_none()
+}
 
 fn unrecognized(name: &str) -> Error {
     Error::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))

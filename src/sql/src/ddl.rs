@@ -70,6 +70,7 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Ddl) -> 
     let before = ctx.txn.database();
     let outcome = Box::pin(execute_unchecked(ctx, statement)).await?;
     Box::pin(routine_dependencies::follow_changes(ctx, statement, &before)).await?;
+    temporary::refuse_permanent_dependents(ctx)?;
     authorization.finish(ctx, statement).await?;
     Ok(outcome)
 }

@@ -2,7 +2,7 @@
 //! same oid and name in all sessions.
 
 use super::{CatalogEdit, Database, Securable, Table};
-use quiver_base::{Error, Result, SqlState, TableId};
+use quiver_base::{Error, Result, SqlState, SqlType, TableId};
 
 /// The oid of the temporary schema.
 pub const TEMPORARY_SCHEMA: u32 = super::FIRST_USER_OID - 1;
@@ -49,6 +49,22 @@ impl Database {
             || self.tables.values().any(|it| it.is_temporary() && has_part(it))
     }
 
+    /// A temporary table after other sessions, which cannot see it, have extended its types or dropped the functions of its triggers.
+    /// `None` if they have not.
+    pub(crate) fn renewed_temporary_table(&self, table: &Table) -> Option<Table> {
+        let mut renewed = table.clone();
+        self.types.values().filter(|it| table.has_type(it.ty.oid)).for_each(|it| renewed.renew_type(&it.ty));
+        for column in &mut renewed.columns {
+            if let Some(ty) = self.renewed_type(&column.ty).filter(|new| extends(new, &column.ty)) {
+                column.ty = ty;
+            }
+        }
+        renewed
+            .triggers
+            .retain(|it| it.function < super::FIRST_USER_OID || self.routines.get(it.function).is_some());
+        (renewed.columns != table.columns || renewed.triggers != table.triggers).then_some(renewed)
+    }
+
     /// Refuses a table that is linked to a table of the other kind.
     fn check_links(&self, table: &Table) -> Result<()> {
         let differs = |other: TableId| {
@@ -60,6 +76,14 @@ impl Database {
             let message = format!("constraints on {own} tables may reference only {own} tables");
             return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
+        let is_emptied = |table: &Table| table.option(crate::ON_COMMIT_OPTION).is_some_and(|it| it != "drop");
+        let mut parents = table.foreign_keys().filter_map(|(_, key)| self.tables.get(&key.table));
+        if table.option(crate::ON_COMMIT_OPTION).is_none() && parents.any(|it| is_emptied(it)) {
+            return Err(Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "unsupported ON COMMIT and foreign key combination",
+            ));
+        }
         if table.partition_of.as_ref().is_some_and(|it| differs(it.parent)) {
             let message = format!("cannot make a {own} relation a partition of a {other} relation");
             return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
@@ -70,6 +94,23 @@ impl Database {
             return Err(Error::unsupported("a policy of a permanent table that reads a temporary relation"));
         }
         Ok(())
+    }
+}
+
+/// Whether the stored values of a type keep their meaning under a new definition.
+fn extends(new: &SqlType, old: &SqlType) -> bool {
+    match (new, old) {
+        (SqlType::Array(new), SqlType::Array(old)) => extends(new, old),
+        (SqlType::Enum(new), SqlType::Enum(old)) => new.oid == old.oid,
+        (SqlType::Record(new), SqlType::Record(old)) => {
+            new.fields.len() >= old.fields.len()
+                && new
+                    .fields
+                    .iter()
+                    .zip(&old.fields)
+                    .all(|(new, old)| new.0 == old.0 && extends(&new.1, &old.1))
+        }
+        _ => new == old,
     }
 }
 

@@ -3,9 +3,9 @@
 
 use super::Txn;
 use crate::keys::{KeyValues, as_shown, duplicate_key};
-use crate::{Deferral, Table};
+use crate::{CatalogEdit, Deferral, Table};
 use arrow::record_batch::RecordBatch;
-use quiver_base::{IndexId, Result, TableId, batch_bytes};
+use quiver_base::{Error, IndexId, Result, SqlState, TableId, batch_bytes};
 
 /// The rows that had a duplicate key when they were written.
 #[derive(Debug, Default)]
@@ -18,7 +18,6 @@ pub(super) struct Duplicates {
 #[derive(Debug)]
 struct Duplicate {
     table: TableId,
-
     index: IndexId,
     deferral: Deferral,
     batches: Vec<RecordBatch>,
@@ -36,6 +35,33 @@ impl Duplicates {
 }
 
 impl Txn {
+    /// Whether a key may have duplicates for a time. The actions of a foreign key could not tell such rows apart.
+    pub(super) fn may_defer(&self, table: &Table, index: IndexId) -> bool {
+        let is_referenced = |id: IndexId| {
+            let referrers = self.database.index(id).into_iter().flat_map(|(table, _)| &table.referrers);
+            let mut children = referrers.filter_map(|it| self.database.tables.get(&it.table));
+            children.any(|child| child.foreign_keys().any(|(_, key)| key.index == id))
+        };
+        table.indexes.iter().any(|it| it.id == index && !it.deferral.is_never())
+            && !self.with_ancestors(index).into_iter().any(is_referenced)
+    }
+
+    /// An index, and those of the partitioned tables that it belongs to.
+    fn with_ancestors(&self, index: IndexId) -> Vec<IndexId> {
+        std::iter::successors(Some(index), |id| self.database.index(*id)?.0.parent_index(*id)).collect()
+    }
+
+    /// Refuses to change the columns of a table whose rows still wait for their check.
+    pub(super) fn protect_deferred_keys(&self, edits: &[CatalogEdit]) -> Result<()> {
+        for old in self.tables_with_deferred_keys().filter_map(|id| self.database.tables.get(&id)) {
+            if edits.iter().any(|edit| matches!(edit, CatalogEdit::PutTable(_, new) if new.id == old.id && new.columns != old.columns)) {
+let message = format!("cannot alter \"{}\" because it has pending trigger events", old.name);
+return Err(Error::new(SqlState::OBJECT_IN_USE, message));
+}
+        }
+        Ok(())
+    }
+
     /// Leaves the check of one key of some rows for later.
     pub(super) fn defer_key(&mut self, table: &Table, index: IndexId, rows: RecordBatch) -> Result<()> {
         self.lock_memory.try_grow("rows with deferred keys", batch_bytes(&rows))?;
@@ -60,10 +86,7 @@ impl Txn {
         for at in (0..self.duplicates.open.len()).rev() {
             let duplicate = &self.duplicates.open[at];
             // SET CONSTRAINTS may have named the key of an ancestor.
-            let indexes = std::iter::successors(Some(duplicate.index), |id| {
-                self.database.index(*id)?.0.parent_index(*id)
-            });
-            if is_due(&indexes.collect::<Vec<_>>(), duplicate.deferral) {
+            if is_due(&self.with_ancestors(duplicate.index), duplicate.deferral) {
                 self.count_keys(duplicate)?;
                 let passed = self.duplicates.open.remove(at);
                 if !self.savepoints.is_empty() {

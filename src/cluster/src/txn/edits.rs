@@ -28,6 +28,7 @@ impl Txn {
     pub async fn edit(&mut self, mut edits: Vec<CatalogEdit>) -> Result<()> {
         self.refuse_read_only()?;
         let next = self.catalog.with_edits_and_consequences(&mut edits);
+        self.protect_deferred_keys(&edits)?;
         let is_temporary = self.classify_edits(&next, &edits)?;
         let permanent: Vec<_> =
             edits.iter().zip(&is_temporary).filter(|(_, it)| !**it).map(|(edit, _)| edit.clone()).collect();

@@ -360,7 +360,7 @@ impl Txn {
                 continue;
             }
             for (at, key) in incoming.keys.iter().enumerate().filter(|(at, _)| found[*at].is_some()) {
-                if table.indexes.iter().all(|it| it.id != key.def.id || it.deferral.is_never()) {
+                if !self.may_defer(table, key.def.id) {
                     let key = as_shown(table, &incoming.layout, key, &incoming.batch)?;
                     return Err(duplicate_key(table, &self.schema_name(table), &key, row));
                 }

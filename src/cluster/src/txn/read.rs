@@ -43,6 +43,8 @@ pub(crate) struct SnapshotSource {
     pub(crate) own: Arc<Written>,
     /// See [`DataGroup::installs`].
     pub(crate) installs: u64,
+    /// For a snapshot that lasts for a transaction, the committed catalogs of its time and of the current statement.
+    pub(crate) catalogs: Option<[Arc<Catalog>; 2]>,
 }
 
 impl SnapshotSource {
@@ -132,7 +134,8 @@ impl ReadView {
 
     /// This snapshot without the transaction's own writes.
     pub fn export(&self) -> ExportedSnapshot {
-        ExportedSnapshot { lease: self.0.lease.clone(), clock_us: self.0.clock_us }
+        let catalog = self.0.source.catalogs.as_ref().map(|[first, _]| first.clone());
+        ExportedSnapshot { lease: self.0.lease.clone(), clock_us: self.0.clock_us, catalog }
     }
 
     /// The read timestamp.
@@ -152,6 +155,7 @@ impl ReadView {
     /// dropped what it would read.
     pub fn snapshots(&self, table: &Table) -> Result<Vec<Arc<Snapshot>>> {
         self.0.lease.check()?;
+        self.refuse_replaced(table)?;
         let (source, read_ts) = (&self.0.source, self.read_ts());
         let mut taken = self.0.snapshots.lock();
         let mut snapshot = |shard: &ShardId| {
@@ -170,6 +174,21 @@ impl ReadView {
             Ok(new)
         };
         table.shards.iter().map(&mut snapshot).collect()
+    }
+
+    /// Raises 40001 for a table that was truncated, rewritten or refreshed after the snapshot, in which it would seem empty.
+    fn refuse_replaced(&self, table: &Table) -> Result<()> {
+        let has_these_shards = |catalog: &Catalog| {
+            Some(catalog.databases.get(&self.0.database.id)?.tables.get(&table.id)?.shards == table.shards)
+        };
+        match &self.0.source.catalogs {
+            Some([first, now])
+                if has_these_shards(first) == Some(false) && has_these_shards(now) == Some(true) =>
+            {
+                Err(super::outdated(table))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// For each key of a partitioned table, its expression in the form by which filters recognise it; `None` for a column.

@@ -13,6 +13,7 @@ impl Txn {
         (reader.base, reader.catalog, reader.database) = (self.base.clone(), self.catalog(), self.database());
         (reader.group, reader.lease) = (self.group.clone(), self.lease.clone());
         (reader.clock_us, reader.installs) = (self.clock_us, self.installs);
+        reader.snapshot_catalog.clone_from(&self.snapshot_catalog);
         reader.footprint.clone_from(&self.footprint);
         reader
     }

@@ -1,8 +1,9 @@
 //! Lets a transaction read by the snapshot of another one, or take its own snapshot later.
 
 use super::Txn;
+use crate::Catalog;
 use crate::leases::Lease;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// A snapshot of committed rows that other transactions of the database can adopt. It stays readable while this value exists.
 #[derive(Clone, Debug)]
@@ -10,13 +11,22 @@ pub struct ExportedSnapshot {
     pub(super) lease: Arc<Lease>,
     /// The time at which rows count as expired.
     pub(super) clock_us: i64,
+    /// The committed catalog of its time, if known.
+    pub(super) catalog: Option<Arc<Catalog>>,
 }
 
 impl ExportedSnapshot {
     /// A function that returns this snapshot for as long as something else keeps it readable.
     pub fn downgrade(self) -> impl Fn() -> Option<ExportedSnapshot> {
         let (lease, clock_us) = (Arc::downgrade(&self.lease), self.clock_us);
-        move || Some(ExportedSnapshot { lease: lease.upgrade()?, clock_us })
+        let catalog = self.catalog.as_ref().map(Arc::downgrade);
+        move || {
+            Some(ExportedSnapshot {
+                lease: lease.upgrade()?,
+                clock_us,
+                catalog: catalog.as_ref().and_then(Weak::upgrade),
+            })
+        }
     }
 }
 
@@ -24,6 +34,7 @@ impl Txn {
     /// Makes a snapshot that of this REPEATABLE READ transaction, which must not have read any rows.
     pub fn import_snapshot(&mut self, snapshot: ExportedSnapshot) {
         (self.lease, self.clock_us, self.has_snapshot) = (snapshot.lease, snapshot.clock_us, true);
+        self.snapshot_catalog = snapshot.catalog;
     }
 
     /// Lets the next statement take the snapshot of a transaction that has not read any rows.

@@ -62,6 +62,16 @@ impl TemporarySpace {
             // Only a sequence has moved, which keeps plans valid.
             if base.definitions == objects.base.definitions {
                 catalog.definitions = objects.catalog.definitions;
+            } else {
+                let renewed = objects.edits.values_mut().filter_map(|edit| {
+                    let CatalogEdit::PutTable(database, table) = edit else { return None };
+                    *table = Arc::new(catalog.databases.get(database)?.renewed_temporary_table(table)?);
+                    Some(edit.clone())
+                });
+                let renewed: Vec<_> = renewed.collect();
+                if !renewed.is_empty() {
+                    catalog = catalog.with_edits(&renewed);
+                }
             }
             (objects.base, objects.catalog) = (base.clone(), own_version(catalog));
         }
@@ -147,7 +157,9 @@ impl Txn {
     /// Tells for each edit whether it concerns a temporary object. `next` is the catalog with the edits.
     pub(super) fn classify_edits(&self, next: &Catalog, edits: &[CatalogEdit]) -> Result<Vec<bool>> {
         let after = next.databases.get(&self.database_id);
-        match after.filter(|it| it.has_temporary_schema() || self.database.has_temporary_schema()) {
+        // DISCARD drops the schema before the functions in it.
+        let had_any = self.database.has_temporary_schema() || !self.temporary_edits.is_empty();
+        match after.filter(|it| had_any || it.has_temporary_schema()) {
             Some(after) => edits.iter().map(|edit| edit.is_temporary(&self.database, after)).collect(),
             None => Ok(vec![false; edits.len()]),
         }

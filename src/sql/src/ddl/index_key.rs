@@ -69,16 +69,20 @@ pub(super) fn stored(
     ty: SqlType,
     columns: Vec<ColumnId>,
 ) -> Result<IndexText> {
-    // Indexes are compiled without their database, so they cannot look up composite types.
+    // Indexes are compiled without their database, so they cannot look up composite types and domains.
     let (names, is_row) = (type_names(ctx), |ty: &SqlType| quiver_cluster::row_within(ty).is_some());
     let cast = ast::visit_expressions(expr, |expr| match expr {
-        ast::Expr::Cast { data_type, .. } if names.sql_type(data_type).is_ok_and(|ty| is_row(&ty)) => {
+        ast::Expr::Cast { data_type, .. }
+            if names.sql_type(data_type).is_ok_and(|ty| is_row(&ty)) || names.domain(data_type).is_some() =>
+        {
             ControlFlow::Break(())
         }
         _ => ControlFlow::Continue(()),
     });
     if cast.is_break() || is_row(&ty) {
-        return Err(Error::unsupported("an index expression that builds a value of a composite type"));
+        return Err(Error::unsupported(
+            "an index expression that builds a value of a composite type or a domain",
+        ));
     }
     let sql = own_text(ctx, expr, &table.name);
     let text_search = super::text_search::copy_for(&ctx.txn.database(), &table.columns, &sql, &columns)?;

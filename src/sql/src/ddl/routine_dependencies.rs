@@ -195,8 +195,11 @@ impl Change<'_, '_> {
             };
             let [old_schema, new_schema] = [(before, old), (&now, new)]
                 .map(|(database, it)| database.schemas.get(&it.schema).map(|it| it.name.as_str()));
-            let lost_type =
-                new.types().find(|ty| *ty >= FIRST_USER_OID && type_of_routine(&now, *ty).is_none());
+            let lost_type = new.types().find(|ty| {
+                *ty >= FIRST_USER_OID
+                    && type_of_routine(&now, *ty).is_none()
+                    && type_of_routine(before, *ty).is_some()
+            });
             let needed = match lost_type {
                 _ if new_schema.is_none() => format!("schema {}", old_schema.unwrap_or_default()),
                 Some(ty) => {

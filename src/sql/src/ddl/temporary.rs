@@ -1,14 +1,17 @@
-//! Creates the temporary schema of a session when a statement first needs it, and carries out ON COMMIT DROP.
+//! Creates the temporary schema of a session when a statement first needs it, keeps permanent objects independent of it, and
+//! carries out ON COMMIT DROP.
 
 use crate::privileges::{access, denied, see_catalog};
-use quiver_analyzer::bind::relation_name;
+use quiver_analyzer::bind::{Binder, relation_name, type_of_routine};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::Result;
+use quiver_base::{Error, Result, SqlState, SqlType, TableId};
+use quiver_catalog::live_columns;
 use quiver_cluster::{
     BOOTSTRAP_ROLE, CatalogEdit, ON_COMMIT_OPTION, Privileges, Schema, Securable, TEMPORARY_ALIAS,
-    TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME,
+    TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME, Table, enum_within, row_within,
 };
-use quiver_parser::ddl::{Ddl, RoutineStatement};
+use quiver_parser::ddl::{Ddl, DropObjects, ObjectKind, RoutineStatement};
+use quiver_types::oids::relation_of_row_type;
 use std::sync::Arc;
 
 /// If a statement creates a temporary object, checks the privilege for that and makes sure that the schema exists.
@@ -48,6 +51,62 @@ pub(super) async fn prepare(ctx: &mut StatementContext<'_>, statement: &Ddl) -> 
     Ok(())
 }
 
+/// Refuses a statement after which a permanent object names a temporary one, or has copied an outdated type from one.
+pub(super) fn refuse_permanent_dependents(ctx: &StatementContext<'_>) -> Result<()> {
+    let database = ctx.txn.database();
+    if !database.has_temporary_schema() {
+        return Ok(());
+    }
+    let is_temporary = |id: TableId| database.is_temporary(Securable::Relation(id));
+    let is_outdated = |ty: &SqlType| {
+        database.renewed_type(ty).is_some()
+            || enum_within(ty).or(row_within(ty)).is_some_and(|oid| type_of_routine(&database, oid).is_none())
+    };
+    for edit in ctx.txn.statement_edits() {
+        let depends = match edit {
+            CatalogEdit::PutTable(_, it)
+                if let Some(table) = database.tables.get(&it.id).filter(|it| !it.is_temporary()) =>
+            {
+                let columns = live_columns(table);
+                let defaults = columns.iter().filter_map(|it| Some(&it.default.as_ref()?.sql));
+                let policies =
+                    table.row_security.policies.iter().flat_map(|it| it.conditions()).map(|it| &it.sql);
+                let triggers = table.triggers.iter().filter_map(|it| it.condition.as_ref());
+                defaults.chain(policies).chain(triggers).any(|sql| names_schema(sql))
+                    || Table::clone(table).texts_mut().any(|(sql, _)| names_schema(sql))
+                    || columns.iter().any(|it| is_outdated(&it.ty))
+            }
+            CatalogEdit::PutView(_, it)
+                if let Some(view) = database.views.get(&it.id).filter(|it| it.schema != TEMPORARY_SCHEMA) =>
+            {
+                // Its own search path lacks the temporary schema, so it does not find a temporary type.
+                names_schema(&view.sql)
+                    || Binder::new(ctx, &[])
+                        .view_columns(view)
+                        .is_err_and(|it| it.state() == SqlState::UNDEFINED_OBJECT)
+            }
+            CatalogEdit::PutDomain(_, it) if it.schema != TEMPORARY_SCHEMA => {
+                it.texts().any(|sql| names_schema(sql))
+            }
+            CatalogEdit::PutRoutine(_, it) if it.schema != TEMPORARY_SCHEMA => {
+                let rows = it.types().filter_map(relation_of_row_type).map(|(id, _)| TableId(id));
+                rows.chain(it.reads.iter().copied()).any(is_temporary)
+            }
+            _ => false,
+        };
+        if depends {
+            return Err(Error::unsupported("a permanent object that depends on a temporary one"));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a stored text, in which functions and types are qualified, names the temporary schema.
+fn names_schema(sql: &str) -> bool {
+    let words = quiver_parser::plpgsql::words(sql).unwrap_or_default();
+    words.iter().any(|word| word == TEMPORARY_ALIAS || word == TEMPORARY_SCHEMA_NAME)
+}
+
 /// Drops the tables that the committing transaction has created with ON COMMIT DROP.
 pub(crate) async fn drop_on_commit(ctx: &mut StatementContext<'_>) -> Result<()> {
     let (database, told) = (ctx.txn.database(), ctx.notices.len());
@@ -58,6 +117,14 @@ pub(crate) async fn drop_on_commit(ctx: &mut StatementContext<'_>) -> Result<()>
         .collect();
     if !tables.is_empty() {
         super::drop::drop_found_tables(ctx, tables, true).await?;
+        let drop = Ddl::Drop(DropObjects {
+            kind: ObjectKind::Table,
+            names: Vec::new(),
+            if_exists: true,
+            cascade: true,
+            concurrently: false,
+        });
+        Box::pin(super::routine_dependencies::follow_changes(ctx, &drop, &database)).await?;
         ctx.notices.truncate(told);
     }
     Ok(())

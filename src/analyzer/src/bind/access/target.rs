@@ -140,8 +140,11 @@ impl WriteTarget {
         if self.event == TriggerEvent::Delete || self.levels.iter().all(|it| option(it).is_none()) {
             return Ok(Vec::new());
         }
-        let (_, conditions) =
-            Analyzer::over_table(&self.binder, &self.table, &*row()?).through_views(self, 0)?;
+        let (_, conditions) = Analyzer::over_table(&self.binder, &self.table, &*row()?).through_views(
+            self,
+            0,
+            Clause::Returning,
+        )?;
         let is_checked = |at: usize| {
             option(&self.levels[at]).is_some()
                 || self.levels[..at].iter().any(|it| option(it) == Some(CheckOption::Cascaded))
@@ -170,7 +173,7 @@ impl<'a> Analyzer<'a> {
         for at in 0..analyzer.scope.relations.len() {
             // The columns of `excluded` need the same privileges as the table's own.
             analyzer.scope.relations[at].used = Some(target.used);
-            visible.append(Visible::of(analyzer.through_views(target, at)?.0));
+            visible.append(Visible::of(analyzer.through_views(target, at, Clause::Where)?.0));
         }
         analyzer.scope.visible = visible;
         Ok(analyzer)
@@ -197,7 +200,7 @@ impl<'a> Analyzer<'a> {
             source,
         );
         self.scope.relations.push(Relation { used: Some(target.used), ..relation });
-        let (at, conditions) = self.through_views(target, self.scope.relations.len() - 1)?;
+        let (at, conditions) = self.through_views(target, self.scope.relations.len() - 1, Clause::Where)?;
         for (level, condition) in conditions {
             plan =
                 self.behind_barrier_of(&target.levels[level].view, filter(plan, condition)?, &qualifier)?;
@@ -229,7 +232,12 @@ impl<'a> Analyzer<'a> {
 
     /// Puts the views of the target over the relation at a position, which is its table. Returns the outermost relation, and the conditions
     /// of the views with their levels, the innermost first.
-    fn through_views(&mut self, target: &WriteTarget, mut at: usize) -> Result<(usize, Vec<(usize, Expr)>)> {
+    fn through_views(
+        &mut self,
+        target: &WriteTarget,
+        mut at: usize,
+        clause: Clause,
+    ) -> Result<(usize, Vec<(usize, Expr)>)> {
         let mut conditions = Vec::new();
         for (depth, Level { view, query, binder, used }) in target.levels.iter().enumerate().rev() {
             let below = &mut self.scope.relations[at];
@@ -256,8 +264,11 @@ impl<'a> Analyzer<'a> {
                 .map(|(it, (_, ty))| inside.typing().adapt(it.value, ty));
             let untyped = values.collect::<Result<Vec<_>>>()?.into_iter().enumerate().collect();
             if let Some(condition) = &query.select.selection {
-                conditions
-                    .push((depth, inside.in_clause(Clause::Where, |it| it.boolean(condition, "WHERE"))?));
+                let condition = match clause {
+                    Clause::Where => inside.filter_condition(condition, clause),
+                    _ => inside.in_clause(clause, |it| it.boolean(condition, "WHERE")),
+                };
+                conditions.push((depth, condition?));
             }
             (self.scope.relations, self.qualifiers) = (inside.scope.relations, inside.qualifiers);
             let fields = view.columns.iter().map(|(name, ty)| ty.field(name, true)).collect();

@@ -25,8 +25,13 @@ impl Analyzer<'_> {
             ("tableoid", Source::Table(table)) => self.oid_of(table.id.to_string()),
             ("tableoid", _) => self.oid_of(stored_name(relation)?),
             // pgAdmin reads it to notice changes, and works with a constant.
-("xmin", _) if relation.stored.is_some() && !matches!(relation.source, Source::Table(_) | Source::View(_)) => self.typing().cast(untyped("1"), &SqlType::Oid),
-("xmax", _) if let Some(column) = hidden(XMAX_COLUMN) => Ok(column),
+            ("xmin", _)
+                if relation.stored.is_some()
+                    && !matches!(relation.source, Source::Table(_) | Source::View(_)) =>
+            {
+                self.typing().cast(untyped("1"), &SqlType::Oid)
+            }
+            ("xmax", _) if let Some(column) = hidden(XMAX_COLUMN) => Ok(column),
             ("xmax", Source::Table(_)) => self.typing().cast(untyped("0"), &SqlType::Oid),
             ("ctid", Source::Table(table)) => match hidden(SHARD_COLUMN).zip(hidden(ROW_COLUMN)) {
                 Some((shard, row)) => {

@@ -141,12 +141,15 @@ impl Analyzer<'_> {
         // DataFusion computes a key once for the group and again for the output.
         plan = with_volatile_keys(plan, order, targets)?;
         for key in order {
-// Subqueries are planned only in projections and filters.
-if has_subquery(&targets.exprs[key.target]) {
-let name = UniqueNames::beside(&plan).claim("sort key");
-plan = computed_once(plan, &mut targets.exprs[key.target], &name)?;
-}}
-let keys: Vec<Sort> = order.iter().map(|key| key.sort(targets.exprs[key.target].clone())).collect::<Result<_>>()?; if !has_late_sets && !targets.exprs.iter().any(has_subquery) {
+            // Subqueries are planned only in projections and filters.
+            if has_subquery(&targets.exprs[key.target]) {
+                let name = UniqueNames::beside(&plan).claim("sort key");
+                plan = computed_once(plan, &mut targets.exprs[key.target], &name)?;
+            }
+        }
+        let keys: Vec<Sort> =
+            order.iter().map(|key| key.sort(targets.exprs[key.target].clone())).collect::<Result<_>>()?;
+        if !has_late_sets && !targets.exprs.iter().any(has_subquery) {
             let (outputs, _) = self.named_outputs(&plan, targets);
             return distinct_on(plan, outputs, keys, count, self.binder);
         }
