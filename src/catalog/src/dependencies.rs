@@ -9,6 +9,7 @@ use quiver_cluster::{ConstraintKind, FIRST_USER_OID, Routine, Table, Trigger};
 use std::sync::Arc;
 
 const PG_TYPE: u32 = 1247;
+const PG_NAMESPACE: u32 = 2615;
 const PG_REWRITE: u32 = 2618;
 const PG_TRIGGER: u32 = 2620;
 const PG_POLICY: u32 = 3256;
@@ -108,6 +109,10 @@ pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
     for view in rows.selection().stored_queries(context) {
         of_triggers(rows, view.id, &view.triggers);
+        // pg_dump orders only the refreshes of those materialized views that have a dependency of their own.
+        if context.database.tables.contains_key(&view.id) {
+            Dependent::new(rows, PG_CLASS, view.id.0).on(PG_NAMESPACE, view.schema, NORMAL);
+        }
         // The rule of a view has the oid of the view.
         let mut rule = Dependent::new(rows, PG_REWRITE, view.id.0);
         rule.on(PG_CLASS, view.id.0, INTERNAL);

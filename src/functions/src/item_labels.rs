@@ -15,18 +15,22 @@ pub fn keeping_item_labels(mut call: Expr, first: Option<&SqlType>) -> Expr {
         _ => return call,
     };
     let Some(ty) = first else { return call };
-    let SqlType::Array(item) = ty else {
-        return match is_window && name == "array_agg" && plain(ty).is_some() {
-            true => typed(call, &SqlType::Array(Box::new(quiver_types::without_modifier(ty)))),
-            false => call,
-        };
+    let item = match ty {
+        SqlType::Array(item) => &**item,
+        SqlType::OidVector if name != "array_agg" => &SqlType::Oid,
+        _ => {
+            return match is_window && name == "array_agg" && plain(ty).is_some() {
+                true => typed(call, &SqlType::Array(Box::new(quiver_types::without_modifier(ty)))),
+                false => call,
+            };
+        }
     };
     let Some(plain) = plain(item).map(|item| SqlType::Array(Box::new(item))) else { return call };
     let values: &[usize] = match name {
         "any_value" | "first_value" | "last_value" | "nth_value" => &[0],
         "lag" | "lead" => &[0, 2],
         // These compare the values themselves, which without their labels sort as texts: no other type's order.
-        "min" | "max" if matches!(**item, SqlType::Varchar(_)) => &[0],
+        "min" | "max" if matches!(item, SqlType::Varchar(_)) => &[0],
         _ => return call,
     };
     for at in values {

@@ -510,7 +510,8 @@ fn parse_label(ty: &EnumType, text: &str) -> Result<i64> {
 /// Reads `(block,offset)`.
 fn parse_tid(text: &str) -> Result<i64> {
     let read = || {
-        let (block, offset) = text.trim().strip_prefix('(')?.strip_suffix(')')?.split_once(',')?;
+        // PostgreSQL ignores what surrounds the parentheses, and DuckDB sends quotes there.
+        let (block, offset) = text.split_once('(')?.1.split_once(')')?.0.split_once(',')?;
         Some(parse_oid(block).ok()? << 16 | i64::from(offset.trim_start().parse::<u16>().ok()?))
     };
     read().ok_or_else(|| {
