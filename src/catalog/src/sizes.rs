@@ -128,16 +128,16 @@ fn tablespace_size(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
 fn size_pretty(_: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
     let Some(bytes) = int(args, 0) else { return Ok(Value::Null) };
     const LIMIT: i64 = 10 * 1024;
-    if bytes.abs() < LIMIT {
+    if bytes.saturating_abs() < LIMIT {
         return Ok(Value::Text(format!("{bytes} bytes")));
     }
     // One bit more than the unit is kept, to round half up at the end.
-    let mut doubled = bytes >> 9;
+    let mut doubled = bytes / 512;
     for unit in ["kB", "MB", "GB", "TB"] {
         if doubled.abs() < 2 * LIMIT - 1 {
             return Ok(Value::Text(format!("{} {unit}", (doubled + doubled.signum()) / 2)));
         }
-        doubled >>= 10;
+        doubled /= 1024;
     }
     Ok(Value::Text(format!("{} PB", (doubled + doubled.signum()) / 2)))
 }
@@ -163,7 +163,11 @@ fn size_bytes(_: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
                 .with_hint("Valid units are \"bytes\", \"B\", \"kB\", \"MB\", \"GB\", \"TB\", and \"PB\"."));
         }
     };
-    #[allow(clippy::cast_possible_truncation)] // the cast saturates
-    let bytes = (number * 1024_f64.powi(power)).round() as i64;
+    let bytes = (number * 1024_f64.powi(power)).round();
+    if bytes.abs() > 2_f64.powi(63) {
+        return Err(Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "bigint out of range"));
+    }
+    #[allow(clippy::cast_possible_truncation)] // checked
+    let bytes = bytes as i64;
     Ok(Value::Int(bytes))
 }

@@ -88,11 +88,12 @@ pub(super) fn marked_expression(pattern: &str, escape: &str) -> Result<String> {
 fn regular_expression(pattern: &str, escape: Option<char>) -> Result<String> {
     let mut out = String::from("^(?:");
     let mut characters = pattern.chars();
-    let (mut bracket, mut marks) = (false, 0);
+    // Brackets nest in `[[:alpha:]]`. `items` is the position in `out` at which the items of the outer ones begin.
+    let (mut depth, mut items, mut marks) = (0, 0, 0);
     while let Some(character) = characters.next() {
         if Some(character) == escape {
             match characters.next() {
-                Some('"') if !bracket => {
+                Some('"') if depth == 0 => {
                     out.push_str(match marks {
                         0 => "){1,1}?(",
                         1 => "){1,1}(?:",
@@ -110,14 +111,18 @@ fn regular_expression(pattern: &str, escape: Option<char>) -> Result<String> {
             continue;
         }
         match character {
-            '\\' if bracket => out.push_str("\\\\"),
-            other if bracket => {
-                bracket = other != ']';
+            '\\' if depth > 0 => out.push_str("\\\\"),
+            other if depth > 0 => {
+                match other {
+                    ']' if !matches!(&out[items..], "" | "^") => depth -= 1,
+                    '[' if characters.as_str().starts_with([':', '.', '=']) => depth += 1,
+                    _ => {}
+                }
                 out.push(other);
             }
             '[' => {
-                bracket = true;
                 out.push('[');
+                (depth, items) = (1, out.len());
             }
             '%' => out.push_str(".*"),
             '_' => out.push('.'),

@@ -303,14 +303,14 @@ fn overlay(args: &Args<'_>) -> Result<ArrayRef> {
 
 fn size_pretty(bytes: i64) -> String {
     let mut value = bytes;
-    for (unit, next) in [("bytes", "kB"), ("kB", "MB"), ("MB", "GB"), ("GB", "TB"), ("TB", "PB")] {
+    for unit in ["bytes", "kB", "MB", "GB", "TB", "PB"] {
         let limit = if unit == "bytes" { 10 * 1024 } else { 20 * 1024 - 1 };
-        if value.abs() < limit || next == "PB" {
+        if value.saturating_abs() < limit || unit == "PB" {
             let shown = if unit == "bytes" { value } else { (value + value.signum()) / 2 };
             return format!("{shown} {unit}");
         }
         // One bit more than shown is kept, to round by it.
-        value = if unit == "bytes" { value >> 9 } else { value >> 10 };
+        value /= if unit == "bytes" { 512 } else { 1024 };
     }
     format!("{value} bytes")
 }

@@ -78,6 +78,10 @@ pub(super) fn bind_conflict(
             )
             .with_hint("For example, ON CONFLICT (column_name)."));
         }
+        OnConflictAction::DoUpdate(_) if alias == "excluded" => {
+            return Err(Error::unsupported("ON CONFLICT DO UPDATE of a table named \"excluded\"")
+                .with_hint("Give the table an alias."));
+        }
         OnConflictAction::DoUpdate(update) => {
             let schema = both_rows(table, alias)?;
             let analyzer = &mut Analyzer::over_target(binder, target, &schema)?;
