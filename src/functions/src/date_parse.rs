@@ -2,6 +2,7 @@
 
 use super::SessionContext;
 use super::{Args, Function};
+use crate::jsonpath::template::lax;
 use arrow::array::{Array, Date32Array, TimestampMicrosecondArray};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -54,7 +55,7 @@ pub(super) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
     let zone = context.style.input.time_zone;
     vec![
         Function::new("to_date", Volatility::Stable, SqlType::Date, |args| {
-            let times = read_column(args)?;
+            let times = read_column(args, |local_us, _| local_us)?;
             let days = times.into_iter().map(|time| time.map(|it| it.div_euclid(DAY_US)));
             let days: Vec<Option<i32>> = days.map(|day| day.and_then(|it| i32::try_from(it).ok())).collect();
             Ok(Arc::new(Date32Array::from(days)))
@@ -63,9 +64,11 @@ pub(super) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
             if args.count() == 1 {
                 return of_epoch(args);
             }
-            let times =
-                read_column(args)?.into_iter().map(|time| time.map(|it| instant_of_local_us(zone, it)));
-            Ok(Arc::new(times.collect::<TimestampMicrosecondArray>().with_timezone("+00:00")))
+            let times = read_column(args, |local_us, offset_s| match offset_s {
+                Some(offset_s) => local_us - i64::from(offset_s) * 1_000_000,
+                None => instant_of_local_us(zone, local_us),
+            })?;
+            Ok(Arc::new(TimestampMicrosecondArray::from(times).with_timezone("+00:00")))
         }),
     ]
 }
@@ -95,12 +98,21 @@ fn of_epoch(args: &Args<'_>) -> Result<arrow::array::ArrayRef> {
     Ok(Arc::new(TimestampMicrosecondArray::from(times).with_timezone("+00:00")))
 }
 
-fn read_column(args: &Args<'_>) -> Result<Vec<Option<i64>>> {
+/// Tries the common patterns first, for which released versions accept more than PostgreSQL does, such as any letter case.
+fn read_with_offset(text: &str, format: &str) -> Result<(i64, Option<i32>)> {
+    read(text, format).map(|local_us| (local_us, None)).or_else(|first| {
+        lax::read(text, format).map_err(|second| if first.state() == second.state() { first } else { second })
+    })
+}
+
+/// `convert` gets each local time, and the offset of its zone in seconds if the text has one.
+fn read_column(args: &Args<'_>, convert: impl Fn(i64, Option<i32>) -> i64) -> Result<Vec<Option<i64>>> {
     let (texts, formats) = (args.text(0)?, args.text(1)?);
     (0..args.rows())
         .map(|row| match texts.is_null(row) || formats.is_null(row) {
             true => Ok(None),
-            false => read(texts.value(row), formats.value(row)).map(Some),
+            false => read_with_offset(texts.value(row), formats.value(row))
+                .map(|(local_us, offset_s)| Some(convert(local_us, offset_s))),
         })
         .collect()
 }
@@ -191,6 +203,7 @@ fn number<'a>(found: &mut Found, pattern: &str, text: &'a str, width: usize) -> 
     match pattern {
         // There is no year 0.
         "YYYY" => found.year = if value < 0 { value + 1 } else { value },
+        "YY" if digits >= 4 => found.year = value,
         "YY" => found.year = if value < 70 { 2000 + value } else { 1900 + value },
         "MM" => found.month = value,
         "DD" => found.day = value,

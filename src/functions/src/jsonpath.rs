@@ -6,7 +6,7 @@ mod evaluator;
 mod item;
 mod methods;
 mod predicates;
-mod template;
+pub(crate) mod template;
 
 use crate::{Args, Function, SessionContext};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanBuilder, ListBuilder, StringBuilder};

@@ -2,6 +2,7 @@
 //! every separator must match, and the template and the string must end together.
 
 mod fields;
+pub(crate) mod lax;
 
 use super::datetime::Datetime;
 use fields::{Field, Fields};
@@ -132,7 +133,12 @@ pub(super) fn read_iso(text: &str) -> Result<Datetime> {
 }
 
 impl<'t> Template<'t> {
-    pub(super) fn parse(mut template: &'t str) -> Result<Template<'t>> {
+    pub(super) fn parse(template: &'t str) -> Result<Template<'t>> {
+        Template::parse_with(template, false)
+    }
+
+    /// A lax template may have any character between its patterns.
+    fn parse_with(mut template: &'t str, is_lax: bool) -> Result<Template<'t>> {
         let mut parts = Vec::new();
         while !template.is_empty() {
             let is_unpadded = take(&mut template, "FM").is_some();
@@ -158,6 +164,13 @@ impl<'t> Template<'t> {
                     }
                 }
                 Some(c) if "-./,':; ".contains(c) => parts.push(Part::Separator(c)),
+                Some('\\') if is_lax && characters.as_str().starts_with('"') => {
+                    parts.extend(characters.next().map(Part::Separator))
+                }
+                Some(c) if is_lax && (c.is_ascii_punctuation() || c.is_ascii_whitespace()) => {
+                    parts.push(Part::Separator(c))
+                }
+                Some(c) if is_lax => parts.push(Part::Quoted(c)),
                 Some(c) => return Err(invalid(format!("invalid datetime format separator: \"{c}\""))),
                 None => {}
             }
@@ -171,6 +184,19 @@ impl<'t> Template<'t> {
         self.0.iter().filter(|it| matches!(it, Part::Separator(c) | Part::Quoted(c) if *c == wanted)).count()
     }
 
+    /// Whether a number directly follows the part at a position.
+    fn is_before_digits(&self, at: usize) -> bool {
+        match self.0.get(at + 1) {
+            // The hours of a zone begin with a sign.
+            Some(Part::Pattern(Pattern { reads: Reads::Number(Field::ZoneHour, _), .. })) => false,
+            Some(Part::Pattern(next)) => {
+                matches!(next.reads, Reads::Number(..) | Reads::YearWithComma)
+            }
+            Some(Part::Quoted(c)) => c.is_ascii_digit(),
+            Some(Part::Separator(_)) | None => false,
+        }
+    }
+
     /// The patterns decide the type of the result.
     pub(super) fn read(&self, text: &str) -> Result<Datetime> {
         let (mut fields, mut rest) = (Fields::default(), text);
@@ -182,20 +208,7 @@ impl<'t> Template<'t> {
             rest = match part {
                 Part::Separator(c) => rest.strip_prefix(*c).ok_or_else(|| unmatched("separator", c))?,
                 Part::Quoted(c) => rest.strip_prefix(*c).ok_or_else(|| unmatched("character", c))?,
-                Part::Pattern(pattern) => {
-                    let is_before_digits = match self.0.get(at + 1) {
-                        // The hours of a zone begin with a sign.
-                        Some(Part::Pattern(Pattern { reads: Reads::Number(Field::ZoneHour, _), .. })) => {
-                            false
-                        }
-                        Some(Part::Pattern(next)) => {
-                            matches!(next.reads, Reads::Number(..) | Reads::YearWithComma)
-                        }
-                        Some(Part::Quoted(c)) => c.is_ascii_digit(),
-                        Some(Part::Separator(_)) | None => false,
-                    };
-                    pattern.read(rest, is_before_digits, &mut fields)?
-                }
+                Part::Pattern(pattern) => pattern.read(rest, self.is_before_digits(at), &mut fields)?,
             };
         }
         if !skip_blanks(rest).is_empty() {

@@ -184,6 +184,17 @@ impl Fields {
         self.named_day.is_some() || self.numbers.len() + usize::from(self.month.is_some()) >= 3
     }
 
+    /// Records a day since 1970 as the parts of its date.
+    fn set_day(&mut self, days: i64) {
+        let (year, month, day) = crate::calendar::civil_from_days(days);
+        self.before_christ |= year < 1;
+        self.numbers.extend([
+            (if year < 1 { 1 - year } else { year }, 4),
+            (month.into(), 2),
+            (day.into(), 2),
+        ]);
+    }
+
     /// A word at the front; returns what follows it.
     fn word<'a>(&mut self, rest: &'a str, style: &InputStyle) -> Option<&'a str> {
         let inside = |c: char| c.is_ascii_alphabetic() || matches!(c, '_' | '/');
@@ -191,6 +202,11 @@ impl Fields {
         let (word, after) = rest.split_at(end);
         let lower = word.to_ascii_lowercase();
         if lower == "t" && after.starts_with(|c: char| c.is_ascii_digit()) {
+            return Some(after);
+        }
+        if lower == "j" && !self.has_date() {
+            let (digits, after) = after.split_at(after.bytes().take_while(u8::is_ascii_digit).count());
+            self.set_day(FIRST_DAY + i64::from(digits.parse::<i32>().ok()?));
             return Some(after);
         }
         if let Some(month) = month_by_name(&lower) {
@@ -235,9 +251,20 @@ impl Fields {
         let run = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
         match rest.as_bytes().get(run) {
             Some(b':') => self.clock(rest, text, type_name),
-            Some(b'-' | b'/') if self.numbers.is_empty() => self.joined_date(rest, text, type_name),
+            Some(b'-' | b'/') if self.numbers.is_empty() && self.month.is_none() => {
+                self.joined_date(rest, text, type_name)
+            }
             Some(b'.') if !self.has_date() && self.numbers.is_empty() && run <= 2 => {
                 self.joined_date(rest, text, type_name)
+            }
+            Some(b'.')
+                if run == 4
+                    && type_name != TIME
+                    && !self.has_date()
+                    && let Some(day) = ordinal_day(rest) =>
+            {
+                self.set_day(day);
+                Ok(&rest[8..])
             }
             _ if (self.has_date() || type_name == TIME) && self.time_us.is_none() && matches!(run, 4 | 6) => {
                 self.packed_clock(rest, run, text)
@@ -481,6 +508,13 @@ fn zone_like(rest: &str) -> Option<&str> {
     };
     let inside = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '/' | '_' | '.' | ':');
     goes_on.then(|| &rest[..rest.find(|c| !inside(c)).unwrap_or(rest.len())])
+}
+
+/// The day since 1970 of a year and a day of that year at the front, as in `2024.060`.
+fn ordinal_day(rest: &str) -> Option<i64> {
+    let digits = rest[5..].split(|c: char| !c.is_ascii_digit()).next().filter(|it| it.len() == 3)?;
+    let (year, day): (i64, i64) = (rest[..4].parse().ok()?, digits.parse().ok()?);
+    (year > 0 && (1..=366).contains(&day)).then(|| days_from_civil(year, 1, 1) + day - 1)
 }
 
 fn unknown_zone(name: &str) -> Error {

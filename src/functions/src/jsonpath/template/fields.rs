@@ -38,8 +38,8 @@ pub(super) enum Field {
 #[derive(Default)]
 pub(super) struct Fields {
     values: [i64; Field::ZoneMinute as usize + 1],
-    is_dated: bool,
-    is_timed: bool,
+    pub(super) is_dated: bool,
+    pub(super) is_timed: bool,
     is_zoned: bool,
     /// Whether the date is an ISO 8601 week date, once a pattern has decided that.
     is_iso: Option<bool>,
