@@ -168,7 +168,7 @@ fn no_treatment() -> Error {
     Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-fn position(step: &str, length: usize, at: usize) -> Result<i64> {
+pub(super) fn position(step: &str, length: usize, at: usize) -> Result<i64> {
     let index: i64 = step.parse().map_err(|_| {
         let message = format!("path element at position {at} is not an integer: \"{step}\"");
         Error::new(SqlState::INVALID_TEXT_REPRESENTATION, message)

@@ -2,6 +2,7 @@
 //! session, the cluster or the system catalogs are in the crate `sql`.
 
 mod array;
+mod assign;
 mod between;
 mod bit_aggregate;
 mod bits;
@@ -82,6 +83,7 @@ mod vectors;
 mod zones;
 
 pub use array::{Quantifier, compare_array};
+pub use assign::{Step, assign_part};
 pub use bit_aggregate::bit_aggregate;
 pub use cast::{LABEL, PgCast, beyond_timestamps, first_instant, is_time, label};
 pub use collect::{aggregate, array_agg, bytes_collected, is_collected, on_lines};

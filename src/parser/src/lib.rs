@@ -49,7 +49,7 @@ pub use commands::{
 };
 pub use dump_comments::for_quiver_only;
 pub use extensions::{DO_NOTHING, Extensions, IndexTarget, Overriding};
-pub use names::{NAME_BYTES_MAX, column_name, cut, folded};
+pub use names::{NAME_BYTES_MAX, assigned_path, column_name, cut, folded};
 pub use only::is_only;
 pub use place::{first_parameter, located, placed};
 pub use rows_from::ROWS_FROM;
@@ -139,7 +139,9 @@ pub fn parse_expression(sql: &str) -> Result<ast::Expr> {
 fn known_forms(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut follows_period = false;
     for token in &mut tokens {
-        if let Token::Word(word) = &mut token.token {
+        if let Token::Word(word) = &mut token.token
+            && !names::is_path(&word.value, word.quote_style)
+        {
             word.value.truncate(cut(&word.value).len());
         }
         match &mut token.token {

@@ -1,9 +1,10 @@
 //! Names of output columns, as PostgreSQL's FigureColname gives them.
 
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, ArrayElemTypeDef, BinaryOperator, DataType, Expr, Function, Ident, Query, SelectItem,
-    SetExpr, TrimWhereField,
+    AccessExpr, ArrayElemTypeDef, BinaryOperator, DataType, Expr, Function, Ident, ObjectName, Query,
+    SelectItem, SetExpr, TrimWhereField,
 };
+use quiver_base::{Error, Result};
 
 /// The most bytes of a name.
 pub const NAME_BYTES_MAX: usize = 63;
@@ -18,6 +19,34 @@ pub fn folded(ident: &Ident) -> String {
     match ident.quote_style {
         Some(_) => ident.value.clone(),
         None => ident.value.to_lowercase(),
+    }
+}
+
+/// Whether a word is the whole target of an assignment, such as `a[1].b`. The lexer makes no such word.
+pub(crate) fn is_path(word: &str, quote_style: Option<char>) -> bool {
+    quote_style.is_none() && word.contains(['[', '.'])
+}
+
+/// Splits the target of an assignment into its first name and the fields and subscripts after it.
+pub fn assigned_path(target: &ObjectName) -> Result<(Ident, Vec<AccessExpr>)> {
+    let whole = match crate::idents(target) {
+        names
+            if let [word] = names.as_slice()
+                && is_path(&word.value, word.quote_style) =>
+        {
+            crate::parse_expression(&word.value)?
+        }
+        names => Expr::CompoundIdentifier(names),
+    };
+    match whole {
+        Expr::CompoundIdentifier(mut names) if !names.is_empty() => Ok((
+            names.remove(0),
+            names.into_iter().map(|name| AccessExpr::Dot(Expr::Identifier(name))).collect(),
+        )),
+        Expr::CompoundFieldAccess { root, access_chain } if let Expr::Identifier(name) = &*root => {
+            Ok((name.clone(), access_chain))
+        }
+        _ => Err(Error::unsupported(format!("assignment to {target}"))),
     }
 }
 

@@ -54,6 +54,13 @@ impl Cursor<'_> {
         self.findings.respellings.push((range, replacement));
     }
 
+    /// Like `respell`, for lexemes that may have respellings of their own. Those are dropped.
+    fn respell_whole(&mut self, start: usize, replacement: Vec<Token>) {
+        let first = self.token_range(start..start).start;
+        while self.findings.respellings.pop_if(|(range, _)| range.start >= first).is_some() {}
+        self.respell(start, replacement);
+    }
+
     /// Records parentheses around the lexemes from a position up to the cursor, and other tokens before the opening one.
     fn enclose(&mut self, start: usize, mut before: Vec<Token>) {
         before.push(Token::LParen);

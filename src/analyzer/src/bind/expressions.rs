@@ -1,6 +1,7 @@
 //! The walk over an expression. Operands are analysed first, then the operator or function is chosen for their types.
 
 pub(super) mod aggregates;
+mod assignment;
 pub(super) mod calls;
 mod casts;
 mod collate;

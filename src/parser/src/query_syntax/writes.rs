@@ -165,12 +165,15 @@ impl Cursor<'_> {
         Ok(())
     }
 
+    /// sqlparser has no place for subscripts here, so a target with subscripts or fields becomes one word, which prints as it was written.
     fn skip_assigned_column(&mut self) -> Result<()> {
+        let start = self.at;
         self.skip_column_name()?;
-        if self.is_any(&["[", "."]) {
-            self.lacks(self.at, "assignment to an element or a field of a column");
+        self.skip_indirection()?;
+        if self.at > start + 1 {
+            self.respell_whole(start, vec![Token::make_word(self.since(start).sql().1, None)]);
         }
-        self.skip_indirection()
+        Ok(())
     }
 
     fn skip_assignments(&mut self) -> Result<()> {

@@ -1,11 +1,15 @@
-//! The SET list of an UPDATE, of ON CONFLICT DO UPDATE and of MERGE.
+//! The SET list of an UPDATE, of ON CONFLICT DO UPDATE and of MERGE, and the VALUES of an INSERT that names parts of columns.
 
 use super::defaults::default_of;
-use super::target::{assigned_column, column_position};
-use super::values::is_default;
+use super::evaluate::RowExpr;
+use super::insert::fit_columns;
+use super::target::{assigned_part, column_position, target_columns};
+use super::values::{Cell, bind_cell, is_default};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
-use datafusion::sql::sqlparser::ast::{self, AssignmentTarget, SelectItem, TableFactor, TableWithJoins};
+use datafusion::sql::sqlparser::ast::{
+    self, AccessExpr, AssignmentTarget, SelectItem, TableFactor, TableWithJoins,
+};
 use quiver_analyzer::bind::{Analyzer, Binder, Clause, WriteTarget, row_values};
 use quiver_base::{Error, Result, SqlState, TableId};
 use quiver_catalog::live_columns;
@@ -13,6 +17,10 @@ use quiver_cluster::{Table, TriggerEvent};
 use quiver_functions::quote_ident;
 use quiver_parser::{bare_select, folded, parse_expression, query_of};
 use quiver_types::CastContext;
+use std::collections::BTreeMap;
+
+/// The most assignments to parts of columns in one statement. Each adds a level to an expression.
+const PARTS_MAX: usize = 200;
 
 /// The new values over the columns of `schema`, each with its position among the live columns of the table.
 pub(super) fn bind_assignments(
@@ -22,15 +30,91 @@ pub(super) fn bind_assignments(
     schema: &DFSchema,
 ) -> Result<Vec<(usize, Expr)>> {
     let (named, mut values) = (target.named(), Vec::new());
+    let (mut partial, mut parts) = (BTreeMap::new(), 0);
     for assignment in assignments {
-        for (column, value) in pairs(&named, assignment)? {
+        for (name, value) in pairs(assignment)? {
+            let (column, path) = assigned_part(&named, &name)?;
             let position =
                 target.assigned(column_position(&named, &folded(&column))?, TriggerEvent::Update)?;
-            values.push((position, new_value(analyzer, &target.table, position, &value, schema)?));
+            let column = live_columns(&target.table)[position];
+            if path.is_empty() || column.generated.is_some() {
+                values.push((position, new_value(analyzer, &target.table, position, &value, schema)?));
+                continue;
+            }
+            check_part(&value, &mut parts)?;
+            let old = partial.remove(&position).map_or_else(|| analyzer.old_value(target, column), Ok)?;
+            partial.insert(
+                position,
+                analyzer.with_part(column, Some(old), &path, &value, Clause::Update, schema)?,
+            );
         }
     }
+    values.extend(partial);
     values.sort_by_key(|(position, _)| *position);
     Ok(values)
+}
+
+/// Counts an assignment to a part of a column, which has no default.
+fn check_part(value: &ast::Expr, parts: &mut usize) -> Result<()> {
+    *parts += 1;
+    if *parts > PARTS_MAX {
+        let message = format!("a statement can assign to at most {PARTS_MAX} elements and fields");
+        return Err(Error::new(SqlState::STATEMENT_TOO_COMPLEX, message));
+    }
+    if is_default(value) { Err(Error::unsupported("DEFAULT for an element or a field")) } else { Ok(()) }
+}
+
+/// Binds `INSERT INTO t (a[1], a[2], c.field) VALUES …`. Returns the positions of the columns, and rows with one cell for each.
+pub(super) fn bind_partial_values(
+    binder: &Binder,
+    target: &WriteTarget,
+    parts: &[(ast::Ident, Vec<AccessExpr>)],
+    values: &ast::Values,
+) -> Result<(Vec<usize>, Vec<Vec<Cell>>)> {
+    // For each column, its places in the column list.
+    let mut groups: Vec<Vec<usize>> = Vec::new();
+    for (at, (name, path)) in parts.iter().enumerate() {
+        match groups
+            .iter_mut()
+            .find(|it| !parts[it[0]].1.is_empty() && folded(&parts[it[0]].0) == folded(name))
+        {
+            Some(group) if !path.is_empty() => group.push(at),
+            _ => groups.push(vec![at]),
+        }
+    }
+    let names: Vec<_> = groups.iter().map(|group| parts[group[0]].0.clone()).collect();
+    let mut positions = target_columns(&target.named(), &names)?;
+    fit_columns(target, &mut positions, groups.len(), true)?;
+    let (live, schema, mut rows) = (live_columns(&target.table), DFSchema::empty(), Vec::new());
+    for row in values.rows.iter().map(|row| &row.content) {
+        if row.len() != parts.len() {
+            return Err(Error::new(
+                SqlState::SYNTAX_ERROR,
+                "number of columns does not match number of values",
+            ));
+        }
+        let (mut cells, mut count) = (Vec::new(), 0);
+        for (group, position) in groups.iter().zip(&positions) {
+            let (column, mut value, mut analyzer) = (live[*position], None, Analyzer::new(binder));
+            for at in group.iter().copied().filter(|at| !parts[*at].1.is_empty()) {
+                check_part(&row[at], &mut count)?;
+                value = Some(analyzer.with_part(
+                    column,
+                    value,
+                    &parts[at].1,
+                    &row[at],
+                    Clause::Values,
+                    &schema,
+                )?);
+            }
+            cells.push(match value {
+                Some(value) => Cell::Expression(Box::new(RowExpr::new(value))),
+                None => bind_cell(binder, &row[group[0]], &column.ty, &column.name)?,
+            });
+        }
+        rows.push(cells);
+    }
+    Ok((positions, rows))
 }
 
 /// 42601 if one of the positions occurs twice.
@@ -46,14 +130,12 @@ pub(super) fn refuse_repeated(table: &Table, positions: impl IntoIterator<Item =
 }
 
 /// Columns and their values: one, or a row of them.
-fn pairs(table: &Table, assignment: &ast::Assignment) -> Result<Vec<(ast::Ident, ast::Expr)>> {
+fn pairs(assignment: &ast::Assignment) -> Result<Vec<(ast::ObjectName, ast::Expr)>> {
     let names = match &assignment.target {
         AssignmentTarget::ColumnName(name) => {
-            return Ok(vec![(assigned_column(table, name)?, assignment.value.clone())]);
+            return Ok(vec![(name.clone(), assignment.value.clone())]);
         }
-        AssignmentTarget::Tuple(names) => {
-            names.iter().map(|name| assigned_column(table, name)).collect::<Result<Vec<_>>>()?
-        }
+        AssignmentTarget::Tuple(names) => names.clone(),
     };
     let mismatch = || Error::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values");
     let values: Vec<ast::Expr> = match &assignment.value {

@@ -1,6 +1,6 @@
 //! INSERT: rows from VALUES or a query, defaults for what they leave out, checks, keys.
 
-use super::assignments::refuse_repeated;
+use super::assignments::{bind_partial_values, refuse_repeated};
 use super::checks::RowChecks;
 use super::conflict::{BoundConflict, Target, bind_conflict};
 use super::defaults::{DefaultValues, Defaults};
@@ -9,7 +9,7 @@ use super::partitions::{Leaf, Router, StoredRows, returned_columns, rows_at};
 use super::policies::CheckOptions;
 use super::references::References;
 use super::returning::Returning;
-use super::target::{assigned_column, row_schema, target_columns};
+use super::target::{assigned_part, row_schema, target_columns};
 use super::values::{Cell, Evaluation, bind_cell};
 use super::{Destination, all_rows, triggers};
 use crate::dml::Held;
@@ -99,13 +99,21 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
     };
     let target = target(binder, name, TriggerEvent::Insert)?;
     let (table, named) = (target.table.clone(), target.named());
-    let names =
-        insert.columns.iter().map(|name| assigned_column(&named, name)).collect::<Result<Vec<_>>>()?;
+    let parts = insert.columns.iter().map(|name| assigned_part(&named, name)).collect::<Result<Vec<_>>>()?;
+    let names: Vec<_> =
+        parts.iter().filter(|(_, path)| path.is_empty()).map(|(name, _)| name.clone()).collect();
     let mut positions = target_columns(&named, &names)?;
     let mut source = match &insert.source {
         None => {
             positions.clear();
             Source::Values(vec![Vec::new()])
+        }
+        Some(query) if names.len() < parts.len() => {
+            let values = plain_values(query)
+                .ok_or_else(|| Error::unsupported("INSERT of a query into an element or a field"))?;
+            let rows;
+            (positions, rows) = bind_partial_values(binder, &target, &parts, values)?;
+            Source::Values(rows)
         }
         Some(query) => bind_source(binder, query, &target, &mut positions, !names.is_empty())?,
     };
@@ -153,6 +161,16 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
     })
 }
 
+/// The rows of a query that is only a VALUES list.
+fn plain_values(query: &ast::Query) -> Option<&ast::Values> {
+    let SetExpr::Values(values) = query.body.as_ref() else { return None };
+    (query.with.is_none()
+        && query.order_by.is_none()
+        && query.limit_clause.is_none()
+        && query.fetch.is_none())
+    .then_some(values)
+}
+
 fn bind_source(
     binder: &Binder,
     query: &ast::Query,
@@ -161,11 +179,7 @@ fn bind_source(
     named: bool,
 ) -> Result<Source> {
     let table = &target.table;
-    if let SetExpr::Values(values) = query.body.as_ref()
-        && query.with.is_none()
-        && query.order_by.is_none()
-        && query.limit_clause.is_none()
-    {
+    if let Some(values) = plain_values(query) {
         let values = with_fields_spelled_out(binder, values)?;
         let width = values.rows.first().map_or(0, |row| row.content.len());
         fit_columns(target, positions, width, named)?;

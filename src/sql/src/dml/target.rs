@@ -2,7 +2,7 @@
 
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName, TableFactor};
+use datafusion::sql::sqlparser::ast::{AccessExpr, Expr, Ident, ObjectName, TableFactor};
 use quiver_analyzer::bind::{Binder, WriteTarget, relation_name};
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::live_columns;
@@ -79,16 +79,33 @@ pub(crate) fn column_position(table: &Table, name: &str) -> Result<usize> {
     })
 }
 
-/// The name of a column that is assigned to; 0A000 for `column.field`, which must not be mistaken for `table.column`.
-pub(crate) fn assigned_column(table: &Table, name: &ObjectName) -> Result<Ident> {
-    if let [first, _, ..] = quiver_parser::idents(name).as_slice()
-        && live_columns(table)
+/// The name of a column that is assigned to, and the path to the part that is replaced. The path is empty for the whole column.
+pub(super) fn assigned_part(table: &Table, name: &ObjectName) -> Result<(Ident, Vec<AccessExpr>)> {
+    let (first, path) = quiver_parser::assigned_path(name)?;
+    let is_row = || {
+        live_columns(table)
             .iter()
-            .any(|it| it.name == folded(first) && quiver_cluster::row_within(&it.ty).is_some())
-    {
-        return Err(Error::unsupported("assignment to a field of a composite column"));
+            .any(|it| it.name == folded(&first) && quiver_cluster::row_within(&it.ty).is_some())
+    };
+    match path.last() {
+        // Released versions accept `table.column`.
+        Some(AccessExpr::Dot(Expr::Identifier(last)))
+            if path.iter().all(|it| matches!(it, AccessExpr::Dot(_))) && !is_row() =>
+        {
+            Ok((last.clone(), Vec::new()))
+        }
+        _ => Ok((first, path)),
     }
-    last_ident(name)
+}
+
+/// The name of a column that the INSERT of a MERGE fills.
+pub(super) fn assigned_column(table: &Table, name: &ObjectName) -> Result<Ident> {
+    let (column, path) = assigned_part(table, name)?;
+    if path.is_empty() {
+        Ok(column)
+    } else {
+        Err(Error::unsupported("an element or a field in the INSERT of a MERGE"))
+    }
 }
 
 /// A column's name from `a` or `t.a`.

@@ -26,12 +26,7 @@ pub(in crate::bind) fn item(value: Expr, index: Expr, typing: &Typing<'_>) -> Re
     if typing.of(&value)? != SqlType::Jsonb {
         return typing.call("array_subscript", vec![array(value, typing)?, position(index, typing)?]);
     }
-    let index = typing.adapt(index, &SqlType::Text)?;
-    let ty = typing.of(&index)?;
-    if !is_text(&ty) && !is_integer(&ty) {
-        let error = mismatch(format!("subscript type {} is not supported", without_modifier(&ty)));
-        return Err(error.with_hint("jsonb subscript must be coercible to either integer or text."));
-    }
+    let index = jsonb_subscript(index, typing)?;
     if matches!(&index, Expr::Literal(ScalarValue::Utf8(Some(key)), _) if key.trim().parse::<i32>().is_err())
     {
         return Ok(call(json_operator("->")?, vec![value, index]));
@@ -61,7 +56,17 @@ fn array(value: Expr, typing: &Typing<'_>) -> Result<Expr> {
     }
 }
 
-fn position(index: Expr, typing: &Typing<'_>) -> Result<Expr> {
+pub(in crate::bind) fn jsonb_subscript(index: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    let index = typing.adapt(index, &SqlType::Text)?;
+    let ty = typing.of(&index)?;
+    if !is_text(&ty) && !is_integer(&ty) {
+        let error = mismatch(format!("subscript type {} is not supported", without_modifier(&ty)));
+        return Err(error.with_hint("jsonb subscript must be coercible to either integer or text."));
+    }
+    Ok(index)
+}
+
+pub(in crate::bind) fn position(index: Expr, typing: &Typing<'_>) -> Result<Expr> {
     let index = typing.adapt(index, &SqlType::Int4)?;
     match typing.of(&index)? {
         ty if is_integer(&ty) => Ok(index),

@@ -1,0 +1,110 @@
+//! Assignment to an item, a slice or a field of a column.
+
+use crate::bind::analyzer::Analyzer;
+use crate::bind::build::{call, null};
+use crate::bind::operators::subscripts::{jsonb_subscript, position};
+use crate::bind::{Clause, WriteTarget};
+use datafusion::common::DFSchema;
+use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast::{self, AccessExpr, Subscript};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_cluster::Column;
+use quiver_functions::{Step, assign_part};
+use quiver_parser::folded;
+use quiver_types::{CastContext, is_integer};
+
+/// The most subscripts and fields in one target.
+const STEPS_MAX: usize = 100;
+
+impl Analyzer<'_> {
+    /// The value that a column of the target has before an update. As in PostgreSQL, changing a part of it needs no SELECT privilege.
+    pub fn old_value(&self, target: &WriteTarget, column: &Column) -> Result<Expr> {
+        let relation = self.scope.relations.iter().find(|it| it.used == Some(target.used));
+        let relation = relation.ok_or_else(|| Error::internal("the target of a write is not in scope"))?;
+        Ok(Expr::Column(datafusion::common::Column::new(relation.qualifier.clone(), &column.name)))
+    }
+
+    /// The value of a column after `value` has replaced the part of `old` at `path`. A new row has no old value.
+    pub fn with_part(
+        &mut self,
+        column: &Column,
+        old: Option<Expr>,
+        path: &[AccessExpr],
+        value: &ast::Expr,
+        clause: Clause,
+        schema: &DFSchema,
+    ) -> Result<Expr> {
+        if path.len() > STEPS_MAX {
+            let message = format!("an assignment can have at most {STEPS_MAX} subscripts");
+            return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        let old = old.map_or_else(|| self.typing().adapt(null(), &column.ty), Ok)?;
+        let (mut args, mut steps, mut ty) = (vec![old, null()], Vec::new(), column.ty.clone());
+        for access in path {
+            let step;
+            (step, ty) =
+                self.in_clause(clause, |this| this.step(&ty, access, steps.last().copied(), &mut args))?;
+            if !matches!(steps.last(), Some(Step::Path(_))) {
+                steps.push(step);
+            }
+        }
+        let value = self.expression(value, clause)?;
+        args[1] = self.binder.assigned(value, schema, &ty, &column.name, CastContext::Assignment)?;
+        Ok(call(assign_part(column.ty.clone(), steps), args))
+    }
+
+    /// Returns a step into a value and the type of that part, and adds the step's subscripts to `args`.
+    fn step(
+        &mut self,
+        ty: &SqlType,
+        access: &AccessExpr,
+        previous: Option<Step>,
+        args: &mut Vec<Expr>,
+    ) -> Result<(Step, SqlType)> {
+        let mismatch = |message: String| Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
+        let mut argument = |written: &ast::Expr| -> Result<usize> {
+            let (value, typing) = (self.expr(written)?, self.typing());
+            let value = if *ty == SqlType::Jsonb {
+                jsonb_subscript(value, &typing)?
+            } else {
+                position(value, &typing)?
+            };
+            let to = if is_integer(&typing.of(&value)?) { SqlType::Int4 } else { SqlType::Text };
+            args.push(typing.cast(value, &to)?);
+            Ok(args.len() - 1)
+        };
+        let subscript =
+            match (access, ty) {
+                (AccessExpr::Subscript(subscript), _) => subscript,
+                (AccessExpr::Dot(ast::Expr::Identifier(name)), SqlType::Record(row)) => {
+                    let name = folded(name);
+                    let at = row.fields.iter().position(|(field, _)| *field == name).ok_or_else(|| {
+let message = format!("cannot assign to field \"{name}\" because there is no such column in its data type");
+Error::new(SqlState::UNDEFINED_COLUMN, message) })?;
+                    return Ok((Step::Field(at), row.fields[at].1.clone()));
+                }
+                (AccessExpr::Dot(name), _) => {
+                    return mismatch(format!(
+                        "cannot assign to field \"{name}\" because {ty} is not a composite type"
+                    ));
+                }
+            };
+        match (subscript, ty) {
+            _ if matches!(previous, Some(Step::Item(_) | Step::Slice(..))) => {
+                Err(Error::unsupported("an array of more than one dimension"))
+            }
+            (Subscript::Index { index }, SqlType::Jsonb) => {
+                Ok((Step::Path(argument(index)?), SqlType::Jsonb))
+            }
+            (_, SqlType::Jsonb) => mismatch("jsonb subscript does not support slices".to_owned()),
+            (Subscript::Index { index }, SqlType::Array(item)) => {
+                Ok((Step::Item(argument(index)?), (**item).clone()))
+            }
+            (Subscript::Slice { lower_bound, upper_bound, .. }, SqlType::Array(_)) => {
+                let lower = lower_bound.as_ref().map(&mut argument).transpose()?;
+                Ok((Step::Slice(lower, upper_bound.as_ref().map(argument).transpose()?), ty.clone()))
+            }
+            _ => mismatch(format!("cannot subscript type {ty} because it does not support subscripting")),
+        }
+    }
+}
