@@ -5,7 +5,7 @@ use super::ordering::length;
 use super::relabelled;
 use super::series::later;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array, new_empty_array};
-use arrow::compute::{filter, take};
+use arrow::compute::{filter, partition, take};
 use arrow::datatypes::{
     FieldRef, Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, Schema,
     Time64MicrosecondType, TimestampMicrosecondType,
@@ -40,6 +40,15 @@ pub enum Edge {
     After,
 }
 
+/// The rows that EXCLUDE removes from a frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[allow(missing_docs)] // the words of SQL
+pub enum Exclusion {
+    CurrentRow,
+    Group,
+    Ties,
+}
+
 /// Which rows a function sees from a row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Frame {
@@ -55,6 +64,12 @@ pub struct Frame {
     pub nulls_first: bool,
     /// Whose calendar intervals are added by.
     pub zone: Zone,
+    /// Whether the edges count groups of peers instead of rows, in a frame without `key`.
+    pub counts_groups: bool,
+    /// EXCLUDE.
+    pub exclusion: Option<Exclusion>,
+    /// How many of the last arguments are the sort keys that tell peers.
+    pub peer_keys: usize,
 }
 
 /// A window function over a frame; `None` of one that is the same over any.
@@ -147,12 +162,25 @@ impl PartitionEvaluator for Evaluator {
             return Ok(new_empty_array(self.result.data_type()));
         }
         let own = self.function.args + usize::from(self.function.has_filter);
-        let ranges = ranges(&self.function.frame, &values[own..], rows).map_err(to_datafusion)?;
+        let frame = &self.function.frame;
+        let (args, keys) = values[own..].split_at(values.len() - own - frame.peer_keys);
+        let groups =
+            if keys.is_empty() { std::iter::once(0..rows).collect() } else { partition(keys)?.ranges() };
+        let ranges = if frame.counts_groups {
+            by_groups(frame, args, &groups, rows)
+        } else {
+            ranges(frame, args, rows)
+        };
+        let ranges = ranges.map_err(to_datafusion)?;
+        let peers = groups.iter().flat_map(|group| group.clone().map(move |row| (row, group)));
+        let frames = peers.map(|(row, peers)| pieces(&ranges[row], frame.exclusion, row, peers));
         let made = match &self.function.inner {
-            Inner::Aggregate(aggregate) => self.aggregated(aggregate, values, &ranges)?,
+            Inner::Aggregate(aggregate) => self.aggregated(aggregate, values, frames)?,
             inner => {
-                let place = |(row, range): (usize, &Range<usize>)| place(inner, values, row, range);
-                let places = ranges.iter().enumerate().map(place).collect::<Result<Vec<_>>>();
+                let places = frames
+                    .enumerate()
+                    .map(|(row, pieces)| place(inner, values, row, pieces))
+                    .collect::<Result<Vec<_>>>();
                 take(&values[0], &UInt32Array::from(places.map_err(to_datafusion)?), None)?
             }
         };
@@ -160,11 +188,31 @@ impl PartitionEvaluator for Evaluator {
     }
 }
 
+/// A frame as three ranges of rows, in order. Without EXCLUDE, only the first has rows.
+type Pieces = [Range<usize>; 3];
+
+fn pieces(frame: &Range<usize>, exclusion: Option<Exclusion>, row: usize, peers: &Range<usize>) -> Pieces {
+    let within = |at: usize| at.max(frame.start).min(frame.end);
+    let (gap, kept) = match exclusion {
+        None => return [frame.clone(), 0..0, 0..0],
+        Some(Exclusion::CurrentRow) => (row..row + 1, 0..0),
+        Some(Exclusion::Group) => (peers.clone(), 0..0),
+        Some(Exclusion::Ties) => (peers.clone(), within(row)..within(row + 1)),
+    };
+    [frame.start..within(gap.start), kept, within(gap.end)..frame.end]
+}
+
 /// The row of a frame whose value is the result.
-fn place(inner: &Inner, values: &[ArrayRef], row: usize, range: &Range<usize>) -> Result<Option<u32>> {
+fn place(
+    inner: &Inner,
+    values: &[ArrayRef],
+    row: usize,
+    [before, own, after]: Pieces,
+) -> Result<Option<u32>> {
+    let mut rows = before.chain(own).chain(after);
     let at = match inner {
-        Inner::First => Some(range.start),
-        Inner::Last => range.end.checked_sub(1),
+        Inner::First => rows.next(),
+        Inner::Last => rows.next_back(),
         _ => {
             let nth = arrow::compute::cast(&values[1].slice(row, 1), &SqlType::Int8.arrow_type())?;
             let Some(nth) = nth.as_primitive::<Int64Type>().iter().next().flatten() else { return Ok(None) };
@@ -172,10 +220,10 @@ fn place(inner: &Inner, values: &[ArrayRef], row: usize, range: &Range<usize>) -
                 let message = "argument of nth_value must be greater than zero";
                 return Err(Error::new(SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE, message));
             }
-            usize::try_from(nth).ok().and_then(|nth| range.start.checked_add(nth - 1))
+            usize::try_from(nth).ok().and_then(|nth| rows.nth(nth - 1))
         }
     };
-    Ok(at.filter(|at| range.contains(at)).and_then(|at| u32::try_from(at).ok()))
+    Ok(at.and_then(|at| u32::try_from(at).ok()))
 }
 
 impl Evaluator {
@@ -183,7 +231,7 @@ impl Evaluator {
         &self,
         aggregate: &Arc<AggregateUDF>,
         values: &[ArrayRef],
-        ranges: &[Range<usize>],
+        frames: impl Iterator<Item = Pieces>,
     ) -> DfResult<ArrayRef> {
         let count = self.function.args;
         let fields = &self.fields[..count];
@@ -212,10 +260,21 @@ impl Evaluator {
             let counts: BooleanArray = counts.slice(range.start, range.len());
             slices.map(|slice| Ok(filter(&slice, &counts)?)).collect()
         };
-        let mut results = Vec::with_capacity(ranges.len());
+        let mut results = Vec::new();
         let mut running: Box<dyn Accumulator> = accumulator()?;
         let mut seen = 0..0;
-        for range in ranges {
+        for pieces in frames {
+            if self.function.frame.exclusion.is_some() {
+                // An accumulator can retract only its oldest rows, so a frame with a gap is computed from the start.
+                quiver_base::check_interrupts().map_err(to_datafusion)?;
+                running = accumulator()?;
+                for piece in pieces.into_iter().filter(|piece| !piece.is_empty()) {
+                    running.update_batch(&part(piece)?)?;
+                }
+                results.push(running.evaluate()?);
+                continue;
+            }
+            let range = &pieces[0];
             let goes_on = range.start >= seen.start && range.end >= seen.end && range.start <= seen.end;
             if range.is_empty() {
                 results.push(accumulator()?.evaluate()?);
@@ -354,6 +413,20 @@ fn is_offset(edge: Edge) -> bool {
 
 fn null_offset(which: &str) -> Error {
     Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("frame {which} offset must not be null"))
+}
+
+/// Frames of GROUPS, and of RANGE without offsets.
+fn by_groups(
+    frame: &Frame,
+    args: &[ArrayRef],
+    groups: &[Range<usize>],
+    rows: usize,
+) -> Result<Vec<Range<usize>>> {
+    let first_row = |group: usize| groups.get(group).map_or(rows, |it| it.start);
+    let frames = by_rows(frame, args, groups.len())?.into_iter().zip(groups);
+    Ok(frames
+        .flat_map(|(it, group)| std::iter::repeat_n(first_row(it.start)..first_row(it.end), group.len()))
+        .collect())
 }
 
 /// Frames of ROWS.

@@ -91,7 +91,7 @@ pub use dates::extract;
 pub use each_group::{for_each_group, for_one_group};
 pub use each_item::{each_item, each_pair};
 pub use empty_array::array_of_nothing;
-pub use framed::{Edge, Frame, framed};
+pub use framed::{Edge, Exclusion, Frame, framed};
 pub use group_value::group_value;
 pub use identifiers::quote_ident;
 pub use interval_extreme::interval_extreme_aggregate;

@@ -11,6 +11,9 @@ use std::ops::Range;
 /// The column that the action of a MERGE clause writes in place of DO NOTHING. No statement can contain this name.
 pub const DO_NOTHING: &str = "\0do nothing";
 
+/// sqlparser's windows have no EXCLUDE. It becomes a last partition key, whose name is this prefix and the words after EXCLUDE.
+pub const FRAME_EXCLUDES: &str = "\u{1}exclude ";
+
 /// OVERRIDING … VALUE of an INSERT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overriding {

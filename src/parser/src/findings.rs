@@ -8,7 +8,8 @@ use std::ops::Range;
 #[derive(Default)]
 pub(crate) struct Findings {
     pub(crate) depth: usize,
-    pub(crate) in_grouping_sets: bool,
+    /// Whether the text is a statement of its own, and so no definition that a dump has to print.
+    pub(crate) is_statement: bool,
     /// Words that are names where they stand, although sqlparser may take them for keywords.
     pub(crate) names: Vec<usize>,
     /// Tokens to replace with a spelling that sqlparser knows. The ranges do not overlap.

@@ -48,7 +48,7 @@ pub use commands::{
     MaintenanceCommand,
 };
 pub use dump_comments::for_quiver_only;
-pub use extensions::{DO_NOTHING, Extensions, IndexTarget, Overriding};
+pub use extensions::{DO_NOTHING, Extensions, FRAME_EXCLUDES, IndexTarget, Overriding};
 pub use names::{NAME_BYTES_MAX, assigned_path, column_name, cut, folded};
 pub use only::is_only;
 pub use place::{first_parameter, located, placed};

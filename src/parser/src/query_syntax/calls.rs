@@ -2,6 +2,7 @@
 
 use super::words;
 use crate::cursor::{Cursor, Kind};
+use crate::extensions::FRAME_EXCLUDES;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use quiver_base::Result;
 
@@ -182,10 +183,12 @@ impl Cursor<'_> {
         if self.is_column_name(0) && !self.is_any(&["partition", "range", "rows", "groups"]) {
             self.skip_label()?;
         }
-        if self.take("partition") {
+        let is_partitioned = self.take("partition");
+        if is_partitioned {
             self.expect("by")?;
             self.skip_expressions()?;
         }
+        let after_keys = self.token_range(self.at..self.at);
         self.skip_order_by()?;
         if self.take_any(&["range", "rows", "groups"]).is_some() {
             if self.take("between") {
@@ -193,8 +196,18 @@ impl Cursor<'_> {
                 self.expect("and")?;
             }
             self.skip_frame_bound()?;
-            if self.take_lacking("exclude", "EXCLUDE in a window frame") {
-                self.expect_any(&["current row", "group", "ties", "no others"])?;
+            let start = self.at;
+            if self.take("exclude") {
+                match self.expect_any(&["current row", "group", "ties", "no others"])? {
+                    "no others" => self.respell(start, Vec::new()),
+                    rows if self.findings.is_statement => {
+                        let mut key = if is_partitioned { vec![Token::Comma] } else { words("PARTITION BY") };
+                        key.push(Token::make_word(&format!("{FRAME_EXCLUDES}{rows}"), Some('"')));
+                        self.findings.respellings.push((after_keys, key));
+                        self.respell(start, Vec::new());
+                    }
+                    _ => self.lacks(start, "EXCLUDE in a window frame of a view or another embedded query"),
+                }
             }
         }
         self.expect(")")

@@ -29,6 +29,9 @@ const AFTER_OUTPUTS: [&str; 18] = [
     "with",
 ];
 
+/// The most items of a ROLLUP or CUBE that is spelled out. The text of a CUBE doubles with each.
+const NESTED_PARTS_MAX: usize = 5;
+
 impl Cursor<'_> {
     /// Whether the first keyword of a query comes next.
     pub(super) fn begins_select(&self) -> bool {
@@ -164,17 +167,58 @@ impl Cursor<'_> {
     }
 
     fn skip_grouping(&mut self) -> Result<()> {
-        let start = self.at;
-        if self.findings.in_grouping_sets && self.is_any(&["grouping sets", "rollup (", "cube ("]) {
-            self.lacks(start, "ROLLUP, CUBE or GROUPING SETS within GROUPING SETS");
-        }
         if self.take("grouping sets") {
-            let outer = std::mem::replace(&mut self.findings.in_grouping_sets, true);
-            self.nested(|cursor| cursor.parenthesized(Self::skip_grouping))?;
-            self.findings.in_grouping_sets = outer;
+            return self.parenthesized(Self::skip_grouping_set).map(drop);
+        }
+        self.skip_grouping_keys()
+    }
+
+    fn skip_grouping_keys(&mut self) -> Result<()> {
+        if self.take("( )") { Ok(()) } else { self.skip_expression() }
+    }
+
+    /// An item of GROUPING SETS. sqlparser takes only lists of keys there, so the other kinds are spelled out.
+    fn skip_grouping_set(&mut self) -> Result<()> {
+        let start = self.at;
+        if self.take("grouping sets (") {
+            self.respell(start, Vec::new());
+            self.nested(|cursor| cursor.list(Self::skip_grouping_set))?;
+            self.expect(")")?;
+            self.respell(self.at - 1, Vec::new());
             return Ok(());
         }
-        if self.take("( )") { Ok(()) } else { self.skip_expression() }
+        let Some(kind) = self.take_any(&["rollup (", "cube ("]) else { return self.skip_grouping_keys() };
+        let parts = self.list(Self::grouping_part)?;
+        self.expect(")")?;
+        if parts.len() > NESTED_PARTS_MAX {
+            self.lacks(
+                start,
+                format!("ROLLUP or CUBE of more than {NESTED_PARTS_MAX} items within GROUPING SETS"),
+            );
+            return Ok(());
+        }
+        let subsets =
+            (0..1_usize << parts.len()).rev().filter(|bits| kind == "cube (" || (bits + 1).is_power_of_two());
+        let sets = subsets.map(|bits| {
+            let keys: Vec<_> =
+                (0..parts.len()).filter(|at| bits >> at & 1 == 1).map(|at| parts[at].clone()).collect();
+            [vec![Token::LParen], keys.join(&Token::Comma), vec![Token::RParen]].concat()
+        });
+        self.respell_whole(start, sets.collect::<Vec<_>>().join(&Token::Comma));
+        Ok(())
+    }
+
+    /// The tokens of an item of ROLLUP or CUBE, without the parentheses around a list of keys.
+    fn grouping_part(&mut self) -> Result<Vec<Token>> {
+        let start = self.at;
+        let is_list = self.is("(")
+            && !self.is_any(&["( select", "( with"])
+            && self.skip_parentheses().is_ok()
+            && self.is_any(&[",", ")"]);
+        self.at = start;
+        self.skip_expression()?;
+        let (tokens, margin) = (self.since(start).tokens, usize::from(is_list));
+        Ok(tokens[margin..tokens.len() - margin].iter().map(|it| it.token.clone()).collect())
     }
 
     /// The set operations, ORDER BY, limits and locking clauses after a query's first operand.
@@ -240,7 +284,7 @@ impl Cursor<'_> {
         }
         let end = self.at;
         self.expect_any(&["row", "rows"])?;
-        if self.take_lacking("with", "FETCH FIRST with WITH TIES") {
+        if self.take_lacking("with", "WITH TIES after a count that is an expression") {
             return self.expect("ties").map(|()| true);
         }
         self.expect("only")?;

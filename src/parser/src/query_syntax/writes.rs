@@ -9,6 +9,7 @@ use quiver_base::Result;
 impl Cursor<'_> {
     /// A statement that is planned, perhaps after EXPLAIN.
     pub(crate) fn skip_plannable(&mut self) -> Result<()> {
+        self.findings.is_statement = true;
         if !self.take("explain") {
             return self.skip_preparable();
         }

@@ -14,12 +14,23 @@ use datafusion::sql::sqlparser::ast::{
     WindowType,
 };
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::Edge;
-use quiver_parser::{at_span, folded};
+use quiver_functions::{Edge, Exclusion};
+use quiver_parser::{FRAME_EXCLUDES, at_span, folded};
 use quiver_types::from_datafusion;
 
 fn windowing_error(message: impl Into<String>) -> Error {
     Error::new(SqlState::WINDOWING_ERROR, message)
+}
+
+/// The EXCLUDE clause that a partition key stands for.
+fn exclusion(key: &ast::Expr) -> Option<Exclusion> {
+    let ast::Expr::Identifier(name) = key else { return None };
+    match name.value.strip_prefix(FRAME_EXCLUDES)? {
+        "current row" => Some(Exclusion::CurrentRow),
+        "group" => Some(Exclusion::Group),
+        "ties" => Some(Exclusion::Ties),
+        _ => None,
+    }
 }
 
 impl Analyzer<'_> {
@@ -57,7 +68,7 @@ impl Analyzer<'_> {
     fn inherited(&self, spec: &WindowSpec, is_named: bool) -> Result<WindowSpec> {
         let Some(ident) = &spec.window_name else { return Ok(spec.clone()) };
         let (base, name) = (self.window_named(ident)?, folded(ident));
-        let error = if !spec.partition_by.is_empty() {
+        let error = if spec.partition_by.iter().any(|key| exclusion(key).is_none()) {
             windowing_error(format!("cannot override PARTITION BY clause of window \"{name}\""))
         } else if !spec.order_by.is_empty() && !base.order_by.is_empty() {
             windowing_error(format!("cannot override ORDER BY clause of window \"{name}\""))
@@ -68,7 +79,13 @@ impl Analyzer<'_> {
             if adds { error } else { error.with_hint("Omit the parentheses in this OVER clause.") }
         } else {
             let order_by = if spec.order_by.is_empty() { &base.order_by } else { &spec.order_by }.clone();
-            return Ok(WindowSpec { order_by, window_frame: spec.window_frame.clone(), ..base.clone() });
+            let partition_by = [base.partition_by.as_slice(), &spec.partition_by].concat();
+            return Ok(WindowSpec {
+                order_by,
+                partition_by,
+                window_frame: spec.window_frame.clone(),
+                ..base.clone()
+            });
         };
         Err(at_span(error, ident.span))
     }
@@ -104,7 +121,8 @@ impl Analyzer<'_> {
         let mut own_frame = None;
         if let Some(frame) = &spec.window_frame {
             check_frame(frame, &order_by)?;
-            own_frame = self.in_clause(Clause::Window, |this| this.own_frame(frame, &order_by))?;
+            let excluded = spec.partition_by.iter().find_map(exclusion);
+            own_frame = self.in_clause(Clause::Window, |this| this.own_frame(frame, &order_by, excluded))?;
             if own_frame.is_none() {
                 window_frame = frame.clone().try_into().map_err(from_datafusion)?;
                 window_frame.regularize_order_bys(&mut order_by).map_err(from_datafusion)?;
@@ -138,7 +156,7 @@ impl Analyzer<'_> {
     fn window_keys(&mut self, spec: &WindowSpec) -> Result<(Vec<Expr>, Vec<Sort>)> {
         let order_by = self.sort_keys(&spec.order_by)?;
         let mut partition_by = Vec::with_capacity(spec.partition_by.len());
-        for key in &spec.partition_by {
+        for key in spec.partition_by.iter().filter(|key| exclusion(key).is_none()) {
             let (key, _) = self.collated(key)?;
             let key = self.typing().adapt(key, &SqlType::Text)?;
             keys::check_equality(&self.typing().of(&key)?)?;
@@ -150,7 +168,12 @@ impl Analyzer<'_> {
     }
 
     /// The frame with its offsets, unless the engine computes it.
-    fn own_frame(&mut self, frame: &ast::WindowFrame, order_by: &[Sort]) -> Result<Option<OwnFrame>> {
+    fn own_frame(
+        &mut self,
+        frame: &ast::WindowFrame,
+        order_by: &[Sort],
+        excluded: Option<Exclusion>,
+    ) -> Result<Option<OwnFrame>> {
         let bounds = [&frame.start_bound, frame.end_bound.as_ref().unwrap_or(&WindowFrameBound::CurrentRow)];
         let edges = bounds.map(|bound| match bound {
             WindowFrameBound::CurrentRow => (Edge::Current, None),
@@ -161,23 +184,24 @@ impl Analyzer<'_> {
         let offsets = || edges.iter().filter_map(|(_, offset)| *offset);
         let is_count =
             |offset| number_text(offset).is_some_and(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
-        if offsets().all(|offset| frame.units != WindowFrameUnits::Range && is_count(offset)) {
+        if excluded.is_none()
+            && offsets().all(|offset| frame.units != WindowFrameUnits::Range && is_count(offset))
+        {
             return Ok(None);
         }
         let key = match (frame.units, order_by) {
-            (WindowFrameUnits::Rows, _) => None,
+            (WindowFrameUnits::Rows | WindowFrameUnits::Groups, _) => None,
+            _ if offsets().next().is_none() => None,
             (WindowFrameUnits::Range, [key]) => Some(key),
             (WindowFrameUnits::Range, _) => {
                 return Err(windowing_error(
                     "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column",
                 ));
             }
-            (WindowFrameUnits::Groups, _) => {
-                return Err(Error::unsupported("GROUPS with an offset that is no number"));
-            }
         };
         let offsets = self.exprs(offsets())?;
-        OwnFrame::new(edges[0].0, edges[1].0, key, offsets, &self.typing()).map(Some)
+        let own = OwnFrame::new(edges[0].0, edges[1].0, key, offsets, &self.typing())?;
+        Ok(Some(own.with_peers(key.is_none() && frame.units != WindowFrameUnits::Rows, excluded)))
     }
 }
 

@@ -10,7 +10,7 @@ use datafusion::logical_expr::expr::{Cast, NullTreatment, Sort, WindowFunction, 
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{AggregateUDF, Expr, ExprSchemable, WindowFrame, WindowFunctionDefinition};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::{Edge, Frame, framed, keeping_item_labels, with_row_arguments};
+use quiver_functions::{Edge, Exclusion, Frame, framed, keeping_item_labels, with_row_arguments};
 use quiver_types::{from_datafusion, is_float, is_integer, is_number, without_modifier};
 
 /// The call of a window function over the engine's frame, or over one of ours.
@@ -123,14 +123,32 @@ impl OwnFrame {
             args.push(if own == ty { offset } else { typing.cast(offset, &ty)? });
         }
         let (descending, nulls_first) = key.map(|key| (!key.asc, key.nulls_first)).unwrap_or_default();
-        let frame =
-            Frame { start, end, key: key_type, descending, nulls_first, zone: typing.style.input.time_zone };
+        let frame = Frame {
+            start,
+            end,
+            key: key_type,
+            descending,
+            nulls_first,
+            zone: typing.style.input.time_zone,
+            counts_groups: false,
+            exclusion: None,
+            peer_keys: 0,
+        };
         Ok(OwnFrame { frame, args })
     }
 
+    /// Adds the properties that depend on which rows are peers.
+    pub(in crate::bind) fn with_peers(self, counts_groups: bool, exclusion: Option<Exclusion>) -> OwnFrame {
+        OwnFrame { frame: Frame { counts_groups, exclusion, ..self.frame }, ..self }
+    }
+
     /// The function over this frame. One that looks at no frame stays as it is.
-    fn around(self, function: WindowFunction, typing: &Typing<'_>) -> Result<WindowFunction> {
+    fn around(mut self, function: WindowFunction, typing: &Typing<'_>) -> Result<WindowFunction> {
         let WindowFunction { fun, params } = function;
+        if self.frame.counts_groups || self.frame.exclusion.is_some() {
+            self.frame.peer_keys = params.order_by.len();
+            self.args.extend(params.order_by.iter().map(|key| key.expr.clone()));
+        }
         let Some(own) = framed(&fun, self.frame, params.args.len(), params.filter.is_some()) else {
             return Ok(WindowFunction { fun, params });
         };
