@@ -135,6 +135,15 @@ pub fn parse_expression(sql: &str) -> Result<ast::Expr> {
     query::expression(Source { text: &text, tokens: &tokenize(&text)?, next: None })
 }
 
+/// Parses a query that the parser has composed.
+fn parse_query(sql: &str) -> Result<ast::Query> {
+    let text = Text::new(sql);
+    Ok(*query::query(
+        Source { text: &text, tokens: &tokenize(&text)?, next: None },
+        &mut Extensions::default(),
+    )?)
+}
+
 /// What sqlparser does not know, in words that it does.
 fn known_forms(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut follows_period = false;

@@ -186,11 +186,11 @@ impl Cursor<'_> {
         let mut create =
             match self.expect_any(&kinds[..if or_replace { 2 } else { 6 - usize::from(is_temporary) }])? {
                 "sequence" => self.create_sequence(),
-                "recursive view" => Err(Error::unsupported("CREATE RECURSIVE VIEW")),
+
                 kind if is_unlogged && kind.ends_with("view") => {
                     Err(Error::unsupported(format!("an unlogged {kind}")))
                 }
-                "view" => self.create_view(or_replace),
+                kind @ ("view" | "recursive view") => self.create_view(or_replace, kind != "view"),
                 "materialized view" => self.create_table(TableKind::MaterializedView),
                 _ => self.create_table(if is_unlogged { TableKind::Unlogged } else { TableKind::Ordinary }),
             }?;

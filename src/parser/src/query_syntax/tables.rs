@@ -1,6 +1,7 @@
 //! The syntax of FROM clauses.
 
 use crate::cursor::Cursor;
+use datafusion::sql::sqlparser::tokenizer::Token;
 use quiver_base::Result;
 
 impl Cursor<'_> {
@@ -67,7 +68,7 @@ impl Cursor<'_> {
 
     /// One item without the joins after it. Returns whether it is a join in parentheses.
     fn skip_table(&mut self) -> Result<bool> {
-        let is_lateral = self.take("lateral");
+        let (start, is_lateral) = (self.at, self.take("lateral"));
         if self.is("(") {
             let is_query = self.skip_table_group()?;
             return Ok(!self.skip_alias()? && !is_query);
@@ -91,8 +92,12 @@ impl Cursor<'_> {
         }
         self.take("with ordinality");
         if self.is("as (") {
-            self.lacks(self.at, "a column definition list without an alias");
             self.at += 1;
+            // The relation has the name of its function.
+            let name =
+                self.since(start).tokens.iter().map(|it| &it.token).take_while(|it| **it != Token::LParen);
+            let name = name.filter(|it| matches!(it, Token::Word(_))).last().cloned();
+            self.respell(self.at, name.into_iter().collect());
             self.skip_alias_columns()?;
         } else {
             self.skip_alias()?;

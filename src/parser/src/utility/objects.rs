@@ -65,12 +65,22 @@ impl Cursor<'_> {
         Ok(IndexColumn { column: OrderByExpr { expr, options, with_fill: None }, operator_class })
     }
 
-    pub(super) fn create_view(&mut self, or_replace: bool) -> Result<Ddl> {
+    pub(super) fn create_view(&mut self, or_replace: bool, is_recursive: bool) -> Result<Ddl> {
         let (if_not_exists, name) = (self.take("if not exists"), self.object_name()?);
+        if is_recursive && !self.is("(") {
+            return Err(self.syntax_error());
+        }
         let (columns, mut parameters) = (self.optional_names()?, self.with_parameters()?);
         self.expect("as")?;
         let endings = ["with check option", "with cascaded check option", "with local check option"];
-        let query = self.query(&endings)?;
+        let mut query = self.query(&endings)?;
+        if is_recursive && let Some(own) = crate::idents(&name).last() {
+            let list = columns.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            *query = crate::parse_query(&format!(
+                "WITH RECURSIVE {own} ({list}) AS ({}) SELECT {list} FROM {own}",
+                crate::text_of(&query)
+            ))?;
+        }
         if let Some(ending) = self.take_any(&endings) {
             let value = Some(if ending.contains("local") { "local" } else { "cascaded" }.to_owned());
             parameters.push(Parameter { namespace: None, name: "check_option".to_owned(), value });

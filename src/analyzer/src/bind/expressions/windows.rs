@@ -90,7 +90,7 @@ impl Analyzer<'_> {
         Err(at_span(error, ident.span))
     }
 
-    pub(super) fn window_function(&self, name: &str) -> Option<WindowFunctionDefinition> {
+    pub(in crate::bind) fn window_function(&self, name: &str) -> Option<WindowFunctionDefinition> {
         match self.binder.engine.functions().window_functions().get(name) {
             Some(function) => Some(WindowFunctionDefinition::WindowUDF(function.clone())),
             None => self.aggregate_named(name).map(WindowFunctionDefinition::AggregateUDF),

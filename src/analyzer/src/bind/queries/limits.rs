@@ -1,12 +1,16 @@
 //! LIMIT, OFFSET and FETCH FIRST.
 
+use super::windows::lift_windows;
 use crate::bind::analyzer::Analyzer;
-use crate::bind::build::{alias, boxed, column, columns, has_subquery, join, one_row, project, subquery};
+use crate::bind::build::{
+    alias, boxed, column, columns, filter, has_subquery, join, one_row, project, subquery,
+};
 use crate::bind::clause::Clause;
 use crate::bind::names::columns::seen_from_within;
 use crate::bind::types::casts::can_assign;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::{Expr, JoinType, Limit, LogicalPlan, lit};
+use datafusion::logical_expr::expr::WindowFunction;
+use datafusion::logical_expr::{Expr, JoinType, Limit, LogicalPlan, Sort, WindowFrame, cast, lit};
 use datafusion::sql::sqlparser::ast::{self, LimitClause};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_parser::{at_span, folded};
@@ -38,9 +42,7 @@ impl Analyzer<'_> {
         let skip = offset.map(|offset| self.row_count(offset, Clause::Offset)).transpose()?;
         let fetch = match &query.fetch {
             None => limit.map(|limit| self.row_count(limit, Clause::Limit)).transpose()?,
-            Some(fetch) if fetch.with_ties || fetch.percent => {
-                return Err(Error::unsupported("FETCH FIRST … WITH TIES"));
-            }
+            Some(fetch) if fetch.percent => return Err(Error::unsupported("FETCH FIRST … PERCENT")),
             Some(fetch) => Some(
                 fetch.quantity.as_ref().map_or(Ok(lit(1_i64)), |rows| self.row_count(rows, Clause::Limit))?,
             ),
@@ -50,11 +52,54 @@ impl Analyzer<'_> {
         }
         let limit = Limit { skip: skip.map(boxed), fetch: fetch.map(boxed), input: Arc::new(input) };
         check_counts(&limit)?;
+        if query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties) {
+            return self.with_ties(limit, query);
+        }
         let limit = super::scores::with_limited_fusions(limit)?;
         if limit.skip.iter().chain(&limit.fetch).any(|count| has_subquery(count)) {
             return self.limited_by_subquery(limit);
         }
         Ok(LogicalPlan::Limit(limit))
+    }
+
+    /// WITH TIES keeps the rows whose rank is at most the position of the last row that the limit keeps.
+    fn with_ties(&self, limit: Limit, query: &ast::Query) -> Result<LogicalPlan> {
+        if query.order_by.is_none() && !matches!(*query.body, ast::SetExpr::Query(_)) {
+            return Err(Error::new(
+                SqlState::SYNTAX_ERROR,
+                "WITH TIES cannot be specified without ORDER BY clause",
+            ));
+        }
+        if !query.locks.is_empty() || limit.skip.as_deref().is_some_and(has_subquery) {
+            return Err(Error::unsupported("WITH TIES beside a locking clause or a subquery in OFFSET"));
+        }
+        let (sorted, outputs) = match limit.input.as_ref() {
+            LogicalPlan::Projection(projection) => (projection.input.as_ref(), projection.expr.clone()),
+            other => (other, columns(other)),
+        };
+        let (LogicalPlan::Sort(sort), Some(rank), Some(count)) =
+            (sorted, self.window_function("rank"), limit.fetch.as_deref())
+        else {
+            return Err(Error::unsupported("WITH TIES in this query"));
+        };
+        if matches!(count, Expr::Literal(value, _) if value.is_null()) {
+            let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
+            return Err(Error::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
+        }
+        let mut rank = WindowFunction::new(rank, Vec::new());
+        (rank.params.order_by, rank.params.window_frame) = (sort.expr.clone(), WindowFrame::new(Some(true)));
+        let mut rank = cast(Expr::WindowFunction(Box::new(rank)), SqlType::Int8.arrow_type());
+        let ranked = lift_windows(sort.input.as_ref().clone(), std::slice::from_mut(&mut rank))?;
+        let skip = limit.skip.as_deref().cloned().unwrap_or_else(|| lit(0_i64));
+        // A parameter that is NULL means no offset, or no limit.
+        let is_within =
+            rank.clone().lt_eq(count.clone()).is_not_false().or((rank - skip).lt_eq(count.clone()));
+        let kept = filter(ranked, is_within.and(count.clone().gt(lit(0_i64)).is_not_false()))?;
+        let rows = project(LogicalPlan::Sort(Sort { input: Arc::new(kept), ..sort.clone() }), outputs)?;
+        Ok(match limit.skip {
+            None => rows,
+            skip => LogicalPlan::Limit(Limit { skip, fetch: None, input: Arc::new(rows) }),
+        })
     }
 
     /// The engine cannot run a subquery in a count, but a lateral query can take its counts from the row before it. So the counts become

@@ -3,7 +3,7 @@
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::untyped;
 use crate::bind::operators::binary::binary;
-use arrow::array::{Array, AsArray, StringBuilder};
+use arrow::array::{Array, AsArray, new_null_array};
 use datafusion::common::config::ConfigOptions;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, Volatility};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, FunctionArg, FunctionArgExpr};
@@ -24,29 +24,33 @@ pub(super) fn variadic_array(arg: &FunctionArg) -> Option<&ast::Expr> {
     }
 }
 
-/// Calls `format` for each row, with the items of an array as its values.
-fn format_of_array(format: Arc<ScalarUDF>, item: &SqlType) -> Function {
-    let [text, item] = [&SqlType::Text, item].map(|ty| Arc::new(ty.field("", true)));
+/// Calls a function for each row with the items of an array, which is the last argument. Only `format` has another argument before it.
+fn spread(function: Arc<ScalarUDF>, item: &SqlType, returns: SqlType) -> Function {
+    let [text, item, result] = [&SqlType::Text, item, &returns].map(|ty| Arc::new(ty.field("", true)));
     let options = Arc::new(ConfigOptions::default());
-    Function::new("format_of_array", Volatility::Stable, SqlType::Text, move |args| {
-        let mut results = StringBuilder::new();
-        for (row, items) in args.array(1).as_list::<i32>().iter().enumerate() {
+    Function::new(&format!("{}_of_array", function.name()), Volatility::Stable, returns, move |args| {
+        let (mut results, last) = (vec![new_null_array(result.data_type(), 0)], args.count() - 1);
+        for (row, items) in args.array(last).as_list::<i32>().iter().enumerate() {
+            if items.is_none() && last == 0 {
+                results.push(new_null_array(result.data_type(), 1));
+                continue;
+            }
             let items =
                 items.iter().flat_map(|all| (0..all.len()).map(|at| (all.slice(at, 1), item.clone())));
-            let all = std::iter::once((args.array(0).slice(row, 1), text.clone())).chain(items);
+            let all = (0..last).map(|at| (args.array(at).slice(row, 1), text.clone())).chain(items);
             let (args, arg_fields) = all.map(|(value, field)| (ColumnarValue::Array(value), field)).unzip();
             let call = ScalarFunctionArgs {
                 args,
                 arg_fields,
                 number_rows: 1,
-                return_field: text.clone(),
+                return_field: result.clone(),
                 config_options: options.clone(),
             };
-            let result =
-                format.invoke_with_args(call).and_then(|it| it.into_array(1)).map_err(from_datafusion)?;
-            results.extend(result.as_string::<i32>());
+            results.push(
+                function.invoke_with_args(call).and_then(|it| it.into_array(1)).map_err(from_datafusion)?,
+            );
         }
-        Ok(Arc::new(results.finish()))
+        Ok(arrow::compute::concat(&results.iter().map(AsRef::as_ref).collect::<Vec<_>>())?)
     })
 }
 
@@ -72,7 +76,21 @@ impl Analyzer<'_> {
                     (self.binder.function(name), typing.of(&array)?)
                     && !matches!(*item, SqlType::Array(_)) =>
             {
-                Ok(format_of_array(format, &item).udf().call(vec![typing.cast(text, &SqlType::Text)?, array]))
+                Ok(spread(format, &item, SqlType::Text)
+                    .udf()
+                    .call(vec![typing.cast(text, &SqlType::Text)?, array]))
+            }
+            (
+                "json_build_array" | "json_build_object" | "jsonb_build_object" | "num_nulls"
+                | "num_nonnulls",
+                None,
+                _,
+            ) if let (Some(function), SqlType::Array(item)) =
+                (self.binder.function(name), typing.of(&array)?)
+                && let Some(returns) = quiver_functions::fixed_type(&function).cloned()
+                && !matches!(*item, SqlType::Array(_)) =>
+            {
+                Ok(spread(function, &item, returns).udf().call(vec![array]))
             }
             ("concat", None, _) => typing.call("array_to_string", vec![array, untyped("")]),
             ("concat_ws", Some(separator), true) => typing.call("array_to_string", vec![array, separator]),
