@@ -29,22 +29,18 @@ pub(crate) fn is_path(word: &str, quote_style: Option<char>) -> bool {
 
 /// Splits the target of an assignment into its first name and the fields and subscripts after it.
 pub fn assigned_path(target: &ObjectName) -> Result<(Ident, Vec<AccessExpr>)> {
-    let whole = match crate::idents(target) {
-        names
-            if let [word] = names.as_slice()
-                && is_path(&word.value, word.quote_style) =>
-        {
+    let names = crate::idents(target); let whole = match names.as_slice() { [word] if is_path(&word.value, word.quote_style) => {
             crate::parse_expression(&word.value)?
         }
-        names => Expr::CompoundIdentifier(names),
+        _ => Expr::CompoundIdentifier(names),
     };
     match whole {
         Expr::CompoundIdentifier(mut names) if !names.is_empty() => Ok((
             names.remove(0),
             names.into_iter().map(|name| AccessExpr::Dot(Expr::Identifier(name))).collect(),
         )),
-        Expr::CompoundFieldAccess { root, access_chain } if let Expr::Identifier(name) = &*root => {
-            Ok((name.clone(), access_chain))
+        Expr::CompoundFieldAccess { ref root, ref access_chain } if let Expr::Identifier(name) = &**root => {
+            Ok((name.clone(), access_chain.clone()))
         }
         _ => Err(Error::unsupported(format!("assignment to {target}"))),
     }

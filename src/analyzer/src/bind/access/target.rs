@@ -26,7 +26,7 @@ pub struct WriteTarget {
     pub table: Arc<Table>,
     /// The binder whose role needs the privileges on that table, and the table's position among the requirements.
     pub(super) binder: Binder,
-    pub(super) used: usize,
+    pub(in crate::bind) used: usize,
     /// The views on the way to the table, the named one first.
     levels: Vec<Level>,
     event: TriggerEvent,
@@ -38,7 +38,7 @@ struct Level {
     /// The binder for the view's query.
     binder: Binder,
     /// The view's position among the requirements.
-    used: usize,
+    pub(in crate::bind) used: usize,
 }
 
 fn verb(event: TriggerEvent) -> &'static str {
