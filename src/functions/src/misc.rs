@@ -83,7 +83,11 @@ fn width_bucket() -> Function {
                     return Err(Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
                 }
                 let list = list.as_primitive::<arrow::datatypes::Float64Type>();
-                Ok(i32::try_from(list.values().partition_point(|it| *it <= values.value(row))).ok())
+                Ok(i32::try_from(
+                    list.values()
+                        .partition_point(|it| *it <= values.value(row) || values.value(row).is_nan()),
+                )
+                .ok())
             });
             return Ok(Arc::new(buckets.collect::<Result<Int32Array>>()?));
         }

@@ -35,7 +35,14 @@ pub(crate) fn plannable(source: Source<'_>, extensions: &mut Extensions) -> Resu
             _ => parser.expected("a query", first),
         }
     };
-    let statement = parse(source, extensions, rule, Cursor::skip_plannable)?;
+    let mut statement = parse(source, extensions, rule, Cursor::skip_plannable)?;
+    // The plan of a cursor is that of its query.
+    if let ast::Statement::Explain { statement: explained, .. } = &mut statement
+        && let ast::Statement::Declare { stmts } = &mut **explained
+        && let Some(query) = stmts.first_mut().and_then(|cursor| cursor.for_query.take())
+    {
+        **explained = ast::Statement::Query(query);
+    }
     foreign::refuse_in_writes(&statement)?;
     Ok(statement)
 }

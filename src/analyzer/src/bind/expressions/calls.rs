@@ -18,7 +18,7 @@ use quiver_types::catalog::operator_function;
 use quiver_types::oids::type_of_oid;
 
 /// Types whose names are called to cast: `date(at)`.
-const CALLED_TYPES: [&str; 23] = [
+const CALLED_TYPES: [&str; 29] = [
     "bool",
     "bpchar",
     "cidr",
@@ -33,7 +33,13 @@ const CALLED_TYPES: [&str; 23] = [
     "jsonb",
     "jsonpath",
     "numeric",
+    "regclass",
     "regconfig",
+    "regnamespace",
+    "regproc",
+    "regprocedure",
+    "regrole",
+    "regtype",
     "text",
     "time",
     "timestamp",

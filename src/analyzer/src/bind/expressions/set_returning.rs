@@ -5,10 +5,14 @@ use crate::bind::functions::resolve::{ambiguous_function, no_function};
 use crate::bind::operators::records;
 use crate::bind::types::casts::is_untold;
 use crate::bind::types::typing::Typing;
-use datafusion::logical_expr::Expr;
+use arrow::array::{Array, AsArray, ListArray};
+use arrow::buffer::OffsetBuffer;
+use arrow::datatypes::ArrowNativeType;
 use datafusion::logical_expr::expr::Unnest;
+use datafusion::logical_expr::{Expr, Volatility};
 use quiver_base::{Result, SqlType};
-use quiver_functions::typed_as;
+use quiver_functions::{Function, typed_as};
+use std::sync::Arc;
 
 /// The functions that give a set-returning function's columns as lists, and the names of these columns. A single column without a
 /// name is called as the function, or as its alias.
@@ -81,10 +85,22 @@ fn all_items(mut array: Expr, typing: &Typing<'_>) -> Result<Expr> {
     if typing.of(&array)? == SqlType::Tsvector {
         return typing.call("tsvector_entries_list", vec![array]);
     }
-    while matches!(typing.of(&array)?, SqlType::Array(item) if matches!(*item, SqlType::Array(_))) {
-        array = typing.call("flatten", vec![array])?;
+    while let SqlType::Array(item) = typing.of(&array)?
+        && matches!(*item, SqlType::Array(_))
+    {
+        array = call(flattening(*item), vec![array]);
     }
     Ok(array)
+}
+
+/// Joins the inner arrays of an array. DataFusion's `flatten` fails if only the labels of their items differ from the planned type.
+fn flattening(inner: SqlType) -> Function {
+    Function::new(&format!("flatten {inner}"), Volatility::Immutable, inner, |args| {
+        let outer = args.array(0).as_list::<i32>();
+        let (field, offsets, items, _) = outer.values().as_list::<i32>().clone().into_parts();
+        let offsets = OffsetBuffer::new(outer.offsets().iter().map(|at| offsets[at.as_usize()]).collect());
+        Ok(Arc::new(ListArray::try_new(field, offsets, items, outer.nulls().cloned())?))
+    })
 }
 
 /// A row for each item of a list.

@@ -2,6 +2,7 @@
 
 use crate::ddl::column_checks::is_system_column;
 use crate::ddl::constraint::TableMaker;
+use crate::ddl::index_class::{class_name, default_key_class};
 use crate::ddl::index_key;
 use datafusion::sql::sqlparser::ast::Expr;
 use quiver_analyzer::bind::{Binder, Clause};
@@ -57,7 +58,14 @@ pub(super) fn no_storage_parameters() -> Error {
 
 fn bind_key(ctx: &StatementContext<'_>, maker: &TableMaker, key: &PartitionKey) -> Result<KeyColumn> {
     let collation = key.collation.as_ref().and_then(|name| idents(name).last().map(folded));
-    if key.class.is_some()
+    let is_default = |class: &str| match &key.expr {
+        Expr::Identifier(name) if let Some(column) = maker.column(&folded(name)) => match column.ty {
+            SqlType::Text | SqlType::Varchar(_) => matches!(class, "text_ops" | "varchar_ops"),
+            _ => default_key_class(&column.ty) == Some(class),
+        },
+        _ => false,
+    };
+    if key.class.as_ref().is_some_and(|class| !is_default(&class_name(class)))
         || collation.is_some_and(|name| !matches!(name.as_str(), "C" | "POSIX" | "default"))
     {
         return Err(Error::unsupported("a collation or an operator class in a partition key"));
