@@ -8,6 +8,8 @@ use std::ops::Range;
 #[derive(Default)]
 pub(crate) struct Findings {
     pub(crate) depth: usize,
+    /// The number of WITH queries with SEARCH or CYCLE.
+    pub(crate) traversals: usize,
     /// Whether the text is a statement of its own, and so no definition that a dump has to print.
     pub(crate) is_statement: bool,
     /// Words that are names where they stand, although sqlparser may take them for keywords.

@@ -8,6 +8,7 @@ mod expressions;
 mod keywords;
 mod select;
 mod tables;
+mod traversal;
 mod type_names;
 mod writes;
 

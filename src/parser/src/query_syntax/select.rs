@@ -71,6 +71,7 @@ impl Cursor<'_> {
     }
 
     fn skip_common_table(&mut self) -> Result<()> {
+        let (start, traversals) = (self.at, self.findings.traversals);
         self.skip_column_name()?;
         self.skip_column_names()?;
         self.expect("as")?;
@@ -78,24 +79,8 @@ impl Cursor<'_> {
         self.expect("(")?;
         self.skip_preparable()?;
         self.expect(")")?;
-        if self.take_lacking("search", "the SEARCH clause of a WITH query") {
-            self.expect_any(&["depth", "breadth"])?;
-            self.expect("first by")?;
-            self.list(Self::skip_column_name)?;
-            self.expect("set")?;
-            self.skip_column_name()?;
-        }
-        if self.take_lacking("cycle", "the CYCLE clause of a WITH query") {
-            self.list(Self::skip_column_name)?;
-            self.expect("set")?;
-            self.skip_column_name()?;
-            if self.take("to") {
-                self.skip_operand()?;
-                self.expect("default")?;
-                self.skip_operand()?;
-            }
-            self.expect("using")?;
-            self.skip_column_name()?;
+        if self.is_any(&["search", "cycle"]) {
+            self.skip_traversal(start, self.findings.traversals > traversals)?;
         }
         Ok(())
     }
