@@ -168,10 +168,8 @@ RULES: list[Rule] = [
     Rule("arrays of more than one dimension", refused("", "0A000", "an array of more than one dimension")),
     Rule("DISTINCT in sums of intervals", refused("DISTINCT", "0A000", "an aggregate of different values of intervals")),
     Rule("generate_series: 50,000,000 items in a select list", refused("generate_series", "54000")),
-    Rule("templates of to_date with words that are no fields", refused("to_date|to_timestamp", "0A000", "the template ")),
     Rule("normalize, to_ascii", refused(r"\b(is_normalized|to_ascii)\(", "0A000")),
     Rule("functions for PostgreSQL's own use", refused(r"\binterval_avg\(", "0A000")),
     Rule("time with time zone", refused("time AT TIME ZONE", "0A000", "the type time with time zone")),
-    Rule("EXCLUDE in a frame", refused(r"\bEXCLUDE\b", "0A000")),
     Rule("DISTINCT in an aggregate of two arguments", refused(r"\w+\(DISTINCT \w+, ", "0A000", "DISTINCT ")),
 ]
