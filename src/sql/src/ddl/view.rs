@@ -168,6 +168,12 @@ fn relations_of(ctx: &StatementContext<'_>, query: &Query) -> Result<Vec<TableId
     let mut reads = Vec::new();
     for name in names {
         let name = relation_name(&name, &ctx.session.database)?;
+        // The first query of the outermost WITH RECURSIVE hides a relation of its name, such as the recursive view itself.
+        let first =
+            query.with.as_ref().filter(|with| with.recursive).and_then(|with| with.cte_tables.first());
+        if name.schema.is_none() && first.is_some_and(|cte| folded(&cte.alias.name) == name.name) {
+            continue;
+        }
         let table = quiver_analyzer::bind::find_table(&database, &path, &name).map(|table| table.id);
         let found =
             table.or_else(|| quiver_analyzer::bind::find_view(&database, &path, &name).map(|view| view.id));

@@ -121,6 +121,12 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
         } else if with_key.is_some() {
             &keyed
         } else {
+            // `as_value` converts the items to the operand's type, so that must hold them all.
+            let is_narrower = matches!(
+                (&own, &ty),
+                (SqlType::Int2, SqlType::Int4) | (SqlType::Int2 | SqlType::Int4, SqlType::Int8)
+            );
+            let operand = if is_narrower { cast(operand, &own, &ty)? } else { operand };
             return Ok(Expr::InSubquery(InSubquery::new(boxed(operand), subquery(plan), negated)));
         };
     let item = form(column(&plan, 0), &ty)?.alias(UniqueNames::beside(&plan).claim("compared value"));
