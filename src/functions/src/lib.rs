@@ -2,6 +2,7 @@
 //! session, the cluster or the system catalogs are in the crate `sql`.
 
 mod array;
+mod assign;
 mod between;
 mod bit_aggregate;
 mod bits;
@@ -82,6 +83,7 @@ mod vectors;
 mod zones;
 
 pub use array::{Quantifier, compare_array};
+pub use assign::{Step, assign_part};
 pub use bit_aggregate::bit_aggregate;
 pub use cast::{LABEL, PgCast, beyond_timestamps, first_instant, is_time, label};
 pub use collect::{aggregate, array_agg, bytes_collected, is_collected, on_lines};
@@ -89,7 +91,7 @@ pub use dates::extract;
 pub use each_group::{for_each_group, for_one_group};
 pub use each_item::{each_item, each_pair};
 pub use empty_array::array_of_nothing;
-pub use framed::{Edge, Frame, framed};
+pub use framed::{Edge, Exclusion, Frame, framed};
 pub use group_value::group_value;
 pub use identifiers::quote_ident;
 pub use interval_extreme::interval_extreme_aggregate;

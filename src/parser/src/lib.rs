@@ -48,8 +48,8 @@ pub use commands::{
     MaintenanceCommand,
 };
 pub use dump_comments::for_quiver_only;
-pub use extensions::{DO_NOTHING, Extensions, IndexTarget, Overriding};
-pub use names::{NAME_BYTES_MAX, column_name, cut, folded};
+pub use extensions::{DO_NOTHING, Extensions, FRAME_EXCLUDES, IndexTarget, Overriding};
+pub use names::{NAME_BYTES_MAX, assigned_path, column_name, cut, folded};
 pub use only::is_only;
 pub use place::{first_parameter, located, placed};
 pub use rows_from::ROWS_FROM;
@@ -135,11 +135,22 @@ pub fn parse_expression(sql: &str) -> Result<ast::Expr> {
     query::expression(Source { text: &text, tokens: &tokenize(&text)?, next: None })
 }
 
+/// Parses a query that the parser has composed.
+fn parse_query(sql: &str) -> Result<ast::Query> {
+    let text = Text::new(sql);
+    Ok(*query::query(
+        Source { text: &text, tokens: &tokenize(&text)?, next: None },
+        &mut Extensions::default(),
+    )?)
+}
+
 /// What sqlparser does not know, in words that it does.
 fn known_forms(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut follows_period = false;
     for token in &mut tokens {
-        if let Token::Word(word) = &mut token.token {
+        if let Token::Word(word) = &mut token.token
+            && !names::is_path(&word.value, word.quote_style)
+        {
             word.value.truncate(cut(&word.value).len());
         }
         match &mut token.token {

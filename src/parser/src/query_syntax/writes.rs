@@ -9,6 +9,7 @@ use quiver_base::Result;
 impl Cursor<'_> {
     /// A statement that is planned, perhaps after EXPLAIN.
     pub(crate) fn skip_plannable(&mut self) -> Result<()> {
+        self.findings.is_statement = true;
         if !self.take("explain") {
             return self.skip_preparable();
         }
@@ -165,12 +166,15 @@ impl Cursor<'_> {
         Ok(())
     }
 
+    /// sqlparser has no place for subscripts here, so a target with subscripts or fields becomes one word, which prints as it was written.
     fn skip_assigned_column(&mut self) -> Result<()> {
+        let start = self.at;
         self.skip_column_name()?;
-        if self.is_any(&["[", "."]) {
-            self.lacks(self.at, "assignment to an element or a field of a column");
+        self.skip_indirection()?;
+        if self.at > start + 1 {
+            self.respell_whole(start, vec![Token::make_word(self.since(start).sql().1, None)]);
         }
-        self.skip_indirection()
+        Ok(())
     }
 
     fn skip_assignments(&mut self) -> Result<()> {
