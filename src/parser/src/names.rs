@@ -29,9 +29,9 @@ pub(crate) fn is_path(word: &str, quote_style: Option<char>) -> bool {
 
 /// Splits the target of an assignment into its first name and the fields and subscripts after it.
 pub fn assigned_path(target: &ObjectName) -> Result<(Ident, Vec<AccessExpr>)> {
-    let names = crate::idents(target); let whole = match names.as_slice() { [word] if is_path(&word.value, word.quote_style) => {
-            crate::parse_expression(&word.value)?
-        }
+    let names = crate::idents(target);
+    let whole = match names.as_slice() {
+        [word] if is_path(&word.value, word.quote_style) => crate::parse_expression(&word.value)?,
         _ => Expr::CompoundIdentifier(names),
     };
     match whole {

@@ -132,7 +132,7 @@ pub(crate) async fn create(txn: &mut Txn, name: &str, shards: usize) -> Arc<Tabl
             nulls_equal: false,
             deferral: Default::default(),
         }],
-        shards: txn.new_shards(crate::PUBLIC_SCHEMA, shards),
+        shards: txn.new_shards(PUBLIC_SCHEMA, shards),
         shard_key: vec![ID],
         options: Vec::new(),
         version: 1,

@@ -91,7 +91,7 @@ async fn objects_of_a_dropped_shard_go_even_if_a_crash_came_between() {
     assert!(orphan.exists());
     // As if the folder of a shard that was dropped long ago were still there.
     let mut txn = node.begin().await;
-    let gone = txn.new_shards(crate::PUBLIC_SCHEMA, 1)[0];
+    let gone = txn.new_shards(PUBLIC_SCHEMA, 1)[0];
     create(&mut txn, "u", 1).await;
     txn.commit().await.unwrap();
     let left = node.dir.path().join("objects/shards").join(gone.to_string());

@@ -33,19 +33,22 @@ pub(crate) struct RowFinder {
 /// The places of the rows to lock, and the rows of the query that count.
 pub(super) type Chosen = (Vec<RowRef>, RecordBatch);
 
+/// Gets the rows of the query, and those that another part of the statement has ended.
+type Choose<'a> = dyn Fn(RecordBatch, Option<&HashSet<RowRef>>) -> Result<Chosen> + Sync + 'a;
+
 impl RowFinder {
     /// `binder` has analysed all clauses of the statement.
     pub(super) fn new(binder: &Binder, plan: LogicalPlan) -> RowFinder {
         RowFinder { plan, kept: Arc::default(), has_effects: binder.reads.calls(Routine::is_volatile) }
     }
 
-    /// `choose` gets the rows of the query, and those that another part of the statement has ended.
+    /// Runs the query and locks the chosen rows.
     pub(super) async fn lock(
         &self,
         ctx: &mut StatementContext<'_>,
         table: &Arc<Table>,
         (params, types): (&[ScalarValue], &[SqlType]),
-        choose: &(dyn Fn(RecordBatch, Option<&HashSet<RowRef>>) -> Result<Chosen> + Sync),
+        choose: &Choose<'_>,
     ) -> Result<(Chosen, Reservation)> {
         // What functions have written is undone if the query has to run again.
         let savepoint = self.has_effects.then(|| ctx.txn.savepoint());

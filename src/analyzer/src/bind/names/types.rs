@@ -78,7 +78,7 @@ impl TypeNames {
             } else if let Some(view) = database.view_named(schema, &name.name) {
                 (view.id, view.columns.clone())
             } else {
-                return Some((schema, database.composite_named(schema, &name.name)?.row.clone()));
+                return database.composite_named(schema, &name.name).map(|it| (schema, it.row.clone()));
             };
             Some((schema, RecordType { oid: Some(oids::row_type(id.0)), fields }))
         })
