@@ -57,12 +57,17 @@ def lose_leader_after_rewrite(cluster: nodes.Cluster, meanwhile: Callable[[list[
     """Does something to the followers between the end of the rows and the publish; then the leader goes, with its disk."""
     leader = cluster.leader()
     others = [number for number in cluster.nodes if number != leader]
-    before = objects(cluster, leader)
+    before = set.union(*(objects(cluster, number) for number in cluster.nodes))
     rewriting = threading.Thread(target=rewrite, args=[cluster])
     rewriting.start()
-    cluster.wait_for("rows on both followers", lambda: all(objects(cluster, other) - before for other in others))
+
+    def written() -> set[str]:
+        # On a busy machine, one follower may still be receiving a file that the other has.
+        return set.intersection(*(objects(cluster, other) for other in others)) - before
+
+    cluster.wait_for("rows on both followers", written)
     time.sleep(1)
-    meanwhile(others, objects(cluster, others[0]) - before)
+    meanwhile(others, written())
     assert rewriting.is_alive(), "the rewrite was too short to show anything"
     rewriting.join()
     cluster.kill(leader)

@@ -12,21 +12,6 @@ from harness import servers
 DATABASE = f"tool_{os.getpid()}"
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--all-tools", action="store_true", help="run every tool, not the few that cover most")
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "seldom: a tool that runs with --all-tools only")
-
-
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if not config.getoption("--all-tools"):
-        for item in items:
-            if item.get_closest_marker("seldom"):
-                item.add_marker(pytest.mark.skip(reason="--all-tools runs it"))
-
-
 @pytest.fixture
 def database(server: servers.Server) -> Iterator[servers.Server]:
     """An empty database on the server."""

@@ -14,8 +14,6 @@ try:
 except ModuleNotFoundError as missing:
     pytest.skip(str(missing), allow_module_level=True)
 
-pytestmark = pytest.mark.seldom
-
 
 class Meanings(Embedder):
     def get_embedding(self, text: str) -> list[float]:

@@ -16,8 +16,6 @@ HERE = Path(__file__).parent
 ENVIRONMENTS = Path(os.environ.get("QUIVER_APPS", HERE.parents[1] / "target" / "apps")).absolute()
 NO_TELEMETRY = {"DO_NOT_TRACK": "true", "MASTRA_TELEMETRY_DISABLED": "1", "MLFLOW_DISABLE_TELEMETRY": "true"}
 
-pytestmark = pytest.mark.seldom
-
 
 @pytest.mark.parametrize("program", sorted(HERE.glob("apps/*/program.*")), ids=lambda program: program.parent.name)
 def test_application(database: servers.Server, program: Path, tmp_path: Path) -> None:

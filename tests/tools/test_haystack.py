@@ -18,8 +18,6 @@ try:
 except ModuleNotFoundError as missing:
     pytest.skip(str(missing), allow_module_level=True)
 
-pytestmark = pytest.mark.seldom
-
 
 def texts(result: dict) -> list[str]:
     return [document.content for document in result["documents"]]

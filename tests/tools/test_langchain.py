@@ -18,7 +18,6 @@ try:
 except ModuleNotFoundError as missing:
     pytest.skip(str(missing), allow_module_level=True)
 
-pytestmark = pytest.mark.seldom
 VECTORS = {
     "a cat sleeps": [1.0, 0.0, 0.0],
     "a kitten plays": [0.9, 0.3, 0.0],

@@ -17,7 +17,6 @@ try:
 except ModuleNotFoundError as missing:
     pytest.skip(str(missing), allow_module_level=True)
 
-pytestmark = pytest.mark.seldom
 VECTORS = {
     "likes cats": [1.0, 0.0, 0.0],
     "has a kitten": [0.9, 0.3, 0.0],

@@ -16,8 +16,6 @@ try:
 except ModuleNotFoundError as missing:
     pytest.skip(str(missing), allow_module_level=True)
 
-pytestmark = pytest.mark.seldom
-
 
 def texts(memories: list) -> list[str]:
     return [memory.payload["data"] for memory in memories]

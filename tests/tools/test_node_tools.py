@@ -9,10 +9,9 @@ import pytest
 from harness import servers
 
 FOLDER = Path(__file__).parent / "node"
-SELDOM = [pytest.param(tool, marks=pytest.mark.seldom) for tool in ["sequelize", "knex", "prisma"]]
 
 
-@pytest.mark.parametrize("tool", ["drizzle", "typeorm", *SELDOM])
+@pytest.mark.parametrize("tool", ["drizzle", "typeorm", "sequelize", "knex", "prisma"])
 def test_node_tool(database: servers.Server, tool: str) -> None:
     node = shutil.which("node")
     assert node, "node is needed; `npm ci` in tests/tools/node installs the tools"

@@ -8,7 +8,6 @@ from animals import CAT, DOG, KINDS, KITTEN, QUERY, TRAIN, VECTORS
 from harness import servers
 
 pytestmark = [
-    pytest.mark.seldom,
     pytest.mark.skipif(not importlib.util.find_spec("open_webui"), reason="no open_webui"),
 ]
 

@@ -13,8 +13,6 @@ from psycopg.types.json import Jsonb
 
 ADA, BOB = uuid4(), uuid4()
 
-pytestmark = pytest.mark.seldom
-
 
 def request(project: psycopg.Connection, user: UUID, statement: str, *values: object) -> list:
     """Runs a statement for a signed-in user as PostgREST does, and returns the first column."""
