@@ -6,8 +6,9 @@ import pytest
 from harness import servers
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def server():
+    """Each test file gets a new server, so that its results do not depend on the files that its worker ran before."""
     if given := os.environ.get("QUIVER_TEST_DSN"):
         yield servers.at(given)
         return

@@ -4,7 +4,7 @@ import psycopg
 import pytest
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def admin(server):
     with psycopg.connect(server.url(), autocommit=True) as connection:
         yield connection

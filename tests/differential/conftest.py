@@ -19,7 +19,7 @@ def pytest_addoption(parser):
     parser.addoption("--differences", help="a file for every difference found, explained or not")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def reference():
     """PostgreSQL 16.14 with pgvector 0.8.5, of the tests' own, or the one that QUIVER_REFERENCE_DSN names."""
     if given := os.environ.get("QUIVER_REFERENCE_DSN"):
@@ -29,7 +29,7 @@ def reference():
         yield Session(started.url())
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def quiver(server):
     servers.create_extension(server)
     return Session(server.url())
