@@ -11,6 +11,7 @@ mod tests;
 mod text_search;
 mod transactions;
 mod value;
+mod without_effect;
 
 pub use carried::CarriedSettings;
 pub use kind::{Definition, Effect, Kind};
