@@ -201,8 +201,8 @@ fn definition(context: &CatalogContext, it: &Routine) -> String {
         flag(it.is_strict, "STRICT"),
         flag(it.is_definer, "SECURITY DEFINER"),
         flag(it.is_leakproof, "LEAKPROOF"),
-        it.cost.map(|cost| format!(" COST {cost}")),
-        it.rows.map(|rows| format!(" ROWS {rows}")),
+        it.cost.filter(|cost| *cost != 100.0).map(|cost| format!(" COST {cost}")),
+        it.rows.filter(|rows| *rows != 1000.0).map(|rows| format!(" ROWS {rows}")),
     ];
     lines.extend(traits.into_iter().flatten().reduce(|all, next| all + &next));
     for (name, value) in &it.settings {

@@ -159,11 +159,29 @@ fn join<'a>(rows: usize, texts: &[StringArray], separator: impl Fn(usize) -> Opt
     Arc::new(out.finish())
 }
 
-/// `%s`, `%I`, `%L`, `%%`, with `n$` positions.
+/// Removes a leading `n$` from a format specifier, and returns the index of the argument that it names.
+fn take_position(rest: &mut &str) -> Result<Option<usize>> {
+    let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
+    let Some(after) = rest[digits..].strip_prefix('$').filter(|_| digits > 0) else { return Ok(None) };
+    let position = rest[..digits].parse::<usize>().unwrap_or(usize::MAX).checked_sub(1);
+    *rest = after;
+    position.map(Some).ok_or_else(|| {
+        Error::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "format specifies argument 0, but arguments are numbered from 1",
+        )
+    })
+}
+
+/// `%s`, `%I`, `%L` and `%%`, with positions and widths.
 fn format(text: &str, values: &[Option<&str>]) -> Result<String> {
     let invalid = |message: String| Error::new(SqlState::INVALID_PARAMETER_VALUE, message);
     let mut out = String::with_capacity(text.len());
     let mut next = 0;
+    let mut argument = |position: Option<usize>| {
+        next = position.unwrap_or(next) + 1;
+        values.get(next - 1).copied().ok_or_else(|| invalid("too few arguments for format()".to_owned()))
+    };
     let mut rest = text;
     while let Some(at) = rest.find('%') {
         out.push_str(&rest[..at]);
@@ -173,27 +191,32 @@ fn format(text: &str, values: &[Option<&str>]) -> Result<String> {
             rest = after;
             continue;
         }
-        let digits = rest.len() - rest.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-        if digits > 0 && rest[digits..].starts_with('$') {
-            let position = rest[..digits].parse::<usize>().unwrap_or(usize::MAX).checked_sub(1);
-            next = position.ok_or_else(|| {
-                invalid("format specifies argument 0, but arguments are numbered from 1".to_owned())
-            })?;
-            rest = &rest[digits + 1..];
-        }
-        let flush_left = rest.starts_with('-');
+        let position = take_position(&mut rest)?;
+        let mut flush_left = rest.starts_with('-');
         rest = rest.trim_start_matches('-');
-        let digits = rest.len() - rest.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-        let width = rest[..digits].parse::<usize>().unwrap_or(0);
+        let width = if let Some(after) = rest.strip_prefix('*') {
+            rest = after;
+            let given = argument(take_position(&mut rest)?)?.unwrap_or("0");
+            let width: isize = given.trim().parse().map_err(|_| {
+                Error::new(
+                    SqlState::INVALID_TEXT_REPRESENTATION,
+                    format!("invalid input syntax for type integer: \"{given}\""),
+                )
+            })?;
+            flush_left |= width < 0;
+            width.unsigned_abs()
+        } else {
+            let (digits, after) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
+            rest = after;
+            if digits.is_empty() { 0 } else { digits.parse().unwrap_or(usize::MAX) }
+        };
         if width > 1_000_000 {
             return Err(invalid("number is out of range".to_owned()));
         }
-        rest = &rest[digits..];
         let kind =
             rest.chars().next().ok_or_else(|| invalid("unterminated format() type specifier".to_owned()))?;
         rest = &rest[kind.len_utf8()..];
-        let value = values.get(next).ok_or_else(|| invalid("too few arguments for format()".to_owned()))?;
-        next += 1;
+        let value = argument(position)?;
         let shown =
             match kind {
                 's' => value.unwrap_or_default().to_owned(),
@@ -205,7 +228,8 @@ fn format(text: &str, values: &[Option<&str>]) -> Result<String> {
                     return Err(invalid(format!("unrecognized format() type specifier \"{other}\"")));
                 }
             };
-        out.push_str(&if flush_left { format!("{shown:<width$}") } else { format!("{shown:>width$}") });
+        let padding = " ".repeat(width.saturating_sub(shown.chars().count()));
+        out.extend(if flush_left { [shown, padding] } else { [padding, shown] });
     }
     out.push_str(rest);
     Ok(out)

@@ -160,9 +160,11 @@ impl Moment {
                 "FX" | "SP" => continue,
                 "\\\"" => out.push('"'),
                 "\"" => {
-                    let end = rest.find('"').unwrap_or(rest.len());
-                    out.push_str(&rest[..end]);
-                    rest = rest.get(end + 1..).unwrap_or("");
+                    let mut quoted = rest.chars();
+                    while let Some(next) = quoted.next().filter(|it| *it != '"') {
+                        out.push(if next == '\\' { quoted.next().unwrap_or(next) } else { next });
+                    }
+                    rest = quoted.as_str();
                 }
                 pattern => self.push(&mut out, pattern, written, fill)?,
             }
@@ -188,10 +190,14 @@ impl Moment {
         Ok(())
     }
 
+    /// The year within its era. There is no year 0.
+    fn shown_year(&self) -> i64 {
+        if self.year <= 0 && !self.is_span { 1 - self.year } else { self.year }
+    }
+
     /// A number and how many digits it fills; `None` of what is no number.
     fn number(&self, pattern: &str) -> Option<(i64, usize)> {
-        // There is no year 0.
-        let year = if self.year <= 0 && !self.is_span { 1 - self.year } else { self.year };
+        let year = self.shown_year();
         let (iso_year, iso_week) = iso_week(self.days);
         let iso_year = if iso_year <= 0 && !self.is_span { 1 - iso_year } else { iso_year };
         let weekday = (self.days + 4).rem_euclid(7);
@@ -251,7 +257,7 @@ impl Moment {
             "A.D." | "B.C." => (if self.year > 0 { "A.D." } else { "B.C." }.to_owned(), 0),
             "Q" if self.month == 0 => (String::new(), 0),
             "Q" => (((self.month - 1) / 3 + 1).to_string(), 0),
-            "Y,YYY" => (format!("{},{:03}", self.year / 1000, self.year.abs() % 1000), 0),
+            "Y,YYY" => (format!("{},{:03}", self.shown_year() / 1000, self.shown_year().abs() % 1000), 0),
             "TH" => (ordinal_suffix(out).to_uppercase(), 0),
             _ => (self.zone_word(pattern), 0),
         };

@@ -1,7 +1,8 @@
 //! SQL type names to [`SqlType`], with the errors that PostgreSQL gives for bad names and modifiers.
 
 use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, ObjectName, TimezoneInfo,
+    ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, Ident, ObjectName, ObjectNamePart,
+    TimezoneInfo,
 };
 use quiver_base::{Error, IntervalFields, IntervalModifier, Result, SqlState, SqlType, Subject};
 use quiver_types::catalog::{PG_CATALOG, fixed};
@@ -160,11 +161,29 @@ fn custom(name: &ObjectName, modifiers: &[String], made: Made<'_>) -> Result<Sql
         "smallserial" | "serial2" | "serial" | "serial4" | "bigserial" | "serial8" => {
             return Err(unknown(&last));
         }
+        _ if made(name).is_none()
+            && let Some(array) = array_named(name, &last, made) =>
+        {
+            array
+        }
         _ => {
             let parts = name.0.iter().filter_map(|part| part.as_ident()).map(crate::folded);
             return made(name).ok_or_else(|| unknown(&parts.collect::<Vec<_>>().join(".")));
         }
     })
+}
+
+/// An array type by its name in pg_type, such as `_text`, which is how some tools write it.
+fn array_named(name: &ObjectName, last: &str, made: Made<'_>) -> Option<SqlType> {
+    let item = last.strip_prefix('_').filter(|it| !it.starts_with('_'))?;
+    let mut name = name.clone();
+    *name.0.last_mut()? = ObjectNamePart::Identifier(Ident::with_quote('"', item));
+    let item = custom(&name, &[], made)
+        .ok()
+        .filter(|it| !matches!(it, SqlType::Array(_) | SqlType::Unknown | SqlType::Void))?;
+    // A domain comes as its base type, and an array of that would lose the constraints.
+    (made(&name).is_none() || matches!(item, SqlType::Enum(_) | SqlType::Record(_)))
+        .then(|| SqlType::Array(Box::new(item)))
 }
 
 /// A built-in type that has modifiers and is named as in pg_type, such as `bpchar(3)` or `pg_catalog.numeric(8, 2)`.

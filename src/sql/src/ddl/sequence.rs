@@ -256,8 +256,14 @@ fn owner(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<Option<(TableI
     Ok(Some((table.id, found.id)))
 }
 
-/// The sequence with another type: a bound that was the old type's is the new one's; 22023 if another one does not fit.
+/// The sequence with another type; 22023 if a bound does not fit.
 pub(super) fn retyped(sequence: &Sequence, ty: &SqlType) -> Result<Sequence> {
+    let changed = with_type(sequence, ty);
+    check_limits(&changed).map(|()| changed)
+}
+
+/// A bound that was the limit of the old type becomes the limit of the new one.
+fn with_type(sequence: &Sequence, ty: &SqlType) -> Sequence {
     let ((old_low, old_high), (low, high)) = (limits(&sequence.ty), limits(ty));
     let mut changed = sequence.clone();
     changed.ty = ty.clone();
@@ -267,8 +273,7 @@ pub(super) fn retyped(sequence: &Sequence, ty: &SqlType) -> Result<Sequence> {
     if sequence.min == old_low {
         changed.min = if sequence.increment > 0 { 1 } else { low };
     }
-    check_limits(&changed)?;
-    Ok(changed)
+    changed
 }
 
 fn check_limits(sequence: &Sequence) -> Result<()> {
@@ -343,7 +348,7 @@ pub(super) fn altered(
                     None => None,
                 };
             }
-            SequenceOption::AsType(ty) => changed = retyped(&changed, &sequence_type(ty)?)?,
+            SequenceOption::AsType(ty) => changed = with_type(&changed, &sequence_type(ty)?),
         }
     }
     check_limits(&changed)?;
