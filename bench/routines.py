@@ -30,6 +30,12 @@ CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.updated_a
 CREATE TRIGGER touch BEFORE INSERT OR UPDATE ON notes FOR EACH ROW EXECUTE FUNCTION touch();
 """
 LOOP = f"DO 'DECLARE total bigint := 0; BEGIN FOR n IN 1..{ROWS} LOOP total := total + n; END LOOP; END'"
+OTHER_STEPS = {
+    "numeric": "total := total + n * 1.5",
+    "text": "label := 'row ' || n",
+    "md5": "label := md5(n::text)",
+}
+OTHER_LOOP = f"DO $$ DECLARE total numeric := 0; label text; BEGIN FOR n IN 1..{ROWS} LOOP {{}}; END LOOP; END $$"
 MERGE = """MERGE INTO notes USING {} AS s (id) ON notes.id = s.id
     WHEN MATCHED THEN UPDATE SET body = 'merged' WHEN NOT MATCHED THEN INSERT VALUES (s.id)"""
 TEMPORARY = "CREATE TEMP TABLE hits ON COMMIT DROP AS SELECT generate_series(1, 100) AS id; SELECT sum(id) FROM hits"
@@ -66,6 +72,7 @@ def measure(connection: psycopg.Connection) -> dict[str, float]:
         "UPDATE of one row with a trigger": statement("UPDATE notes SET body = 'new' WHERE id = %s", 1_000, 7),
         f"UPDATE of {ROWS:,} rows with a trigger": statement("UPDATE notes SET body = 'all'", 5),
         f"loop of {ROWS:,} steps": statement(LOOP, 9),
+        **{f"the loop with {name}": statement(OTHER_LOOP.format(step), 9) for name, step in OTHER_STEPS.items()},
         "MERGE of one row with a trigger": statement(MERGE.format("(VALUES (%s::int))"), 1_000, 7),
         f"MERGE of {ROWS:,} rows with a trigger": statement(MERGE.format(f"generate_series(1, {ROWS})"), 5),
         "a temporary table of 100 rows": milliseconds(lambda: connection.execute(TEMPORARY, prepare=False), 200),

@@ -6,6 +6,7 @@ mod assignments;
 mod change;
 mod checks;
 mod conflict;
+mod constraint_modes;
 mod defaults;
 mod evaluate;
 mod find;
@@ -25,6 +26,7 @@ mod write;
 
 pub(crate) use change::{BoundChange, bind_delete, bind_update, run_change};
 pub(crate) use checks::{RowChecks, row_condition};
+pub(crate) use constraint_modes::set_constraints;
 pub(crate) use defaults::{DefaultValues, Defaults, default_of};
 pub(crate) use find::{ATTEMPTS_MAX, outrun, row_at};
 pub(crate) use held::{Held, all_rows};

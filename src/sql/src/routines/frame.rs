@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A smaller value of a variable is not counted against the memory limit.
-const UNCOUNTED_BYTES: usize = 4 << 10;
+pub(super) const UNCOUNTED_BYTES: usize = 4 << 10;
 
 /// The type of a variable or a result, with its constraints.
 #[derive(Clone)]
@@ -305,13 +305,16 @@ impl<'a> Frame<'a> {
     }
 
     /// Runs an assignment natively. `None` if that is not possible, and nothing has changed.
-    pub(super) fn assign_native(&mut self, slot: Slot, value: Sql) -> Option<()> {
+    pub(super) fn assign_native(&mut self, slot: Slot, Sql(at): Sql) -> Option<()> {
         let declared = self.compiled.declared[slot].as_ref().filter(|it| it.domain.is_none())?;
         let kind = Kind::of(&declared.null.ty)?;
-        let value = self
-            .native(value, kind)
-            .filter(|it| *it != Scalar::Null || !self.program.not_null.contains(&slot))?;
-        self.values[slot] = Cell::Native(kind, value);
+        let value = self.compiled.natives[at].as_ref()?.cell(&self.values, kind)?;
+        match value {
+            Cell::Native(_, Scalar::Null) if self.program.not_null.contains(&slot) => return None,
+            Cell::Native(..) => {}
+            _ => drop(self.memory.remove(&slot)),
+        }
+        self.values[slot] = value;
         Some(())
     }
 

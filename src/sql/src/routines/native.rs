@@ -3,6 +3,8 @@
 //! These expressions have no effects and raise no errors. Where the result is not obvious, as on an overflow, evaluation gives up, and
 //! the general path computes the value or reports the error.
 
+mod variable_width;
+
 use super::value::Value;
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int16Array, Int32Array, Int64Array,
@@ -13,6 +15,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
 use quiver_analyzer::bind::param_index;
 use quiver_analyzer::context::VariableUse;
 use quiver_base::SqlType;
+use quiver_base::numeric::{Numeric, NumericBuilder, Numerics};
 use quiver_functions::{PgCast, is_typed_as, operator_of};
 use quiver_parser::plpgsql::Slot;
 use std::sync::{Arc, LazyLock};
@@ -25,6 +28,8 @@ pub(super) enum Kind {
     Int4,
     Int8,
     Float8,
+    Numeric(Option<(u16, i16)>),
+    Text,
 }
 
 impl Kind {
@@ -35,19 +40,30 @@ impl Kind {
             SqlType::Int4 => Kind::Int4,
             SqlType::Int8 => Kind::Int8,
             SqlType::Float8 => Kind::Float8,
+            SqlType::Numeric(modifier) => Kind::Numeric(*modifier),
+            SqlType::Text => Kind::Text,
             _ => return None,
         })
     }
 
+    /// The type without its modifier.
     fn ty(self) -> &'static Arc<SqlType> {
-        use SqlType::{Bool, Float8, Int2, Int4, Int8};
-        static TYPES: LazyLock<[Arc<SqlType>; 5]> =
-            LazyLock::new(|| [Bool, Int2, Int4, Int8, Float8].map(Arc::new));
-        &TYPES[self as usize]
+        use SqlType::{Bool, Float8, Int2, Int4, Int8, Numeric, Text};
+        static TYPES: LazyLock<[Arc<SqlType>; 7]> =
+            LazyLock::new(|| [Bool, Int2, Int4, Int8, Float8, Numeric(None), Text].map(Arc::new));
+        &TYPES[match self {
+            Kind::Bool => 0,
+            Kind::Int2 => 1,
+            Kind::Int4 => 2,
+            Kind::Int8 => 3,
+            Kind::Float8 => 4,
+            Kind::Numeric(_) => 5,
+            Kind::Text => 6,
+        }]
     }
 }
 
-/// A native value.
+/// A native value of a type with a fixed width.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Scalar {
     Null,
@@ -127,6 +143,9 @@ pub(super) enum Cell {
     Array(Value),
     /// A value within the range of its kind.
     Native(Kind, Scalar),
+    /// A number within the range of its type.
+    Numeric(Arc<SqlType>, Numeric),
+    Text(String),
 }
 
 impl Cell {
@@ -135,6 +154,8 @@ impl Cell {
             Cell::Unassigned => None,
             Cell::Array(value) => Some(&value.ty),
             Cell::Native(kind, _) => Some(kind.ty()),
+            Cell::Numeric(ty, _) => Some(ty),
+            Cell::Text(_) => Some(Kind::Text.ty()),
         }
     }
 
@@ -143,6 +164,12 @@ impl Cell {
             Cell::Unassigned => return None,
             Cell::Array(value) => return Some(value.clone()),
             Cell::Native(kind, scalar) => (*kind, *scalar),
+            Cell::Text(text) => return Some(Value::text(Some(text))),
+            Cell::Numeric(ty, number) => {
+                let mut array = NumericBuilder::new(ty, 1);
+                array.push(number).ok()?;
+                return Some(Value { ty: ty.clone(), array: array.finish() });
+            }
         };
         let array: ArrayRef = match (scalar, kind) {
             (Scalar::Null, _) => return Some(Value::null(kind.ty())),
@@ -166,12 +193,15 @@ pub(super) struct Native {
 #[derive(Clone, Debug)]
 enum Node {
     Constant(Scalar),
+    Number(Numeric),
+    Text(String),
     Variable(Slot),
     /// The field at a position of a record variable that has this type.
     Field(Slot, Arc<SqlType>, usize),
     Cast(Box<Native>),
     /// An operator that gives NULL for a NULL operand.
     Strict(Operator, Box<[Native; 2]>),
+    CompareTexts(Operator, Box<[Native; 2]>),
     /// AND or OR, with the value of an operand that decides the result.
     Logic(bool, Box<[Native; 2]>),
     IsNull(Box<Native>),
@@ -187,10 +217,15 @@ impl Native {
         let boolean = |node: Node| Native { kind: Kind::Bool, node };
         let truth = |value: bool| boolean(Node::Constant(Scalar::Bool(value)));
         let not = |value: Native| Node::Strict(Operator::Eq, Box::new([value, truth(false)]));
-        let kind = Kind::of(&SqlType::of_field(&expr.to_field(&DFSchema::empty()).ok()?.1)?)?;
+        let kind_of = |expr: &Expr| Kind::of(&SqlType::of_field(&expr.to_field(&DFSchema::empty()).ok()?.1)?);
+        let kind = kind_of(expr)?;
         let node = match expr {
             Expr::Alias(alias) => return of(&alias.expr),
-            Expr::Literal(value, _) => Node::Constant(Scalar::of(&value.to_array().ok()?)?),
+            Expr::Literal(value, _) => match (kind, value.to_array().ok()?) {
+                (Kind::Numeric(_), array) => Node::Number(Numerics::new(&array).ok()?.get(0)?),
+                (Kind::Text, _) => Node::Text(value.try_as_str()??.to_owned()),
+                (_, array) => Node::Constant(Scalar::of(&array)?),
+            },
             Expr::Placeholder(it) => match *used.get(param_index(&it.id)?)? {
                 VariableUse { slot, field: None } => Node::Variable(slot),
                 VariableUse { slot, field: Some(at) } => Node::Field(slot, cells[slot].ty()?.clone(), at),
@@ -208,7 +243,13 @@ impl Native {
                 | Operator::Lt
                 | Operator::LtEq
                 | Operator::Gt
-                | Operator::GtEq => Node::Strict(it.op, pair(&it.left, &it.right)?),
+                | Operator::GtEq => match kind_of(&it.left)? {
+                    // The analyser has replaced these operands by sort keys, which are not numbers.
+                    Kind::Numeric(_) => return None,
+                    Kind::Text => Node::CompareTexts(it.op, pair(&it.left, &it.right)?),
+                    _ => Node::Strict(it.op, pair(&it.left, &it.right)?),
+                },
+                Operator::StringConcat => Node::Strict(it.op, pair(&it.left, &it.right)?),
                 _ => return None,
             },
             Expr::Case(case) if case.expr.is_none() => {
@@ -239,21 +280,48 @@ impl Native {
         Some(Native { kind, node })
     }
 
-    /// The value, unless it takes the general path to compute it.
+    /// The value as the content of a variable of some kind, unless it takes the general path to compute it.
+    #[inline]
+    pub(super) fn cell(&self, cells: &[Cell], to: Kind) -> Option<Cell> {
+        Some(match to {
+            Kind::Text => Cell::Text(self.text(cells)?.into_owned()),
+            Kind::Numeric(None) => Cell::Numeric(to.ty().clone(), self.number(cells)?),
+            Kind::Numeric(modifier @ Some((precision, scale))) => Cell::Numeric(
+                Arc::new(SqlType::Numeric(modifier)),
+                self.number(cells)?.constrained(precision, scale).ok()?,
+            ),
+            _ => Cell::Native(to, self.evaluate(cells)?.cast(to)?),
+        })
+    }
+
+    /// The array of a variable or a field that has no native content.
+    fn array<'a>(&self, cells: &'a [Cell]) -> Option<&'a ArrayRef> {
+        let (Node::Variable(slot) | Node::Field(slot, ..)) = &self.node else { return None };
+        let Cell::Array(value) = &cells[*slot] else { return None };
+        match &self.node {
+            Node::Field(_, ty, at) => ((Arc::ptr_eq(&value.ty, ty) || value.ty == *ty) && !value.is_null())
+                .then(|| value.array.as_struct().column(*at)),
+            _ => match (Kind::of(&value.ty)?, self.kind) {
+                (Kind::Numeric(_), Kind::Numeric(None)) => Some(&value.array),
+                (own, wanted) => (own == wanted).then_some(&value.array),
+            },
+        }
+    }
+
+    /// The value of an expression of a type with a fixed width.
     pub(super) fn evaluate(&self, cells: &[Cell]) -> Option<Scalar> {
         match &self.node {
             Node::Constant(value) => Some(*value),
             Node::Variable(slot) => match &cells[*slot] {
                 Cell::Native(kind, value) if *kind == self.kind => Some(*value),
-                Cell::Array(value) if Kind::of(&value.ty) == Some(self.kind) => Scalar::of(&value.array),
-                _ => None,
+                _ => Scalar::of(self.array(cells)?),
             },
-            Node::Field(slot, ty, at) => match &cells[*slot] {
-                Cell::Array(row) if (Arc::ptr_eq(&row.ty, ty) || row.ty == *ty) && !row.is_null() => {
-                    Scalar::of(row.array.as_struct().column(*at))?.cast(self.kind)
-                }
-                _ => None,
-            },
+            Node::Field(..) => Scalar::of(self.array(cells)?)?.cast(self.kind),
+            Node::Number(_) | Node::Text(_) => None,
+            Node::CompareTexts(operator, both) => {
+                let order = both[0].text(cells)?.cmp(&both[1].text(cells)?);
+                Scalar::Int(order as i64).apply(*operator, Scalar::Int(0))
+            }
             Node::Cast(value) => value.evaluate(cells)?.cast(self.kind),
             Node::Strict(operator, both) => {
                 both[0].evaluate(cells)?.apply(*operator, both[1].evaluate(cells)?)?.cast(self.kind)

@@ -208,8 +208,7 @@ impl Frame<'_> {
     /// The value of an expression.
     pub(super) async fn value(&mut self, sql: Sql) -> Result<Value> {
         if let Some(native) = &self.compiled.natives[sql.0]
-            && let Some(value) =
-                native.evaluate(&self.values).and_then(|it| Cell::Native(native.kind, it).value())
+            && let Some(value) = native.cell(&self.values, native.kind).and_then(|it| it.value())
         {
             return Ok(value);
         }
@@ -356,6 +355,12 @@ impl Frame<'_> {
         }
         match &parsed.statement {
             Statement::Empty => {}
+            Statement::Session(command)
+                if let SessionCommand::SetConstraints { names, deferred } = &**command
+                    && !self.ctx.txn.is_reader() =>
+            {
+                Box::pin(crate::dml::set_constraints(&mut self.ctx, names, *deferred)).await?;
+            }
             Statement::Session(command) if self.change_setting(command)? => {}
             Statement::Session(_) => {
                 return Err(Error::unsupported(format!("{} in a function or a DO block", first_word())));

@@ -1,0 +1,76 @@
+//! SET CONSTRAINTS, for sessions and for the bodies of routines.
+
+use crate::statement::without_hidden_values;
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{Error, Result, SqlState};
+use quiver_cluster::{ConstraintKind, Database};
+
+/// Sets the mode of the named constraints, or of all if none is named. Those that become immediate are checked at once.
+pub(crate) async fn set_constraints(
+    ctx: &mut StatementContext<'_>,
+    names: &[(Option<String>, String)],
+    deferred: bool,
+) -> Result<()> {
+    let database = ctx.txn.database();
+    let path = ctx.settings.search_path();
+    if names.is_empty() {
+        ctx.pending.modes().set_all(deferred);
+    }
+    for (schema, name) in names {
+        for constraint in named(&database, schema.as_deref(), name, &path)? {
+            ctx.pending.modes().set(constraint, deferred);
+        }
+    }
+    if deferred {
+        return Ok(());
+    }
+    let modes = ctx.pending.modes().clone();
+    ctx.pending.call_in(|referrer| {
+        let table = database.tables.get(&referrer.table);
+        let key = table.and_then(|table| table.foreign_keys().find(|(it, _)| it.id == referrer.constraint));
+        key.is_none_or(|(constraint, key)| !modes.is_deferred(constraint.id, key))
+    });
+    ctx.pending.call_in_triggers();
+    ctx.txn.begin_statement().await?;
+    super::settle(ctx).await.map_err(|error| without_hidden_values(ctx, error))
+}
+
+/// The oids of the foreign keys, constraint triggers and indexes of unique keys with a name, in the first schema that has one.
+fn named(database: &Database, schema: Option<&str>, name: &str, path: &[String]) -> Result<Vec<u32>> {
+    let schemas: Vec<&str> = match schema {
+        Some(schema) => vec![schema],
+        None => path.iter().map(String::as_str).collect(),
+    };
+    for schema in schemas {
+        let id = database.schema_named(schema).map(|it| it.id);
+        let mut found = Vec::new();
+        for table in database.tables.values().filter(|table| Some(table.schema) == id) {
+            found.extend(table.constraints.iter().filter(|it| it.name == name).map(|constraint| {
+                match &constraint.kind {
+                    ConstraintKind::ForeignKey(key) => key.deferrable.then_some(constraint.id),
+                    ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } => table
+                        .indexes
+                        .iter()
+                        .any(|it| it.id == *index && !it.deferral.is_never())
+                        .then_some(index.0),
+                    ConstraintKind::Check { .. } => None,
+                }
+            }));
+            found.extend(
+                table
+                    .triggers
+                    .iter()
+                    .filter(|it| it.name == name)
+                    .filter_map(|it| Some((!it.constraint?.is_never()).then_some(it.oid))),
+            );
+        }
+        if !found.is_empty() {
+            let message = format!("constraint \"{name}\" is not deferrable");
+            return found
+                .into_iter()
+                .collect::<Option<_>>()
+                .ok_or_else(|| Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+    }
+    Err(Error::new(SqlState::UNDEFINED_OBJECT, format!("constraint \"{name}\" does not exist")))
+}
