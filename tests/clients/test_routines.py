@@ -197,3 +197,24 @@ def test_hundreds_of_waiting_calls_leave_the_server_responsive(server, db) -> No
             time.sleep(0.1)
         db.execute("SELECT pg_advisory_unlock(52)")
         assert {other.get_result().get_value(0, 0) for other in others} == {b"1"}
+
+
+@pytest.mark.parametrize(
+    "definition",
+    [
+        "CREATE VIEW peeks AS SELECT peek()",
+        "ALTER TABLE log ALTER n SET DEFAULT peek()",
+        "ALTER TABLE log ADD CHECK (n <= peek())",
+        "CREATE POLICY own ON log USING (n = peek())",
+        "CREATE DOMAIN reached AS int CHECK (VALUE <= peek())",
+    ],
+)
+def test_drop_function_waits_for_a_transaction_that_creates_a_caller(server, db, definition) -> None:
+    with connect(server) as other, ThreadPoolExecutor(1) as pool:
+        with db.transaction():
+            db.execute(definition)
+            dropping = pool.submit(other.execute, "DROP FUNCTION peek")
+            with pytest.raises(TimeoutError):
+                dropping.result(timeout=0.3)
+        with pytest.raises(psycopg.errors.DependentObjectsStillExist):
+            dropping.result()

@@ -104,7 +104,13 @@ pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
         }
         of_triggers(rows, table.id, &table.triggers);
         for policy in &table.row_security.policies {
-            Dependent::new(rows, PG_POLICY, policy.id).on(PG_CLASS, table.id.0, AUTOMATIC);
+            let mut dependent = Dependent::new(rows, PG_POLICY, policy.id);
+            dependent.on(PG_CLASS, table.id.0, AUTOMATIC);
+            table
+                .calls
+                .iter()
+                .filter(|it| it.caller == policy.id)
+                .for_each(|it| dependent.on(Routine::CLASS, it.routine, NORMAL));
         }
     }
     for view in rows.selection().stored_queries(context) {
@@ -120,13 +126,10 @@ pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
             rule.on(class, oid, NORMAL);
         }
     }
-    for domain in context.database.domains.values().filter(|_| !context.database.routines.is_empty()) {
-        let checks = domain.checks.iter().map(|it| (PG_CONSTRAINT, it.id, &it.sql));
-        for (class, oid, sql) in checks.chain(domain.default.iter().map(|sql| (PG_TYPE, domain.oid, sql))) {
-            let needs = qualified::expression(context, None, sql).into_iter().flat_map(|it| it.needs);
-            for (_, called) in needs.filter(|(class, _)| *class == Routine::CLASS) {
-                Dependent::new(rows, class, oid).on(Routine::CLASS, called, NORMAL);
-            }
+    for domain in context.database.domains.values() {
+        for call in &domain.calls {
+            let class = if call.caller == domain.oid { PG_TYPE } else { PG_CONSTRAINT };
+            Dependent::new(rows, class, call.caller).on(Routine::CLASS, call.routine, NORMAL);
         }
     }
     for routine in context.database.routines.iter() {

@@ -44,7 +44,9 @@ use quiver_base::{ColumnId, DatabaseId, GroupId, IndexId, ShardId, SqlType, Tabl
 use quiver_index::{Metric, VectorIndexKind};
 use quiver_storage::LookupKind;
 pub use roles::{DefaultSetting, Membership, Role};
-pub use routine::{Language, ParameterMode, Routine, RoutineParameter, RoutineVolatility, Routines};
+pub use routine::{
+    Language, ParameterMode, Routine, RoutineCall, RoutineParameter, RoutineVolatility, Routines,
+};
 pub use routine_copy::RoutineCopy;
 pub use row_security::{Policy, PolicyCommand, PolicyCondition, RowSecurity};
 use serde::{Deserialize, Serialize};
@@ -203,6 +205,9 @@ pub struct Table {
     /// Triggers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub triggers: Vec<Arc<Trigger>>,
+    /// The routines that its stored expressions call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub calls: Vec<RoutineCall>,
     /// PARTITION BY. Such a table has no shards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitioning: Option<Box<Partitioning>>,
@@ -505,6 +510,9 @@ pub struct View {
     /// Triggers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub triggers: Vec<Arc<Trigger>>,
+    /// The routines that its stored expressions call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub calls: Vec<RoutineCall>,
 }
 
 /// A change. Whole objects are put, so that applying one needs no look at what was there.

@@ -73,8 +73,8 @@ pub use catalog::{
 };
 pub use catalog::{CheckOption, Deferral, Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
 pub use catalog::{
-    Language, ParameterMode, Routine, RoutineCopy, RoutineParameter, RoutineVolatility, Routines, Trigger,
-    TriggerEvent, TriggerFiring,
+    Language, ParameterMode, Routine, RoutineCall, RoutineCopy, RoutineParameter, RoutineVolatility,
+    Routines, Trigger, TriggerEvent, TriggerFiring,
 };
 pub use catalog::{TEMPORARY_ALIAS, TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME};
 pub use catalog::{

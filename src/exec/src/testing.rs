@@ -175,6 +175,7 @@ impl Fixture {
             referrers: Vec::new(),
             row_security: Default::default(),
             triggers: Vec::new(),
+            calls: Vec::new(),
             partitioning: None,
             partition_of: None,
         }

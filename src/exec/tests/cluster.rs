@@ -159,6 +159,7 @@ async fn create(txn: &mut Txn, shards: usize) -> Arc<Table> {
         referrers: Vec::new(),
         row_security: Default::default(),
         triggers: Vec::new(),
+        calls: Vec::new(),
         partitioning: None,
         partition_of: None,
     });

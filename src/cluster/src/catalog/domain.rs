@@ -27,6 +27,9 @@ pub struct Domain {
     /// COLLATE: a name in pg_collation other than `default`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collation: Option<String>,
+    /// The routines that its stored expressions call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub calls: Vec<super::RoutineCall>,
 }
 
 /// A condition of a domain.

@@ -293,6 +293,7 @@ mod tests {
             referrers: Vec::new(),
             row_security: Default::default(),
             triggers: Vec::new(),
+            calls: Vec::new(),
             partitioning: None,
             partition_of: None,
         };

@@ -5,6 +5,15 @@ use quiver_base::TableId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
+/// A dependency of a stored expression on a routine that it calls directly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RoutineCall {
+    /// The number of the column, or the oid of the constraint, policy, trigger, view or domain, that has the expression.
+    pub caller: u32,
+    /// The routine's oid.
+    pub routine: u32,
+}
+
 /// A function or a procedure.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Routine {

@@ -90,6 +90,7 @@ impl View {
             referrers: Vec::new(),
             row_security: Default::default(),
             triggers: self.triggers.clone(),
+            calls: self.calls.clone(),
             partitioning: None,
             partition_of: None,
         }

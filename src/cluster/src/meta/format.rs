@@ -263,6 +263,7 @@ impl Stored for Table {
             referrers,
             row_security,
             triggers,
+            calls,
             partitioning,
             partition_of,
         } = self;
@@ -276,6 +277,7 @@ impl Stored for Table {
             .max(row_security.format())
             .max(Version::Eighth.when(self.is_materialized()))
             .max(newest(triggers))
+            .max(Version::Eighth.when(!calls.is_empty()))
             .max(Version::Sixth.when(partitioning.is_some() || partition_of.is_some()))
     }
 }
@@ -487,9 +489,23 @@ impl Stored for EnumLabel {
 
 impl Stored for Domain {
     fn format(&self) -> Version {
-        let Domain { oid: _, schema: _, name: _, owner: _, base, not_null: _, default: _, checks, collation } =
-            self;
-        Version::Second.max(Version::Seventh.when(collation.is_some())).max(base.format()).max(newest(checks))
+        let Domain {
+            oid: _,
+            schema: _,
+            name: _,
+            owner: _,
+            base,
+            not_null: _,
+            default: _,
+            checks,
+            collation,
+            calls,
+        } = self;
+        Version::Second
+            .max(Version::Seventh.when(collation.is_some()))
+            .max(base.format())
+            .max(newest(checks))
+            .max(Version::Eighth.when(!calls.is_empty()))
     }
 }
 

@@ -139,6 +139,7 @@ pub(crate) async fn create(txn: &mut Txn, name: &str, shards: usize) -> Arc<Tabl
         referrers: Vec::new(),
         row_security: Default::default(),
         triggers: Vec::new(),
+        calls: Vec::new(),
         partitioning: None,
         partition_of: None,
     });

@@ -3,7 +3,9 @@
 
 use crate::catalog::CatalogObject;
 use crate::locks::Resource;
-use crate::{Catalog, CatalogEdit, Database, Securable, enum_within, may_name_text_search, row_within};
+use crate::{
+    Catalog, CatalogEdit, Database, RoutineCall, Securable, enum_within, may_name_text_search, row_within,
+};
 use quiver_base::{DatabaseId, IndexId, TableId};
 use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64;
@@ -179,6 +181,7 @@ impl Claims {
                     claims.needs.extend(types.map(|ty| CatalogObject::Type(database, ty)));
                 }
                 if let Some(found) = found.domains.get(&id) {
+                    claims.needs_routines(database, &found.calls);
                     claims.add_named(database, found.schema, found.owner, &found.name);
                 }
             }
@@ -214,6 +217,10 @@ impl Claims {
         claims
     }
 
+    fn needs_routines(&mut self, database: DatabaseId, calls: &[RoutineCall]) {
+        self.needs.extend(calls.iter().map(|it| CatalogObject::Routine(database, it.routine)));
+    }
+
     fn needs_role(&mut self, role: u32) {
         self.needs.insert(CatalogObject::Role(role));
     }
@@ -221,6 +228,7 @@ impl Claims {
     fn add_relation(&mut self, database: &Database, id: TableId) {
         if let Some(table) = database.tables.get(&id) {
             self.add_named(database.id, table.schema, table.owner, &table.name);
+            self.needs_routines(database.id, &table.calls);
             self.needs
                 .extend(table.triggers.iter().map(|it| CatalogObject::Routine(database.id, it.function)));
             for index in &table.indexes {
@@ -246,6 +254,7 @@ impl Claims {
         }
         if let Some(view) = database.views.get(&id) {
             self.add_named(database.id, view.schema, view.owner, &view.name);
+            self.needs_routines(database.id, &view.calls);
             self.needs
                 .extend(view.triggers.iter().map(|it| CatalogObject::Routine(database.id, it.function)));
         }

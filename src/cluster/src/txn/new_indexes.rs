@@ -80,6 +80,7 @@ fn differs_only_by_new_indexes(before: &Table, after: &Table) -> bool {
         referrers,
         row_security,
         triggers,
+        calls: _,
         partitioning,
         partition_of,
     } = before;

@@ -469,7 +469,10 @@ impl TableMaker {
             edits.extend(super::comment::of_dropped_parts(ctx, before, Some(&self.table)));
         }
         edits.extend(self.others.edits(ctx, &[self.table.id]));
-        edits.push(CatalogEdit::PutTable(ctx.session.database_id, Arc::new(self.table)));
+        edits.push(CatalogEdit::PutTable(
+            ctx.session.database_id,
+            super::routine_dependencies::with_calls(ctx, self.table),
+        ));
         edits
     }
 }

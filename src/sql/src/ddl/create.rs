@@ -22,7 +22,6 @@ use quiver_parser::ddl::{
 use quiver_parser::folded;
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
 use quiver_wire::backend::is_told;
-use std::sync::Arc;
 
 /// CREATE TABLE.
 pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &CreateTable) -> Result<Outcome> {
@@ -58,6 +57,7 @@ pub(super) async fn create_table(ctx: &mut StatementContext<'_>, create: &Create
         referrers: Vec::new(),
         row_security: Default::default(),
         triggers: Vec::new(),
+        calls: Vec::new(),
         partitioning: None,
         partition_of: None,
     };
@@ -198,5 +198,5 @@ pub(super) fn as_stored(
 /// Puts a changed table.
 pub(super) fn put(ctx: &StatementContext<'_>, mut table: Table) -> CatalogEdit {
     table.version += 1;
-    CatalogEdit::PutTable(ctx.session.database_id, Arc::new(table))
+    CatalogEdit::PutTable(ctx.session.database_id, super::routine_dependencies::with_calls(ctx, table))
 }

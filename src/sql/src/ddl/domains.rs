@@ -62,6 +62,7 @@ pub(super) async fn create_domain(ctx: &mut StatementContext<'_>, create: &Creat
         return Err(Error::unsupported("a domain over an enum type"));
     }
     let mut made = Domain {
+        calls: Vec::new(),
         oid: oids::enum_type(ctx.txn.new_oid()),
         schema: schema.id,
         name: name.name,

@@ -35,7 +35,8 @@ pub(crate) async fn create_restored(
             partition_of: None,
             ..source.clone()
         };
-        let table = Arc::new(own_parts(ctx, table, &source.name)?);
+        let table = own_parts(ctx, table, &source.name)?;
+        let table = super::routine_dependencies::with_calls(ctx, table);
         ctx.txn.edit(vec![CatalogEdit::PutTable(ctx.session.database_id, table.clone())]).await?;
         if !ctx.txn.restart_if_catalog_changed().await? {
             return Ok(table);

@@ -1,29 +1,31 @@
 //! What a DDL statement does to routines and triggers that depend on its objects, and to the objects that call a routine. They go with a
-//! dropped object under CASCADE, and otherwise make the statement fail. A stored expression is analysed to learn which routines it calls.
+//! dropped object under CASCADE, and otherwise make the statement fail.
 
 mod calls;
+mod record;
 
 pub(super) use calls::{qualified_name, qualify_calls, visit_calls};
+pub(super) use record::{calls_of_view, with_calls};
 
 use super::alter::drop_comments;
+use super::alter_view::query_of;
 use super::create::put;
 use super::drop::depends;
 use super::foreign_key::cascades;
-use super::trigger::bind_condition;
-use crate::dml::row_condition;
 use calls::ident;
 use datafusion::sql::sqlparser::ast;
-use quiver_analyzer::bind::{Binder, DomainChecks, catalog_context, type_of_routine};
+use quiver_analyzer::bind::{catalog_context, type_of_routine};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, IndexId, Result, SqlState, TableId};
 use quiver_catalog::{live_columns, routine_signature};
 use quiver_cluster::{
-    CatalogEdit, ConstraintKind, Database, Domain, FIRST_USER_OID, Routine, Table, Trigger, TriggerEvent,
-    View,
+    CatalogEdit, ConstraintKind, Database, Domain, FIRST_USER_OID, Routine, RoutineCall, Table, Trigger,
+    TriggerEvent, View,
 };
 use quiver_parser::ddl::{Ddl, RoutineStatement, TableAction};
 use quiver_parser::{folded, parse_expression, text_of};
 use quiver_types::oids::type_oid;
+use record::called_names;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -83,7 +85,8 @@ pub(super) async fn follow_changes(
         statements: Vec::new(),
     };
     change.follow_tables()?;
-    let edits = change.edits;
+    let mut edits = change.edits;
+    edits.extend(record::renew_calls(ctx));
     if !dropped.is_empty() {
         ctx.notices.push(cascades(dropped));
     }
@@ -153,8 +156,13 @@ struct Change<'a, 'c> {
     cascade: bool,
     edits: Vec<CatalogEdit>,
     dropped: &'a mut Vec<String>,
-    /// The statements that drop indexes and columns, which takes more than an edit.
+    /// The statements that drop views, indexes and columns, which takes more than an edit.
     statements: Vec<String>,
+}
+
+/// A function that lists the names of the calls in an expression.
+fn names_in(sql: &str) -> impl Fn() -> Vec<ast::ObjectName> {
+    || called_names(parse_expression(sql))
 }
 
 /// Removes the items for which a test is true.
@@ -223,12 +231,18 @@ impl Change<'_, '_> {
             return Ok(());
         }
         for view in now.views.values() {
-            if self.calls_lost(&changed, (view.id.0, format!("view {}", view.name)), |binder| {
-                binder.view_columns(view)
+            let Some(calls) = before.views.get(&view.id).map(|it| &it.calls) else { continue };
+            if self.calls_lost(&changed, (calls, view.id.0), format!("view {}", view.name), || {
+                called_names(query_of(view))
             })? {
-                self.edits.push(CatalogEdit::DropView(now.id, view.id));
+                let kind = if now.tables.contains_key(&view.id) { "MATERIALIZED VIEW" } else { "VIEW" };
+                self.statements.push(format!(
+                    "DROP {kind} IF EXISTS {} CASCADE",
+                    qualified_name(&now, view.schema, &view.name)
+                ));
             } else if !view.triggers.is_empty() {
-                let triggers = self.remaining_triggers(&changed, &Arc::new(view.as_table()), "view")?;
+                let triggers =
+                    self.remaining_triggers(&changed, calls, &Arc::new(view.as_table()), "view")?;
                 if triggers != view.triggers {
                     self.edits
                         .push(CatalogEdit::PutView(now.id, Arc::new(View { triggers, ..View::clone(view) })));
@@ -275,27 +289,35 @@ impl Change<'_, '_> {
     }
 
     fn follow_domain(&mut self, changed: &[Arc<Routine>], domain: &Arc<Domain>) -> Result<()> {
-        if let Some(sql) = &domain.default {
-            let bind = |binder: &Binder| DomainChecks::validate(binder, domain, &format!("({sql}) IS NULL"));
-            if self.calls_lost(changed, (0, format!("type {}", domain.name)), bind)? {
-                self.statements.push(format!(
-                    "DROP DOMAIN IF EXISTS {} CASCADE",
-                    qualified_name(&self.now, domain.schema, &domain.name)
-                ));
-            }
+        let Some(calls) = self.before.domains.get(&domain.oid).map(|it| &it.calls) else { return Ok(()) };
+        if let Some(sql) = &domain.default
+            && self.calls_lost(
+                changed,
+                (calls, domain.oid),
+                format!("type {}", domain.name),
+                names_in(sql),
+            )?
+        {
+            self.statements.push(format!(
+                "DROP DOMAIN IF EXISTS {} CASCADE",
+                qualified_name(&self.now, domain.schema, &domain.name)
+            ));
         }
         let mut new = Domain::clone(domain);
         remove(&mut new.checks, |it| {
-            self.calls_lost(changed, (it.id, format!("constraint {}", it.name)), |binder| {
-                DomainChecks::validate(binder, domain, &it.sql)
-            })
+            self.calls_lost(changed, (calls, it.id), format!("constraint {}", it.name), names_in(&it.sql))
         })?;
         self.edits.extend((new != **domain).then(|| CatalogEdit::PutDomain(self.now.id, Arc::new(new))));
         Ok(())
     }
 
     /// Indexes and generated columns. Those that a partition has from its parent go with the parent's.
-    fn follow_computed(&mut self, changed: &[Arc<Routine>], table: &Arc<Table>) -> Result<()> {
+    fn follow_computed(
+        &mut self,
+        changed: &[Arc<Routine>],
+        calls: &[RoutineCall],
+        table: &Arc<Table>,
+    ) -> Result<()> {
         let is_inherited =
             |id: IndexId| table.partition_of.iter().flat_map(|it| &it.indexes).any(|(_, own)| *own == id);
         for index in table.indexes.iter().filter(|it| !is_inherited(it.id)) {
@@ -314,7 +336,7 @@ impl Change<'_, '_> {
         for column in live_columns(table).into_iter().filter(|_| table.partition_of.is_none()) {
             let Some(sql) = &column.generated else { continue };
             let name = format!("column {} of table {}", column.name, table.name);
-            if self.calls_lost(changed, (0, name), |binder| row_condition(binder, table, sql))? {
+            if self.calls_lost(changed, (calls, column.id.0.into()), name, names_in(sql))? {
                 drops.push(format!("DROP COLUMN IF EXISTS {} CASCADE", ident(&column.name)));
             }
         }
@@ -328,62 +350,55 @@ impl Change<'_, '_> {
         Ok(())
     }
 
-    /// Whether an object goes because its expression, which `bind` analyses, calls one of the routines that were dropped or renamed.
-    fn calls_lost<T>(
+    /// Whether an object goes because it calls a routine that was dropped. If the routine was renamed instead, the new name must be among
+    /// the `names` in the object's definition.
+    fn calls_lost(
         &mut self,
         changed: &[Arc<Routine>],
-        dependent: (u32, String),
-        bind: impl FnOnce(&Binder) -> T,
+        (calls, caller): (&[RoutineCall], u32),
+        dependent: String,
+        names: impl Fn() -> Vec<ast::ObjectName>,
     ) -> Result<bool> {
-        let mut binder = Binder::new(self.ctx, &[]).for_definition();
-        // A cast to a domain does not depend on the functions that the domain's checks call.
-        binder.database = self.before.clone();
-        for domain in
-            self.before.domains.values().filter(|it| it.checks.iter().any(|it| it.sql.contains('.')))
-        {
-            let unchecked = Arc::new(Domain { checks: Vec::new(), ..Domain::clone(domain) });
-            Arc::make_mut(&mut binder.database).domains.insert(domain.oid, unchecked);
+        for old in changed.iter().filter(|it| calls.contains(&RoutineCall { caller, routine: it.oid })) {
+            let Some(new) = self.now.routines.get(old.oid) else {
+                let oid = if caller < FIRST_USER_OID { 0 } else { caller };
+                return self.lose((oid, dependent), &self.describe(old)).map(|()| true);
+            };
+            if !names().contains(&qualified_name(&self.now, new.schema, &new.name)) {
+                return Err(Error::unsupported(format!(
+                    "renaming or moving {}, which {dependent} calls,",
+                    self.describe(old)
+                )));
+            }
         }
-        bind(&binder);
-        let Some(called) = changed.iter().find(|it| binder.reads.calls(|called| called.oid == it.oid)) else {
-            return Ok(false);
-        };
-        if self.now.routines.get(called.oid).is_some() {
-            return Err(Error::unsupported(format!(
-                "renaming or moving {}, which {} calls,",
-                self.describe(called),
-                dependent.1
-            )));
-        }
-        self.lose(dependent, &self.describe(called)).map(|()| true)
+        Ok(false)
     }
 
     fn follow_calls(&mut self, changed: &[Arc<Routine>], table: &Arc<Table>) -> Result<()> {
-        self.follow_computed(changed, table)?;
+        let Some(calls) = self.before.tables.get(&table.id).map(|it| &it.calls) else { return Ok(()) };
+        self.follow_computed(changed, calls, table)?;
         let (mut new, count) = (Table::clone(table), self.dropped.len());
-        let part = |oid: u32, kind: &str, name: &str| (oid, format!("{kind} {name} on table {}", table.name));
+        let part = |kind: &str, name: &str| format!("{kind} {name} on table {}", table.name);
         for column in new.columns.iter_mut().filter(|it| !it.dropped) {
             let name = format!("default value for column {} of table {}", column.name, table.name);
             if let Some(default) = &column.default
-                && self.calls_lost(changed, (0, name), |binder| row_condition(binder, table, &default.sql))?
+                && self.calls_lost(changed, (calls, column.id.0.into()), name, names_in(&default.sql))?
             {
                 column.default = None;
             }
         }
         remove(&mut new.constraints, |it| match &it.kind {
             ConstraintKind::Check { sql, .. } => {
-                self.calls_lost(changed, part(it.id, "constraint", &it.name), |binder| {
-                    row_condition(binder, table, sql)
-                })
+                self.calls_lost(changed, (calls, it.id), part("constraint", &it.name), names_in(sql))
             }
             _ => Ok(false),
         })?;
         remove(&mut new.row_security.policies, |it| {
-            self.calls_lost(changed, part(it.id, "policy", &it.name), |binder| {
-                it.conditions().all(|condition| binder.still_resolves(table, condition))
+            self.calls_lost(changed, (calls, it.id), part("policy", &it.name), || {
+                it.conditions().flat_map(|it| names_in(&it.sql)()).collect()
             })
         })?;
-        new.triggers = self.remaining_triggers(changed, table, "table")?;
+        new.triggers = self.remaining_triggers(changed, calls, table, "table")?;
         if self.dropped.len() > count {
             self.edits.push(put(self.ctx, new));
         }
@@ -394,6 +409,7 @@ impl Change<'_, '_> {
     fn remaining_triggers(
         &mut self,
         changed: &[Arc<Routine>],
+        calls: &[RoutineCall],
         table: &Arc<Table>,
         kind: &str,
     ) -> Result<Vec<Arc<Trigger>>> {
@@ -405,9 +421,7 @@ impl Change<'_, '_> {
                 &it.condition,
             ) {
                 (Some(function), _) => self.lose(trigger, &self.describe(function)).map(|()| true),
-                (None, Some(sql)) => self.calls_lost(changed, trigger, |binder| {
-                    bind_condition(binder, table, &parse_expression(sql)?)
-                }),
+                (None, Some(sql)) => self.calls_lost(changed, (calls, it.oid), trigger.1, names_in(sql)),
                 (None, None) => Ok(false),
             }
         })?;

@@ -115,7 +115,7 @@ pub(super) fn define(
     search_path.retain(|it| {
         schema == TEMPORARY_SCHEMA || ![TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME].contains(&it.as_str())
     });
-    Ok(View {
+    let view = View {
         id,
         schema,
         name: name.to_owned(),
@@ -126,7 +126,10 @@ pub(super) fn define(
         reads: relations_of(ctx, &query)?,
         options: Default::default(),
         triggers: Vec::new(),
-    })
+        calls: Vec::new(),
+    };
+    // A materialized view needs the locks on its functions before it is filled.
+    Ok(View { calls: super::routine_dependencies::calls_of_view(ctx, &view), ..view })
 }
 
 /// Whether a query names a temporary table or view.

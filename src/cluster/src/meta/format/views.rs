@@ -16,8 +16,12 @@ impl Stored for View {
             reads: _,
             options,
             triggers,
+            calls,
         } = self;
-        newest(columns.iter().map(|(_, ty)| ty)).max(options.format()).max(newest(triggers))
+        newest(columns.iter().map(|(_, ty)| ty))
+            .max(options.format())
+            .max(newest(triggers))
+            .max(Version::Eighth.when(!calls.is_empty()))
     }
 }
 
