@@ -2,11 +2,13 @@
 
 mod answers;
 mod connection_threads;
+mod gateway;
 mod listener;
 mod login;
 mod passing;
 mod reload;
 mod startup;
 
+pub use gateway::{Gateway, Visitor};
 pub use listener::{ServerConfig, SqlServer};
 pub use reload::Reload;

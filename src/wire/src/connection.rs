@@ -19,7 +19,7 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 
 /// A message's type and length.
 const HEAD_BYTES: usize = 5;
@@ -72,6 +72,16 @@ pub struct Encryption {
     pub cipher: String,
 }
 
+impl Encryption {
+    /// The properties that a completed handshake has agreed on.
+    pub fn of(session: &rustls::ServerConnection) -> Encryption {
+        let version = session.protocol_version().map(|version| format!("{version:?}").replace('_', "."));
+        let suite = session.negotiated_cipher_suite();
+        let cipher = suite.map(|suite| format!("{:?}", suite.suite()).replace("TLS13_", "TLS_"));
+        Encryption { version: version.unwrap_or_default(), cipher: cipher.unwrap_or_default() }
+    }
+}
+
 impl Connection {
     /// Takes a socket. Long messages are counted against the limit that `memory` draws from.
     pub fn new(
@@ -103,6 +113,17 @@ impl Connection {
             Stream::Tls(stream) => socket::encrypted(*stream),
         };
         Connection { is_passed: true, ..Connection::of(halves, client, socket, message_bytes_max, memory) }
+    }
+
+    /// Takes a connection that this process has opened on behalf of a client, who still has to log in.
+    pub fn local(
+        stream: UnixStream,
+        client: Client,
+        message_bytes_max: usize,
+        memory: &Arc<MemoryBudget>,
+    ) -> Connection {
+        let socket = stream.as_raw_fd();
+        Connection::of(socket::local(stream), client, socket, message_bytes_max, memory)
     }
 
     fn of(
@@ -186,15 +207,7 @@ impl Connection {
                 "received direct SSL connection request without ALPN protocol negotiation extension",
             ));
         }
-        let name = |name: Option<String>| name.unwrap_or_default();
-        self.encryption = Some(Encryption {
-            version: name(session.protocol_version().map(|version| format!("{version:?}").replace('_', "."))),
-            cipher: name(
-                session
-                    .negotiated_cipher_suite()
-                    .map(|suite| format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")),
-            ),
-        });
+        self.encryption = Some(Encryption::of(session));
         self.end_point.clone_from(&tls.end_point);
         (self.input.half, self.output.half) = socket::encrypted(stream.into());
         Ok(())

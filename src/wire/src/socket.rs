@@ -3,8 +3,8 @@
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf, ReadHalf, WriteHalf};
-use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpStream, UnixStream, unix};
 use tokio_rustls::TlsStream;
 
 /// The direction from the client.
@@ -14,6 +14,8 @@ pub enum Reader {
     Plain(OwnedReadHalf),
     /// Encrypted with TLS.
     Tls(ReadHalf<TlsStream<TcpStream>>),
+    /// From another part of this process.
+    Local(unix::OwnedReadHalf),
     /// Handed over to a handshake that has not ended well.
     Gone,
 }
@@ -25,6 +27,8 @@ pub enum Writer {
     Plain(OwnedWriteHalf),
     /// Encrypted with TLS.
     Tls(WriteHalf<TlsStream<TcpStream>>),
+    /// To another part of this process.
+    Local(unix::OwnedWriteHalf),
     /// Handed over to a handshake that has not ended well.
     Gone,
 }
@@ -39,6 +43,12 @@ pub(crate) fn plain(stream: TcpStream) -> (Reader, Writer) {
 pub(crate) fn encrypted(stream: TlsStream<TcpStream>) -> (Reader, Writer) {
     let (read, write) = tokio::io::split(stream);
     (Reader::Tls(read), Writer::Tls(write))
+}
+
+/// Both directions of one end of a socket pair.
+pub(crate) fn local(stream: UnixStream) -> (Reader, Writer) {
+    let (read, write) = stream.into_split();
+    (Reader::Local(read), Writer::Local(write))
 }
 
 /// The plain socket that two directions came from; `None` if they are encrypted or gone.
@@ -58,6 +68,7 @@ impl AsyncRead for Reader {
         match self.get_mut() {
             Reader::Plain(half) => Pin::new(half).poll_read(cx, buf),
             Reader::Tls(half) => Pin::new(half).poll_read(cx, buf),
+            Reader::Local(half) => Pin::new(half).poll_read(cx, buf),
             // As at the end of a connection.
             Reader::Gone => Poll::Ready(Ok(())),
         }
@@ -69,6 +80,7 @@ impl AsyncWrite for Writer {
         match self.get_mut() {
             Writer::Plain(half) => Pin::new(half).poll_write(cx, buf),
             Writer::Tls(half) => Pin::new(half).poll_write(cx, buf),
+            Writer::Local(half) => Pin::new(half).poll_write(cx, buf),
             Writer::Gone => Poll::Ready(Err(std::io::ErrorKind::NotConnected.into())),
         }
     }
@@ -77,6 +89,7 @@ impl AsyncWrite for Writer {
         match self.get_mut() {
             Writer::Plain(half) => Pin::new(half).poll_flush(cx),
             Writer::Tls(half) => Pin::new(half).poll_flush(cx),
+            Writer::Local(half) => Pin::new(half).poll_flush(cx),
             Writer::Gone => Poll::Ready(Ok(())),
         }
     }
@@ -85,6 +98,7 @@ impl AsyncWrite for Writer {
         match self.get_mut() {
             Writer::Plain(half) => Pin::new(half).poll_shutdown(cx),
             Writer::Tls(half) => Pin::new(half).poll_shutdown(cx),
+            Writer::Local(half) => Pin::new(half).poll_shutdown(cx),
             Writer::Gone => Poll::Ready(Ok(())),
         }
     }

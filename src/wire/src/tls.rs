@@ -3,6 +3,8 @@
 use quiver_base::Result;
 use quiver_rpc::Renewed;
 use quiver_rpc::pem::{certificates, der_item, private_key, refused, version_1_public_key};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
 use std::path::PathBuf;
@@ -21,6 +23,9 @@ pub struct TlsFiles {
 /// What encrypts connections.
 pub struct Tls {
     pub(crate) acceptor: TlsAcceptor,
+    /// Accepts HTTPS connections with the same certificate.
+    pub https: TlsAcceptor,
+    certificate: Option<CertificateDer<'static>>,
     /// The hash of the certificate that clients bind a login to; `None` for signatures for which nobody has defined one.
     pub end_point: Option<Vec<u8>>,
 }
@@ -41,10 +46,18 @@ impl Tls {
         Renewed::new(vec![files.cert.clone(), files.key.clone()], move || Tls::load(&files))
     }
 
+    /// Whether the certificate was issued for this host name.
+    pub fn is_for(&self, host: &str) -> bool {
+        let parsed = self.certificate.as_ref().and_then(|it| ParsedCertificate::try_from(it).ok());
+        let both = parsed.zip(ServerName::try_from(host).ok());
+        both.is_some_and(|(parsed, name)| rustls::client::verify_server_name(&parsed, &name).is_ok())
+    }
+
     /// Reads both files and checks that they belong together.
     fn load(files: &TlsFiles) -> Result<Tls> {
         let chain = certificates(&files.cert)?;
         let end_point = chain.first().and_then(|certificate| end_point(certificate));
+        let certificate = chain.first().cloned();
         let key = private_key(&files.key)?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mismatch = |cause: &dyn std::fmt::Display| {
@@ -73,8 +86,10 @@ impl Tls {
             .map_err(|cause| refused("could not set up TLS", &cause))?
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        let https = TlsAcceptor::from(Arc::new(config.clone()));
         config.alpn_protocols = vec![PROTOCOL.to_vec()];
-        Ok(Tls { acceptor: TlsAcceptor::from(Arc::new(config)), end_point })
+        Ok(Tls { acceptor: TlsAcceptor::from(Arc::new(config)), https, certificate, end_point })
     }
 }
 

@@ -1,6 +1,7 @@
 //! The listener: accepts connections, starts a task for each on its thread, stops them when the server stops.
 
 use super::connection_threads::ConnectionThreads;
+use super::gateway::Gateway;
 use super::reload::{Reload, SessionOptions, refuse_open, watch_certificates};
 use super::startup::{Started, start};
 use crate::index_compiler::Compiler;
@@ -22,13 +23,16 @@ use quiver_wire::tls::{Tls, TlsFiles};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 /// How long sessions may take to end once they are told to.
 const FAREWELL: Duration = Duration::from_secs(5);
+
+/// Connections from the gateway that may wait to be accepted.
+const GATEWAY_BACKLOG: usize = 64;
 
 /// What the listener needs to know.
 #[derive(Clone, Debug)]
@@ -78,6 +82,8 @@ pub struct SqlServer {
     local_addr: SocketAddr,
     server: Arc<Server>,
     threads: ConnectionThreads,
+    gateway: Gateway,
+    from_gateway: mpsc::Receiver<(std::os::unix::net::UnixStream, Client)>,
 }
 
 /// What every connection's task has.
@@ -124,7 +130,22 @@ impl SqlServer {
             shared: Arc::new(shared),
             config,
         };
-        Ok(SqlServer { listener, local_addr, server: Arc::new(server), threads: ConnectionThreads::new() })
+        let server = Arc::new(server);
+        let (arrivals, from_gateway) = mpsc::channel(GATEWAY_BACKLOG);
+        let gateway = Gateway { server: server.clone(), arrivals };
+        Ok(SqlServer {
+            listener,
+            local_addr,
+            server,
+            threads: ConnectionThreads::new(),
+            gateway,
+            from_gateway,
+        })
+    }
+
+    /// Opens connections for clients that have reached this process by another protocol.
+    pub fn gateway(&self) -> Gateway {
+        self.gateway.clone()
     }
 
     /// Where it listens: the port the system chose, if 0 was asked for.
@@ -144,7 +165,7 @@ impl SqlServer {
 
     /// Serves until `shutdown` is set. Then accepts nobody, ends idle sessions with 57P01, lets running statements end, and cancels them
     /// after the grace time or when `hurry` is set. Returns when all connections are closed, or a moment after that.
-    pub async fn serve(self, shutdown: CancellationToken, hurry: CancellationToken) {
+    pub async fn serve(mut self, shutdown: CancellationToken, hurry: CancellationToken) {
         let mut tasks = JoinSet::new();
         let cluster = self.server.shared.cluster.clone();
         let watch = tokio::spawn(end_sessions_with_the_lead(self.server.shared.clone()));
@@ -159,6 +180,10 @@ impl SqlServer {
                     self.accept(&mut tasks, Arrival::passed(passed));
                     continue;
                 }
+                Some((stream, client)) = self.from_gateway.recv() => {
+                    self.accept(&mut tasks, Ok(Arrival::Local(stream, client)));
+                    continue;
+                }
                 accepted = self.listener.accept() => accepted,
             };
             match accepted {
@@ -170,7 +195,7 @@ impl SqlServer {
                 }
             }
         }
-        drop(self.listener);
+        drop((self.listener, self.from_gateway));
         watch.abort();
         certificates.abort();
         self.server.shared.shutdown.cancel();
@@ -218,6 +243,8 @@ enum Arrival {
     /// By way of another node, within this machine.
     Passed(std::net::TcpStream, Client),
     PassedEncrypted(Stream, Client),
+    /// By way of the gateway.
+    Local(std::os::unix::net::UnixStream, Client),
 }
 
 impl Arrival {
@@ -245,6 +272,9 @@ impl Arrival {
             Arrival::Passed(stream, client) => {
                 let stream = Stream::Plain(TcpStream::from_std(stream).map_err(not_moved)?);
                 Connection::passed(stream, client, bytes_max, memory)
+            }
+            Arrival::Local(stream, client) => {
+                Connection::local(UnixStream::from_std(stream).map_err(not_moved)?, client, bytes_max, memory)
             }
             Arrival::PassedEncrypted(stream, client) => Connection::passed(stream, client, bytes_max, memory),
         })
