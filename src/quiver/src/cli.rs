@@ -107,8 +107,8 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
             () = signals.stop.cancelled() => return Ok(()),
         };
         tokio::spawn(reload::on_signal(signals.reload.clone(), options, set_filter, server.reload()));
-        let address = server.postgres_address();
-        let demo = matches!(task, Task::Demo).then(|| tokio::spawn(demo::run(address)));
+        let (address, console) = (server.postgres_address(), server.console_address());
+        let demo = matches!(task, Task::Demo).then(|| tokio::spawn(demo::run(address, console)));
         server.serve(signals.clone(), demo).await
     });
     // A statement that computes without a pause is not waited for: what was acknowledged is in the log.

@@ -39,9 +39,17 @@ pub(crate) struct Options {
     /// The authority that has signed the certificates of all nodes, as PEM
     #[arg(long, env = "QUIVER_RPC_CA", value_name = "FILE")]
     rpc_ca: Option<PathBuf>,
-    /// Where /healthz, /readyz and /metrics are served [default: 127.0.0.1:8433]
+    /// Where the console, /healthz, /readyz and /metrics are served [default: 127.0.0.1:8433]
     #[arg(long, env = "QUIVER_HTTP", value_name = "ADDR")]
     http: Option<SocketAddr>,
+    /// Serves the web console at / of the --http address [default: true]
+    #[arg(long, env = "QUIVER_CONSOLE", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+    console: Option<bool>,
+    /// Host names under which browsers may open the console, besides IP addresses, localhost and the names in --tls-cert
+    #[arg(long, env = "QUIVER_CONSOLE_HOSTS", value_name = "NAME,…", value_delimiter = ',')]
+    #[serde(default, deserialize_with = "addresses")]
+    console_hosts: Option<Vec<String>>,
     /// Where segments go: file:///path, s3://bucket/prefix, gs://…, az://… [default: inside the data folder]
     #[arg(long, env = "QUIVER_OBJECT_STORE", value_name = "URL", hide_env_values = true)]
     object_store: Option<String>,
@@ -134,6 +142,8 @@ pub(crate) struct Config {
     pub(crate) data_dir: PathBuf,
     pub(crate) listen: SocketAddr,
     pub(crate) http: SocketAddr,
+    pub(crate) console: bool,
+    pub(crate) console_hosts: Vec<String>,
     pub(crate) nodes: Option<NodesConfig>,
     pub(crate) object_store: Option<String>,
     pub(crate) archive: Option<String>,
@@ -178,6 +188,8 @@ impl Config {
             data_dir: given.data_dir.or(file.data_dir).unwrap_or_else(|| "quiver-data".into()),
             listen: given.listen.or(file.listen).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 5433))),
             http: given.http.or(file.http).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8433))),
+            console: given.console.or(file.console).unwrap_or(true),
+            console_hosts: given.console_hosts.or(file.console_hosts).unwrap_or_default(),
             nodes: nodes(given.rpc.or(file.rpc), given.join.or(file.join), rpc_tls)?,
             object_store: given.object_store.or(file.object_store),
             archive: given.archive.or(file.archive),
@@ -220,6 +232,10 @@ impl Config {
         };
         if self.archive_retention.is_some() && self.archive.is_none() {
             return Err(config_error("archive-retention is set and archive is not"));
+        }
+        if let Some(host) = self.console_hosts.iter().find(|host| host.contains([':', '/', '*', ' '])) {
+            let message = format!("console-hosts takes names without a scheme, port or wildcard: \"{host}\"");
+            return Err(config_error(message));
         }
         at_least("memory-limit", self.memory_limit_bytes, 64 << 20)?;
         at_least("memtable-size", self.memtable_bytes, 64 << 10)?;

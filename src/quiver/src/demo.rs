@@ -78,7 +78,7 @@ LIMIT 6",
 ];
 
 /// Loads the sample unless it is there, searches, prints. The server keeps serving afterwards.
-pub(crate) async fn run(address: SocketAddr) -> Result<()> {
+pub(crate) async fn run(address: SocketAddr, console: Option<SocketAddr>) -> Result<()> {
     let client = connect(address).await?;
     match is_loaded(&client).await? {
         true => println!("\nThe sample is loaded already."),
@@ -107,6 +107,9 @@ dog = db.execute("SELECT embedding FROM wordnet WHERE words LIKE 'dog, %'").fetc
 print(db.execute("SELECT words FROM wordnet ORDER BY embedding <-> %s LIMIT 5", [dog]).fetchall())
 "#
     );
+    if let Some(console) = console {
+        println!("See the sample as a map in your browser, logged in as quiver:\n\n    http://{console}/\n");
+    }
     Ok(())
 }
 

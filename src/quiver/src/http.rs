@@ -1,4 +1,4 @@
-//! /healthz (the process runs), /readyz (clients should connect here) and /metrics (Prometheus text) over plain HTTP.
+//! /healthz (the process runs), /readyz (clients should connect here) and /metrics (Prometheus text).
 
 use axum::Router;
 use axum::extract::State;
@@ -10,7 +10,6 @@ use quiver_base::{Error, Result};
 use quiver_cluster::{Cluster, NodeStatus};
 use quiver_sql::SqlMetrics;
 use std::sync::Arc;
-use tokio::net::TcpListener;
 
 /// What the handlers look at.
 #[derive(Clone)]
@@ -134,14 +133,13 @@ impl Health {
         }
     }
 
-    /// Serves until the listener's task is dropped.
-    pub(crate) async fn serve(self, listener: TcpListener) -> std::io::Result<()> {
-        let router = Router::new()
+    /// The three routes.
+    pub(crate) fn router(self) -> Router {
+        Router::new()
             .route("/healthz", get(|| async { "ok\n" }))
             .route("/readyz", get(ready))
             .route("/metrics", get(metrics))
-            .with_state(self);
-        axum::serve(listener, router).await
+            .with_state(self)
     }
 }
 

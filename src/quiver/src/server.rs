@@ -3,13 +3,15 @@
 use crate::config::Config;
 use crate::http::Health;
 use crate::signals::Signals;
+use crate::{console, http_listener};
+use axum::Router;
 use quiver_base::{Error, MemoryBudget, Result, SqlState};
 use quiver_cluster::{Cluster, ClusterConfig};
 use quiver_exec::Engine;
 use quiver_sql::{Reload, ServerConfig, SqlServer};
 use quiver_storage::StorageOptions;
 use std::io::Write;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +30,8 @@ pub(crate) struct Server {
     cluster: Arc<Cluster>,
     sql: SqlServer,
     http: TcpListener,
+    /// The routes of the console, unless it is switched off.
+    console: Option<Router>,
     data_dir: PathBuf,
 }
 
@@ -50,7 +54,8 @@ impl Server {
         let http = TcpListener::bind(config.http)
             .await
             .map_err(|cause| Error::io(format!("cannot listen on {}", config.http), cause))?;
-        Ok(Server { cluster, sql, http, data_dir: config.data_dir.clone() })
+        let console = config.console.then(|| console::router(sql.gateway(), config.console_hosts.clone()));
+        Ok(Server { cluster, sql, http, console, data_dir: config.data_dir.clone() })
     }
 
     /// Changes what can change while it serves.
@@ -61,6 +66,15 @@ impl Server {
     /// Where PostgreSQL clients connect.
     pub(crate) fn postgres_address(&self) -> SocketAddr {
         self.sql.local_addr()
+    }
+
+    /// Where a browser on this machine finds the console, unless it is switched off.
+    pub(crate) fn console_address(&self) -> Option<SocketAddr> {
+        let mut address = self.console.as_ref().and(self.http.local_addr().ok())?;
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        Some(address)
     }
 
     /// Says that it is ready, serves until it is told to stop, then lets what runs finish, flushes and closes.
@@ -80,7 +94,8 @@ impl Server {
             announce(&ready);
         });
         let health = Health::new(self.cluster.clone(), self.sql.metrics())?;
-        let http = tokio::spawn(health.serve(self.http));
+        let router = health.router().merge(self.console.unwrap_or_default());
+        let http = tokio::spawn(http_listener::serve(self.http, router, self.sql.gateway()));
         let watch = tokio::spawn(async move {
             if let Some(demo) = demo
                 && let Ok(Err(error)) = demo.await
