@@ -2,7 +2,7 @@
 
 use crate::SessionInfo;
 use quiver_cluster::SpreadMode;
-use quiver_exec::{MergeJoins, SessionInputs};
+use quiver_exec::{MergeJoins, RecheckSettings, SessionInputs};
 use quiver_settings::Settings;
 use quiver_types::Clock;
 use quiver_types::calendar::{DAY_US, offset_at_s};
@@ -47,6 +47,14 @@ impl SessionInputs for StatementInputs {
 
     fn spread_scans(&self) -> SpreadMode {
         self.settings.with("quiver.spread_scans", spread_mode)
+    }
+
+    fn recheck(&self) -> Option<RecheckSettings> {
+        let positive = |text: &str| text.parse().ok().filter(|share: &f64| *share > 0.0);
+        Some(RecheckSettings {
+            sample_rate: self.settings.with("quiver.recall_sample_rate", positive)?,
+            cpu_budget: self.settings.with("quiver.recall_cpu_budget", positive)?,
+        })
     }
 
     fn merge_joins(&self) -> MergeJoins {

@@ -4,6 +4,7 @@
 
 use quiver_cluster::{Column, Table};
 
+pub mod built_in_routines;
 pub mod built_in_triggers;
 mod checks;
 mod citext;
@@ -23,6 +24,7 @@ mod index_text;
 mod indexed;
 mod information_schema;
 mod keywords;
+mod metric_views;
 mod names;
 mod nodes;
 mod objects;
@@ -46,6 +48,7 @@ pub mod simple_views;
 mod sizes;
 mod stat_statements;
 mod statistics;
+mod storage_views;
 mod table;
 mod table_options;
 mod table_views;

@@ -7,7 +7,7 @@ use quiver_base::SqlType;
 use quiver_types::catalog::FixedColumn;
 use std::sync::LazyLock;
 
-fn columns<const N: usize>(columns: [(&str, SqlType); N]) -> Vec<FixedColumn> {
+pub(super) fn columns<const N: usize>(columns: [(&str, SqlType); N]) -> Vec<FixedColumn> {
     columns.map(|(name, ty)| FixedColumn { name: name.to_owned(), ty }).into()
 }
 
@@ -57,11 +57,11 @@ pub(super) static GROUPS: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
     ])
 });
 
-fn number(value: u64) -> Cell {
+pub(super) fn number(value: u64) -> Cell {
     Cell::from(i64::try_from(value).unwrap_or(i64::MAX))
 }
 
-fn known(value: Option<u64>) -> Cell {
+pub(super) fn known(value: Option<u64>) -> Cell {
     value.map_or(Cell::Null, number)
 }
 

@@ -277,7 +277,7 @@ fn array(ty: &SqlType, cells: Vec<Cell>) -> Result<ArrayRef> {
         SqlType::Int2Vector => lists(&SqlType::Int2, cells)?,
         SqlType::OidVector => lists(&SqlType::Oid, cells)?,
         SqlType::Array(item) => lists(item, cells)?,
-        SqlType::Text | SqlType::Name | SqlType::Char | SqlType::Varchar(_) => {
+        SqlType::Text | SqlType::Name | SqlType::Char | SqlType::Varchar(_) | SqlType::Jsonb => {
             collect!(StringBuilder::with_capacity(cells.len(), 0), cells, Cell::Text(it) => it)
         }
         SqlType::Bytea => collect!(arrow::array::BinaryBuilder::new(), cells, Cell::Text(it) => it),

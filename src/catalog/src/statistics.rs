@@ -203,6 +203,18 @@ pub(super) fn archiver(context: &CatalogContext, rows: &mut Rows<'_>) {
     ]);
 }
 
+/// pg_stat_database_conflicts. Replication cancels no statement, so all counters are 0.
+pub(super) fn conflicts(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for database in context.catalog.databases.values() {
+        rows.push([("datid", database.id.0.into()), ("datname", database.name.as_str().into())]);
+    }
+}
+
+/// pg_stat_bgwriter. There are no shared buffers to write, so all counters are 0. postgres_exporter fails on NULL.
+pub(super) fn background_writer(context: &CatalogContext, rows: &mut Rows<'_>) {
+    rows.push([("stats_reset", context.cluster.usage().since_us().into())]);
+}
+
 /// A view with one row of counters that are not kept.
 pub(super) fn one_row(context: &CatalogContext, rows: &mut Rows<'_>) {
     rows.leave_null();

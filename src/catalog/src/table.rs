@@ -8,7 +8,7 @@ use super::{
     information_schema as standard, nodes, objects, plans, privileges, relations, routines, row_types,
     sessions, settings, shared, stat_statements, statistics, views,
 };
-use crate::{enum_types, extensions, table_views, text_search};
+use crate::{enum_types, extensions, metric_views, storage_views, table_views, text_search};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::datasource::memory::{DataSourceExec, MemorySourceConfig};
@@ -30,13 +30,19 @@ pub fn table(
 ) -> Result<Option<Arc<dyn TableProvider>>> {
     let schema = match schema {
         Some("quiver") => {
-            let (columns, fill): (&'static [FixedColumn], Fill) = match name {
-                "plan_cache" => (&plans::PLAN_CACHE, plans::plan_cache),
-                "nodes" => (&nodes::NODES, nodes::nodes),
-                "groups" => (&nodes::GROUPS, nodes::groups),
+            let (columns, source): (&'static [FixedColumn], Source) = match name {
+                "plan_cache" => (&plans::PLAN_CACHE, Source::Made(plans::plan_cache)),
+                "nodes" => (&nodes::NODES, Source::Made(nodes::nodes)),
+                "groups" => (&nodes::GROUPS, Source::Made(nodes::groups)),
+                "metrics" => (&metric_views::METRICS, Source::Awaited(metric_views::metrics)),
+                "caches" => (&metric_views::CACHES, Source::Awaited(metric_views::caches)),
+                "tables" => (&storage_views::TABLES, Source::Tried(storage_views::tables)),
+                "segments" => (&storage_views::SEGMENTS, Source::Tried(storage_views::segments)),
+                "indexes" => (&storage_views::INDEXES, Source::Awaited(storage_views::indexes)),
+                "jobs" => (&storage_views::JOBS, Source::Tried(storage_views::jobs)),
                 _ => return Ok(None),
             };
-            return Ok(Some(made(columns, Source::Made(fill), context)));
+            return Ok(Some(made(columns, source, context)));
         }
         None | Some("pg_catalog") => PG_CATALOG,
         Some("information_schema") => quiver_base::INFORMATION_SCHEMA,
@@ -207,7 +213,9 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_statio_user_tables" | "pg_statio_all_tables" => Source::Made(statistics::table_io),
         "pg_statio_user_indexes" | "pg_statio_all_indexes" => Source::Made(statistics::index_io),
         "pg_stat_archiver" => Source::Made(statistics::archiver),
-        "pg_stat_bgwriter" | "pg_stat_wal" => Source::Made(statistics::one_row),
+        "pg_stat_database_conflicts" => Source::Made(statistics::conflicts),
+        "pg_stat_bgwriter" => Source::Made(statistics::background_writer),
+        "pg_stat_wal" => Source::Made(statistics::one_row),
         "pg_policy" => Source::Made(super::policies::pg_policy),
         "pg_policies" => Source::Made(super::policies::pg_policies),
         "pg_matviews" => Source::Made(views::materialized_views),

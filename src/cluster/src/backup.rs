@@ -12,6 +12,7 @@
 //! | `place` | what lies where in a place with backups, and how it is found again |
 //! | `destination` | checks a destination before anything is written to it |
 //! | `take` | makes a backup |
+//! | `record` | counts backups and finds the newest one, for metrics |
 //! | `archive` | sends the log after it |
 //! | `piece` | the names and the format of the archived log |
 //! | `copier` | sends the objects that the log publishes |
@@ -29,6 +30,7 @@ mod entry_checksum;
 mod monitor;
 mod piece;
 mod place;
+mod record;
 mod replay;
 mod retention;
 mod take;
@@ -38,6 +40,7 @@ pub(crate) use archive::Archiver;
 pub(crate) use destination::check_archive;
 pub use monitor::ArchiveStatus;
 pub use place::{BackupInfo, list_backups, show_moment};
+pub(crate) use record::BackupRecord;
 pub use replay::{OpenedBackup, Wanted};
 pub use take::{BackupProgress, TakenBackup};
 

@@ -6,12 +6,14 @@
 
 pub(crate) mod ask;
 mod book;
+pub(crate) mod clock_offset;
 pub(crate) mod leaderless;
 mod standing;
 pub(crate) mod wire;
 
 use ask::Report;
 use book::AddressBook;
+use clock_offset::{APART_MAX_MS, ClockOffset};
 use parking_lot::Mutex;
 use quiver_base::{Error, NodeId, Result, SqlState};
 use quiver_rpc::{Endpoint, Hello, LogThrottle, RpcConfig, Stream};
@@ -64,6 +66,8 @@ pub(crate) enum Purpose {
     Job = 8,
     /// A part of a large scan for a query node.
     Scan = 9,
+    /// The metrics of the node that is called. Earlier releases hang up.
+    Metrics = 10,
 }
 
 /// How long a node counts as there after its last report.
@@ -72,8 +76,6 @@ pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
 const PASSED_MAX: usize = 1_024;
 /// A node that the others refuse for so long is not one of theirs any more.
 const REFUSED_MAX: Duration = Duration::from_secs(5);
-/// Clocks that differ by more milliseconds are told. A call takes much less.
-const CLOCKS_APART_MAX: i64 = 1_000;
 /// A report is news for so long: nodes make two a second.
 const NEWS_MAX: Duration = Duration::from_secs(1);
 /// Threads for what nodes send each other.
@@ -102,8 +104,8 @@ pub(crate) struct Nodes {
     /// Held while a node is removed.
     pub(crate) removing: tokio::sync::Mutex<()>,
     listening: Mutex<Option<AbortHandle>>,
-    /// By how many milliseconds the clocks of others were ahead when they called last.
-    clocks: Mutex<BTreeMap<NodeId, i64>>,
+    /// How far the clocks of the other replicas are ahead.
+    clocks: Mutex<BTreeMap<NodeId, ClockOffset>>,
     pub(crate) said: LogThrottle,
 }
 
@@ -233,21 +235,21 @@ impl Nodes {
         self.is_draining.load(Ordering::Acquire)
     }
 
-    /// Compares a caller's clock with this node's, and warns if they differ.
-    pub(crate) fn compare_clocks(&self, hello: &Hello) {
-        let Some(ahead) = hello.clock_ahead() else { return };
-        self.clocks.lock().insert(hello.node, ahead);
+    /// Compares the time at which a caller sent a message with this node's clock, and warns if the clocks differ.
+    pub(crate) fn compare_clocks(&self, hello: &Hello, sent_ms: Option<i64>) {
+        self.clocks.lock().entry(hello.node).or_default().observe(sent_ms);
+        let Some(ahead) = self.clock_ahead(hello.node).filter(|it| it.abs() > APART_MAX_MS) else { return };
         let (seconds, way) = (ahead.abs() / 1000, if ahead > 0 { "ahead of" } else { "behind" });
         let message =
             format!("the clock of node {} is {way} that of node {}", hello.address, self.endpoint.address());
-        if ahead.abs() > CLOCKS_APART_MAX && self.said.is_due(&message) {
+        if self.said.is_due(&message) {
             tracing::warn!("{message} by {seconds} s: now() goes wrong when another node leads");
         }
     }
 
-    /// By how many milliseconds a node's clock was ahead of this one's when it called last.
+    /// By how many milliseconds a node's clock is ahead of this one's.
     pub(crate) fn clock_ahead(&self, node: NodeId) -> Option<i64> {
-        self.clocks.lock().get(&node).copied()
+        self.clocks.lock().get(&node)?.ahead_ms()
     }
 
     /// Remembers that the others have removed this node, as they say when it calls.

@@ -4,7 +4,9 @@
 use crate::cluster::{ClusterConfig, ownership};
 use crate::folder::{new_node, open_cache_only};
 use crate::layout::{Layouts, column_def};
+use crate::monitoring::{Metrics, of_process};
 use crate::nodes::ask::{lost, read, read_up_to, write};
+use crate::nodes::clock_offset::clock_ms;
 use crate::nodes::{Purpose, SILENCE_MAX};
 use crate::threads::blocking;
 use crate::workers::{
@@ -13,7 +15,7 @@ use crate::workers::{
 };
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use quiver_base::{DiskSpace, Error, InterruptFlag, MemoryBudget, Result, SqlState};
+use quiver_base::{DiskSpace, Error, InterruptFlag, Result, SqlState};
 use quiver_rpc::{Endpoint, Hello, Host, LogThrottle, Stream};
 use quiver_storage::objects::ObjectsOptions;
 use quiver_storage::{Objects, SegmentCache, StorageEnv};
@@ -130,19 +132,18 @@ impl StatelessNode {
         self.searches.load(Ordering::Relaxed)
     }
 
-    /// Scans that it has answered since it started.
-    pub fn scans(&self) -> u64 {
-        self.scanner.scans_done()
-    }
-
     /// Merges and index builds that it has done since it started.
     pub fn jobs(&self) -> u64 {
         self.executor.jobs_done()
     }
 
-    /// The memory limit.
-    pub fn memory(&self) -> &Arc<MemoryBudget> {
-        &self.env.memory
+    /// The metrics of this node.
+    pub fn metrics(&self) -> Metrics {
+        let mut metrics = of_process(self.is_ready(), &self.env, &self.disk);
+        metrics.counter("quiver_searches_total", "Searches answered", self.searches());
+        metrics.counter("quiver_scans_total", "Parts of scans answered", self.scanner.scans_done());
+        metrics.counter("quiver_jobs_total", "Merges and index builds done", self.jobs());
+        metrics
     }
 
     /// Sends heartbeats to all replicas, following them as they come and go. Returns only if one refuses this node for good before any has
@@ -195,7 +196,14 @@ impl StatelessNode {
             let (searches, jobs, disk_free) = (self.searches(), self.jobs(), self.disk.free());
             write(
                 &mut stream,
-                &Heartbeat { role: self.role, slots: self.threads, searches, jobs, disk_free },
+                &Heartbeat {
+                    role: self.role,
+                    slots: self.threads,
+                    searches,
+                    jobs,
+                    disk_free,
+                    clock: Some(clock_ms()),
+                },
             )
             .await?;
             let Ok(Ok(Some(Replicas(replicas)))) = tokio::time::timeout(SILENCE_MAX, read(&mut stream)).await
@@ -272,8 +280,8 @@ impl StatelessNode {
 impl Host for StatelessNode {
     fn admit(&self, hello: &Hello) -> Result<()> {
         let own: &[Purpose] = match self.role {
-            WorkerRole::Query => &[Purpose::Search, Purpose::Scan],
-            WorkerRole::Data => &[Purpose::Job],
+            WorkerRole::Query => &[Purpose::Search, Purpose::Scan, Purpose::Metrics],
+            WorkerRole::Data => &[Purpose::Job, Purpose::Metrics],
         };
         let refusal = if !own.iter().any(|purpose| hello.purpose == *purpose as u8) {
             format!("is a {} node, not a replica", self.role.name())
@@ -285,8 +293,9 @@ impl Host for StatelessNode {
         Err(Error::new(SqlState::CONFIG_FILE_ERROR, format!("node {} {refusal}", self.address())))
     }
 
-    async fn serve(self: Arc<Self>, hello: Hello, stream: Stream) {
+    async fn serve(self: Arc<Self>, hello: Hello, mut stream: Stream) {
         let served = match self.role {
+            _ if hello.purpose == Purpose::Metrics as u8 => write(&mut stream, &self.metrics()).await,
             WorkerRole::Query if hello.purpose == Purpose::Scan as u8 => self.scanner.serve(stream).await,
             WorkerRole::Query => self.serve_searches(stream).await,
             WorkerRole::Data => self.executor.serve(&self.env, &self.layouts, self.threads, stream).await,

@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::{Table, Usage};
 use quiver_base::{Error, GroupId, IndexId, LogIndex, ReplicaId, Result, ShardId, Term};
-use quiver_storage::ShardStats;
+use quiver_storage::{SegmentSummary, ShardStats};
 use std::collections::BTreeMap;
 
 /// Numbers about a table.
@@ -68,6 +68,12 @@ impl Cluster {
         let shard = |id: &ShardId| self.data.values().find_map(|group| group.shard(*id));
         let stats = |id: &ShardId| shard(id).map_or_else(ShardStats::default, |shard| shard.stats());
         TableStats { shards: table.shards.iter().map(stats).collect() }
+    }
+
+    /// The segments of a shard.
+    pub fn segments(&self, shard: ShardId) -> Vec<SegmentSummary> {
+        let shard = self.data.values().find_map(|group| group.shard(shard));
+        shard.map(|shard| shard.segment_summaries()).unwrap_or_default()
     }
 
     /// Bytes of the objects of each of a table's indexes.

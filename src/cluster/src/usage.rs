@@ -20,6 +20,8 @@ pub struct Usage {
     relations: RwLock<HashMap<u32, Arc<Counters>>>,
     since_us: AtomicI64,
     expired: AtomicU64,
+    /// The recall of the searches that were rechecked.
+    pub recall: crate::RecallResults,
 }
 
 #[derive(Debug, Default)]
@@ -54,7 +56,12 @@ pub struct RelationUsage {
 
 impl Default for Usage {
     fn default() -> Self {
-        Usage { relations: RwLock::default(), since_us: AtomicI64::new(now_us()), expired: AtomicU64::new(0) }
+        Usage {
+            relations: RwLock::default(),
+            since_us: AtomicI64::new(now_us()),
+            expired: AtomicU64::new(0),
+            recall: Default::default(),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //! no snapshot and can be reused.
 
 use crate::generated_rows::GeneratedRows;
-use crate::settings::{MergeJoins, Methods, SearchSettings};
+use crate::settings::{MergeJoins, Methods, RecheckSettings, SearchSettings};
 use arrow::record_batch::RecordBatch;
 use datafusion::execution::TaskContext;
 use datafusion::prelude::SessionConfig;
@@ -58,6 +58,10 @@ pub trait SessionInputs: Send + Sync + fmt::Debug {
     fn spread_scans(&self) -> SpreadMode {
         SpreadMode::default()
     }
+    /// How the session's searches are rechecked, if any are.
+    fn recheck(&self) -> Option<RecheckSettings> {
+        None
+    }
     /// When the session wants merge joins.
     fn merge_joins(&self) -> MergeJoins {
         MergeJoins::default()
@@ -94,6 +98,9 @@ pub(crate) trait Statement: Send + Sync + fmt::Debug {
         None
     }
     fn search(&self) -> SearchSettings;
+    fn recheck(&self) -> Option<RecheckSettings> {
+        None
+    }
     fn merge_joins(&self) -> MergeJoins {
         MergeJoins::default()
     }
@@ -143,6 +150,10 @@ impl Statement for QueryContext {
 
     fn search(&self) -> SearchSettings {
         self.search
+    }
+
+    fn recheck(&self) -> Option<RecheckSettings> {
+        self.session_inputs.recheck()
     }
 
     fn merge_joins(&self) -> MergeJoins {

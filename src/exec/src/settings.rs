@@ -53,6 +53,15 @@ impl Default for SearchSettings {
     }
 }
 
+/// How a session's vector searches are rechecked in the background.
+#[derive(Clone, Copy, Debug)]
+pub struct RecheckSettings {
+    /// `quiver.recall_sample_rate`.
+    pub sample_rate: f64,
+    /// `quiver.recall_cpu_budget`, which is above 0 and at most 1.
+    pub cpu_budget: f64,
+}
+
 /// When the session wants merge joins, by `enable_hashjoin` and `enable_mergejoin`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MergeJoins {

@@ -74,7 +74,7 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
     if config.worker_role.is_some() && !matches!(task, Task::Serve) {
         return Err(Error::new(SqlState::CONFIG_FILE_ERROR, "only quiver start runs a query or data node"));
     }
-    let set_filter = reload::install_logging(&config.log)?;
+    let set_filter = reload::install_logging(&config.log, config.log_format)?;
     allocator::trim_in_background()?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

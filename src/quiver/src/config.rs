@@ -1,5 +1,6 @@
 //! Every setting of the process: from the command line, else the environment (`QUIVER_…`), else the file, else a default.
 
+use crate::log_format::LogFormat;
 use clap::{Args, ValueEnum};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{NodesConfig, ROW_BYTES_MAX, RpcConfig, TlsConfig, WorkerRole};
@@ -104,9 +105,12 @@ pub(crate) struct Options {
     /// Free disk space that rows leave alone, for DELETE, DROP, VACUUM, checkpoints and a start; 0 keeps none [default: 256MB, on a small disk a twentieth]
     #[arg(long, env = "QUIVER_DISK_RESERVE", value_name = "SIZE")]
     disk_reserve: Option<String>,
-    /// What to log, as error, warn, info, debug or a tracing filter [default: warn]
+    /// What to log, as error, warn, info, debug or a tracing filter [default: warn,quiver::cluster=info]
     #[arg(long, env = "QUIVER_LOG", value_name = "FILTER")]
     log: Option<String>,
+    /// The format of the log [default: text]
+    #[arg(long, env = "QUIVER_LOG_FORMAT", value_name = "FORMAT")]
+    log_format: Option<LogFormat>,
     /// A TOML file with these settings, named as here without the dashes in front
     #[arg(long, env = "QUIVER_CONFIG", value_name = "FILE")]
     #[serde(skip)]
@@ -152,6 +156,7 @@ pub(crate) struct Config {
     pub(crate) row_bytes: usize,
     pub(crate) disk_reserve: Option<u64>,
     pub(crate) log: String,
+    pub(crate) log_format: LogFormat,
 }
 
 impl Config {
@@ -207,7 +212,8 @@ impl Config {
             row_bytes: size("row-size", given.row_size, file.row_size)?.unwrap_or(ROW_BYTES_MAX),
             disk_reserve: size("disk-reserve", given.disk_reserve, file.disk_reserve)?
                 .map(|bytes| bytes as u64),
-            log: given.log.or(file.log).unwrap_or_else(|| "warn".into()),
+            log: given.log.or(file.log).unwrap_or_else(|| "warn,quiver::cluster=info".into()),
+            log_format: given.log_format.or(file.log_format).unwrap_or_default(),
         };
         config.validate()?;
         Ok(config)

@@ -1,13 +1,13 @@
 //! The `quiver` program: reads arguments, runs a command, turns an error into a message and an exit code.
 
 mod allocator;
-mod archive_metrics;
 mod backup;
 mod cli;
 mod client;
 mod config;
 mod demo;
 mod http;
+mod log_format;
 mod nodes;
 mod reload;
 mod server;

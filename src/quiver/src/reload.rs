@@ -1,9 +1,10 @@
 //! SIGHUP: reads the configuration again and applies what can change while the server runs. Certificates are read whenever they change.
 
 use crate::config::{Config, Options};
+use crate::log_format::LogFormat;
 use quiver_base::{Error, Result, SqlState};
 use quiver_sql::Reload;
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use tokio::sync::watch;
 use tracing_subscriber::EnvFilter;
 
@@ -13,28 +14,14 @@ const SHOWN_TARGETS: [&str; 2] = ["quiver::statement", "quiver::audit"];
 /// Sets the log's filter.
 pub(crate) type SetFilter = Box<dyn Fn(&str) -> Result<()> + Send + Sync>;
 
-/// Writes to standard error with the credentials in URLs hidden. The log hands over each event in one piece.
-struct RedactedStderr;
-
-impl Write for RedactedStderr {
-    fn write(&mut self, event: &[u8]) -> std::io::Result<usize> {
-        let text = String::from_utf8_lossy(event);
-        std::io::stderr().write_all(quiver_cluster::redact_store_urls(&text).as_bytes())?;
-        Ok(event.len())
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        std::io::stderr().flush()
-    }
-}
-
 /// Logs go to standard error; the one line for people and scripts, and the demo, go to standard output.
-pub(crate) fn install_logging(filter: &str) -> Result<SetFilter> {
+pub(crate) fn install_logging(filter: &str, format: LogFormat) -> Result<SetFilter> {
     // Standard error may be gone, as that of a closed terminal: a line that cannot be written must not raise a panic.
     let builder = tracing_subscriber::fmt()
         .log_internal_errors(false)
-        .with_writer(|| RedactedStderr)
+        .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())
+        .event_format(format)
         .with_env_filter(parse(filter)?)
         .with_filter_reloading();
     let handle = builder.reload_handle();

@@ -79,7 +79,7 @@ impl Server {
             }
             announce(&ready);
         });
-        let health = Health::new(self.cluster.clone(), self.sql.metrics())?;
+        let health = Health::new(self.cluster.clone());
         let http = tokio::spawn(health.serve(self.http));
         let watch = tokio::spawn(async move {
             if let Some(demo) = demo

@@ -45,17 +45,5 @@ async fn ready(State(node): State<Arc<StatelessNode>>) -> impl IntoResponse {
 }
 
 async fn metrics(State(node): State<Arc<StatelessNode>>) -> impl IntoResponse {
-    let memory = node.memory();
-    let figures = [
-        ("memory_used_bytes", "gauge", "Bytes reserved from the memory limit", memory.used_bytes() as u64),
-        ("memory_limit_bytes", "gauge", "The memory limit", memory.limit_bytes() as u64),
-        ("ready", "gauge", "1 if a replica hears this node", node.is_ready().into()),
-        ("searches_total", "counter", "Searches answered since the start", node.searches()),
-        ("scans_total", "counter", "Parts of scans answered since the start", node.scans()),
-        ("jobs_total", "counter", "Merges and index builds done since the start", node.jobs()),
-    ];
-    let lines = |(name, kind, help, value)| {
-        format!("# HELP quiver_{name} {help}\n# TYPE quiver_{name} {kind}\nquiver_{name} {value}\n")
-    };
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], figures.map(lines).concat())
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], node.metrics().to_string())
 }

@@ -51,13 +51,6 @@ pub struct Hello {
     pub clock: Option<i64>,
 }
 
-impl Hello {
-    /// By how many milliseconds the caller's clock is ahead of this machine's, if it is called right after the hello was heard.
-    pub fn clock_ahead(&self) -> Option<i64> {
-        self.clock.map(|clock| clock - clock_now())
-    }
-}
-
 /// This machine's time, as a hello says it.
 pub(crate) fn clock_now() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);

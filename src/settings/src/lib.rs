@@ -124,15 +124,21 @@ const SWITCHES: [&str; 8] = [
 /// Settings that are whole numbers that every query asks for.
 const NUMBERS: [&str; 3] = ["hnsw.ef_search", "ivfflat.probes", "quiver.busy_poll_us"];
 /// Settings that are words that every transaction asks for.
-const WORDS: [&str; 3] = ["transaction_isolation", "default_transaction_isolation", "transaction_read_only"];
+const WORDS: [&str; 4] = [
+    "quiver.recall_sample_rate",
+    "transaction_isolation",
+    "default_transaction_isolation",
+    "transaction_read_only",
+];
 
 /// The forms of text at some moment, to compare them with those of another.
 #[derive(Clone, Copy, Debug)]
 pub struct StyleMark(Style);
 
 /// What a session of a superuser alone may set.
-const SUPERUSER_ONLY: [&str; 7] = [
+const SUPERUSER_ONLY: [&str; 8] = [
     "quiver.audit_log",
+    "quiver.recall_cpu_budget",
     "session_replication_role",
     "log_duration",
     "log_min_duration_sample",

@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 const MESSAGE_LEVELS: &[&str] =
     &["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"];
 const SHARE: Kind = Kind::Real { min: 0.0, max: 1.0 };
+const CPU_SHARE: Kind = Kind::Real { min: 0.001, max: 1.0 };
 const ISOLATION_LEVELS: &[&str] = &["serializable", "repeatable read", "read committed", "read uncommitted"];
 
 /// `server_version`: the PostgreSQL whose catalogs and protocol are spoken.
@@ -427,6 +428,8 @@ pub const DEFINITIONS: &[Definition] = &[
         "",
         "Shows what the session has seen; another one that sets it sees no less.",
     ),
+    works("quiver.recall_cpu_budget", CPU_SHARE, "0.02", "Share of one CPU that rechecks may use."),
+    works("quiver.recall_sample_rate", SHARE, "0", "Share of vector searches whose recall is rechecked."),
     works("quiver.audit_log", Kind::Bool, "off", "Logs logins, refusals, DDL and changes of privileges."),
     works(
         "quiver.busy_poll_us",

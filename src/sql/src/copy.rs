@@ -134,7 +134,7 @@ async fn copy_out(
     let options = Options::parse(&copy.options, true, ctx.settings.client_encoding())?;
     let binder = Binder::new(ctx, &[]);
     let bound = binder.bind_alone(query)?;
-    let _calls = ctx.open_calls(binder.reads.calls(|_| true));
+    let _calls = ctx.open_any_calls(binder.reads.calls(|_| true));
     let stream = match ctx.has_open_calls() {
         true => Box::pin(all_rows(ctx, &bound, &[], &[])).await?.into_stream(&bound.schema),
         false => binder.start(&bound.plan).await?,

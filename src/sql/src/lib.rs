@@ -23,7 +23,6 @@ mod session;
 mod statement;
 
 pub use backup::parse_moment;
-pub use metrics::SqlMetrics;
 pub use quiver_analyzer::context::BLOCKING_CALLS_MAX;
 pub use quiver_wire::tls::end_point as tls_end_point;
 pub use quiver_wire::{HbaSource, TlsFiles};

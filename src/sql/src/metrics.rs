@@ -1,20 +1,35 @@
 //! Counters of connections and statements, and how long statements took.
 
-use std::fmt::Write;
+use quiver_base::SqlState;
+use quiver_cluster::{Cluster, MetricKind, Metrics, MetricsSource};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Counters, for /metrics.
 #[derive(Debug, Default)]
-pub struct SqlMetrics {
+pub(crate) struct SqlMetrics {
+    connections_limit: u64,
     connections: AtomicU64,
     connections_total: AtomicU64,
     errors_total: AtomicU64,
+    failed_logins_total: AtomicU64,
+    /// In the order of [`FAULTS`].
+    faults: [AtomicU64; FAULTS.len()],
     busy_polls_total: AtomicU64,
     busy_polls_found_total: AtomicU64,
     /// By [`StatementKind`].
     latencies: [Latencies; KINDS.len()],
 }
+
+/// The errors that an operator has to look into: the start of their SQLSTATEs, and their label.
+const FAULTS: [(&str, &str); 5] = [
+    ("53100", "disk_full"),
+    ("53200", "out_of_memory"),
+    ("58", "io"),
+    ("XX000", "internal"),
+    ("XX", "corruption"),
+];
 
 /// What a statement does, as far as latencies are told apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,58 +80,52 @@ impl StatementKind {
     }
 }
 
-impl SqlMetrics {
-    /// Connections now.
-    pub fn connections(&self) -> u64 {
-        self.connections.load(Ordering::Relaxed)
-    }
-
-    /// Connections accepted since the start.
-    pub fn connections_total(&self) -> u64 {
-        self.connections_total.load(Ordering::Relaxed)
-    }
-
-    /// Statements completed since the start.
-    pub fn statements_total(&self) -> u64 {
-        let counts = self.latencies.iter().flat_map(|latencies| &latencies.counts);
-        counts.map(|count| count.load(Ordering::Relaxed)).sum()
-    }
-
-    /// Errors sent to clients since the start.
-    pub fn errors_total(&self) -> u64 {
-        self.errors_total.load(Ordering::Relaxed)
-    }
-
-    /// Times that a session polled its socket since the start.
-    pub fn busy_polls_total(&self) -> u64 {
-        self.busy_polls_total.load(Ordering::Relaxed)
-    }
-
-    /// Polls of a session's socket since the start in which something arrived.
-    pub fn busy_polls_found_total(&self) -> u64 {
-        self.busy_polls_found_total.load(Ordering::Relaxed)
-    }
-
-    /// A histogram of latencies for each kind of statement, as Prometheus reads it.
-    pub fn latencies(&self) -> String {
-        let name = "quiver_statement_duration_seconds";
-        let mut text = format!(
-            "# HELP {name} From a statement's message to its end, by kind of statement\n# TYPE {name} histogram\n"
-        );
-        for (kind, latencies) in KINDS.iter().zip(&self.latencies) {
+impl MetricsSource for SqlMetrics {
+    fn collect(&self, metrics: &mut Metrics) {
+        let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        metrics.gauge("quiver_connections", "Open connections", get(&self.connections));
+        metrics.gauge("quiver_connections_limit", "The most sessions at once", self.connections_limit);
+        for (name, help, counter) in [
+            ("quiver_connections_total", "Connections accepted", &self.connections_total),
+            ("quiver_failed_logins_total", "Logins refused", &self.failed_logins_total),
+            ("quiver_errors_total", "Errors sent to clients", &self.errors_total),
+            ("quiver_busy_polls_total", "Times that a session polled its socket", &self.busy_polls_total),
+            ("quiver_busy_polls_found_total", "Polls that found a message", &self.busy_polls_found_total),
+        ] {
+            metrics.counter(name, help, get(counter));
+        }
+        let faults = metrics.add(MetricKind::Counter, "quiver_server_errors_total", "Errors of the server");
+        for ((_, cause), count) in FAULTS.iter().zip(&self.faults) {
+            faults.sample(&[("cause", cause)], get(count) as f64);
+        }
+        let statements = self.latencies.iter().flat_map(|latencies| &latencies.counts).map(get).sum();
+        metrics.counter("quiver_statements_total", "Statements completed", statements);
+        let durations =
+            metrics.add(MetricKind::Histogram, "quiver_statement_duration_seconds", "Latency of statements");
+        for (kind, latencies) in KINDS.into_iter().zip(&self.latencies) {
             let bounds = BOUNDS_US.iter().map(|us| (*us as f64 / 1e6).to_string());
             let mut count = 0;
             for (bound, here) in bounds.chain(["+Inf".to_owned()]).zip(&latencies.counts) {
-                count += here.load(Ordering::Relaxed);
-                let _infallible = writeln!(text, "{name}_bucket{{kind=\"{kind}\",le=\"{bound}\"}} {count}");
+                count += get(here);
+                durations.part("_bucket", &[("kind", kind), ("le", &bound)], count as f64);
             }
-            let sum = latencies.sum_us.load(Ordering::Relaxed) as f64 / 1e6;
-            let _infallible = writeln!(
-                text,
-                "{name}_sum{{kind=\"{kind}\"}} {sum}\n{name}_count{{kind=\"{kind}\"}} {count}"
-            );
+            durations.part("_sum", &[("kind", kind)], get(&latencies.sum_us) as f64 / 1e6);
+            durations.part("_count", &[("kind", kind)], count as f64);
         }
-        text
+    }
+}
+
+impl SqlMetrics {
+    /// New counters, which the node reports among its metrics.
+    pub(crate) fn register(cluster: &Cluster, connections_limit: usize) -> Arc<SqlMetrics> {
+        let metrics =
+            Arc::new(SqlMetrics { connections_limit: connections_limit as u64, ..SqlMetrics::default() });
+        cluster.set_sql_metrics(metrics.clone());
+        metrics
+    }
+
+    pub(crate) fn count_failed_login(&self) {
+        self.failed_logins_total.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn count_busy_poll(&self, found: bool) {
@@ -132,7 +141,10 @@ impl SqlMetrics {
         latencies.sum_us.fetch_add(us, Ordering::Relaxed);
     }
 
-    pub(crate) fn count_error(&self) {
+    pub(crate) fn count_error(&self, state: SqlState) {
+        if let Some(at) = FAULTS.iter().position(|(start, _)| state.code().starts_with(start)) {
+            self.faults[at].fetch_add(1, Ordering::Relaxed);
+        }
         self.errors_total.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -158,7 +170,9 @@ mod tests {
         for (tag, us) in [("SELECT 1", 100), ("SELECT 5", 101), ("INSERT 0 1", 20_000_000), ("SET", 1)] {
             metrics.count_statement(StatementKind::of_tag(tag), Duration::from_micros(us));
         }
-        let text = metrics.latencies();
+        let mut collected = Metrics::default();
+        metrics.collect(&mut collected);
+        let text = collected.to_string();
         for line in [
             "_bucket{kind=\"select\",le=\"0.0001\"} 1",
             "_bucket{kind=\"select\",le=\"0.00025\"} 2",
@@ -170,6 +184,6 @@ mod tests {
         ] {
             assert!(text.contains(&format!("quiver_statement_duration_seconds{line}\n")), "{line}\n{text}");
         }
-        assert_eq!(metrics.statements_total(), 4);
+        assert!(text.contains("\nquiver_statements_total 4\n"), "{text}");
     }
 }

@@ -26,6 +26,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quiver_analyzer::context::{CallKind, CallSite, Callee, Calls, Interpreter, StatementContext};
 use quiver_base::{Error, Reservation, Result, SqlState};
+use quiver_catalog::built_in_routines;
 use quiver_cluster::{Definitions, Privileges, Routine, Securable};
 use quiver_parser::plpgsql::{self, Program};
 use quiver_settings::NestedSettings;
@@ -129,7 +130,9 @@ fn admit(ctx: &StatementContext<'_>, callee: &Callee) -> Result<()> {
     if ctx.calls.depth >= DEPTH_MAX || stack_bytes() > STACK_BYTES_MAX {
         return Err(Error::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"));
     }
-    if matches!(callee.kind, CallKind::Value | CallKind::Rows) {
+    if matches!(callee.kind, CallKind::Value | CallKind::Rows)
+        && !built_in_routines::contains(&callee.routine)
+    {
         ctx.txn
             .access(ctx.current_role())
             .require(Securable::Function(callee.routine.oid), Privileges::EXECUTE)?;

@@ -261,7 +261,7 @@ impl Session {
 
     /// Counts an error and writes it.
     fn tell_error(&mut self, conn: &mut Connection, error: &Error, fatal: bool) {
-        self.shared.metrics.count_error();
+        self.shared.metrics.count_error(error.state());
         crate::audit::refusal(&self.settings, &self.info, error);
         tracing::debug!(pid = self.info.pid, state = error.state().code(), %error, "statement failed");
         self.tell(conn);

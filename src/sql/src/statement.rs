@@ -393,7 +393,7 @@ pub(crate) async fn execute(
             while lock_targets(ctx, statement, &plan, types).await? {
                 plan = analyzed.current_plan(ctx, statement)?;
             }
-            let calls = ctx.open_calls(plan.may_call());
+            let calls = ctx.open_any_calls(plan.may_call());
             let outcome = run_plan(ctx, statement, &plan, params, types).await;
             calls.close(ctx);
             outcome
@@ -460,7 +460,8 @@ async fn change_catalog(ctx: &mut StatementContext<'_>, statement: &Statement) -
 
 async fn run_ddl(ctx: &mut StatementContext<'_>, statement: &quiver_parser::ddl::Ddl) -> Result<Outcome> {
     let before = ctx.txn.database();
-    let calls = ctx.open_calls(true);
+    let has_query = matches!(statement, quiver_parser::ddl::Ddl::CreateTable(it) if it.query.is_some());
+    let calls = ctx.open_any_calls(has_query || !before.routines.is_empty());
     let outcome = ddl::execute(ctx, statement).await;
     calls.close(ctx);
     let outcome = outcome?;

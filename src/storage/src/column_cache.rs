@@ -103,6 +103,11 @@ impl ColumnCache {
         self.blocks.retain(|key, _| key.segment != segment);
     }
 
+    /// The bytes that the cache holds, and those that it may hold.
+    pub(crate) fn size(&self) -> (u64, u64) {
+        (self.blocks.weight(), self.blocks.capacity())
+    }
+
     /// Hits and misses so far.
     pub(crate) fn counts(&self) -> (u64, u64) {
         (self.hits.load(Ordering::Relaxed), self.misses.load(Ordering::Relaxed))

@@ -6,6 +6,7 @@ mod chunk;
 mod column_cache;
 mod columns;
 mod copy_on_write;
+mod counters;
 mod damage;
 mod env;
 mod expiry;
@@ -14,6 +15,7 @@ mod filter;
 mod filter_cache;
 mod frame;
 mod gc;
+mod inventory;
 mod job;
 mod key;
 mod key_cache;
@@ -47,10 +49,12 @@ mod version;
 mod visibility;
 
 pub use columns::batch_of;
+pub use counters::{CacheStats, request_counts};
 pub use env::{StorageEnv, StorageOptions};
 pub use expiry::{Expiry, ExpiryRule};
 pub use filter::{ColumnStats, ComputedValues, ComputedVectors, LexemeFilter, RowFilter, VectorForm};
 pub use gc::DeletionGuard;
+pub use inventory::{SegmentSummary, StoredBytes};
 pub use job::{Building, Job, JobControl, JobKind};
 pub use key::{KeyEncoder, encode_key, key_hash};
 pub use layout::{ColumnDef, ComputedColumn, Indexed, KeyDef, TableLayout, VectorIndexDef};
@@ -67,7 +71,9 @@ pub use search::{
     Blob, Hit, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SearchResult, SearchStats,
     SegmentCache, SegmentRequest, SegmentSize, Strategies, VectorQuery, remote_segments, search_each,
 };
-pub use search::{PartitionLayout, remote_partition_segments, search_partitions, side_by_side};
+pub use search::{
+    PartitionLayout, remote_partition_segments, search_partitions, search_without_helpers, side_by_side,
+};
 pub use search::{
     RemoteTextQuery, TextQuery, remote_text_segments, search_text_each, search_text_partitions,
 };

@@ -48,13 +48,20 @@ impl RangeCache {
         RangeCache { parts, memory, numbers: AtomicU64::new(0) }
     }
 
+    /// The bytes that the cache holds, and those that it may hold.
+    pub(crate) fn size(&self) -> (u64, u64) {
+        (self.parts.weight(), self.parts.capacity())
+    }
+
     /// A number that nobody else has.
     pub(crate) fn number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed)
     }
 
     pub(crate) fn get(&self, key: PartKey) -> Option<Mapped> {
-        self.parts.get(&key).map(|part| part.bytes)
+        let found = self.parts.get(&key).map(|part| part.bytes);
+        crate::counters::RANGE_LOOKUPS.count(found.is_some());
+        found
     }
 
     /// Keeps a part; not if memory is short.

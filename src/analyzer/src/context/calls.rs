@@ -374,9 +374,14 @@ impl<'a> StatementContext<'a> {
         }
     }
 
-    /// Lets the statement's expressions call routines, if it `may_call` any.
+    /// Lets the statement's expressions call user-defined routines, if it `may_call` any.
     pub fn open_calls(&self, may_call: bool) -> OpenCalls {
-        if !may_call || self.txn.database().routines.is_empty() {
+        self.open_any_calls(may_call && !self.txn.database().routines.is_empty())
+    }
+
+    /// As [`Self::open_calls`], but also in a database that has only the built-in routines.
+    pub fn open_any_calls(&self, may_call: bool) -> OpenCalls {
+        if !may_call {
             return OpenCalls(None);
         }
         *self.calls.site.host.lock() = Some(Host::reading(self));

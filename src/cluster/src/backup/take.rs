@@ -103,6 +103,12 @@ impl Cluster {
         place: &str,
         progress: Arc<BackupProgress>,
     ) -> Result<TakenBackup> {
+        let result = self.take_backup(place, progress).await;
+        self.monitoring.backups.note(place, &result);
+        result
+    }
+
+    async fn take_backup(&self, place: &str, progress: Arc<BackupProgress>) -> Result<TakenBackup> {
         let url = url_of(place)?;
         let running = {
             let mut running = self.backup.lock();

@@ -134,6 +134,7 @@ impl Cluster {
             .chain(first.data.values().map(|group| group.term.subscribe()))
             .collect();
         drop(first);
+        let mut events = crate::monitoring::EventLog::default();
         loop {
             let changed = futures::future::select_all(terms.iter_mut().map(|term| Box::pin(term.changed())));
             // Whatever ends the wait, everything is looked at.
@@ -143,6 +144,7 @@ impl Cluster {
             if cluster.is_stopping() {
                 return;
             }
+            events.update(&cluster, &nodes);
             if let Err(error) = cluster.follow_terms(&nodes).await {
                 tracing::warn!(%error, "this node could not take the lead yet");
             }

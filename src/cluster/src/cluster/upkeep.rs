@@ -2,6 +2,7 @@
 //! names any more. Writers wait here when memory is short. Knows no format: storage does the work.
 
 mod agenda;
+mod backlog;
 mod disks;
 mod elsewhere;
 mod expiry;
@@ -15,7 +16,7 @@ use agenda::Agenda;
 use expiry::ExpiryPasses;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, Error, Result, ShardId, SqlState, TableId};
-use quiver_storage::{Job, JobControl};
+use quiver_storage::{Job, JobControl, JobKind};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,11 +42,29 @@ pub struct RunningJob {
     pub job: Job,
     /// Rows done, rows in all, and how to stop it.
     pub control: JobControl,
-    id: u64,
+    /// A number that no other job of this process has.
+    pub id: u64,
+    /// When it began, in microseconds since 1970.
+    pub started_us: i64,
     /// Nobody waits for it: it is stopped when somebody begins to wait for such work.
     yields: bool,
     /// It runs on a thread that yields the processors to all others.
     is_gentle: bool,
+}
+
+impl RunningJob {
+    /// The kind of the job, as views and the log name it.
+    pub fn kind_name(&self) -> &'static str {
+        match self.job.kind {
+            JobKind::Flush | JobKind::FlushIndexed => "flush",
+            JobKind::Link => "link",
+            JobKind::Spill => "spill",
+            JobKind::Compact => "merge",
+            JobKind::Rewrite => "rewrite",
+            JobKind::BuildIndex => "index",
+            JobKind::WriteDeletes => "deletes",
+        }
+    }
 }
 
 /// The scheduler of background work.
@@ -85,6 +104,8 @@ struct State {
     /// Shards whose work statements wait for, and how many do.
     awaited: HashMap<ShardId, usize>,
     next_id: u64,
+    /// Shards that need a job, and since when they have not finished one.
+    waiting: HashMap<ShardId, Instant>,
     /// Shards whose last job failed, and when they may try again.
     backing_off: HashMap<ShardId, Instant>,
     /// Shards that no table names, with the reads that may still want them.

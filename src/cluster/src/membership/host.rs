@@ -63,6 +63,7 @@ impl NodeHost {
                 Answer::Never(format!("node {} was removed from the cluster", hello.address))
             }
             Question::Report(mut report) => {
+                self.nodes.compare_clocks(hello, report.clock);
                 for (oid, scans) in
                     std::mem::take(&mut report.scans).into_iter().filter(|(_, scans)| *scans > 0)
                 {
@@ -152,7 +153,7 @@ impl Host for NodeHost {
             return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         if hello.node != self.nodes.node {
-            self.nodes.compare_clocks(hello);
+            self.nodes.compare_clocks(hello, hello.clock);
             self.check_incarnation(hello)?;
         }
         if hello.purpose == Purpose::Frames as u8 && !self.nodes.standing.takes_part() {
@@ -163,7 +164,7 @@ impl Host for NodeHost {
         Ok(())
     }
 
-    async fn serve(self: Arc<Self>, hello: Hello, stream: Stream) {
+    async fn serve(self: Arc<Self>, hello: Hello, mut stream: Stream) {
         let served = async {
             match hello.purpose {
                 purpose if purpose == Purpose::Ask as u8 => {
@@ -206,6 +207,10 @@ impl Host for NodeHost {
                     Cluster::hear_worker(Arc::downgrade(&self.cluster()?), &self.nodes, &hello, stream).await
                 }
                 purpose if purpose == Purpose::Job as u8 => self.cluster()?.serve_job(stream).await,
+                purpose if purpose == Purpose::Metrics as u8 => {
+                    let metrics = self.cluster()?.metrics();
+                    write(&mut stream, &metrics).await
+                }
                 purpose => Err(Error::internal(format!("a call for purpose {purpose}"))),
             }
         };

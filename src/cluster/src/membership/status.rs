@@ -4,6 +4,7 @@ use super::keeper::SILENCE_MAX;
 use crate::Cluster;
 use crate::meta::Member;
 use crate::nodes::ask::{Answer, Question, Report, ask, ask_on};
+use crate::nodes::clock_offset::clock_ms;
 use crate::nodes::{Nodes, Purpose};
 use crate::workers::{Link, WorkerRole};
 use quiver_base::{Error, GroupId, LogIndex, NodeId, ReplicaId, Result, SqlState};
@@ -100,6 +101,7 @@ impl Cluster {
             takes_jobs: self.takes_jobs() && self.workers.executor.has_time_to_spare(),
             jobs: Some(self.workers.executor.jobs_done()),
             scans: Vec::new(),
+            clock: None,
         }
     }
 
@@ -115,7 +117,7 @@ impl Cluster {
             *line = Some((leader, nodes.call(leader, Purpose::Ask, Vec::new()).await?));
         }
         let Some((_, stream)) = line else { return Ok(()) };
-        let report = Report { scans: self.usage().take_scans(), ..report };
+        let report = Report { scans: self.usage().take_scans(), clock: Some(clock_ms()), ..report };
         match ask_on(stream, &Question::Report(report)).await? {
             Answer::Never(why) => {
                 nodes.note_refusal(&Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, why));
@@ -161,7 +163,7 @@ impl Cluster {
                 follower_reads: None,
                 searches: (heard.role == WorkerRole::Query).then_some(heard.searches),
                 jobs: (heard.role == WorkerRole::Data).then_some(heard.jobs),
-                clock_ahead: link.clock_ahead,
+                clock_ahead: link.clock.lock().ahead_ms(),
                 needed_because: None,
             }
         };

@@ -93,6 +93,9 @@ pub(crate) struct Report {
     /// Scans of tables and indexes since its last report, by oid.
     #[serde(default)]
     pub(crate) scans: Vec<(u32, u64)>,
+    /// The sender's time in milliseconds since 1970.
+    #[serde(default)]
+    pub(crate) clock: Option<i64>,
 }
 
 /// What it hears.

@@ -40,6 +40,9 @@ pub(crate) struct Heartbeat {
     pub(crate) searches: u64,
     pub(crate) jobs: u64,
     pub(crate) disk_free: u64,
+    /// The sender's time in milliseconds since 1970.
+    #[serde(default)]
+    pub(crate) clock: Option<i64>,
 }
 
 /// The answer to a heartbeat: the addresses of all replicas.

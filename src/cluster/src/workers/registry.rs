@@ -4,7 +4,9 @@ use super::executor::Executor;
 use super::protocol::{Heartbeat, MESSAGE_BYTES_MAX, Replicas, SearchReply, SearchRequest, WorkerRole};
 use super::spread::{Latencies, QueryNodes};
 use crate::Cluster;
+use crate::monitoring::EVENTS;
 use crate::nodes::ask::{lost, read, read_up_to, write};
+use crate::nodes::clock_offset::ClockOffset;
 use crate::nodes::{Nodes, Purpose, SILENCE_MAX};
 use parking_lot::{Mutex, RwLock};
 use quiver_base::Result;
@@ -40,7 +42,7 @@ pub(crate) struct Workers {
 pub(crate) struct Link {
     pub(crate) address: String,
     pub(crate) release: String,
-    pub(crate) clock_ahead: Option<i64>,
+    pub(crate) clock: Mutex<ClockOffset>,
     /// Placement goes by the address, so that a node which starts again gets the segments that its cache has.
     pub(super) seed: u64,
     heartbeat: Mutex<Heartbeat>,
@@ -122,7 +124,7 @@ impl Cluster {
         hello: &Hello,
         mut stream: Stream,
     ) -> Result<()> {
-        let (mut link, clock_ahead) = (None::<Arc<Link>>, hello.clock_ahead());
+        let (mut link, address) = (None::<Arc<Link>>, hello.address.as_str());
         let heard = async {
             while let Ok(heartbeat) = tokio::time::timeout(SILENCE_MAX, read::<Heartbeat>(&mut stream)).await
             {
@@ -131,7 +133,7 @@ impl Cluster {
                     let link = Arc::new(Link {
                         address: hello.address.clone(),
                         release: hello.release.clone(),
-                        clock_ahead,
+                        clock: Mutex::default(),
                         seed: xxh3_64(hello.address.as_bytes()),
                         heartbeat: Mutex::new(heartbeat),
                         is_gone: watch::Sender::new(false),
@@ -140,9 +142,12 @@ impl Cluster {
                     });
                     cluster
                         .change_links(nodes, |links| drop(links.insert(link.address.clone(), link.clone())));
+                    link.clock.lock().observe(hello.clock);
+                    tracing::info!(target: EVENTS, address, role = heartbeat.role.name(), "a node joined");
                     link
                 });
                 *link.heartbeat.lock() = heartbeat;
+                link.clock.lock().observe(heartbeat.clock);
                 let members = cluster.meta.view().members;
                 drop(cluster);
                 let replicas = members.present().map(|(_, member)| member.address.clone());
@@ -153,6 +158,7 @@ impl Cluster {
         let ended = heard.await;
         if let (Some(link), Some(cluster)) = (link, cluster.upgrade()) {
             link.is_gone.send_replace(true);
+            tracing::info!(target: EVENTS, address, role = link.heartbeat().role.name(), "a node left");
             // The node may have connected again meanwhile.
             cluster.change_links(nodes, |links| links.retain(|_, other| !Arc::ptr_eq(other, &link)));
         }

@@ -21,6 +21,7 @@
 //! | `vectors.rs`, `words`, `fusion` | find the first rows by a distance, by BM25 and by `rrf` |
 //! | `partitions.rs` | groups the partitions that the search has to read |
 //! | `candidates.rs` | tests its filter on candidates, unless a bitmap is cheaper |
+//! | `recheck.rs` | measures the recall of some searches in the background |
 
 mod branches;
 mod candidates;
@@ -36,6 +37,7 @@ mod output;
 mod partitions;
 mod pattern;
 mod ranking;
+mod recheck;
 mod run;
 mod shards;
 mod vectors;

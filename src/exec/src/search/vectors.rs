@@ -5,6 +5,7 @@ use super::hits::{Hits, TIES_GUESS};
 use super::index_choice::choose;
 use super::partitions::ShardGroup;
 use super::pattern::NearestOrder;
+use super::recheck;
 use super::run::Execution;
 use super::shards::{Nearest, TableView, Wanted, compare_distances};
 use crate::SearchSettings;
@@ -241,8 +242,13 @@ impl VectorRanking {
             }
             _ => all_shards(query),
         };
+        let sample = |query: &VectorQuery, found: &Nearest| {
+            if let Some(index) = self.index.as_ref().or(index.as_ref()) {
+                recheck::sample(statement, group, index.id, query, found);
+            }
+        };
         if !wanted.ties {
-            return search(&query);
+            return search(&query).inspect(|found| sample(&query, found));
         }
         query.k = wanted.k.saturating_add(TIES_GUESS).min(rows);
         loop {
@@ -255,6 +261,7 @@ impl VectorRanking {
                 .zip(hits.last())
                 .is_some_and(|(kth, last)| compare_distances(kth.hit.distance, last.hit.distance).is_lt());
             if complete || passed_it {
+                sample(&VectorQuery { k, ..query }, &nearest);
                 return Ok(nearest);
             }
             query.k = query.k.saturating_mul(2).min(rows);
@@ -316,7 +323,7 @@ impl VectorRanking {
     }
 }
 
-fn search_shards(view: &TableView, query: &VectorQuery) -> Result<Nearest> {
+pub(super) fn search_shards(view: &TableView, query: &VectorQuery) -> Result<Nearest> {
     let snapshots: Vec<&Snapshot> = view.shards.iter().map(|(_, snapshot)| snapshot.as_ref()).collect();
     let found = match (snapshots.as_slice(), view.partitions.as_slice()) {
         ([only], _) => vec![only.search(&view.layout, query)?],

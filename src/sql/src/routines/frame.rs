@@ -128,6 +128,8 @@ pub(super) struct Frame<'a> {
     pub turns: u8,
     /// Whether a loop over the rows of a statement that writes is running.
     pub is_in_writing_loop: bool,
+    /// The last statement of EXECUTE in a built-in routine, with its text.
+    pub last_executed: Option<(String, Arc<Prepared>)>,
     /// The rows of a set so far.
     rows: Collected,
     memory: BTreeMap<Slot, Reservation>,
@@ -157,6 +159,7 @@ impl<'a> Frame<'a> {
             line: 0,
             turns: 0,
             is_in_writing_loop: false,
+            last_executed: None,
             memory: BTreeMap::new(),
         }
     }

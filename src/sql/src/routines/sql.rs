@@ -17,6 +17,7 @@ use futures::{StreamExt, stream};
 use quiver_analyzer::bind::literal;
 use quiver_analyzer::context::{CallKind, TransactionControl, VariableUse, Variables, transition_variable};
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
+use quiver_catalog::built_in_routines;
 use quiver_cluster::{Language, Routine};
 use quiver_exec::Rows;
 use quiver_parser::ddl::Ddl;
@@ -65,6 +66,15 @@ impl Prepared {
             return None;
         }
         parse(&format!("{} LIMIT {rows}", self.analyzed.parsed.sql)).ok()?.pop()
+    }
+
+    fn require_parameters(&self, given: usize) -> Result<()> {
+        match self.analyzed.params.len() {
+            used if used > given => {
+                Err(Error::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter ${used}")))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn is_query(&self) -> bool {
@@ -290,21 +300,35 @@ impl Frame<'_> {
             params.push(value.cast(&ty, &self.ctx)?);
             types.push(Some(ty));
         }
+        if built_in_routines::contains(&self.callee.routine) {
+            let prepared = Box::pin(self.prepare_once(text, &types)).await?;
+            return self.execute(prepared, &params, wanted).await;
+        }
         // A procedure that EXECUTE calls cannot end the transaction.
         let _atomic = self.ctx.calls.control.as_ref().map(TransactionControl::subtransaction);
         let tables = if using.is_empty() { self.transition_tables()? } else { None };
         for parsed in parse(&text)? {
             self.begin_statement().await?;
             let prepared = self.analyze(Arc::new(parsed), tables.clone(), &types).await?;
-            if prepared.analyzed.params.len() > params.len() {
-                return Err(Error::new(
-                    SqlState::UNDEFINED_PARAMETER,
-                    format!("there is no parameter ${}", prepared.analyzed.params.len()),
-                ));
-            }
+            prepared.require_parameters(params.len())?;
             last = Some(self.execute(prepared, &params, wanted).await?);
         }
         last.ok_or_else(|| Error::internal("a query string without a statement"))
+    }
+
+    /// Analyses a statement of EXECUTE in a built-in routine, unless it repeats the previous one. `quiver.measure_recall` thus times
+    /// its searches without their planning. The text contains an argument of the call, which must not add statements or parameters.
+    async fn prepare_once(&mut self, text: String, types: &[Option<SqlType>]) -> Result<Arc<Prepared>> {
+        if let Some((_, prepared)) = self.last_executed.as_ref().filter(|(last, _)| *last == text) {
+            return Ok(prepared.clone());
+        }
+        let Ok([parsed]) = <[Parsed; 1]>::try_from(parse(&text)?) else {
+            return Err(syntax_error("cannot insert multiple commands into a prepared statement"));
+        };
+        let prepared = self.analyze(Arc::new(parsed), None, types).await?;
+        prepared.require_parameters(types.len())?;
+        self.last_executed = Some((text, prepared.clone()));
+        Ok(prepared)
     }
 
     async fn execute(
@@ -344,7 +368,9 @@ impl Frame<'_> {
         let parsed = &prepared.analyzed.parsed;
         let first_word = || parsed.sql.split_whitespace().next().unwrap_or_default().to_uppercase();
         let writes = writing_command(parsed).is_some();
-        if !self.callee.routine.is_volatile() && (writes || !prepared.is_query()) {
+        // `quiver.measure_recall` is stable, and runs EXPLAIN.
+        let is_utility = || !prepared.is_query() && !built_in_routines::contains(&self.callee.routine);
+        if !self.callee.routine.is_volatile() && (writes || is_utility()) {
             let command = writing_command(parsed).unwrap_or_else(first_word);
             return Err(Error::new(
                 SqlState::FEATURE_NOT_SUPPORTED,

@@ -110,8 +110,8 @@ impl SqlServer {
         let shared = Shared {
             backends,
             accounts: Accounts::new(&cluster, engine),
+            metrics: SqlMetrics::register(&cluster, config.max_connections),
             cluster,
-            metrics: Arc::new(SqlMetrics::default()),
             shutdown: CancellationToken::new(),
             processors: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
             talker: Talker::default(),
@@ -135,11 +135,6 @@ impl SqlServer {
     /// Changes what can change while it serves.
     pub fn reload(&self) -> Reload {
         Reload(self.server.clone())
-    }
-
-    /// The server's counters.
-    pub fn metrics(&self) -> Arc<SqlMetrics> {
-        self.server.shared.metrics.clone()
     }
 
     /// Serves until `shutdown` is set. Then accepts nobody, ends idle sessions with 57P01, lets running statements end, and cancels them
@@ -283,7 +278,7 @@ async fn connection(server: &Server, mut conn: Connection) {
         Ok(Ok(Started::Over)) => {}
         Ok(Err(error)) => {
             tracing::debug!(%peer, %error, "connection refused");
-            server.shared.metrics.count_error();
+            server.shared.metrics.count_error(error.state());
             backend::error(&mut conn.output.buffer, &error, true);
             // The client may be gone already.
             let _ = conn.output.flush().await;

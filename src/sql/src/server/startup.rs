@@ -81,12 +81,26 @@ pub(crate) async fn start(server: &Server, conn: &mut Connection) -> Result<Star
         backend::negotiate_version(&mut conn.output.buffer, minor, &startup.extensions);
     }
     let session = log_in(server, conn, &startup, follows).await.inspect_err(|error| {
+        report_failed_login(server, conn, &startup, error);
         let settings = Settings::new(&startup.user);
         if server.session_options.read().apply(&settings).is_ok() {
             audit::failed_login(&settings, conn.peer, &startup.user, &startup.database, error);
         }
     })?;
     Ok(Started::Here(session))
+}
+
+/// Counts and logs a refused login. A client that hangs up was not refused: psql does so to ask its user for the password.
+fn report_failed_login(server: &Server, conn: &Connection, startup: &Startup, error: &Error) {
+    if matches!(error.state(), SqlState::CONNECTION_FAILURE | SqlState::CANNOT_CONNECT_NOW) {
+        return;
+    }
+    server.shared.metrics.count_failed_login();
+    // Anybody can choose these texts, so they are cut short, and go into fields that the log escapes.
+    let [user, database, reason] = [startup.user.as_str(), startup.database.as_str(), error.message()]
+        .map(|text| &text[..text.floor_char_boundary(256)]);
+    let (client, state) = (conn.peer, error.state());
+    tracing::warn!(target: "quiver::login", user, database, %client, state = state.code(), reason, "a login failed");
 }
 
 /// Authenticates a client and creates its session. `follows` says that this node serves it as a follower.

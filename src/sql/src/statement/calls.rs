@@ -270,8 +270,8 @@ impl Plan {
         let reaches_others = |table: &Arc<Table>| {
             table.is_partitioned() || table.partition_of.is_some() || !table.referrers.is_empty()
         };
-        !self.database.routines.is_empty()
-            && (self.reads.calls(|_| true) || self.bound.targets().iter().any(reaches_others))
+        self.reads.calls(|_| true)
+            || (!self.database.routines.is_empty() && self.bound.targets().iter().any(reaches_others))
     }
 }
 
@@ -306,7 +306,7 @@ impl Analyzed {
             return Ok(None);
         };
         plan.authorize(ctx)?;
-        let _calls = ctx.open_calls(plan.may_call());
+        let _calls = ctx.open_any_calls(plan.may_call());
         let _loan = ctx.lend();
         expression.evaluate(params).map(Some)
     }

@@ -25,6 +25,11 @@ pub(super) struct Trim {
 }
 
 impl Objects {
+    /// The bytes that the cache holds, and those that it may hold.
+    pub(crate) fn cache_size(&self) -> (u64, u64) {
+        self.maps.cache_size()
+    }
+
     /// Lets the cache close these files to make room.
     pub(crate) fn set_open_files(&self, files: &Arc<OpenFiles>) {
         self.trim.open_files.get_or_init(|| files.clone());
@@ -70,7 +75,7 @@ impl Objects {
     /// Maps the copy of an object in the cache folder, which is fetched if it is not there.
     pub(super) fn map_cached(&self, object: &ObjectRef, store: &RemoteStore) -> Result<Mapped> {
         let file = store.cache_path(&object.path);
-        if self.maps.is_cached(&object.path) {
+        if crate::counters::OBJECT_LOOKUPS.count(self.maps.is_cached(&object.path)) {
             match self.map_checked(object, &file) {
                 Ok(mapped) => return Ok(mapped),
                 // Of an earlier life of this process, or harmed since: the store has the good one.

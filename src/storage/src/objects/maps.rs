@@ -99,6 +99,11 @@ impl MapTable {
         }
     }
 
+    /// The bytes that the cache holds, and those that it may hold.
+    pub(super) fn cache_size(&self) -> (u64, u64) {
+        (self.state.lock().cached_bytes, self.cached_bytes_max)
+    }
+
     /// Lets one thread at a time fetch or check an object.
     pub(super) fn enter(&self, path: &str) -> Flight<'_> {
         let mut in_flight = self.in_flight.lock();

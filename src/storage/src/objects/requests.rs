@@ -205,7 +205,7 @@ impl Asked {
         let mut pauses = Pauses::new(self.patience);
         loop {
             let attempt = request(self.store.clone(), self.at.clone());
-            let error = match tokio::time::timeout(self.timeout, attempt).await {
+            let error = match crate::counters::counted(tokio::time::timeout(self.timeout, attempt).await) {
                 Ok(Ok(done)) => return Ok(done),
                 Ok(Err(error)) => {
                     let failed = explain(self.doing, &self.path, error);

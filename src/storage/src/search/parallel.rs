@@ -4,6 +4,7 @@
 use parking_lot::Mutex;
 use quiver_base::Result;
 use rayon::{ThreadPool, ThreadPoolBuilder};
+use std::cell::Cell;
 use std::num::NonZero;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -44,8 +45,18 @@ pub(super) fn is_helper() -> bool {
     rayon::current_thread_index().is_some()
 }
 
-/// Processors that no search uses.
+thread_local!(static HAS_HELPERS: Cell<bool> = const { Cell::new(true) });
+
+/// Makes this thread do all the work of its searches itself, so that its priority and its CPU time cover them.
+pub fn search_without_helpers() {
+    HAS_HELPERS.set(false);
+}
+
+/// Processors that no search uses, and that may help this thread.
 pub(super) fn idle() -> usize {
+    if !HAS_HELPERS.get() {
+        return 0;
+    }
     PROCESSORS.saturating_sub(SEARCHING.load(Ordering::Relaxed))
 }
 

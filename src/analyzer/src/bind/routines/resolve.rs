@@ -11,7 +11,7 @@ use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, FunctionArg, FunctionArgExpr, ObjectName};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::variadic_item;
+use quiver_catalog::{built_in_routines, variadic_item};
 use quiver_cluster::{ParameterMode, Routine};
 use quiver_parser::{folded, parse_expression};
 use quiver_types::catalog::{Choice, Signature, best_candidates, chosen_function, instantiated, is_function};
@@ -74,7 +74,13 @@ impl Analyzer<'_> {
         is_procedure: bool,
     ) -> Result<Option<RoutineCall>> {
         let (binder, database) = (self.binder, &self.binder.database);
-        if database.routines.is_empty() || binder.site.is_none() || quiver_parser::is_call_syntax(written) {
+        let built_in = relation_name(written, &database.name)
+            .ok()
+            .and_then(|name| built_in_routines::named(name.schema.as_deref(), &name.name));
+        if (database.routines.is_empty() && built_in.is_none())
+            || binder.site.is_none()
+            || quiver_parser::is_call_syntax(written)
+        {
             return Ok(None);
         }
         let name = relation_name(written, &database.name)?;
@@ -93,7 +99,8 @@ impl Analyzer<'_> {
             .filter_map(|it| Some(database.schema_named(it)?.id))
             .filter(|id| name.schema.is_some() || *id != quiver_cluster::TEMPORARY_SCHEMA)
             .collect();
-        let found = database.routines.along(&schemas, &name.name);
+        let mut found = database.routines.along(&schemas, &name.name);
+        found.extend(built_in.filter(|_| found.is_empty()));
         if found.is_empty() {
             return Ok(None);
         }
@@ -180,7 +187,8 @@ impl Analyzer<'_> {
         let is_of_extension = name.schema.as_deref() == Some("public")
             && quiver_functions::extension_function(&name.name).is_some();
         let built_in = chosen_function(&name.name, &types.iter().map(type_oid).collect::<Vec<_>>())
-            .filter(|_| (name.schema.is_none() || is_of_extension) && !has_names);
+            .filter(|_| (name.schema.is_none() || is_of_extension) && !has_names)
+            .filter(|_| !candidates.iter().any(|(it, _)| built_in_routines::contains(it)));
         if let Some(Choice::One(signature) | Choice::Undetermined(signature)) = built_in {
             signatures.push(signature);
         }
@@ -254,7 +262,7 @@ impl Analyzer<'_> {
             ))
             .with_hint("Qualify the name with its schema."));
         }
-        if !self.is_checked_at_call() {
+        if !self.is_checked_at_call() && !built_in_routines::contains(routine) {
             self.binder.use_routine(routine.oid);
         }
         // The plan depends on the columns of a table whose row type the routine uses.

@@ -82,6 +82,7 @@ impl State {
                 Err(_) if self.warned_at.is_some_and(|warned| warned.elapsed() < WARN_EVERY) => {}
                 Err(error) => {
                     self.warned_at = Some(Instant::now());
+                    cluster.monitoring.job_failures.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                     tracing::warn!(%table, %error, "deleting expired rows failed and will be tried again");
                 }
             }

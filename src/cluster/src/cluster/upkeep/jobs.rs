@@ -95,6 +95,7 @@ impl Upkeep {
             job,
             control,
             id: state.next_id,
+            started_us: crate::usage::now_us(),
             yields,
             is_gentle,
         };
@@ -192,8 +193,9 @@ impl Upkeep {
         let (upkeep, cluster, group) = (self.clone(), cluster.clone(), group.clone());
         tokio::spawn(async move {
             let result = run(&cluster, &group, &place, &running, &mut permit).await;
-            if let Err(error) = &result {
-                upkeep.note_failure(&running, error);
+            match &result {
+                Ok(()) => upkeep.note_progress(running.job.shard),
+                Err(error) => upkeep.note_failure(&cluster, &running, error),
             }
             upkeep.state.lock().running.retain(|other| other.id != running.id);
             drop(permit);
@@ -204,7 +206,7 @@ impl Upkeep {
         })
     }
 
-    fn note_failure(&self, running: &RunningJob, error: &Error) {
+    fn note_failure(&self, cluster: &Cluster, running: &RunningJob, error: &Error) {
         let job = &running.job;
         if matches!(error.state(), SqlState::QUERY_CANCELED | SqlState::ADMIN_SHUTDOWN) {
             tracing::debug!(?job, "background work was stopped");
@@ -213,7 +215,9 @@ impl Upkeep {
                 return;
             }
         } else {
-            tracing::warn!(?job, %error, "background work failed and will be tried again");
+            cluster.monitoring.job_failures.fetch_add(1, Ordering::Relaxed);
+            let (kind, table, shard) = (running.kind_name(), running.table.0, job.shard.0);
+            tracing::warn!(kind, table, shard, %error, "background work failed and will be tried again");
         }
         let rest = if error.state() == SqlState::DISK_FULL { FULL_BACK_OFF } else { BACK_OFF };
         self.state.lock().backing_off.insert(job.shard, Instant::now() + rest);

@@ -66,6 +66,7 @@ impl Upkeep {
                     garbage.push((group, shard));
                 }
             }
+            self.note_backlog(id, again == Again::NextRound && catalog.owner_of(id).is_some());
             self.agenda.lock().looked_at(id, begun, again);
         }
         (garbage, unowned)
