@@ -25,5 +25,13 @@ def test_the_version_is_higher_than_that_of_a_release(release: str, tmp_path: pa
     assert numbers(VERSION) > max(map(numbers, written_by)), "raise the version in Cargo.toml after each release"
 
 
-def test_the_kubernetes_manifest_names_this_version() -> None:
-    assert f"image: quiver:{VERSION}\n" in (ROOT / "packaging" / "kubernetes" / "quiver.yaml").read_text()
+@pytest.mark.parametrize(
+    ("file", "key"),
+    [
+        ("kubernetes/quiver.yaml", "image: quiver:"),
+        ("docker/compose.yaml", "image: quiver:"),
+        ("helm/quiver/Chart.yaml", "appVersion: "),
+    ],
+)
+def test_the_deployments_name_this_version(file: str, key: str) -> None:
+    assert f"{key}{VERSION}\n" in (ROOT / "packaging" / file).read_text()

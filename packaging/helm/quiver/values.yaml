@@ -1,0 +1,74 @@
+image:
+  # Build the image with packaging/docker/Dockerfile, and push it to a registry of your own.
+  repository: ""
+  # The default is the chart's appVersion.
+  tag: ""
+  pullSecrets: []
+
+# A secret with the key `password`, for the role quiver. By default, the chart generates one.
+passwordSecret: ""
+
+bucket:
+  # Where the segments are stored, such as s3://bucket/prefix. Without it, each replica keeps all of them on its volume.
+  url: ""
+  # A secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID and AWS_ENDPOINT_URL.
+  credentialsSecret: ""
+
+tls:
+  # Whether clients have to use TLS. Nodes always use it between each other.
+  enabled: true
+  # A secret with tls.crt and tls.key for clients. By default, the chart generates one for RELEASE.NAMESPACE.svc.
+  clientsSecret: ""
+  # A secret with tls.crt, tls.key and ca.crt for the nodes. The certificate must be valid for servers and clients, and for
+  # *.RELEASE-nodes.NAMESPACE.svc. By default, the chart generates one.
+  nodesSecret: ""
+
+# Flags of `quiver start` for all nodes, such as `archive: s3://bucket/archive`. Each role below can override them.
+options:
+  log-format: json
+
+# Before you lower the count, remove the last replicas with quiver.remove_node.
+replicas:
+  count: 3
+  storage: 100Gi
+  storageClass: ""
+  resources:
+    requests: {cpu: "2", memory: 8Gi}
+    limits: {memory: 8Gi}
+  options: {}
+  nodeSelector: {}
+  tolerations: []
+
+# Query nodes and data nodes need a bucket. Their volumes hold only a cache.
+queryNodes:
+  count: 0
+  storage: 100Gi
+  storageClass: ""
+  resources:
+    requests: {cpu: "2", memory: 8Gi}
+    limits: {memory: 8Gi}
+  options: {}
+  nodeSelector: {}
+  tolerations: []
+
+dataNodes:
+  count: 0
+  storage: 100Gi
+  storageClass: ""
+  resources:
+    requests: {cpu: "2", memory: 8Gi}
+    limits: {memory: 8Gi}
+  options: {}
+  nodeSelector: {}
+  tolerations: []
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+# An existing service account, for example one that has access to the bucket.
+serviceAccountName: ""
+
+podAnnotations:
+  prometheus.io/scrape: "true"
+  prometheus.io/port: "8433"
