@@ -93,7 +93,7 @@ impl Server {
             }
             announce(&ready);
         });
-        let health = Health::new(self.cluster.clone(), self.sql.metrics())?;
+        let health = Health::new(self.cluster.clone());
         let router = health.router().merge(self.console.unwrap_or_default());
         let http = tokio::spawn(http_listener::serve(self.http, router, self.sql.gateway()));
         let watch = tokio::spawn(async move {
