@@ -20,7 +20,7 @@ def test_nodes_die(tab, tmp_path):
         console = tab(cluster.node(follower).http)
         page = console.page
         console.log_in()
-        expect(page.get_by_text("3 of 3", exact=True)).to_be_visible()
+        expect(page.get_by_role("definition").first).to_contain_text("3 of 3")
         console.run("CREATE TABLE t (a int)")
         console.run("BEGIN; INSERT INTO t VALUES (1)")
         console.open("Cluster")
@@ -29,7 +29,7 @@ def test_nodes_die(tab, tmp_path):
         expect(
             console.card("Nodes").get_by_role("row").filter(has_text=f":{cluster.node(leader).rpc}")
         ).to_contain_text("down")
-        expect(page.get_by_text("2 of 3", exact=True)).to_be_visible()
+        expect(page.get_by_role("definition").first).to_contain_text("2 of 3")
         # The lost transaction must not seem to commit in a new session.
         console.run("COMMIT")
         expect(page.get_by_role("alert")).to_be_visible()
@@ -47,4 +47,4 @@ def test_nodes_die(tab, tmp_path):
         expect(page.get_by_role("alert")).to_contain_text("log in again")
         cluster.wait_whole(3)
         console.log_in()
-        expect(page.get_by_text("3 of 3", exact=True)).to_be_visible()
+        expect(page.get_by_role("definition").first).to_contain_text("3 of 3")

@@ -35,6 +35,7 @@ function branch(operator, total) {
   const { Detail = "", Plans = [], output_rows: rows, elapsed_compute: nanoseconds } = operator;
   const counters = Object.entries(operator)
     .filter(([name, value]) => typeof value === "number" && value && !OMITTED.test(name))
+    .sort(([a], [b]) => a.localeCompare(b))
     .map(
       ([name, value]) =>
         `${name.replaceAll("_", " ")}: ${/time/.test(name) ? format.milliseconds(Number(value) / 1e6) : format.count(Number(value))}`,

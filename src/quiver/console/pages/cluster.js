@@ -122,15 +122,11 @@ function archive(nodes, metric) {
   const failures = (count) => (count ? badge(format.plural(count, "failure"), "bad") : "No failures");
   return tiles(
     ["Last backup", lastBackup > 0 ? `${format.seconds(Number(nodes[0].now) - lastBackup)} ago` : "None known"],
-    [
-      "Backups since the start",
-      format.count(metric("quiver_backups_total")),
-      failures(metric("quiver_backup_failures_total")),
-    ],
+    ["Backups made", format.count(metric("quiver_backups_total")), failures(metric("quiver_backup_failures_total"))],
     lag === null
       ? ["Archive", "Off", "With --archive, any moment can be restored."]
       : ["Archive lag", format.seconds(lag), failures(metric("quiver_archive_failures_total"))],
-    ["Archived since the start", format.bytes(metric("quiver_archive_bytes_total"))],
+    ["Archived", format.bytes(metric("quiver_archive_bytes_total")), "Counts restart with the node."],
   );
 }
 

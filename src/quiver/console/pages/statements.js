@@ -16,9 +16,8 @@ const DURATION = "quiver_statement_duration_seconds";
 
 const COUNTERS = `SELECT address, name, labels, value FROM quiver.metrics WHERE name LIKE '${DURATION}%' OR name = 'quiver_errors_total'`;
 
-const RUNNING = `SELECT pid, usename, datname, state, wait_event_type, wait_event, query, query_start,
-  extract(epoch FROM now() - state_change) AS seconds,
-  CASE WHEN wait_event_type = 'Lock' THEN pg_blocking_pids(pid) END AS blockers
+const RUNNING = `SELECT pid, usename, datname, state, query, query_start,
+  extract(epoch FROM now() - state_change) AS seconds, pg_blocking_pids(pid) AS blockers
 FROM pg_stat_activity WHERE state <> 'idle' AND pid <> pg_backend_pid() ORDER BY query_start LIMIT ${RUNNING_MAX}`;
 
 /** @param {AbortSignal} signal */
@@ -165,12 +164,9 @@ function statement(sql) {
 /** @param {Row} row */
 function waitsFor(row) {
   if (row.state !== "active") return badge(row.state, "warning");
-  if (!row.wait_event) return badge("running", "good");
   const blockers = row.blockers?.slice(1, -1);
-  return [
-    badge(`${row.wait_event_type}: ${row.wait_event}`, "warning"),
-    blockers && h("small", {}, `blocked by session ${blockers}`),
-  ];
+  if (!blockers) return badge("running", "good");
+  return [badge("waiting for a lock", "warning"), h("small", {}, `blocked by session ${blockers}`)];
 }
 
 /** @param {Row[]} rows @param {(row: Row) => void} stop */
