@@ -74,7 +74,8 @@ BEGIN
         END IF;
     END IF;
 
-    FOR plan_line IN EXECUTE 'EXPLAIN ' || search USING queries[1] LOOP
+    -- Without VERBOSE, a line with long names is cut short.
+    FOR plan_line IN EXECUTE 'EXPLAIN VERBOSE ' || search USING queries[1] LOOP
         plan := plan || plan_line;
     END LOOP;
 
