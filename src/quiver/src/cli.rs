@@ -74,7 +74,7 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
     if config.worker_role.is_some() && !matches!(task, Task::Serve) {
         return Err(Error::new(SqlState::CONFIG_FILE_ERROR, "only quiver start runs a query or data node"));
     }
-    let set_filter = reload::install_logging(&config.log)?;
+    let set_filter = reload::install_logging(&config.log, config.log_format)?;
     allocator::trim_in_background()?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -107,8 +107,8 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
             () = signals.stop.cancelled() => return Ok(()),
         };
         tokio::spawn(reload::on_signal(signals.reload.clone(), options, set_filter, server.reload()));
-        let address = server.postgres_address();
-        let demo = matches!(task, Task::Demo).then(|| tokio::spawn(demo::run(address)));
+        let (address, console) = (server.postgres_address(), server.console_address());
+        let demo = matches!(task, Task::Demo).then(|| tokio::spawn(demo::run(address, console)));
         server.serve(signals.clone(), demo).await
     });
     // A statement that computes without a pause is not waited for: what was acknowledged is in the log.
