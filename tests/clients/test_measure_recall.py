@@ -76,7 +76,8 @@ def test_a_sampled_row_does_not_count_as_its_own_neighbour(db):
 def test_the_callers_settings_are_kept(db):
     with db.transaction(force_rollback=True):
         db.execute("SET LOCAL ivfflat.probes = 3; SET LOCAL enable_indexscan = off")
-        db.execute("CREATE TABLE curve AS SELECT * FROM quiver.measure_recall('lists', samples => 1)")
+        db.execute("CREATE MATERIALIZED VIEW curve AS SELECT * FROM quiver.measure_recall('lists', samples => 1)")
+        db.execute("REFRESH MATERIALIZED VIEW curve")
         kept = "SELECT count(*), current_setting('ivfflat.probes'), current_setting('enable_indexscan') FROM curve"
         assert db.execute(kept).fetchone() == (6, "3", "off")
 

@@ -226,7 +226,8 @@ def test_data_nodes_build_indexes_and_another_one_goes_on_when_one_fails(tmp_pat
                 cluster.signal(victim, fault)
             rewriting.join()
             if fault:
-                assert f":{cluster.stateless[victim].rpc}" in (cluster.nodes[1].folder / "log").read_text()
+                log = (cluster.nodes[1].folder / "log").read_text().splitlines()
+                assert any("WARN" in line and f":{cluster.stateless[victim].rpc}" in line for line in log)
                 cluster.signal(victim, signal.SIGCONT)
             cluster.wait_for("a data node has done it", lambda: any(row[-1] for row in cluster.stateless_states()))
             cluster.wait_for("no object is left over", lambda: left_over(connection, tmp_path / "store") == 0)

@@ -39,5 +39,6 @@ def eventually(attempt: Callable):
             if result := attempt():
                 return result
         time.sleep(0.25)
-    assert (result := attempt())
+    result = attempt()
+    assert result
     return result

@@ -119,7 +119,7 @@ def test_faults_of_a_cluster(start):
     with firing(cluster, "QuiverNodeUnreachable", "QuiverReplicaDown", "QuiverReplicaBehind"):
         cluster.kill(first)
         cluster.execute("CREATE TABLE t (n int)")
-        cluster.execute("DO $$ BEGIN FOR i IN 1..5001 LOOP INSERT INTO t VALUES (i); COMMIT; END LOOP; END $$")
+        cluster.execute("DO $$ BEGIN FOR i IN 1..5050 LOOP INSERT INTO t VALUES (i); COMMIT; END LOOP; END $$")
     with firing(cluster, "QuiverNoLeader", "QuiverNotReady"):
         cluster.kill(second)
         eventually(lambda: metrics.of(leader)["quiver_ready"] == 0)
@@ -184,6 +184,7 @@ def test_a_store_and_an_archive_that_cannot_be_written(start, tmp_path):
             wait_above(node, name, 2)
     assert 'background work failed and will be tried again kind="flush"' in (node.folder / "log").read_text()
     (tmp_path / "store" / "shards").unlink()
+    (tmp_path / "store" / "shards").mkdir()
     eventually(lambda: metrics.of(node)["quiver_backlog_shards"] == 0)
 
 

@@ -1,7 +1,7 @@
 //! The built-in functions that are written in PL/pgSQL. They are resolved like user-defined ones, and every role may call them.
 
 use quiver_base::SqlType::{self, Array, Float8, Int4, Numeric, Regclass, Text};
-use quiver_cluster::{ParameterMode, Routine, RoutineParameter, RoutineVolatility};
+use quiver_cluster::{PG_CATALOG_SCHEMA, ParameterMode, Routine, RoutineParameter, RoutineVolatility};
 use quiver_types::oids::type_oid;
 use std::sync::{Arc, LazyLock};
 
@@ -48,6 +48,8 @@ fn measure_recall() -> Routine {
     ];
     Routine {
         oid: 15_940,
+        // The schema `quiver` has no oid.
+        schema: PG_CATALOG_SCHEMA,
         name: "measure_recall".to_owned(),
         parameters: vec![
             input("index", &Regclass, None),
@@ -80,6 +82,7 @@ fn measure_recall() -> Routine {
 fn about_wal_positions(oid: u32, name: &str, arguments: usize, result: &SqlType) -> Routine {
     Routine {
         oid,
+        schema: PG_CATALOG_SCHEMA,
         name: name.to_owned(),
         parameters: vec![input("", &Text, None); arguments],
         result: type_oid(result),

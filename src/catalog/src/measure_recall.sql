@@ -78,6 +78,10 @@ BEGIN
         plan := plan || plan_line;
     END LOOP;
 
+    -- The first search opens the index and the second builds the generic plan, so they are not timed.
+    EXECUTE search USING queries[1];
+    EXECUTE search USING queries[1];
+
     PERFORM set_config('enable_indexscan', 'off', true);
     exact_ms := 0;
     searches := 0;
@@ -109,8 +113,6 @@ BEGIN
     exact_ms := exact_ms / searches;
 
     PERFORM set_config('enable_indexscan', 'on', true);
-    -- The first search opens the index, so it is not timed.
-    EXECUTE search USING queries[1];
     FOREACH value IN ARRAY efforts LOOP
         PERFORM set_config(setting, value::text, true);
         recall := 0;

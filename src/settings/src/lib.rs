@@ -164,9 +164,10 @@ impl Settings {
 
     /// Sets a value that RESET goes back to: from the startup packet or the server's configuration.
     pub fn set_initial(&self, name: &str, value: &str) -> Result<()> {
-        // What the server and whoever may alter the role or database have said about the log counts for everybody.
+        // What the server and whoever may alter the role or database have said about the log or rechecks counts for everybody.
         let is_of_log = name.get(..4).is_some_and(|prefix| prefix.eq_ignore_ascii_case("log_"));
-        if !is_of_log && !name.eq_ignore_ascii_case("quiver.audit_log") {
+        let others = ["quiver.audit_log", "quiver.recall_cpu_budget"];
+        if !is_of_log && !others.iter().any(|other| name.eq_ignore_ascii_case(other)) {
             self.refuse_unprivileged(name)?;
         }
         self.assign(name, value, SetScope::Session)?;

@@ -70,7 +70,7 @@ pub(super) async fn refresh(
     let (mut settings, calls) = (NestedSettings::default(), ctx.calls.nested(Arc::default(), None));
     settings.enter(ctx.settings, &[], Some(&owner))?;
     let ctx = &mut ctx.nested(&settings.settings, &calls);
-    let open = ctx.open_calls(true);
+    let open = ctx.open_any_calls(true);
     let refreshed = if concurrently {
         apply_differences(ctx, &table).await
     } else {
