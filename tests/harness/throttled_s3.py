@@ -30,6 +30,17 @@ class Request:
     key: str
     # The bytes of both bodies, or the number of keys of a listing.
     size: int
+    began: float
+    ended: float
+
+
+def round_trips(requests: list[Request]) -> int:
+    """The length of the longest chain of requests in which each began after the previous one had ended."""
+    count, end = 0, 0.0
+    for request in sorted(requests, key=lambda request: request.ended):
+        if request.began >= end:
+            count, end = count + 1, request.ended
+    return count
 
 
 class Bucket(http.server.ThreadingHTTPServer):
@@ -100,7 +111,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         """Requests are recorded in the bucket instead."""
 
     def serve(self) -> None:
-        bucket, url = self.server, urllib.parse.urlsplit(self.path)
+        bucket, url, began = self.server, urllib.parse.urlsplit(self.path), time.monotonic()
         query = dict(urllib.parse.parse_qsl(url.query, keep_blank_values=True))
         key = urllib.parse.unquote(url.path).lstrip("/").partition("/")[2]
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
@@ -123,7 +134,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         answer = b"" if kind == "HEAD" else answer
         bucket.carry(len(answer))
         size = answer.count(b"<Key>") if kind == "LIST" else len(body) + len(answer)
-        bucket.requests.append(Request(kind, key, size))
+        bucket.requests.append(Request(kind, key, size, began, time.monotonic()))
         self.send_response(status)
         for name, value in ({"Content-Length": str(len(answer))} | headers).items():
             self.send_header(name, value)

@@ -4,6 +4,7 @@
 mod advisory;
 mod nodes;
 mod notify;
+mod prewarm;
 mod sequence;
 mod session;
 mod signal;
@@ -82,6 +83,13 @@ impl FunctionSet {
             && !context.database.extensions.contains_key("pg_stat_statements")
         {
             return None;
+        }
+        if name == "pg_prewarm" {
+            return context
+                .database
+                .extensions
+                .contains_key(name)
+                .then(|| prewarm::function(context.clone()).udf());
         }
         let (style, session) = (context.style.clone(), context.session.clone());
         let started_us = session.backends.upgrade().map_or(session.started_us, |server| server.started_us);

@@ -85,6 +85,7 @@ pub(super) fn of_function(name: &str, first: Operand) -> Option<&'static str> {
         | "strpos"
         | "translate" => (first == Operand::Citext).then_some("citext"),
         "unaccent" => Some("unaccent"),
+        "pg_prewarm" => Some("pg_prewarm"),
         "digest" | "hmac" | "gen_random_bytes" => Some("pgcrypto"),
         _ if quiver_functions::uuid_ossp::function(name).is_some() => Some("uuid-ossp"),
         _ => {

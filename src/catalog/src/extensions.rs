@@ -32,7 +32,7 @@ const STAT_STATEMENTS_VIEWS: [&str; 2] = ["pg_stat_statements", "pg_stat_stateme
 const FIRST_DUMPED: u32 = 1_000_000_000;
 
 /// The extensions that a new database does not have yet.
-pub static EXTENSIONS: [Extension; 8] = [
+pub static EXTENSIONS: [Extension; 9] = [
     Extension {
         name: "pg_stat_statements",
         version: "1.10",
@@ -88,6 +88,13 @@ pub static EXTENSIONS: [Extension; 8] = [
         is_trusted: true,
         oid: FIRST_DUMPED + 6,
         comment: "data type for case-insensitive character strings",
+    },
+    Extension {
+        name: "pg_prewarm",
+        version: "1.2",
+        is_trusted: false,
+        oid: FIRST_DUMPED + 7,
+        comment: "prewarm relation data",
     },
 ];
 

@@ -4,6 +4,7 @@ pub(crate) mod history;
 pub(crate) mod leadership;
 pub(crate) mod open;
 pub(crate) mod ownership;
+mod prewarm;
 pub(crate) mod sequences;
 pub(crate) mod upkeep;
 

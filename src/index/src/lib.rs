@@ -29,7 +29,7 @@ pub use hnsw::{
     BuildControl, BuildStats, Earlier, EarlierGraph, HnswGraph, HnswParams, MemtableGraph, MemtableLinks,
     Quantization, Wanted,
 };
-pub use ivf::{IvfIndex, IvfParams, ListHead, ListSource, WantedList, WantedVector};
+pub use ivf::{Breadth, ColdLayout, IvfIndex, IvfParams, ListHead, ListSource, WantedList, WantedVector};
 pub use mapped::Mapped;
 pub use maxsim::{ItemRanges, MaxSim, MaxSimIndex};
 pub use metric::Metric;

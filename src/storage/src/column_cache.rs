@@ -62,6 +62,11 @@ impl ColumnCache {
         found
     }
 
+    /// Whether a block is there. This does not count as a use.
+    pub(crate) fn contains(&self, key: &BlockKey) -> bool {
+        self.blocks.peek(key).is_some()
+    }
+
     /// A block; made by `decode` if it is not there, once for all who ask meanwhile.
     pub(crate) fn get_or_decode(
         &self,

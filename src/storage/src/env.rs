@@ -1,15 +1,17 @@
 //! What all shards of a process share, and the tunables.
 
 use crate::Objects;
+use crate::block_lru::SCAN_SHARE;
 use crate::column_cache::ColumnCache;
 use crate::gc::DeletionGuard;
+use crate::io_threads::BackgroundQueue;
 use crate::open_files::OpenFiles;
 use crate::range_cache::RangeCache;
 use parking_lot::Mutex;
 use quiver_base::{MemoryBudget, ShardId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// What all shards of a process share.
 #[derive(Debug)]
@@ -22,6 +24,9 @@ pub struct StorageEnv {
     pub options: StorageOptions,
     pub(crate) columns: ColumnCache,
     pub(crate) ranges: RangeCache,
+    /// Downloads of hot objects.
+    pub(crate) promotions: BackgroundQueue,
+    pub(crate) started: Instant,
     pub(crate) open_files: Arc<OpenFiles>,
     pub(crate) deletion_guard: OnceLock<Arc<dyn DeletionGuard>>,
     /// Shards whose manifests have changed since this node last looked after their objects.
@@ -40,7 +45,7 @@ impl StorageEnv {
     /// Joins them, and makes the caches of decoded columns and of parts of remote objects.
     pub fn new(objects: Arc<Objects>, memory: Arc<MemoryBudget>, options: StorageOptions) -> Arc<StorageEnv> {
         let columns = ColumnCache::new(options.column_cache_bytes, memory.clone());
-        let ranges = RangeCache::new(options.range_cache_bytes, memory.clone());
+        let ranges = RangeCache::new(options.range_cache_bytes, memory.clone(), objects.clone());
         let open_files = OpenFiles::new(options.open_files_max);
         objects.set_open_files(&open_files);
         Arc::new(StorageEnv {
@@ -49,10 +54,17 @@ impl StorageEnv {
             options,
             columns,
             ranges,
+            promotions: BackgroundQueue::default(),
+            started: Instant::now(),
             open_files,
             deletion_guard: OnceLock::new(),
             changed: Mutex::default(),
         })
+    }
+
+    /// The most bytes that one reader fetches in a round trip. They fit in the share of the block cache that scans have.
+    pub(crate) fn round_bytes(&self) -> u64 {
+        (self.options.range_cache_bytes as u64 / SCAN_SHARE / 2).clamp(1 << 20, 32 << 20)
     }
 
     /// Makes garbage collection ask `guard` before it deletes objects. The first guard stays.
@@ -111,12 +123,12 @@ pub struct StorageOptions {
     pub row_group_rows: usize,
     /// Bytes of decoded columns kept in memory.
     pub column_cache_bytes: usize,
-    /// Bytes of parts of remote objects kept in memory: of lists, and of vectors that they named.
+    /// Bytes of the block cache in memory.
     pub range_cache_bytes: usize,
     /// Files of segments that stay open while nobody reads them. Each is a memory mapping.
     pub open_files_max: usize,
-    /// From this size on, in bytes, vectors in a remote store that are not in the cache folder stay there when they are searched through
-    /// an `ivfflat` index: parts of them and of the lists are read. Smaller ones are fetched whole.
+    /// Objects of this many bytes or more are not fetched ahead, and such vectors stay in a remote store however often an `ivfflat`
+    /// index searches them.
     pub cold_bytes_min: u64,
     /// How long nothing must have been written before what is there is brought into its final form.
     pub settle_after: Duration,

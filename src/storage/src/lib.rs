@@ -2,11 +2,13 @@
 //! Knows Arrow, Parquet and object_store; knows no SQL, no Raft and no DataFusion.
 
 mod arrivals;
+mod block_lru;
 mod chunk;
 mod column_cache;
 mod columns;
 mod copy_on_write;
 mod damage;
+mod disk_blocks;
 mod env;
 mod expiry;
 mod few_rows;
@@ -14,6 +16,7 @@ mod filter;
 mod filter_cache;
 mod frame;
 mod gc;
+mod io_threads;
 mod job;
 mod key;
 mod key_cache;
@@ -27,6 +30,7 @@ pub mod objects;
 mod open_files;
 mod ordered;
 mod policy;
+mod prewarm;
 mod publish;
 mod random;
 mod range_cache;

@@ -2,7 +2,7 @@
 
 use crate::job::{Job, JobInput, JobKind};
 use crate::merge::unknown_columns;
-use crate::run::{undeclared, wanted_graphs, wanted_lookups, wanted_orders, wanted_texts};
+use crate::run::{undeclared, wanted_cold_lists, wanted_graphs, wanted_lookups, wanted_orders, wanted_texts};
 use crate::sealed::Sealed;
 use crate::snapshot::part::Part;
 use crate::version::Version;
@@ -28,6 +28,8 @@ const TINY_ROWS: u64 = 16_384;
 const SMALL_MERGE_ROWS: u64 = 32_768;
 /// How many times `settle_after` a small segment waits to be merged before it gets a graph of its own.
 const MERGE_PATIENCE: u32 = 10;
+/// While rows arrive, a segment gets cold lists only after so many times `settle_after`. Most are merged away before that.
+const COLD_LISTS_PATIENCE: u32 = 300;
 
 /// At so many times the bytes at which memory is flushed rows leave it without waiting for a graph.
 pub(crate) const OVERFULL: usize = 2;
@@ -84,6 +86,7 @@ impl Policy<'_> {
             .or_else(|| self.rewrite())
             .or_else(|| self.build_index())
             .or_else(|| self.write_deletes())
+            .or_else(|| self.build_cold_lists())
     }
 
     fn job(&self, kind: JobKind, input: JobInput) -> Option<Job> {
@@ -273,6 +276,16 @@ impl Policy<'_> {
                 || !undeclared(self.layout, sealed).is_empty()
         };
         let sealed = self.free_segments().filter(due).find(lacks)?;
+        self.job(JobKind::BuildIndex, JobInput::Segments(vec![sealed.meta().id]))
+    }
+
+    fn build_cold_lists(&self) -> Option<Job> {
+        let is_quiet = matches!(self.pace, Pace::Settled | Pace::Awaited)
+            && self.running.iter().all(|job| job.shard != self.shard);
+        let patience = self.env.options.settle_after.saturating_mul(COLD_LISTS_PATIENCE);
+        let mut due =
+            self.free_segments().filter(|sealed| is_quiet || sealed.known_since.elapsed() >= patience);
+        let sealed = due.find(|sealed| !wanted_cold_lists(self.layout, sealed).is_empty())?;
         self.job(JobKind::BuildIndex, JobInput::Segments(vec![sealed.meta().id]))
     }
 

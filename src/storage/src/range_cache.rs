@@ -1,77 +1,182 @@
-//! Parts of remote objects that searches read, kept in memory up to a bound. Knows parts by a number and a place; whoever puts one
-//! in has checked it.
+//! The block cache: verified ranges of remote objects, in memory and on disk. It also records the fetches in progress, so that
+//! concurrent readers share them. A block is any range that has a checksum of its own.
 
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
-use quiver_base::{MemoryBudget, Reservation};
+use crate::Objects;
+use crate::block_lru::{Access, BlockId, BlockLru};
+use crate::disk_blocks::DiskBlocks;
+use crate::io_threads::BackgroundQueue;
+use crate::objects::is_cancelled;
+use hashbrown::HashMap;
+use parking_lot::{Condvar, Mutex};
+use quiver_base::{Error, MemoryBudget, Reservation, Result, SqlState};
 use quiver_index::Mapped;
-use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-/// Parts are about this large, for sizing the cache's tables.
-const PART_BYTES_GUESS: usize = 8 * 1024;
+/// The memory of a block's entry, beside its content.
+const ENTRY_BYTES: usize = 320;
+/// Blocks are not written to disk while so many bytes wait for it.
+const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
+/// How often a reader that waits for another one checks for cancellation.
+const CANCEL_CHECK: Duration = Duration::from_millis(50);
 
-/// A part: the number of what it is of, as [`RangeCache::number`] gave it, where it begins and where it ends.
-pub(crate) type PartKey = (u64, u64, u64);
+/// The result of a fetch in progress, which is `None` if the fetch has failed.
+pub(crate) type Fetch = Arc<OnceLock<Option<Mapped>>>;
 
-#[derive(Clone)]
-struct Part {
-    bytes: Mapped,
-    _memory: Arc<Reservation>,
+#[derive(Default)]
+struct State {
+    blocks: BlockLru<(Mapped, Arc<Reservation>)>,
+    fetches: HashMap<BlockId, Fetch>,
 }
 
-#[derive(Clone)]
-struct Bytes;
-
-impl Weighter<PartKey, Part> for Bytes {
-    fn weight(&self, _key: &PartKey, part: &Part) -> u64 {
-        weight(&part.bytes) as u64
-    }
-}
-
-fn weight(bytes: &Mapped) -> usize {
-    bytes.len().next_multiple_of(64) + size_of::<(PartKey, Part)>()
-}
-
-/// A process's cache of parts.
+/// The block cache of a process.
 pub(crate) struct RangeCache {
-    parts: Cache<PartKey, Part, Bytes>,
+    state: Mutex<State>,
+    fetched: Condvar,
+    bytes_max: u64,
     memory: Arc<MemoryBudget>,
+    objects: Arc<Objects>,
+    disk: Option<Arc<DiskBlocks>>,
+    disk_jobs: BackgroundQueue,
+    unwritten: Arc<MemoryBudget>,
     numbers: AtomicU64,
 }
 
+quiver_base::opaque_debug!(RangeCache);
+
+/// Where a reader gets a block.
+pub(crate) enum Lookup<'a> {
+    Cached(Mapped),
+    /// Another reader is fetching it.
+    Pending(Fetch),
+    /// This reader has to fetch it.
+    Claimed(Claim<'a>),
+}
+
+/// The duty to fetch a block. If it is dropped unfulfilled, a waiting reader takes it over.
+pub(crate) struct Claim<'a> {
+    cache: &'a RangeCache,
+    id: BlockId,
+    access: Access,
+    block: Option<Mapped>,
+}
+
 impl RangeCache {
-    /// Keeps at most `bytes_max`, each part reserved from `memory` while it is kept.
-    pub(crate) fn new(bytes_max: usize, memory: Arc<MemoryBudget>) -> RangeCache {
-        let parts = Cache::with_weighter(bytes_max / PART_BYTES_GUESS + 1, bytes_max as u64, Bytes);
-        RangeCache { parts, memory, numbers: AtomicU64::new(0) }
+    /// Keeps at most `bytes_max` in memory, and reserves each block from `memory` while it is there.
+    pub(crate) fn new(bytes_max: usize, memory: Arc<MemoryBudget>, objects: Arc<Objects>) -> RangeCache {
+        let (disk, disk_jobs) = (objects.disk_blocks(), BackgroundQueue::default());
+        if let Some(disk) = disk.clone() {
+            disk_jobs.push(move || disk.remove_stale());
+        }
+        RangeCache {
+            state: Mutex::default(),
+            fetched: Condvar::new(),
+            bytes_max: bytes_max as u64,
+            memory,
+            objects,
+            disk,
+            disk_jobs,
+            unwritten: MemoryBudget::new(UNWRITTEN_BYTES_MAX),
+            numbers: AtomicU64::new(0),
+        }
     }
 
-    /// A number that nobody else has.
+    /// A number that no other object has.
     pub(crate) fn number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(crate) fn get(&self, key: PartKey) -> Option<Mapped> {
-        self.parts.get(&key).map(|part| part.bytes)
+    pub(crate) fn is_in_memory(&self, id: BlockId) -> bool {
+        self.state.lock().blocks.contains(id)
     }
 
-    /// Keeps a part; not if memory is short.
-    pub(crate) fn put(&self, key: PartKey, bytes: &Mapped) {
-        if let Ok(memory) = self.memory.try_reserve("the cache of parts of objects", weight(bytes)) {
-            self.parts.insert(key, Part { bytes: bytes.clone(), _memory: Arc::new(memory) });
+    /// Looks up all blocks in one step, so that two readers of a range do not split it into many small requests.
+    pub(crate) fn look_up(&self, ids: impl Iterator<Item = BlockId>, access: Access) -> Vec<Lookup<'_>> {
+        let mut state = self.state.lock();
+        let look_up = |id: BlockId| {
+            if let Some((block, _)) = state.blocks.get(id, access) {
+                return Lookup::Cached(block);
+            }
+            if let Some(fetch) = state.fetches.get(&id) {
+                return Lookup::Pending(fetch.clone());
+            }
+            state.fetches.insert(id, Fetch::default());
+            Lookup::Claimed(Claim { cache: self, id, access, block: None })
+        };
+        ids.map(look_up).collect()
+    }
+
+    /// Waits for another reader, whose requests have deadlines. The caller must hold no claim.
+    pub(crate) fn wait(&self, fetch: &Fetch) -> Result<Option<Mapped>> {
+        let mut state = self.state.lock();
+        loop {
+            if let Some(block) = fetch.get() {
+                return Ok(block.clone());
+            }
+            if is_cancelled() {
+                return Err(Error::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"));
+            }
+            self.fetched.wait_for(&mut state, CANCEL_CHECK);
         }
     }
 
-    /// Drops all parts with a number.
-    pub(crate) fn forget(&self, number: u64) {
-        self.parts.retain(|key, _| key.0 != number);
+    /// Writes blocks to disk in the background, unless the disk has fallen behind or memory is short.
+    pub(crate) fn write_behind(&self, blocks: Vec<(BlockId, Mapped)>, access: Access) {
+        let bytes: usize = blocks.iter().map(|(_, block)| block.len()).sum();
+        let reserved =
+            [&self.unwritten, &self.memory].map(|budget| budget.try_reserve("the block cache", bytes).ok());
+        let Some(disk) = self.disk.clone().filter(|_| reserved.iter().all(Option::is_some)) else { return };
+        let objects = self.objects.clone();
+        self.disk_jobs.push(move || {
+            if access == Access::Point {
+                objects.make_room_for_blocks(disk.bytes() + bytes as u64);
+            }
+            if objects.has_room_beside_reserve(bytes as u64) {
+                blocks
+                    .iter()
+                    .for_each(|(id, block)| disk.write(*id, block, access, objects.spare_cache_bytes()));
+            }
+            drop(reserved);
+        });
+    }
+
+    /// Drops all blocks of an object. Does no I/O.
+    pub(crate) fn forget(&self, object: u64) {
+        self.state.lock().blocks.forget(object);
+        if let Some(disk) = self.disk.clone() {
+            self.disk_jobs.push(move || disk.forget(object));
+        }
     }
 }
 
-impl fmt::Debug for RangeCache {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "RangeCache({} parts, {} bytes)", self.parts.len(), self.parts.weight())
+impl Claim<'_> {
+    /// The unverified block, if it is on disk.
+    pub(crate) fn read_disk(&self) -> Option<Mapped> {
+        self.cache.disk.as_ref()?.read(self.id, self.access).map(Mapped::from_bytes)
+    }
+
+    /// Hands the verified block to the cache and to the waiting readers.
+    pub(crate) fn fulfil(mut self, block: &Mapped) {
+        self.block = Some(block.clone());
+    }
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        let cache = self.cache;
+        let reserve =
+            |block: &Mapped| cache.memory.try_reserve("the block cache", block.len() + ENTRY_BYTES).ok();
+        let memory = self.block.as_ref().and_then(reserve);
+        let mut state = cache.state.lock();
+        if let Some((block, memory)) = self.block.clone().zip(memory) {
+            let bytes = memory.bytes() as u64;
+            state.blocks.insert(self.id, (block, Arc::new(memory)), bytes, self.access);
+            state.blocks.shrink(cache.bytes_max, usize::MAX);
+        }
+        if let Some(fetch) = state.fetches.remove(&self.id) {
+            fetch.get_or_init(|| self.block.take());
+        }
+        cache.fetched.notify_all();
     }
 }

@@ -10,6 +10,7 @@ use crate::merge::{unknown_columns, write_rows};
 use crate::ordered::ORDERED;
 use crate::publish::{Change, Publish, bitmap_age};
 use crate::sealed::Sealed;
+use crate::segment::{cold_lists_id, index_of_graph};
 use crate::snapshot::part::Part;
 use crate::snapshot::passing;
 use crate::version::Version;
@@ -110,6 +111,11 @@ impl Run<'_> {
     /// over all its rows would be slow.
     fn compact(&self, segments: &[SegmentId], anew: bool) -> Result<Change> {
         let inputs = segments.iter().map(|id| self.segment(*id)).collect::<Result<Vec<_>>>()?;
+        // A merge reads everything, which takes fewer requests in whole objects.
+        for meta in inputs.iter().map(|sealed| sealed.meta()) {
+            let mut read = meta.vectors.iter().map(|(_, object)| object).chain([&meta.data]);
+            read.try_for_each(|object| self.env.objects.prefetch(object))?;
+        }
         let parts = inputs.iter().map(|sealed| Part::Segment((*sealed).clone())).collect();
         let mut add = self.write(parts, if anew { Reuse::Nothing } else { Reuse::Indexes })?;
         if inputs.iter().any(|sealed| !sealed.meta().graphs.is_empty()) {
@@ -166,6 +172,15 @@ impl Run<'_> {
             lookups.push(self.build_text_index(&sealed.segment, def, &[])?);
         }
         let remove = undeclared(self.layout, sealed);
+        // Cold lists get a job of their own, so that they delay no index.
+        if add.is_empty() && lookups.is_empty() && remove.is_empty() {
+            for index in wanted_cold_lists(self.layout, sealed) {
+                let only = self.indexed_rows(sealed, index)?;
+                let lists =
+                    sealed.segment.write_cold_lists(self.shard, index, only.as_ref(), self.control)?;
+                add.push((cold_lists_id(index.id), lists));
+            }
+        }
         Ok(Change::Graphs { segment, add, vectors, remove, lookups })
     }
 
@@ -177,20 +192,21 @@ impl Run<'_> {
         earlier: &[&Sealed],
         memtable_index: &[Earlier<'_>],
     ) -> Result<BuiltIndex> {
-        let only = match &index.of {
-            Indexed::Column { rows: Some(filter), .. } => {
-                let part = Part::Segment(sealed.clone());
-                let mut rows = RowSet::new(part.rows());
-                passing(&part, self.layout, filter.as_ref(), None, |row| {
-                    rows.insert(row);
-                })?;
-                Some(rows)
-            }
-            _ => None,
-        };
+        let only = self.indexed_rows(sealed, index)?;
         let earlier: Vec<&Segment> = earlier.iter().map(|earlier| &*earlier.segment).collect();
         let rows = IndexedRows { only: only.as_ref(), earlier: &earlier, memtable_index };
         sealed.segment.build_index(self.shard, self.layout, index, rows, self.control)
+    }
+
+    /// The rows of a partial index over a column.
+    fn indexed_rows(&self, sealed: &Sealed, index: &VectorIndexDef) -> Result<Option<RowSet>> {
+        let Indexed::Column { rows: Some(filter), .. } = &index.of else { return Ok(None) };
+        let part = Part::Segment(sealed.clone());
+        let mut rows = RowSet::new(part.rows());
+        passing(&part, self.layout, filter.as_ref(), None, |row| {
+            rows.insert(row);
+        })?;
+        Ok(Some(rows))
     }
 
     fn write_deletes(&self, segment: SegmentId) -> Result<Change> {
@@ -234,6 +250,11 @@ pub(crate) fn wanted_graphs<'a>(
     layout.vector_indexes.iter().filter(lacks).collect()
 }
 
+/// The indexes whose graph in a segment still needs cold lists.
+pub(crate) fn wanted_cold_lists<'a>(layout: &'a TableLayout, sealed: &Sealed) -> Vec<&'a VectorIndexDef> {
+    layout.vector_indexes.iter().filter(|index| sealed.segment.lacks_cold_lists(layout, index)).collect()
+}
+
 /// Files of declared indexes of values that a segment lacks and is large enough for.
 pub(crate) fn wanted_lookups(
     env: &StorageEnv,
@@ -271,8 +292,8 @@ pub(crate) fn wanted_orders<'a>(
 
 /// Indexes that a segment has and nobody declares any more.
 pub(crate) fn undeclared(layout: &TableLayout, sealed: &Sealed) -> Vec<IndexId> {
-    let graphs = sealed.meta().graphs.iter().map(|(id, _)| *id);
-    let gone = graphs.filter(|id| layout.vector_index(*id).is_none());
+    let graphs = sealed.meta().graphs.iter();
+    let gone = graphs.filter(|file| layout.vector_index(index_of_graph(file)).is_none()).map(|(id, _)| *id);
     let declares = |id: &IndexId| {
         layout.lookups.iter().any(|def| def.id == *id)
             || layout.orders.iter().any(|def| def.file_id == *id)

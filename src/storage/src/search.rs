@@ -29,6 +29,7 @@ use crate::snapshot::{Locator, Snapshot};
 use crate::visibility::Alive;
 use crate::{RowFilter, TableLayout};
 use allowed::{allowed_rows, filter_key};
+use cold::concurrently;
 pub use parallel::side_by_side;
 use parallel::{Searching, is_helper};
 use quiver_base::{ColumnId, Error, IndexId, Result, RowId, SqlState};
@@ -214,7 +215,8 @@ pub fn search_each(
     layout: &TableLayout,
     query: &VectorQuery,
 ) -> Result<Vec<SearchResult>> {
-    side_by_side(snapshots.len(), |shard| snapshots[shard].search(layout, query))
+    let cold = snapshots.iter().filter(|snapshot| snapshot.cold_segments(layout, query) > 0).count();
+    concurrently(cold, snapshots.len(), |shard| snapshots[shard].search(layout, query))
 }
 
 impl Snapshot {
@@ -277,7 +279,8 @@ impl<'a> Search<'a> {
         let searched = || (0..parts.len()).filter(|at| !self.snapshot.is_known_empty(*at));
         let costs = || searched().map(|at| self.cost(&parts[at], linked_to_row));
         let saved = costs().sum::<u64>() - costs().max().unwrap_or(0);
-        if saved < THREAD_WORTH {
+        let cold = self.snapshot.cold_segments(self.layout, self.query);
+        if saved < THREAD_WORTH && cold < 2 {
             let order = largest_first(parts);
             let is_segment = |part: &usize| matches!(parts[*part], Part::Segment(_));
             let (segments, memory) = order.split_at(order.partition_point(is_segment));
@@ -288,7 +291,7 @@ impl<'a> Search<'a> {
         self.in_memtable_indexes()?;
         let (snapshot, layout, query, source) = (self.snapshot, self.layout, self.query, self.source);
         let (whole, searched_to, known) = (self.whole, self.searched_to, &self.known);
-        let searched = side_by_side(parts.len(), |part| {
+        let searched = concurrently(cold, parts.len(), |part| {
             let mut search = Search::new(snapshot, layout, query, source, whole);
             search.searched_to = searched_to;
             search.known =
@@ -337,6 +340,7 @@ impl<'a> Search<'a> {
     fn part(&mut self, part: usize) -> Result<()> {
         let container = &self.snapshot.parts()[part];
         if let Part::Segment(sealed) = container
+            && (sealed.segment.is_local() || !self.open_remote(part, &sealed.segment)?)
             && let Some(hits) = self.of_one_key(part, sealed)?
         {
             self.hits.extend(hits);

@@ -71,23 +71,23 @@ impl TableView {
 
     /// Stored columns of hits, in the hits' order.
     pub(super) fn fetch(&self, hits: &[ShardHit], columns: &[ColumnId]) -> Result<RecordBatch> {
-        let (mut batches, mut places, mut fetched) = (vec![], vec![0; hits.len()], 0);
+        let (mut wanted, mut places, mut fetched) = (vec![], vec![0; hits.len()], 0);
         for (at, (_, snapshot)) in self.shards.iter().enumerate() {
             let mut locators = vec![];
             for (place, hit) in hits.iter().enumerate().filter(|(_, hit)| hit.shard == at) {
                 places[place] = fetched + locators.len() as u32;
                 locators.push(hit.hit.locator);
             }
-            if !locators.is_empty() && !columns.is_empty() {
-                batches.push(snapshot.fetch(&self.layout, &locators, columns)?);
-            }
             fetched += locators.len() as u32;
+            if !locators.is_empty() && !columns.is_empty() {
+                wanted.push((&**snapshot, locators));
+            }
         }
-        Ok(match batches.as_slice() {
+        Ok(match Snapshot::fetch_each(&wanted, &self.layout, columns)?.as_slice() {
             [] => RecordBatch::new_empty(Arc::new(Schema::empty())),
             [one] => one.clone(),
-            [first, ..] => {
-                take_record_batch(&concat_batches(&first.schema(), &batches)?, &UInt32Array::from(places))?
+            all @ [first, ..] => {
+                take_record_batch(&concat_batches(&first.schema(), all)?, &UInt32Array::from(places))?
             }
         })
     }

@@ -15,6 +15,33 @@ const SAMPLE_PER_LIST: usize = 50;
 const SAMPLE_MIN: usize = 10_000;
 /// Rows that are assigned, or encoded, between two looks at the outside.
 const ASSIGN_ROWS: usize = 16 * 1024;
+/// Rounds after which centres hardly move any more.
+const ROUNDS_MAX: usize = 12;
+
+/// The parameters of a build.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Plan {
+    pub(super) lists: usize,
+    /// The vectors on which k-means is trained, and its rounds.
+    pub(super) sample: usize,
+    pub(super) rounds: usize,
+    /// The rows that are assigned together.
+    pub(super) batch_rows: usize,
+    /// The most bits of a code for each dimension.
+    pub(super) bits_max: u8,
+}
+
+impl Plan {
+    pub(super) fn of_index(params: IvfParams) -> Plan {
+        let lists = usize::from(params.lists.max(1));
+        let sample = SAMPLE_MIN.max(lists * SAMPLE_PER_LIST);
+        Plan { lists, sample, rounds: ROUNDS_MAX, batch_rows: ASSIGN_ROWS, bits_max: u8::MAX }
+    }
+
+    pub(super) fn memory_bytes(self, rows: usize, dim: usize) -> usize {
+        (self.sample.min(rows) + 2 * self.batch_rows + 3 * self.lists.min(rows)) * dim * 4 + rows * 12
+    }
+}
 
 /// In which space the lists of a metric lie.
 pub(super) fn space(metric: Metric) -> Space {
@@ -27,7 +54,7 @@ pub(super) fn space(metric: Metric) -> Space {
 pub(super) fn build(
     vectors: &VectorColumn,
     metric: Metric,
-    params: IvfParams,
+    plan: Plan,
     only: Option<&RowSet>,
     control: &BuildControl,
     out: &mut dyn Write,
@@ -38,18 +65,17 @@ pub(super) fn build(
         .filter(|row| can_link(metric, vectors.widened(*row, &mut buffer)))
         .collect();
     let (dim, space) = (usize::from(vectors.dim()), space(metric));
-    let lists = usize::from(params.lists.max(1)).min(rows.len());
-    let sampled = rows.len().min(SAMPLE_MIN.max(lists * SAMPLE_PER_LIST));
-    let bytes = (sampled + 2 * ASSIGN_ROWS + 3 * lists) * dim * 4 + rows.len() * 12;
+    let (lists, sampled) = (plan.lists.min(rows.len()), plan.sample.min(rows.len()));
+    let bytes = plan.memory_bytes(rows.len(), dim);
     let _memory = control.memory.try_reserve("Building an ivfflat index", bytes)?;
     let centres = if lists == 0 {
         Vec::new()
     } else {
         let sample = Prepared::of(space, vectors, &spread(&rows, sampled));
-        centres(space, &sample.rows(), lists, control.threads, &control.cancel)?
+        centres(space, &sample.rows(), lists, plan.rounds, control.threads, &control.cancel)?
     };
     let mut owners = vec![0u32; rows.len()];
-    for (rows, owners) in rows.chunks(ASSIGN_ROWS).zip(owners.chunks_mut(ASSIGN_ROWS)) {
+    for (rows, owners) in rows.chunks(plan.batch_rows).zip(owners.chunks_mut(plan.batch_rows)) {
         let some = Prepared::of(space, vectors, rows);
         assign(space, &some.rows(), &centres, dim, control.threads, owners, &control.cancel)?;
         control.done_rows.fetch_add(rows.len() as u64, Ordering::Relaxed);
@@ -61,7 +87,7 @@ pub(super) fn build(
         rows: vectors.rows(),
         lists: lists as u32,
         linked: rows.len() as u32,
-        bits: bits_for(metric, vectors.dim()),
+        bits: bits_for(metric, vectors.dim()).min(plan.bits_max),
         length: centre_length(metric, vectors, &spread(&rows, sampled)),
     };
     let lists = Lists { header, vectors, centres: &centres, starts: &starts, rows: &listed };

@@ -5,9 +5,6 @@ use crate::distance;
 use quiver_base::{Error, Result, SqlState};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Rounds after which centres hardly move any more.
-const ROUNDS_MAX: usize = 12;
-
 /// What nearness to a centre means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Space {
@@ -60,13 +57,14 @@ pub(super) fn centres(
     space: Space,
     sample: &[&[f32]],
     count: usize,
+    rounds: usize,
     threads: usize,
     cancel: &AtomicBool,
 ) -> Result<Vec<f32>> {
     let dim = sample[0].len();
     let mut centres = first_centres(space, sample, count, cancel)?;
     let mut owners = vec![u32::MAX; sample.len()];
-    for _ in 0..ROUNDS_MAX {
+    for _ in 0..rounds {
         let moved = assign(space, sample, &centres, dim, threads, &mut owners, cancel)?;
         if moved == 0 {
             break;

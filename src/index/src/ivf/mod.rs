@@ -3,6 +3,7 @@
 
 mod build;
 mod codes;
+mod cold;
 mod format;
 mod kmeans;
 mod search;
@@ -15,6 +16,7 @@ use quiver_base::Result;
 use serde::{Deserialize, Serialize};
 use std::io::Write;
 
+pub use cold::{Breadth, ColdLayout};
 pub(crate) use format::is_list_file;
 pub use source::{ListSource, WantedList, WantedVector};
 
@@ -47,7 +49,7 @@ impl IvfIndex {
         control: &BuildControl,
         out: &mut dyn Write,
     ) -> Result<BuildStats> {
-        build::build(vectors, metric, params, only, control, out)
+        build::build(vectors, metric, build::Plan::of_index(params), only, control, out)
     }
 
     /// Opens a file. Reads its head only; see [`verify`](Self::verify).
@@ -156,6 +158,18 @@ impl ListHead {
         allowed: Option<&RowSet>,
     ) -> Result<Option<SearchOutcome>> {
         search::search(&self.head, source, query, k, probes, allowed)
+    }
+
+    /// As [`ListHead::search`], through as many of the nearest lists as hold a share of the allowed rows.
+    pub fn search_share(
+        &self,
+        source: &dyn ListSource,
+        query: &[f32],
+        k: usize,
+        breadth: Breadth,
+        allowed: Option<&RowSet>,
+    ) -> Result<Option<SearchOutcome>> {
+        search::search_share(&self.head, source, query, k, breadth, allowed)
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::build::space;
 use super::codes::{Between, Question};
+use super::cold::Breadth;
 use super::format::{Head, ListRows};
 use super::source::{ListSource, WantedList, WantedVector};
 use crate::rabitq::Aim;
@@ -14,6 +15,8 @@ const CANDIDATES_PER_K: usize = 8;
 const CANDIDATES_MORE: usize = 256;
 /// How many times as many rows as are wanted the lists of a filtered search are expected to hold.
 const SPARE: f64 = 2.0;
+/// If the nearest lists hold less than this share of the allowed rows that were expected, those rows lie elsewhere, and more lists are read.
+const FOUND_SHARE_MIN: f64 = 0.8;
 
 /// A row that may be among the best.
 #[derive(Clone, Copy, Debug)]
@@ -32,9 +35,7 @@ pub(super) fn search(
     allowed: Option<&RowSet>,
 ) -> Result<Option<SearchOutcome>> {
     let header = &head.header;
-    let norm = distance::dot(query, query);
-    let usable = norm.is_finite() && (header.metric != Metric::Cosine || norm > 0.0);
-    if !usable || query.len() != usize::from(header.dim) || k == 0 || header.lists == 0 {
+    if !can_answer(head, query, k) {
         return Ok(None);
     }
     let survivors = allowed.map_or(header.linked, |allowed| allowed.len().min(header.linked)) as usize;
@@ -43,25 +44,61 @@ pub(super) fn search(
     if survivors <= source.exact_max(probed).max(k) || probes >= lists {
         return Ok(None);
     }
-    let mut search = Search {
-        head,
-        source,
-        query,
-        allowed,
-        question: head.coder.as_ref().map(|coder| coder.ask(query)),
-        top: TopK::new(k),
-        k,
-        visited: header.lists.into(),
-    };
+    let mut search = Search::new(head, source, query, k, allowed);
     let order = search.nearest_lists();
     let (mut at, mut count) = (0, enough(head, &order, probes.max(1), k, survivors));
     while at < lists && search.top.len() < k {
         let end = lists.min(at + count);
-        search.look_through(&order[at..end])?;
+        let mut candidates = Candidates::new(k);
+        search.look_through(&order[at..end], &mut candidates)?;
+        search.rerank(&candidates.best(candidates_max(k)))?;
         (at, count) = (end, 2 * count);
     }
     // Perhaps some of the survivors are in no list, perhaps some are NULL.
     Ok((search.top.len() == k).then(|| search.outcome()))
+}
+
+/// As [`search`], but the lists are chosen by the allowed rows that they hold, and vectors are read only once, at the end.
+pub(super) fn search_share(
+    head: &Head,
+    source: &dyn ListSource,
+    query: &[f32],
+    k: usize,
+    breadth: Breadth,
+    allowed: Option<&RowSet>,
+) -> Result<Option<SearchOutcome>> {
+    let linked = head.header.linked;
+    let survivors = allowed.map_or(linked, |allowed| allowed.len().min(linked));
+    if !can_answer(head, query, k) || head.coder.is_none() || survivors as usize <= breadth.reranked {
+        return Ok(None);
+    }
+    let (mut search, mut candidates) = (Search::new(head, source, query, k, allowed), Candidates::new(k));
+    let mut order = search.nearest_lists().into_iter().peekable();
+    let enough = (breadth.share * f64::from(survivors) * FOUND_SHARE_MIN).max(k as f64);
+    let (mut rows_wanted, mut rows_read, mut compared) = (breadth.share * f64::from(linked), 0.0, 0);
+    while (compared as f64) < enough && order.peek().is_some() {
+        let mut lists = Vec::new();
+        while let Some(list) = order.next_if(|_| rows_read <= rows_wanted) {
+            rows_read += f64::from(head.list_len(list));
+            lists.push(list);
+        }
+        // Neighbours in the file are fetched with one request.
+        lists.sort_unstable();
+        compared += search.look_through(&lists, &mut candidates)?;
+        rows_wanted = 2.0 * rows_read;
+    }
+    search.rerank(&candidates.best(breadth.reranked))?;
+    Ok((search.top.len() == k).then(|| search.outcome()))
+}
+
+fn can_answer(head: &Head, query: &[f32], k: usize) -> bool {
+    let (header, norm) = (&head.header, distance::dot(query, query));
+    let usable = norm.is_finite() && (header.metric != Metric::Cosine || norm > 0.0);
+    usable && query.len() == usize::from(header.dim) && k > 0 && header.lists > 0
+}
+
+pub(super) fn candidates_max(k: usize) -> usize {
+    k.saturating_mul(CANDIDATES_PER_K).saturating_add(CANDIDATES_MORE)
 }
 
 /// How many of the nearest lists, `probes` at least, are likely to hold enough rows that a filter lets through.
@@ -85,11 +122,29 @@ struct Search<'a> {
     allowed: Option<&'a RowSet>,
     question: Option<Question<'a>>,
     top: TopK,
-    k: usize,
     visited: u64,
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
+    fn new(
+        head: &'a Head,
+        source: &'a dyn ListSource,
+        query: &'a [f32],
+        k: usize,
+        allowed: Option<&'a RowSet>,
+    ) -> Search<'a> {
+        let question = head.coder.as_ref().map(|coder| coder.ask(query));
+        Search {
+            head,
+            source,
+            query,
+            allowed,
+            question,
+            top: TopK::new(k),
+            visited: head.header.lists.into(),
+        }
+    }
+
     fn nearest_lists(&self) -> Vec<u32> {
         let space = space(self.head.header.metric);
         let mut centres = TopK::new(self.head.header.lists as usize);
@@ -99,17 +154,21 @@ impl Search<'_> {
         centres.into_sorted().into_iter().map(|(_, list)| list).collect()
     }
 
-    /// Takes the best rows of some lists: one round for the lists, one for the vectors.
-    fn look_through(&mut self, lists: &[u32]) -> Result<()> {
+    /// Offers the allowed rows of some lists, and returns how many codes were compared.
+    fn look_through(&mut self, lists: &[u32], candidates: &mut Candidates) -> Result<u64> {
         let place = |list: &u32| WantedList { list: *list, place: self.head.list_place(*list) };
         let wanted: Vec<_> = lists.iter().map(place).filter(|wanted| !wanted.place.is_empty()).collect();
-        let mut candidates = Candidates::new(self.k);
         let (source, mut visited) = (self.source, 0);
         source.lists(&wanted, &mut |at, bytes| {
-            visited += self.rate(wanted[at].list, bytes, &mut candidates);
+            visited += self.rate(wanted[at].list, bytes, candidates);
         })?;
         self.visited += visited;
-        let candidates = candidates.best();
+        Ok(visited)
+    }
+
+    /// Compares the full vectors of candidates.
+    fn rerank(&mut self, candidates: &[Candidate]) -> Result<()> {
+        let source = self.source;
         for some in candidates.chunks(source.vectors_at_once().max(1)) {
             // They come in order, so none after this one is nearer.
             if self.top.bound().is_some_and(|bound| some[0].between.least > bound) {
@@ -171,7 +230,6 @@ fn may_be_within(least: f32, bound: f32) -> bool {
 
 /// Rows that may be among the best k of those offered.
 struct Candidates {
-    k: usize,
     /// The k least of the greatest scores that rows may have: what may be less than the last of them may be among the best.
     most: TopK,
     kept: Vec<Candidate>,
@@ -180,7 +238,7 @@ struct Candidates {
 
 impl Candidates {
     fn new(k: usize) -> Candidates {
-        Candidates { k, most: TopK::new(k), kept: Vec::new(), coded: false }
+        Candidates { most: TopK::new(k), kept: Vec::new(), coded: false }
     }
 
     #[inline]
@@ -194,7 +252,7 @@ impl Candidates {
     }
 
     /// The candidates that are left, the most hopeful first.
-    fn best(mut self) -> Vec<Candidate> {
+    fn best(mut self, count: usize) -> Vec<Candidate> {
         if !self.coded {
             return self.kept;
         }
@@ -205,7 +263,7 @@ impl Candidates {
             a.between.least.total_cmp(&b.between.least).then(a.wanted.row.cmp(&b.wanted.row))
         };
         self.kept.sort_unstable_by(order);
-        self.kept.truncate(CANDIDATES_PER_K * self.k + CANDIDATES_MORE);
+        self.kept.truncate(count);
         self.kept
     }
 }

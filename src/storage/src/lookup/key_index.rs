@@ -16,8 +16,21 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 const FORMAT: Format = Format { magic: *b"QVKI", version: 1, name: "key index" };
-const HASH_BYTES: usize = 8;
-const POSITION_BYTES: usize = 4;
+pub(crate) const HASH_BYTES: usize = 8;
+pub(crate) const POSITION_BYTES: usize = 4;
+/// The bytes of a file before its hashes, and behind its positions.
+const HEAD_BYTES: u64 = 24;
+const TAIL_BYTES: u64 = 4;
+
+/// Where the hashes and the positions of some entries lie in a file. Entries beyond the last are left out.
+pub(crate) fn entry_ranges(file_bytes: u64, entries: Range<u64>) -> [Range<u64>; 2] {
+    let count = file_bytes.saturating_sub(HEAD_BYTES + TAIL_BYTES) / (HASH_BYTES + POSITION_BYTES) as u64;
+    let arrays =
+        [(HEAD_BYTES, HASH_BYTES as u64), (HEAD_BYTES + count * HASH_BYTES as u64, POSITION_BYTES as u64)];
+    arrays.map(|(start, width)| {
+        start + entries.start.min(count) * width..start + entries.end.min(count) * width
+    })
+}
 
 /// Collects hashes while rows go by.
 #[derive(Debug)]
@@ -69,7 +82,8 @@ impl KeyIndexBuilder {
         Ok(())
     }
 
-    fn frame(&mut self, rows: u32) -> Vec<u8> {
+    /// The content of the file of a segment of `rows` rows.
+    pub(crate) fn frame(&mut self, rows: u32) -> Vec<u8> {
         self.entries.sort_unstable();
         let mut frame = FORMAT.start();
         frame.reserve_exact(self.entries.len() * (HASH_BYTES + POSITION_BYTES) + 24);

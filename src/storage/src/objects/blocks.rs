@@ -10,6 +10,15 @@ use std::sync::{Arc, OnceLock};
 /// Bytes that share a checksum: large enough that the list of them is short, small enough to read for one page.
 pub(super) const BLOCK_BYTES: usize = 1 << 20;
 
+/// A remote object has smaller blocks, because each is fetched whole, as long as that makes no more than `REMOTE_BLOCKS_MAX`.
+const REMOTE_BLOCK_BYTES_MIN: u64 = 16 << 10;
+const REMOTE_BLOCKS_MAX: u64 = 4096;
+
+/// The size of the blocks of a new remote object.
+pub(super) fn remote_block_bytes(bytes: u64) -> u64 {
+    bytes.div_ceil(REMOTE_BLOCKS_MAX).next_power_of_two().clamp(REMOTE_BLOCK_BYTES_MIN, BLOCK_BYTES as u64)
+}
+
 /// Blocks of an object.
 pub(super) fn count(bytes: u64) -> usize {
     bytes.div_ceil(BLOCK_BYTES as u64) as usize
@@ -27,6 +36,12 @@ pub struct BlockMap {
 }
 
 impl BlockMap {
+    /// The size of the blocks of an object that has `count` checksums.
+    pub(crate) fn block_bytes(object_bytes: u64, count: usize) -> Option<u64> {
+        let mut sizes = (REMOTE_BLOCK_BYTES_MIN.ilog2()..=BLOCK_BYTES.ilog2()).map(|power| 1u64 << power);
+        sizes.find(|size| object_bytes.div_ceil(*size) == count as u64)
+    }
+
     pub(super) fn checked(object: &ObjectRef, map: Arc<ObjectMap>) -> BlockMap {
         BlockMap::new(object, map, Vec::new())
     }

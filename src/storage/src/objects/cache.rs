@@ -4,6 +4,8 @@
 
 use super::remote::RemoteStore;
 use super::{ObjectRef, Objects, Store};
+use crate::block_lru::Access;
+use crate::disk_blocks::DiskBlocks;
 use crate::open_files::OpenFiles;
 use parking_lot::Mutex;
 use quiver_base::Result;
@@ -14,6 +16,8 @@ use std::time::{Duration, Instant};
 /// A file that was read within this time stays, unless the disk is short. Statements over more than the cache holds would otherwise fetch all
 /// of it again after each flush.
 const HOT: Duration = Duration::from_secs(10);
+/// Promotions and blocks, which no statement waits for, displace an open file only if it has been idle for this long.
+const STALE: Duration = Duration::from_secs(60);
 /// Between attempts to bring a cache back within its bound.
 const TRIM_EVERY: Duration = Duration::from_secs(1);
 
@@ -22,6 +26,8 @@ const TRIM_EVERY: Duration = Duration::from_secs(1);
 pub(super) struct Trim {
     open_files: OnceLock<Arc<OpenFiles>>,
     begun_at: Mutex<Option<Instant>>,
+    blocks: OnceLock<Arc<DiskBlocks>>,
+    made_room_for_blocks_at: Mutex<Option<Instant>>,
 }
 
 impl Objects {
@@ -52,6 +58,13 @@ impl Objects {
     }
 
     pub(super) fn make_room_closing(&self, bytes: u64, shortage: u64, idle_min: Duration) {
+        let (chosen, is_enough) = self.choose_evicted(bytes, shortage, idle_min);
+        self.drop_cached(&chosen);
+        self.shrink_blocks(bytes, if is_enough { 0 } else { shortage });
+    }
+
+    /// Closes idle files until enough copies can leave. Returns those copies, and whether they are enough.
+    fn choose_evicted(&self, bytes: u64, shortage: u64, idle_min: Duration) -> (Vec<String>, bool) {
         let (mut chosen, mut is_enough) = self.maps.make_room(bytes, shortage);
         if let Some(files) = self.trim.open_files.get() {
             // The clock's first round may only clear the marks of use. Its steps double, as each choice sorts all copies.
@@ -64,7 +77,61 @@ impl Objects {
                 (left, step) = (left - step, step * 2);
             }
         }
-        self.drop_cached(&chosen);
+        (chosen, is_enough)
+    }
+
+    /// The disk tier of the block cache, if the store is remote.
+    pub(crate) fn disk_blocks(&self) -> Option<Arc<DiskBlocks>> {
+        let Store::Remote(store) = &self.store else { return None };
+        Some(self.trim.blocks.get_or_init(|| Arc::new(DiskBlocks::new(&store.cache_path(".blocks")))).clone())
+    }
+
+    pub(crate) fn cache_bytes_max(&self) -> u64 {
+        self.maps.bytes_max()
+    }
+
+    /// The room that whole copies leave in the cache. Blocks use it until a copy needs it.
+    pub(crate) fn spare_cache_bytes(&self) -> u64 {
+        self.maps.spare_bytes()
+    }
+
+    /// Evicts blocks so that a copy of `bytes` fits, and so that the disk regains `shortage`.
+    fn shrink_blocks(&self, bytes: u64, shortage: u64) {
+        if let Some(blocks) = self.trim.blocks.get() {
+            blocks.shrink(
+                self.maps.spare_bytes().saturating_sub(bytes).min(blocks.bytes().saturating_sub(shortage)),
+            );
+        }
+    }
+
+    /// Removes stale copies so that blocks of `bytes` in all fit, or take half of the cache.
+    pub(crate) fn make_room_for_blocks(&self, bytes: u64) {
+        let (bytes, mut last) =
+            (bytes.min(self.maps.bytes_max() / 2), self.trim.made_room_for_blocks_at.lock());
+        if !self.maps.has_room(bytes) && last.is_none_or(|at| at.elapsed() >= TRIM_EVERY) {
+            *last = Some(Instant::now());
+            self.drop_cached(&self.choose_evicted(bytes, 0, STALE).0);
+        }
+    }
+
+    /// Downloads objects that are of use only together, if all of them fit. A scan displaces neither copies nor blocks.
+    pub(crate) fn promote(&self, objects: &[ObjectRef], access: Access) -> Result<()> {
+        let missing =
+            || objects.iter().filter(|it| !self.is_at_hand(&it.path)).map(|it| it.bytes).sum::<u64>();
+        if missing() == 0 || objects.iter().map(|object| object.bytes).sum::<u64>() > self.maps.bytes_max() {
+            return Ok(());
+        }
+        let mut kept = 0;
+        if access == Access::Scan {
+            kept = self.trim.blocks.get().map_or(0, |blocks| blocks.bytes());
+        } else if let (chosen, true) = self.choose_evicted(missing(), 0, STALE) {
+            self.drop_cached(&chosen);
+        }
+        if self.maps.has_room(missing() + kept) && self.has_room_beside_reserve(missing()) {
+            // Mapping verifies the copy, so that no statement has to.
+            objects.iter().try_for_each(|object| self.map(object).map(drop))?;
+        }
+        Ok(())
     }
 
     /// Maps the copy of an object in the cache folder, which is fetched if it is not there.
@@ -80,6 +147,7 @@ impl Objects {
         }
         self.make_room(object.bytes);
         store.download(object, &self.maps)?;
+        self.shrink_blocks(0, 0);
         self.map_checked(object, &file)
     }
 
@@ -91,7 +159,8 @@ impl Objects {
         if is_short || self.maps.is_cached(&object.path) || !self.maps.has_room(object.bytes) {
             return Ok(());
         }
-        store.download(object, &self.maps)
+        self.shrink_blocks(object.bytes, 0);
+        store.download(object, &self.maps).inspect(|()| self.shrink_blocks(0, 0))
     }
 
     /// Removes objects from the cache, not from the store.

@@ -157,6 +157,14 @@ impl MapTable {
         self.state.lock().cached_bytes.saturating_add(bytes) <= self.cached_bytes_max
     }
 
+    pub(super) fn bytes_max(&self) -> u64 {
+        self.cached_bytes_max
+    }
+
+    pub(super) fn spare_bytes(&self) -> u64 {
+        self.cached_bytes_max.saturating_sub(self.state.lock().cached_bytes)
+    }
+
     pub(super) fn forget(&self, path: &str) {
         let mut state = self.state.lock();
         let bytes = state.entries.remove(path).and_then(|entry| entry.cached_bytes).unwrap_or(0);

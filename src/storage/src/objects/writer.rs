@@ -1,11 +1,12 @@
 //! An object on its way: a temporary file, its length and its checksums.
 
-use super::blocks::BLOCK_BYTES;
+use super::blocks::{BLOCK_BYTES, remote_block_bytes};
 use super::local::TempFile;
 use super::{ObjectRef, Objects};
 use quiver_base::{Error, Result};
 use std::cell::RefCell;
 use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 /// What is written at once, from a multiple of it on: Linux keeps such a piece in one huge page, if the file system can (ext4 from 6.16 on, XFS), and
@@ -82,6 +83,23 @@ impl ObjectWriter {
         self.end_block();
         self.objects.finish(&self.written, &self.temp.path, &self.temp.file)?;
         Ok((self.written.clone(), std::mem::take(&mut self.blocks)))
+    }
+
+    /// [`ObjectWriter::finish_with_blocks`] with smaller blocks in a remote store, unless the object is small enough to be fetched whole.
+    pub(crate) fn finish_for_range_reads(mut self) -> Result<(ObjectRef, Vec<u32>)> {
+        let bytes = self.written.bytes;
+        if self.objects.is_local() || bytes <= BLOCK_BYTES as u64 {
+            return self.finish_with_blocks();
+        }
+        self.flush().map_err(|e| self.failed(e))?;
+        // The size of the blocks depends on that of the object, so it is read back.
+        let (mut piece, mut checksums) = (Vec::new(), Vec::new());
+        for start in (0..bytes).step_by(BLOCK_BYTES) {
+            piece.resize(BLOCK_BYTES.min((bytes - start) as usize), 0);
+            self.temp.file.read_exact_at(&mut piece, start).map_err(|e| self.failed(e))?;
+            checksums.extend(piece.chunks(remote_block_bytes(bytes) as usize).map(crc32c::crc32c));
+        }
+        Ok((self.finish()?, checksums))
     }
 
     fn add_checksum(&mut self, mut bytes: &[u8]) {

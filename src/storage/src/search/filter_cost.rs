@@ -12,7 +12,8 @@ const SAMPLE_PLACES: usize = 32;
 
 impl Snapshot {
     /// The number of rows in the parts that have no cached bitmap for a filter. It is 0 if the filter selects one partition key, whose
-    /// rows are found without looking at others.
+    /// rows are found without looking at others. Segments whose columns are in a remote store only do not count, because their
+    /// bitmaps take one round trip, and each round of testing candidates takes three.
     pub fn rows_without_bitmap(&self, filter: &dyn RowFilter) -> u64 {
         let grouped_by = self.parts().iter().find_map(|part| match part {
             Part::Segment(sealed) => sealed.meta().grouped_by,
@@ -28,7 +29,11 @@ impl Snapshot {
         let has_bitmap = |part: &Part| {
             part.filters().zip(key.as_ref()).is_some_and(|(cache, key)| cache.get(key).is_some())
         };
-        self.parts().iter().filter(|part| !has_bitmap(part)).map(|part| u64::from(part.rows())).sum()
+        self.parts()
+            .iter()
+            .filter(|part| !has_bitmap(part) && !part.has_cold_rows())
+            .map(|part| u64::from(part.rows()))
+            .sum()
     }
 
     /// Tests a filter on up to `run` adjacent visible rows at each of 32 places. Returns how many rows passed and how many were

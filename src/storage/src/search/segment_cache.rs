@@ -5,6 +5,7 @@ use super::remote::{Blob, RemoteAnswer, RemoteQuery, ScanSegment, SegmentRequest
 use super::{Hit, RemoteTextQuery, SearchResult, SearchStats, TextQuery, VectorQuery, compare_hits};
 use crate::objects::ObjectRef;
 use crate::sealed::Sealed;
+use crate::segment::is_ranged;
 use crate::visibility::Alive;
 use crate::{
     ColumnDef, ComputedVectors, Indexed, Locator, RowBatch, SegmentMeta, ShardWrite, Snapshot, StorageEnv,
@@ -74,7 +75,16 @@ impl SegmentCache {
     ) -> Result<Option<RemoteAnswer>> {
         let fetched = query.fetched.clone();
         let (layout, query) = unpack(columns, query);
-        let load = |meta: &SegmentMeta| self.load(meta.vector_search_objects());
+        let load = |meta: &SegmentMeta| {
+            let mut vectors =
+                meta.vectors.iter().map(|it| &it.1).chain(meta.index_vectors.iter().map(|it| &it.1));
+            // A large segment is searched by range until it is hot.
+            if vectors.any(|file| is_ranged(&self.env, file)) {
+                Ok(())
+            } else {
+                self.load(meta.vector_search_objects())
+            }
+        };
         let search =
             |shard: &Snapshot, request: &SegmentRequest| shard.search_within(&layout, &query, request.whole);
         self.answer(

@@ -1,248 +1,181 @@
-//! Lists and vectors that stay in a remote store: a search reads the head of the lists once, then the lists and the vectors that it
-//! wants, and keeps them for the next one as far as memory goes. Knows nothing of visibility, nor of how lists are searched.
+//! Lists that stay in a remote store: those of an `ivfflat` index, and the *cold lists* that stand in for an `hnsw` graph until it
+//! is downloaded. A search reads their head once, and then the lists and the vectors that it needs.
 
-use super::Segment;
+use super::cold_vectors::ColdVectors;
 use super::parts::named;
-use crate::StorageEnv;
-use crate::objects::{ObjectRef, RemoteReads};
-use crate::range_cache::PartKey;
-use parking_lot::Mutex;
-use quiver_base::{Error, IndexId, Reservation, Result};
+use super::remote_object::{Reading, RemoteObject};
+use super::{Segment, SegmentMeta, unique_path};
+use crate::block_lru::Access;
+use crate::objects::ObjectRef;
+use crate::{Indexed, JobControl, TableLayout, VectorForm, VectorIndexDef};
+use arrow::datatypes::DataType;
+use quiver_base::{Error, IndexId, Reservation, Result, ShardId};
 use quiver_index::{
-    ColumnHead, ColumnParts, Element, ListHead, ListSource, Mapped, WantedList, WantedVector,
+    BuildControl, ColdLayout, Element, ListHead, ListSource, RowSet, VectorIndexKind, WantedList,
+    WantedVector,
 };
-use std::cell::RefCell;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Bytes of vectors that are asked for at once. Only where lists have no codes are there more.
-const ROUND_BYTES: usize = 64 << 20;
 /// Down to so many rows that a filter leaves, all of them are compared: each may cost the reading of a block.
 const EXACT_ROWS_MAX: usize = 256;
+/// Cold lists are optional, so they are built only if that takes at most this share of the memory limit.
+const BUILD_MEMORY_SHARE: usize = 4;
+const EXTENSION: &str = "lists";
 
-/// An object of which parts are read.
-#[derive(Debug)]
-struct Remote {
-    env: Arc<StorageEnv>,
-    object: ObjectRef,
-    /// What the cache of parts knows it by.
-    number: u64,
+/// The id under which the manifest has the cold lists of an index among the graphs. Earlier releases take them for a dropped index.
+pub(crate) fn cold_lists_id(index: IndexId) -> IndexId {
+    IndexId(!index.0)
 }
 
-impl Drop for Remote {
-    fn drop(&mut self) {
-        self.env.ranges.forget(self.number);
+/// The index to which an entry among the graphs of a manifest belongs.
+pub(crate) fn index_of_graph((id, object): &(IndexId, ObjectRef)) -> IndexId {
+    if object.path.ends_with(EXTENSION) { cold_lists_id(*id) } else { *id }
+}
+
+impl SegmentMeta {
+    /// The cold lists of an `hnsw` index, if they have been built.
+    pub(crate) fn cold_lists(&self, index: IndexId) -> Option<&ObjectRef> {
+        self.graph(cold_lists_id(index)).filter(|object| object.path.ends_with(EXTENSION))
     }
 }
 
-impl Remote {
-    fn new(env: &Arc<StorageEnv>, object: &ObjectRef) -> Remote {
-        Remote { env: env.clone(), object: object.clone(), number: env.ranges.number() }
-    }
-
-    /// A vector may begin where the block does that it lies in.
-    fn key(&self, part: &Range<u64>) -> PartKey {
-        (self.number, part.start, part.end)
-    }
-
-    /// Parts, each checked when it comes. Those that are not kept are read in one round.
-    fn read(
-        &self,
-        parts: &[Range<u64>],
-        check: impl Fn(usize, &[u8]) -> Result<()>,
-        reading: &mut Reading,
-    ) -> Result<Vec<Mapped>> {
-        let kept: Vec<Option<Mapped>> =
-            parts.iter().map(|part| self.env.ranges.get(self.key(part))).collect();
-        let missing: Vec<usize> = (0..parts.len()).filter(|at| kept[*at].is_none()).collect();
-        let wanted: Vec<Range<u64>> = missing.iter().map(|at| parts[*at].clone()).collect();
-        let mut answer = kept;
-        if !wanted.is_empty() {
-            let bytes: u64 = wanted.iter().map(|part| part.end - part.start).sum();
-            // Once as they come, once at addresses at which they can be read.
-            reading.memory.try_grow("Reading parts of remote objects", 2 * bytes as usize)?;
-            let (read, reads) = self.env.objects.read_parts(&self.object.path, &wanted)?;
-            reading.reads.requests += reads.requests;
-            reading.reads.bytes += reads.bytes;
-            for (at, bytes) in missing.into_iter().zip(read) {
-                let part = Mapped::from_bytes(&bytes);
-                check(at, &part).map_err(|error| named(&self.object, error))?;
-                self.env.ranges.put(self.key(&parts[at]), &part);
-                answer[at] = Some(part);
-            }
-        }
-        Ok(answer.into_iter().flatten().collect())
-    }
-}
-
-/// What one search reads, and the memory that it holds meanwhile.
-#[derive(Debug)]
-pub(crate) struct Reading {
-    pub(crate) reads: RemoteReads,
-    memory: Reservation,
-}
-
-impl Reading {
-    pub(crate) fn new(env: &StorageEnv) -> Reading {
-        Reading { reads: RemoteReads::default(), memory: env.memory.empty() }
-    }
-}
-
-/// An index's lists and the vectors that they are of.
+/// A file of lists whose head has been read.
 #[derive(Debug)]
 pub(crate) struct ColdLists {
-    lists: Remote,
-    vectors: Remote,
-    head: ListHead,
-    parts: ColumnParts,
-    /// Which rows have a vector, once somebody wanted to know.
-    column: Mutex<Option<Arc<ColumnHead>>>,
-    memory: Mutex<Reservation>,
+    remote: Arc<RemoteObject>,
+    pub(crate) head: ListHead,
+    _memory: Reservation,
 }
 
 impl Segment {
-    /// An index's lists, if they and the vectors are to be read in parts: if the store is remote, and the vectors' object is large and
-    /// not in the cache. `lists` is how many the index is declared with. Nothing if the lists' file is too old for that.
-    pub(crate) fn cold_lists(
+    /// Opens a file of lists, with one request if it has at most `lists` of them.
+    pub(crate) fn open_lists(
         &self,
-        index: IndexId,
-        vectors: &ObjectRef,
-        lists: u16,
+        object: &ObjectRef,
+        lists: u32,
         dim: u16,
-        reading: &mut Reading,
-    ) -> Result<Option<Arc<ColdLists>>> {
-        let env = &self.parts.env;
-        let Some(object) = self.meta.graph(index) else { return Ok(None) };
-        if vectors.bytes < env.options.cold_bytes_min || env.objects.is_at_hand(&vectors.path) {
-            return Ok(None);
-        }
-        self.parts.cold.get((object.path.clone(), vectors.path.clone()), || {
-            let guess = ListHead::bytes_guess(u32::from(lists).min(self.meta.rows), dim);
-            let (lists, vectors) = (Remote::new(env, object), Remote::new(env, vectors));
-            let cold = ColdLists::open(lists, vectors, guess, dim, reading);
-            let cold = cold.map_err(|error| named(object, error))?;
-            self.check_rows(object, cold.head.rows())?;
-            Ok(Some(Arc::new(cold)))
+        reading: &Reading,
+    ) -> Result<Arc<ColdLists>> {
+        const WHAT: &str = "The head of a file of lists";
+        self.parts.cold.get(object.path.clone(), || {
+            let remote = self.remote_object(object)?;
+            let read = |end: u64| {
+                let range = 0..end.min(object.bytes);
+                remote.read_uncached(std::slice::from_ref(&range), reading).map(|mut read| read.remove(0))
+            };
+            let guess = ListHead::bytes_guess(lists.min(self.meta.rows), dim);
+            let mut memory = self.parts.env.memory.try_reserve(WHAT, guess as usize)?;
+            let mut head = read(guess)?;
+            let bytes = ListHead::bytes_of(&head).map_err(|error| named(object, error))?;
+            if bytes > head.len() as u64 {
+                memory.try_grow(WHAT, bytes as usize)?;
+                head = read(bytes)?;
+            }
+            let head = ListHead::open(head, object.bytes).map_err(|error| named(object, error))?;
+            memory.try_grow(WHAT, head.memory_bytes().saturating_sub(memory.bytes()))?;
+            self.check_rows(object, head.rows())?;
+            if head.dim() != dim {
+                return Err(named(object, Error::corrupt("ivfflat lists: they are of other vectors")));
+            }
+            Ok(Arc::new(ColdLists { remote, head, _memory: memory }))
         })
     }
-}
 
-impl ColdLists {
-    /// Reads the head: at once, if it is as long as was guessed.
-    fn open(
-        lists: Remote,
-        vectors: Remote,
-        guess: u64,
-        dim: u16,
-        reading: &mut Reading,
-    ) -> Result<ColdLists> {
-        let (env, object) = (lists.env.clone(), lists.object.clone());
-        let mut read = |end: u64| -> Result<Mapped> {
-            let (mut read, reads) =
-                env.objects.read_parts(&object.path, std::slice::from_ref(&(0..end.min(object.bytes))))?;
-            reading.reads.requests += reads.requests;
-            reading.reads.bytes += reads.bytes;
-            Ok(Mapped::from_bytes(read.pop().unwrap_or_default()))
-        };
-        let mut memory = env.memory.try_reserve("The head of an ivfflat index", guess as usize)?;
-        let mut head = read(guess)?;
-        let bytes = ListHead::bytes_of(&head)?;
-        if bytes > head.len() as u64 {
-            memory.try_grow("The head of an ivfflat index", bytes as usize)?;
-            head = read(bytes)?;
+    /// Whether an index has a graph here that should get cold lists, and has none yet.
+    pub(crate) fn lacks_cold_lists(&self, layout: &TableLayout, index: &VectorIndexDef) -> bool {
+        let has_graph = matches!(index.kind, VectorIndexKind::Hnsw(_)) && self.meta.graph(index.id).is_some();
+        if !has_graph || self.meta.graph(cold_lists_id(index.id)).is_some() {
+            return false;
         }
-        let head = ListHead::open(head, object.bytes)?;
-        memory
-            .try_grow("The head of an ivfflat index", head.memory_bytes().saturating_sub(memory.bytes()))?;
-        // What the vectors are made of shows in how long their file is; that is checked when anything of it is read.
-        let mut parts = Element::ALL.into_iter().map(|element| ColumnParts::new(head.rows(), dim, element));
-        let parts = parts.find(|parts| parts.file_bytes() == vectors.object.bytes);
-        let Some(parts) = parts.filter(|_| head.dim() == dim) else {
-            return Err(Error::corrupt("ivfflat lists: they are of other vectors"));
+        let (vectors, dim) = match &index.of {
+            Indexed::Column { column, .. } => match layout.column(*column).map(|it| it.field.data_type()) {
+                Some(DataType::FixedSizeList(_, dim)) => (self.meta.vector_file(*column), *dim as u16),
+                _ => return false,
+            },
+            // Codes of bits would be larger than the vectors.
+            Indexed::Computed(of) if of.form() == VectorForm::Dense && of.element() != Element::Bit => {
+                (self.meta.index_vector_file(index.id), of.dim() as u16)
+            }
+            _ => return false,
         };
-        Ok(ColdLists { lists, vectors, head, parts, column: Mutex::default(), memory: Mutex::new(memory) })
+        let cold = ColdLayout::new(self.meta.rows, dim);
+        vectors.is_some_and(|vectors| self.is_ranged(vectors))
+            && cold.serves(index.metric)
+            && cold.build_bytes() <= self.parts.env.memory.limit_bytes() / BUILD_MEMORY_SHARE
     }
 
-    /// What is known without further reading.
-    pub(crate) fn head(&self) -> &ListHead {
-        &self.head
-    }
-
-    /// Which rows have a vector. Read once.
-    pub(crate) fn column(&self, reading: &mut Reading) -> Result<Arc<ColumnHead>> {
-        let mut column = self.column.lock();
-        if let Some(column) = &*column {
-            return Ok(column.clone());
-        }
-        let object = &self.vectors.object;
-        let (read, reads) = self.vectors.env.objects.read_parts(&object.path, &self.parts.head())?;
-        reading.reads.requests += reads.requests;
-        reading.reads.bytes += reads.bytes;
-        let [beginning, table] = read.as_slice() else {
-            return Err(Error::internal("two parts were asked for"));
-        };
-        let opened = ColumnHead::open(self.parts, beginning, table).map_err(|error| named(object, error))?;
-        self.memory.lock().try_grow("The head of a vector column", opened.memory_bytes())?;
-        Ok(column.insert(Arc::new(opened)).clone())
-    }
-
-    /// Calls `each` with the vectors of rows, NULLs left out. For few rows: each may lie in a block of its own.
-    pub(crate) fn each_vector(
+    /// Makes the cold lists of an index durable. They are not in the manifest until a publish puts them there.
+    pub(crate) fn write_cold_lists(
         &self,
-        rows: &[u32],
-        reading: &mut Reading,
-        each: &mut dyn FnMut(u32, &[f32]),
-    ) -> Result<()> {
-        let column = self.column(reading)?;
-        let rows: Vec<u32> = rows.iter().copied().filter(|row| column.is_present(*row)).collect();
-        let mut blocks: Vec<usize> = rows.iter().flat_map(|row| column.blocks_of(*row)).collect();
-        blocks.sort_unstable();
-        blocks.dedup();
-        let places: Vec<Range<u64>> = blocks.iter().map(|block| column.block(*block)).collect();
-        let check = |at: usize, bytes: &[u8]| column.check_block(blocks[at], bytes);
-        let read = self.vectors.read(&places, check, reading)?;
-        let block = |number: usize| -> &[u8] {
-            blocks.binary_search(&number).ok().and_then(|at| read.get(at)).map_or(&[], |block| block)
+        shard: ShardId,
+        index: &VectorIndexDef,
+        only: Option<&RowSet>,
+        job: &JobControl,
+    ) -> Result<ObjectRef> {
+        let vectors = match &index.of {
+            Indexed::Column { column, .. } => self.vectors(*column)?,
+            _ => self.index_vectors(index.id)?,
         };
-        let mut vector = Vec::new();
-        for row in rows {
-            column.vector(row, block, &mut vector);
-            each(row, &vector);
-        }
-        Ok(())
+        let vectors = vectors.ok_or_else(|| Error::internal(format!("index {} has no vectors", index.id)))?;
+        let env = &self.parts.env;
+        let (cancel, memory) = (job.cancel.clone(), env.memory.clone());
+        let control = BuildControl { cancel, done_rows: Arc::default(), threads: job.threads, memory };
+        let mut object =
+            env.objects.create(&unique_path(shard, self.meta.id, &index.id.to_string(), EXTENSION))?;
+        ColdLayout::new(vectors.rows(), vectors.dim()).build(
+            &vectors,
+            index.metric,
+            only,
+            &control,
+            &mut object,
+        )?;
+        vectors.intact()?;
+        object.finish()
     }
 }
 
 /// Lists and vectors for one search.
 pub(crate) struct ColdSource<'a> {
-    pub(crate) cold: &'a ColdLists,
-    pub(crate) reading: &'a RefCell<Reading>,
+    pub(crate) lists: &'a ColdLists,
+    pub(crate) vectors: &'a ColdVectors,
+    pub(crate) reading: &'a Reading,
     /// Called with every full vector.
     pub(crate) seen: &'a dyn Fn(u32, &[f32]),
 }
 
 impl ListSource for ColdSource<'_> {
     fn lists(&self, lists: &[WantedList], each: &mut dyn FnMut(usize, &[u8])) -> Result<()> {
-        let places: Vec<Range<u64>> = lists.iter().map(|wanted| wanted.place.clone()).collect();
-        let check = |at: usize, bytes: &[u8]| self.cold.head.check_list(lists[at].list, bytes);
-        let read = self.cold.lists.read(&places, check, &mut self.reading.borrow_mut())?;
-        read.iter().enumerate().for_each(|(at, list)| each(at, list));
+        let (remote, mut first) = (&self.lists.remote, 0);
+        while first < lists.len() {
+            let mut bytes = 0;
+            let fits = |place: &Range<u64>| {
+                let has_room = bytes < remote.env.round_bytes();
+                bytes += place.end - place.start;
+                has_room
+            };
+            let places: Vec<_> =
+                lists[first..].iter().map(|wanted| wanted.place.clone()).take_while(fits).collect();
+            let check = |at: usize, bytes: &[u8]| self.lists.head.check_list(lists[first + at].list, bytes);
+            let read = remote.read(&places, check, Access::Point, self.reading)?;
+            read.iter().enumerate().for_each(|(at, list)| each(first + at, list));
+            first += places.len();
+        }
         Ok(())
     }
 
     fn vectors(&self, rows: &[WantedVector], each: &mut dyn FnMut(usize, &[f32])) -> Result<()> {
-        let places: Vec<Range<u64>> = rows.iter().map(|wanted| self.cold.parts.vector(wanted.row)).collect();
+        let ColdVectors { remote, parts, dim, .. } = self.vectors;
+        let places: Vec<Range<u64>> = rows.iter().map(|wanted| parts.vector(wanted.row)).collect();
         let check = |at: usize, bytes: &[u8]| {
-            let wanted = rows[at];
-            if crc32c::crc32c(bytes) == wanted.crc32c {
+            if crc32c::crc32c(bytes) == rows[at].crc32c {
                 return Ok(());
             }
-            Err(Error::corrupt(format!("vector column: checksum of row {}", wanted.row)))
+            Err(Error::corrupt(format!("vector column: checksum of row {}", rows[at].row)))
         };
-        let read = self.cold.vectors.read(&places, check, &mut self.reading.borrow_mut())?;
-        let (element, mut wide) = (self.cold.parts.element(), Vec::new());
-        for (at, vector) in read.iter().enumerate() {
-            element.widen(vector, self.cold.head.dim(), &mut wide);
+        let mut wide = Vec::new();
+        for (at, vector) in remote.read(&places, check, Access::Point, self.reading)?.iter().enumerate() {
+            parts.element().widen(vector, *dim, &mut wide);
             (self.seen)(rows[at].row, &wide);
             each(at, &wide);
         }
@@ -250,7 +183,8 @@ impl ListSource for ColdSource<'_> {
     }
 
     fn vectors_at_once(&self) -> usize {
-        ROUND_BYTES / self.cold.parts.element().row_bytes(self.cold.head.dim()).max(1)
+        let ColdVectors { remote, parts, dim, .. } = self.vectors;
+        remote.env.round_bytes() as usize / parts.element().row_bytes(*dim).max(1)
     }
 
     fn exact_max(&self, _probed: usize) -> usize {

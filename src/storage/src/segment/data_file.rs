@@ -1,10 +1,10 @@
 //! The Parquet object of a segment, opened: where its columns are and how runs of rows are decoded.
 
+use super::cold_rows::ColdRows;
 use super::source::Source;
 use super::{COMMIT_TS_FIELD_ID, COMPANION_FIELD_IDS, NAN_COLUMNS_KEY, SegmentMeta, object_error};
 use crate::columns::numerics::upgraded;
 use crate::damage::surviving;
-use crate::objects::BlockMap;
 use arrow::array::ArrayRef;
 use arrow::datatypes::SchemaRef;
 use parquet::arrow::ProjectionMask;
@@ -17,7 +17,6 @@ use parquet::schema::types::SchemaDescriptor;
 use quiver_base::{ColumnId, Error, FIELD_ID_KEY, Result};
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
-use std::sync::Arc;
 
 /// Bytes of a block, decoded, that the number of rows in it aims at; about a page.
 const BLOCK_BYTES: u64 = 64 * 1024;
@@ -39,13 +38,12 @@ pub(super) struct DataFile {
 }
 
 impl DataFile {
-    pub(super) fn open(map: BlockMap, meta: &SegmentMeta) -> Result<DataFile> {
+    pub(super) fn open(source: Source, meta: &SegmentMeta) -> Result<DataFile> {
         let path = &meta.data.path;
         let damaged = |what: &str| Error::corrupt(format!("object \"{path}\": {what}"));
-        let source = Source(Arc::new(map));
         let options = ArrowReaderOptions::new().with_offset_index_policy(PageIndexPolicy::Optional);
         let metadata = ArrowReaderMetadata::load(&source, options)
-            .map_err(|e| source.0.damage().unwrap_or_else(|| object_error(path, e)))?;
+            .map_err(|e| source.failure().unwrap_or_else(|| object_error(path, e)))?;
         let starts = group_starts(metadata.metadata(), meta.rows)
             .ok_or_else(|| damaged("not as many rows as the manifest says"))?;
         let (mut columns, mut commit_ts) = (HashMap::new(), None);
@@ -127,25 +125,74 @@ impl DataFile {
 
     /// Decodes rows of a row group, counted within it, as arrays of a block each; the last may be shorter.
     pub(super) fn decode(&self, column: usize, group: usize, rows: Range<u32>) -> Result<Vec<ArrayRef>> {
+        if let Some(cold) = self.cold() {
+            cold.prefetch(self.pages(column, group, rows.clone()))?;
+        }
+        let source = self.source.for_reader();
         // The Parquet reader turns the errors of its source into text.
-        let failed = |e| self.source.0.damage().unwrap_or_else(|| object_error(&self.path, e));
-        let decoded = surviving(|| self.try_decode(column, group, rows), || self.damage())?;
+        let failed = |e| source.failure().unwrap_or_else(|| object_error(&self.path, e));
+        let decoded = surviving(|| self.try_decode(&source, column, group, rows), || self.damage())?;
         let decoded = decoded.map_err(failed)?;
-        self.source.0.intact()?;
+        if let Source::Mapped(map) = &source {
+            map.intact()?;
+        }
         // The column cache keeps the converted blocks, so that a segment of an earlier release is scanned as fast as any other.
         decoded.into_iter().map(upgraded).collect()
     }
 
     pub(super) fn damage(&self) -> Option<Error> {
-        self.source.0.damage()
+        self.source.failure()
     }
 
-    pub(super) fn is_whole(&self) -> bool {
-        self.source.0.is_whole()
+    /// False if the file has to be opened again, because its mapping is damaged or because there is now a copy to map.
+    pub(super) fn is_current(&self) -> bool {
+        match &self.source {
+            Source::Mapped(map) => map.is_whole(),
+            Source::Cold(cold, _) => !cold.is_promoted(),
+        }
+    }
+
+    /// The object, if it is read by range.
+    pub(super) fn cold(&self) -> Option<&ColdRows> {
+        match &self.source {
+            Source::Mapped(_) => None,
+            Source::Cold(cold, _) => Some(cold),
+        }
+    }
+
+    /// A value of the file's metadata.
+    pub(super) fn property(&self, key: &str) -> Option<&str> {
+        self.metadata()
+            .file_metadata()
+            .key_value_metadata()?
+            .iter()
+            .find(|entry| entry.key == key)?
+            .value
+            .as_deref()
+    }
+
+    /// The bytes that [`Self::decode`] reads: the dictionaries of a column, and the pages that hold the rows.
+    pub(super) fn pages(&self, column: usize, group: usize, rows: Range<u32>) -> Vec<Range<u64>> {
+        let (schema, mut ranges) = (self.parquet_schema(), Vec::new());
+        for leaf in (0..schema.num_columns()).filter(|leaf| schema.get_column_root_idx(*leaf) == column) {
+            let (start, bytes) = self.metadata().row_group(group).column(leaf).byte_range();
+            let index = self.metadata().offset_index().and_then(|groups| groups.get(group)?.get(leaf));
+            let pages = index.map_or(&[][..], |index| index.page_locations());
+            ranges.push(start..pages.first().map_or(start + bytes, |page| page.offset as u64));
+            let first =
+                pages.partition_point(|page| page.first_row_index <= i64::from(rows.start)).saturating_sub(1);
+            let wanted = pages[first..].iter().take_while(|page| page.first_row_index < i64::from(rows.end));
+            ranges.extend(
+                wanted.map(|page| page.offset as u64..page.offset as u64 + page.compressed_page_size as u64),
+            );
+        }
+        ranges.retain(|range| !range.is_empty());
+        ranges
     }
 
     fn try_decode(
         &self,
+        source: &Source,
         column: usize,
         group: usize,
         rows: Range<u32>,
@@ -154,7 +201,7 @@ impl DataFile {
         let wanted = rows.start as usize..rows.end as usize;
         let selection = RowSelection::from_consecutive_ranges(std::iter::once(wanted), group_rows);
         let reader =
-            ParquetRecordBatchReaderBuilder::new_with_metadata(self.source.clone(), self.metadata.clone())
+            ParquetRecordBatchReaderBuilder::new_with_metadata(source.clone(), self.metadata.clone())
                 .with_projection(ProjectionMask::roots(self.parquet_schema(), [column]))
                 .with_row_groups(vec![group])
                 .with_row_selection(selection)

@@ -62,6 +62,7 @@ impl Segment {
         let mut memory = self.parts.env.memory.empty();
         let mut groups: Vec<(Box<[u8]>, Range<u32>)> = Vec::new();
         let mut key = Vec::new();
+        self.prefetch_rows(&[column], std::slice::from_ref(&(0..self.meta.rows)))?;
         for start in (0..self.meta.rows).step_by(BATCH_ROWS as usize) {
             let rows = start..self.meta.rows.min(start.saturating_add(BATCH_ROWS));
             let values = self.read_arrays(layout, &[column], rows.clone())?;

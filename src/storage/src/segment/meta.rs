@@ -3,7 +3,7 @@
 use crate::LookupCode;
 use crate::objects::ObjectRef;
 use crate::ordered::ORDERED;
-use crate::segment::RowIds;
+use crate::segment::{RowIds, index_of_graph};
 use quiver_base::{ColumnId, IndexId, SegmentId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -83,9 +83,14 @@ impl SegmentMeta {
     /// Files that any vector search reads: of vectors and of indexes over them, and that of rows, unless it is so large that a search reads
     /// little of it.
     pub(crate) fn vector_search_objects(&self) -> impl Iterator<Item = &ObjectRef> {
-        let rows = (self.data.bytes <= SEARCHED_DATA_BYTES_MAX).then_some(&self.data);
+        let rows = self.searched_rows();
         let indexes = self.graphs.iter().chain(&self.index_vectors).map(|(_, object)| object);
         rows.into_iter().chain(self.vectors.iter().map(|(_, object)| object)).chain(indexes)
+    }
+
+    /// The Parquet object, unless it is so large that searches read little of it.
+    pub(crate) fn searched_rows(&self) -> Option<&ObjectRef> {
+        (self.data.bytes <= SEARCHED_DATA_BYTES_MAX).then_some(&self.data)
     }
 
     /// Bytes of all its objects.
@@ -95,7 +100,8 @@ impl SegmentMeta {
 
     /// The segment's objects that belong to an index, each with the index's id.
     pub fn index_objects(&self) -> impl Iterator<Item = (IndexId, &ObjectRef)> {
-        let graphs = self.graphs.iter().chain(&self.index_vectors).map(|(id, object)| (*id, object));
+        let graphs =
+            self.graphs.iter().chain(&self.index_vectors).map(|file| (index_of_graph(file), &file.1));
         let keys = self.keys.iter().map(|(id, _, object)| (*id, object));
         graphs.chain(keys).chain(self.lookups.iter().map(|(id, _, _, object)| (*id, object)))
     }

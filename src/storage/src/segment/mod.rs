@@ -3,6 +3,9 @@
 
 mod blocks;
 mod cold;
+mod cold_keys;
+mod cold_rows;
+mod cold_vectors;
 mod data_file;
 mod deletes;
 mod extend;
@@ -13,6 +16,7 @@ mod meta;
 mod parts;
 mod read_ahead;
 mod reader;
+mod remote_object;
 mod row_ids;
 mod source;
 mod statistics;
@@ -21,12 +25,14 @@ mod texts;
 mod vector_spill;
 mod writer;
 
-pub(crate) use cold::{ColdLists, ColdSource, Reading};
+pub(crate) use cold::{ColdSource, cold_lists_id, index_of_graph};
+pub(crate) use cold_vectors::{ColdVectors, is_ranged};
 pub use extend::IndexedRows;
 pub(crate) use meta::LookupFile;
 pub use meta::{DeletesRef, SegmentMeta};
 pub use parts::{BuiltIndex, KeyMatch};
 pub use reader::{Opened, Segment};
+pub(crate) use remote_object::Reading;
 pub use row_ids::RowIds;
 pub use statistics::SegmentStatistics;
 pub(crate) use texts::is_text_file;

@@ -4,6 +4,7 @@ use super::data_file::DataFile;
 use super::extend::{Heritage, IndexedRows};
 use super::group_graphs::{GroupBuild, index_of_all_rows};
 use super::reader::Opened;
+use super::source::Source;
 use super::vector_spill::VectorSpill;
 use super::{DeletesRef, LookupFile, Segment, deletes, is_text_file, stored, unique_path};
 use crate::chunk::code_cache::ColumnCodes;
@@ -51,10 +52,13 @@ impl Segment {
     pub(super) fn data(&self) -> Result<Arc<DataFile>> {
         self.parts.data.get_while(
             (),
-            |file| file.is_whole(),
+            |file| file.is_current(),
             || {
+                if let Some(cold) = self.open_cold_rows()? {
+                    return Ok(Arc::new(DataFile::open(Source::Cold(cold, Arc::default()), &self.meta)?));
+                }
                 let map = self.parts.env.objects.map_blocks(&self.meta.data, &self.meta.data_blocks)?;
-                Ok(Arc::new(DataFile::open(map, &self.meta)?))
+                Ok(Arc::new(DataFile::open(Source::Mapped(Arc::new(map)), &self.meta)?))
             },
         )
     }
@@ -137,14 +141,13 @@ impl Segment {
     /// Rows, dead ones included, that have one of the wanted keys, compared by value. `wanted` are encodings by
     /// [`crate::encode_key`]. A segment that has no file for the key makes an index in memory, once.
     pub fn find_keys(&self, layout: &TableLayout, key: &KeyDef, wanted: &[&[u8]]) -> Result<Vec<KeyMatch>> {
-        let index = self.key_index(layout, key)?;
-        let mut found = Vec::new();
-        for (wanted, bytes) in wanted.iter().enumerate() {
-            found.extend(index.candidates(key_hash(bytes)).map(|position| KeyMatch { wanted, position }));
-        }
-        index.intact()?;
+        let mut found = self.key_candidates(layout, key, wanted)?;
         if found.is_empty() {
             return Ok(found);
+        }
+        if self.has_cold_rows() {
+            let rows: Vec<_> = found.iter().map(|it| it.position..it.position + 1).collect();
+            self.prefetch_keyed_rows(&key.columns, &rows)?;
         }
         let values = match found.as_slice() {
             // As it lies: it is looked at only.
@@ -163,6 +166,20 @@ impl Segment {
             row += 1;
             same
         });
+        Ok(found)
+    }
+
+    /// The rows that have the hash of a wanted key.
+    fn key_candidates(&self, layout: &TableLayout, key: &KeyDef, wanted: &[&[u8]]) -> Result<Vec<KeyMatch>> {
+        if let Some(found) = self.cold_key_candidates(key, wanted)? {
+            return Ok(found);
+        }
+        let index = self.key_index(layout, key)?;
+        let mut found = Vec::new();
+        for (wanted, bytes) in wanted.iter().enumerate() {
+            found.extend(index.candidates(key_hash(bytes)).map(|position| KeyMatch { wanted, position }));
+        }
+        index.intact()?;
         Ok(found)
     }
 

@@ -2,10 +2,12 @@
 
 use super::blocks::Blocks;
 use super::cold::ColdLists;
+use super::cold_vectors::ColdVectors;
 use super::data_file::DataFile;
 use super::group_graphs::GroupGraphs;
 use super::key_groups::KeyGroups;
 use super::read_ahead::ReadAhead;
+use super::remote_object::RemoteObject;
 use super::statistics::SegmentStatistics;
 use super::{SegmentMeta, stored};
 use crate::chunk::code_cache::CodeCache;
@@ -56,8 +58,10 @@ pub(super) struct Parts {
     pub(super) key_groups: Lazy<(), Arc<KeyGroups>>,
     /// Vectors of indexes, by object path.
     pub(super) index_vectors: Files<String, Opened<VectorColumn>>,
-    /// Lists that are read in parts, by the paths of their object and their vectors'; nothing for a file that cannot be.
-    pub(super) cold: Lazy<(String, String), Option<Arc<ColdLists>>>,
+    /// The objects that are read by range, and the lists and the vectors among them, by object path.
+    pub(super) remote: Lazy<String, Arc<RemoteObject>>,
+    pub(super) cold: Lazy<String, Arc<ColdLists>>,
+    pub(super) cold_vectors: Lazy<String, Arc<ColdVectors>>,
     pub(super) keys: Files<(IndexId, Vec<ColumnId>), KeyIndex>,
     pub(super) lookups: Files<(IndexId, ColumnId, LookupCode), LookupIndex>,
     pub(super) orders: Files<IndexId, OrderIndex>,
@@ -115,6 +119,13 @@ impl Rows<'_> {
         }
     }
 
+    fn ranges(&self) -> Vec<Range<u32>> {
+        match self {
+            Rows::Range(range) => vec![range.clone()],
+            Rows::Positions(positions) => positions.iter().map(|row| *row..row + 1).collect(),
+        }
+    }
+
     fn iter(&self) -> Box<dyn Iterator<Item = u32> + '_> {
         match self {
             Rows::Range(range) => Box::new(range.clone()),
@@ -137,7 +148,9 @@ impl Segment {
             group_graphs: Files::new(&env.open_files),
             key_groups: Lazy::default(),
             index_vectors: Files::new(&env.open_files),
+            remote: Lazy::default(),
             cold: Lazy::default(),
+            cold_vectors: Lazy::default(),
             keys: Files::new(&env.open_files),
             lookups: Files::new(&env.open_files),
             orders: Files::new(&env.open_files),
@@ -156,7 +169,10 @@ impl Segment {
         self.parts.graphs.retain(|path| named(&meta.graphs, path));
         self.parts.group_graphs.retain(|path| named(&meta.graphs, path));
         self.parts.index_vectors.retain(|path| named(&meta.index_vectors, path));
-        self.parts.cold.retain(|(lists, _)| named(&meta.graphs, lists));
+        let is_live = |path: &String| meta.objects().any(|object| object.path == *path);
+        self.parts.remote.retain(is_live);
+        self.parts.cold.retain(is_live);
+        self.parts.cold_vectors.retain(is_live);
         // One that was made in memory gives way to its file.
         let has = |meta: &SegmentMeta, (id, column, code): &(IndexId, ColumnId, LookupCode)| {
             meta.lookup(*id, *column, *code).is_some()
@@ -239,6 +255,9 @@ impl Segment {
     }
 
     fn arrays(&self, layout: &TableLayout, columns: &[ColumnId], rows: &Rows<'_>) -> Result<Vec<ArrayRef>> {
+        if self.has_cold_rows() {
+            self.prefetch_rows(columns, &rows.ranges())?;
+        }
         let mut arrays = Vec::with_capacity(columns.len());
         for id in columns {
             if let Some(computed) = layout.computed(*id) {
@@ -280,6 +299,18 @@ impl Segment {
     }
 
     fn read_vectors(&self, id: ColumnId, item: &FieldRef, width: i32, rows: &Rows<'_>) -> Result<ArrayRef> {
+        let is_cold =
+            |file: &&ObjectRef| self.is_ranged(file) && !self.parts.env.objects.is_at_hand(&file.path);
+        let (values, nulls) = match self.meta.vector_file(id).filter(is_cold) {
+            Some(file) => self.cold_vectors(file, width as u16)?.values(&rows.iter().collect::<Vec<_>>())?,
+            None => self.mapped_vectors(id, width, rows)?,
+        };
+        let nulls = (nulls.null_count() > 0).then_some(nulls);
+        let values = Arc::new(Float32Array::from(values));
+        Ok(Arc::new(FixedSizeListArray::try_new(item.clone(), width, values, nulls)?))
+    }
+
+    fn mapped_vectors(&self, id: ColumnId, width: i32, rows: &Rows<'_>) -> Result<(Vec<f32>, NullBuffer)> {
         let opened =
             self.vectors(id)?.ok_or_else(|| Error::internal(format!("column {id} has no vectors")))?;
         if i32::from(opened.dim()) != width {
@@ -289,10 +320,7 @@ impl Segment {
         let mut buffer = Vec::new();
         rows.iter().for_each(|row| values.extend_from_slice(opened.widened(row, &mut buffer)));
         let nulls = NullBuffer::from_iter(rows.iter().map(|row| opened.is_present(row)));
-        opened.intact()?;
-        let nulls = (nulls.null_count() > 0).then_some(nulls);
-        let values = Arc::new(Float32Array::from(values));
-        Ok(Arc::new(FixedSizeListArray::try_new(item.clone(), width, values, nulls)?))
+        opened.intact().map(|()| (values, nulls))
     }
 
     /// Row ids at a range of positions.

@@ -1,22 +1,58 @@
 //! The Parquet reader's door to a data object: nothing goes through it unchecked.
 
+use super::cold_rows::ColdRows;
 use crate::objects::BlockMap;
 use bytes::Bytes;
 use parquet::errors::ParquetError;
 use parquet::file::reader::{ChunkReader, Length};
-use quiver_base::Result;
+use quiver_base::{Error, Result};
 use std::io::{self, Read};
-use std::sync::Arc;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
 
 /// Bytes that the Parquet reader reads ahead of a page's header.
 const STEP_BYTES: usize = 16 * 1024;
 
 #[derive(Clone, Debug)]
-pub(super) struct Source(pub(super) Arc<BlockMap>);
+pub(super) enum Source {
+    Mapped(Arc<BlockMap>),
+    /// With the first error of one reader, because the Parquet reader turns errors into text.
+    Cold(Arc<ColdRows>, Arc<OnceLock<Error>>),
+}
+
+impl Source {
+    /// A source for another reader, which does not share a transient failure with this one.
+    pub(super) fn for_reader(&self) -> Source {
+        match self {
+            Source::Mapped(_) => self.clone(),
+            Source::Cold(cold, _) => Source::Cold(cold.clone(), Arc::default()),
+        }
+    }
+
+    /// The reason for which a read has failed.
+    pub(super) fn failure(&self) -> Option<Error> {
+        match self {
+            Source::Mapped(map) => map.damage(),
+            Source::Cold(_, failure) => failure.get().cloned(),
+        }
+    }
+
+    fn read(&self, range: Range<usize>) -> Result<Bytes> {
+        match self {
+            Source::Mapped(map) => map.read(range),
+            Source::Cold(cold, failure) => cold
+                .read(range.start as u64..range.end as u64)
+                .map_err(|error| failure.get_or_init(|| error).clone()),
+        }
+    }
+}
 
 impl Length for Source {
     fn len(&self) -> u64 {
-        self.0.len() as u64
+        match self {
+            Source::Mapped(map) => map.len() as u64,
+            Source::Cold(cold, _) => cold.len(),
+        }
     }
 }
 
@@ -29,7 +65,7 @@ impl ChunkReader for Source {
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes, ParquetError> {
         let start = start as usize;
-        self.0.read(start..start.saturating_add(length)).map_err(|e| ParquetError::General(e.to_string()))
+        self.read(start..start.saturating_add(length)).map_err(|e| ParquetError::General(e.to_string()))
     }
 }
 
@@ -40,11 +76,11 @@ pub(super) struct SourceReader {
 
 impl Read for SourceReader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let end = self.source.0.len().min(self.at.saturating_add(out.len().min(STEP_BYTES)));
+        let end = (self.source.len() as usize).min(self.at.saturating_add(out.len().min(STEP_BYTES)));
         if end <= self.at {
             return Ok(0);
         }
-        let bytes = self.source.0.read(self.at..end).map_err(io::Error::other)?;
+        let bytes = self.source.read(self.at..end).map_err(io::Error::other)?;
         out[..bytes.len()].copy_from_slice(&bytes);
         self.at = end;
         Ok(bytes.len())

@@ -1,6 +1,7 @@
 //! Rows become the objects of a segment: Parquet, flat vector files, key indexes. Rows go by once; what must be seen twice
 //! waits in scratch files, so memory holds a row group and the key hashes.
 
+use super::cold_keys::key_directory;
 use super::row_ids::{RowIds, RowIdsBuilder};
 use super::stored::{convert, stored_field};
 use super::vector_spill::VectorSpill;
@@ -15,7 +16,7 @@ use crate::lookup::key_index::KeyIndexBuilder;
 use crate::objects::{ObjectRef, ObjectWriter};
 use crate::ordered::{ORDERED, OrderBuilder};
 use crate::{ColumnDef, KeyDef, LookupCode, LookupDef, OrderDef, SegmentMeta, StorageEnv, TableLayout};
-use arrow::array::{ArrayRef, AsArray, Int64Array};
+use arrow::array::{ArrayRef, AsArray, Int64Array, new_null_array};
 use arrow::datatypes::{DataType, Field, Float32Type, Float64Type, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use parquet::arrow::ArrowWriter;
@@ -78,7 +79,7 @@ impl SegmentWriter {
         layout: &TableLayout,
     ) -> Result<SegmentWriter> {
         let columns = layout.columns.clone();
-        let schema = stored_schema(&columns);
+        let schema = stored_schema(&columns, env.objects.is_local());
         let object = env.objects.create(&unique_path(shard, segment, "data", "parquet"))?;
         let path = object.path().to_owned();
         let properties = properties(&columns, env.options.row_group_rows);
@@ -165,6 +166,9 @@ impl SegmentWriter {
         arrays.truncate(self.columns.len());
         for (at, spill) in &mut self.vectors {
             spill.append(&arrays[*at])?;
+            if !self.env.objects.is_local() {
+                arrays[*at] = new_null_array(arrays[*at].data_type(), rows);
+            }
         }
         for (column, array) in self.columns.iter().zip(&arrays) {
             if has_nan(array) {
@@ -263,23 +267,28 @@ impl SegmentWriter {
             made.push(object.clone());
             object
         };
+        let mut keys = Vec::new();
+        for (key, _, mut index) in self.keys {
+            let content = index.frame(self.rows);
+            let file = keep(objects.put(&unique_path(shard, segment, &key.id.to_string(), "key"), &content)?);
+            if !objects.is_local()
+                && let Some(directory) = key_directory(&file, &content)
+            {
+                self.parquet.append_key_value_metadata(directory);
+            }
+            keys.push((key.id, key.columns, file));
+        }
         let nans: Vec<String> = self.nan_columns.iter().map(ToString::to_string).collect();
         self.parquet.append_key_value_metadata(KeyValue::new(NAN_COLUMNS_KEY.to_owned(), nans.join(",")));
         let path = self.parquet.inner().path().to_owned();
         let written = self.parquet.into_inner().map_err(|e| object_error(&path, e))?;
-        let (data, data_blocks) = written.finish_with_blocks()?;
+        let (data, data_blocks) = written.finish_for_range_reads()?;
         let data = keep(data);
         let mut vectors = Vec::new();
         for (at, spill) in self.vectors {
             let id = self.columns[at].id;
             let path = unique_path(shard, segment, &id.to_string(), "vec");
             vectors.push((id, keep(spill.finish(&objects, &path)?)));
-        }
-        let mut keys = Vec::new();
-        for (key, _, index) in self.keys {
-            let mut object = objects.create(&unique_path(shard, segment, &key.id.to_string(), "key"))?;
-            index.write(self.rows, &mut object)?;
-            keys.push((key.id, key.columns, keep(object.finish()?)));
         }
         let mut lookups = Vec::new();
         for (def, code, _, index) in self.lookups {
@@ -318,11 +327,20 @@ impl SegmentWriter {
     }
 }
 
-fn stored_schema(columns: &[ColumnDef]) -> SchemaRef {
+/// Unless the file `has_vectors`, a `vector(n)` column is a placeholder of NULLs. Every release requires the column and reads its values from the
+/// vector file. The placeholder gets another name, so that other readers do not take the NULLs for the vectors.
+fn stored_schema(columns: &[ColumnDef], has_vectors: bool) -> SchemaRef {
     let mut fields: Vec<Field> = columns
         .iter()
         .map(|column| {
-            let field = stored_field(&column.field);
+            let mut field = stored_field(&column.field);
+            if !has_vectors && vector_dim(field.data_type()).is_some() {
+                let mut name = format!("__in_vec_file_{}", column.id);
+                while columns.iter().any(|other| *other.field.name() == name) {
+                    name.push('_');
+                }
+                field = field.with_name(name);
+            }
             let mut metadata = field.metadata().clone();
             metadata.insert(FIELD_ID_KEY.to_owned(), column.id.to_string());
             let ty = released_type(field.data_type()).unwrap_or_else(|| field.data_type().clone());

@@ -3,6 +3,10 @@
 use super::Shard;
 use crate::policy::Pace;
 use quiver_base::Timestamp;
+use std::time::Duration;
+
+/// After a start, a remote store is left to statements for this long before each shard's objects are listed.
+const FIRST_SWEEP_DELAY: Duration = Duration::from_secs(10);
 
 impl Shard {
     /// Whether no job is worth doing under any layout: all rows are in memory, and they are too few for a flush or a graph.
@@ -22,6 +26,11 @@ impl Shard {
         let mut deletes = version.segments.iter().map(|sealed| &sealed.deletes).chain(in_memory);
         self.pace() == Pace::Settled
             && deletes.all(|deletes| deletes.settled_by(oldest_read_ts) == deletes.len())
+    }
+
+    /// Whether garbage collection should wait, because the process has just started and would only list a remote store.
+    pub fn defers_collection(&self) -> bool {
+        !self.env.objects.is_local() && self.env.started.elapsed() < FIRST_SWEEP_DELAY && !self.has_retired()
     }
 
     /// Whether [`Shard::collect_garbage`] has anything to do, now or when readers have ended.

@@ -38,6 +38,11 @@ impl Part {
         }
     }
 
+    /// Whether reading its columns may have to wait for a remote store.
+    pub(crate) fn has_cold_rows(&self) -> bool {
+        matches!(self, Part::Segment(sealed) if sealed.segment.has_cold_rows())
+    }
+
     /// Where a row is in it.
     pub(crate) fn position(&self, row: RowId) -> Option<u32> {
         match self {

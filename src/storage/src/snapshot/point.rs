@@ -1,8 +1,9 @@
 //! Single rows: by key, by row id, and their columns.
 
-use super::part::EncodedKeys;
+use super::part::{EncodedKeys, Part};
 use super::{Locator, Snapshot};
 use crate::columns::{batch_of, schema_of};
+use crate::io_threads::overlapped;
 use crate::{KeyDef, TableLayout};
 use arrow::array::{Array, ArrayRef};
 use arrow::compute::interleave;
@@ -20,6 +21,9 @@ impl Snapshot {
     ) -> Result<Vec<Option<(RowId, Locator)>>> {
         let mut keys = EncodedKeys::new(values)?;
         let mut answers = vec![None; keys.len()];
+        if !self.is_local() {
+            self.prefetch_keys(layout, key, &keys)?;
+        }
         // Late rows first: below a live one there are only versions that have ended, and may be many.
         for (part, container) in self.parts().iter().enumerate().rev() {
             let locator = |row| Locator { part: part as u32, row };
@@ -35,6 +39,16 @@ impl Snapshot {
         Ok(answers)
     }
 
+    /// Looks for keys in all cold segments concurrently, so that the cache has the blocks when each segment's turn comes.
+    fn prefetch_keys(&self, layout: &TableLayout, key: &KeyDef, keys: &EncodedKeys) -> Result<()> {
+        let is_cold = |part: &&Part| matches!(part, Part::Segment(sealed) if sealed.segment.cold_key_file(key).is_some());
+        let cold: Vec<&Part> = self.parts().iter().filter(is_cold).collect();
+        if cold.len() > 1 {
+            overlapped(cold.len(), |at| cold[at].with_keys(layout, key, keys, |_| Ok(false)))?;
+        }
+        Ok(())
+    }
+
     /// Where rows are, if visible.
     pub fn find(&self, rows: &[RowId]) -> Result<Vec<Option<Locator>>> {
         rows.iter().map(|row| self.find_one(*row)).collect()
@@ -48,6 +62,23 @@ impl Snapshot {
             }
         }
         Ok(None)
+    }
+
+    /// [`Snapshot::fetch`] for several shards. Those that wait for a remote store do so concurrently.
+    pub fn fetch_each(
+        shards: &[(&Snapshot, Vec<Locator>)],
+        layout: &TableLayout,
+        columns: &[ColumnId],
+    ) -> Result<Vec<RecordBatch>> {
+        let fetch = |at: usize| shards[at].0.fetch(layout, &shards[at].1, columns);
+        let is_cold = |(snapshot, rows): &(&Snapshot, Vec<Locator>)| {
+            rows.iter().any(|row| snapshot.part(row.part).is_ok_and(Part::has_cold_rows))
+        };
+        if shards.len() > 1 && shards.iter().any(is_cold) {
+            overlapped(shards.len(), fetch)
+        } else {
+            (0..shards.len()).map(fetch).collect()
+        }
     }
 
     /// Columns of rows, in the order of `rows`.
@@ -70,9 +101,13 @@ impl Snapshot {
             sources.push((source, wanted[source].len()));
             wanted[source].push(row.row);
         }
-        let batches =
-            parts.iter().zip(&wanted).map(|(part, rows)| self.part(*part)?.take(layout, columns, rows));
-        let batches = batches.collect::<Result<Vec<_>>>()?;
+        let take = |at: usize| self.part(parts[at])?.take(layout, columns, &wanted[at]);
+        let cold = parts.iter().filter(|part| self.part(**part).is_ok_and(Part::has_cold_rows)).count();
+        let batches = if cold > 1 {
+            overlapped(parts.len(), take)?
+        } else {
+            (0..parts.len()).map(take).collect::<Result<_>>()?
+        };
         interleave_batches(schema, &batches, &sources)
     }
 }

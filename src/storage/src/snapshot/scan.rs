@@ -293,6 +293,18 @@ pub(crate) fn passing(
     mut found: impl FnMut(u32),
 ) -> Result<(usize, Option<IndexId>)> {
     let (pieces, index) = may_pass(container, layout, Some(&IndexedFilter::new(filter, layout)))?;
+    if let Part::Segment(sealed) = container
+        && sealed.segment.has_cold_rows()
+    {
+        let mut rows = Vec::new();
+        for piece in pieces.iter().filter(|piece| piece.matched.is_none()) {
+            match &piece.candidates {
+                Some(candidates) => rows.extend(candidates.iter().map(|row| *row..row + 1)),
+                None => rows.push(piece.rows.clone()),
+            }
+        }
+        sealed.segment.prefetch_rows(filter.columns(), &rows)?;
+    }
     for piece in &pieces {
         let all = Alive::All(container.rows());
         match choose(container, layout, alive.unwrap_or(&all), Some(filter), piece)? {

@@ -3,7 +3,8 @@
 use super::resolve::{self, undefined_function};
 use crate::bind::build::call;
 use crate::bind::types::typing::Typing;
-use datafusion::logical_expr::Expr;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Expr, lit};
 use quiver_base::{Error, Result, SqlType};
 use quiver_functions::{pgcrypto, uuid_ossp};
 use quiver_types::catalog::{Reach, can_coerce};
@@ -13,7 +14,7 @@ use quiver_types::without_modifier;
 const MISSING_OF_PGCRYPTO: [&str; 8] =
     ["armor", "crypt", "dearmor", "decrypt", "decrypt_iv", "encrypt", "encrypt_iv", "gen_salt"];
 
-/// The call of a function of `uuid-ossp` or `pgcrypto`, or `None` if no installed extension has the name.
+/// The call of a function of `uuid-ossp`, `pgcrypto` or `pg_prewarm`, or `None` if no installed extension has the name.
 pub(super) fn function(written: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Expr>> {
     let (schema, name) = split_schema(written);
     let has_pgcrypto = || is_installed("pgcrypto", schema, typing);
@@ -21,6 +22,7 @@ pub(super) fn function(written: &str, args: &[Expr], typing: &Typing<'_>) -> Res
         "gen_random_uuid" if schema.is_some() && has_pgcrypto() => {
             return typing.call(name, args.to_vec()).map(Some);
         }
+        "pg_prewarm" if is_installed(name, schema, typing) => return prewarm(written, args, typing),
         "gen_random_bytes" if has_pgcrypto() => (pgcrypto::random_bytes(), vec![SqlType::Int4]),
         "digest" | "hmac" if has_pgcrypto() => {
             let data = if argument_types(args, typing)?.contains(&SqlType::Bytea) {
@@ -41,6 +43,15 @@ pub(super) fn function(written: &str, args: &[Expr], typing: &Typing<'_>) -> Res
         },
     };
     Ok(Some(call(function, arguments(written, args, &parameters, typing)?)))
+}
+
+/// The call of `pg_prewarm`, with the defaults of the arguments that were left out.
+fn prewarm(written: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Expr>> {
+    let parameters = [SqlType::Regclass, SqlType::Text, SqlType::Text, SqlType::Int8, SqlType::Int8];
+    let mut all = arguments(written, args, &parameters[..args.len().clamp(1, parameters.len())], typing)?;
+    let defaults = [lit("buffer"), lit("main"), lit(ScalarValue::Int64(None)), lit(ScalarValue::Int64(None))];
+    all.extend(defaults.into_iter().skip(args.len() - 1));
+    Ok(typing.binder.function("pg_prewarm").map(|function| function.call(all)))
 }
 
 pub(super) fn split_schema(written: &str) -> (Option<&str>, &str) {

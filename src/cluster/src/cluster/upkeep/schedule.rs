@@ -63,7 +63,9 @@ impl Upkeep {
                 }
                 if leads && shard.may_have_garbage() {
                     again = if again == Again::Never { Again::AfterPause } else { again };
-                    garbage.push((group, shard));
+                    if !shard.defers_collection() {
+                        garbage.push((group, shard));
+                    }
                 }
             }
             self.agenda.lock().looked_at(id, begun, again);

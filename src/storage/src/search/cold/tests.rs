@@ -162,6 +162,8 @@ impl Table {
     fn reader(&self) -> Reader {
         let cache = tempfile::tempdir().unwrap();
         let shard = Shard::restore(env(&self.store, &cache), &self.state).unwrap();
+        // The tests count the requests for lists and vectors, so the rows are opened first.
+        shard.version().segments[0].segment.row_groups().unwrap();
         Reader { shard, _cache: cache }
     }
 

@@ -3,7 +3,8 @@
 //! A request to a query node names one index. The gateway therefore describes each segment as if its partition's index had a common id.
 
 use super::{RemoteQuery, RemoteSegment, remote_segments};
-use crate::search::parallel::side_by_side;
+use crate::search::cold::concurrently;
+use crate::segment::cold_lists_id;
 use crate::{SearchResult, SearchStats, Snapshot, TableLayout, VectorQuery};
 use quiver_base::{IndexId, Result};
 use std::sync::Arc;
@@ -31,7 +32,10 @@ pub fn search_partitions(
     shards: &[(&Snapshot, &PartitionLayout)],
     query: &VectorQuery,
 ) -> Result<Vec<SearchResult>> {
-    side_by_side(shards.len(), |at| {
+    let is_cold = |(snapshot, partition): &&(&Snapshot, &PartitionLayout)| {
+        !snapshot.is_local() && snapshot.cold_segments(&partition.layout, &partition.query(query)) > 0
+    };
+    concurrently(shards.iter().filter(is_cold).count(), shards.len(), |at| {
         let (snapshot, partition) = shards[at];
         snapshot.search(&partition.layout, &partition.query(query))
     })
@@ -57,6 +61,8 @@ pub fn remote_partition_segments(
                 let meta = Arc::make_mut(&mut segment.meta);
                 let files = meta.graphs.iter_mut().chain(&mut meta.index_vectors);
                 files.filter(|(id, _)| *id == index).for_each(|(id, _)| *id = COMMON_INDEX);
+                let lists = meta.graphs.iter_mut().filter(|(id, _)| *id == cold_lists_id(index));
+                lists.for_each(|(id, _)| *id = cold_lists_id(COMMON_INDEX));
                 segment.meta_digest ^= u128::from(index.0);
             }
             all.push(segment);

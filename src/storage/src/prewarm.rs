@@ -1,0 +1,40 @@
+//! Downloads the objects of a shard into the cache on request.
+
+use crate::objects::ObjectRef;
+use crate::{SegmentMeta, Shard};
+use quiver_base::{IndexId, Result, SqlState};
+
+impl Shard {
+    /// Downloads all objects, or those that one index needs. `loaded` counts the bytes that the same request has in the cache
+    /// already. An object that would displace them is skipped. Blocks.
+    pub fn prewarm(&self, index: Option<IndexId>, loaded: &mut u64) -> Result<()> {
+        for sealed in &self.version().segments {
+            let objects = &sealed.segment.env().objects;
+            for object in objects_of(sealed.meta(), index) {
+                if *loaded + object.bytes > objects.cache_bytes_max() {
+                    continue;
+                }
+                quiver_base::check_interrupts()?;
+                match objects.map(object) {
+                    Ok(_) => *loaded += object.bytes,
+                    // A follower holds no lease here, so the leader may have merged the segment away.
+                    Err(error) if error.state() == SqlState::UNDEFINED_FILE && !self.names(object) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn names(&self, object: &ObjectRef) -> bool {
+        self.version().segments.iter().any(|sealed| sealed.meta().objects().any(|own| own == object))
+    }
+}
+
+fn objects_of(meta: &SegmentMeta, index: Option<IndexId>) -> Vec<&ObjectRef> {
+    let Some(index) = index else { return meta.objects().collect() };
+    let own = meta.index_objects().filter(|(id, _)| *id == index).map(|(_, object)| object);
+    // A vector index without a copy of the vectors is of no use without the table's.
+    let needs_vectors = meta.graph(index).is_some() && meta.index_vector_file(index).is_none();
+    own.chain(meta.vectors.iter().filter(|_| needs_vectors).map(|(_, object)| object)).collect()
+}

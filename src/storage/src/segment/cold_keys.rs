@@ -1,0 +1,105 @@
+//! Key lookups in a key file that stays in a remote store. The file has only one checksum, so the footer of the segment's Parquet
+//! object holds a directory of its pages.
+
+use super::remote_object::Reading;
+use super::{KeyMatch, Segment};
+use crate::KeyDef;
+use crate::block_lru::Access;
+use crate::key::key_hash;
+use crate::lookup::key_index::{HASH_BYTES, POSITION_BYTES, entry_ranges};
+use crate::objects::ObjectRef;
+use parquet::file::metadata::KeyValue;
+use quiver_base::{Error, Result};
+use std::ops::Range;
+
+const PAGE_ENTRIES: u64 = 4096;
+/// A page is described by its first hash and by the checksums of its hashes and its positions, in so many hexadecimal digits.
+const PAGE_DIGITS: usize = 32;
+/// A smaller file is downloaded whole, and so is any file for more keys than `KEYS_MAX`.
+const RANGED_BYTES_MIN: u64 = 256 << 10;
+const KEYS_MAX: usize = 32;
+
+fn directory_name(file: &ObjectRef) -> String {
+    format!("quiver.key_pages.{}", file.path.rsplit('/').next().unwrap_or_default())
+}
+
+/// The hashes and the positions of a page. Both are empty behind the last page.
+fn page_ranges(file_bytes: u64, page: usize) -> [Range<u64>; 2] {
+    entry_ranges(file_bytes, page as u64 * PAGE_ENTRIES..(page as u64 + 1) * PAGE_ENTRIES)
+}
+
+/// The directory of a key file with this content, if the file is large enough to need one.
+pub(super) fn key_directory(file: &ObjectRef, content: &[u8]) -> Option<KeyValue> {
+    let describe = |page| {
+        let [hashes, positions] =
+            page_ranges(file.bytes, page).map(|it| &content[it.start as usize..it.end as usize]);
+        let first = u64::from_le_bytes(*hashes.first_chunk()?);
+        Some(format!("{first:016x}{:08x}{:08x}", crc32c::crc32c(hashes), crc32c::crc32c(positions)))
+    };
+    (file.bytes >= RANGED_BYTES_MIN)
+        .then(|| KeyValue::new(directory_name(file), (0..).map_while(describe).collect::<String>()))
+}
+
+/// The first hash and the two checksums of a page.
+fn parse_page(digits: &[u8]) -> Option<(u64, [u32; 2])> {
+    let page = u128::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?;
+    Some(((page >> 64) as u64, [(page >> 32) as u32, page as u32]))
+}
+
+impl Segment {
+    /// The file of a key, if it is in a remote store and the cache has no copy.
+    pub(crate) fn cold_key_file(&self, key: &KeyDef) -> Option<&ObjectRef> {
+        if self.is_local() {
+            return None;
+        }
+        let (.., file) =
+            self.meta.keys.iter().find(|(id, columns, _)| *id == key.id && *columns == key.columns)?;
+        (!self.parts.env.objects.is_at_hand(&file.path)).then_some(file)
+    }
+
+    /// The rows that have the hash of a wanted key. Returns `None` if the whole file has to be opened instead.
+    pub(super) fn cold_key_candidates(
+        &self,
+        key: &KeyDef,
+        wanted: &[&[u8]],
+    ) -> Result<Option<Vec<KeyMatch>>> {
+        let is_ranged = |file: &&ObjectRef| file.bytes >= RANGED_BYTES_MIN && wanted.len() <= KEYS_MAX;
+        let Some(file) = self.cold_key_file(key).filter(is_ranged) else { return Ok(None) };
+        if wanted.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
+        let data = self.data()?;
+        let parse =
+            |text: &str| text.as_bytes().chunks(PAGE_DIGITS).map(parse_page).collect::<Option<Vec<_>>>();
+        let Some(directory) = data.property(&directory_name(file)).and_then(parse) else { return Ok(None) };
+        let mut probes = Vec::new();
+        for (wanted, hash) in wanted.iter().map(|bytes| key_hash(bytes)).enumerate() {
+            // The entries of one hash may begin at the end of a page and continue over the next ones.
+            let start = directory.partition_point(|(first, _)| *first < hash).saturating_sub(1);
+            let end = directory.partition_point(|(first, _)| *first <= hash);
+            probes.extend((start..end).map(|page| (page, wanted, hash)));
+        }
+        let ranges: Vec<_> = probes.iter().flat_map(|(page, ..)| page_ranges(file.bytes, *page)).collect();
+        let check = |at: usize, bytes: &[u8]| {
+            let (page, ..) = probes[at / 2];
+            if crc32c::crc32c(bytes) == directory[page].1[at % 2] {
+                return Ok(());
+            }
+            Err(Error::corrupt(format!("key index: checksum of page {page}")))
+        };
+        let remote = self.remote_object(file)?;
+        remote.note_use(Access::Point);
+        let (read, mut found) =
+            (remote.read(&ranges, check, Access::Point, &Reading::default())?, Vec::new());
+        for (&(_, wanted, hash), [hashes, positions]) in probes.iter().zip(read.as_chunks::<2>().0) {
+            let (hashes, positions) =
+                (hashes.as_chunks::<HASH_BYTES>().0, positions.as_chunks::<POSITION_BYTES>().0);
+            let start = hashes.partition_point(|other| u64::from_le_bytes(*other) < hash);
+            let end = hashes.partition_point(|other| u64::from_le_bytes(*other) <= hash);
+            found.extend(
+                positions[start..end].iter().map(|it| KeyMatch { wanted, position: u32::from_le_bytes(*it) }),
+            );
+        }
+        Ok(Some(found))
+    }
+}

@@ -1,0 +1,191 @@
+//! A Parquet object that stays in a remote store. The Parquet reader asks for one page at a time, so the pages that a statement
+//! needs are first fetched into the block cache together.
+
+use super::Segment;
+use super::cold_vectors::POINT_ROWS_MAX;
+use super::data_file::DataFile;
+use super::remote_object::{Reading, RemoteObject};
+use crate::block_lru::Access;
+use crate::column_cache::BlockKey;
+use crate::objects::BlockMap;
+use bytes::Bytes;
+use quiver_base::{ColumnId, Error, Result};
+use quiver_index::Mapped;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+/// The footer and the page index are expected within so many bytes of the end, and this share of the file.
+const FOOTER_BYTES: Range<u64> = 64 << 10..1 << 20;
+const FOOTER_SHARE: u64 = 256;
+/// A read of so many adjacent rows is taken for a part of a scan.
+const SCAN_ROWS_MIN: usize = 1024;
+/// The rows that the first miss of a scan reads ahead. Each further miss reads four times as many, up to `AHEAD_BYTES_MAX`.
+const AHEAD_ROWS: u32 = 8192;
+const AHEAD_BYTES_MAX: u64 = 8 << 20;
+/// The bytes that are fetched for the other columns of rows that were found by key, before any statement has asked for them.
+const KEYED_BYTES_MAX: u64 = 1 << 20;
+
+/// An object whose blocks have checksums in the manifest.
+#[derive(Debug)]
+pub(super) struct ColdRows {
+    remote: Arc<RemoteObject>,
+    block_bytes: u64,
+    checksums: Vec<u32>,
+    ahead_rows: AtomicU32,
+}
+
+impl ColdRows {
+    pub(super) fn len(&self) -> u64 {
+        self.remote.object.bytes
+    }
+
+    /// Whether the cache has got a whole copy meanwhile.
+    pub(super) fn is_promoted(&self) -> bool {
+        self.remote.env.objects.is_at_hand(&self.remote.object.path)
+    }
+
+    pub(super) fn read(&self, range: Range<u64>) -> Result<Bytes> {
+        if range.start > range.end || range.end > self.len() {
+            return Err(Error::corrupt(format!(
+                "object \"{}\": bytes beyond its end",
+                self.remote.object.path
+            )));
+        }
+        let mut bytes = Vec::new();
+        for block in self.fetch(self.blocks_of(range.clone()), Access::Scan)? {
+            bytes.extend_from_slice(&block);
+        }
+        let start = (range.start % self.block_bytes) as usize;
+        Ok(Bytes::from(bytes).slice(start..start + (range.end - range.start) as usize))
+    }
+
+    /// Fetches pages that are about to be decoded, as far as one round allows.
+    pub(super) fn prefetch(&self, pages: Vec<Range<u64>>) -> Result<()> {
+        let blocks: BTreeSet<u64> = pages.into_iter().flat_map(|page| self.blocks_of(page)).collect();
+        let count = self.remote.env.round_bytes() / self.block_bytes;
+        self.fetch(blocks.into_iter().take(count as usize), Access::Scan).map(drop)
+    }
+
+    fn blocks_of(&self, range: Range<u64>) -> Range<u64> {
+        range.start / self.block_bytes..range.end.min(self.len()).div_ceil(self.block_bytes)
+    }
+
+    fn range_of(&self, block: u64) -> Range<u64> {
+        block * self.block_bytes..self.len().min((block + 1) * self.block_bytes)
+    }
+
+    fn fetch(&self, blocks: impl IntoIterator<Item = u64>, access: Access) -> Result<Vec<Mapped>> {
+        let ranges: Vec<Range<u64>> = blocks.into_iter().map(|block| self.range_of(block)).collect();
+        let check = |at: usize, bytes: &[u8]| {
+            let Range { start, end } = ranges[at];
+            if crc32c::crc32c(bytes) == self.checksums[(start / self.block_bytes) as usize] {
+                return Ok(());
+            }
+            Err(Error::corrupt(format!("the checksum of bytes {start} to {end} is wrong")))
+        };
+        let reading = Reading::default();
+        let read = self.remote.read(&ranges, check, access, &reading)?;
+        // Cached blocks serve as well as a whole copy, so only misses make the object hot.
+        if reading.total().requests > 0 {
+            self.remote.note_use(access);
+        }
+        Ok(read)
+    }
+}
+
+impl Segment {
+    /// Whether reading its columns may have to wait for a remote store.
+    pub(crate) fn has_cold_rows(&self) -> bool {
+        !self.parts.env.objects.is_at_hand(&self.meta.data.path)
+    }
+
+    /// Fetches the footer of the Parquet object, if the object is to be read by range.
+    pub(super) fn open_cold_rows(&self) -> Result<Option<Arc<ColdRows>>> {
+        let (bytes, checksums) = (self.meta.data.bytes, &self.meta.data_blocks);
+        let is_ranged = checksums.len() > 1 && self.has_cold_rows();
+        let Some(block_bytes) = BlockMap::block_bytes(bytes, checksums.len()).filter(|_| is_ranged) else {
+            return Ok(None);
+        };
+        let remote = self.remote_object(&self.meta.data)?;
+        let cold =
+            ColdRows { remote, block_bytes, checksums: checksums.clone(), ahead_rows: AHEAD_ROWS.into() };
+        let footer = (FOOTER_BYTES.start + bytes / FOOTER_SHARE).min(FOOTER_BYTES.end);
+        cold.fetch(cold.blocks_of(bytes.saturating_sub(footer)..bytes), Access::Point)?;
+        Ok(Some(Arc::new(cold)))
+    }
+
+    /// Fetches the pages of some columns for ranges of rows in one round trip.
+    pub(crate) fn prefetch_rows(&self, columns: &[ColumnId], rows: &[Range<u32>]) -> Result<()> {
+        self.prefetch_pages(columns, rows, self.parts.env.round_bytes())
+    }
+
+    /// Fetches a key's columns for some rows, and with them the other columns, which the statement is likely to read next.
+    pub(super) fn prefetch_keyed_rows(&self, key: &[ColumnId], rows: &[Range<u32>]) -> Result<()> {
+        self.prefetch_pages(&[key, &self.meta.columns].concat(), rows, KEYED_BYTES_MAX)
+    }
+
+    fn prefetch_pages(&self, columns: &[ColumnId], rows: &[Range<u32>], bytes_max: u64) -> Result<()> {
+        let is_in_parquet =
+            |id: &&ColumnId| self.meta.columns.contains(id) && self.meta.vector_file(**id).is_none();
+        let mut columns = columns.iter().filter(is_in_parquet).peekable();
+        if columns.peek().is_none() {
+            return Ok(());
+        }
+        let file = self.data()?;
+        let Some(cold) = file.cold() else { return Ok(()) };
+        let places: Vec<usize> = columns.filter_map(|id| file.column(*id)).collect();
+        let mut blocks = self.undecoded_blocks(&file, cold, &places, rows, bytes_max);
+        if let [scanned] = rows
+            && scanned.len() >= SCAN_ROWS_MIN
+            && !blocks.iter().all(|block| cold.remote.is_in_memory(&cold.range_of(*block)))
+        {
+            let count = cold.ahead_rows.load(Ordering::Relaxed);
+            cold.ahead_rows.store(count.saturating_mul(4), Ordering::Relaxed);
+            let ahead = scanned.end..self.meta.rows.min(scanned.end.saturating_add(count));
+            let room = bytes_max.min(AHEAD_BYTES_MAX).saturating_sub(blocks.len() as u64 * cold.block_bytes);
+            blocks.extend(self.undecoded_blocks(&file, cold, &places, std::slice::from_ref(&ahead), room));
+        }
+        let is_point = rows.iter().map(Range::len).sum::<usize>() <= POINT_ROWS_MAX;
+        cold.fetch(blocks, if is_point { Access::Point } else { Access::Scan }).map(drop)
+    }
+
+    /// The blocks of the object that hold those of the rows which the column cache lacks, up to about `bytes_max`.
+    fn undecoded_blocks(
+        &self,
+        file: &DataFile,
+        cold: &ColdRows,
+        places: &[usize],
+        rows: &[Range<u32>],
+        bytes_max: u64,
+    ) -> BTreeSet<u64> {
+        let (mut blocks, mut previous) = (BTreeSet::new(), vec![None; places.len()]);
+        for rows in rows.iter().filter(|rows| !rows.is_empty()) {
+            for group in file.group_of(rows.start)..=file.group_of(rows.end - 1) {
+                let bounds = file.group(group);
+                let (start, end) =
+                    (rows.start.saturating_sub(bounds.start), rows.end.min(bounds.end) - bounds.start);
+                for (&place, previous) in places.iter().zip(&mut previous) {
+                    let step = file.block_rows(place);
+                    for block in start / step..end.div_ceil(step) {
+                        if blocks.len() as u64 * cold.block_bytes >= bytes_max {
+                            return blocks;
+                        }
+                        let key = BlockKey {
+                            segment: self.parts.number,
+                            column: place as u32,
+                            row_group: group as u32,
+                            block,
+                        };
+                        if previous.replace(key) != Some(key) && !self.parts.env.columns.contains(&key) {
+                            let pages = file.pages(place, group, block * step..(block + 1) * step);
+                            blocks.extend(pages.into_iter().flat_map(|page| cold.blocks_of(page)));
+                        }
+                    }
+                }
+            }
+        }
+        blocks
+    }
+}
