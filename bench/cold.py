@@ -2,12 +2,17 @@
 
 The rows are WordNet's embeddings, repeated with noise. Each figure is the mean over several starts. LanceDB searches the
 same rows in the same bucket, with the fewest probes that reach the recall of Quiver's hnsw table.
+
+On a busy machine, concurrent requests arrive so far apart that they count as several round trips. To count reliably,
+set QUIVER_BUCKET_LATENCY to a longer time in seconds.
 """
 
 import argparse
 import functools
 import importlib
+import os
 import pathlib
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Sequence
@@ -22,6 +27,7 @@ import pyarrow.parquet as pq
 from harness import cold_node, nodes, throttled_s3
 
 K, QUERIES, TENANT_ROWS = 10, 50, 500
+LATENCY = float(os.environ.get("QUIVER_BUCKET_LATENCY", "0.03"))
 # The rows of a category are adjacent, and those of a remainder are spread over the whole table.
 FILTERS = {"search": "true", "adjacent filter": "lexname = 'noun.food'", "scattered filter": "id % 50 = 0"}
 Start = Callable[..., AbstractContextManager[psycopg.Connection]]
@@ -59,7 +65,7 @@ class Data:
 
 
 def throttle(bucket: throttled_s3.Bucket, is_slow: bool) -> None:
-    bucket.latency, bucket.bandwidth = (0.03, 100e6) if is_slow else (0.0, float("inf"))
+    bucket.latency, bucket.bandwidth = (LATENCY, 100e6) if is_slow else (0.0, float("inf"))
 
 
 def cost(bucket: throttled_s3.Bucket, work: Callable[..., object], *arguments: object) -> list[float]:
@@ -112,12 +118,14 @@ def repeated_searches(start: Start, bucket: throttled_s3.Bucket, data: Data, tab
 
 
 def measure_lancedb(bucket: throttled_s3.Bucket, data: Data, recalls: dict[str, float], runs: int) -> None:
+    # LanceDB would take our module of this name for that of Hugging Face.
+    del sys.modules["datasets"]
     lancedb = importlib.import_module("lancedb")
     options = {name.lower().removesuffix("_url"): value for name, value in bucket.environment.items()}
     connect = functools.partial(lancedb.connect, "s3://bucket/lance", storage_options=options | {"allow_http": "true"})
     vectors = pa.FixedSizeListArray.from_arrays(data.vectors.ravel(), data.vectors.shape[1])
     warm, lists = connect().create_table("t", data.rows.append_column("vector", vectors)), int(len(vectors) ** 0.5)
-    warm.create_index(metric="l2", index_type="IVF_RQ", num_partitions=lists)
+    warm.create_index("vector", config=lancedb.index.IvfRq(distance_type="l2", num_partitions=lists))
 
     def find(table: Any, kind: str, probes: int, query: np.ndarray) -> list[int]:
         request = table.search(query).nprobes(probes).refine_factor(8).select(["id", "gloss", "_distance"]).limit(K)
@@ -154,7 +162,7 @@ def main() -> None:
             with start() as db:
                 first = cost(bucket, search, db, "tenant0", "search", data.queries[0])
                 listings = sum(it.kind == "LIST" and "/shards/" in it.key for it in bucket.requests)
-            report("small table, first search", [first], f"{listings} listings of tables before the answer")
+            report("small table, first search", [first], f"{listings} listings of segments before the answer")
         for table in options.indexes:
             with start() as db:
                 lists = f"WITH (lists = {int(300 * options.scale**0.5)})" if table == "ivfflat" else ""

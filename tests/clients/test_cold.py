@@ -132,6 +132,24 @@ def test_concurrent_searches_share_their_fetches(start, bucket, monkeypatch):
         assert fetched(bucket, ".lists") == alone > 0
 
 
+def test_blocks_that_left_memory_come_from_disk_unless_they_are_damaged(start, bucket):
+    # The 8.5 MB of these tenants' vectors exceed the 8 MiB of the block cache in memory.
+    where, passes = "tenant < 37", IDS % 40 < 37
+    blocks = bucket.folder.parent / "data/cache/.blocks"
+    with start("--memory-limit", "64MB") as db:
+        db.execute("SET enable_indexscan = off")
+        assert search(db, 1, where) == nearest(1, passes)
+        first = fetched(bucket, ".vec")
+        # All that was fetched of the vector file is in blocks of 64 KiB, except for its head.
+        wait_for(lambda: list(nodes.file_sizes(blocks).values()).count(1 << 16) >= (first >> 16) - 1)
+        assert search(db, 2, where) == nearest(2, passes)
+        assert fetched(bucket, ".vec") == first
+        for file in blocks.glob("*/*"):
+            file.write_bytes(bytes(file.stat().st_size))
+        assert search(db, 3, where) == nearest(3, passes)
+        assert fetched(bucket, ".vec") > first
+
+
 def test_a_hot_table_gets_its_graph(start, bucket):
     with start() as db:
         explain = f"EXPLAIN ANALYZE SELECT id FROM t ORDER BY v <-> '{VECTORS[1].tolist()}' LIMIT 10"
