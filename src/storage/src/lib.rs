@@ -2,12 +2,14 @@
 //! Knows Arrow, Parquet and object_store; knows no SQL, no Raft and no DataFusion.
 
 mod arrivals;
+mod block_lru;
 mod chunk;
 mod column_cache;
 mod columns;
 mod copy_on_write;
 mod counters;
 mod damage;
+mod disk_blocks;
 mod env;
 mod expiry;
 mod few_rows;
@@ -16,6 +18,7 @@ mod filter_cache;
 mod frame;
 mod gc;
 mod inventory;
+mod io_threads;
 mod job;
 mod key;
 mod key_cache;
@@ -29,6 +32,7 @@ pub mod objects;
 mod open_files;
 mod ordered;
 mod policy;
+mod prewarm;
 mod publish;
 mod random;
 mod range_cache;

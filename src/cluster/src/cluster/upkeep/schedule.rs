@@ -63,7 +63,9 @@ impl Upkeep {
                 }
                 if leads && shard.may_have_garbage() {
                     again = if again == Again::Never { Again::AfterPause } else { again };
-                    garbage.push((group, shard));
+                    if !shard.defers_collection() {
+                        garbage.push((group, shard));
+                    }
                 }
             }
             self.note_backlog(id, again == Again::NextRound && catalog.owner_of(id).is_some());
