@@ -72,6 +72,10 @@ pub struct ClusterConfig {
     pub archive: Option<String>,
     /// For how long every moment stays restorable from the archive; `None`: nothing is deleted from it.
     pub archive_retention: Option<Duration>,
+    /// The directories and bucket prefixes from which statements may read files.
+    pub import_from: Vec<String>,
+    /// The directories and bucket prefixes to which statements may write files.
+    pub export_to: Vec<String>,
     /// Bytes of the disk that rows leave alone, for what makes room again; `None`: 256 MB, and of a small disk a twentieth.
     pub disk_reserve: Option<u64>,
     /// How it finds other nodes and is found; `None`: a server without any.
@@ -100,6 +104,8 @@ impl ClusterConfig {
             row_bytes_max: ROW_BYTES_MAX,
             archive: None,
             archive_retention: None,
+            import_from: Vec::new(),
+            export_to: Vec::new(),
             disk_reserve: None,
             nodes: None,
         }
@@ -228,6 +234,11 @@ impl Cluster {
     /// Where the log is archived.
     pub fn archive(&self) -> Option<&str> {
         self.config.archive.as_deref()
+    }
+
+    /// The configuration with which this node was started.
+    pub fn config(&self) -> &ClusterConfig {
+        &self.config
     }
 
     /// What tells this cluster from others.

@@ -7,6 +7,7 @@ mod edit_locks;
 mod edits;
 mod expiry;
 mod fetch;
+mod import;
 mod insert;
 mod locking;
 pub(crate) mod new_indexes;
@@ -183,6 +184,7 @@ pub struct Txn {
     meta_term: Option<Term>,
     buffer: Buffer,
     own_keys: OwnKeys,
+    import: import::Import,
     /// The transaction's id in the log, once it has staged rows there.
     staged: Option<TxnId>,
     edits: Vec<CatalogEdit>,
@@ -265,6 +267,7 @@ impl Txn {
             meta_term: None,
             buffer: Buffer::default(),
             own_keys: OwnKeys::default(),
+            import: import::Import::Off,
             staged: None,
             edits: Vec::new(),
             edits_before: 0,

@@ -31,8 +31,10 @@ pub enum CopySource {
 pub enum CopyTarget {
     /// STDIN or STDOUT: the connection.
     Client,
-    /// A file of the server, or a program: refused.
-    Server,
+    /// A path on the server, or a URL.
+    Location(String),
+    /// A program, which is refused.
+    Program,
 }
 
 /// A COPY option: its name in lower case and its value.

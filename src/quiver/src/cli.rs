@@ -2,7 +2,7 @@
 
 use crate::config::{Config, Options};
 use crate::server::{self, Server};
-use crate::{allocator, backup, client, demo, nodes, reload, signals, stateless};
+use crate::{allocator, backup, client, demo, export, load, nodes, reload, signals, stateless};
 use clap::{Args, Parser, Subcommand};
 use quiver_base::{Error, Result, SqlState};
 use std::os::unix::process::CommandExt;
@@ -31,6 +31,10 @@ enum Command {
     Backup(backup::Backup),
     /// Make a new data folder of a backup. Start a server on it, and others on empty folders with --join.
     Restore(Box<backup::Restore>),
+    /// Load Parquet, Arrow, JSON Lines, CSV or NumPy files into a table of a running server. The table is created if it does not exist.
+    Load(Box<load::Load>),
+    /// Write a table or the result of a query to a Parquet, Arrow, JSON Lines, CSV or NumPy file.
+    Export(export::Export),
     /// List the nodes of a running server's cluster.
     Nodes(client::Address),
 }
@@ -65,6 +69,8 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
     let (options, task) = match cli.command {
         Command::Backup(backup) => return backup::back_up(&backup),
         Command::Restore(restore) => (restore.options.clone(), Task::Restore(restore)),
+        Command::Load(load) => return load::run(&load),
+        Command::Export(export) => return export::run(&export),
         Command::Nodes(address) => return nodes::print(&address),
         Command::Start(options) => (options, Task::Serve),
         Command::Demo(options) => (options, Task::Demo),

@@ -25,6 +25,32 @@ pub(crate) struct Address {
     server: Option<String>,
 }
 
+/// The server of a command whose positional arguments are files.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ServerFlag {
+    /// The server, as a libpq connection string or URI; PGHOST, PGSSLMODE and the other PG* variables fill in the rest
+    /// [default: host=127.0.0.1 port=5433 user=quiver dbname=quiver]
+    #[arg(long, value_name = "CONNECTION")]
+    server: Option<String>,
+}
+
+impl ServerFlag {
+    pub(crate) async fn connect(&self) -> Result<Client> {
+        connect(&Address { server: self.server.clone() }).await
+    }
+}
+
+/// A name as a quoted identifier.
+pub(crate) fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// A table's name, given as in SQL, in a form that is safe to put into a statement.
+pub(crate) fn table_name(given: &str) -> Result<String> {
+    let parts = quiver_base::split_name(given)?;
+    Ok(parts.iter().map(|part| quoted(part)).collect::<Vec<_>>().join("."))
+}
+
 /// Runs what talks to a server.
 pub(crate) fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -101,7 +127,7 @@ pub(crate) async fn query(client: &Client, sql: &str) -> Result<Vec<Vec<String>>
     Ok(rows)
 }
 
-fn failed(cause: &tokio_postgres::Error) -> Error {
+pub(crate) fn failed(cause: &tokio_postgres::Error) -> Error {
     let Some(error) = cause.as_db_error() else {
         let reason = cause.source().map(|reason| format!(": {reason}")).unwrap_or_default();
         return Error::new(SqlState::CONNECTION_FAILURE, format!("cannot ask the server: {cause}{reason}"));

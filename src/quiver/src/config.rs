@@ -56,6 +56,26 @@ pub(crate) struct Options {
     /// backups and what only they need [default: nothing is deleted]
     #[arg(long, env = "QUIVER_ARCHIVE_RETENTION", value_name = "DURATION")]
     archive_retention: Option<String>,
+    /// Directories and bucket prefixes that COPY FROM and read_parquet may read [default: none]
+    #[arg(
+        long,
+        env = "QUIVER_IMPORT_FROM",
+        value_name = "URL,…",
+        value_delimiter = ',',
+        hide_env_values = true
+    )]
+    #[serde(default, deserialize_with = "addresses")]
+    import_from: Option<Vec<String>>,
+    /// Directories and bucket prefixes that COPY TO may write [default: none]
+    #[arg(
+        long,
+        env = "QUIVER_EXPORT_TO",
+        value_name = "URL,…",
+        value_delimiter = ',',
+        hide_env_values = true
+    )]
+    #[serde(default, deserialize_with = "addresses")]
+    export_to: Option<Vec<String>>,
     /// Gives a new cluster's databases open access: every role may use, alter and drop every object, as in the releases without
     /// privileges. Has no effect on a cluster that exists [default: false]
     #[arg(long, env = "QUIVER_OPEN_ACCESS", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
@@ -138,6 +158,8 @@ pub(crate) struct Config {
     pub(crate) object_store: Option<String>,
     pub(crate) archive: Option<String>,
     pub(crate) archive_retention: Option<Duration>,
+    pub(crate) import_from: Vec<String>,
+    pub(crate) export_to: Vec<String>,
     pub(crate) open_access: bool,
     pub(crate) password: Option<quiver_base::Secret<String>>,
     pub(crate) tls: Option<TlsFiles>,
@@ -186,6 +208,8 @@ impl Config {
                 .or(file.archive_retention)
                 .map(|text| parse_duration("archive-retention", &text))
                 .transpose()?,
+            import_from: locations("import-from", given.import_from.or(file.import_from))?,
+            export_to: locations("export-to", given.export_to.or(file.export_to))?,
             open_access: given.open_access.or(file.open_access).unwrap_or(false),
             password: given.password.or(file.password),
             tls: tls_files(given.tls_cert.or(file.tls_cert), given.tls_key.or(file.tls_key))?,
@@ -234,6 +258,11 @@ impl Config {
         up_to_gigabyte("row-size", self.row_bytes)?;
         at_least("background-threads", self.background_threads, 1)
     }
+}
+
+fn locations(name: &str, given: Option<Vec<String>>) -> Result<Vec<String>> {
+    let given = given.into_iter().flatten().filter(|text| !text.is_empty());
+    given.map(|text| quiver_files::allowed_prefix(&text).map_err(|error| error.context(name))).collect()
 }
 
 fn tls_files(cert: Option<PathBuf>, key: Option<PathBuf>) -> Result<Option<TlsFiles>> {

@@ -7,7 +7,9 @@ mod cli;
 mod client;
 mod config;
 mod demo;
+mod export;
 mod http;
+mod load;
 mod nodes;
 mod reload;
 mod server;
@@ -23,7 +25,8 @@ fn main() -> ExitCode {
     match cli::run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("quiver: {}", redact_store_urls(&error.to_string()));
+            let place = error.whereabouts().map(|place| format!("{place}: ")).unwrap_or_default();
+            eprintln!("quiver: {}", redact_store_urls(&format!("{place}{error}")));
             if let Some(detail) = error.detail() {
                 eprintln!("detail: {}", redact_store_urls(detail));
             }

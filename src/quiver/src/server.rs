@@ -148,6 +148,8 @@ pub(crate) fn cluster_config(config: &Config, memory: Arc<MemoryBudget>) -> Clus
         row_bytes_max: config.row_bytes,
         archive: config.archive.clone(),
         archive_retention: config.archive_retention,
+        import_from: config.import_from.clone(),
+        export_to: config.export_to.clone(),
         disk_reserve: config.disk_reserve,
         nodes: config.nodes.clone(),
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// For each crate, the crates of the workspace it may name. `workspace-hack` holds no code.
-const ALLOWED: [(&str, &[&str]); 20] = [
+const ALLOWED: [(&str, &[&str]); 21] = [
     ("workspace-hack", &[]),
     ("base", &["workspace-hack"]),
     ("text", &["base"]),
@@ -14,6 +14,7 @@ const ALLOWED: [(&str, &[&str]); 20] = [
     ("raft", &["base"]),
     ("rpc", &["base"]),
     ("cluster", &["base", "index", "raft", "rpc", "storage", "text"]),
+    ("files", &["base", "cluster", "storage", "types"]),
     ("functions", &["base", "index", "text", "types"]),
     ("exec", &["base", "cluster", "functions", "index", "storage", "text", "types"]),
     ("wire", &["base", "cluster", "rpc", "types"]),
@@ -45,6 +46,7 @@ const ALLOWED: [(&str, &[&str]); 20] = [
             "catalog",
             "cluster",
             "exec",
+            "files",
             "functions",
             "parser",
             "settings",
@@ -62,6 +64,7 @@ const ALLOWED: [(&str, &[&str]); 20] = [
             "catalog",
             "cluster",
             "exec",
+            "files",
             "functions",
             "index",
             "parser",
@@ -73,18 +76,21 @@ const ALLOWED: [(&str, &[&str]); 20] = [
             "wire",
         ],
     ),
-    ("quiver", &["base", "cluster", "exec", "sql", "storage"]),
+    ("quiver", &["base", "cluster", "exec", "files", "sql", "storage"]),
 ];
 
 /// Crates from outside that only these may name.
 const OWNERS: [(&str, &[&str]); 8] = [
     ("socket2", &["rpc", "wire"]),
-    ("datafusion", &["types", "functions", "exec", "parser", "backends", "catalog", "analyzer", "sql"]),
+    (
+        "datafusion",
+        &["types", "files", "functions", "exec", "parser", "backends", "catalog", "analyzer", "sql"],
+    ),
     ("raft", &["raft"]),
     ("raft-engine", &["raft"]),
     ("object_store", &["storage"]),
     ("hnsw_rs", &["index"]),
-    ("parquet", &["storage", "index", "quiver"]),
+    ("parquet", &["storage", "index", "files", "quiver"]),
     ("axum", &["quiver"]),
 ];
 

@@ -1,13 +1,16 @@
-//! COPY: a table or a query out to the client, rows from the client into a table, in PostgreSQL's text, CSV and binary
-//! formats.
+//! COPY between tables and the client or the server's files, in PostgreSQL's text, CSV and binary formats and in those of `quiver_files`.
 
 mod binary;
 mod csv;
+mod export;
+mod file_options;
+mod import;
 mod lines;
 mod options;
 mod sink;
 mod source;
 mod text;
+mod writer;
 
 #[cfg(test)]
 mod tests;
@@ -18,20 +21,23 @@ use crate::dml::target_columns;
 use crate::dml::{all_rows, triggers};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{self, Expr, Ident, SelectItem, TableWithJoins};
-use options::{Format, Options};
+use file_options::Layout;
+use options::Format;
 use quiver_analyzer::bind::{Binder, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::live_columns;
 use quiver_cluster::Table;
+use quiver_files::ServerFiles;
 use quiver_parser::{CopySource, CopyStatement, CopyTarget};
 use quiver_parser::{bare_select, query_of, table_factor};
 use quiver_wire::backend::CopyFormat;
+use writer::TableWriter;
 
 /// Starts a COPY.
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, copy: &CopyStatement) -> Result<Outcome> {
-    if copy.target == CopyTarget::Server {
-        return Err(Error::unsupported("COPY to or from a file of the server")
+    if copy.target == CopyTarget::Program {
+        return Err(Error::unsupported("COPY to or from a program")
             .with_hint("Use STDIN and STDOUT, as psql's \\copy does."));
     }
     match (&copy.source, copy.to) {
@@ -53,7 +59,14 @@ async fn copy_in(
     name: &ast::ObjectName,
     columns: &[Ident],
 ) -> Result<Outcome> {
-    let options = Options::parse(&copy.options, false, ctx.settings.client_encoding())?;
+    let layout = Layout::of(copy, ctx.settings.client_encoding())?;
+    let files = match copy.target.clone() {
+        CopyTarget::Location(pattern) => {
+            let files = ServerFiles::for_reading(ctx.cluster, &ctx.txn.access(ctx.current_role()))?;
+            Some(quiver_files::blocking(move || files.find(&pattern)).await?)
+        }
+        _ => None,
+    };
     let relation = relation_name(name, &ctx.session.database)?;
     let table = loop {
         let target = Binder::new(ctx, &[]).write_target(&relation, quiver_cluster::TriggerEvent::Insert)?;
@@ -71,11 +84,29 @@ async fn copy_in(
         }
     };
     triggers::begin_statement(ctx, &table, quiver_cluster::TriggerEvent::Insert, &[]).await?;
-    let binder = Binder::new(ctx, &[]);
     let positions = copied_columns(&table, columns)?;
-    let sink =
-        CopyIn::new(&binder, table, positions, options, copy.selection.as_deref(), ctx.memory.empty())?;
-    Ok(Outcome::CopyIn(Box::new(sink)))
+    let writer = TableWriter::new(&Binder::new(ctx, &[]), table, copy.selection.as_deref())?;
+    let rows = match (layout, files) {
+        (Layout::Postgres(options), None) => {
+            return Ok(Outcome::CopyIn(Box::new(CopyIn::new(
+                writer,
+                positions,
+                options,
+                ctx.memory.empty(),
+            ))));
+        }
+        (Layout::Postgres(options), Some(files)) => {
+            Box::pin(import::text_files(ctx, writer, positions, options, files)).await?
+        }
+        (Layout::File(options), files) => {
+            let import = import::Import::begin(ctx, writer, positions, !columns.is_empty(), &options);
+            match files {
+                Some(files) => Box::pin(import.files(ctx, files)).await?,
+                None => return import.into_sink(ctx).map(Outcome::CopyIn),
+            }
+        }
+    };
+    Ok(Outcome::Done(format!("COPY {rows}")))
 }
 
 /// The columns that are named, or all of them; none that are generated.
@@ -131,7 +162,15 @@ async fn copy_out(
     copy: &CopyStatement,
     query: &ast::Query,
 ) -> Result<Outcome> {
-    let options = Options::parse(&copy.options, true, ctx.settings.client_encoding())?;
+    let layout = Layout::of(copy, ctx.settings.client_encoding())?;
+    let output = match copy.target.clone() {
+        CopyTarget::Location(name) => {
+            let files = ServerFiles::for_writing(ctx.cluster, &ctx.txn.access(ctx.current_role()))?;
+            let compression = layout.outer_compression(&name);
+            Some(quiver_files::blocking(move || files.create(&name, compression)).await?)
+        }
+        _ => None,
+    };
     let binder = Binder::new(ctx, &[]);
     let bound = binder.bind_alone(query)?;
     let _calls = ctx.open_calls(binder.reads.calls(|_| true));
@@ -140,9 +179,25 @@ async fn copy_out(
         false => binder.start(&bound.plan).await?,
     };
     let stream = crate::conform::conform_stream(stream, &bound.schema);
-    let format =
-        CopyFormat { binary: options.format == Format::Binary, columns: bound.schema.fields().len() };
-    let style = binder.style.output.clone();
-    let stream = source::encode(stream, bound.schema, options, style)?;
-    Ok(Outcome::CopyOut { format, stream })
+    let binary = !matches!(&layout, Layout::Postgres(options) if options.format != Format::Binary);
+    let format = CopyFormat { binary, columns: bound.schema.fields().len() };
+    let stream = match layout {
+        Layout::Postgres(options) => {
+            source::encode(stream, bound.schema, options, binder.style.output.clone())?
+        }
+        Layout::File(options) => {
+            let encoder = quiver_files::Encoder::new(
+                options.format,
+                &bound.schema,
+                &options.write,
+                binder.style.clone(),
+                ctx.memory,
+            )?;
+            export::encode(stream, encoder)
+        }
+    };
+    match output {
+        Some(output) => Ok(Outcome::Done(format!("COPY {}", export::save(stream, output).await?))),
+        None => Ok(Outcome::CopyOut { format, stream }),
+    }
 }

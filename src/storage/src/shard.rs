@@ -1,6 +1,7 @@
 //! The door to one shard: apply, snapshot, background work.
 
 mod backlog;
+mod import;
 mod temporary;
 mod value_indexes;
 

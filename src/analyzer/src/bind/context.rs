@@ -62,7 +62,7 @@ pub struct Binder {
     pub literal_style: Option<Arc<CastStyle>>,
     /// Session functions by name.
     pub functions: Arc<FunctionSet>,
-    system: Arc<CatalogContext>,
+    pub(super) system: Arc<CatalogContext>,
     /// The tables whose scans also give row references: those of FOR UPDATE.
     targets: Vec<TableId>,
     intermediates: Vec<Intermediate>,

@@ -7,6 +7,7 @@ pub(super) mod grouping;
 mod input_order;
 mod joins;
 pub(super) mod limits;
+mod read_parquet;
 mod scores;
 mod select;
 mod set_operations;

@@ -17,6 +17,10 @@ impl PredefinedRole {
     pub const SIGNAL_BACKEND: u32 = 4_200;
     /// May run CHECKPOINT.
     pub const CHECKPOINT: u32 = 4_544;
+    /// May read files in the locations that the operator has allowed.
+    pub const READ_SERVER_FILES: u32 = 4_569;
+    /// May write files in the locations that the operator has allowed.
+    pub const WRITE_SERVER_FILES: u32 = 4_570;
     const MONITOR: u32 = 3_373;
     const READ_ALL_SETTINGS: u32 = 3_374;
     const STAT_SCAN_TABLES: u32 = 3_377;
@@ -29,8 +33,8 @@ impl PredefinedRole {
         (Self::SIGNAL_BACKEND, "pg_signal_backend"),
         (Self::CHECKPOINT, "pg_checkpoint"),
         (4_550, "pg_use_reserved_connections"),
-        (4_569, "pg_read_server_files"),
-        (4_570, "pg_write_server_files"),
+        (Self::READ_SERVER_FILES, "pg_read_server_files"),
+        (Self::WRITE_SERVER_FILES, "pg_write_server_files"),
         (4_571, "pg_execute_server_program"),
         (Self::DATABASE_OWNER, "pg_database_owner"),
         (Self::READ_ALL_DATA, "pg_read_all_data"),

@@ -199,6 +199,12 @@ impl Buffer {
         self.bytes
     }
 
+    /// The number of buffered rows of permanent tables.
+    pub(crate) fn pending_rows(&self) -> usize {
+        let parts = self.written.shards.iter().filter(|(shard, _)| !is_temporary(**shard));
+        parts.flat_map(|(_, part)| &part.inserts).map(|rows| rows.row_ids.len()).sum()
+    }
+
     /// Whether nothing is buffered.
     pub(crate) fn is_flushed(&self) -> bool {
         self.unflushed_shards().next().is_none()

@@ -153,10 +153,7 @@ impl Txn {
     /// Sends buffered rows ahead if they are many, unless a savepoint may want to take some of them back. Storage finds
     /// one row for a key, so rows also stay while a deferrable key has duplicates.
     pub(super) async fn stage_if_large(&mut self) -> Result<()> {
-        if self.buffer.pending_bytes() > self.cluster.config.txn_stage_bytes
-            && self.savepoints.is_empty()
-            && self.duplicates.is_empty()
-        {
+        if self.is_buffer_large() && self.savepoints.is_empty() && self.duplicates.is_empty() {
             self.stage().await?;
         }
         Ok(())
@@ -168,7 +165,9 @@ impl Txn {
         let txn = self.name_in_log().await?;
         self.cluster.live_staged.lock().insert(txn, self.own_tables());
         let mut entries = Vec::new();
-        for (shard, write) in self.buffer.to_writes()? {
+        let mut writes = self.buffer.to_writes()?;
+        let imported = self.take_imported(&mut writes);
+        for (shard, write) in writes {
             for piece in split_write(write, ENTRY_BYTES) {
                 entries.push(self.stage_entry(txn, term, shard.0, piece));
             }
@@ -176,6 +175,7 @@ impl Txn {
         for outcome in futures::future::try_join_all(entries).await? {
             outcome.into_result()?;
         }
+        self.stage_segments(txn, term, imported).await?;
         self.buffer.set_flushed();
         self.own_keys.set_flushed();
         self.memory.shrink(self.memory.bytes().saturating_sub(self.buffer.bytes()));

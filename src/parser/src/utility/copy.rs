@@ -29,7 +29,8 @@ impl Cursor<'_> {
         let is_program = self.take("program");
         let target = match !is_program && self.take_any(&["stdin", "stdout"]).is_some() {
             true => CopyTarget::Client,
-            false => self.name_or_string().map(|_| CopyTarget::Server)?,
+            false if is_program => self.name_or_string().map(|_| CopyTarget::Program)?,
+            false => CopyTarget::Location(self.string()?),
         };
         if self.take_any(&["using delimiters", "delimiters"]).is_some() {
             options.push(option("delimiter", Some(&self.string()?)));

@@ -58,15 +58,15 @@ pub(super) struct Options {
     pub(super) client: Option<&'static Encoding>,
 }
 
-fn invalid(message: impl Into<String>) -> Error {
+pub(super) fn invalid(message: impl Into<String>) -> Error {
     Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-fn syntax(message: impl Into<String>) -> Error {
+pub(super) fn syntax(message: impl Into<String>) -> Error {
     Error::new(SqlState::SYNTAX_ERROR, message)
 }
 
-fn single(option: &CopyOption) -> Result<&str> {
+pub(super) fn single(option: &CopyOption) -> Result<&str> {
     match option.values.as_deref() {
         Some([value]) => Ok(value),
         _ => Err(syntax(format!("{} requires a parameter", option.name))),

@@ -1,26 +1,23 @@
-//! COPY FROM STDIN: bytes become columns, columns batches, batches rows of the table, as they come.
+//! COPY FROM in PostgreSQL's formats: bytes become columns, columns batches, batches rows of the table, as they come.
 
 use super::binary::{self, Tuple};
 use super::lines::{LineEnds, bad_encoding, check_encoding};
 use super::options::{Format, Header, Options};
+use super::writer::TableWriter;
 use super::{csv, text};
-use crate::dml::{DefaultValues, Defaults, Destination, References, RowChecks, row_schema, settle};
 use crate::outcome::CopySink;
-use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
+use arrow::array::ArrayRef;
 use bytes::{Buf, Bytes, BytesMut};
-use datafusion::common::{DFSchema, ScalarValue, TableReference};
-use datafusion::physical_plan::PhysicalExpr;
-use datafusion::sql::sqlparser::ast;
+use datafusion::common::ScalarValue;
 use futures::future::BoxFuture;
-use quiver_analyzer::bind::{Binder, Clause, LateBinder, cast_scalar};
+use quiver_analyzer::bind::cast_scalar;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Reservation, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{Table, TriggerEvent};
 use quiver_types::decode::ColumnBuilder;
 use quiver_types::encoding::Encoding;
 use quiver_types::oids::shows_name;
-use quiver_types::{CastContext, CastStyle, from_datafusion};
+use quiver_types::{CastContext, CastStyle};
 use quiver_wire::backend::CopyFormat;
 use quiver_wire::recode;
 use std::sync::Arc;
@@ -46,7 +43,7 @@ enum Part<'a> {
 
 /// A COPY FROM in progress. Dropped without `finish` when the client fails or leaves: the transaction is rolled back then.
 pub(crate) struct CopyIn {
-    table: Arc<Table>,
+    writer: TableWriter,
     /// Which live column each input column fills.
     positions: Vec<usize>,
     names: Vec<String>,
@@ -54,11 +51,6 @@ pub(crate) struct CopyIn {
     builders: Vec<ColumnBuilder>,
     options: Options,
     style: Arc<CastStyle>,
-    defaults: Defaults,
-    checks: RowChecks,
-    references: References,
-    router: Option<crate::dml::Router>,
-    filter: Option<Arc<dyn PhysicalExpr>>,
     buffer: BytesMut,
     /// The beginning of a character whose end has not come.
     begun: Vec<u8>,
@@ -69,7 +61,6 @@ pub(crate) struct CopyIn {
     started: bool,
     ended: bool,
     batch_bytes: usize,
-    rows: u64,
     fields: Vec<Option<Vec<u8>>>,
     /// For long rows that have not come whole.
     memory: Reservation,
@@ -80,34 +71,23 @@ const UNCOUNTED_BYTES: usize = 1 << 20;
 
 impl CopyIn {
     pub(super) fn new(
-        binder: &Binder,
-        table: Arc<Table>,
+        writer: TableWriter,
         positions: Vec<usize>,
         options: Options,
-        selection: Option<&ast::Expr>,
         memory: Reservation,
-    ) -> Result<CopyIn> {
-        let live = live_columns(&table);
+    ) -> CopyIn {
+        let live = live_columns(&writer.table);
         let types: Vec<SqlType> = positions.iter().map(|position| live[*position].ty.clone()).collect();
         let names: Vec<String> = positions.iter().map(|position| live[*position].name.clone()).collect();
-        let filter = match selection {
-            Some(selection) => Some(filter(binder, &table, selection)?),
-            None => None,
-        };
-        Ok(CopyIn {
+        CopyIn {
             builders: types.iter().map(|ty| ColumnBuilder::new(ty, 1024)).collect(),
-            defaults: Defaults::new(binder, &table)?,
-            checks: RowChecks::new(binder, &table)?,
-            references: References::of(&binder.database, &table)?,
-            router: crate::dml::Router::of(&table),
-            style: binder.style.clone(),
+            style: writer.style.clone(),
             header: options.header,
-            filter,
             positions,
             names,
             types,
             options,
-            table,
+            writer,
             buffer: BytesMut::new(),
             begun: Vec::new(),
             line: 0,
@@ -115,10 +95,9 @@ impl CopyIn {
             started: false,
             ended: false,
             batch_bytes: 0,
-            rows: 0,
             fields: Vec::new(),
             memory,
-        })
+        }
     }
 
     /// Reads whole rows off the buffer until there is none or a batch is full. Whether to go on.
@@ -371,61 +350,29 @@ impl CopyIn {
                 format!(", column {}{value}", self.names[*column])
             }
         };
-        error.with_whereabouts(format!("COPY {}, line {line}{part}", self.table.name))
+        error.with_whereabouts(format!("COPY {}, line {line}{part}", self.writer.table.name))
     }
 
     async fn write(&mut self, ctx: &mut StatementContext<'_>) -> Result<()> {
-        let calls = ctx.open_calls(true);
-        let written = self.write_batch(ctx).await;
-        calls.close(ctx);
-        written
-    }
-
-    async fn write_batch(&mut self, ctx: &mut StatementContext<'_>) -> Result<()> {
-        let rows = self.builder_rows();
         self.batch_bytes = 0;
-        if rows == 0 {
-            return Ok(());
-        }
         let given: Vec<ArrayRef> = self.builders.iter_mut().map(ColumnBuilder::finish).collect();
-        let (cluster, session) = (ctx.cluster.clone(), ctx.session.clone());
-        let default_values = DefaultValues { cluster: &cluster, session: &session };
-        let live = live_columns(&self.table).len();
-        let mut columns = Vec::with_capacity(live);
-        for position in 0..live {
-            let _loan = ctx.lend();
-            columns.push(match self.positions.iter().position(|target| *target == position) {
-                Some(index) => given[index].clone(),
-                None => default_values.column(&self.defaults, position, rows).await?,
-            });
-        }
-        let options = RecordBatchOptions::new().with_row_count(Some(rows));
-        let mut batch = RecordBatch::try_new_with_options(row_schema(&self.table), columns, &options)?;
-        if let Some(filter) = &self.filter {
-            let keep =
-                filter.evaluate(&batch).and_then(|value| value.into_array(rows)).map_err(from_datafusion)?;
-            batch = arrow::compute::filter_record_batch(&batch, keep.as_boolean())?;
-        }
-        let destination =
-            Destination { table: &self.table, references: &self.references, router: self.router.as_ref() };
-        for rows in destination.groups(ctx, batch, &[TriggerEvent::Insert]) {
-            let rows = destination.admitted(ctx, &self.checks, &LateBinder::new(ctx), rows).await?;
-            destination.insert(ctx, &rows).await?;
-            self.rows += rows.num_rows() as u64;
-        }
-        Ok(())
+        self.writer.write(ctx, &self.positions, &given).await
     }
-}
 
-fn filter(binder: &Binder, table: &Arc<Table>, selection: &ast::Expr) -> Result<Arc<dyn PhysicalExpr>> {
-    let schema = DFSchema::try_from_qualified_schema(
-        TableReference::bare(table.name.as_str()),
-        row_schema(table).as_ref(),
-    )
-    .map_err(from_datafusion)?;
-    let expr = binder.row_expression(selection, table, &schema, Clause::CopyWhere)?;
-    let expr = binder.boolean(expr, &schema, "COPY FROM WHERE")?;
-    binder.engine.bind_expr(&binder.state, expr, &schema)
+    /// Writes what is left of the input, and returns the writer, which can take another file.
+    pub(super) async fn end_input(
+        mut self: Box<Self>,
+        ctx: &mut StatementContext<'_>,
+    ) -> Result<TableWriter> {
+        if let Some(encoding) = self.options.encoding.filter(|_| !self.begun.is_empty()) {
+            self.take_converted(encoding, &[], true)?;
+        }
+        while self.parse(true)? {
+            self.write(ctx).await?;
+        }
+        self.write(ctx).await?;
+        Ok(self.writer)
+    }
 }
 
 impl CopySink for CopyIn {
@@ -450,18 +397,8 @@ impl CopySink for CopyIn {
         })
     }
 
-    fn finish<'a>(mut self: Box<Self>, ctx: &'a mut StatementContext<'_>) -> BoxFuture<'a, Result<u64>> {
-        Box::pin(async move {
-            if let Some(encoding) = self.options.encoding.filter(|_| !self.begun.is_empty()) {
-                self.take_converted(encoding, &[], true)?;
-            }
-            while self.parse(true)? {
-                self.write(ctx).await?;
-            }
-            self.write(ctx).await?;
-            settle(ctx).await?;
-            Ok(self.rows)
-        })
+    fn finish<'a>(self: Box<Self>, ctx: &'a mut StatementContext<'_>) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(async move { self.end_input(ctx).await?.finish(ctx).await })
     }
 }
 

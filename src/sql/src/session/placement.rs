@@ -45,6 +45,7 @@ const OF_LEADER: &[&str] = &[
     "pg_sequences",
     "prepared",
     "quiver",
+    "read_parquet",
     "share",
     "truncate",
     "update",

@@ -1,6 +1,7 @@
 //! Functions in FROM, with ROWS FROM and WITH ORDINALITY. Their rows are lists that are unnested side by side.
 
 use super::from::scan;
+use super::read_parquet::READ_PARQUET;
 use super::set_returning::lift_sets;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer};
 use crate::bind::build::{UniqueNames, boxed, column, one_row, project, untyped};
@@ -245,6 +246,9 @@ impl Analyzer<'_> {
 
     /// The rows of a function that is read as a table: a system relation, or a series of integers, which is made as it is read.
     fn scanned_function(&mut self, call: &Call<'_>, args: &[Expr]) -> Result<Option<LogicalPlan>> {
+        if call.name == READ_PARQUET {
+            return self.read_parquet(args).map(Some);
+        }
         if let Some(rows) = self.binder.system_function(&call.label)? {
             return scan(self.qualifier(&call.label), rows).map(Some);
         }
@@ -282,7 +286,7 @@ impl Analyzer<'_> {
         if returns_records(name) {
             return self.records(call, args);
         }
-        if quiver_catalog::is_table_function(&call.label) {
+        if name == READ_PARQUET || quiver_catalog::is_table_function(&call.label) {
             return Err(Error::unsupported(format!("{name} in ROWS FROM or WITH ORDINALITY")));
         }
         let outputs = match returns_set(name) {

@@ -1,0 +1,32 @@
+//! Users' files: where they are, how their formats are read and written, and how their values become those of SQL types. Both the
+//! server and the commands `quiver load` and `quiver export` use this crate. It knows no statements and no sessions.
+
+mod background;
+mod convert;
+mod errors;
+mod file_types;
+mod format;
+mod infer;
+mod input;
+mod json;
+mod location;
+mod names;
+mod output;
+mod parquet_table;
+mod read;
+mod server_files;
+mod write;
+
+pub use background::{blocking, read_ahead};
+pub use convert::convert_column;
+pub use errors::within;
+pub use format::{Compression, Format};
+pub use infer::{Guess, is_ambiguous_date};
+pub use input::Input;
+pub use location::Location;
+pub use names::match_names;
+pub use output::{Output, Scratch};
+pub use parquet_table::ParquetTable;
+pub use read::{ArrowDecoder, NPY_COLUMN, ReadOptions, Reader, Rows};
+pub use server_files::{ServerFiles, allowed_prefix};
+pub use write::{Encoder, NpyWriter, WriteOptions};

@@ -1,0 +1,209 @@
+//! Reads a file of any format as batches of bounded size. The values keep the types that the file gives them.
+
+mod arrow_ipc;
+mod csv;
+mod csv_layout;
+mod json_lines;
+mod npy;
+mod parquet_file;
+mod text;
+
+pub use arrow_ipc::ArrowDecoder;
+pub use npy::NPY_COLUMN;
+
+use crate::errors::{catching, malformed, within};
+use crate::input::{OpenFile, read_up_to};
+use crate::{Format, Input, Scratch};
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use quiver_base::{Error, MemoryBudget, Result, SqlState};
+use std::sync::Arc;
+
+/// A batch ends at about this many bytes, or at this many rows.
+const BATCH_BYTES: usize = 4 << 20;
+const BATCH_ROWS: usize = 8_192;
+/// The most columns of a file, nested ones included.
+const COLUMNS_MAX: usize = 10_000;
+
+/// What a user can say about a file. Whatever is left out is found from its content.
+#[derive(Clone, Debug, Default)]
+pub struct ReadOptions {
+    /// The format.
+    pub format: Option<Format>,
+    /// PostgreSQL's name for the encoding of a text file without a byte-order mark.
+    pub encoding: Option<String>,
+    /// The delimiter of CSV.
+    pub delimiter: Option<u8>,
+    /// The number of lines above the header of CSV.
+    pub skip: Option<u64>,
+    /// The names of the columns, for CSV without a header.
+    pub columns: Vec<String>,
+    /// Unquoted values that mean NULL in CSV, beside the empty one.
+    pub nulls: Vec<String>,
+    /// Where a file is decompressed if it has to be read from its end.
+    pub scratch: Scratch,
+}
+
+/// A batch and its position in its file.
+#[derive(Clone, Debug)]
+pub struct Rows {
+    /// The values.
+    pub batch: RecordBatch,
+    /// The number of rows before these.
+    pub before: u64,
+    /// The line on which each row begins. It is empty for a binary format.
+    pub lines: Vec<u64>,
+}
+
+impl Rows {
+    /// Names a row of the batch for a message.
+    pub fn place(&self, row: usize) -> String {
+        self.lines
+            .get(row)
+            .map_or_else(|| format!("row {}", self.before + row as u64 + 1), |line| format!("line {line}"))
+    }
+
+    /// Names all rows of the batch for a message.
+    pub fn span(&self) -> String {
+        format!("rows {} to {}", self.before + 1, self.before + self.batch.num_rows() as u64)
+    }
+}
+
+/// The reader of one format.
+trait Batches: Send {
+    fn schema(&self) -> SchemaRef;
+    /// The next batch, which is not empty. A text format adds the number of each row's line to `lines`.
+    fn next(&mut self, lines: &mut Vec<u64>) -> Result<Option<RecordBatch>>;
+    /// Says which columns are needed, in ascending order. Returns whether the batches will have only these.
+    fn project(&mut self, _columns: &[usize]) -> bool {
+        false
+    }
+    /// Sentences about the parts of the file that were passed over.
+    fn remarks(&self) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+/// One pass over a file. Every method blocks, and every error names the file.
+pub struct Reader {
+    input: Input,
+    file: Arc<OpenFile>,
+    format: Format,
+    batches: Box<dyn Batches>,
+    projection: Option<Vec<usize>>,
+    rows: u64,
+}
+
+quiver_base::opaque_debug!(Reader);
+
+impl Reader {
+    /// Opens a file and finds its columns.
+    pub fn open(input: &Input, options: &ReadOptions, memory: &Arc<MemoryBudget>) -> Result<Reader> {
+        catching(|| {
+            let mut file = input.open(memory)?;
+            let format = format_of(input, &file, options.format)?;
+            if matches!(format, Format::Parquet | Format::Arrow) && file.compression()?.is_some() {
+                file = Input::spool(input.name(), file.stream()?, &options.scratch)?.open(memory)?;
+            }
+            let batches: Box<dyn Batches> = match format {
+                Format::Parquet => Box::new(parquet_file::ParquetFile::open(&file, memory)?),
+                Format::Arrow => Box::new(arrow_ipc::ArrowFile::open(&file, memory)?),
+                Format::ArrowStream => Box::new(arrow_ipc::ArrowFile::open_stream(file.stream()?, memory)?),
+                Format::JsonLines => Box::new(json_lines::JsonLines::open(&file, options, memory)?),
+                Format::Csv => Box::new(csv::Csv::open(&file, options)?),
+                Format::Npy => Box::new(npy::Npy::open(&file, &options.scratch, memory)?),
+            };
+            Ok(Reader { input: input.clone(), file, format, batches, projection: None, rows: 0 })
+        })
+        .map_err(|error| input.locate(error))
+    }
+
+    /// The file's format.
+    pub fn format(&self) -> Format {
+        self.format
+    }
+
+    /// All columns of the file.
+    pub fn schema(&self) -> SchemaRef {
+        self.batches.schema()
+    }
+
+    /// Chooses the columns of the batches, and their order. Call it before the first batch is read.
+    pub fn project(&mut self, columns: &[usize]) {
+        let mut sorted = columns.to_vec();
+        sorted.sort_unstable();
+        sorted.dedup();
+        self.projection = Some(match self.batches.project(&sorted) {
+            true => columns.iter().map(|column| sorted.partition_point(|other| other < column)).collect(),
+            false => columns.to_vec(),
+        });
+    }
+
+    /// The next rows, or `None` at the end.
+    pub fn next_rows(&mut self) -> Result<Option<Rows>> {
+        let (mut lines, before) = (Vec::new(), self.rows);
+        let batch = catching(|| self.batches.next(&mut lines)).map_err(|error| {
+            self.input.locate(match error.whereabouts() {
+                Some(_) => error,
+                None => within(error, format_args!("at or after row {}", before + 1)),
+            })
+        })?;
+        let Some(mut batch) = batch else { return Ok(None) };
+        if let Some(projection) = &self.projection {
+            batch = batch.project(projection)?;
+        }
+        self.rows += batch.num_rows() as u64;
+        Ok(Some(Rows { batch, before, lines }))
+    }
+
+    /// About how many of the file's stored bytes have been read.
+    pub fn bytes_read(&self) -> u64 {
+        (self.file.share_read() * self.input.bytes() as f64) as u64
+    }
+
+    /// Sentences about the parts of the file that were passed over so far, such as titles.
+    pub fn remarks(&self) -> Vec<String> {
+        self.batches.remarks()
+    }
+}
+
+fn format_of(input: &Input, file: &Arc<OpenFile>, given: Option<Format>) -> Result<Format> {
+    let head = read_up_to(&mut file.stream()?, 64)?;
+    if head.starts_with(b"version https://git-lfs") {
+        return Err(
+            malformed("the file is a Git LFS pointer").with_hint("Fetch its content with git lfs pull.")
+        );
+    }
+    let by_content = Format::of_content(&head);
+    let is_json = matches!(head.iter().find(|byte| byte.is_ascii_graphic()), Some(b'{' | b'['));
+    let format = match (given, by_content) {
+        (Some(Format::Arrow | Format::ArrowStream), Some(found @ (Format::Arrow | Format::ArrowStream))) => {
+            found
+        }
+        _ => given.or(by_content).or(Format::of_path(input.name())).unwrap_or(if is_json {
+            Format::JsonLines
+        } else {
+            Format::Csv
+        }),
+    };
+    // Only JSON Lines has no header, so that a table without rows is an empty file.
+    if head.is_empty() && format != Format::JsonLines {
+        return Err(malformed("the file is empty"));
+    }
+    Ok(format)
+}
+
+/// How many rows of this size make a batch.
+fn batch_rows(row_bytes: usize) -> usize {
+    (BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS)
+}
+
+fn check_column_count(columns: usize) -> Result<()> {
+    if columns > COLUMNS_MAX {
+        return Err(Error::new(
+            SqlState::TOO_MANY_COLUMNS,
+            format!("the file has more than {COLUMNS_MAX} columns"),
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,143 @@
+//! Reads JSON objects, one after another or in one array. Each key is a column, whose values stay JSON text until their type is known.
+
+use super::text::{Text, check_row_length, utf8};
+use super::{BATCH_BYTES, BATCH_ROWS, Batches, ReadOptions, check_column_count};
+use crate::errors::{at_line, malformed};
+use crate::file_types::json_field;
+use crate::input::OpenFile;
+use crate::json;
+use arrow::array::{ArrayBuilder, RecordBatch, RecordBatchOptions, StringBuilder};
+use arrow::datatypes::{Schema, SchemaRef};
+use quiver_base::{MemoryBudget, Reservation, Result};
+use std::collections::HashMap;
+use std::sync::Arc;
+
+pub(super) struct JsonLines {
+    objects: Objects,
+    schema: SchemaRef,
+    positions: HashMap<String, usize>,
+    _keys_memory: Reservation,
+}
+
+impl JsonLines {
+    /// Reads the whole file once, because any row may bring a new key.
+    pub(super) fn open(
+        file: &Arc<OpenFile>,
+        options: &ReadOptions,
+        memory: &Arc<MemoryBudget>,
+    ) -> Result<JsonLines> {
+        let start = || Objects::new(Text::open(file, options.encoding.as_deref())?, memory);
+        let (mut objects, mut fields, mut positions, mut keys_memory) =
+            (start()?, Vec::new(), HashMap::new(), memory.empty());
+        while let Some((line, object)) = objects.next()? {
+            for (key, _) in json::members(object).map_err(|error| at_line(error, line))? {
+                if !positions.contains_key(&key) {
+                    keys_memory.try_grow("the keys of a JSON file", 2 * key.len())?;
+                    fields.push(json_field(&key));
+                    positions.insert(key, fields.len() - 1);
+                    check_column_count(fields.len())?;
+                }
+            }
+        }
+        Ok(JsonLines {
+            objects: start()?,
+            schema: Arc::new(Schema::new(fields)),
+            positions,
+            _keys_memory: keys_memory,
+        })
+    }
+}
+
+impl Batches for JsonLines {
+    fn schema(&self) -> SchemaRef {
+        self.schema.clone()
+    }
+
+    fn next(&mut self, lines: &mut Vec<u64>) -> Result<Option<RecordBatch>> {
+        let mut columns: Vec<_> = self.positions.iter().map(|_| StringBuilder::with_capacity(0, 0)).collect();
+        let mut bytes = 0;
+        while bytes < BATCH_BYTES && lines.len() < BATCH_ROWS {
+            let Some((line, object)) = self.objects.next()? else { break };
+            for (key, value) in json::members(object).map_err(|error| at_line(error, line))? {
+                let at = self
+                    .positions
+                    .get(&key)
+                    .ok_or_else(|| malformed("the file changed while it was read"))?;
+                if columns[*at].len() > lines.len() {
+                    return Err(at_line(malformed(format!("the key \"{key}\" appears twice")), line));
+                }
+                columns[*at].append_option(Some(value).filter(|value| *value != "null"));
+            }
+            lines.push(line);
+            columns
+                .iter_mut()
+                .filter(|column| column.len() < lines.len())
+                .for_each(StringBuilder::append_null);
+            bytes += object.len() + 4 * columns.len();
+        }
+        let options = RecordBatchOptions::new().with_row_count(Some(lines.len()));
+        let batch = RecordBatch::try_new_with_options(
+            self.schema(),
+            columns.iter_mut().map(ArrayBuilder::finish).collect(),
+            &options,
+        )?;
+        Ok((!lines.is_empty()).then_some(batch))
+    }
+}
+
+/// Cuts a text into objects by counting braces.
+struct Objects {
+    text: Text,
+    is_in_array: bool,
+    object: Vec<u8>,
+    memory: Reservation,
+}
+
+impl Objects {
+    fn new(mut text: Text, memory: &Arc<MemoryBudget>) -> Result<Objects> {
+        while text.peek()?.is_some_and(|byte| byte.is_ascii_whitespace()) {
+            text.next()?;
+        }
+        Ok(Objects { is_in_array: text.take(b'[')?, text, object: Vec::new(), memory: memory.empty() })
+    }
+
+    /// The next object and its first line.
+    fn next(&mut self) -> Result<Option<(u64, &str)>> {
+        loop {
+            let problem = match self.text.next()? {
+                Some(b'{') => break,
+                Some(b' ' | b'\t' | b'\r' | b'\n' | b',') => continue,
+                Some(b']') if std::mem::take(&mut self.is_in_array) => continue,
+                None if self.is_in_array => "the file is truncated: its JSON array does not end".to_owned(),
+                None => return Ok(None),
+                Some(other) => format!(
+                    "each row must be a JSON object, but this one begins with \"{}\"",
+                    other.escape_ascii()
+                ),
+            };
+            return Err(at_line(malformed(problem), self.text.line));
+        }
+        let (line, mut depth, mut is_in_string) = (self.text.line, 1_usize, false);
+        self.object.clear();
+        self.object.push(b'{');
+        while depth > 0 {
+            self.text.copy_plain(&mut self.object, |byte| matches!(byte, b'"' | b'\\' | b'{' | b'}'));
+            let byte = self.text.next()?.filter(|byte| !(is_in_string && *byte == b'\n'));
+            let byte = byte.ok_or_else(|| at_line(malformed("the JSON object does not end"), line))?;
+            self.object.push(byte);
+            match byte {
+                b'"' => is_in_string = !is_in_string,
+                b'\\' => self.object.extend(self.text.next()?),
+                b'{' if !is_in_string => depth += 1,
+                b'}' if !is_in_string => depth -= 1,
+                _ => {}
+            }
+            if self.object.len() > self.memory.bytes() / 2 {
+                check_row_length(self.object.len(), line)?;
+                let more = 3 * self.object.len() - self.memory.bytes();
+                self.memory.try_grow("a row of a JSON file", more).map_err(|error| at_line(error, line))?;
+            }
+        }
+        Ok(Some((line, utf8(&self.object, line)?)))
+    }
+}

@@ -1,0 +1,113 @@
+//! The last step of every COPY FROM: columns get their defaults, pass the WHERE clause and the checks, and enter the table.
+
+use crate::dml::{DefaultValues, Defaults, Destination, References, Router, RowChecks, row_schema, settle};
+use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
+use datafusion::common::{DFSchema, TableReference};
+use datafusion::physical_plan::PhysicalExpr;
+use datafusion::sql::sqlparser::ast;
+use quiver_analyzer::bind::{Binder, Clause, LateBinder};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::Result;
+use quiver_catalog::live_columns;
+use quiver_cluster::{Table, TriggerEvent};
+use quiver_types::{CastStyle, from_datafusion};
+use std::sync::Arc;
+
+pub(super) struct TableWriter {
+    pub(super) table: Arc<Table>,
+    pub(super) style: Arc<CastStyle>,
+    defaults: Defaults,
+    checks: RowChecks,
+    references: References,
+    router: Option<Router>,
+    filter: Option<Arc<dyn PhysicalExpr>>,
+    rows: u64,
+}
+
+impl TableWriter {
+    pub(super) fn new(
+        binder: &Binder,
+        table: Arc<Table>,
+        selection: Option<&ast::Expr>,
+    ) -> Result<TableWriter> {
+        Ok(TableWriter {
+            filter: selection.map(|selection| filter(binder, &table, selection)).transpose()?,
+            defaults: Defaults::new(binder, &table)?,
+            checks: RowChecks::new(binder, &table)?,
+            references: References::of(&binder.database, &table)?,
+            router: Router::of(&table),
+            style: binder.style.clone(),
+            table,
+            rows: 0,
+        })
+    }
+
+    /// Inserts rows. `positions` says which live column each of the `given` arrays fills.
+    pub(super) async fn write(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        positions: &[usize],
+        given: &[ArrayRef],
+    ) -> Result<()> {
+        let calls = ctx.open_calls(true);
+        let written = Box::pin(self.write_batch(ctx, positions, given)).await;
+        calls.close(ctx);
+        written
+    }
+
+    /// Ends the statement, and returns how many rows it has inserted.
+    pub(super) async fn finish(&mut self, ctx: &mut StatementContext<'_>) -> Result<u64> {
+        ctx.txn.end_import().await?;
+        settle(ctx).await?;
+        Ok(self.rows)
+    }
+
+    async fn write_batch(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        positions: &[usize],
+        given: &[ArrayRef],
+    ) -> Result<()> {
+        let rows = given.first().map_or(0, |column| column.len());
+        if rows == 0 {
+            return Ok(());
+        }
+        let (cluster, session) = (ctx.cluster.clone(), ctx.session.clone());
+        let default_values = DefaultValues { cluster: &cluster, session: &session };
+        let live = live_columns(&self.table).len();
+        let mut columns = Vec::with_capacity(live);
+        for position in 0..live {
+            let _loan = ctx.lend();
+            columns.push(match positions.iter().position(|target| *target == position) {
+                Some(index) => given[index].clone(),
+                None => default_values.column(&self.defaults, position, rows).await?,
+            });
+        }
+        let options = RecordBatchOptions::new().with_row_count(Some(rows));
+        let mut batch = RecordBatch::try_new_with_options(row_schema(&self.table), columns, &options)?;
+        if let Some(filter) = &self.filter {
+            let keep =
+                filter.evaluate(&batch).and_then(|value| value.into_array(rows)).map_err(from_datafusion)?;
+            batch = arrow::compute::filter_record_batch(&batch, keep.as_boolean())?;
+        }
+        let destination =
+            Destination { table: &self.table, references: &self.references, router: self.router.as_ref() };
+        for rows in destination.groups(ctx, batch, &[TriggerEvent::Insert]) {
+            let rows = destination.admitted(ctx, &self.checks, &LateBinder::new(ctx), rows).await?;
+            destination.insert(ctx, &rows).await?;
+            self.rows += rows.num_rows() as u64;
+        }
+        Ok(())
+    }
+}
+
+fn filter(binder: &Binder, table: &Arc<Table>, selection: &ast::Expr) -> Result<Arc<dyn PhysicalExpr>> {
+    let schema = DFSchema::try_from_qualified_schema(
+        TableReference::bare(table.name.as_str()),
+        row_schema(table).as_ref(),
+    )
+    .map_err(from_datafusion)?;
+    let expr = binder.row_expression(selection, table, &schema, Clause::CopyWhere)?;
+    let expr = binder.boolean(expr, &schema, "COPY FROM WHERE")?;
+    binder.engine.bind_expr(&binder.state, expr, &schema)
+}

@@ -1,0 +1,49 @@
+//! Writes the rows of an import as segments, without their having been in the log.
+
+use super::Shard;
+use crate::chunk::{Born, Chunk};
+use crate::job::{Job, JobControl, JobInput, JobKind};
+use crate::publish::Change;
+use crate::run::Run;
+use crate::{Publish, ShardWrite, TableLayout};
+use quiver_base::{Error, Result, SqlState, Timestamp, TxnId};
+use std::sync::Arc;
+
+impl Shard {
+    /// Writes the rows that `txn` has staged in memory together with the inserts of `imported`. The result is an ordinary spill, so
+    /// its segments stay invisible to others until the transaction commits. Blocks.
+    pub fn import(
+        &self,
+        txn: TxnId,
+        imported: &ShardWrite,
+        layout: &TableLayout,
+        control: &JobControl,
+    ) -> Result<Publish> {
+        self.note_arrival(imported);
+        let job = Job { kind: JobKind::Spill, shard: self.id, input: JobInput::Txn(txn) };
+        self.with_job(&job, Timestamp::ZERO, control, |version, as_of| {
+            let mut version = version.clone();
+            let staged = version.staged.get_mut(&txn).ok_or_else(|| {
+                Error::new(SqlState::SERIALIZATION_FAILURE, "the transaction of the import was aborted")
+            })?;
+            for rows in &imported.inserts {
+                let chunk = Chunk::uncounted(rows.clone(), Born::All(Timestamp::ZERO), &self.env.memory);
+                staged.chunks.push(Arc::new(chunk));
+            }
+            let run = Run { env: &self.env, shard: self.id, version: &version, layout, as_of, control };
+            let mut publish = run.run(&job)?;
+            if let Change::Spill { to, .. } = &mut publish.change {
+                // Replicas count only the batches that they have received.
+                *to -= imported.inserts.len() as u64;
+            }
+            Ok(publish)
+        })
+    }
+
+    /// Leaves the objects of a publish that will never be applied to the next garbage collection. Does not block.
+    pub fn abandon(&self, publish: &Publish) {
+        let mut local = self.local.lock();
+        local.unpublished.retain(|own| own != publish);
+        local.to_sweep = true;
+    }
+}

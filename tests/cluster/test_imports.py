@@ -1,0 +1,87 @@
+"""Imports that write segments directly: constraints, failures, kills, fail-overs and backups."""
+
+import io
+
+import numpy
+import psycopg
+import pyarrow as pa
+import pytest
+from harness import nodes
+
+# With this size, each batch of the tests becomes a segment.
+OPTIONS = ["--memtable-size=64kB"]
+TABLE = "CREATE TABLE docs (id bigint PRIMARY KEY, embedding vector(64))"
+COPY = "COPY docs FROM STDIN (FORMAT arrows)"
+
+
+def stream(ids) -> bytes:
+    values = numpy.random.default_rng(ids[0]).random((len(ids), 64), "f4")
+    values[:, 0] = ids
+    rows = pa.table({"id": ids, "embedding": pa.FixedSizeListArray.from_arrays(values.ravel(), 64)})
+    with pa.ipc.new_stream(out := io.BytesIO(), rows.schema) as writer:
+        writer.write_table(rows, 500)
+    return out.getvalue()
+
+
+def load(db: psycopg.Connection, ids) -> None:
+    with db.cursor().copy(COPY) as copy:
+        copy.write(stream(ids))
+
+
+def intact(db: psycopg.Connection, table: str = "docs") -> list[int]:
+    return [row[0] for row in db.execute(f"SELECT id FROM {table} WHERE (embedding::real[])[1] = id ORDER BY id")]
+
+
+def objects(cluster: nodes.Cluster) -> list:
+    return [path for path in nodes.file_sizes(cluster.folder) if "shards" in path.parts]
+
+
+def test_rows_bypass_the_log_and_constraints_hold(tmp_path):
+    with nodes.cluster(nodes.binary(), tmp_path, 1, options=OPTIONS) as cluster, cluster.connect(1) as db:
+        db.execute(TABLE)
+        with pytest.raises(psycopg.errors.UniqueViolation):
+            load(db, [*range(1500), 7])
+        cluster.wait_for("the removal of the segments", lambda: not objects(cluster))
+        with db.transaction():
+            db.execute(f"DROP TABLE docs; {TABLE} WITH (shards = 2)")
+            load(db, range(2001))
+            db.execute("DELETE FROM docs WHERE id < 10")
+            with db.transaction(force_rollback=True):
+                load(db, range(3000, 4000))
+            assert intact(db) == [*range(10, 2001)]
+        logs = [path.read_bytes().rstrip(b"\0") for path in tmp_path.rglob("*.raftlog")]
+        assert 0 < sum(map(len, logs)) < 2001 * 256 / 4
+        db.execute(f"BACKUP TO '{tmp_path}/backups'")
+        cluster.kill(1)
+        cluster.start(1)
+        cluster.wait_whole(1)
+        with cluster.connect(1) as again:
+            # A row id that was given out twice would let this delete an imported row.
+            again.execute("INSERT INTO docs SELECT -g FROM generate_series(1, 50) g")
+            again.execute("DELETE FROM docs WHERE id < 0")
+            again.execute(f"RESTORE TABLE docs FROM '{tmp_path}/backups' AS restored")
+            assert intact(again) == intact(again, "restored") == [*range(10, 2001)]
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_a_kill_leaves_all_rows_or_nothing(tmp_path, count):
+    with nodes.cluster(nodes.binary(), tmp_path, count, options=OPTIONS) as cluster:
+        leader = cluster.leader()
+        with pytest.raises(psycopg.OperationalError), cluster.connect(leader) as db:
+            db.execute(f"BEGIN; {TABLE}")
+            with db.cursor().copy(COPY) as copy:
+                copy.write(stream(range(4000)))
+                cluster.wait_for("the first segments", lambda: len(objects(cluster)) > 4 * count)
+                cluster.kill(leader)
+        cluster.start(leader)
+        cluster.wait_whole(count)
+        cluster.wait_for("the removal of the segments", lambda: not objects(cluster))
+        leader = cluster.leader()
+        other = leader % count + 1
+        with cluster.connect(other) as db:
+            db.execute(TABLE)
+            load(db, range(1500))
+        cluster.kill(leader)
+        if count == 1:
+            cluster.start(leader)
+        cluster.wait_for("all rows", lambda: intact(cluster.connect(other)) == [*range(1500)])
