@@ -99,6 +99,7 @@ REFUSED = {
     "unquoted.csv": ("id,body,embedding\n1,a,[1,2,3]\n2,b,[1,2,3]\n", "line 2: expected 3 fields, but found 5"),
     "open.csv": (CSV + '4,"x\n', "line 5: a quoted field does not end"),
     "both.csv": ("id,body;x\n1,a;b\n", "line 1: the delimiter is ambiguous"),
+    "title.csv": ("body\na,b\nx,y\n", "line 1: the first row is ambiguous"),
     "headless.csv": (CSV.split("\n", 1)[1], "line 1: the first row has numbers"),
     "latin.csv": (CSV.encode("cp1252"), "line 2: invalid byte sequence"),
     "renamed.csv": (CSV.replace("embedding", "emb"), 'no column "emb", and the file lacks "embedding"'),

@@ -41,6 +41,18 @@ impl Layout {
             let error = malformed(format!("the delimiter is ambiguous: both \"{one}\" and \"{other}\" fit"));
             return Err(at_line(error.with_hint("Choose one with --delimiter."), best.rows[0].line));
         }
+        if let [best, others @ ..] = &samples[..]
+            && best.width() == 1
+            && finds_titles
+            && others.iter().any(Sample::ends_as_table)
+        {
+            let error =
+                malformed("the first row is ambiguous: it may be a title, or the header of the only column");
+            return Err(at_line(
+                error.with_hint("Give the number of lines above the header with --skip."),
+                best.rows[0].line,
+            ));
+        }
         samples.swap_remove(0).into_layout(options)
     }
 }
@@ -83,6 +95,12 @@ impl Sample {
 
     fn width(&self) -> usize {
         self.rows.first().map_or(0, |header| header.fields().len())
+    }
+
+    /// Whether the later rows all have the same number of fields, and more than one.
+    fn ends_as_table(&self) -> bool {
+        let later = &self.rows[self.rows.len() / 2..];
+        later.len() > 1 && later.iter().all(|row| row.fields().len() == later[0].fields().len().max(2))
     }
 
     /// Greater is more plausible. `columns` is their number if the user has named them, and otherwise 0.
