@@ -32,8 +32,8 @@ def intact(db: psycopg.Connection, table: str = "docs") -> list[int]:
     return [row[0] for row in db.execute(f"SELECT id FROM {table} WHERE (embedding::real[])[1] = id ORDER BY id")]
 
 
-def objects(cluster: nodes.Cluster) -> list:
-    return [path for path in nodes.file_sizes(cluster.folder) if "shards" in path.parts]
+def objects(owner: nodes.Cluster | nodes.Node) -> list:
+    return [path for path in nodes.file_sizes(owner.folder) if "shards" in path.parts]
 
 
 def test_rows_bypass_the_log_and_constraints_hold(tmp_path):
@@ -75,6 +75,12 @@ def test_a_kill_leaves_all_rows_or_nothing(tmp_path, count):
                 cluster.kill(leader)
         cluster.start(leader)
         cluster.wait_whole(count)
+        cluster.wait_for("the leader's collection", lambda: not objects(cluster.node(cluster.leader())))
+        # A follower looks for copies that were never published at its start, and then only every ten minutes.
+        for number in [node.number for node in cluster.running() if objects(node)]:
+            cluster.kill(number)
+            cluster.start(number)
+            cluster.wait_whole(count)
         cluster.wait_for("the removal of the segments", lambda: not objects(cluster))
         leader = cluster.leader()
         other = leader % count + 1
