@@ -231,7 +231,10 @@ pub(super) async fn change(
             let shards = txn.new_shards(table.schema, table.shards.len());
             let table = Arc::new(Table { shards, version: table.version + 1, ..(*table).clone() });
             txn.edit(vec![CatalogEdit::PutTable(txn.database().id, table.clone())]).await?;
+            // In the runs that stage every row, these rows bypass the log.
+            txn.begin_import();
             txn.insert(&table, &batch(&all), ConflictMode::Error).await?;
+            txn.end_import().await?;
             comment(&mut txn, name).await?;
         }
     }
