@@ -7,9 +7,11 @@ mod client;
 mod config;
 mod console;
 mod demo;
+mod export;
 mod http;
 mod http_listener;
 mod log_format;
+mod load;
 mod nodes;
 mod reload;
 mod server;
@@ -25,7 +27,8 @@ fn main() -> ExitCode {
     match cli::run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("quiver: {}", redact_store_urls(&error.to_string()));
+            let place = error.whereabouts().map(|place| format!("{place}: ")).unwrap_or_default();
+            eprintln!("quiver: {}", redact_store_urls(&format!("{place}{error}")));
             if let Some(detail) = error.detail() {
                 eprintln!("detail: {}", redact_store_urls(detail));
             }
