@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterator
 import psycopg
 from harness import copying, network, nodes
 from harness.backups import Backups
+from harness.lineage import Lineage
 from harness.serial_order import SerialOrder
 from harness.workload import Workload, read_after_seldom_writes
 
@@ -316,11 +317,18 @@ def round_of_faults(
         )
         stack.callback(serial.stop)
         serial.start()
+        lineage = Lineage(
+            lambda name: psycopg.connect(cluster.conninfo(random.choice([1, 2, 3])), dbname=name, autocommit=True),
+            seed,
+            pause=lambda: load.ledger.is_awake.wait() and time.sleep(max(pause, 0.2)),
+        )
+        stack.callback(lineage.stop)
+        lineage.start()
         backups = None
         if backup_pause:
             # Beside the nodes' small disks, not on them.
             place = stack.enter_context(tempfile.TemporaryDirectory(prefix="quiver-backups-"))
-            backups = Backups(cluster, load, pathlib.Path(place), backup_pause)
+            backups = Backups(cluster, load, lineage, pathlib.Path(place), backup_pause)
             backups.start()
         deadline = time.monotonic() + seconds
         try:
@@ -335,6 +343,8 @@ def round_of_faults(
             if backups:
                 backups.finish()
                 print(backups.summary())
+        lineage.finish()
+        print(f"clones: {dict(lineage.counts)}")
         load.finish()
         assert (found := serial.finish()) is None, found
         print("every answer keeps the guarantee of its level")

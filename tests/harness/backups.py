@@ -8,7 +8,7 @@ import time
 
 import psycopg
 
-from harness import nodes, servers
+from harness import lineage, nodes, servers
 from harness.history import Event
 from harness.workload import ACCOUNTS, BALANCE, Workload
 
@@ -20,7 +20,8 @@ RESTORE_SECONDS = 120
 class Backups:
     """Makes a backup every so many seconds until it is told to stop."""
 
-    def __init__(self, cluster: nodes.Cluster, load: Workload, folder: pathlib.Path, pause: float) -> None:
+    def __init__(self, cluster: nodes.Cluster, load: Workload, clones: lineage.Lineage, folder: pathlib.Path, pause: float) -> None:
+        self.clones = clones
         self.cluster, self.load, self.folder, self.pause = cluster, load, folder, pause
         self.done, self.failed, self.wrong = 0, 0, list[str]()
         self.over, self.dice = threading.Event(), random.Random(load.seed)
@@ -37,7 +38,7 @@ class Backups:
 
     def _run(self) -> None:
         while not self.over.wait(self.pause):
-            added, begun = set(self.load.added), time.monotonic()
+            added, cloned, begun = set(self.load.added), self.clones.acknowledged, time.monotonic()
             try:
                 # The place is one for all nodes, whichever leads.
                 with self.cluster.connect() as connection:
@@ -46,12 +47,12 @@ class Backups:
                 self.failed += 1
                 continue
             try:
-                self._compare(str((row or [""])[0]), added, begun, time.monotonic())
+                self._compare(str((row or [""])[0]), added, cloned, begun, time.monotonic())
                 self.done += 1
             except (AssertionError, RuntimeError, psycopg.Error, subprocess.SubprocessError) as error:
                 self.wrong.append(f"backup {row}: {error}")
 
-    def _compare(self, name: str, added: set[int], begun: float, ended: float) -> None:
+    def _compare(self, name: str, added: set[int], cloned: int, begun: float, ended: float) -> None:
         newest = self.load.newest_register()
         asked = {*range(max(0, newest - REGISTERS), newest + 1)}
         asked |= {self.dice.randrange(newest + 1) for _ in range(REGISTERS)}
@@ -70,7 +71,9 @@ class Backups:
         with (
             servers.quiver(nodes.binary(), str(restored), has_nodes=False) as server,
             psycopg.connect(host=server.host, port=server.port, user="quiver", dbname="quiver") as connection,
+            psycopg.connect(host=server.host, port=server.port, user="quiver", dbname=lineage.DATABASE) as clones,
         ):
+            lineage.check(clones, cloned)
             found = [row[0] for row in connection.execute("SELECT id FROM added")]
             total = connection.execute("SELECT sum(balance) FROM accounts").fetchone()
             registers: dict[int, int] = dict(connection.execute("SELECT key, value FROM registers").fetchall())

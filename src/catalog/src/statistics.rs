@@ -49,8 +49,8 @@ fn usage(context: &CatalogContext, args: Arguments<'_>) -> Option<RelationUsage>
     let oid = oid(args, 0)?;
     let usage = context.cluster.usage();
     match user_table(context, oid) {
-        Some(table) => Some(usage.table(table.id)),
-        None => find_index(context, oid).map(|(_, index)| usage.index(index.id)),
+        Some(table) => Some(usage.table(context.database.id, table.id)),
+        None => find_index(context, oid).map(|(_, index)| usage.index(context.database.id, index.id)),
     }
 }
 
@@ -85,8 +85,9 @@ pub(super) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) {
     rows.leave_null();
     for table in context.tables() {
         let stats = context.cluster.table_stats(table);
-        let own = context.cluster.usage().table(table.id);
-        let indexes = table.indexes.iter().map(|index| context.cluster.usage().index(index.id));
+        let own = context.cluster.usage().table(context.database.id, table.id);
+        let indexes =
+            table.indexes.iter().map(|index| context.cluster.usage().index(context.database.id, index.id));
         let indexes: Vec<RelationUsage> = indexes.collect();
         let by_index = (!indexes.is_empty()).then(|| number(indexes.iter().map(|index| index.scans).sum()));
         rows.push([
@@ -127,7 +128,7 @@ pub(super) fn indexes(context: &CatalogContext, rows: &mut Rows<'_>) {
     rows.leave_null();
     for table in context.tables() {
         for index in &table.indexes {
-            let usage = context.cluster.usage().index(index.id);
+            let usage = context.cluster.usage().index(context.database.id, index.id);
             let counted =
                 [("idx_scan", number(usage.scans).into()), ("last_idx_scan", usage.last_scan_us.into())];
             rows.push_all(named(context, table, index).into_iter().chain(counted));
@@ -166,7 +167,7 @@ pub(super) fn databases(context: &CatalogContext, rows: &mut Rows<'_>) {
     for database in context.catalog.databases.values() {
         let here = sessions.iter().filter(|session| session.database_id == database.id).count();
         let counts = backends.counts(database.id);
-        let written = database.tables.values().map(|table| usage.table(table.id));
+        let written = database.tables.values().map(|table| usage.table(database.id, table.id));
         let [inserted, updated, deleted] = written.fold([0; 3], |[inserted, updated, deleted], table| {
             [inserted + table.inserted, updated + table.updated, deleted + table.deleted]
         });

@@ -11,6 +11,7 @@ mod foreign_key;
 mod lookup;
 mod object;
 mod partitions;
+mod past;
 mod predefined_roles;
 mod privileges;
 mod roles;
@@ -21,6 +22,7 @@ mod temporary;
 mod text_index;
 mod text_search;
 mod trigger;
+mod undo;
 mod user_type;
 mod view;
 
@@ -38,6 +40,8 @@ pub use partitions::{
     BoundValue, PartitionBound, PartitionDirectory, PartitionOf, PartitionStrategy, Partitioning, RangeEdge,
     is_partition_key_type,
 };
+pub use past::RETENTION_SETTING;
+pub(crate) use past::RowsVisible;
 pub use predefined_roles::PredefinedRole;
 pub use privileges::{Access, Acl, AclItem, ObjectKind, PUBLIC_ROLE, Privileges, Protected, Securable};
 use quiver_base::{ColumnId, DatabaseId, GroupId, IndexId, ShardId, SqlType, TableId};
@@ -88,6 +92,12 @@ pub struct Catalog {
     /// The oid of each role by its name.
     #[serde(skip)]
     pub(crate) role_names: OrdMap<String, u32>,
+    /// The recent changes of the databases that retain their past.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) pasts: OrdMap<DatabaseId, past::Past>,
+    /// If this catalog shows a database as it was, the last version of each of its objects. Their privileges apply too.
+    #[serde(skip)]
+    pub(crate) latest: Option<Arc<Database>>,
 }
 
 quiver_base::opaque_debug!(Catalog);

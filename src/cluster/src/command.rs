@@ -30,6 +30,10 @@ pub(crate) enum Kind {
     Publish = 5,
     /// Data: removes shards (blobs: shard, nothing).
     DropShards = 6,
+    /// Data: creates shards (blobs: shard, `CloneSource`) for a transaction, which puts their tables into the catalog when it commits.
+    Clone = 8,
+    /// Data: applies writes (blobs: shard, `ShardWrite`) to such shards, as if they had been committed at commit_ts.
+    AmendClone = 9,
     /// Meta: changes the catalog (blob: 0, edits) whatever is there. What makes a cluster's first catalog, and all DDL of the first release.
     Edit = 16,
     /// Meta: timestamps up to commit_ts may be handed out.
@@ -49,6 +53,8 @@ pub(crate) enum Kind {
     RemoveMember = 23,
     /// Meta: backups of the cluster are in a place (blob: 0, its URL).
     NoteBackupPlace = 24,
+    /// Meta: forgets the changes of the catalog that are older than their retention at commit_ts.
+    TrimPast = 25,
 }
 
 impl Kind {
@@ -60,6 +66,8 @@ impl Kind {
             4 => Kind::Prepare,
             5 => Kind::Publish,
             6 => Kind::DropShards,
+            8 => Kind::Clone,
+            9 => Kind::AmendClone,
             16 => Kind::Edit,
             17 => Kind::Bound,
             18 => Kind::MoveSequence,
@@ -69,6 +77,7 @@ impl Kind {
             22 => Kind::PutMember,
             23 => Kind::RemoveMember,
             24 => Kind::NoteBackupPlace,
+            25 => Kind::TrimPast,
             _ => return None,
         })
     }

@@ -11,7 +11,7 @@ use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
 use quiver_base::{Error, GroupId, LogIndex, Result, ShardId, Term, Timestamp, TxnId};
 use quiver_raft::{DecodedState, Entry, Leadership, SnapshotDecoder, SnapshotEncoder, StateMachine};
-use quiver_storage::{ObjectRef, Publish, PublishOutcome, Shard, ShardWrite, StorageEnv};
+use quiver_storage::{CloneSource, ObjectRef, Publish, PublishOutcome, Shard, ShardWrite, StorageEnv};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -227,7 +227,10 @@ impl DataMachine {
             Kind::Abort => self.abort(command.txn),
             Kind::Publish => self.publish(command)?,
             Kind::DropShards => self.drop_shards(command),
+            Kind::Clone => self.clone_shards(command)?,
+            Kind::AmendClone => self.amend_clones(command)?,
             Kind::Edit
+            | Kind::TrimPast
             | Kind::Change
             | Kind::Bound
             | Kind::MoveSequence
@@ -279,6 +282,36 @@ impl DataMachine {
         }
         self.small.unresolved.insert(command.txn, unresolved.clone());
         self.group.unresolved.lock().insert(command.txn, unresolved);
+        Ok(Outcome::Done)
+    }
+
+    fn clone_shards(&mut self, command: &Command) -> Result<Outcome> {
+        // The transaction claims the shards before they appear, so that they are never taken for orphans.
+        let unresolved = self.small.unresolved.entry(command.txn).or_default();
+        unresolved.term = command.term;
+        unresolved.shards.extend(command.blobs.iter().map(|(id, _)| ShardId(*id)));
+        self.group.unresolved.lock().insert(command.txn, unresolved.clone());
+        for (id, bytes) in &command.blobs {
+            let (id, source) = (ShardId(*id), CloneSource::decode(bytes)?);
+            let Some(clone) = self.shards.get(&source.shard).map(|it| it.clone_as(id, &source)) else {
+                continue;
+            };
+            self.shards.insert(id, clone.clone());
+            self.group.shards.write().insert(id, clone);
+            self.group.env.note_changed(id);
+            self.group.changes.note(id);
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn amend_clones(&mut self, command: &Command) -> Result<Outcome> {
+        if !self.small.unresolved.contains_key(&command.txn) {
+            return Ok(Outcome::Refused);
+        }
+        for (id, write) in decode_writes(command)? {
+            self.shard(id).commit(command.commit_ts, write, None);
+            self.group.changes.note(id);
+        }
         Ok(Outcome::Done)
     }
 
@@ -346,7 +379,13 @@ pub(crate) fn objects_of_state(state: &[u8]) -> Result<Vec<ObjectRef>> {
     let parts = crate::state_bytes::decode(STATE_MAGIC, state)?;
     let objects =
         parts.into_iter().skip(1).map(quiver_storage::objects_of_state).collect::<Result<Vec<_>>>()?;
-    Ok(objects.into_iter().flatten().collect())
+    Ok(distinct(objects.into_iter().flatten()))
+}
+
+/// Lists each object once, although several shards may name it.
+pub(crate) fn distinct(objects: impl Iterator<Item = ObjectRef>) -> Vec<ObjectRef> {
+    let mut seen = hashbrown::HashSet::new();
+    objects.filter(|object| seen.insert(object.path.clone())).collect()
 }
 
 fn decode_writes(command: &Command) -> Result<BTreeMap<ShardId, ShardWrite>> {
@@ -409,7 +448,7 @@ impl StateMachine for DataMachine {
         let term = match event {
             Leadership::BecameLeader { term } => {
                 // An earlier leader may have stamped more than the bound here says.
-                self.group.oracle.raise(self.small.last_commit);
+                self.group.oracle.raise_commits(self.small.last_commit);
                 term
             }
             Leadership::LostLeader => Term(0),

@@ -25,7 +25,7 @@ use std::sync::{Arc, OnceLock};
 /// used the same version number. Mostly it is the same table, which is quicker to see.
 #[derive(Debug, Default)]
 pub(crate) struct Layouts {
-    entries: Mutex<HashMap<TableId, Entry>>,
+    entries: Mutex<HashMap<TableId, Vec<Entry>>>,
     compiler: OnceLock<Arc<dyn IndexCompiler>>,
     expiry_rules: ExpiryRules,
     /// Whoever reads a table has asked for its layout.
@@ -40,6 +40,8 @@ struct Entry {
 
 /// How many tables' layouts are kept.
 const LAYOUTS_MAX: usize = 65_536;
+/// How many layouts are kept for one oid. The copies of a template and the past versions of a table share it.
+const VARIANTS_MAX: usize = 8;
 
 /// Which values of a row an index has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,13 +78,14 @@ impl Layouts {
 
     /// The table's layout.
     pub(crate) fn of(&self, table: &Arc<Table>) -> Arc<TableLayout> {
-        if let Some(entry) = self.entries.lock().get_mut(&table.id) {
-            if Arc::ptr_eq(&entry.table, table) {
+        if let Some(variants) = self.entries.lock().get_mut(&table.id) {
+            if let Some(entry) = variants.iter().find(|entry| Arc::ptr_eq(&entry.table, table)) {
                 return entry.layout.clone();
             }
-            let known = &entry.table;
-            if (&known.columns, &known.indexes, &known.options)
-                == (&table.columns, &table.indexes, &table.options)
+            let wanted = (&table.columns, &table.indexes, &table.options);
+            if let Some(entry) = variants
+                .iter_mut()
+                .find(|it| (&it.table.columns, &it.table.indexes, &it.table.options) == wanted)
             {
                 entry.table = table.clone();
                 return entry.layout.clone();
@@ -98,16 +101,19 @@ impl Layouts {
         if entries.len() >= LAYOUTS_MAX {
             entries.clear();
         }
-        entries.insert(table.id, Entry { table: table.clone(), layout: layout.clone() });
+        let variants = entries.entry(table.id).or_default();
+        variants.truncate(VARIANTS_MAX - 1);
+        variants.insert(0, Entry { table: table.clone(), layout: layout.clone() });
         layout
     }
 
-    /// The table that a layout was made from. Returns `None` if the table has changed since, or if an index expression could not be compiled.
+    /// A table that has a layout. Returns `None` if the layout is no longer kept, or if an index expression could not be compiled.
     pub(crate) fn table_of(&self, table: TableId, layout: &Arc<TableLayout>) -> Option<Arc<Table>> {
         let entries = self.entries.lock();
         entries
-            .get(&table)
-            .filter(|entry| Arc::ptr_eq(&entry.layout, layout))
+            .get(&table)?
+            .iter()
+            .find(|entry| Arc::ptr_eq(&entry.layout, layout))
             .map(|entry| entry.table.clone())
     }
 

@@ -76,7 +76,7 @@ pub use catalog::{
     Language, ParameterMode, Routine, RoutineCopy, RoutineParameter, RoutineVolatility, Routines, Trigger,
     TriggerEvent, TriggerFiring,
 };
-pub use catalog::{TEMPORARY_ALIAS, TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME};
+pub use catalog::{RETENTION_SETTING, TEMPORARY_ALIAS, TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME};
 pub use catalog::{
     TextSearchCopy, TextSearchDefinition, TextSearchObject, TextSearchObjects, TokenMappings,
     may_name_text_search,

@@ -34,6 +34,18 @@ pub(crate) enum Resource {
     Advisory(AdvisoryKey),
 }
 
+impl Resource {
+    /// The lock on a unique key. The database is part of the hash, because the copies of a template have the same index oids.
+    pub(crate) fn key(database: DatabaseId, index: IndexId, hash: u64) -> Resource {
+        Resource::Key(index, hash ^ u64::from(database.0))
+    }
+
+    /// Likewise, the lock on a key that foreign keys refer to.
+    pub(crate) fn reference(database: DatabaseId, index: IndexId, hash: u64) -> Resource {
+        Resource::Reference(index, hash ^ u64::from(database.0))
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     Shared,

@@ -185,7 +185,11 @@ impl MetaMachine {
             Kind::MoveSequence => self.move_sequences(command)?,
             Kind::ForgetDecision => {
                 Arc::make_mut(&mut self.state.decisions).remove(&command.txn);
+                if !self.state.catalog.pasts.is_empty() {
+                    Arc::make_mut(&mut self.state.catalog).note_rows_visible(command.txn, command.commit_ts);
+                }
             }
+            Kind::TrimPast => changed = Arc::make_mut(&mut self.state.catalog).trim_pasts(command.commit_ts),
             // The edit that would decide to commit carries the same request id: it will find this answer.
             Kind::RefuseDecision => outcome = Outcome::Refused,
             Kind::PutMember => {
@@ -214,15 +218,18 @@ impl MetaMachine {
         Ok(outcome)
     }
 
-    /// Returns the shards that the changed tables had before or have afterwards.
+    /// Returns the shards that the changed tables had before or have afterwards, and those that are no longer retained.
     fn edit(&mut self, command: &Command, group: u64, edits: &[CatalogEdit]) -> Vec<ShardId> {
-        let after = Arc::new(self.state.catalog.with_edits(edits));
+        let mut after = self.state.catalog.with_edits(edits);
+        let with_rows = command.staged.then_some(command.txn);
+        let released = after.record_change(&self.state.catalog, edits, command.commit_ts, with_rows);
+        let after = Arc::new(after);
         let before = std::mem::replace(&mut self.state.catalog, after.clone());
         if command.staged {
             Arc::make_mut(&mut self.state.decisions).insert(command.txn, GroupId(group));
         }
         let changed = |edit| [before.shards_changed_by(edit), after.shards_changed_by(edit)];
-        edits.iter().flat_map(changed).flatten().collect()
+        edits.iter().flat_map(changed).flatten().chain(released).collect()
     }
 
     fn move_sequences(&mut self, command: &Command) -> Result<()> {
@@ -350,6 +357,7 @@ impl StateMachine for MetaMachine {
                 self.leads = true;
                 // Everything up to the bound may have been handed out by an earlier leader.
                 self.group.oracle.raise(self.state.bound);
+                self.group.oracle.raise_commits(self.state.catalog.last_recorded());
                 term
             }
             Leadership::LostLeader => {

@@ -1,7 +1,11 @@
 //! Hands out timestamps: an atomic add below a bound that the meta group replicates in batches, so that no later leader, and no
 //! restart, ever goes back. Proposes nothing itself.
+//!
+//! Once a database retains its past, commit timestamps follow the wall clock instead, so that a time needs no translation. They need
+//! no bound, because a new leader starts above those that its groups have applied.
 
 use quiver_base::Timestamp;
+use quiver_storage::FIRST_CLOCK_TS;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// How far the bound is raised at once. A restart skips what was left of it.
@@ -12,6 +16,13 @@ pub(crate) const BOUND_STEP: u64 = 1 << 20;
 pub(crate) struct Oracle {
     last: AtomicU64,
     bound: AtomicU64,
+    /// The last commit timestamp that came from the clock, or 0 while they come from the counter.
+    last_clocked: AtomicU64,
+}
+
+/// The wall-clock time as a timestamp.
+pub(crate) fn clock() -> Timestamp {
+    Timestamp(crate::usage::now_us().cast_unsigned()).max(FIRST_CLOCK_TS)
 }
 
 impl Oracle {
@@ -22,6 +33,22 @@ impl Oracle {
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, |last| (last < bound).then_some(last + 1))
             .ok()
             .map(|last| Timestamp(last + 1))
+    }
+
+    /// A commit timestamp above all before it; `None` if the bound is used up.
+    pub(crate) fn next_commit(&self) -> Option<Timestamp> {
+        let counted = self.next()?;
+        if self.last_clocked.load(Ordering::Acquire) == 0 {
+            return Some(counted);
+        }
+        self.raise_commits(clock());
+        Some(Timestamp(self.last_clocked.fetch_add(1, Ordering::AcqRel) + 1))
+    }
+
+    /// No commit gets a timestamp at or below `ts` from now on. If `ts` is a time, all later ones are.
+    pub(crate) fn raise_commits(&self, ts: Timestamp) {
+        let last = if ts >= FIRST_CLOCK_TS { &self.last_clocked } else { &self.last };
+        last.fetch_max(ts.0, Ordering::AcqRel);
     }
 
     /// Nothing at or below `ts` is handed out from now on.

@@ -49,6 +49,10 @@ impl Stamp {
         Stamp { term: Some(term), ..Stamp::any_term() }
     }
 
+    pub(crate) fn with_ts(self, ts: Timestamp) -> Stamp {
+        Stamp { ts: StampTs::Given(ts), ..self }
+    }
+
     pub(crate) fn with_fresh_ts(self) -> Stamp {
         Stamp { ts: StampTs::Fresh, ..self }
     }
@@ -114,7 +118,7 @@ impl Proposer {
                 }
                 let ts = match stamp.ts {
                     StampTs::Given(ts) => ts,
-                    StampTs::Fresh => match oracle.next() {
+                    StampTs::Fresh => match oracle.next_commit() {
                         Some(ts) => ts,
                         None => {
                             let _ = refuse.set(no_timestamp());

@@ -29,7 +29,7 @@ impl Cluster {
         let decisions = self.meta.view().decisions;
         for (txn, _) in decisions.iter().filter(|(_, at)| **at == group.id) {
             if !group.is_prepared(*txn) {
-                self.forget_decision(*txn).await?;
+                self.forget_decision(group, *txn).await?;
             }
         }
         Ok(())
@@ -98,7 +98,7 @@ impl Cluster {
         }
         self.crash_point("committed")?;
         // It has committed, whatever becomes of this: the next leader forgets what is left.
-        if let Err(error) = self.forget_decision(txn).await {
+        if let Err(error) = self.forget_decision(group, txn).await {
             tracing::warn!(%error, %txn, "a decision that all have heard is still there");
         }
         Ok(())
@@ -117,9 +117,10 @@ impl Cluster {
         Error::new(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, message).with_detail(cause.message().to_owned())
     }
 
-    async fn forget_decision(&self, txn: TxnId) -> Result<()> {
+    async fn forget_decision(&self, group: &DataGroup, txn: TxnId) -> Result<()> {
         let forget = Command::new(Kind::ForgetDecision, txn);
-        self.propose_meta(&forget, Stamp::any_term()).await.map(drop)
+        // Reads of the past need to know by when the transaction's rows were visible.
+        self.propose_meta(&forget, Stamp::any_term().with_ts(group.last_commit())).await.map(drop)
     }
 
     /// Drops what a transaction staged. If that fails, the next recovery does it.

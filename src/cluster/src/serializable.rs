@@ -4,7 +4,9 @@
 use crate::Table;
 use arrow::record_batch::RecordBatch;
 use hashbrown::{HashMap, HashSet};
-use quiver_base::{ColumnId, FIELD_ID_KEY, RowId, ShardId, TableId, Term, Timestamp, batch_bytes};
+use quiver_base::{
+    ColumnId, DatabaseId, FIELD_ID_KEY, RowId, ShardId, TableId, Term, Timestamp, batch_bytes,
+};
 use quiver_storage::RowFilter;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -26,6 +28,8 @@ const EVALUATIONS_MAX: usize = 20_000;
 pub(crate) struct Footprint {
     /// The term in which it took its snapshot. A leader knows only the commits of its own term.
     pub(crate) term: Option<Term>,
+    /// The copies of a template have the same table oids.
+    pub(crate) database: DatabaseId,
     pub(crate) reads: HashMap<TableId, TableReads>,
     pub(crate) writes: HashMap<TableId, TableWrites>,
 }
@@ -140,7 +144,7 @@ pub(crate) struct History {
     commits: VecDeque<(Arc<Footprint>, Visibility)>,
     bytes: usize,
     /// For each table, the last write among the commits that were removed early.
-    summary: HashMap<TableId, Timestamp>,
+    summary: HashMap<(DatabaseId, TableId), Timestamp>,
 }
 
 pub(crate) enum Verdict {
@@ -160,11 +164,17 @@ impl History {
         oldest: Timestamp,
     ) -> Verdict {
         self.trim(oldest);
-        if own.reads.keys().any(|table| self.summary.get(table).is_some_and(|ts| *ts > read_ts)) {
+        if own
+            .reads
+            .keys()
+            .any(|table| self.summary.get(&(own.database, *table)).is_some_and(|ts| *ts > read_ts))
+        {
             return Verdict::Conflict;
         }
         let budget = &mut { EVALUATIONS_MAX };
-        for (other, visibility) in self.commits.iter().filter(|(other, _)| other.term == own.term) {
+        for (other, visibility) in
+            self.commits.iter().filter(|(other, _)| (other.term, other.database) == (own.term, own.database))
+        {
             let visible_from = *visibility.borrow();
             match visible_from {
                 Some(ts) if ts > read_ts && own.reads_writes_of(other, budget) => return Verdict::Conflict,
@@ -186,7 +196,10 @@ impl History {
             let is_full = self.commits.len() > COMMITS_MAX || self.bytes > COMMIT_BYTES_MAX;
             let Some(ts) = visibility.borrow().filter(|ts| is_full || *ts <= oldest) else { break };
             for table in commit.writes.keys().filter(|_| ts > oldest) {
-                self.summary.entry(*table).and_modify(|last| *last = ts.max(*last)).or_insert(ts);
+                self.summary
+                    .entry((commit.database, *table))
+                    .and_modify(|last| *last = ts.max(*last))
+                    .or_insert(ts);
             }
             self.bytes -= commit.bytes();
             self.commits.pop_front();

@@ -1,6 +1,7 @@
 //! A transaction of one session: buffered writes, own DDL, locks, savepoints, commit.
 
 pub(crate) mod buffer;
+mod clones;
 mod commit;
 mod deferred_keys;
 mod edit_locks;
@@ -12,6 +13,7 @@ mod locking;
 pub(crate) mod new_indexes;
 mod own_keys;
 mod partitions;
+mod past;
 pub(crate) mod read;
 mod reader;
 mod references;
@@ -200,7 +202,7 @@ pub struct Txn {
     has_snapshot: bool,
     /// The committed catalog at the time of a snapshot that lasts for the whole transaction.
     snapshot_catalog: Option<Arc<Catalog>>,
-    /// Whether it was made by [`Txn::reader`].
+    /// Whether it was made by [`Txn::reader`] or [`Txn::as_of`].
     is_reader: bool,
     /// The time at which rows count as expired, in microseconds since 1970.
     clock_us: i64,
@@ -218,6 +220,8 @@ pub struct Txn {
     /// The ascending positions in `edits` of those that concern temporary objects.
     temporary_edits: Vec<usize>,
     duplicates: deferred_keys::Duplicates,
+    /// The indexes whose files a cloned shard has inherited. The commit does not wait for them to be built.
+    cloned_indexes: hashbrown::HashSet<(ShardId, IndexId)>,
     /// What a serializable transaction has read and written, from its snapshot on.
     footprint: Option<Arc<Mutex<Footprint>>>,
 }
@@ -287,6 +291,7 @@ impl Txn {
             temporary: None,
             temporary_edits: Vec::new(),
             duplicates: Default::default(),
+            cloned_indexes: Default::default(),
             footprint: None,
         }
     }
@@ -488,7 +493,7 @@ impl Txn {
         self.begin_write(table).await?;
         self.note_ended(table, rows)?;
         let ended = self.end_rows(rows)?;
-        self.cluster.usage().deleted(table.id, ended);
+        self.cluster.usage().deleted(self.database_id, table.id, ended);
         self.stage_if_large().await?;
         Ok(ended)
     }

@@ -3,7 +3,7 @@
 
 use hashbrown::HashMap;
 use parking_lot::RwLock;
-use quiver_base::{IndexId, TableId};
+use quiver_base::{DatabaseId, IndexId, TableId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -14,10 +14,10 @@ const RELATIONS_MAX: usize = 65_536;
 /// Tables and indexes in one report of a follower; the others are in the next.
 const REPORTED_MAX: usize = 16_384;
 
-/// Counters by oid.
+/// Counters by relation.
 #[derive(Debug)]
 pub struct Usage {
-    relations: RwLock<HashMap<u32, Arc<Counters>>>,
+    relations: RwLock<HashMap<u64, Arc<Counters>>>,
     since_us: AtomicI64,
     expired: AtomicU64,
 }
@@ -60,48 +60,54 @@ impl Default for Usage {
 
 impl Usage {
     /// A scan of a table that reads its rows one after the other.
-    pub fn scanned_table(&self, table: TableId) {
-        self.scanned(table.0, 1);
+    pub fn scanned_table(&self, database: DatabaseId, table: TableId) {
+        self.scanned(key(database, table.0), 1);
     }
 
     /// A scan or a search through an index.
-    pub fn scanned_index(&self, index: IndexId) {
-        self.scanned(index.0, 1);
+    pub fn scanned_index(&self, database: DatabaseId, index: IndexId) {
+        self.scanned(key(database, index.0), 1);
     }
 
-    /// Takes the scans that a follower has counted, by oid, for its report to the leader.
-    pub(crate) fn take_scans(&self) -> Vec<(u32, u64)> {
+    /// Takes the scans that a follower has counted, by relation, for its report to the leader.
+    pub(crate) fn take_scans(&self) -> Vec<(u64, u64)> {
         let mut relations = self.relations.write();
         let taken = relations.extract_if(|_, _| true).take(REPORTED_MAX);
-        taken.map(|(oid, counters)| (oid, counters.scans.load(Ordering::Relaxed))).collect()
+        taken.map(|(key, counters)| (key, counters.scans.load(Ordering::Relaxed))).collect()
     }
 
     /// Counts scans of a table or an index.
-    pub(crate) fn scanned(&self, oid: u32, scans: u64) {
-        self.count(oid, |counters| {
+    pub(crate) fn scanned(&self, key: u64, scans: u64) {
+        self.count(key, |counters| {
             counters.scans.fetch_add(scans, Ordering::Relaxed);
             counters.last_scan_us.store(now_us(), Ordering::Relaxed);
         });
     }
 
     /// VACUUM is done.
-    pub fn vacuumed(&self, table: TableId) {
-        self.count(table.0, |counters| {
+    pub fn vacuumed(&self, database: DatabaseId, table: TableId) {
+        self.count(key(database, table.0), |counters| {
             counters.vacuums.fetch_add(1, Ordering::Relaxed);
             counters.last_vacuum_us.store(now_us(), Ordering::Relaxed);
         });
     }
 
-    pub(crate) fn inserted(&self, table: TableId, rows: usize) {
-        self.count(table.0, |counters| _ = counters.inserted.fetch_add(rows as u64, Ordering::Relaxed));
+    pub(crate) fn inserted(&self, database: DatabaseId, table: TableId, rows: usize) {
+        self.count(key(database, table.0), |counters| {
+            _ = counters.inserted.fetch_add(rows as u64, Ordering::Relaxed)
+        });
     }
 
-    pub(crate) fn updated(&self, table: TableId, rows: usize) {
-        self.count(table.0, |counters| _ = counters.updated.fetch_add(rows as u64, Ordering::Relaxed));
+    pub(crate) fn updated(&self, database: DatabaseId, table: TableId, rows: usize) {
+        self.count(key(database, table.0), |counters| {
+            _ = counters.updated.fetch_add(rows as u64, Ordering::Relaxed)
+        });
     }
 
-    pub(crate) fn deleted(&self, table: TableId, rows: usize) {
-        self.count(table.0, |counters| _ = counters.deleted.fetch_add(rows as u64, Ordering::Relaxed));
+    pub(crate) fn deleted(&self, database: DatabaseId, table: TableId, rows: usize) {
+        self.count(key(database, table.0), |counters| {
+            _ = counters.deleted.fetch_add(rows as u64, Ordering::Relaxed)
+        });
     }
 
     pub(crate) fn expired(&self, rows: usize) {
@@ -113,8 +119,8 @@ impl Usage {
         self.expired.load(Ordering::Relaxed)
     }
 
-    fn count(&self, oid: u32, change: impl FnOnce(&Counters)) {
-        if let Some(counters) = self.relations.read().get(&oid) {
+    fn count(&self, key: u64, change: impl FnOnce(&Counters)) {
+        if let Some(counters) = self.relations.read().get(&key) {
             return change(counters);
         }
         let mut relations = self.relations.write();
@@ -122,7 +128,7 @@ impl Usage {
             relations.clear();
             self.since_us.store(now_us(), Ordering::Relaxed);
         }
-        change(relations.entry(oid).or_default());
+        change(relations.entry(key).or_default());
     }
 
     /// Since when there are counts, in microseconds since 1970.
@@ -131,18 +137,18 @@ impl Usage {
     }
 
     /// Of a table.
-    pub fn table(&self, table: TableId) -> RelationUsage {
-        self.of(table.0)
+    pub fn table(&self, database: DatabaseId, table: TableId) -> RelationUsage {
+        self.of(key(database, table.0))
     }
 
     /// Of an index.
-    pub fn index(&self, index: IndexId) -> RelationUsage {
-        self.of(index.0)
+    pub fn index(&self, database: DatabaseId, index: IndexId) -> RelationUsage {
+        self.of(key(database, index.0))
     }
 
-    fn of(&self, oid: u32) -> RelationUsage {
+    fn of(&self, key: u64) -> RelationUsage {
         let relations = self.relations.read();
-        let Some(counters) = relations.get(&oid) else { return RelationUsage::default() };
+        let Some(counters) = relations.get(&key) else { return RelationUsage::default() };
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let last = |times: u64, last: &AtomicI64| (times > 0).then(|| last.load(Ordering::Relaxed));
         let (scans, vacuums) = (count(&counters.scans), count(&counters.vacuums));
@@ -158,6 +164,12 @@ impl Usage {
     }
 }
 
+/// Identifies a relation in the cluster. One that is older than its database came from a template, and its oid is not unique. For the others,
+/// the key is the oid, which is what earlier releases report.
+fn key(database: DatabaseId, oid: u32) -> u64 {
+    u64::from(oid) | if oid < database.0 { u64::from(database.0) << 32 } else { 0 }
+}
+
 /// The time of this node, in microseconds since 1970.
 pub(crate) fn now_us() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -171,10 +183,10 @@ mod tests {
     #[test]
     fn what_was_never_used_has_no_last_scan() {
         let usage = Usage::default();
-        assert_eq!(usage.index(IndexId(7)), RelationUsage::default());
-        usage.scanned_index(IndexId(7));
-        usage.inserted(TableId(8), 3);
-        let (index, table) = (usage.index(IndexId(7)), usage.table(TableId(8)));
+        assert_eq!(usage.index(DatabaseId(5), IndexId(7)), RelationUsage::default());
+        usage.scanned_index(DatabaseId(5), IndexId(7));
+        usage.inserted(DatabaseId(5), TableId(8), 3);
+        let (index, table) = (usage.index(DatabaseId(5), IndexId(7)), usage.table(DatabaseId(5), TableId(8)));
         assert_eq!((index.scans, table.scans, table.inserted), (1, 0, 3));
         assert!(index.last_scan_us >= Some(usage.since_us()) && table.last_scan_us.is_none());
     }

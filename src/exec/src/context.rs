@@ -107,9 +107,10 @@ pub(crate) trait Statement: Send + Sync + fmt::Debug {
 
     /// Counts a scan: through an index, or of the rows one after the other.
     fn count_scan(&self, table: &Table, index: Option<IndexId>) {
+        let database = self.view().map(|view| view.database().id).unwrap_or_default();
         match (self.usage(), index) {
-            (Some(usage), Some(index)) => usage.scanned_index(index),
-            (Some(usage), None) => usage.scanned_table(table.id),
+            (Some(usage), Some(index)) => usage.scanned_index(database, index),
+            (Some(usage), None) => usage.scanned_table(database, table.id),
             (None, _) => {}
         }
     }

@@ -94,6 +94,8 @@ pub struct GrantOptions {
 /// What CREATE DATABASE and ALTER DATABASE say; `None`: nothing.
 #[derive(Clone, Debug, Default)]
 pub struct DatabaseOptions {
+    /// TEMPLATE.
+    pub template: Option<String>,
     /// OWNER.
     pub owner: Option<RoleSpec>,
     /// CONNECTION LIMIT.

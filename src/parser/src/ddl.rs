@@ -22,7 +22,7 @@ pub use routines::{
     TriggerStatement, TypeReference,
 };
 pub use table::{
-    ColumnConstraint, ColumnDefinition, ConstraintDefinition, CreateTable, ForeignKeyDefinition,
+    CloneTable, ColumnConstraint, ColumnDefinition, ConstraintDefinition, CreateTable, ForeignKeyDefinition,
     KeyDefinition, Like, LikeOptions, PartitionBound, PartitionBy, PartitionKey, PartitionOf,
     PartitionStrategy, RangeBound, TableConstraint, TableElement, TableKind, TableQuery,
 };
@@ -39,6 +39,7 @@ use quiver_cluster::{TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME};
 #[allow(clippy::large_enum_variant)] // a statement holds one, in a box
 pub enum Ddl {
     CreateTable(CreateTable),
+    CloneTable(CloneTable),
     CreateIndex(CreateIndex),
     CreateView(CreateView),
     CreateSchema(CreateSchema),

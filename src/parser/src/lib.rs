@@ -33,6 +33,7 @@ mod statement;
 mod storage;
 pub mod string_literals;
 mod substrings;
+mod system_time;
 mod text;
 mod text_search_names;
 mod tree;
@@ -55,6 +56,7 @@ pub use place::{first_parameter, located, placed};
 pub use rows_from::ROWS_FROM;
 pub use statement::{Parsed, Statement, is_write, refuse_writes, writes};
 pub use storage::{ColumnSetting, Parameter, ParameterChange, StorageChange};
+pub use system_time::{HistoricalQuery, SystemTime};
 pub use text_search_names::visit_text_search_names;
 pub use tree::{
     at_end_of, at_name, at_span, bare_select, idents, is_call_syntax, query_of, select_all, table_factor,
@@ -187,16 +189,21 @@ fn parse_one(source: Source<'_>) -> Result<Parsed> {
     };
     let (statement, extensions) = match utility::parse(source, &first_word)? {
         Some(parsed) => parsed,
+        None if system_time::is_in(source) => (system_time::historical_query(source)?, Extensions::default()),
         None => {
             let mut extensions = Extensions::default();
             (select_into::classified(query::plannable(source, &mut extensions)?)?, extensions)
         }
     };
-    let ((offset, sql), start) = (source.sql(), first.span.start);
-    Ok(Parsed {
+    Ok(parsed(source, statement, extensions))
+}
+
+fn parsed(source: Source<'_>, statement: Statement, extensions: Extensions) -> Parsed {
+    let ((offset, sql), start) = (source.sql(), source.tokens[0].span.start);
+    Parsed {
         extensions: Arc::new(extensions),
         ..Parsed::new(statement, sql, offset, (start.line, start.column))
-    })
+    }
 }
 
 /// Whether a token is a word, not quoted.

@@ -29,6 +29,8 @@ pub enum SessionCommand {
     RollbackTo(String),
     /// SET TRANSACTION.
     SetTransaction(TransactionModes),
+    /// BEGIN or SET TRANSACTION with AS OF SYSTEM TIME. `command` is the statement without that clause.
+    AsOf { command: Box<SessionCommand>, time: crate::SystemTime },
     /// SET TRANSACTION SNAPSHOT.
     SetSnapshot(String),
     /// SET SESSION CHARACTERISTICS AS TRANSACTION.

@@ -53,6 +53,8 @@ pub enum Statement {
     Empty,
     /// SELECT, VALUES, TABLE, WITH … SELECT, INSERT, UPDATE, DELETE, CALL, EXPLAIN: planned, may take parameters.
     Plannable(Box<ast::Statement>),
+    /// A query with AS OF SYSTEM TIME, or its EXPLAIN.
+    Historical(Box<crate::HistoricalQuery>),
     /// CREATE, ALTER, DROP, TRUNCATE, COMMENT, and GRANT and REVOKE on objects.
     Ddl(Box<Ddl>),
     /// COPY.

@@ -29,7 +29,7 @@ pub use session::isolation_named;
 
 use crate::admin::AdminCommand;
 use crate::cursor::Cursor;
-use crate::ddl::{CreateSequence, CreateTable, CreateView, Ddl, TableKind, temporary_name};
+use crate::ddl::{CloneTable, CreateSequence, CreateTable, CreateView, Ddl, TableKind, temporary_name};
 use crate::extensions::Extensions;
 use crate::session_command::SessionCommand;
 use crate::text::Source;
@@ -196,6 +196,7 @@ impl Cursor<'_> {
             }?;
         if is_temporary
             && let Ddl::CreateTable(CreateTable { name, .. })
+            | Ddl::CloneTable(CloneTable { name, .. })
             | Ddl::CreateView(CreateView { name, .. })
             | Ddl::CreateSequence(CreateSequence { name, .. }) = &mut create
         {

@@ -3,7 +3,7 @@
 use super::value::canonical;
 use super::{Settings, definition};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::DefaultSetting;
+use quiver_cluster::{DefaultSetting, RETENTION_SETTING};
 
 /// Whose quota a setting is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -21,6 +21,8 @@ pub struct QuotaLimits {
     pub memory_kb: u32,
     /// The limit on the rate of statements.
     pub statements_per_second: u32,
+    /// For how many milliseconds a database retains its past. Here, 0 means that it retains nothing.
+    pub retention_ms: u32,
 }
 
 impl Holder {
@@ -32,7 +34,10 @@ impl Holder {
         let is_named = |holder: &Holder| {
             [holder.memory_setting(), holder.rate_setting()].iter().any(|it| it.eq_ignore_ascii_case(name))
         };
-        Holder::ALL.into_iter().find(is_named)
+        Holder::ALL
+            .into_iter()
+            .find(is_named)
+            .or(RETENTION_SETTING.eq_ignore_ascii_case(name).then_some(Holder::Database))
     }
 
     /// As messages name it.
@@ -68,6 +73,7 @@ impl Holder {
         QuotaLimits {
             memory_kb: limit(self.memory_setting()).unwrap_or(0),
             statements_per_second: limit(self.rate_setting()).unwrap_or(0),
+            retention_ms: limit(RETENTION_SETTING).unwrap_or(0),
         }
     }
 
@@ -79,16 +85,22 @@ impl Holder {
     }
 }
 
-/// Checks the value of a quota.
-pub fn check_quota(name: &str, value: &str) -> Result<()> {
-    definition(name).map_or(Ok(()), |definition| canonical(definition, value).map(drop))
+/// Checks the value of a quota, and returns it as the catalog stores it. The cluster reads the retention itself, and knows only one unit.
+pub fn check_quota(name: &str, value: &str) -> Result<String> {
+    let Some(definition) = definition(name) else { return Ok(value.to_owned()) };
+    let number = canonical(definition, value)?;
+    Ok(if definition.name == RETENTION_SETTING { format!("{number}ms") } else { value.to_owned() })
 }
 
 /// The value of a quota for SHOW; `None` for other settings.
 pub(super) fn shown_quota(limits: &[QuotaLimits; 2], name: &str) -> Option<String> {
     let holder = Holder::of_setting(name)?;
     let limits = limits[holder as usize];
-    let value = if name == holder.memory_setting() { limits.memory_kb } else { limits.statements_per_second };
+    let value = match name {
+        RETENTION_SETTING => limits.retention_ms,
+        _ if name == holder.memory_setting() => limits.memory_kb,
+        _ => limits.statements_per_second,
+    };
     Some(value.to_string())
 }
 

@@ -403,6 +403,7 @@ pub const DEFINITIONS: &[Definition] = &[
         "on",
         "Enables the reuse of a statement's plan by later executions.",
     ),
+    works("quiver.history_retention", ms(0), "0", "Sets how far back AS OF SYSTEM TIME can read a database."),
     works(
         "quiver.max_staleness",
         ms(0),

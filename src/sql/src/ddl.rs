@@ -4,6 +4,7 @@ mod alter;
 mod alter_column;
 mod alter_view;
 mod changes;
+mod clone;
 mod collations;
 mod column_checks;
 mod comment;
@@ -79,7 +80,10 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Ddl) -> 
 async fn execute_unchecked(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
     let (before, trees) = (ctx.txn.database(), partitions::Trees::before(ctx, statement));
     let outcome = Box::pin(dispatch(ctx, statement)).await?;
-    Box::pin(trees.reconcile(ctx)).await?;
+    // A cloned tree is complete, and checking its bounds would read its rows.
+    if !matches!(statement, Ddl::CloneTable(_)) {
+        Box::pin(trees.reconcile(ctx)).await?;
+    }
     Box::pin(composites::follow_changes(ctx, &before)).await?;
     Box::pin(text_search::follow_changes(ctx, &before)).await?;
     table_options::refuse_expiring_references(ctx)?;
@@ -92,6 +96,7 @@ async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Out
             Box::pin(materialized::create(ctx, create)).await
         }
         Ddl::CreateTable(create) => create::create_table(ctx, create).await,
+        Ddl::CloneTable(statement) => Box::pin(clone::clone_table(ctx, statement)).await,
         Ddl::CreateIndex(create) => index::create_index(ctx, create).await,
         Ddl::CreateView(create) => view::create_view(ctx, create).await,
         Ddl::CreateSchema(create) => objects::create_schema(ctx, create).await,

@@ -23,7 +23,7 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
                 if has_committed_shards(ctx, &table) {
                     ctx.cluster.compact(database, table.id, *full).await?;
                 }
-                ctx.cluster.usage().vacuumed(table.id);
+                ctx.cluster.usage().vacuumed(ctx.session.database_id, table.id);
             }
             Ok(Outcome::Done("VACUUM".to_owned()))
         }

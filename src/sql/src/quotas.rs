@@ -86,6 +86,9 @@ impl Accounts {
         let mut session = SessionQuotas { catalog_version: catalog.version, ..self.unread() };
         let of_role = catalog.roles.get(&role);
         if of_role.is_some_and(|role| role.superuser) {
+            // The retention of the database holds for them too.
+            let limits = catalog.databases.get(&database).map(|it| Holder::Database.limits(&it.settings));
+            session.limits[Holder::Database as usize].retention_ms = limits.unwrap_or_default().retention_ms;
             return Ok(session);
         }
         let of_role = of_role.map(|it| (Holder::Role, role, &it.name, &it.settings));

@@ -4,6 +4,7 @@
 mod calls;
 mod error_details;
 mod explain;
+pub(crate) mod historical;
 mod locked;
 mod long_lists;
 mod modifying_cte;
@@ -274,6 +275,9 @@ pub(crate) async fn analyze(
             let plan = Arc::new(Mutex::new(Some(Arc::new(plan))));
             Ok(Analyzed { parsed, params, columns, is_told: true, plan })
         }
+        Statement::Historical(query) => {
+            Box::pin(historical::analyze(ctx, parsed.clone(), query, declared)).await
+        }
         _ => {
             let params = declared.iter().map(|ty| ty.clone().unwrap_or(SqlType::Text)).collect();
             let columns = match &parsed.statement {
@@ -405,6 +409,7 @@ pub(crate) async fn execute(
             audit::change(ctx, &analyzed.parsed, &outcome);
             Ok(outcome)
         }
+        Statement::Historical(query) => Box::pin(historical::execute(ctx, analyzed, query, params)).await,
         Statement::Copy(copy) => copy::execute(ctx, copy).await,
         Statement::Channel(command) => notifications::execute(ctx, command),
         Statement::Lock(statement) => lock_tables::execute(ctx, statement).await,

@@ -24,6 +24,7 @@ pub struct StorageEnv {
     pub(crate) ranges: RangeCache,
     pub(crate) open_files: Arc<OpenFiles>,
     pub(crate) deletion_guard: OnceLock<Arc<dyn DeletionGuard>>,
+    pub(crate) pins: Arc<crate::gc::Pins>,
     /// Shards whose manifests have changed since this node last looked after their objects.
     changed: Mutex<Changed>,
 }
@@ -51,6 +52,7 @@ impl StorageEnv {
             ranges,
             open_files,
             deletion_guard: OnceLock::new(),
+            pins: Arc::default(),
             changed: Mutex::default(),
         })
     }

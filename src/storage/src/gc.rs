@@ -1,4 +1,8 @@
-//! Objects that left the manifest: deleted once no snapshot can read them.
+//! Deletes the objects that have left a manifest, once no snapshot and no other shard needs them.
+
+mod pins;
+
+pub(crate) use pins::{Pin, Pins};
 
 use crate::filter_cache::FilterCache;
 use crate::objects::ObjectInfo;
@@ -16,8 +20,41 @@ pub trait DeletionGuard: std::fmt::Debug + Send + Sync {
     fn permit(&self, paths: Vec<String>) -> Result<Vec<String>>;
 }
 
-/// The paths that the guard allows to be deleted. It is not asked if there are none, because asking costs requests to the store.
-fn permitted(env: &StorageEnv, paths: Vec<String>) -> Result<Vec<String>> {
+impl StorageEnv {
+    /// Removes from a list of objects to delete those that a shard or a snapshot still names. They are released when none does any more.
+    pub fn defer_pinned(&self, paths: &mut Vec<String>) {
+        self.pins.defer(paths);
+    }
+
+    /// Whether [`StorageEnv::delete_released`] has anything to do.
+    pub fn has_released(&self) -> bool {
+        self.pins.has_released()
+    }
+
+    /// Carries out the deferred deletions that have become possible, and returns their number. `confirm` fails if this node may not delete. Blocks.
+    pub fn delete_released(&self, confirm: &dyn Fn() -> Result<()>) -> Result<usize> {
+        let released = self.pins.take_released();
+        if released.is_empty() {
+            return Ok(0);
+        }
+        confirm().and_then(|()| delete(self, released.clone())).inspect_err(|_| self.pins.put_back(released))
+    }
+
+    /// Only evicts the released objects from the cache, because the leader deletes them from the shared store. Blocks.
+    pub fn evict_released(&self) {
+        evict(self, self.pins.take_released());
+    }
+}
+
+/// Evicts objects from the cache, as soon as no other shard and no snapshot reads them.
+pub(crate) fn evict(env: &StorageEnv, mut paths: Vec<String>) {
+    env.defer_pinned(&mut paths);
+    env.objects.drop_cached(&paths);
+}
+
+/// The paths that may be deleted now. The guard is not asked if there are none, because asking costs requests to the store.
+fn permitted(env: &StorageEnv, mut paths: Vec<String>) -> Result<Vec<String>> {
+    env.defer_pinned(&mut paths);
     match env.deletion_guard.get() {
         Some(guard) if !paths.is_empty() => guard.permit(paths),
         _ => Ok(paths),
@@ -57,7 +94,7 @@ impl Retired {
     }
 }
 
-/// Where a shard's objects are.
+/// The directory of the objects that a shard has written. A clone also names objects in the directories of its ancestors.
 pub(crate) fn prefix(shard: ShardId) -> String {
     format!("shards/{shard}")
 }
@@ -115,7 +152,12 @@ pub(crate) fn discard(env: &StorageEnv, publish: &Publish, named: &HashSet<Strin
 /// Deletes those of a shard's stored objects that nothing names: leftovers of jobs that a crash cut off.
 pub(crate) fn sweep(env: &StorageEnv, stored: &[ObjectInfo], named: &HashSet<String>) -> Result<usize> {
     let orphans = stored.iter().filter(|object| !named.contains(&object.path));
-    let orphans = permitted(env, orphans.map(|object| object.path.clone()).collect())?;
-    let deleted = orphans.iter().map(|path| env.objects.delete(path)).collect::<Result<Vec<()>>>()?;
-    Ok(deleted.len())
+    delete(env, orphans.map(|object| object.path.clone()).collect())
+}
+
+/// Deletes objects as far as that is permitted, and returns how many.
+pub(crate) fn delete(env: &StorageEnv, paths: Vec<String>) -> Result<usize> {
+    let paths = permitted(env, paths)?;
+    paths.iter().try_for_each(|path| env.objects.delete(path))?;
+    Ok(paths.len())
 }

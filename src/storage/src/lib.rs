@@ -55,7 +55,7 @@ pub use job::{Building, Job, JobControl, JobKind};
 pub use key::{KeyEncoder, encode_key, key_hash};
 pub use layout::{ColumnDef, ComputedColumn, Indexed, KeyDef, TableLayout, VectorIndexDef};
 pub use lookup::{Allowed, Constraint, Formula, LexemeQuery, LookupCode, LookupDef, LookupKind, Near, Share};
-pub use manifest::objects_of_state;
+pub use manifest::{FIRST_CLOCK_TS, objects_of_state};
 pub use objects::{ObjectRef, Objects};
 pub use ordered::{FirstRows, IndexScan, OrderDef, OrderKey};
 pub use publish::{Publish, PublishOutcome};
@@ -75,7 +75,7 @@ pub use segment::{
     BuiltIndex, DeletesRef, IndexedRows, KeyMatch, Opened, RowIds, Segment, SegmentMeta, SegmentStatistics,
     SegmentWriter,
 };
-pub use shard::{Shard, ShardStats};
+pub use shard::{CloneSource, Shard, ShardStats};
 pub use snapshot::{
     BestRanks, IndexPosition, IndexProbe, IndexReader, Locator, Matches, OwnRows, PartRows, ScanBatch,
     ScanPart, ScanRequest, Snapshot,

@@ -19,6 +19,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 const FORMAT: Format = Format { magic: *b"QVST", version: 1, name: "shard state" };
+/// Commit timestamps from this one on are microseconds since 1970. Smaller ones come from a counter, which never gets this far.
+pub const FIRST_CLOCK_TS: Timestamp = Timestamp(1 << 50);
 /// Rows that are written as one batch; few in tests, so that they see several.
 const GROUP_ROWS_MAX: usize = if cfg!(test) { 32 } else { 8192 };
 
@@ -31,6 +33,9 @@ struct Facts {
     segments: Vec<SegmentMeta>,
     tombstones: Vec<(RowId, Timestamp)>,
     staged: Vec<StagedFacts>,
+    /// The oldest timestamp at which the shard can be read. Earlier releases refuse a state that has this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    horizon: Option<Timestamp>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -60,6 +65,7 @@ pub(crate) fn encode(shard: ShardId, version: &Version) -> Result<Vec<u8>> {
         segments: metas(&version.segments),
         tombstones: version.tombstones.iter().map(|(row, ts)| (*row, *ts)).collect(),
         staged: version.staged.iter().map(staged_facts).collect(),
+        horizon: stored_horizon(shard, version),
     };
     let facts = rmp_serde::to_vec(&facts).map_err(|e| Error::internal(format!("shard state: {e}")))?;
     let mut out = FORMAT.start();
@@ -77,6 +83,19 @@ pub(crate) fn encode(shard: ShardId, version: &Version) -> Result<Vec<u8>> {
         put_rows(&mut out, &[(chunk, 0..chunk.len())])?;
     }
     Ok(FORMAT.finish(out))
+}
+
+/// The horizon is stored if the past may be read. It is also stored for a clone, whose shared objects an earlier release would delete.
+fn stored_horizon(shard: ShardId, version: &Version) -> Option<Timestamp> {
+    if version.newest_ts >= FIRST_CLOCK_TS {
+        // Smaller horizons differ between replicas, because no checkpoint had them.
+        return Some(version.horizon.max(FIRST_CLOCK_TS));
+    }
+    let own = format!("{}/", crate::gc::prefix(shard));
+    version
+        .all_segments()
+        .any(|sealed| !sealed.meta().data.path.starts_with(&own))
+        .then_some(version.newest_ts)
 }
 
 /// The objects that `encode`'s bytes name.
@@ -100,8 +119,7 @@ pub(crate) fn decode(env: &Arc<StorageEnv>, bytes: &[u8]) -> Result<(ShardId, Ve
         newest_ts: facts.newest_ts,
         flushed_ts: facts.flushed_ts,
         max_row_id: facts.max_row_id,
-        // What has left it is not said.
-        horizon: facts.newest_ts,
+        horizon: facts.horizon.unwrap_or(facts.newest_ts),
         ..Version::default()
     };
     for _ in 0..reader.u64()? {

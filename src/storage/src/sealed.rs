@@ -3,6 +3,7 @@
 use crate::copy_on_write::CopyOnWrite;
 use crate::expiry::ExpiryCache;
 use crate::filter_cache::FilterCache;
+use crate::gc::Pin;
 use crate::visibility::{Alive, Deletes};
 use crate::{Segment, SegmentMeta, StorageEnv};
 use quiver_base::{Result, RowId, Timestamp};
@@ -25,12 +26,14 @@ pub(crate) struct SealedRows {
     pub(crate) expiry: Arc<ExpiryCache>,
     /// When this process learnt of the segment.
     pub(crate) known_since: Instant,
+    pin: Arc<Pin>,
 }
 
 impl CopyOnWrite<SealedRows> {
     /// A segment as its manifest entry describes it. Opens nothing.
     pub(crate) fn new(env: &Arc<StorageEnv>, meta: SegmentMeta, deletes: Deletes) -> Sealed {
-        let segment = Arc::new(Segment::new(env, Arc::new(meta)));
+        let meta = Arc::new(meta);
+        let segment = Arc::new(Segment::new(env, meta.clone()));
         let filters = FilterCache::new(&env.memory);
         CopyOnWrite::from(SealedRows {
             segment,
@@ -38,17 +41,20 @@ impl CopyOnWrite<SealedRows> {
             filters,
             expiry: Arc::default(),
             known_since: Instant::now(),
+            pin: env.pins.pin(meta),
         })
     }
 
     /// These sealed rows under a new manifest entry.
     pub(crate) fn with_meta(&self, meta: SegmentMeta) -> Sealed {
+        let meta = Arc::new(meta);
         CopyOnWrite::from(SealedRows {
-            segment: Arc::new(self.segment.with_meta(Arc::new(meta))),
+            segment: Arc::new(self.segment.with_meta(meta.clone())),
             deletes: self.deletes.clone(),
             filters: self.filters.clone(),
             expiry: self.expiry.clone(),
             known_since: self.known_since,
+            pin: self.pin.beside(meta),
         })
     }
 

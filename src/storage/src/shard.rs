@@ -1,8 +1,11 @@
 //! The door to one shard: apply, snapshot, background work.
 
 mod backlog;
+mod clone;
 mod temporary;
 mod value_indexes;
+
+pub use clone::CloneSource;
 
 use crate::arrivals::Arrivals;
 use crate::gc::{self, Retired};
@@ -428,12 +431,12 @@ impl Shard {
         let named = gc::named(&self.version());
         let gone: Vec<String> =
             retired.iter().flat_map(Retired::paths).filter(|path| !named.contains(path)).collect();
-        self.env.objects.drop_cached(&gone);
+        gc::evict(&self.env, gone);
     }
 
     /// Evicts all objects of a dropped shard from the cache, and leaves their deletion from the shared store to the node that leads.
     pub fn leave(&self) {
-        self.env.objects.drop_cached(&gc::named(&self.version()).into_iter().collect::<Vec<_>>());
+        gc::evict(&self.env, gc::named(&self.version()).into_iter().collect());
         self.leave_garbage();
     }
 
@@ -504,12 +507,15 @@ impl Shard {
         swept
     }
 
-    /// Deletes every object of a dropped shard. Waits for jobs that run; none starts after it.
+    /// Deletes the objects of a dropped shard that no other shard needs. Waits for jobs that run; none starts after it.
     pub fn destroy(&self) -> Result<()> {
         self.local.lock().destroyed = true;
         let _alone = self.writing_objects.write();
-        let stored = self.env.objects.list(&gc::prefix(self.id))?;
-        gc::sweep(&self.env, &stored, &Default::default()).map(drop)
+        let mut paths = self.needed_objects();
+        // The manifest would pin its own objects.
+        self.change(|version| *version = Version { horizon: Timestamp::MAX, ..Version::default() });
+        paths.extend(self.env.objects.list(&gc::prefix(self.id))?.into_iter().map(|object| object.path));
+        gc::delete(&self.env, paths.into_iter().collect()).map(drop)
     }
 
     /// Reads and checks every live object against its checksum; an error names the damaged one.

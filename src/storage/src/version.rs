@@ -27,7 +27,7 @@ pub(crate) struct Version {
     pub(crate) flushed_ts: Timestamp,
     /// The largest row id seen.
     pub(crate) max_row_id: RowId,
-    /// What had ended by then may be gone: nobody reads at an earlier time. Of this process only.
+    /// What had ended by then may be gone: nobody reads at an earlier time.
     pub(crate) horizon: Timestamp,
 }
 

@@ -5,7 +5,7 @@ use super::piece::{LogPiece, read_piece};
 use super::place::{Backup, BackupStore, show_moment};
 use super::unarchived::Unarchived;
 use crate::command::{Command, Kind};
-use crate::data::{DataGroup, DataMachine};
+use crate::data::{DataGroup, DataMachine, distinct};
 use crate::layout::Layouts;
 use crate::meta::{MetaGroup, MetaMachine};
 use crate::oracle::Oracle;
@@ -189,7 +189,7 @@ impl OpenedBackup {
 
     /// Every object that the state needs.
     pub(crate) fn objects(&self) -> Vec<ObjectRef> {
-        self.data.values().flat_map(|group| group.shards()).flat_map(|shard| shard.objects()).collect()
+        distinct(self.data.values().flat_map(|group| group.shards()).flat_map(|shard| shard.objects()))
     }
 
     /// What existed.

@@ -18,7 +18,7 @@ fn with_position_of(present: Option<&Arc<Sequence>>, sequence: &Arc<Sequence>) -
 
 impl Database {
     /// What is said about this database as a whole, with the contents of another.
-    fn with_contents_of(&self, other: &Database) -> Database {
+    pub(crate) fn with_contents_of(&self, other: &Database) -> Database {
         Database {
             name: self.name.clone(),
             owner: self.owner,

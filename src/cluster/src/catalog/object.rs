@@ -31,7 +31,7 @@ pub(crate) type Basis = (CatalogObject, Option<u64>);
 
 impl CatalogObject {
     /// The database that it goes with.
-    fn inside(self) -> Option<DatabaseId> {
+    pub(super) fn inside(self) -> Option<DatabaseId> {
         match self {
             CatalogObject::Role(_) | CatalogObject::Database(_) => None,
             CatalogObject::Schema(database, _)

@@ -114,15 +114,19 @@ impl Cluster {
         self.without_kept(&mut listed);
         // Another node may have taken the lead and made shards since: what was listed before is none of its.
         self.confirm_lead(group)?;
-        let id_of = |path: &str| path.strip_prefix("shards/")?.split('/').next()?.parse().ok().map(ShardId);
-        let found: BTreeSet<ShardId> = listed.iter().filter_map(|path| id_of(path)).collect();
         let next_shard = self.catalog().next_shard;
-        for id in found.into_iter().filter(|id| id.0 < next_shard) {
-            // A shard that comes into being has no objects before it is in its group.
-            if self.data.values().all(|group| group.shard(id).is_none()) {
-                tracing::info!(shard = %id, "deleting what a crash left of a dropped shard");
-                Shard::new(id, env.clone()).destroy()?;
-            }
+        // A shard that comes into being has no objects before it is in its group.
+        let is_dropped =
+            |id: ShardId| id.0 < next_shard && self.data.values().all(|group| group.shard(id).is_none());
+        let id_of = |path: &str| path.strip_prefix("shards/")?.split('/').next()?.parse().ok().map(ShardId);
+        let mut listed: Vec<String> =
+            listed.into_iter().filter(|path| id_of(path).is_some_and(is_dropped)).collect();
+        // Clones may still need them.
+        env.defer_pinned(&mut listed);
+        let found: BTreeSet<ShardId> = listed.iter().filter_map(|path| id_of(path)).collect();
+        for id in found {
+            tracing::info!(shard = %id, "deleting what a crash left of a dropped shard");
+            Shard::new(id, env.clone()).destroy()?;
         }
         Ok(())
     }

@@ -51,7 +51,7 @@ impl Sequences {
 
 impl Sequence {
     /// The value after `value`; `None` past the end.
-    fn after(&self, value: i64) -> Option<i64> {
+    pub(crate) fn after(&self, value: i64) -> Option<i64> {
         let next = value.checked_add(self.increment).filter(|next| (self.min..=self.max).contains(next));
         let start_over = if self.increment > 0 { self.min } else { self.max };
         next.or(self.cycle.then_some(start_over))

@@ -8,6 +8,7 @@ mod expiry;
 mod following;
 mod jobs;
 mod orphans;
+mod retained;
 mod schedule;
 
 use crate::cluster::Cluster;
@@ -91,6 +92,8 @@ struct State {
     orphans: HashMap<ShardId, u64>,
     /// When objects of dropped shards are looked for again.
     sweep_at: Option<Instant>,
+    /// After a failure, when the deletion of released objects is tried again.
+    release_at: Option<Instant>,
     /// When this node last looked whether it has all objects.
     mirrored_at: Option<Instant>,
     /// Whether it led then.
@@ -182,6 +185,7 @@ impl Upkeep {
         }
         let leads = cluster.is_serving();
         self.mirror(cluster, leads);
+        self.collect_released(cluster, leads);
         if !leads {
             // A follower only links the rows in its memory, and leaves garbage and orphans to the leader.
             self.look_at_due(cluster, false);
@@ -197,6 +201,7 @@ impl Upkeep {
             }
         }
         self.expiry.start_if_due(cluster);
+        cluster.trim_pasts_if_due().await;
         self.schedule(cluster).await;
         cluster.renew_record_if_due();
         self.sweep_again(cluster);

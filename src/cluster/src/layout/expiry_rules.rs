@@ -5,13 +5,13 @@ use super::{KeyPart, LAYOUTS_MAX, Layouts, column_def};
 use crate::{Cluster, Column, Index, IndexMethod, IndexText, KeyColumn, Table};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId};
+use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, SqlState, SqlType, TableId};
 use quiver_storage::{Expiry, ExpiryRule};
 use std::sync::Arc;
 
-/// The compiled rules by table.
+/// The compiled rules by table. The first shard tells the copies of a template apart.
 #[derive(Debug, Default)]
-pub(super) struct ExpiryRules(Mutex<HashMap<TableId, Compiled>>);
+pub(super) struct ExpiryRules(Mutex<HashMap<(TableId, Option<ShardId>), Compiled>>);
 
 /// A rule, and everything from which it was compiled.
 #[derive(Debug)]
@@ -25,8 +25,9 @@ impl Layouts {
     /// Which rows of a table have expired at a time. Returns `None` for a table without a time to live.
     pub(crate) fn expiry(&self, table: &Table, now_us: i64) -> Result<Option<Expiry>> {
         let Some(expression) = table.expiration() else { return Ok(None) };
+        let key = (table.id, table.shards.first().copied());
         let is_current = |it: &&Compiled| it.expression == expression && it.columns == table.columns;
-        if let Some(compiled) = self.expiry_rules.0.lock().get(&table.id).filter(is_current) {
+        if let Some(compiled) = self.expiry_rules.0.lock().get(&key).filter(is_current) {
             return Ok(Some(Expiry { rule: compiled.rule.clone(), now_us }));
         }
         let rule = self.compile_expiry(table, expression)?;
@@ -35,7 +36,7 @@ impl Layouts {
             rules.clear();
         }
         let (expression, columns) = (expression.to_owned(), table.columns.clone());
-        rules.insert(table.id, Compiled { expression, columns, rule: rule.clone() });
+        rules.insert(key, Compiled { expression, columns, rule: rule.clone() });
         Ok(Some(Expiry { rule, now_us }))
     }
 

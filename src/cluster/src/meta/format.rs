@@ -33,7 +33,7 @@ pub(crate) enum Version {
     Sixth,
     /// Text search: its types, objects, extensions and indexes. JSON paths.
     Seventh,
-    /// Functions, procedures and triggers.
+    /// Functions, procedures and triggers. The retained past.
     Eighth,
 }
 
@@ -139,6 +139,9 @@ impl Stored for Catalog {
             definitions: _,
             shard_owners: _,
             role_names: _,
+            // Only a database with the setting for it has a past.
+            pasts: _,
+            latest: _,
         } = self;
         newest(databases.values()).max(newest(roles.values())).max(newest(changed_in.keys()))
     }
@@ -192,8 +195,8 @@ impl Stored for Membership {
 
 impl Stored for DefaultSetting {
     fn format(&self) -> Version {
-        let DefaultSetting { database: _, name: _, value: _ } = self;
-        Version::First
+        let DefaultSetting { database: _, name, value: _ } = self;
+        Version::Eighth.when(name == crate::RETENTION_SETTING)
     }
 }
 

@@ -92,7 +92,7 @@ pub(crate) struct Report {
     pub(crate) jobs: Option<u64>,
     /// Scans of tables and indexes since its last report, by oid.
     #[serde(default)]
-    pub(crate) scans: Vec<(u32, u64)>,
+    pub(crate) scans: Vec<(u64, u64)>,
 }
 
 /// What it hears.

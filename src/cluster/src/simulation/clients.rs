@@ -24,6 +24,8 @@ const PATIENCE: Duration = Duration::from_millis(500);
 pub(super) struct Client {
     pub(super) id: u64,
     pub(super) reads_percent: u64,
+    /// Whether some of its transactions replace the table by a clone.
+    pub(super) clones: bool,
     /// The session's token.
     pub(super) seen: Cut,
     pub(super) dice: Dice,
@@ -42,6 +44,8 @@ pub(super) enum Deed {
     Comment,
     /// A change of an account and of the catalog that moves all accounts to new shards.
     Rewrite,
+    /// The same, but the new shards are clones that share the objects of the dropped ones.
+    Clone,
 }
 
 impl Client {
@@ -124,14 +128,16 @@ impl Client {
     async fn write(&mut self, leader: Arc<Cluster>, count: u64) -> bool {
         let deed = match self.dice.below(20) {
             0 => Deed::Rewrite,
+            1 | 18.. if self.clones => Deed::Clone,
             1..=2 => Deed::Comment,
             // Often to a key that another account has.
             3..=8 => Deed::Move(self.dice.below(12) as i64),
             _ => Deed::Transfer(self.dice.below(20) as i64),
         };
-        let mark = if matches!(deed, Deed::Comment | Deed::Rewrite) { CATALOG_MARK } else { "" };
+        let mark =
+            if matches!(deed, Deed::Comment | Deed::Rewrite | Deed::Clone) { CATALOG_MARK } else { "" };
         let name = format!("c{}n{count}{mark}", self.id);
-        let is_repeatable = self.dice.chance(50) && deed != Deed::Rewrite;
+        let is_repeatable = self.dice.chance(50) && !matches!(deed, Deed::Rewrite | Deed::Clone);
         let isolation = if is_repeatable { Isolation::RepeatableRead } else { Isolation::ReadCommitted };
         let options = TxnOptions { isolation, ..TxnOptions::default() };
         let places = [self.dice.below(64) as usize, self.dice.below(64) as usize];
@@ -190,7 +196,7 @@ pub(super) async fn change(
     name: String,
 ) -> Result<Cut> {
     let (mut txn, table) = begin(&cluster, options).await?;
-    if deed == Deed::Rewrite {
+    if matches!(deed, Deed::Rewrite | Deed::Clone) {
         txn.lock_table(table.id, TableLock::Exclusive).await?;
     }
     let wanted = if matches!(deed, Deed::Transfer(_)) { 2 } else { 1 };
@@ -221,6 +227,19 @@ pub(super) async fn change(
         }
         Deed::Comment => {
             txn.update(&table, &rows, &batch(&[(*key, &renamed(account, 0, &name))])).await?;
+            comment(&mut txn, name).await?;
+        }
+        Deed::Clone => {
+            txn.update(&table, &rows, &batch(&[(*key, &renamed(account, 0, &name))])).await?;
+            txn.begin_statement().await?;
+            // The first clone gets no table, so it is dropped without the loss of anything that the second needs.
+            let mut clone = table.clone();
+            for _ in 0..2 {
+                let shards = txn.new_shards(table.schema, table.shards.len());
+                clone = Arc::new(Table { shards, version: table.version + 1, ..(*table).clone() });
+                txn.clone_rows(txn.database().id, &[(table.clone(), clone.clone())], None).await?;
+            }
+            txn.edit(vec![CatalogEdit::PutTable(txn.database().id, clone)]).await?;
             comment(&mut txn, name).await?;
         }
         Deed::Rewrite => {

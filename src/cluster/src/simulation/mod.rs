@@ -35,6 +35,7 @@ const TROUBLE: Duration = Duration::from_secs(8);
 const PATIENCE: Duration = Duration::from_secs(60);
 /// For each client, the percentage of its requests that are reads.
 const CLIENTS: [u64; 6] = [40, 40, 40, 40, 100, 100];
+const FIRST_SEED_WITH_CLONES: u64 = 1 << 40;
 
 thread_local! {
     static CLOCK: RefCell<Option<SimulatedClock>> = const { RefCell::new(None) };
@@ -58,12 +59,20 @@ struct Plan {
     is_restored: bool,
     /// In the end all nodes lose power, and start on copies of their disks.
     is_moved: bool,
+    /// Clients clone the table, and the leader deletes the objects that no shard needs.
+    has_clones: bool,
 }
 
 impl Plan {
     fn of(seed: u64) -> Plan {
         let nodes = if seed % 4 == 3 { 5 } else { 3 };
-        Plan { nodes, stages_rows: seed % 3 == 2, is_restored: seed % 5 > 2, is_moved: seed % 5 == 1 }
+        Plan {
+            nodes,
+            stages_rows: seed % 3 == 2,
+            is_restored: seed % 5 > 2,
+            is_moved: seed % 5 == 1,
+            has_clones: seed >= FIRST_SEED_WITH_CLONES,
+        }
     }
 }
 
@@ -106,7 +115,7 @@ impl Simulated {
         let machine = Machine::start(&mut self.simulation, id, self.plan, renewed, self.folder.path());
         let machine = machine.unwrap_or_else(|error| panic!("node {id} does not start: {error}"));
         tokio::spawn(leader::follow(machine.clone(), self.simulation.clock()));
-        tokio::spawn(upkeep::keep(machine.clone(), self.simulation.clock()));
+        tokio::spawn(upkeep::keep(machine.clone(), self.simulation.clock(), self.plan.has_clones));
         let dice = Dice::new(self.dice.below(u64::MAX));
         follower::start(id, &machine, &self.directory, self.simulation.clock(), dice);
         self.directory.lock().insert(id, machine);
@@ -174,8 +183,16 @@ impl Simulated {
             .map(|(id, reads_percent)| {
                 let dice = Dice::new(self.dice.below(u64::MAX));
                 let (clock, directory) = (self.simulation.clock(), self.directory.clone());
-                let client =
-                    Client { id, reads_percent, seen, dice, clock, directory, history: history.clone() };
+                let client = Client {
+                    id,
+                    reads_percent,
+                    clones: self.plan.has_clones,
+                    seen,
+                    dice,
+                    clock,
+                    directory,
+                    history: history.clone(),
+                };
                 tokio::spawn(client.work(end))
             })
             .collect();
@@ -197,6 +214,13 @@ impl Simulated {
         self.until("all nodes take part", |it| it.simulation.all_take_part()).await;
         self.until("new replicas", |it| it.renewals.iter().all(JoinHandle::is_finished)).await;
         self.compare_states().await;
+        for machine in self.directory.lock().values() {
+            let objects: Vec<_> = machine.data().shards().iter().flat_map(|shard| shard.objects()).collect();
+            assert!(
+                machine.data().env.objects.absent_among(&objects).unwrap().is_empty(),
+                "a needed object was deleted"
+            );
+        }
         let history = history.lock();
         history.check();
         self.simulation.note(&*history);
@@ -246,4 +270,9 @@ fn the_same_seed_gives_the_same_run() {
 #[test]
 fn transactions_keep_their_promises_in_a_simulated_cluster() {
     run_seeds(30, |seed| _ = run(seed, None));
+}
+
+#[test]
+fn clones_lose_nothing_in_a_simulated_cluster() {
+    run_seeds(8, |seed| _ = run(FIRST_SEED_WITH_CLONES | seed, None));
 }

@@ -20,15 +20,30 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const SEGMENTS_MAX: usize = 2;
 
 /// Goes on until the node ends.
-pub(super) async fn keep(machine: Machine, clock: SimulatedClock) {
+pub(super) async fn keep(machine: Machine, clock: SimulatedClock, deletes_objects: bool) {
     while machine.cluster.proposer.raft().is_ok_and(|raft| raft.failure().is_none()) {
         if machine.cluster.is_serving()
             && let Some(Err(error)) = clock.timeout(PATIENCE, Box::pin(round(&machine))).await
         {
             tracing::debug!(%error, "background work is left to the next round");
         }
+        if deletes_objects && machine.cluster.is_serving() {
+            collect_garbage(&machine).unwrap();
+        }
         clock.sleep(ROUND).await;
     }
+}
+
+/// The applied log alone shows that these objects are garbage, so even a deposed leader may delete them.
+fn collect_garbage(machine: &Machine) -> Result<()> {
+    let group = machine.data();
+    for shard in group.take_dropped() {
+        shard.destroy()?;
+    }
+    for shard in group.shards() {
+        shard.collect_retired(&|| Ok(()))?;
+    }
+    group.env.delete_released(&|| Ok(())).map(drop)
 }
 
 async fn round(machine: &Machine) -> Result<()> {
@@ -48,7 +63,8 @@ async fn merge(machine: &Machine, table: &Arc<Table>, shard: &Shard) -> Result<(
     let Some(job) = job else { return Ok(()) };
     let oldest = group.leases.oldest(|| group.last_commit());
     let control = JobControl { threads: 1, ..JobControl::default() };
-    let publish = shard.run_job(&job, &cluster.layouts.of(table), oldest, &control).unwrap();
+    // A deposed leader may find that its successor has deleted the inputs.
+    let publish = shard.run_job(&job, &cluster.layouts.of(table), oldest, &control)?;
     let blobs = vec![(shard.id().0, Bytes::from(publish.encode()))];
     cluster
         .propose_data(group, &Command { blobs, ..Command::new(Kind::Publish, TxnId(0)) }, stamp)

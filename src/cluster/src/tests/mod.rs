@@ -165,8 +165,8 @@ impl Txn {
         let request = ScanRequest { columns: vec![ID, NAME], filter: None, batch_rows: 1_000 };
         let mut rows = Vec::new();
         for (shard, snapshot) in table.shards.iter().zip(view.snapshots(table)?) {
-            for part in snapshot.scan_parts(&layout, &request).unwrap() {
-                for scanned in snapshot.scan_part(&layout, &request, &part).unwrap() {
+            for part in snapshot.scan_parts(&layout, &request)? {
+                for scanned in snapshot.scan_part(&layout, &request, &part)? {
                     let ids = scanned.batch.column(0).as_any().downcast_ref::<Int64Array>().unwrap();
                     let names = scanned.batch.column(1).as_any().downcast_ref::<StringArray>().unwrap();
                     for at in 0..ids.len() {

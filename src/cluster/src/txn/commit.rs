@@ -19,7 +19,7 @@ use std::task::{Context, Poll};
 use tokio::runtime::Handle;
 
 /// The largest entry that is made on purpose; a single row may be larger.
-const ENTRY_BYTES: usize = 8 << 20;
+pub(super) const ENTRY_BYTES: usize = 8 << 20;
 
 /// Locks that are freed as soon as the commit is applied, at most.
 const LOCKS_PASSED_ON: usize = 1_000;
@@ -142,7 +142,12 @@ impl Txn {
             ..Command::new(Kind::Change, txn)
         };
         let _restarted = self.cluster.sequences.hold_restarted(self.options.session, &self.edits).await;
-        self.cluster.propose_meta(&command, Stamp::checked_in(term)).await
+        let retains =
+            |edit: &CatalogEdit| matches!(edit, CatalogEdit::PutDatabase(it) if it.retention_us() > 0);
+        if self.edits.iter().any(retains) {
+            self.cluster.meta.oracle.raise_commits(crate::oracle::clock());
+        }
+        self.cluster.propose_meta(&command, Stamp::checked_in(term).with_fresh_ts()).await
     }
 
     fn encode_writes(&self) -> Result<Vec<(u64, Bytes)>> {
@@ -213,7 +218,7 @@ impl Txn {
     }
 
     /// The transaction's name in the log: a timestamp, so that it is never used twice.
-    async fn name_in_log(&mut self) -> Result<TxnId> {
+    pub(super) async fn name_in_log(&mut self) -> Result<TxnId> {
         if let Some(txn) = self.staged {
             return Ok(txn);
         }

@@ -78,10 +78,11 @@ impl Incoming {
     }
 
     /// Locks on all keys, in one order for everybody.
-    fn resources(&self) -> Vec<Resource> {
+    fn resources(&self, database: quiver_base::DatabaseId) -> Vec<Resource> {
         let key_resources = |key: &KeyValues| {
             let id = key.def.id;
-            let hashes = key.encoded.iter().flatten().map(move |(_, hash)| Resource::Key(id, *hash));
+            let hashes =
+                key.encoded.iter().flatten().map(move |(_, hash)| Resource::key(database, id, *hash));
             hashes.collect::<Vec<_>>()
         };
         let mut resources: Vec<Resource> = self.keys.iter().flat_map(key_resources).collect();
@@ -153,7 +154,7 @@ impl Txn {
         let verdict = self.check_keys(table, &incoming, &mode).await?;
         let inserted = self.add(&incoming, &verdict.accepted)?;
         self.note_inserted(table, &incoming.batch, &verdict.accepted, &verdict.conflicts)?;
-        self.cluster.usage().inserted(table.id, inserted.len());
+        self.cluster.usage().inserted(self.database_id, table.id, inserted.len());
         self.stage_if_large().await?;
         Ok(InsertOutcome { inserted, conflicts: verdict.conflicts })
     }
@@ -196,7 +197,7 @@ impl Txn {
         };
         let inserted = self.add(&incoming, &accepted)?;
         self.note_inserted(table, &incoming.batch, &accepted, &[])?;
-        self.cluster.usage().updated(table.id, inserted.len());
+        self.cluster.usage().updated(self.database_id, table.id, inserted.len());
         self.stage_if_large().await?;
         Ok(inserted.into_iter().map(|(_, row)| row).collect())
     }
@@ -234,7 +235,7 @@ impl Txn {
         mode: &ConflictMode,
     ) -> Result<Verdict> {
         let alone = self.holds_exclusively(table);
-        let keys = if alone { Vec::new() } else { incoming.resources() };
+        let keys = if alone { Vec::new() } else { incoming.resources(self.database_id) };
         self.cover_own_keys(&incoming.layout, &incoming.keys, &incoming.shards)?;
         let (mut attempts, mut met_rows) = (0, false);
         loop {
@@ -294,7 +295,10 @@ impl Txn {
             ConflictMode::Error | ConflictMode::Report(_) => (0..incoming.rows()).collect(),
         };
         for key in &incoming.keys {
-            needed.extend(rows.iter().filter_map(|row| Some(Resource::Key(key.def.id, key.hash(*row)?))));
+            needed.extend(
+                rows.iter()
+                    .filter_map(|row| Some(Resource::key(self.database_id, key.def.id, key.hash(*row)?))),
+            );
         }
         if !matches!(mode, ConflictMode::Skip(_)) {
             needed.extend(verdict.conflicts.iter().filter_map(|(_, prior)| match prior {

@@ -41,7 +41,8 @@ impl Txn {
             let before = self.committed_table(id).filter(|before| before.shards == table.shards);
             let existed =
                 |index: IndexId| before.is_some_and(|it| it.indexes.iter().any(|old| old.id == index));
-            let new = table.indexes.iter().filter(|index| !existed(index.id));
+            let is_cloned = |index| table.shards.iter().any(|it| self.cloned_indexes.contains(&(*it, index)));
+            let new = table.indexes.iter().filter(|index| !existed(index.id) && !is_cloned(index.id));
             found.extend(new.map(|index| NewIndex { table: id, id: index.id, name: index.name.clone() }));
         }
         found

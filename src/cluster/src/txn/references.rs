@@ -51,7 +51,11 @@ impl Txn {
         self.pin_term()?;
         let keys =
             KeyValues::of(&self.key_of(table, index)?, keys.to_vec(), keys.first().map_or(0, |it| it.len()))?;
-        let hashes = keys.encoded.iter().flatten().map(|(_, hash)| Resource::Reference(index, *hash));
+        let hashes = keys
+            .encoded
+            .iter()
+            .flatten()
+            .map(|(_, hash)| Resource::reference(self.database_id, index, *hash));
         let mut resources: Vec<Resource> = hashes.collect();
         resources.sort_unstable();
         resources.dedup();

@@ -16,6 +16,11 @@ pub struct ExportedSnapshot {
 }
 
 impl ExportedSnapshot {
+    /// Whether it is that of a transaction with AS OF SYSTEM TIME, whose rows need the catalog of their time.
+    pub fn is_historical(&self) -> bool {
+        self.catalog.as_ref().is_some_and(|catalog| catalog.latest.is_some())
+    }
+
     /// A function that returns this snapshot for as long as something else keeps it readable.
     pub fn downgrade(self) -> impl Fn() -> Option<ExportedSnapshot> {
         let (lease, clock_us) = (Arc::downgrade(&self.lease), self.clock_us);

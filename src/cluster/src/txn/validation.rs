@@ -31,6 +31,7 @@ impl Txn {
         {
             self.footprint = Some(Arc::new(Mutex::new(Footprint {
                 term: self.group.leader_term().ok(),
+                database: self.database_id,
                 ..Footprint::default()
             })));
         }

@@ -252,3 +252,18 @@ pub enum RangeBound {
     /// An expression.
     Value(Box<Expr>),
 }
+
+/// CREATE TABLE … CLONE.
+#[derive(Clone, Debug)]
+pub struct CloneTable {
+    /// The new table.
+    pub name: ObjectName,
+    /// IF NOT EXISTS.
+    pub if_not_exists: bool,
+    /// Whether the statement says UNLOGGED.
+    pub is_unlogged: bool,
+    /// The table that is cloned.
+    pub source: ObjectName,
+    /// AS OF SYSTEM TIME.
+    pub time: Option<crate::SystemTime>,
+}

@@ -54,7 +54,9 @@ impl Cursor<'_> {
             None => error,
         });
         match parsed?.pop() {
-            Some(parsed) if matches!(parsed.statement, Statement::Plannable(_)) => {
+            Some(parsed)
+                if matches!(parsed.statement, Statement::Plannable(_) | Statement::Historical(_)) =>
+            {
                 Ok(Parsed { offset, ..parsed })
             }
             _ => Err(misplaced),

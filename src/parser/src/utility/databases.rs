@@ -44,6 +44,10 @@ impl Cursor<'_> {
                     };
                     self.once(start, &mut options.owner, owner)?;
                 }
+                "template" if is_new => {
+                    let template = if is_default { "template1".to_owned() } else { self.name_or_string()? };
+                    self.once(start, &mut options.template, template)?;
+                }
                 "connection_limit" => {
                     let limit = if is_default { -1 } else { self.integer()? };
                     self.once(start, &mut options.connection_limit, limit)?;
@@ -93,7 +97,6 @@ impl Cursor<'_> {
 /// The values that describe every database, for an option that PostgreSQL has.
 fn allowed_values(option: &str) -> Option<&'static [&'static str]> {
     Some(match option {
-        "template" => &["template0", "template1"],
         "encoding" => &["utf8", "utf-8", "unicode", "6"],
         "locale" | "lc_collate" | "lc_ctype" => &["c", "c.utf-8", "c.utf8", "posix"],
         "locale_provider" => &["libc"],
@@ -109,5 +112,5 @@ fn check_fixed_option(name: &str, value: &str, allowed: &[&str]) -> Result<()> {
         return Ok(());
     }
     Err(Error::unsupported(format!("{} \"{value}\"", name.to_uppercase()))
-        .with_detail("Every database is made empty, in UTF8, and sorts text by code point (C.UTF-8)."))
+        .with_detail("Every database is in UTF8, and sorts text by code point (C.UTF-8)."))
 }

@@ -3,6 +3,7 @@
 use crate::admin::SettingChange;
 use crate::cursor::Cursor;
 use crate::session_command::{Discard, SessionCommand, TransactionModes};
+use crate::system_time;
 use crate::{ChannelCommand, Statement};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Isolation;
@@ -18,12 +19,28 @@ impl Cursor<'_> {
         } else {
             self.take_any(&["transaction", "work"]);
         }
-        Ok(SessionCommand::Begin { modes: self.transaction_modes()?, start })
+        self.with_modes(|modes| SessionCommand::Begin { modes, start })
     }
 
-    fn transaction_modes(&mut self) -> Result<TransactionModes> {
-        let mut modes = TransactionModes::default();
-        while !self.at_end() {
+    /// The modes of BEGIN or SET TRANSACTION, among which AS OF SYSTEM TIME may be.
+    fn with_modes(&mut self, command: impl Fn(TransactionModes) -> SessionCommand) -> Result<SessionCommand> {
+        let (modes, start) = (self.transaction_modes(TransactionModes::default())?, self.at);
+        let Some(time) = self.clause(system_time::CLAUSE, Self::system_time)? else {
+            return Ok(command(modes));
+        };
+        self.take(",");
+        let modes = self.transaction_modes(modes)?;
+        if modes.read_only == Some(false) {
+            return Err(self.invalid_at(start, "AS OF SYSTEM TIME cannot be combined with READ WRITE"));
+        }
+        Ok(SessionCommand::AsOf {
+            command: Box::new(command(TransactionModes { read_only: Some(true), ..modes })),
+            time,
+        })
+    }
+
+    fn transaction_modes(&mut self, mut modes: TransactionModes) -> Result<TransactionModes> {
+        while !self.at_end() && !self.is(system_time::CLAUSE) {
             match self.expect_any(&["isolation", "read", "not deferrable", "deferrable"])? {
                 "isolation" => {
                     self.expect("level")?;
@@ -80,9 +97,11 @@ impl Cursor<'_> {
                 return self.string().map(SessionCommand::SetSnapshot);
             } else if self.take("session characteristics") {
                 self.expect("as transaction")?;
-                return self.transaction_modes().map(SessionCommand::SetCharacteristics);
+                return self
+                    .transaction_modes(TransactionModes::default())
+                    .map(SessionCommand::SetCharacteristics);
             } else if self.take("transaction") {
-                return self.transaction_modes().map(SessionCommand::SetTransaction);
+                return self.with_modes(SessionCommand::SetTransaction);
             } else if self.take("constraints") {
                 return self.set_constraints();
             }

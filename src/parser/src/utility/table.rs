@@ -3,8 +3,8 @@
 use crate::ColumnSetting;
 use crate::cursor::Cursor;
 use crate::ddl::{
-    ColumnDefinition, CreateTable, Ddl, Like, LikeOptions, PartitionBound, PartitionBy, PartitionKey,
-    PartitionOf, PartitionStrategy, RangeBound, TableElement, TableKind, TableQuery,
+    CloneTable, ColumnDefinition, CreateTable, Ddl, Like, LikeOptions, PartitionBound, PartitionBy,
+    PartitionKey, PartitionOf, PartitionStrategy, RangeBound, TableElement, TableKind, TableQuery,
 };
 use datafusion::sql::sqlparser::ast::Expr;
 use quiver_base::{Error, Result, SqlState};
@@ -24,6 +24,11 @@ impl Cursor<'_> {
         let if_not_exists = self.take("if not exists");
         let name = self.object_name()?;
         self.refuse_clauses("CREATE TABLE", &["of"])?;
+        if kind != TableKind::MaterializedView && self.take("clone") {
+            let (source, is_unlogged) = (self.object_name()?, kind == TableKind::Unlogged);
+            let time = self.clause(crate::system_time::CLAUSE, Self::system_time)?;
+            return Ok(Ddl::CloneTable(CloneTable { name, if_not_exists, is_unlogged, source, time }));
+        }
         let (mut elements, mut partition_of, mut column_names) = (Vec::new(), None, None);
         if kind == TableKind::MaterializedView {
             column_names = Some(self.optional_names()?);

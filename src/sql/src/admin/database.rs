@@ -8,7 +8,7 @@ use crate::privileges::{access, tightening_edits};
 use quiver_analyzer::context::StatementContext;
 use quiver_backends::ClosedDatabase;
 use quiver_base::{DatabaseId, Error, Result, SqlState};
-use quiver_cluster::{CatalogEdit, Database, DefaultSetting, Role};
+use quiver_cluster::{CatalogEdit, Database, DefaultSetting, Role, TxnOptions};
 use quiver_parser::admin::DatabaseOptions;
 use std::sync::Arc;
 
@@ -26,6 +26,10 @@ pub(super) async fn create(
     if find_database(ctx, name).is_some() || is_template(name) {
         return Err(exists(name));
     }
+    if let Some(template) = options.template.as_ref().filter(|it| !is_template(&it.to_lowercase())) {
+        Box::pin(copy_template(ctx, name, template, options)).await?;
+        return Ok("CREATE DATABASE");
+    }
     let group = ctx.txn.catalog().least_used_group(ctx.cluster.data_groups());
     // In an upgraded cluster, programs that create databases expect these to be as open as the one that they are connected to.
     let open_access = options.open_access.unwrap_or(ctx.txn.database().open_access);
@@ -34,6 +38,47 @@ pub(super) async fn create(
     apply(ctx, &mut database, options)?;
     ctx.txn.edit(vec![CatalogEdit::PutDatabase(Arc::new(database))]).await?;
     Ok("CREATE DATABASE")
+}
+
+/// Creates a database as a clone of another. This commits a transaction of its own in the template, whose snapshot the clone gets.
+async fn copy_template(
+    ctx: &mut StatementContext<'_>,
+    name: &str,
+    template: &str,
+    options: &DatabaseOptions,
+) -> Result<()> {
+    let source = find_database(ctx, template).ok_or_else(|| {
+        Error::new(SqlState::INVALID_CATALOG_NAME, format!("template database \"{template}\" does not exist"))
+    })?;
+    if !source.is_template && require_owner(ctx, &source).is_err() {
+        return Err(denied(format!("permission denied to copy database \"{template}\"")));
+    }
+    if options.open_access.is_some_and(|open_access| open_access != source.open_access) {
+        return Err(Error::unsupported("OPEN_ACCESS that differs from the template's")
+            .with_hint("Change it afterwards with ALTER DATABASE."));
+    }
+    let (lock_timeout, session) = (ctx.settings.timeout("lock_timeout"), ctx.session.owner());
+    let mut txn = ctx.cluster.begin(source.id, TxnOptions { lock_timeout, session, ..TxnOptions::default() });
+    txn.begin_statement().await?;
+    loop {
+        if txn.catalog().databases.values().any(|database| database.name == name) {
+            return Err(exists(name));
+        }
+        let mut empty = Database::new(DatabaseId(txn.new_oid()), name, actor(ctx).id, source.group);
+        empty.open_access = txn.database().open_access;
+        apply(ctx, &mut empty, options)?;
+        if txn.catalog().role_name(empty.owner).is_none() {
+            return Err(Error::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("role {} was concurrently dropped", empty.owner),
+            ));
+        }
+        let cloned = txn.clone_database(&empty).await;
+        if !txn.restart_if_catalog_changed().await? {
+            cloned?;
+            return Box::pin(txn.commit()).await;
+        }
+    }
 }
 
 /// ALTER DATABASE name options.

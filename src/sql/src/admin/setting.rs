@@ -59,7 +59,7 @@ fn apply(
     change: &SettingChange,
 ) -> Result<()> {
     let is_superuser = actor(ctx).superuser;
-    let (name, value) = match change {
+    let (name, mut value) = match change {
         SettingChange::ResetAll => {
             let stays = |setting: &DefaultSetting| {
                 !is_superuser
@@ -80,7 +80,7 @@ fn apply(
         if of_quota != holder || database != 0 {
             return Err(of_quota.misplaced(known));
         }
-        value.iter().try_for_each(|value| check_quota(name, value))?;
+        value = value.map(|value| check_quota(name, &value)).transpose()?;
     } else if let Some(value) = value.as_ref().filter(|_| known != "role") {
         // Checked as a session of whoever asks would check it. Whether a session may take a role is known only at its login.
         let settings = Settings::new("");

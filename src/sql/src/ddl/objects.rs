@@ -71,6 +71,7 @@ fn elements_in_order(elements: &[Ddl], schema: &str) -> Result<Vec<Ddl>> {
         let (rank, name) = match &mut element {
             Ddl::CreateSequence(create) => (0, Some(&mut create.name)),
             Ddl::CreateTable(create) => (1, Some(&mut create.name)),
+            Ddl::CloneTable(clone) => (1, Some(&mut clone.name)),
             Ddl::CreateView(create) => (2, Some(&mut create.name)),
             Ddl::CreateIndex(create) => (3, Some(&mut create.table)),
             _ => (4, None),

@@ -22,7 +22,7 @@ pub(crate) async fn create_restored(
             let message = format!("relation \"{}\" already exists", split.name);
             return Err(Error::new(SqlState::DUPLICATE_TABLE, message));
         }
-        let table = Table {
+        let mut table = Table {
             id: TableId(ctx.txn.new_oid()),
             schema: schema.id,
             name: split.name,
@@ -35,6 +35,10 @@ pub(crate) async fn create_restored(
             partition_of: None,
             ..source.clone()
         };
+        for column in &mut table.columns {
+            column.default = column.default.take().filter(|default| default.sequence.is_none());
+            (column.identity, column.missing) = (None, None);
+        }
         let table = Arc::new(own_parts(ctx, table, &source.name)?);
         ctx.txn.edit(vec![CatalogEdit::PutTable(ctx.session.database_id, table.clone())]).await?;
         if !ctx.txn.restart_if_catalog_changed().await? {
@@ -43,8 +47,15 @@ pub(crate) async fn create_restored(
     }
 }
 
+/// The name of an index or a partition without that of its table, short enough to follow the name of another table.
+pub(super) fn suffix_of<'a>(name: &'a str, table: &str) -> &'a str {
+    const BYTES_MAX: usize = 50;
+    let suffix = name.strip_prefix(table).and_then(|rest| rest.strip_prefix('_')).unwrap_or(name);
+    &suffix[..suffix.floor_char_boundary(BYTES_MAX)]
+}
+
 /// Gives oids and names of its own to what belongs to the table, and leaves out what belongs to others.
-fn own_parts(ctx: &mut StatementContext<'_>, mut table: Table, old_name: &str) -> Result<Table> {
+pub(super) fn own_parts(ctx: &mut StatementContext<'_>, mut table: Table, old_name: &str) -> Result<Table> {
     let database = ctx.txn.database();
     for column in table.columns.iter_mut().filter(|column| !column.dropped) {
         let is_lost = |oid| database.composites.get(&oid).is_none_or(|it| it.sql_type() != *column.ty.leaf());
@@ -58,16 +69,13 @@ fn own_parts(ctx: &mut StatementContext<'_>, mut table: Table, old_name: &str) -
         if let Some(renewed) = database.renewed_type(&column.ty) {
             column.ty = renewed;
         }
-        column.default = column.default.take().filter(|default| default.sequence.is_none());
         column.domain = column.domain.filter(|oid| database.domains.contains_key(oid));
-        (column.identity, column.missing) = (None, None);
     }
     super::text_search::renew_copies(&database, &mut table)?;
     let mut ids: BTreeMap<IndexId, IndexId> = BTreeMap::new();
     let mut names: BTreeMap<IndexId, String> = BTreeMap::new();
     for index in &mut table.indexes {
-        let end = index.name.strip_prefix(old_name).and_then(|end| end.strip_prefix('_'));
-        let end = end.unwrap_or(&index.name).to_owned();
+        let end = suffix_of(&index.name, old_name).to_owned();
         let is_used =
             |name: &str| is_taken(&database, table.schema, name) || names.values().any(|taken| taken == name);
         index.name = choose(&table.name, "", &end, is_used);

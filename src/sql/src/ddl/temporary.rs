@@ -18,6 +18,7 @@ use std::sync::Arc;
 pub(super) async fn prepare(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<()> {
     let name = match statement {
         Ddl::CreateTable(create) => &create.name,
+        Ddl::CloneTable(clone) => &clone.name,
         Ddl::CreateView(create) => &create.name,
         Ddl::CreateSequence(create) => &create.name,
         Ddl::CreateDomain(create) => &create.name,

@@ -59,6 +59,8 @@ impl<'a> Check<'a> {
         use ddl::ObjectKind as Kind;
         match statement {
             Ddl::CreateTable(create) => self.create_table(create),
+            // The source may exist only in the past, so the statement checks it.
+            Ddl::CloneTable(clone) => self.create(&clone.name),
             Ddl::CreateIndex(create) => {
                 let tables = self.own_relation(Kind::Table, &create.table)?;
                 tables.iter().try_for_each(|table| self.create_beside(table))

@@ -69,6 +69,7 @@ impl Prepared {
 
     fn is_query(&self) -> bool {
         matches!(self.tree(), Some(ast::Statement::Query(_))) && !self.analyzed.parsed.writes_in_with()
+            || matches!(self.analyzed.parsed.statement, Statement::Historical(_))
     }
 }
 
@@ -157,6 +158,10 @@ impl Frame<'_> {
         };
         let values = match statement {
             Statement::Plannable(_) => None,
+            Statement::Historical(_) => {
+                return Err(Error::unsupported("AS OF SYSTEM TIME in a static statement of a function")
+                    .with_hint("Run the query with EXECUTE."));
+            }
             Statement::Ddl(ddl) if matches!(&**ddl, Ddl::CreateTable(create) if create.query.is_some()) => {
                 Some(self.values.iter().map(constant).collect::<Result<_>>()?)
             }

@@ -149,6 +149,10 @@ impl Session {
                 self.set_modes(modes)?;
                 "SET"
             }
+            SessionCommand::AsOf { command, time } => {
+                let reply = Box::pin(self.reply(conn, *command, step)).await?;
+                return Box::pin(self.read_as_of(conn, &time)).await.map(|()| reply);
+            }
             SessionCommand::SetSnapshot(id) => self.import_snapshot(&id).map(|()| "SET")?,
             SessionCommand::SetCharacteristics(modes) => {
                 self.ensure_transaction()?;

@@ -53,7 +53,7 @@ impl Session {
             };
         }
         let is_counted = match &parsed.statement {
-            Statement::Plannable(_) => true,
+            Statement::Plannable(_) | Statement::Historical(_) => true,
             Statement::Empty => false,
             // What is executed is counted, and passwords are not shown.
             Statement::Session(command) => {

@@ -77,6 +77,10 @@ pub(super) fn placement(text: &str) -> Placement {
             }
             continue;
         };
+        // AS OF SYSTEM TIME.
+        if word == "of" && written.eq_ignore_ascii_case("system") {
+            return Placement::Leader;
+        }
         written.clone_into(&mut word);
         word.make_ascii_lowercase();
         let Some((known, _)) = beginning else {
@@ -274,6 +278,7 @@ mod tests {
             "vacuum",
             "begin isolation level repeatable read; select 1",
             "show backups",
+            "select * from t as of system time '-1s'",
             "explain analyze update t set a = 1",
             "do $$ begin null; end $$",
         ] {

@@ -70,7 +70,10 @@ impl Session {
             return Err(Error::new(SqlState::SYNTAX_ERROR, message).with_detail(detail));
         }
         let params = self.evaluate(conn, arguments, types, step).await?;
-        if !matches!(prepared.analyzed.parsed.statement, quiver_parser::Statement::Plannable(_)) {
+        if !matches!(
+            prepared.analyzed.parsed.statement,
+            quiver_parser::Statement::Plannable(_) | quiver_parser::Statement::Historical(_)
+        ) {
             return Err(Error::unsupported("EXECUTE of a statement of the session"));
         }
         self.ensure_transaction()?;

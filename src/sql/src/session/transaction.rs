@@ -3,10 +3,12 @@
 
 use super::Session;
 use super::guard::guarded;
+use crate::statement::historical::past_transaction;
 use quiver_analyzer::constraints::PendingChecks;
 use quiver_backends::{SessionInfo, Stop, current_role, is_superuser};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{Catalog, Isolation, Savepoint, Txn, TxnOptions, Undoable};
+use quiver_parser::SystemTime;
 use quiver_parser::session_command::{SessionCommand, TransactionModes, isolation_named};
 use quiver_settings::{Holder, SetScope};
 use quiver_wire::connection::Connection;
@@ -269,8 +271,30 @@ impl Session {
             return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         let snapshot = self.info.exported_snapshot(id)?;
+        if snapshot.is_historical() {
+            return Err(Error::unsupported("importing the snapshot of a transaction with AS OF SYSTEM TIME"));
+        }
         self.ensure_transaction()?.import_snapshot(snapshot);
         self.transaction.queried = true;
+        Ok(())
+    }
+
+    /// Makes the open transaction read the past.
+    pub(super) async fn read_as_of(&mut self, conn: &mut Connection, time: &SystemTime) -> Result<()> {
+        if self.transaction.queried || self.transaction.depth() > 0 {
+            return Err(Error::new(
+                SqlState::ACTIVE_SQL_TRANSACTION,
+                "AS OF SYSTEM TIME must be set before any query",
+            ));
+        }
+        let (watch, info) = (self.watch(), self.info.clone());
+        let mut ctx = self.context(&watch, true)?;
+        let past = async {
+            ctx.begin_statement().await?;
+            past_transaction(&mut ctx, time, &[], &[]).await
+        };
+        let past = guarded(&mut conn.input, &info, &watch, Box::pin(past)).await?;
+        (self.transaction.txn, self.transaction.queried) = (Some(past), true);
         Ok(())
     }
 

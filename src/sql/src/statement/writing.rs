@@ -38,6 +38,7 @@ pub(crate) fn writing_command(parsed: &Parsed) -> Option<String> {
         }
         Statement::Backup(BackupCommand::Table(_)) => Some("RESTORE TABLE"),
         Statement::Empty
+        | Statement::Historical(_)
         | Statement::Session(_)
         | Statement::Channel(_)
         | Statement::Lock(_)

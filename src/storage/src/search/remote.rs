@@ -254,7 +254,8 @@ fn allowed_with_digest(rows: Alive) -> Option<(Arc<RowSet>, u128)> {
 
 /// Paths are never used twice, and those of the rows and of the vector indexes determine all that a query node reads.
 fn digest_of_meta(meta: &SegmentMeta) -> u128 {
-    let mut digest = Xxh3::new();
+    // A clone lists the same files under other index ids.
+    let mut digest = Xxh3::with_seed(meta.id.0);
     digest.update(meta.data.path.as_bytes());
     meta.graphs.iter().for_each(|(_, object)| digest.update(object.path.as_bytes()));
     digest.digest128()

@@ -160,7 +160,7 @@ impl SegmentCache {
         let (mut segments, mut cached) = (Vec::with_capacity(requested.len()), 0);
         for ScanSegment { meta, visible } in requested {
             // A scan may read any index, and fetches no vectors ahead: its entry is not that of searches.
-            let mut digest = Xxh3::with_seed(1);
+            let mut digest = Xxh3::with_seed(meta.id.0 ^ 1);
             let read = std::iter::once(&meta.data).chain(meta.index_objects().map(|(_, object)| object));
             read.for_each(|object| digest.update(object.path.as_bytes()));
             let (digest, rows, bytes) = (digest.digest128(), meta.rows, meta.data.bytes);

@@ -536,6 +536,7 @@ impl World {
         }
         self.leader.verify().unwrap();
         self.leader.collect_garbage(&|| Ok(())).unwrap();
+        self.env.delete_released(&|| Ok(())).unwrap();
         let named = gc::named(&self.leader.version());
         let stored = self.env.objects.list(&gc::prefix(ShardId(5))).unwrap();
         let stored: HashSet<String> = stored.into_iter().map(|object| object.path).collect();

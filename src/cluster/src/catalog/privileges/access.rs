@@ -91,6 +91,17 @@ impl Access {
         if self.is_superuser {
             return object.kind.all_privileges();
         }
+        let granted = self.granted(object);
+        // A read of the past needs a privilege both then and now.
+        let latest = self.catalog.latest.as_ref().filter(|_| object.kind != ObjectKind::Database);
+        match latest.map(|latest| latest.protected(object.securable)) {
+            Some(Some(latest)) => granted & self.granted(&latest),
+            Some(None) if object.kind == ObjectKind::Column => Privileges::NONE,
+            Some(None) | None => granted,
+        }
+    }
+
+    fn granted(&self, object: &Protected) -> Privileges {
         let acl = object.effective_acl();
         let own = acl.items.iter().filter(|item| self.has_privileges_of(item.grantee));
         let granted = own.fold(Privileges::NONE, |all, item| all | item.privileges);

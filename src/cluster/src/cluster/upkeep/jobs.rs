@@ -148,7 +148,7 @@ impl Upkeep {
         if until.is_some_and(|until| until > Instant::now()) {
             return true;
         }
-        let oldest = group.leases.oldest(|| group.last_commit());
+        let oldest = cluster.oldest_needed(group, place.database);
         if place.shard.is_overfull() {
             self.hurry(&place.shard);
         }
@@ -259,7 +259,7 @@ async fn run(
     running: &RunningJob,
     permit: &mut Option<OwnedSemaphorePermit>,
 ) -> Result<()> {
-    let oldest = group.leases.oldest(|| group.last_commit());
+    let oldest = cluster.oldest_needed(group, place.database);
     let (shard, layout) = (place.shard.clone(), place.layout.clone());
     let (job, control) = (running.job.clone(), running.control.clone());
     if job.kind == JobKind::Link {
@@ -275,7 +275,7 @@ async fn run(
     // A flush frees memory, and waits for no other node.
     if matches!(running.job.kind, JobKind::Compact | JobKind::Rewrite | JobKind::BuildIndex)
         && let Some(nodes) = cluster.query_nodes()
-        && let Some(table) = cluster.layouts.table_of(place.table, &place.layout)
+        && let Some(table) = cluster.catalog().owner_of(place.shard.id()).map(|(_, table)| table.clone())
     {
         let shards = table.shards.iter().filter_map(|shard| group.shard(*shard));
         nodes
@@ -350,7 +350,7 @@ impl Cluster {
     /// Does what a shard needs until it needs nothing.
     async fn settle(self: &Arc<Self>, group: &Arc<DataGroup>, place: &TableShard) -> Result<()> {
         let pending = |running: &[Job]| {
-            let oldest = group.leases.oldest(|| group.last_commit());
+            let oldest = self.oldest_needed(group, place.database);
             place.shard.pending_work_now(&place.layout, running, oldest)
         };
         while self.upkeep.drive(self, group, place, pending).await? {}
@@ -383,7 +383,7 @@ impl Cluster {
         if shards.is_empty() {
             return Vec::new();
         }
-        let layout = self.layouts.of(table);
+        let layout = self.layouts.of(&self.catalog().with_retained_columns(database, table));
         let place = |shard| TableShard { database, table: table.id, shard, layout: layout.clone() };
         shards.into_iter().map(place).collect()
     }

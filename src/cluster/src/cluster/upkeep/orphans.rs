@@ -27,6 +27,7 @@ impl Upkeep {
     ) {
         // What is an orphan to this leader may be in use by the next.
         let Ok(term) = group.leader_term() else { return };
+        cluster.reserve_abandoned_ids(group, &unowned).await;
         let orphans = self.ripe_orphans(cluster, group, unowned);
         if orphans.is_empty() {
             return;
@@ -86,7 +87,7 @@ impl Upkeep {
         let is_orphan = |shard: &Arc<Shard>| {
             let id = shard.id();
             // Ids that the catalog has not given out yet belong to a transaction that is about to commit.
-            id.0 < catalog.next_shard && catalog.owner_of(id).is_none() && !written.contains(&id)
+            id.0 < catalog.next_shard && catalog.keeper_of(id).is_none() && !written.contains(&id)
         };
         let mut ripe: Vec<Arc<Shard>> = shards.into_iter().filter(is_orphan).collect();
         ripe.retain(|shard| self.has_no_readers(group, shard.id()));

@@ -56,7 +56,7 @@ impl Upkeep {
             if let Some((group, shard)) = cluster.locate(id) {
                 if catalog.owner_of(id).is_some() {
                     again = self.look_at(cluster, &catalog, &group, &shard);
-                } else if leads {
+                } else if leads && catalog.keeper_of(id).is_none() {
                     // A shard with a newer id waits for the end of the transaction that made it.
                     again = if id.0 < catalog.next_shard { Again::NextRound } else { Again::AfterPause };
                     unowned.push((group.clone(), shard.clone()));
@@ -83,7 +83,7 @@ impl Upkeep {
             return Again::Never;
         }
         let Some(place) = cluster.place_of(catalog, shard.clone()) else { return Again::Never };
-        let oldest = group.leases.oldest(|| group.last_commit());
+        let oldest = cluster.oldest_needed(group, place.database);
         // Asked first: a shard that comes to rest during the look may need what it did not need before.
         let is_at_rest = shard.is_at_rest(oldest) && !self.state.lock().awaited.contains_key(&shard.id());
         let layout = place.layout.clone();
@@ -116,7 +116,7 @@ impl Upkeep {
     /// The shard with the most rows in memory gives them up.
     fn flush_largest(self: &Arc<Self>, cluster: &Arc<Cluster>) {
         let catalog = cluster.catalog();
-        let largest = self.agenda.lock().unflushed.largest().find(|id| catalog.owner_of(*id).is_some());
+        let largest = self.agenda.lock().unflushed.largest().find(|id| catalog.keeper_of(*id).is_some());
         let Some((group, shard)) = largest.and_then(|id| cluster.locate(id)) else { return };
         let Some(place) = cluster.place_of(&catalog, shard) else { return };
         self.hurry(&place.shard);
@@ -137,7 +137,8 @@ impl Cluster {
     }
 
     fn place_of(&self, catalog: &Catalog, shard: Arc<Shard>) -> Option<TableShard> {
-        let (database, table) = catalog.owner_of(shard.id())?;
+        let (database, table) = catalog.keeper_of(shard.id())?;
+        let table = &catalog.with_retained_columns(database, table);
         Some(TableShard { database, table: table.id, shard, layout: self.layouts.of(table) })
     }
 }

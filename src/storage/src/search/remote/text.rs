@@ -70,8 +70,8 @@ pub fn remote_text_segments(
                 shard,
                 part: at as u32,
                 meta: meta.clone(),
-                // The path is never used twice, and it determines the segment.
-                meta_digest: xxh3_128_with_seed(file.path.as_bytes(), 2),
+                // The path is never used twice, but a clone lists it under another index id.
+                meta_digest: xxh3_128_with_seed(file.path.as_bytes(), meta.id.0 ^ 2),
                 is_empty: rows.len() == 0,
                 allowed: allowed_with_digest(rows),
                 whole: WholeSearch { rows: meta.rows.into(), is_filtered: filter.is_some() },

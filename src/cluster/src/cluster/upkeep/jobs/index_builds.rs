@@ -14,6 +14,7 @@ struct IndexPart {
     place: TableShard,
     index: IndexId,
     is_vector: bool,
+    retained_from: quiver_base::Timestamp,
 }
 
 impl IndexPart {
@@ -31,7 +32,7 @@ impl IndexPart {
         if !self.is_vector {
             return shard.next_value_index_job(layout, self.index, running);
         }
-        let oldest = self.group.leases.oldest(|| self.group.last_commit());
+        let oldest = self.group.leases.oldest(|| self.group.last_commit()).min(self.retained_from);
         shard.pending_work_now(layout, running, oldest)
     }
 }
@@ -88,8 +89,13 @@ impl Cluster {
         let (database, table) = catalog.owner_of(shard)?;
         let is_vector = table.indexes.iter().find(|it| it.id == index)?.is_vector();
         let (group, shard) = self.locate(shard)?;
-        let place = TableShard { database, table: table.id, shard, layout: self.layouts.of(table) };
-        Some(IndexPart { group, place, index, is_vector })
+        let place = TableShard {
+            database,
+            table: table.id,
+            shard,
+            layout: self.layouts.of(&catalog.with_retained_columns(database, table)),
+        };
+        Some(IndexPart { group, place, index, is_vector, retained_from: catalog.retained_from(database) })
     }
 }
 
