@@ -213,6 +213,7 @@ def test_the_forms_of_the_clause(sql):
         assert sql("SELECT n, f() FROM t") == [(1, 1)]
         sql.fails("25006", "DELETE FROM t")
         sql("ROLLBACK")
+    sql.fails("25006", f"SELECT * FROM (SELECT n FROM t FOR UPDATE) s {then}")
     sql.fails("25001", f"SELECT 1; SET TRANSACTION {then}")
     for state, value in [("72000", "'-2h'"), ("22023", "'1h'"), ("22023", "NULL"), ("22023", "5"), ("22007", "'x'")]:
         sql.fails(state, f"SELECT * FROM t AS OF SYSTEM TIME {value}")

@@ -20,7 +20,9 @@ RESTORE_SECONDS = 120
 class Backups:
     """Makes a backup every so many seconds until it is told to stop."""
 
-    def __init__(self, cluster: nodes.Cluster, load: Workload, clones: lineage.Lineage, folder: pathlib.Path, pause: float) -> None:
+    def __init__(
+        self, cluster: nodes.Cluster, load: Workload, clones: lineage.Lineage, folder: pathlib.Path, pause: float
+    ) -> None:
         self.clones = clones
         self.cluster, self.load, self.folder, self.pause = cluster, load, folder, pause
         self.done, self.failed, self.wrong = 0, 0, list[str]()

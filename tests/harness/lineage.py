@@ -19,7 +19,9 @@ REPLACE = "LOCK heir; CREATE TABLE next CLONE heir; DROP TABLE heir; ALTER TABLE
 
 
 def check(connection: psycopg.Connection, acknowledged: int, table: str = "heir") -> None:
-    query = f"SELECT count(*), count(DISTINCT id) FILTER (WHERE note = md5(id::text)), coalesce(max(id), 0) FROM {table}"
+    query = (
+        f"SELECT count(*), count(DISTINCT id) FILTER (WHERE note = md5(id::text)), coalesce(max(id), 0) FROM {table}"
+    )
     [(rows, intact, last)] = connection.execute(query).fetchall()
     assert rows == intact == last >= acknowledged, (table, rows, intact, last, acknowledged)
 

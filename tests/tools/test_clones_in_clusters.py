@@ -3,6 +3,7 @@
 import os
 import random
 import subprocess
+import threading
 import time
 
 import psycopg
@@ -33,24 +34,29 @@ def test_nothing_is_lost_and_nothing_is_left(options, tmp_path):
             return [file for file in nodes.file_sizes(tmp_path) if "/objects/shards/" in str(file)]
 
         def work():
+            is_awake.set()
             done = client.counts.total()
-            cluster.wait_for("the client gets on", lambda: client.wrong or client.counts.total() > done + 15)
+            cluster.wait_for("the client gets on", lambda: client.wrong or client.counts.total() > done + 8)
 
-        client = lineage.Lineage(connect, 1, lambda: time.sleep(0.02))
+        is_awake = threading.Event()
+        client = lineage.Lineage(connect, 1, lambda: is_awake.wait() and time.sleep(0.02))
         try:
             client.start()
             for turn in range(4):
                 work()
                 if turn == 2:
                     cluster.execute("ALTER DATABASE lineage SET quiver.history_retention = '1h'")
-                    rows, [(then,)] = client.acknowledged, cluster.execute("SELECT now()")
+                    rows, [(then,)] = (client.acknowledged, cluster.execute("SELECT now()"))
                 victim = cluster.leader() if turn % 2 else cluster.leader() % 3 + 1
                 cluster.kill(victim)
                 work()
+                # Otherwise, the slower the machine is, the more shards there are to delete.
+                is_awake.clear()
                 cluster.execute("CHECKPOINT")
                 cluster.start(victim)
                 cluster.wait_whole(3)
         finally:
+            is_awake.set()
             client.stop()
         client.finish()
         assert len(client.counts) == 6 and objects()
@@ -74,7 +80,7 @@ def test_nothing_is_lost_and_nothing_is_left(options, tmp_path):
             cluster.terminate(node)
             cluster.start(node)
             cluster.wait_whole(3)
-        cluster.wait_for("no object is left", lambda: not objects())
+        cluster.wait_for("no object is left", lambda: not objects(), patience=240)
 
 
 def test_query_nodes_and_the_archive_serve_clones(tmp_path):

@@ -14,6 +14,10 @@ impl Txn {
     /// lock: the statement has begun again then, and is to be bound anew. A snapshot that stays may not see rows that were moved
     /// meanwhile: 40001.
     pub async fn lock_for_write(&mut self, table: &Table) -> Result<bool> {
+        if self.catalog.latest.is_some() {
+            // A read of the past would find the same outdated table again.
+            self.refuse_read_only()?;
+        }
         self.pin_term()?;
         let lock = Resource::Table(self.database_id, table.id);
         let waited = !self.locks.holds(lock, Mode::Shared) && self.acquire([lock], Mode::Shared).await?;
