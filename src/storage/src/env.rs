@@ -29,6 +29,7 @@ pub struct StorageEnv {
     pub(crate) started: Instant,
     pub(crate) open_files: Arc<OpenFiles>,
     pub(crate) deletion_guard: OnceLock<Arc<dyn DeletionGuard>>,
+    pub(crate) pins: Arc<crate::gc::Pins>,
     /// Shards whose manifests have changed since this node last looked after their objects.
     changed: Mutex<Changed>,
 }
@@ -58,6 +59,7 @@ impl StorageEnv {
             started: Instant::now(),
             open_files,
             deletion_guard: OnceLock::new(),
+            pins: Arc::default(),
             changed: Mutex::default(),
         })
     }

@@ -101,8 +101,8 @@ impl RangeCache {
         let mut state = self.state.lock();
         let look_up = |id: BlockId| {
             let found = state.blocks.get(id, access);
-crate::counters::RANGE_LOOKUPS.count(found.is_some());
-if let Some((block, _)) = found {
+            crate::counters::RANGE_LOOKUPS.count(found.is_some());
+            if let Some((block, _)) = found {
                 return Lookup::Cached(block);
             }
             if let Some(fetch) = state.fetches.get(&id) {

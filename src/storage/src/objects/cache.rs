@@ -34,7 +34,7 @@ impl Objects {
     /// The bytes that the cache holds, and those that it may hold.
     pub(crate) fn cache_size(&self) -> (u64, u64) {
         let (copies, bytes_max) = self.maps.cache_size();
-(copies + self.trim.blocks.get().map_or(0, |blocks| blocks.bytes()), bytes_max)
+        (copies + self.trim.blocks.get().map_or(0, |blocks| blocks.bytes()), bytes_max)
     }
 
     /// Lets the cache close these files to make room.
