@@ -71,6 +71,11 @@ impl Cluster {
         }
     }
 
+    /// The free bytes on the disk of this node's data, and how many of them are reserved.
+    pub fn disk_bytes(&self) -> (u64, u64) {
+        (self.disk.free(), self.disk.reserve())
+    }
+
     /// Whether another node should lead: rows are refused for want of room here, and it has some.
     pub(crate) fn leaves_room_to_others(&self) -> bool {
         self.disk.is_short() && self.other_disks().ample > 0
