@@ -63,6 +63,48 @@ def test_rows_bypass_the_log_and_constraints_hold(tmp_path):
             assert intact(again) == intact(again, "restored") == [*range(10, 2001)]
 
 
+def test_an_archive_has_the_rows_that_were_imported_while_it_was_off(tmp_path):
+    place = f"{tmp_path}/backups"
+    with nodes.cluster(nodes.binary(), tmp_path, 1, options=OPTIONS) as cluster:
+        with cluster.connect(1) as db:
+            db.execute(TABLE)
+            db.execute(f"BACKUP TO '{place}'")
+            load(db, range(1500))
+            imported = objects(cluster)
+            db.execute("VACUUM FULL docs")
+        cluster.wait_for("the removal of imported segments", lambda: {*imported} - {*objects(cluster)})
+        cluster.kill(1)
+        cluster.start(1, "--archive", place)
+        cluster.wait_whole(1)
+        with cluster.connect(1) as db:
+
+            def has_begun() -> bool:
+                backups = db.execute("SHOW BACKUPS").fetchall()
+                return len(backups) > 1 or any(until and until > taken for _, taken, until, *_ in backups)
+
+            cluster.wait_for("the archive", has_begun)
+            db.execute(f"RESTORE TABLE docs FROM '{place}' TO 'latest' AS restored")
+            assert intact(db, "restored") == [*range(1500)]
+
+
+def test_imported_rows_are_cloned_and_have_a_past(tmp_path):
+    with nodes.cluster(nodes.binary(), tmp_path, 1, options=OPTIONS) as cluster, cluster.connect(1) as db:
+        db.execute("ALTER DATABASE quiver SET quiver.history_retention = '1h'")
+        db.execute(TABLE)
+        with db.transaction():
+            load(db, range(1000))
+            db.execute("CREATE TABLE early CLONE docs")
+            load(db, range(1000, 1500))
+        (then,) = db.execute("SELECT now()::text").fetchone()
+        load(db, range(1500, 2500))
+        db.execute("VACUUM FULL docs")
+        db.execute("DROP TABLE docs")
+        past = f"docs AS OF SYSTEM TIME '{then}'"
+        db.execute(f"CREATE TABLE late CLONE {past}")
+        assert intact(db, "early") == [*range(1000)]
+        assert intact(db, "late") == intact(db, past) == [*range(1500)]
+
+
 @pytest.mark.parametrize("count", [1, 3])
 def test_a_kill_leaves_all_rows_or_nothing(tmp_path, count):
     with nodes.cluster(nodes.binary(), tmp_path, count, options=OPTIONS) as cluster:

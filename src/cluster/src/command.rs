@@ -93,7 +93,7 @@ pub(crate) struct Command {
     /// The term in which it was checked.
     pub(crate) term: Term,
     pub(crate) commit_ts: Timestamp,
-    /// There are staged writes (Commit), or a data part waits for this decision (Edit).
+    /// There are staged writes (Commit), a data part waits for this decision (Edit), or the rows were never in the log (Publish).
     pub(crate) staged: bool,
     /// A number (mostly a shard) and bytes.
     pub(crate) blobs: Vec<(u64, Bytes)>,

@@ -190,7 +190,10 @@ impl ArchivedLog {
             let place = BackupStore::open_archive(&url, id, &scratch, &disk)?;
             let end = find_end(&place)?;
             let is_own = |end: &ArchiveEnd| end.last_entries.iter().all(|entry| entry.may_be_in(&raft));
-            Ok((place, end.filter(|end| reaches(&raft, &end.ends) && is_own(end))))
+            match end.filter(|end| reaches(&raft, &end.ends) && is_own(end)) {
+                Some(end) if !has_import_after(&raft, &end.ends)? => Ok((place, Some(end))),
+                _ => Ok((place, None)),
+            }
         })
         .await?;
         let end = match found {
@@ -282,6 +285,9 @@ impl ArchivedLog {
                 None => {
                     let mut ends = cursor.ends.clone();
                     let records = read(raft, &mut ends, positions)?;
+                    if has_import(&records) {
+                        return Err(gap("a leader without an archive has imported rows".to_owned()));
+                    }
                     cursor.published.extend(published_by(&records)?);
                     let bytes = write_piece(&records, &self.copier.watermark());
                     let (number, until) = (cursor.last.number + 1, if is_sent(&ends) { now } else { 0 });
@@ -424,6 +430,29 @@ fn reaches(raft: &RaftNode, ends: &Positions) -> bool {
         let applied = raft.applied_index(*group).unwrap_or_default();
         applied >= *end && matches!(raft.read_log(*group, *end, applied, 1), Ok(Some(_)))
     })
+}
+
+/// Whether the log of this node has an import after these entries.
+fn has_import_after(raft: &RaftNode, ends: &Positions) -> Result<bool> {
+    let applied: Vec<(GroupId, LogIndex)> =
+        ends.keys().map(|group| (*group, raft.applied_index(*group).unwrap_or_default())).collect();
+    let mut ends = ends.clone();
+    loop {
+        let records = read(raft, &mut ends, &applied)?;
+        if has_import(&records) {
+            return Ok(true);
+        }
+        if records.iter().all(|(.., records)| records.is_empty()) {
+            return Ok(false);
+        }
+    }
+}
+
+/// Whether an entry publishes rows that were never in the log. It must not be archived, because a restore may leave a publish out.
+fn has_import(records: &Records) -> bool {
+    let mut entries =
+        records.iter().flat_map(|(.., records)| records).filter_map(|record| record.data.as_ref());
+    entries.any(|data| matches!(Command::decode(data), Ok(Command { kind: Kind::Publish, staged: true, .. })))
 }
 
 fn hold_log(raft: &RaftNode, ends: &Positions) {

@@ -145,7 +145,7 @@ impl Txn {
             let mut segment = if cfg!(test) { write() } else { blocking(write).await }?;
             self.cluster.record_before_publish(&cancel).await?;
             let blobs = vec![(imported.shard.0, Bytes::from(segment.publish.encode()))];
-            let command = Command { blobs, ..Command::new(Kind::Publish, TxnId(0)) };
+            let command = Command { blobs, staged: true, ..Command::new(Kind::Publish, TxnId(0)) };
             segment.may_be_in_log = true;
             let outcome = self.cluster.propose_data(&self.group, &command, Stamp::checked_in(term)).await;
             segment.may_be_in_log =
