@@ -137,3 +137,11 @@ def test_privileges_and_policies_hold(db, root):
     assert state(db, load) == "42501"
     db.execute("RESET ROLE; REVOKE pg_read_server_files FROM mover; GRANT INSERT ON again TO mover; SET ROLE mover")
     assert [state(db, read), state(db, load)] == ["42501"] * 2
+
+
+def test_backups_in_an_allowed_location_are_refused(db, root):
+    db.execute("VACUUM docs")
+    for place in [f"{root}/out/backups", "s3://bucket/out/backups"]:
+        db.execute(f"BACKUP TO '{place}'")
+        assert state(db, f"SELECT id FROM read_parquet('{place}*/**/*.parquet')") == "42501"
+        assert state(db, f"COPY docs TO '{place}/a.txt'") == "42501"

@@ -44,8 +44,9 @@ impl ServerFiles {
     fn new(cluster: &Arc<Cluster>, allowed: &[String], flag: &'static str) -> ServerFiles {
         let config = cluster.config();
         let location = |text: &String| Location::parse(text).ok().map(resolved);
-        let stores =
-            config.object_store.iter().chain(&config.archive).map(|url| match url.split_once("://") {
+        let backups = cluster.backup_places();
+        let stores = config.object_store.iter().chain(&config.archive).chain(&backups).map(|url| {
+            match url.split_once("://") {
                 // A store ignores the empty parts of its prefix.
                 Some((scheme, rest)) if scheme != "file" => {
                     format!(
@@ -54,7 +55,8 @@ impl ServerFiles {
                     )
                 }
                 _ => url.clone(),
-            });
+            }
+        });
         let mut protected: Vec<Location> = stores.filter_map(|url| location(&url)).collect();
         protected.push(resolved(Location::Local(config.data_dir.clone())));
         ServerFiles {
@@ -103,7 +105,7 @@ impl ServerFiles {
         }
         if self.protected.iter().any(|prefix| real.is_within(prefix)) {
             return Err(
-                denied.with_detail("It belongs to the server's data directory, object store or archive.")
+                denied.with_detail("It belongs to the server's data directory, object store or backups.")
             );
         }
         Ok(real)
