@@ -145,7 +145,7 @@ def test_privileges_policies_and_an_index_that_is_not_used(db):
     assert db.execute(call).fetchall() == [(4,)]
 
 
-def test_rechecks_agree_with_numpy_and_keep_to_their_budget(db):
+def test_rechecks_agree_with_numpy_and_keep_to_their_budget(db, loaded):
     def rechecked(at_least: int) -> tuple:
         query, deadline = (
             "SELECT rechecked_searches, recall FROM quiver.indexes WHERE index_name = 'lists'",
@@ -163,6 +163,9 @@ def test_rechecks_agree_with_numpy_and_keep_to_their_budget(db):
         for query in QUERIES[:4]:
             outside.append(recall_outside(db, query, where=where))
             assert rechecked(len(outside)) == pytest.approx((len(outside), np.mean(outside)))
+    db.execute(f"CREATE DATABASE same_oids TEMPLATE {db.info.dbname}")
+    with psycopg.connect(loaded.url(), dbname="same_oids") as clone:
+        assert clone.execute("SELECT max(rechecked_searches) FROM quiver.indexes").fetchone() == (0,)
     # Starting a thread and comparing 3,000 vectors takes at least 50 µs, so this budget allows at most 20 rechecks a second.
     db.execute("SET quiver.recall_cpu_budget = 0.001")
     started = time.monotonic()

@@ -158,7 +158,8 @@ pub(super) fn indexes<'a>(
 ) -> BoxFuture<'a, Result<Rows<'a>>> {
     Box::pin(async move {
         let tables = visible_tables(context)?;
-        let rechecks = rechecks(&context.cluster.metrics_of_all_nodes().await);
+        let rechecks =
+            rechecks(&context.cluster.metrics_of_all_nodes().await, &context.database.id.0.to_string());
         for table in tables {
             let (sealed, _) = segments_of(context, table);
             for index in &table.indexes {
@@ -181,14 +182,15 @@ pub(super) fn indexes<'a>(
     })
 }
 
-/// For the oid of each index: the searches that all nodes have rechecked, and the sum of the nodes' recalls, weighted by their searches.
-fn rechecks(nodes: &[NodeMetrics]) -> HashMap<String, (f64, f64)> {
+/// For the oid of each index of a database: the searches that all nodes have rechecked, and the sum of the nodes' recalls, weighted by their searches.
+fn rechecks(nodes: &[NodeMetrics], database_oid: &str) -> HashMap<String, (f64, f64)> {
     let mut sums: HashMap<String, (f64, f64)> = HashMap::new();
     for NodeMetrics { metrics, .. } in nodes {
-        let counts = metrics.by_label("quiver_recall_searches_total");
-        for ((index, searches), (_, recall)) in counts.zip(metrics.by_label("quiver_recall")) {
-            let sum = sums.entry(index.to_owned()).or_default();
-            *sum = (sum.0 + searches, sum.1 + searches * recall);
+        let counts = metrics.samples().filter(|sample| sample.name == "quiver_recall_searches_total");
+        for (count, (database, recall)) in counts.zip(metrics.by_label("quiver_recall")) {
+            let Some((_, index)) = count.labels.last().filter(|_| database == database_oid) else { continue };
+            let sum = sums.entry(index.clone()).or_default();
+            *sum = (sum.0 + count.value, sum.1 + count.value * recall);
         }
     }
     sums

@@ -64,7 +64,7 @@ impl Metrics {
         self.0.iter().flat_map(|metric| &metric.samples)
     }
 
-    /// The samples of a metric that has one label, each as that label's value and its own.
+    /// The samples of a metric, each as the value of its first label and its own value.
     pub fn by_label<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
         let named = self.samples().filter(move |sample| sample.name == name);
         named.filter_map(|sample| Some((sample.labels.first()?.1.as_str(), sample.value)))

@@ -3,7 +3,7 @@
 use super::{MetricKind, Metrics};
 use indexmap::IndexMap;
 use parking_lot::Mutex;
-use quiver_base::IndexId;
+use quiver_base::{DatabaseId, IndexId};
 use std::collections::VecDeque;
 
 /// Results are kept for this many indexes, which bounds the number of time series.
@@ -11,9 +11,9 @@ const INDEXES_MAX: usize = 256;
 /// The reported recall is the mean of this many searches, so that a drop shows however long the node has run.
 const WINDOW: usize = 100;
 
-/// The results for each index, with the most recently rechecked index last.
+/// The results for each index, with the most recently rechecked index last. The copies of a template have the same index oids.
 #[derive(Debug, Default)]
-pub struct RecallResults(Mutex<IndexMap<IndexId, OfIndex>>);
+pub struct RecallResults(Mutex<IndexMap<(DatabaseId, IndexId), OfIndex>>);
 
 #[derive(Debug, Default)]
 struct OfIndex {
@@ -23,24 +23,28 @@ struct OfIndex {
 
 impl RecallResults {
     /// Records the recall of one search.
-    pub fn record(&self, index: IndexId, recall: f64) {
+    pub fn record(&self, database: DatabaseId, index: IndexId, recall: f64) {
         let mut indexes = self.0.lock();
-        let mut results = indexes.shift_remove(&index).unwrap_or_default();
+        let mut results = indexes.shift_remove(&(database, index)).unwrap_or_default();
         results.searches += 1;
         results.recent.push_front(recall);
         results.recent.truncate(WINDOW);
         if indexes.len() == INDEXES_MAX {
             indexes.shift_remove_index(0);
         }
-        indexes.insert(index, results);
+        indexes.insert((database, index), results);
     }
 
     pub(super) fn collect(&self, metrics: &mut Metrics) {
         let indexes = self.0.lock();
         let mut add = |kind, name, help, read: fn(&OfIndex) -> f64| {
             let metric = metrics.add(kind, name, help);
-            for (index, results) in indexes.iter() {
-                metric.sample(&[("index_oid", &index.0.to_string())], read(results));
+            for ((database, index), results) in indexes.iter() {
+                let (database, index) = (database.0.to_string(), index.0.to_string());
+                metric.sample(
+                    &[("database_oid", database.as_str()), ("index_oid", index.as_str())],
+                    read(results),
+                );
             }
         };
         add(MetricKind::Counter, "quiver_recall_searches_total", "Searches rechecked", |it| {

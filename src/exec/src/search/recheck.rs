@@ -73,7 +73,7 @@ pub(super) fn sample(
         turn.rest = used.mul_f64(1.0 / settings.cpu_budget - 1.0);
         drop(turn);
         match result {
-            Ok(Some(recall)) => lease.usage().recall.record(index, recall),
+            Ok(Some(recall)) => lease.usage().recall.record(lease.database().id, index, recall),
             Ok(None) => {}
             // The filter may fail on a row that the indexed search never saw.
             Err(error) => tracing::debug!(%error, "a search could not be rechecked"),
