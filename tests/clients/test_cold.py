@@ -207,6 +207,15 @@ def test_vectors_are_stored_once_and_other_programs_can_read_them(start, bucket)
     assert (matrix == VECTORS[ids] * ~IS_NULL[ids, None]).all()
 
 
+def test_a_clone_shares_the_cold_lists_and_the_vector_file(start, bucket):
+    with start(*SMALL_CACHE) as db, db.transaction(force_rollback=True):
+        expected = search(db, 1)
+        db.execute("ALTER TABLE t RENAME TO source; CREATE TABLE t CLONE source")
+        assert search(db, 1) == expected
+        assert db.execute("SELECT v = %s FROM t WHERE id = 321", [VECTORS[321]]).fetchall() == [(True,)]
+        assert fetched(bucket, ".hnsw") == 0
+
+
 def test_a_cold_table_is_rewritten_and_its_lists_go_with_the_index(start, bucket):
     # This changes the table, so it comes last.
     with start(*SMALL_CACHE) as db:
