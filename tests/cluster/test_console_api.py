@@ -130,6 +130,12 @@ def test_a_proxy_is_not_trusted(cluster):
     assert Visitor(cluster).log_in("ann", "pw", headers=headers) is None
 
 
+def test_a_proxy_without_headers_is_recognised_by_its_http_version(cluster, monkeypatch):
+    monkeypatch.setattr(http.client.HTTPConnection, "_http_vsn_str", "HTTP/1.0")
+    assert Visitor(cluster).log_in() == "28000"
+    assert Visitor(cluster).log_in("ann", "pw") is None
+
+
 def test_a_token_is_bound_to_its_address_and_ends_with_the_logout(cluster, admin):
     assert Visitor(cluster).error("SELECT 1") == "28000"
     elsewhere = Visitor(cluster, "127.0.0.2")

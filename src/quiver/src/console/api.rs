@@ -7,7 +7,7 @@ use super::logins::{Login, Logins, Purpose};
 use super::report::Report;
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, Version, header};
 use axum::response::IntoResponse;
 use axum::routing::post;
 use axum::{Extension, Router};
@@ -61,10 +61,13 @@ pub(super) fn router(gateway: Gateway) -> Router {
 async fn log_in(
     State(api): State<Api>,
     Extension(visitor): Extension<Visitor>,
+    version: Version,
     headers: HeaderMap,
     body: Body,
 ) -> Result<impl IntoResponse, Report> {
-    let is_proxied = PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
+    // No browser speaks HTTP/1.0, but many installations of nginx do, and they add no header unless they are told to.
+    let is_proxied =
+        version == Version::HTTP_10 || PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
     let credentials = read_json(body, LOGIN_BYTES_MAX).await?;
     let token = api.logins.add(Login::open(api.gateway, visitor, credentials, is_proxied).await?)?;
     Ok(([(header::CONTENT_TYPE, "application/json")], serde_json::json!({ "token": token }).to_string()))
