@@ -8,14 +8,13 @@ use quiver_cluster::LockTarget;
 /// pg_locks: tables, advisory locks, and rows that somebody waits for.
 pub(super) fn pg_locks(context: &CatalogContext, rows: &mut Rows<'_>) {
     for lock in context.cluster.list_locks() {
-        let (kind, database, relation, [class, object, kind_number]) = match lock.target {
-            LockTarget::Table(database, table) => ("relation", Some(database.0), Some(table.0), [None; 3]),
+        let (database, relation, [class, object, kind_number]) = match lock.target {
+            LockTarget::Table(database, table) => (Some(database.0), Some(table.0), [None; 3]),
             LockTarget::Advisory(key) => {
                 let kind = if key.is_pair { 2 } else { 1 };
-                ("advisory", Some(key.database.0), None, [Some(key.high), Some(key.low), Some(kind)])
+                (Some(key.database.0), None, [Some(key.high), Some(key.low), Some(kind)])
             }
-            LockTarget::Row => ("tuple", None, None, [None; 3]),
-            LockTarget::Object => ("object", None, None, [None; 3]),
+            LockTarget::Row | LockTarget::Object => (None, None, [None; 3]),
         };
         let mode = match (lock.target, lock.exclusive) {
             (LockTarget::Table(..), false) => "RowExclusiveLock",
@@ -25,7 +24,7 @@ pub(super) fn pg_locks(context: &CatalogContext, rows: &mut Rows<'_>) {
         };
         let session = i64::try_from(lock.session).unwrap_or(0);
         rows.push([
-            ("locktype", kind.into()),
+            ("locktype", lock.target.kind_name().into()),
             ("database", database.into()),
             ("relation", relation.into()),
             ("page", Cell::Null),

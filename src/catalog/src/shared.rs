@@ -332,6 +332,11 @@ pub(super) fn activity(context: &CatalogContext, rows: &mut Rows<'_>) {
         let query = if sees { without_passwords(&activity.query) } else { "<insufficient privilege>".into() };
         let client = session.client.filter(|_| sees || context.database.open_access);
         let in_transaction = state != "idle";
+        let wait = match cluster.awaited_lock(session.pid.unsigned_abs().into()) {
+            _ if !sees => None,
+            Some(lock) => Some(("Lock", lock.kind_name())),
+            None => state.starts_with("idle").then_some(("Client", "ClientRead")),
+        };
         rows.push([
             ("datid", session.database_id.0.into()),
             ("datname", session.database.as_str().into()),
@@ -346,6 +351,8 @@ pub(super) fn activity(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("xact_start", Some(activity.transaction_start_us).filter(|_| sees && in_transaction).into()),
             ("query_start", Some(activity.statement_start_us).filter(|_| sees).into()),
             ("state_change", Some(activity.state_change_us).filter(|_| sees).into()),
+            ("wait_event_type", wait.map(|(class, _)| class).into()),
+            ("wait_event", wait.map(|(_, event)| event).into()),
             ("state", Some(state).filter(|_| sees).into()),
             ("query", query.into_owned().into()),
             ("backend_xid", Cell::Null),

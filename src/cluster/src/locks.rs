@@ -342,6 +342,11 @@ impl Locks {
         blockers
     }
 
+    /// The resource that a session waits for.
+    pub(crate) fn awaited(&self, session: u64) -> Option<Resource> {
+        self.state.lock().waits_of(session).next().map(|(_, resource)| resource)
+    }
+
     /// Locks that are held or waited for. Those of keys and rows, of which there may be a million, only if somebody waits.
     pub(crate) fn list(&self) -> Vec<ListedLock> {
         let state = self.state.lock();

@@ -98,6 +98,12 @@ async fn advisory_locks_are_waited_for_shown_and_freed_with_their_session() {
     assert!(waits(&mut wait).await);
     let blocking = value(&watcher, &format!("SELECT pg_blocking_pids({waiter_pid})")).await;
     assert_eq!(blocking, format!("{{{holder_pid}}}"));
+    for (session, event) in [(&waiter_pid, "Lock advisory"), (&holder_pid, "Client ClientRead")] {
+        let query = format!(
+            "SELECT wait_event_type || ' ' || wait_event FROM pg_stat_activity WHERE pid = {session}"
+        );
+        assert_eq!(value(&watcher, &query).await, event);
+    }
     let shown =
         rows(&watcher, "SELECT pid, granted FROM pg_locks WHERE locktype = 'advisory' ORDER BY granted DESC")
             .await;

@@ -74,6 +74,11 @@ impl Cluster {
         self.locks.list().into_iter().map(LockInfo::of).collect()
     }
 
+    /// The lock that a session waits for.
+    pub fn awaited_lock(&self, session: u64) -> Option<LockTarget> {
+        self.locks.awaited(session).map(LockTarget::of)
+    }
+
     /// The sessions that keep a session waiting.
     pub fn blocking_sessions(&self, session: u64) -> Vec<u64> {
         self.locks.blockers(session)
@@ -191,9 +196,19 @@ pub enum LockTarget {
     Object,
 }
 
-impl LockInfo {
-    fn of(lock: ListedLock) -> LockInfo {
-        let target = match lock.resource {
+impl LockTarget {
+    /// PostgreSQL's name for this kind of lock, in `pg_locks.locktype` and `pg_stat_activity.wait_event`.
+    pub fn kind_name(self) -> &'static str {
+        match self {
+            LockTarget::Table(..) => "relation",
+            LockTarget::Advisory(_) => "advisory",
+            LockTarget::Row => "tuple",
+            LockTarget::Object => "object",
+        }
+    }
+
+    fn of(resource: Resource) -> LockTarget {
+        match resource {
             Resource::Table(database, table) => LockTarget::Table(database, table),
             Resource::Advisory(key) => LockTarget::Advisory(key),
             Resource::Row(..) | Resource::Key(..) | Resource::Reference(..) => LockTarget::Row,
@@ -201,7 +216,13 @@ impl LockInfo {
             | Resource::Object(_)
             | Resource::Existence(_)
             | Resource::Name(..) => LockTarget::Object,
-        };
+        }
+    }
+}
+
+impl LockInfo {
+    fn of(lock: ListedLock) -> LockInfo {
+        let target = LockTarget::of(lock.resource);
         LockInfo { target, session: lock.session, exclusive: lock.exclusive, granted: lock.granted }
     }
 }
