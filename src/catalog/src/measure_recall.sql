@@ -1,5 +1,6 @@
 -- The body of quiver.measure_recall, whose parameters are declared in built_in_routines.rs. It runs ordinary searches as the caller,
 -- so privileges and policies apply, and it measures the plans that the caller's own statements would get.
+-- Functions without an exact signature are qualified. Otherwise another role's overload on the search path would run as the caller.
 DECLARE
     target record;
     hit record;
@@ -20,18 +21,19 @@ DECLARE
     started timestamptz;
     finished timestamptz;
 BEGIN
-    IF "index" IS NULL OR k IS NULL OR samples IS NULL OR array_position(ef_search || probes, NULL) IS NOT NULL
-        OR array_position(queries, NULL) IS NOT NULL THEN
+    IF "index" IS NULL OR k IS NULL OR samples IS NULL OR pg_catalog.array_position(ef_search || probes, NULL) IS NOT NULL
+        OR pg_catalog.array_position(queries, NULL) IS NOT NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'index, k, samples and the elements of arrays must not be null';
     ELSIF k NOT BETWEEN 1 AND 10000 THEN
         RAISE invalid_parameter_value USING MESSAGE = 'k must be between 1 and 10000';
-    ELSIF coalesce(cardinality(queries), samples) NOT BETWEEN 1 AND least(10000, 1000000 / k) THEN
+    ELSIF coalesce(pg_catalog.cardinality(queries), samples) NOT BETWEEN 1 AND least(10000, 1000000 / k) THEN
         RAISE invalid_parameter_value
-            USING MESSAGE = format('the number of queries must be between 1 and %s', least(10000, 1000000 / k));
+            USING MESSAGE = pg_catalog.format('the number of queries must be between 1 and %s', least(10000, 1000000 / k));
     END IF;
 
     SELECT i.indrelid::regclass::text AS relation, c.relname::text AS name, a.amname::text AS method, o.opcname::text AS class,
-           pg_get_indexdef(i.indexrelid, 1, true) AS vector, coalesce(pg_get_expr(i.indpred, i.indrelid), 'true') AS predicate
+           pg_get_indexdef(i.indexrelid, 1, true) AS vector,
+           coalesce(pg_catalog.pg_get_expr(i.indpred, i.indrelid), 'true') AS predicate
     INTO target
     FROM pg_catalog.pg_index i
     JOIN pg_catalog.pg_class c ON c.oid = i.indexrelid
@@ -39,7 +41,7 @@ BEGIN
     JOIN pg_catalog.pg_opclass o ON o.oid = i.indclass[0]
     WHERE i.indexrelid = "index"::oid AND a.amname IN ('hnsw', 'ivfflat');
     IF NOT FOUND THEN
-        RAISE wrong_object_type USING MESSAGE = format('"%s" is not a vector index', "index");
+        RAISE wrong_object_type USING MESSAGE = pg_catalog.format('"%s" is not a vector index', "index");
     ELSIF target.method = 'hnsw' AND probes IS NULL THEN
         setting := 'hnsw.ef_search';
         efforts := coalesce(ef_search, '{10,20,40,80,160,320}');
@@ -57,15 +59,15 @@ BEGIN
     distance_operator := CASE split_part(target.class, '_', 2)
         WHEN 'l2' THEN '<->' WHEN 'cosine' THEN '<=>' WHEN 'ip' THEN '<#>' WHEN 'l1' THEN '<+>'
         WHEN 'hamming' THEN '<~>' WHEN 'jaccard' THEN '<%>' WHEN 'maxsim' THEN '@#' END;
-    EXECUTE format('SELECT pg_typeof((SELECT %s FROM %s LIMIT 0))::text', target.vector, target.relation) INTO vector_type;
+    EXECUTE pg_catalog.format('SELECT pg_catalog.pg_typeof((SELECT %s FROM %s LIMIT 0))::text', target.vector, target.relation) INTO vector_type;
     -- A sampled row would find itself and flatter the result, so its search asks for one more row and skips it.
-    search := format(
+    search := pg_catalog.format(
         E'SELECT tableoid, ctid, (%s) %s $1::%s AS distance FROM %s WHERE (%s) AND (%s\n) ORDER BY 3 LIMIT %s',
         target.vector, distance_operator, CASE vector_type WHEN 'bit' THEN 'varbit' ELSE vector_type END,
         target.relation, target.predicate, coalesce(filter, 'true'), k + (queries IS NULL)::integer);
     IF queries IS NULL THEN
-        EXECUTE format(
-            'SELECT array_agg(vector::text), array_agg(concat(part, place)) FROM (
+        EXECUTE pg_catalog.format(
+            'SELECT pg_catalog.array_agg(vector::text), pg_catalog.array_agg(pg_catalog.concat(part, place)) FROM (
                 SELECT %1$s, tableoid, ctid FROM %2$s WHERE (%3$s) AND (%1$s) IS NOT NULL ORDER BY random() LIMIT %4$s
             ) AS sample (vector, part, place)',
             target.vector, target.relation, target.predicate, samples) INTO queries, sources;
@@ -94,9 +96,9 @@ BEGIN
         FOR hit IN EXECUTE search USING queries[i] LOOP
             -- The search has ended when its first row arrives.
             finished := coalesce(finished, clock_timestamp());
-            CONTINUE WHEN concat(hit.tableoid, hit.ctid) = sources[i];
-            EXIT WHEN hit.distance IS NULL OR cardinality(answer) = k;
-            answer := answer || concat(hit.tableoid, hit.ctid);
+            CONTINUE WHEN pg_catalog.concat(hit.tableoid, hit.ctid) = sources[i];
+            EXIT WHEN hit.distance IS NULL OR pg_catalog.cardinality(answer) = k;
+            answer := answer || pg_catalog.concat(hit.tableoid, hit.ctid);
             bound := hit.distance;
         END LOOP;
         answers := answers || answer::text;
@@ -107,9 +109,9 @@ BEGIN
     END LOOP;
     IF searches = 0 THEN
         RETURN;
-    ELSIF strpos(plan, format('index=%s,', target.name)) = 0 THEN
-        RAISE object_not_in_prerequisite_state USING MESSAGE = format('this search does not use index "%s"', target.name),
-            DETAIL = format('The search is: %s', search), HINT = 'EXPLAIN shows which index it uses.';
+    ELSIF strpos(plan, pg_catalog.format('index=%s,', target.name)) = 0 THEN
+        RAISE object_not_in_prerequisite_state USING MESSAGE = pg_catalog.format('this search does not use index "%s"', target.name),
+            DETAIL = pg_catalog.format('The search is: %s', search), HINT = 'EXPLAIN shows which index it uses.';
     END IF;
     exact_ms := exact_ms / searches;
 
@@ -129,16 +131,16 @@ BEGIN
             started := clock_timestamp();
             FOR hit IN EXECUTE search USING queries[i] LOOP
                 finished := coalesce(finished, clock_timestamp());
-                CONTINUE WHEN concat(hit.tableoid, hit.ctid) = sources[i];
-                EXIT WHEN seen = cardinality(answer);
+                CONTINUE WHEN pg_catalog.concat(hit.tableoid, hit.ctid) = sources[i];
+                EXIT WHEN seen = pg_catalog.cardinality(answer);
                 seen := seen + 1;
                 -- A row that ties with the last exact row is as good as that row.
-                IF hit.distance <= bound OR concat(hit.tableoid, hit.ctid) = ANY (answer) THEN
+                IF hit.distance <= bound OR pg_catalog.concat(hit.tableoid, hit.ctid) = ANY (answer) THEN
                     correct := correct + 1;
                 END IF;
             END LOOP;
-            recall := recall + correct::float8 / cardinality(answer);
-            min_recall := least(min_recall, correct::float8 / cardinality(answer));
+            recall := recall + correct::float8 / pg_catalog.cardinality(answer);
+            min_recall := least(min_recall, correct::float8 / pg_catalog.cardinality(answer));
             mean_ms := mean_ms + 1000 * date_part('epoch', finished - started) / searches;
         END LOOP;
         recall := recall / searches;
