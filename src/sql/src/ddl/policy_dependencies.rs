@@ -9,7 +9,7 @@ use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, TableId};
 use quiver_cluster::{Database, Policy, Table};
-use quiver_parser::ddl::{Ddl, TableAction};
+use quiver_parser::ddl::{Ddl, RoutineStatement, TableAction};
 use std::sync::Arc;
 
 /// Brings policies up to date with a statement that has just run. `before` is the database as the statement found it.
@@ -20,7 +20,7 @@ pub(crate) async fn follow_changes(
 ) -> Result<()> {
     let cascade = match statement {
         Ddl::Drop(drop) => drop.cascade,
-        Ddl::DropOwned { cascade, .. } => *cascade,
+        Ddl::DropOwned { cascade, .. } | Ddl::Routine(RoutineStatement::Drop { cascade, .. }) => *cascade,
         Ddl::AlterRelation(alter) => {
             alter.actions.iter().any(|it| matches!(it, TableAction::DropColumn { cascade: true, .. }))
         }
@@ -30,8 +30,11 @@ pub(crate) async fn follow_changes(
         _ => return Ok(()),
     };
     let now = ctx.txn.database();
-    let change =
-        Change { before, now: &now, drops: matches!(statement, Ddl::Drop(_) | Ddl::DropOwned { .. }) };
+    let change = Change {
+        before,
+        now: &now,
+        drops: matches!(statement, Ddl::Drop(_) | Ddl::DropOwned { .. } | Ddl::Routine(_)),
+    };
     let (mut edits, mut dropped) = (Vec::new(), Vec::new());
     for earlier in before.tables.values().filter(|table| !table.row_security.policies.is_empty()) {
         let own = &earlier.row_security.policies;
