@@ -87,7 +87,7 @@ function showConsole(login) {
  */
 async function openFirstPage(signal) {
   const sql =
-    "SELECT oid FROM pg_class WHERE relname = 'wordnet' AND relkind = 'r' AND has_table_privilege(oid, 'SELECT')";
+    "SELECT oid FROM pg_class WHERE relname = 'wordnet' AND relkind = 'r' AND pg_catalog.has_table_privilege(oid, 'SELECT')";
   const [demo] = await query(signal, sql).catch(() => []);
   if (!signal.aborted) location.replace(demo ? `#/explore/${demo.oid}` : "#/cluster");
 }

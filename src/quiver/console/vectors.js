@@ -28,11 +28,11 @@ const SOURCES = `SELECT c.oid, n.nspname, c.relname, a.attnum, a.attname, a.attt
 FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE t.typname IN (${VECTOR_TYPES.map((name) => `'${name}'`)}) AND NOT a.attisdropped
   AND c.relkind IN ('r', 'p', 'm') AND c.relpersistence <> 't' AND (NOT c.relispartition OR c.oid = $1)
-  AND has_schema_privilege(n.oid, 'USAGE') AND has_column_privilege(c.oid, a.attnum, 'SELECT')
+  AND pg_catalog.has_schema_privilege(n.oid, 'USAGE') AND pg_catalog.has_column_privilege(c.oid, a.attnum, 'SELECT')
 ORDER BY c.oid <> $1, n.nspname, c.relname, a.attnum LIMIT ${SOURCES_MAX}`;
 
-const COLUMNS = `SELECT a.attnum, a.attname, a.attnotnull, t.typname, t.typcategory, format_type(a.atttypid, a.atttypmod) AS type,
-  has_column_privilege(a.attrelid, a.attnum, 'SELECT') AS is_readable
+const COLUMNS = `SELECT a.attnum, a.attname, a.attnotnull, t.typname, t.typcategory, pg_catalog.format_type(a.atttypid, a.atttypmod) AS type,
+  pg_catalog.has_column_privilege(a.attrelid, a.attnum, 'SELECT') AS is_readable
 FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum`;
 
 const INDEXES =
@@ -80,7 +80,7 @@ export class VectorColumn {
     this.sampleMax = Math.ceil(COMPONENTS_MAX / dimensions);
     this.selectList = [
       `${this.vector} AS vector`,
-      ...this.others.map((it, i) => `left(t.${identifier(it.attname)}::text, ${VALUE_LENGTH_MAX}) AS c${i}`),
+      ...this.others.map((it, i) => `pg_catalog.left(t.${identifier(it.attname)}::text, ${VALUE_LENGTH_MAX}) AS c${i}`),
     ].join(", ");
   }
 

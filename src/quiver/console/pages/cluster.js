@@ -10,12 +10,12 @@ import { badge, button, card, empty, heading, live, loader, meter, pagedTable, t
 
 const REFRESH_MS = 3000;
 
-const JOBS = "SELECT *, extract(epoch FROM now() - started_at) AS seconds FROM quiver.jobs";
+const JOBS = "SELECT *, extract(epoch FROM pg_catalog.now() - started_at) AS seconds FROM quiver.jobs";
 
 /** @param {AbortSignal} signal */
 export function clusterPage(signal) {
   const overview = live(signal, REFRESH_MS, async () => {
-    const nodes = await query(signal, "SELECT *, extract(epoch FROM now()) AS now FROM quiver.nodes");
+    const nodes = await query(signal, "SELECT *, extract(epoch FROM pg_catalog.now()) AS now FROM quiver.nodes");
     const samples = await query(
       signal,
       "SELECT address, name, value FROM quiver.metrics WHERE name NOT LIKE '%bucket'",

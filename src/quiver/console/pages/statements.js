@@ -17,8 +17,8 @@ const DURATION = "quiver_statement_duration_seconds";
 const COUNTERS = `SELECT address, name, labels, value FROM quiver.metrics WHERE name LIKE '${DURATION}%' OR name = 'quiver_errors_total'`;
 
 const RUNNING = `SELECT pid, usename, datname, state, query, query_start,
-  extract(epoch FROM now() - state_change) AS seconds, pg_blocking_pids(pid) AS blockers
-FROM pg_stat_activity WHERE state <> 'idle' AND pid <> pg_backend_pid() ORDER BY query_start LIMIT ${RUNNING_MAX}`;
+  extract(epoch FROM pg_catalog.now() - state_change) AS seconds, pg_catalog.pg_blocking_pids(pid) AS blockers
+FROM pg_stat_activity WHERE state <> 'idle' AND pid <> pg_catalog.pg_backend_pid() ORDER BY query_start LIMIT ${RUNNING_MAX}`;
 
 /** @param {AbortSignal} signal */
 export function statementsPage(signal) {

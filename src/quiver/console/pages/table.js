@@ -10,7 +10,7 @@ import { readTables, storageTiles, tableList } from "./tables.js";
 
 /** @import { Row } from "../api.js" */
 
-const INDEXES = `SELECT c.oid, c.relname, am.amname, pg_get_indexdef(c.oid) AS definition,
+const INDEXES = `SELECT c.oid, c.relname, am.amname, pg_catalog.pg_get_indexdef(c.oid) AS definition,
   q.bytes, q.cached_bytes, q.segments, q.indexed_segments, q.recall
 FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid JOIN pg_am am ON am.oid = c.relam
 LEFT JOIN quiver.indexes q ON q.indexrelid = c.oid WHERE i.indrelid = $1 ORDER BY c.relname`;

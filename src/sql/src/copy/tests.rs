@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)] // tests
 
 use super::lines::LineEnds;
+use super::options::Options;
 use super::*;
 use quiver_parser::CopyOption;
 
