@@ -44,6 +44,12 @@ function showConsole(login) {
   const links = pages.map(([title]) => h("a", { href: `#/${title.toLowerCase()}` }, title));
   const main = h("main", { class: "stack", tabindex: -1 }, loading());
   const identity = `${login.user} @ ${login.database}`;
+  const account = h("span", { class: "identity", title: identity }, identity);
+  // Over loopback, a mistyped role logs in as a superuser. The page itself reports a failed connection.
+  query(new AbortController().signal, "SHOW is_superuser").then(
+    ([row]) => row.is_superuser === "on" && account.append(" (superuser)"),
+    () => {},
+  );
   fill(
     document.body,
     h(
@@ -51,7 +57,7 @@ function showConsole(login) {
       { class: "top" },
       h("span", { class: "brand" }, h("img", { src: "console/icon.svg", alt: "" }), "Quiver"),
       h("nav", { "aria-label": "Pages" }, links),
-      h("span", { class: "identity", title: identity }, identity),
+      account,
       button("", switchTheme, {
         class: "theme",
         "aria-label": "Switch between light and dark",

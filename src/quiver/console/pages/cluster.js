@@ -87,7 +87,7 @@ function nodesTable(nodes, metric) {
     ["Lag (entries)", (node) => format.count(node.lag), "number"],
     ["Memory", (node) => usage(metric("quiver_memory_used_bytes", node), metric("quiver_memory_limit_bytes", node))],
     ["Free disk", (node) => format.bytes(node.disk_free), "number"],
-    ["Safe to restart", (node) => (node.may_restart === "t" ? "yes" : "no")],
+    ["Restarts without downtime", (node) => (node.may_restart === "t" ? "yes" : "no")],
     ["Version", (node) => node.version ?? format.NONE],
   ]);
 }

@@ -123,7 +123,9 @@ export function tablesPage(signal) {
     }
     search.oninput = order.onchange = show;
     show();
-    return [storageTiles(sum(roots.map((table) => table.figures))), list];
+    // Totals that left out the restricted tables would be misleading.
+    const figures = roots.map((table) => table.figures);
+    return figures.includes(null) ? list : [storageTiles(sum(figures)), list];
   }
 
   void body.load(render);
