@@ -68,8 +68,8 @@ def test_hostile_text_stays_text(cluster, db, tab):
     console = tab(cluster.node(1).http)
     page, name = console.page, parts["name"].as_string()
 
-    def shows_text(element):
-        expect(element).to_contain_text(HOSTILE)
+    def shows_text(element, length=None):
+        expect(element).to_contain_text(HOSTILE[:length])
         expect(page.locator("img:not(.brand img)")).to_have_count(0)
 
     console.submit_login(HOSTILE, "wrong")
@@ -82,7 +82,8 @@ def test_hostile_text_stays_text(cluster, db, tab):
     console.click("Measure recall")
     expect(page.get_by_label("Recall curve")).to_be_visible()
     console.open("Explore")
-    shows_text(page.get_by_label("Legend"))
+    # The legend shortens its labels.
+    shows_text(page.get_by_label("Legend"), length=30)
     console.card("Rows").get_by_role("button").first.click()
     shows_text(page.get_by_label("Nearest neighbours"))
     console.run(f"SELECT * FROM {name}.{name}", "Explain")

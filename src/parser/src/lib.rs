@@ -34,6 +34,7 @@ mod storage;
 pub mod string_literals;
 mod substrings;
 mod system_time;
+mod system_time_words;
 mod text;
 mod text_search_names;
 mod tree;
@@ -189,7 +190,9 @@ fn parse_one(source: Source<'_>) -> Result<Parsed> {
     };
     let (statement, extensions) = match utility::parse(source, &first_word)? {
         Some(parsed) => parsed,
-        None if system_time::is_in(source) => (system_time::historical_query(source)?, Extensions::default()),
+        None if system_time_words::is_in(source) => {
+            (system_time::historical_query(source)?, Extensions::default())
+        }
         None => {
             let mut extensions = Extensions::default();
             (select_into::classified(query::plannable(source, &mut extensions)?)?, extensions)

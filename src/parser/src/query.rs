@@ -72,8 +72,8 @@ fn parse<'a, T: VisitMut>(
         Err(error) if errors::is_unexpected_token(&error) => {}
         result => return result,
     }
-    if crate::system_time::is_in(source) {
-        return Err(crate::system_time::misplaced());
+    if crate::system_time_words::is_in(source) {
+        return Err(crate::system_time_words::misplaced());
     }
     let mut cursor = Cursor::new(source);
     if let Err(error) = check(&mut cursor).and_then(|()| cursor.expect_end()) {

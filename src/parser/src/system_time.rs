@@ -1,13 +1,12 @@
 //! Parses AS OF SYSTEM TIME. As in CockroachDB, the clause follows the FROM clause of a query and applies to the whole statement.
 
 use crate::cursor::{Cursor, Kind};
+use crate::system_time_words::{CLAUSE, misplaced};
 use crate::text::Source;
-use crate::{Parsed, Statement, at_word, bare_select, query, query_of, solid};
+use crate::{Parsed, Statement, bare_select, query, query_of};
 use datafusion::sql::sqlparser::ast::{self, SelectItem};
 use quiver_base::{Error, Result};
 use std::sync::Arc;
-
-pub(crate) const CLAUSE: &str = "as of system time";
 
 /// The argument of the clause.
 #[derive(Clone, Debug)]
@@ -42,15 +41,6 @@ impl Cursor<'_> {
         let query = query_of(ast::Select { projection: vec![value], ..bare_select() });
         Ok(SystemTime { query: Box::new(ast::Statement::Query(Box::new(query))), parameters })
     }
-}
-
-/// Whether the words of the clause occur in a statement.
-pub(crate) fn is_in(source: Source<'_>) -> bool {
-    let begins_at = |start: usize| {
-        let mut next = solid(source.tokens, start);
-        CLAUSE.split(' ').all(|word| next.next().is_some_and(|at| at_word(&source.tokens[at], word)))
-    };
-    (0..source.tokens.len()).any(|at| at_word(&source.tokens[at], "as") && begins_at(at))
 }
 
 /// Parses a planned statement that has the clause. Subqueries may repeat the clause of the outermost query.
@@ -93,10 +83,4 @@ fn only_reads(statement: &ast::Statement) -> bool {
         ast::Statement::Explain { statement, .. } => only_reads(statement),
         _ => false,
     }
-}
-
-/// 0A000 for the clause in any other place.
-pub(crate) fn misplaced() -> Error {
-    Error::unsupported("AS OF SYSTEM TIME outside of a top-level, read-only SELECT")
-        .with_hint("Use BEGIN AS OF SYSTEM TIME, or CREATE TABLE ... CLONE ... AS OF SYSTEM TIME to combine old and new rows.")
 }

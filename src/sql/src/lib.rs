@@ -21,6 +21,7 @@ mod routines;
 mod server;
 mod session;
 mod statement;
+mod system_time;
 
 pub use backup::parse_moment;
 pub use quiver_analyzer::context::BLOCKING_CALLS_MAX;

@@ -4,7 +4,7 @@
 mod calls;
 mod error_details;
 mod explain;
-pub(crate) mod historical;
+mod historical;
 mod locked;
 mod long_lists;
 mod modifying_cte;

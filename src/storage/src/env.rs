@@ -29,7 +29,7 @@ pub struct StorageEnv {
     pub(crate) started: Instant,
     pub(crate) open_files: Arc<OpenFiles>,
     pub(crate) deletion_guard: OnceLock<Arc<dyn DeletionGuard>>,
-    pub(crate) pins: Arc<crate::gc::Pins>,
+    pub(crate) pins: Arc<crate::pins::Pins>,
     /// Shards whose manifests have changed since this node last looked after their objects.
     changed: Mutex<Changed>,
 }

@@ -1,9 +1,5 @@
 //! Deletes the objects that have left a manifest, once no snapshot and no other shard needs them.
 
-mod pins;
-
-pub(crate) use pins::{Pin, Pins};
-
 use crate::filter_cache::FilterCache;
 use crate::objects::ObjectInfo;
 use crate::sealed::Sealed;

@@ -31,6 +31,7 @@ mod merge;
 pub mod objects;
 mod open_files;
 mod ordered;
+mod pins;
 mod policy;
 mod prewarm;
 mod publish;

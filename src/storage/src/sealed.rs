@@ -3,7 +3,7 @@
 use crate::copy_on_write::CopyOnWrite;
 use crate::expiry::ExpiryCache;
 use crate::filter_cache::FilterCache;
-use crate::gc::Pin;
+use crate::pins::Pin;
 use crate::visibility::{Alive, Deletes};
 use crate::{Segment, SegmentMeta, StorageEnv};
 use quiver_base::{Result, RowId, Timestamp};

@@ -10,6 +10,7 @@ use arrow::array::{ArrayBuilder, RecordBatch, RecordBatchOptions, StringBuilder}
 use arrow::datatypes::{Schema, SchemaRef};
 use quiver_base::{MemoryBudget, Reservation, Result};
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 pub(super) struct JsonLines {
@@ -31,10 +32,10 @@ impl JsonLines {
             (start()?, Vec::new(), HashMap::new(), memory.empty());
         while let Some((line, object)) = objects.next()? {
             for (key, _) in json::members(object).map_err(|error| at_line(error, line))? {
-                if !positions.contains_key(&key) {
-                    keys_memory.try_grow("the keys of a JSON file", 2 * key.len())?;
-                    fields.push(json_field(&key));
-                    positions.insert(key, fields.len() - 1);
+                if let Entry::Vacant(entry) = positions.entry(key) {
+                    keys_memory.try_grow("the keys of a JSON file", 2 * entry.key().len())?;
+                    fields.push(json_field(entry.key()));
+                    entry.insert(fields.len() - 1);
                     check_column_count(fields.len())?;
                 }
             }

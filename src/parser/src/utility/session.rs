@@ -3,7 +3,7 @@
 use crate::admin::SettingChange;
 use crate::cursor::Cursor;
 use crate::session_command::{Discard, SessionCommand, TransactionModes};
-use crate::system_time;
+use crate::system_time_words;
 use crate::{ChannelCommand, Statement};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Isolation;
@@ -25,7 +25,7 @@ impl Cursor<'_> {
     /// The modes of BEGIN or SET TRANSACTION, among which AS OF SYSTEM TIME may be.
     fn with_modes(&mut self, command: impl Fn(TransactionModes) -> SessionCommand) -> Result<SessionCommand> {
         let (modes, start) = (self.transaction_modes(TransactionModes::default())?, self.at);
-        let Some(time) = self.clause(system_time::CLAUSE, Self::system_time)? else {
+        let Some(time) = self.clause(system_time_words::CLAUSE, Self::system_time)? else {
             return Ok(command(modes));
         };
         self.take(",");
@@ -40,7 +40,7 @@ impl Cursor<'_> {
     }
 
     fn transaction_modes(&mut self, mut modes: TransactionModes) -> Result<TransactionModes> {
-        while !self.at_end() && !self.is(system_time::CLAUSE) {
+        while !self.at_end() && !self.is(system_time_words::CLAUSE) {
             match self.expect_any(&["isolation", "read", "not deferrable", "deferrable"])? {
                 "isolation" => {
                     self.expect("level")?;

@@ -26,7 +26,7 @@ impl Cursor<'_> {
         self.refuse_clauses("CREATE TABLE", &["of"])?;
         if kind != TableKind::MaterializedView && self.take("clone") {
             let (source, is_unlogged) = (self.object_name()?, kind == TableKind::Unlogged);
-            let time = self.clause(crate::system_time::CLAUSE, Self::system_time)?;
+            let time = self.clause(crate::system_time_words::CLAUSE, Self::system_time)?;
             return Ok(Ddl::CloneTable(CloneTable { name, if_not_exists, is_unlogged, source, time }));
         }
         let (mut elements, mut partition_of, mut column_names) = (Vec::new(), None, None);

@@ -7,7 +7,7 @@ use super::restored::{own_parts, suffix_of};
 use super::sequence::next_value;
 use crate::outcome::Outcome;
 use crate::privileges::{access, denied, see_catalog};
-use crate::statement::historical::{context_in, past_transaction};
+use crate::system_time::{context_in, past_transaction};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, IndexId, Result, SqlState, TableId};

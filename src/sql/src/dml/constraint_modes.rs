@@ -1,6 +1,5 @@
 //! SET CONSTRAINTS, for sessions and for the bodies of routines.
 
-use crate::statement::without_hidden_values;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{ConstraintKind, Database};
@@ -32,7 +31,7 @@ pub(crate) async fn set_constraints(
     });
     ctx.pending.call_in_triggers();
     ctx.txn.begin_statement().await?;
-    super::settle(ctx).await.map_err(|error| without_hidden_values(ctx, error))
+    super::settle(ctx).await
 }
 
 /// The oids of the foreign keys, constraint triggers and indexes of unique keys with a name, in the first schema that has one.

@@ -13,7 +13,9 @@ impl Session {
     ) -> Result<()> {
         self.ensure_transaction()?;
         let watch = self.watch();
-        Box::pin(crate::dml::set_constraints(&mut self.context(&watch, true)?, names, deferred)).await
+        let mut ctx = self.context(&watch, true)?;
+        let checked = Box::pin(crate::dml::set_constraints(&mut ctx, names, deferred)).await;
+        checked.map_err(|error| without_hidden_values(&ctx, error))
     }
 
     /// Runs the checks and triggers that were left for the end of the transaction. It is rolled back if one is violated.

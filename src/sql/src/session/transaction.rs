@@ -3,7 +3,7 @@
 
 use super::Session;
 use super::guard::guarded;
-use crate::statement::historical::past_transaction;
+use crate::system_time::past_transaction;
 use quiver_analyzer::constraints::PendingChecks;
 use quiver_backends::{SessionInfo, Stop, current_role, is_superuser};
 use quiver_base::{Error, Result, SqlState};

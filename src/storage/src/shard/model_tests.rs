@@ -16,10 +16,9 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, HashSet};
-use std::fs::File;
-use std::io;
 use std::path::Path;
 use std::time::Duration;
+use std::{fs::File, io};
 
 mod order;
 

@@ -43,7 +43,7 @@ impl Pins {
         Arc::new(Pin { pins: self.clone(), meta })
     }
 
-    pub(super) fn defer(&self, paths: &mut Vec<String>) {
+    pub(crate) fn defer(&self, paths: &mut Vec<String>) {
         let mut state = self.0.lock();
         paths.retain(|path| match state.pinned.get_mut(path) {
             Some(pinned) => {
@@ -54,15 +54,15 @@ impl Pins {
         });
     }
 
-    pub(super) fn has_released(&self) -> bool {
+    pub(crate) fn has_released(&self) -> bool {
         !self.0.lock().released.is_empty()
     }
 
-    pub(super) fn take_released(&self) -> Vec<String> {
+    pub(crate) fn take_released(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().released)
     }
 
-    pub(super) fn put_back(&self, paths: Vec<String>) {
+    pub(crate) fn put_back(&self, paths: Vec<String>) {
         self.0.lock().released.extend(paths);
     }
 }
