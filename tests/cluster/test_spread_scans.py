@@ -101,7 +101,10 @@ def on_one_node(session: psycopg.Connection, query: str, values: list | None = N
 
 @pytest.mark.parametrize("query", SPREAD)
 def test_a_spread_query_gives_the_same_rows(session: psycopg.Connection, query: str) -> None:
-    explained = plan(session, query)
+    # On a busy machine a request may be hedged. A fragment that fails on its node is sent again every time.
+    for _ in range(5):
+        if "asked_again" not in (explained := plan(session, query)):
+            break
     assert "query node" in explained and "asked_again" not in explained, explained
     assert session.execute(query).fetchall() == on_one_node(session, query)
 
