@@ -10,6 +10,9 @@ use std::ops::{Deref, DerefMut};
 /// Scratches kept for the next search; more are made and dropped when more searches run at once.
 const SCRATCHES_MAX: usize = 64;
 
+/// Codes are prefetched this many points ahead of the comparisons.
+const PREFETCH_DISTANCE: usize = 12;
+
 /// Memory of one walk, kept from search to search.
 #[derive(Default)]
 pub(super) struct Scratch {
@@ -17,6 +20,9 @@ pub(super) struct Scratch {
     /// The first `compared` were visited to be compared, in this order; what is behind them is room for more.
     touched: Vec<u32>,
     compared: usize,
+    /// How many of them have been scored, and how many of the following ones have been prefetched.
+    scored: usize,
+    prefetched: usize,
     /// What the same search compared before its last start.
     pub(super) compared_before: u64,
     /// Visited, but only to be looked through.
@@ -81,7 +87,7 @@ impl Scratch {
         if self.visited.len() < words {
             self.visited.resize(words, 0);
         }
-        self.compared = 0;
+        (self.compared, self.scored, self.prefetched) = (0, 0, 0);
         self.passed.clear();
         self.beam.clear();
         self.frontier.clear();
@@ -100,12 +106,7 @@ impl Scratch {
     /// taken for the other one half of the time, which costs more than to write a number in vain. There must be room for it.
     #[inline(always)]
     pub(super) fn visit(&mut self, point: u32) {
-        let word = &mut self.visited[point as usize / 64];
-        let bit = 1 << (point % 64);
-        let new = *word & bit == 0;
-        *word |= bit;
-        self.touched[self.compared] = point;
-        self.compared += usize::from(new);
+        self.compared = visit(&mut self.visited, &mut self.touched, self.compared, point);
     }
 
     pub(super) fn visit_all(&mut self, points: &[u32]) {
@@ -125,12 +126,12 @@ impl Scratch {
 
     /// Visits the points linked from `point`.
     #[inline(always)]
-    pub(super) fn gather(&mut self, links: &impl Links, scorer: &impl Scorer, point: u32) {
+    pub(super) fn gather(&mut self, links: &impl Links, point: u32) {
         self.make_room(links.degree());
-        links.each(point, |linked| {
-            scorer.prefetch(linked);
-            self.visit(linked);
-        });
+        // This is `visit` with its state in registers.
+        let (visited, touched, mut count) = (&mut self.visited[..], &mut self.touched[..], self.compared);
+        links.each(point, |linked| count = visit(visited, touched, count, linked));
+        self.compared = count;
     }
 
     /// Visits the points linked from `point` that `keep` lets through, and in place of the others what these are linked to, until there are `enough`.
@@ -169,6 +170,7 @@ impl Scratch {
             });
             at += 1;
         }
+        self.prefetched = self.compared - self.scored;
         // Another one may lead to what was not looked through.
         for point in self.passed.drain(at..) {
             self.visited[point as usize / 64] &= !(1 << (point % 64));
@@ -183,29 +185,44 @@ impl Scratch {
         self.visited[point as usize / 64] |= 1 << (point % 64);
     }
 
-    /// Scores the points that were visited since there were `before`, and keeps those that are nearer than `limit`.
+    /// Scores the visited points that have no score yet, and keeps those that are nearer than `limit`.
+    ///
+    /// At least `deferred` points are left for the next call, so that their codes arrive while the walk does other work. Prefetches
+    /// alternate with comparisons, because a CPU stalls when too many lines are requested at once.
     #[inline(always)]
-    pub(super) fn compare(&mut self, scorer: &impl Scorer, before: usize, limit: Candidate) {
-        let batch = &self.touched[before..self.compared];
-        if self.found.len() < batch.len() {
-            self.found.resize(batch.len(), Candidate::LAST);
+    pub(super) fn compare(&mut self, scorer: &impl Scorer, deferred: usize, limit: Candidate) {
+        let waiting = &self.touched[self.scored..self.compared];
+        let count =
+            if deferred == 0 { waiting.len() } else { waiting.len().saturating_sub(deferred) / 4 * 4 };
+        if self.found.len() < count {
+            self.found.resize(count, Candidate::LAST);
         }
-        let mut nearer = 0;
-        let mut note = |point: u32, score: f32| {
-            let found = Candidate::new(score, point);
-            self.found[nearer] = found;
-            nearer += usize::from(found < limit);
-        };
-        for points in batch.chunks(4) {
-            match points {
-                [a, b, c, d] => {
-                    let scores = scorer.scores([*a, *b, *c, *d]);
-                    points.iter().zip(scores).for_each(|(point, score)| note(*point, score));
-                }
-                few => few.iter().for_each(|point| note(*point, scorer.score(*point))),
+        let (found, mut nearer, mut prefetched) = (&mut self.found[..], 0, self.prefetched);
+        let mut prefetch_up_to = |end: usize| {
+            while prefetched < end.min(waiting.len()) {
+                scorer.prefetch(waiting[prefetched]);
+                prefetched += 1;
             }
+        };
+        let mut note = |point: u32, score: f32| {
+            let candidate = Candidate::new(score, point);
+            found[nearer] = candidate;
+            nearer += usize::from(candidate < limit);
+        };
+        let (fours, rest) = waiting[..count].as_chunks::<4>();
+        for (number, points) in fours.iter().enumerate() {
+            prefetch_up_to(4 * number + PREFETCH_DISTANCE);
+            points.iter().zip(scorer.scores(*points)).for_each(|(point, score)| note(*point, score));
         }
-        self.nearer = nearer;
+        prefetch_up_to(waiting.len());
+        rest.iter().for_each(|point| note(*point, scorer.score(*point)));
+        (self.nearer, self.prefetched) = (nearer, waiting.len() - count);
+        self.scored += count;
+    }
+
+    /// Whether some visited points have no score yet.
+    pub(super) fn has_deferred(&self) -> bool {
+        self.scored < self.compared
     }
 
     /// What the last comparison kept.
@@ -218,4 +235,14 @@ impl Scratch {
     pub(super) fn beam_and_nearer(&mut self) -> (&mut Vec<Candidate>, &[Candidate]) {
         (&mut self.beam, &self.found[..self.nearer])
     }
+}
+
+/// Marks a point and appends it to the first `count` of `touched`. Returns the new count, which is unchanged if the point was marked.
+#[inline(always)]
+fn visit(visited: &mut [u64], touched: &mut [u32], count: usize, point: u32) -> usize {
+    let (word, bit) = (&mut visited[point as usize / 64], 1 << (point % 64));
+    let is_new = *word & bit == 0;
+    *word |= bit;
+    touched[count] = point;
+    count + usize::from(is_new)
 }

@@ -391,7 +391,11 @@ fn compare_in_full(
                 continue;
             }
         }
-        if let Some(ahead) = found.get(at + AHEAD)
+        let lower_ahead = at.checked_sub(unlimited).and_then(|turn| known.get(turn % BLOCK + AHEAD));
+        let is_excluded = lower_ahead
+            .zip(nearer(top.bound(), rival))
+            .is_some_and(|(lower, bound)| *lower > f64::from(bound));
+        if let Some(ahead) = found.get(at + AHEAD).filter(|_| !is_excluded)
             && let Some(row) = rows.of_node(ahead.point()).first()
         {
             asked.prefetch(row);

@@ -58,7 +58,7 @@ impl Links for FrozenLinks<'_> {
 }
 
 /// A score and a point in one number that sorts by score, then by point. The lowest bit is free for a mark.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) struct Candidate(u64);
 
 impl Candidate {
@@ -110,6 +110,9 @@ impl Candidate {
 
 /// Candidates that cost as little to count as one costs to look from.
 const COUNTED_EACH: usize = 64;
+
+/// A walk expands its next candidate while this many points still wait for their codes. That costs under 1 % more comparisons.
+const DEFERRED: usize = 8;
 
 /// Follows the best link until none is better. Returns where it ends, and counts comparisons.
 pub(super) fn greedy(links: &impl Links, scorer: &impl Scorer, start: u32, compared: &mut u64) -> u32 {
@@ -164,7 +167,7 @@ pub(super) fn beam<'s>(
 ) -> &'s [Candidate] {
     scratch.start(links);
     scratch.visit_all(starts);
-    let gather = |scratch: &mut Scratch, point| scratch.gather(links, scorer, point);
+    let gather = |scratch: &mut Scratch, point| scratch.gather(links, point);
     sorted_walk(links, scorer, ef, ending, scratch, gather, nth)
 }
 
@@ -181,7 +184,7 @@ pub(super) fn beam_of_some<'s>(
 ) -> &'s [Candidate] {
     scratch.start(links);
     scratch.visit(start);
-    let gather = |scratch: &mut Scratch, point| scratch.gather(links, scorer, point);
+    let gather = |scratch: &mut Scratch, point| scratch.gather(links, point);
     // While there are too few: after how many steps they are counted again. The more were looked at, the later.
     let pause = Cell::new(0);
     let kth = |beam: &[Candidate], k: usize| {
@@ -221,7 +224,7 @@ pub(super) fn sorted_walk<'s>(
     kth: impl Fn(&[Candidate], usize) -> Option<usize>,
 ) -> &'s [Candidate] {
     let mut stopping_rule = ending.stopping_rule.unwrap_or(StoppingRule::none(ef));
-    let (mut compared, mut next) = (0, 0);
+    let (mut deferred, mut next) = (0, 0);
     // Behind it nothing is looked from; and the place that says so. Until the k-th is known nothing is too far.
     let mut beyond = if stopping_rule.ends_early() { Candidate::LAST } else { Candidate::FIRST };
     let mut counts = usize::MAX;
@@ -232,7 +235,7 @@ pub(super) fn sorted_walk<'s>(
             (Some(least), None) => beyond.max(*least),
             (Some(least), Some(most)) => beyond.max(*least).min(*most),
         };
-        scratch.compare(scorer, compared, limit);
+        scratch.compare(scorer, deferred, limit);
         let (beam, nearer) = scratch.beam_and_nearer();
         let lowest_insert = insert(beam, nearer, stopping_rule.most, |place, point| {
             // It may well be the next to be looked from.
@@ -260,16 +263,22 @@ pub(super) fn sorted_walk<'s>(
         for candidate in beam.iter().skip(next).take(2) {
             links.prefetch(candidate.point());
         }
-        let Some(candidate) = beam.get_mut(next) else { break };
         let is_hopeless = stopping_rule.ends_early() && counts == usize::MAX;
-        if next >= ending.looked_from && candidate.score() > ending.rival
-            || next >= stopping_rule.least && (is_hopeless || *candidate > beyond)
-        {
-            break;
-        }
+        let is_too_far = |candidate: Candidate| {
+            next >= ending.looked_from && candidate.score() > ending.rival
+                || next >= stopping_rule.least && (is_hopeless || candidate > beyond)
+        };
+        let Some(candidate) = beam.get_mut(next).filter(|candidate| !is_too_far(**candidate)) else {
+            if !scratch.has_deferred() {
+                break;
+            }
+            deferred = 0;
+            continue;
+        };
         let point = candidate.point();
         *candidate = candidate.expanded();
-        compared = scratch.compared();
+        // While the walk still approaches the query, each step depends on all scores of the step before.
+        deferred = if next > 0 { DEFERRED } else { 0 };
         gather(scratch, point);
     }
     &scratch.beam[..scratch.beam.len().min(ef)]
@@ -312,7 +321,8 @@ pub(super) fn filtered_beam(
 ) -> Option<Vec<Candidate>> {
     scratch.start(links);
     scratch.visit(start);
-    let first = Candidate::new(scorer.score(start), start);
+    scratch.compare(scorer, 0, Candidate::LAST);
+    let first = *scratch.nearer().first()?;
     scratch.frontier.push(Reverse(first));
     if keep(start) {
         scratch.nearest.push(first);
@@ -333,9 +343,8 @@ pub(super) fn filtered_beam(
             }
         }
         let limit = if scratch.nearest.len() < ef { None } else { scratch.nearest.peek().copied() };
-        let before = scratch.compared();
-        scratch.gather(links, scorer, candidate.point());
-        scratch.compare(scorer, before, limit.unwrap_or(Candidate::LAST));
+        scratch.gather(links, candidate.point());
+        scratch.compare(scorer, 0, limit.unwrap_or(Candidate::LAST));
         for at in 0..scratch.nearer().len() {
             let found = scratch.nearer()[at];
             let full = scratch.nearest.len() >= ef;

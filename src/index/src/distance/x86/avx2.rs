@@ -43,11 +43,22 @@ macro_rules! kernel {
             let len = a.len().min(b.len());
             let mut sums = [_mm256_setzero_ps(); 4];
             let whole = len - len % LANES;
-            for (turn, at) in (0..whole).step_by(LANES).enumerate() {
+            let step = |$acc, at: usize| {
                 // SAFETY: at + LANES <= whole <= both lengths.
                 let ($x, $y) = unsafe { (load(a.as_ptr().add(at)), $load(b.as_ptr().add(at))) };
-                let $acc = sums[turn % 4];
-                sums[turn % 4] = $step;
+                $step
+            };
+            // The sums stay in registers only if their indexes are constants.
+            let rounds = len - len % (4 * LANES);
+            for at in (0..rounds).step_by(4 * LANES) {
+                for (chain, sum) in sums.iter_mut().enumerate() {
+                    *sum = step(*sum, at + chain * LANES);
+                }
+            }
+            for (chain, sum) in sums.iter_mut().enumerate() {
+                if rounds + chain * LANES < whole {
+                    *sum = step(*sum, rounds + chain * LANES);
+                }
             }
             let sum = _mm256_add_ps(_mm256_add_ps(sums[0], sums[1]), _mm256_add_ps(sums[2], sums[3]));
             let rest = |($p, $q): (&f32, &$number)| {
@@ -170,6 +181,9 @@ pub(super) fn dot4_u8_i8(codes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
         }
     }
     let mut sums = sums_i32(sums);
+    if whole == len {
+        return sums;
+    }
     for (codes, sum) in codes.iter().zip(&mut sums) {
         *sum += super::super::portable::dot_u8_i8(&codes[whole..len], &query[whole..len]);
     }
@@ -199,6 +213,9 @@ pub(super) fn dot4_u4_i8(planes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
         }
     }
     let mut sums = sums_i32(sums);
+    if whole == len {
+        return sums;
+    }
     for (plane, sum) in planes.iter().zip(&mut sums) {
         *sum += super::super::portable::dot_packed_from::<4>(&plane[..len], query, whole);
     }
