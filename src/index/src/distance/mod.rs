@@ -2,6 +2,7 @@
 //! length; of a longer one the rest is ignored. Knows no metric, file or graph.
 
 mod portable;
+pub(crate) mod tile;
 
 #[cfg(target_arch = "aarch64")]
 mod neon;
@@ -9,6 +10,7 @@ mod neon;
 mod x86;
 
 use std::sync::OnceLock;
+use tile::{ColumnTerms, TileRows, TileScores};
 
 pub(crate) use portable::widen;
 
@@ -16,6 +18,7 @@ type F32Kernel = unsafe fn(&[f32], &[f32]) -> f32;
 type IntegerKernel = unsafe fn(&[u8], &[i8]) -> i32;
 /// One query and four vectors of as many numbers.
 type FourKernel = unsafe fn([&[u8]; 4], &[i8]) -> [i32; 4];
+type ShortKernel = unsafe fn([&[u8]; 4], &[u8]) -> [i16; 4];
 type CosineKernel = unsafe fn(&[f32], &[f32]) -> (f32, f32, f32);
 /// Rows of f16, given as their bits.
 type F16Kernel = unsafe fn(&[f32], &[u16]) -> f32;
@@ -43,6 +46,8 @@ struct Kernels {
     dot4_u4_i8: FourKernel,
     dot4_nibbles_i8: FourKernel,
     l1_u8: unsafe fn(&[u8], &[u8]) -> i32,
+    score_tile: unsafe fn(&TileRows<'_>, &[u8], &ColumnTerms, &mut TileScores) -> u64,
+    dot4_short: ShortKernel,
 }
 
 const PORTABLE: Kernels = Kernels {
@@ -65,6 +70,8 @@ const PORTABLE: Kernels = Kernels {
     dot4_u4_i8: portable::dot4_u4_i8,
     dot4_nibbles_i8: portable::dot4_nibbles_i8,
     l1_u8: portable::l1_u8,
+    score_tile: tile::score_tile,
+    dot4_short: tile::dot4_short,
 };
 
 fn kernels() -> &'static Kernels {
@@ -265,6 +272,25 @@ pub fn l1_u8(a: &[u8], b: &[u8]) -> i32 {
     unsafe { (kernels().l1_u8)(a, b) }
 }
 
+/// Scores the rows of a tile against the columns of a panel. Returns one bit for each score, which is set if it is below its limit.
+#[inline]
+pub(crate) fn score_tile(
+    rows: &TileRows<'_>,
+    panel: &[u8],
+    terms: &ColumnTerms,
+    scores: &mut TileScores,
+) -> u64 {
+    // SAFETY: the CPU features were detected, and the kernel checks the lengths.
+    unsafe { (kernels().score_tile)(rows, panel, terms, scores) }
+}
+
+/// The wrapped products of four [short codes](tile) with another one, from which the bias is removed. The length is a multiple of 32.
+#[inline]
+pub(crate) fn dot4_short(codes: [&[u8]; 4], other: &[u8]) -> [i16; 4] {
+    // SAFETY: as in `score_tile`.
+    unsafe { (kernels().dot4_short)(codes, other) }
+}
+
 /// To the nearest whole number, ties to even, for numbers up to four million: beyond that an f32 has no place for a fraction. Without SSE
 /// 4.1, which not every x86 has, the function of the standard library is a call.
 #[inline(always)]
@@ -287,9 +313,19 @@ pub(crate) fn prefetch<T>(data: &[T]) {
     #[cfg(target_arch = "x86_64")]
     {
         use std::arch::x86_64::{_MM_HINT_T1, _mm_prefetch};
-        for offset in (0..size_of_val(data)).step_by(64).take(32) {
+        let (mut line, lines) = (data.as_ptr().cast::<i8>(), size_of_val(data).div_ceil(64).min(32));
+        // A chain of tests is cheaper for a few lines than the unrolled loop with a remainder that the compiler would make.
+        for number in 0..8 {
+            if number == lines {
+                return;
+            }
             // SAFETY: a prefetch reads nothing that the program sees, whatever the address.
-            unsafe { _mm_prefetch(data.as_ptr().cast::<i8>().wrapping_add(offset), _MM_HINT_T1) };
+            unsafe { _mm_prefetch(line, _MM_HINT_T1) };
+            line = line.wrapping_add(64);
+        }
+        for number in 0..lines - 8 {
+            // SAFETY: as above.
+            unsafe { _mm_prefetch(line.wrapping_add(64 * number), _MM_HINT_T1) };
         }
     }
     #[cfg(not(target_arch = "x86_64"))]

@@ -7,6 +7,7 @@ use super::Kernels;
 use std::arch::x86_64::*;
 
 mod avx2;
+mod avx2_tile;
 mod avx512;
 
 const AVX2: Kernels = Kernels {
@@ -29,6 +30,8 @@ const AVX2: Kernels = Kernels {
     dot4_u4_i8: avx2::dot4_u4_i8,
     dot4_nibbles_i8: avx2::dot4_nibbles_i8,
     l1_u8: avx2::l1_u8,
+    score_tile: avx2_tile::score_tile,
+    dot4_short: avx2_tile::dot4_short,
 };
 
 const AVX512: Kernels = Kernels {
@@ -51,6 +54,8 @@ const AVX512: Kernels = Kernels {
     dot4_u4_i8: avx2::dot4_u4_i8,
     dot4_nibbles_i8: avx2::dot4_nibbles_i8,
     l1_u8: avx512::l1_u8,
+    score_tile: avx2_tile::score_tile,
+    dot4_short: avx2_tile::dot4_short,
 };
 
 const AVX512_VNNI: Kernels = Kernels {

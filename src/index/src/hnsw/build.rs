@@ -1,22 +1,22 @@
 //! From a vector column to a graph file: which rows are linked, how they are encoded, and the writing.
 
 use super::calibrate::widths;
-use super::codes::{Codes, Form, Layout, Quantizer};
+use super::codes::Codes;
+use super::encoded::Encoded;
 use super::format::{CodeKind, Header, ROWS_MAX, WIDTH_MAX, scalar_stride, write};
 use super::grow::{Distances, Graph, grow};
 use super::kept::{Earlier, Kept};
 use super::nodes::Nodes;
 use super::rabitq_codes::{NodeCoder, SEED, stride};
 use super::repair::{Seen, repair};
-use super::scalar_pruner::CodeError;
 use super::scorers::FullScorer;
 use super::stopping_rule::{Surroundings, surroundings};
 use super::walk::FrozenLinks;
-use super::{BuildControl, BuildStats, HnswParams, Quantization, high_nibbles};
+use super::{BuildControl, BuildStats, HnswParams, Quantization, batch};
 use crate::mapped::as_bytes;
 use crate::scorer::{RowScorer, score_rows};
 use crate::{Metric, RowSet, VectorColumn, distance};
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, Reservation, Result, SqlState};
 use std::io::Write;
 
 /// Vectors whose lengths are compared, about.
@@ -64,66 +64,101 @@ pub(super) fn build(input: &Input<'_>, control: &BuildControl, out: &mut dyn Wri
         widths: [1.0; 3],
         growth: 0.0,
         length: if metric == Metric::InnerProduct {
-            common_length(vectors, &nodes.first_rows())
+            common_length(vectors, &nodes.first_rows(), LENGTHS_ASKED)
         } else {
             0.0
         },
         upper_error: 0.0,
     };
     let kept = Kept::new(earlier, &nodes, vectors)?;
-    let ((graph, around), mut scalar) = match linked_by {
+    let ((graph, around), scalar) = match linked_by {
         CodeKind::Full => {
             let distances = FullDistances { vectors, metric, nodes: &nodes };
-            (link(&header, &distances, kept, control)?, Encoded::default())
+            (link(&header, &distances, kept, control)?, None)
+        }
+        _ if let Some(_memory) = reserve_batch(&header, vectors, &nodes, kept.as_ref(), control) => {
+            drop(kept);
+            let graph = batch::link(&header, vectors, &nodes, control)?;
+            let scalar = Encoded::new(metric, vectors, &nodes, control)?;
+            let links = FrozenLinks { links: &graph.links, degree: header.degree(), points: header.nodes };
+            let around = surroundings(&links, header.length, |node| scalar.seen_from(node));
+            ((graph, around), Some(scalar))
         }
         _ => {
-            let scalar = Encoded::new(metric, vectors, &nodes);
+            let scalar = Encoded::new(metric, vectors, &nodes, control)?;
             let linked = match metric {
                 Metric::L1 => link(&header, &L1Distances { codes: scalar.codes() }, kept, control)?,
-                _ => link(&header, &scalar.forms(metric, vectors, &nodes), kept, control)?,
+                _ => link(&header, &scalar.distances(), kept, control)?,
             };
-            (linked, scalar)
+            (linked, Some(scalar))
         }
     };
     header.level_counts.clone_from(&graph.level_counts);
     // Distances by coarser codes err by more than a stopping rule is away; how much longer walks over them are is measured without one.
     header.growth = if let CodeKind::Rabitq(_) = codes { 0.0 } else { around.growth };
     header.widths = [around.width; 3];
-    let encoded = match codes {
-        CodeKind::Full => Encoded::default(),
-        CodeKind::Scalar8 => {
-            header.upper_error = scalar.halve(&header, &around, vectors, &nodes);
-            scalar
-        }
-        CodeKind::Rabitq(bits) => {
-            drop(scalar);
-            encode_by_rabitq(&mut header, bits, vectors, &nodes, &graph)?
-        }
+    let mut scalar = scalar.filter(|_| codes == CodeKind::Scalar8);
+    let rabitq;
+    let [code_bytes, terms, quantizer, errors]: [&[u8]; 4] = if let Some(scalar) = &mut scalar {
+        header.upper_error = scalar.halve(&header, &around, control)?;
+        [
+            &scalar.bytes,
+            as_bytes(&scalar.terms),
+            as_bytes(&scalar.ranges),
+            as_bytes(scalar.errors.as_flattened()),
+        ]
+    } else if let CodeKind::Rabitq(bits) = codes {
+        rabitq = encode_by_rabitq(&mut header, bits, vectors, &nodes, &graph)?;
+        [&rabitq.0, &[], as_bytes(&rabitq.1), &[]]
+    } else {
+        [&[]; 4]
     };
     let mapping: (&[u32], &[u32]) = if header.identity { (&[], &[]) } else { (&nodes.starts, &nodes.rows) };
     let contents = [
         as_bytes(&graph.links),
         as_bytes(&graph.upper_nodes),
         as_bytes(&graph.upper_links),
-        &encoded.bytes,
-        as_bytes(&encoded.terms),
-        as_bytes(&encoded.quantizer),
+        code_bytes,
+        terms,
+        quantizer,
         as_bytes(mapping.0),
         as_bytes(mapping.1),
-        as_bytes(encoded.errors.as_flattened()),
+        errors,
     ];
     let file_bytes = write(&header, contents, out)?;
     Ok(BuildStats { rows: header.rows, nodes: header.nodes, file_bytes })
 }
 
-/// Encodes all nodes, and finds out how much longer walks over these codes have to be.
+/// Reserves the memory for a batch build. Returns `None` if the nodes are to be inserted one by one instead.
+fn reserve_batch(
+    header: &Header,
+    vectors: &VectorColumn,
+    nodes: &Nodes,
+    kept: Option<&Kept<'_>>,
+    control: &BuildControl,
+) -> Option<Reservation> {
+    let orders_like_l2 = || match header.metric {
+        Metric::L2 | Metric::Cosine => true,
+        // A single long vector can be the best match of most queries, so a sample is not enough here.
+        Metric::InnerProduct => {
+            header.length > 0.0 && common_length(vectors, &nodes.first_rows(), usize::MAX) > 0.0
+        }
+        _ => false,
+    };
+    if !batch::is_faster(header.nodes, kept.map_or(0, |kept| kept.nodes)) || !orders_like_l2() {
+        return None;
+    }
+    control.memory.try_reserve("Building an hnsw index", batch::extra_bytes(header, control.threads)).ok()
+}
+
+/// Encodes all nodes, and finds out how much longer walks over these codes have to be. Returns the codes and their origin.
 fn encode_by_rabitq(
     header: &mut Header,
     bits: u8,
     vectors: &VectorColumn,
     nodes: &Nodes,
     graph: &Graph,
-) -> Result<Encoded> {
+) -> Result<(Vec<u8>, Vec<f32>)> {
     let (metric, stride, rows) = (header.metric, header.code_stride(), nodes.first_rows());
     let origin = NodeCoder::origin(metric, vectors, &rows);
     let coder = NodeCoder::new(metric, bits, SEED, origin.clone())?;
@@ -139,7 +174,7 @@ fn encode_by_rabitq(
     );
     header.widths = std::array::from_fn(|at| (measured[at] * header.widths[at]).min(WIDTH_MAX));
     tracing::debug!(bits, widths = ?header.widths, "encoded an hnsw graph");
-    Ok(Encoded { bytes, quantizer: origin, ..Encoded::default() })
+    Ok((bytes, origin))
 }
 
 /// A graph, and what its nodes see around them.
@@ -165,9 +200,9 @@ fn link(
 }
 
 /// The squared length of vectors that all have the same, as normalised ones do; 0 if they differ. Some of them are asked.
-fn common_length(vectors: &VectorColumn, rows: &[u32]) -> f32 {
+fn common_length(vectors: &VectorColumn, rows: &[u32], sample: usize) -> f32 {
     let mut buffer = Vec::new();
-    let asked = rows.iter().step_by(rows.len().div_ceil(LENGTHS_ASKED).max(1));
+    let asked = rows.iter().step_by(rows.len().div_ceil(sample).max(1));
     let squares = asked.map(|row| {
         let vector = vectors.widened(*row, &mut buffer);
         distance::dot(vector, vector)
@@ -200,101 +235,6 @@ fn memory_bytes(input: &Input<'_>, linked_by: CodeKind) -> usize {
     linking + if earlier.is_empty() { 0 } else { keeping + numbers }
 }
 
-/// The codes of all nodes; nothing when vectors are compared in full.
-#[derive(Default)]
-struct Encoded {
-    bytes: Vec<u8>,
-    stride: usize,
-    terms: Vec<f32>,
-    errors: Vec<CodeError>,
-    quantizer: Vec<f32>,
-}
-
-impl Encoded {
-    /// One byte a dimension.
-    fn new(metric: Metric, vectors: &VectorColumn, nodes: &Nodes) -> Encoded {
-        let stride = scalar_stride(vectors.dim());
-        let numbers = Quantizer::train(metric, vectors, &nodes.first_rows());
-        let quantizer = Quantizer::from_numbers(metric, &numbers);
-        let bytes = vec![0; nodes.count() as usize * stride];
-        let mut encoded = Encoded { bytes, stride, quantizer: numbers, ..Encoded::default() };
-        let (mut buffer, mut vector) = (Vec::new(), Vec::new());
-        for (node, code) in encoded.bytes.chunks_exact_mut(stride).enumerate() {
-            quantizer.prepare(vectors.widened(nodes.row(node as u32), &mut buffer), &mut vector);
-            quantizer.encode(&vector, code);
-            if metric == Metric::L1 {
-                continue;
-            }
-            let measured = quantizer.measure(&vector, code);
-            encoded.errors.push([measured.error, measured.reach]);
-            if metric == Metric::L2 {
-                encoded.terms.push(measured.term);
-            }
-        }
-        encoded
-    }
-
-    fn quantizer(&self, metric: Metric) -> Quantizer {
-        Quantizer::from_numbers(metric, &self.quantizer)
-    }
-
-    fn codes(&self) -> Codes<'_> {
-        Codes { bytes: &self.bytes, stride: self.stride, layout: Layout::Bytes, terms: &self.terms }
-    }
-
-    /// Puts the halves of all codes apart, if the upper ones suffice to walk by. Returns how wrong these are; 0 if they do not.
-    fn halve(
-        &mut self,
-        header: &Header,
-        around: &Surroundings,
-        vectors: &VectorColumn,
-        nodes: &Nodes,
-    ) -> f32 {
-        let metric = header.metric;
-        if !high_nibbles::may_suffice(metric, self.stride, header.length, around.growth) {
-            return 0.0;
-        }
-        let upper = self.quantizer(metric).upper();
-        // There is room for them: the queries are gone that nodes were linked by.
-        let (mut bytes, mut room) = (self.bytes.clone(), Vec::new());
-        let mut terms = Vec::with_capacity(2 * self.terms.len());
-        for code in bytes.chunks_exact_mut(self.stride) {
-            if metric == Metric::L2 {
-                terms.push(upper.term(code.iter().map(|byte| byte >> 4)));
-            }
-            high_nibbles::split(code, &mut room);
-        }
-        let codes = Codes { bytes: &bytes, stride: self.stride, layout: Layout::UpperHalves, terms: &terms };
-        let (mut buffer, mut vector) = (Vec::new(), Vec::new());
-        let prepared = |node| {
-            upper.prepare(vectors.widened(nodes.row(node), &mut buffer), &mut vector);
-            vector.clone()
-        };
-        let Some(error) = high_nibbles::suffice(metric, &codes, &upper, &around.sample, prepared) else {
-            return 0.0;
-        };
-        terms.append(&mut self.terms);
-        (self.bytes, self.terms) = (bytes, terms);
-        error
-    }
-
-    /// Every node as a query too, for the time of the build.
-    fn forms(&self, metric: Metric, vectors: &VectorColumn, nodes: &Nodes) -> ProductDistances<'_> {
-        let quantizer = self.quantizer(metric);
-        let mut queries = vec![0i8; self.bytes.len()];
-        let (mut buffer, mut vector) = (Vec::new(), Vec::new());
-        let forms = queries
-            .chunks_exact_mut(self.stride)
-            .enumerate()
-            .map(|(node, query)| {
-                quantizer.prepare(vectors.widened(nodes.row(node as u32), &mut buffer), &mut vector);
-                quantizer.form(&vector, query)
-            })
-            .collect();
-        ProductDistances { codes: self.codes(), queries, forms }
-    }
-}
-
 struct FullDistances<'a> {
     vectors: &'a VectorColumn,
     metric: Metric,
@@ -320,37 +260,6 @@ impl Distances for L1Distances<'_> {
         distance::l1_u8(self.codes.get(node), self.codes.get(from)) as f32
     }
 
-    fn prefetch(&self, node: u32) {
-        self.codes.prefetch(node);
-    }
-}
-
-struct ProductDistances<'a> {
-    codes: Codes<'a>,
-    queries: Vec<i8>,
-    forms: Vec<Form>,
-}
-
-impl ProductDistances<'_> {
-    #[inline(always)]
-    fn query(&self, node: u32) -> &[i8] {
-        let start = node as usize * self.codes.stride;
-        &self.queries[start..start + self.codes.stride]
-    }
-}
-
-impl Distances for ProductDistances<'_> {
-    #[inline(always)]
-    fn between(&self, node: u32, from: u32) -> f32 {
-        self.codes.score(node, self.query(from), self.forms[from as usize])
-    }
-
-    #[inline(always)]
-    fn four(&self, nodes: [u32; 4], from: u32) -> [f32; 4] {
-        self.codes.scores(nodes, self.query(from), self.forms[from as usize])
-    }
-
-    #[inline(always)]
     fn prefetch(&self, node: u32) {
         self.codes.prefetch(node);
     }

@@ -62,9 +62,8 @@ impl Quantizer {
         let (mut buffer, mut vector) = (Vec::new(), Vec::new());
         for (at, row) in rows.iter().enumerate() {
             prepare(metric, vectors.widened(*row, &mut buffer), &mut vector);
-            for (d, value) in vector.iter().enumerate() {
-                least[d] = least[d].min(*value);
-                most[d] = most[d].max(*value);
+            for ((least, most), value) in least.iter_mut().zip(&mut most).zip(&vector) {
+                (*least, *most) = (least.min(*value), most.max(*value));
             }
             if at % stride == 0 {
                 sample.iter_mut().zip(&vector).for_each(|(values, value)| values.push(*value));
@@ -119,11 +118,11 @@ impl Quantizer {
         (self.lost, self.step.len())
     }
 
-    /// The term of a code: see [`Measured`].
-    pub(super) fn term(&self, code: impl Iterator<Item = u8>) -> f32 {
-        let meant =
-            |((low, step), code): ((f32, f32), u8)| f64::from(low) + f64::from(step) * f64::from(code);
-        self.ranges().zip(code).map(meant).map(|meant| meant * meant).sum::<f64>() as f32
+    /// Returns the [term](Measured) of a code's high nibbles, for the quantizer of [`upper`](Self::upper).
+    pub(super) fn term_of_high_nibbles(&self, code: &[u8], decoded: &mut Vec<f32>) -> f32 {
+        decoded.clear();
+        decoded.extend(self.ranges().zip(code).map(|((low, step), code)| low + step * f32::from(code >> 4)));
+        distance::dot(decoded, decoded)
     }
 
     /// How long the middle of all codes is.

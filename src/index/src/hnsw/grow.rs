@@ -6,10 +6,10 @@ use super::kept::Kept;
 use super::scorers::Scorer;
 use super::scratch::Scratch;
 use super::walk::{Candidate, Ending, Links, beam, greedy};
+use super::workers::{TASK_NODES, check_cancel, run_tasks};
 use super::{BuildControl, HnswParams};
 use parking_lot::Mutex;
-use quiver_base::{Error, Result, SqlState};
-use rayon::prelude::*;
+use quiver_base::Result;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Nodes linked one after the other before the rest goes on in parallel: while a graph is small, two
@@ -170,9 +170,7 @@ pub(super) fn grow(
         None => Level::new(nodes as usize, 2 * m, Vec::new()),
     };
     let mut levels = vec![lowest];
-    levels.extend(
-        level_counts.iter().map(|count| Level::new(*count as usize, m, slots[..*count as usize].to_vec())),
-    );
+    levels.extend(upper_levels(&slots, &level_counts, m));
     let grower = Grower::new(&levels, params, distances, kept, control);
     let upper: std::collections::HashSet<u32> = slots.iter().copied().collect();
     // Those with slots come first, the highest at the very first: the entry point never moves.
@@ -182,32 +180,37 @@ pub(super) fn grow(
             (0..nodes).filter(|node| !upper.contains(node) && !grower.keeps(*node)).map(|node| (node, None)),
         )
         .collect();
-    let (first, rest) = order.split_at(order.len().min(SERIAL_NODES));
-    let mut scratch = Scratch::take();
-    // The first has nobody to be linked with, if no links are kept.
-    let lonely = if grower.kept.is_none() { first.len().min(1) } else { 0 };
-    first.iter().skip(lonely).try_for_each(|(node, slot)| grower.link(*node, *slot, &mut scratch))?;
+    // The first node has no other to be linked with, unless links are kept.
+    let lonely = if grower.kept.is_none() { order.len().min(1) } else { 0 };
     let done = lonely + nodes as usize - order.len();
     control.done_rows.fetch_add(done as u64, Ordering::Relaxed);
-    if control.threads <= 1 {
-        let mut scratch = Scratch::take();
-        rest.iter().try_for_each(|(node, slot)| grower.link(*node, *slot, &mut scratch))?;
-    } else {
-        let pool = rayon::ThreadPoolBuilder::new()
-            .num_threads(control.threads)
-            .thread_name(|thread| format!("index-build-{thread}"))
-            .build()
-            .map_err(|e| Error::internal(format!("starting index build threads: {e}")).with_source(e))?;
-        pool.install(|| {
-            rest.par_iter()
-                .with_max_len(1024)
-                .try_for_each_init(Scratch::take, |scratch, (node, slot)| grower.link(*node, *slot, scratch))
-        })?;
-    }
+    grower.link_all(&order[lonely..])?;
     drop(grower);
     let mut levels = levels.into_iter().map(Level::into_links);
     let links = levels.next().unwrap_or_default();
     Ok(Graph { links, upper_nodes: slots, upper_links: levels.flatten().collect(), level_counts })
+}
+
+/// Links the upper levels of a graph, and leaves the lowest level empty.
+pub(super) fn grow_upper_levels(
+    nodes: u32,
+    params: HnswParams,
+    distances: &impl Distances,
+    control: &BuildControl,
+) -> Result<Graph> {
+    let (slots, level_counts) = draw_levels(nodes, params.m);
+    let mut levels = vec![Level::new(0, 0, Vec::new())];
+    levels.extend(upper_levels(&slots, &level_counts, params.m.into()));
+    // A node counts as done when it has its links at the lowest level.
+    let control = BuildControl { done_rows: Default::default(), ..control.clone() };
+    let order: Vec<_> = slots.iter().copied().zip((0..).map(Some)).skip(1).collect();
+    Grower::new(&levels, params, distances, None, &control).link_all(&order)?;
+    let upper_links = levels.into_iter().flat_map(Level::into_links).collect();
+    Ok(Graph { links: Vec::new(), upper_nodes: slots, upper_links, level_counts })
+}
+
+fn upper_levels(slots: &[u32], level_counts: &[u32], m: usize) -> impl Iterator<Item = Level> {
+    level_counts.iter().map(move |count| Level::new(*count as usize, m, slots[..*count as usize].to_vec()))
 }
 
 /// Draws each node's level, geometrically with ratio 1/m, from its number: the same nodes get the same levels.
@@ -227,7 +230,7 @@ pub(super) fn draw_levels(nodes: u32, m: u16) -> (Vec<u32>, Vec<u32>) {
     (drawn.into_iter().map(|(_, node)| node).collect(), counts)
 }
 
-fn split_mix(seed: u64) -> u64 {
+pub(super) fn split_mix(seed: u64) -> u64 {
     let mut z = seed.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     z = (z ^ z >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ z >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -262,11 +265,20 @@ impl<'a, D: Distances> Grower<'a, D> {
         self.kept.as_ref().is_some_and(|kept| kept.has(node))
     }
 
+    /// Links nodes, which are given with their slots.
+    fn link_all(&self, order: &[(u32, Option<u32>)]) -> Result<()> {
+        let link = |nodes: &[(u32, Option<u32>)]| {
+            let mut scratch = Scratch::take();
+            nodes.iter().try_for_each(|(node, slot)| self.link(*node, *slot, &mut scratch))
+        };
+        let (first, rest) = order.split_at(order.len().min(SERIAL_NODES));
+        link(first)?;
+        run_tasks(self.control, rest.chunks(TASK_NODES / 4), link)?.into_iter().collect()
+    }
+
     /// Links one node into every level it has.
     pub(super) fn link(&self, node: u32, slot: Option<u32>, scratch: &mut Scratch) -> Result<()> {
-        if self.control.cancel.load(Ordering::Relaxed) {
-            return Err(Error::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"));
-        }
+        check_cancel(self.control)?;
         let known = self.kept.iter().filter(|_| slot.is_none()).flat_map(|kept| kept.neighbours(node));
         let known: Vec<u32> = known.collect();
         let chosen = if known.is_empty() {
@@ -301,7 +313,7 @@ impl<'a, D: Distances> Grower<'a, D> {
         let mut start = 0;
         for (number, level) in self.levels.iter().enumerate().rev() {
             let point = if number == 0 { Some(node) } else { slot.filter(|slot| *slot < level.points()) };
-            if number == 0 && self.keeps(node) {
+            if number == 0 && (self.keeps(node) || level.points() == 0) {
                 break;
             }
             if number == 0 {

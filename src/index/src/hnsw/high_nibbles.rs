@@ -107,12 +107,3 @@ pub(super) fn suffice(
     // Not if that is no number.
     (found >= FOUND_MIN && poor <= POOR_MAX && times <= ERROR_MAX).then_some(times.max(1.0) as f32)
 }
-
-/// Puts the high nibbles of a code's bytes into its first half and the lower ones into its second, as
-/// [`dot4_nibbles_i8`](crate::distance::dot4_nibbles_i8) has them.
-pub(super) fn split(code: &mut [u8], whole: &mut Vec<u8>) {
-    whole.clear();
-    whole.extend_from_slice(code);
-    let (upper, lower) = code.split_at_mut(whole.len() / 2);
-    distance::split_halves(whole, upper, lower);
-}

@@ -1,15 +1,18 @@
 //! A navigable small-world graph over one segment's vectors: built once, written as flat arrays, searched as
 //! the file lies.
 
+mod batch;
 mod build;
 mod calibrate;
 mod codes;
+mod encoded;
 mod format;
 mod grow;
 mod high_nibbles;
 mod kept;
 mod memtable_graph;
 mod nodes;
+mod pages;
 mod plan;
 mod quantization;
 mod rabitq_codes;
@@ -23,6 +26,7 @@ mod sketch;
 mod stopping_rule;
 mod two_hop;
 mod walk;
+mod workers;
 
 use codes::Quantizer;
 use format::{CodeKind, GraphFile, Section};
@@ -130,6 +134,7 @@ impl HnswGraph {
 
     /// Builds a graph like earlier ones over rows of all of them and writes its file. Vectors that the first has keep their links, so it should be
     /// the largest; those of the others look for theirs around the ones they had. What is in none is linked like in a new graph.
+    /// If too few vectors are in the first graph, a batch build of all of them is faster and replaces this.
     pub fn extend(
         earlier: &[Earlier<'_>],
         vectors: &VectorColumn,

@@ -19,7 +19,7 @@ pub(super) fn repair(graph: &mut Graph, nodes: u32, degree: usize, distances: &i
     }
     reach.parent[entry as usize] = entry;
     reach.spread(&graph.links, entry);
-    let mut repaired = 0;
+    let (mut repaired, mut exhausted) = (0, 0);
     let mut scratch = Scratch::take();
     for node in 0..nodes {
         if reach.has(node) {
@@ -30,8 +30,12 @@ pub(super) fn repair(graph: &mut Graph, nodes: u32, degree: usize, distances: &i
         let near = beam(&links, &scorer, &[entry], NEAREST, Ending::LAST, &mut scratch)
             .iter()
             .map(|near| near.point());
+        // A node whose links the tree all needs stays that way. Skipping it keeps the work linear among many equal distances.
+        while exhausted < node && reach.free_slot(&graph.links, exhausted).is_none() {
+            exhausted += 1;
+        }
         let giver = near
-            .chain((0..nodes).filter(|other| reach.has(*other)))
+            .chain((exhausted..nodes).filter(|other| reach.has(*other)))
             .find_map(|giver| Some((giver, reach.free_slot(&graph.links, giver)?)));
         // There is always one: of the reachable nodes some are leaves of the tree, with all slots to give.
         if let Some((giver, slot)) = giver {

@@ -11,6 +11,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
+mod batch;
 mod extend;
 mod high_nibbles;
 mod packed;

@@ -1,0 +1,113 @@
+//! The batch build, which links the lowest level of a graph by matrix products instead of one search for each node.
+//!
+//! The idea of comparing all pairs within overlapping partitions is that of PiPNN (arXiv 2602.21247).
+
+mod clusters;
+mod combine;
+mod groups;
+mod nearest;
+mod outgoing;
+mod panels;
+mod points;
+mod routes;
+mod select;
+
+use super::codes::prepare;
+use super::format::{Header, NO_LINK, scalar_stride};
+use super::grow::{Graph, grow_upper_levels};
+use super::nodes::Nodes;
+use super::repair::repair;
+use super::walk::Candidate;
+use crate::distance::tile::COLUMNS;
+use crate::{BuildControl, HnswParams, VectorColumn};
+use clusters::{Clusters, cluster_count};
+use groups::Groups;
+use outgoing::{Outgoing, TASK_CANDIDATES};
+use points::Points;
+use quiver_base::Result;
+
+/// Smaller graphs are built about as fast by insertion.
+const NODES_MIN: u32 = 4096;
+/// Inserting a node takes about this many times as long as linking it in a batch.
+const INSERTION_COST: u32 = 3;
+
+/// Whether linking all nodes in a batch is faster than inserting those that have no links to keep.
+pub(super) fn is_faster(nodes: u32, kept: u32) -> bool {
+    nodes >= NODES_MIN && nodes.saturating_sub(kept) > nodes / INSERTION_COST
+}
+
+/// Returns how much more memory a batch build needs than insertion. Both hold two codes and the links of each node.
+pub(super) fn extra_bytes(header: &Header, threads: usize) -> usize {
+    let (nodes, stride) = (header.nodes as usize, scalar_stride(header.dim));
+    let links = outgoing::width(header.params) * size_of::<Candidate>();
+    // The incoming links take the place of the panels.
+    let node = links + links.saturating_sub(stride) + probes(header.params) * size_of::<u16>() + 32;
+    let candidates =
+        (threads.max(1) * TASK_CANDIDATES).min(nodes * (usize::from(header.params.ef_construction) + 1));
+    nodes * node + cluster_count(nodes) * COLUMNS * stride + 3 * candidates * size_of::<Candidate>()
+}
+
+/// Returns the number of clusters in which a node looks for neighbours, which is 24 by default.
+fn probes(params: HnswParams) -> usize {
+    (9 * usize::from(params.ef_construction)).isqrt()
+}
+
+/// Links all nodes by Euclidean distance, which must order their neighbours as the graph's metric does.
+pub(super) fn link(
+    header: &Header,
+    vectors: &VectorColumn,
+    nodes: &Nodes,
+    control: &BuildControl,
+) -> Result<Graph> {
+    let (params, degree) = (header.params, header.degree());
+    let points = centred_points(header, vectors, nodes, control)?;
+    let mut graph = grow_upper_levels(header.nodes, params, &points, control)?;
+    let clusters = Clusters::new(&points, probes(params), control)?;
+    let (order, distant) =
+        (clusters.members.items(), upper_links(&graph, header.nodes as usize, params.m.into()));
+    let outgoing = Outgoing::find(&points, &clusters, &distant, params, control)?;
+    graph.links = combine::combine(&distant, degree, &points, order, outgoing, control)?;
+    routes::add_routes(&mut graph, degree, &points, order, control)?;
+    let repaired = repair(&mut graph, header.nodes, degree, &points);
+    tracing::debug!(nodes = header.nodes, repaired, "linked an hnsw graph in a batch");
+    Ok(graph)
+}
+
+/// The vectors whose median is the origin of the codes.
+const CENTRE_SAMPLE: usize = 256;
+
+/// Encodes the vectors relative to their median, so that neither a common offset nor an outlier costs precision.
+fn centred_points(
+    header: &Header,
+    vectors: &VectorColumn,
+    nodes: &Nodes,
+    control: &BuildControl,
+) -> Result<Points> {
+    let read = |node, out: &mut Vec<f32>| {
+        prepare(header.metric, vectors.widened(nodes.row(node), &mut Vec::new()), out)
+    };
+    let (mut dimensions, mut vector) = (vec![Vec::new(); header.dim.into()], Vec::new());
+    for node in (0..header.nodes).step_by((header.nodes as usize).div_ceil(CENTRE_SAMPLE)) {
+        read(node, &mut vector);
+        dimensions.iter_mut().zip(&vector).for_each(|(values, value)| values.push(*value));
+    }
+    let median = |mut values: Vec<f32>| {
+        let middle = values.len() / 2;
+        *values.select_nth_unstable_by(middle, f32::total_cmp).1
+    };
+    let centre: Vec<f32> = dimensions.into_iter().map(median).collect();
+    Points::encode(header.nodes, scalar_stride(header.dim), control, |node, out| {
+        read(node, out);
+        out.iter_mut().zip(&centre).for_each(|(value, centre)| *value -= centre);
+    })
+}
+
+/// Returns the nodes that each node links to on any upper level.
+fn upper_links(graph: &Graph, nodes: usize, m: usize) -> Groups<u32> {
+    let node = |slot: u32| graph.upper_nodes[slot as usize];
+    let slots = graph.level_counts.iter().flat_map(|count| 0..*count);
+    let links = slots.zip(graph.upper_links.chunks_exact(m)).flat_map(|(slot, links)| {
+        links.iter().take_while(|link| **link != NO_LINK).map(move |link| (node(slot), node(*link)))
+    });
+    Groups::new(nodes, links)
+}
