@@ -1,7 +1,7 @@
-"""Graphs without a server: ours against faiss, hnswlib and usearch, one search thread and two build threads each.
+"""Graphs without a server: ours against faiss, hnswlib, usearch and those of index_peers.py, one search thread and two build threads each.
 
 Each builds over the same vectors with M 16 and ef_construction 64, and is asked the same queries at each ef. Ours is the example
-`sweep` of the crate quiver-index, which reads vectors from a flat file. Wall time, the best of six passes over the queries, with passes at all other
+`sweep` of the crate quiver-index, which reads vectors from a flat file. Wall time, the best of three passes over the queries, with passes at all other
 efs between them: a machine shared with others is slow for seconds at a time.
 """
 
@@ -12,18 +12,19 @@ import subprocess
 import tempfile
 import time
 
+import index_peers
 import numpy as np
 
-EFS = (10, 20, 40, 80, 160, 320)
+EFS = (10, 20, 40, 60, 80, 120, 160, 320)
 M, EF_CONSTRUCTION, BUILD_THREADS = 16, 64, 2
-PASSES = 6
+PASSES = 3
 
 
-def measure(results, data, sweep: pathlib.Path) -> None:
-    peers = {"faiss": faiss, "faiss SQ8": faiss_sq8, "hnswlib": hnswlib, "usearch": usearch}
+def measure(results, data, sweep: pathlib.Path, libraries) -> None:
+    peers = {"faiss": faiss, "faiss SQ8": faiss_sq8, "hnswlib": hnswlib, "usearch": usearch} | index_peers.PEERS
     results.once("quiver", f"index only, {data.name}", lambda: ours(data, sweep))
-    for name, peer in peers.items():
-        results.once(name, f"index only, {data.name}", lambda peer=peer: theirs(peer, data))
+    for name in libraries:
+        results.once(name, f"index only, {data.name}", lambda peer=peers[name]: theirs(peer, data))
 
 
 def ours(data, sweep: pathlib.Path) -> dict:
@@ -66,7 +67,7 @@ def faiss(base, kind=None):
         index.hnsw.efSearch = ef
         return index.search(queries, 10)[1]
 
-    return search, library.serialize_index(index).nbytes
+    return search, index.ntotal * index.storage.sa_code_size() + 4 * index.hnsw.neighbors.size()
 
 
 def faiss_sq8(base):

@@ -12,7 +12,7 @@ import matplotlib.pyplot as plot
 import wire
 
 PEERS = ("quiver", "pgvector")
-LIBRARIES = ("faiss", "faiss SQ8", "hnswlib", "usearch")
+LIBRARIES = ("faiss", "faiss SQ8", "hnswlib", "usearch", "ScaNN", "SVS", "VSAG")
 # What lies between these lines of the page is replaced.
 BEGIN = "<!-- Written by bench/run --report from here on. -->"
 END = "<!-- Written by hand from here on. -->"
@@ -113,26 +113,7 @@ def summary(values: dict) -> str:
         ["aggregate over all rows", times("scalar aggregate")],
         ["memory of a loaded index, relative to the f32 vectors", ratio(loaded / own["memory"]["rows"], 1536)],
     ]
-    rows += index_summary(values)
     return "## Summary\n\nEach figure is Quiver's throughput divided by pgvector's, unless the row says otherwise.\n\n" + table(["measurement", "result"], rows)
-
-
-def index_summary(values: dict) -> list[list[str]]:
-    """The same of the graphs without a server, on the WordNet set."""
-    name = next((what for what in values["quiver"] if what.startswith("index only, WordNet")), None)
-    if not name:
-        return []
-    peers = {peer: values[peer][name] for peer in LIBRARIES if name in values.get(peer, {})}
-    recalls = (0.95, 0.98, 0.99)
-    own = [speed_at(values["quiver"][name]["ef"], recall) for recall in recalls]
-    theirs = lambda recall, of: max((speed_at(peers[peer]["ef"], recall) or 0) for peer in of if peer in peers)
-    ratios = lambda of: ", ".join(f"{mine / theirs(recall, of):.2f}" if mine and theirs(recall, of) else "–" for mine, recall in zip(own, recalls))
-    fastest = min(it["build_s"] for it in peers.values())
-    return [
-        ["index only, at recall 0.95, 0.98 and 0.99, relative to the best library", ratios(LIBRARIES)],
-        ["the same, relative to hnswlib", ratios(["hnswlib"])],
-        ["index build time, relative to the fastest library", f"{values['quiver'][name]['build_s'] / fastest:.2f}"],
-    ]
 
 
 def searches(values: dict) -> str:
@@ -215,18 +196,22 @@ def rest(values: dict) -> str:
 
 def index(values: dict) -> str:
     sets = sorted({what for peer in values.values() for what in peer if what.startswith("index only")}, reverse=True)
-    parts = ["## Index only, without a server\n\nSearches use one thread and k = 10, and builds use two threads. Each speed is the best of three passes."]
+    day = max((values["quiver"]["measured"][what][:10] for what in sets), default="")
+    text = f"""`bench/run --only index` and `--only large`, release build, {day}, {processor()}. Builds use two threads, m 16 and ef_construction 64.
+    The other columns show searches a second on one thread at a recall@10, interpolated from the best of three passes. A dash means that no two values of
+    ef from 10 to 320 enclose that recall. ScaNN and VSAG are called from Python once for each query, and SVS runs without its codes for Intel's CPUs.
+    Only the WordNet vectors are real embeddings."""
+    parts = ["## Index only, without a server\n\n" + textwrap.fill(" ".join(text.split()), 100)]
     for what in sets:
         rows = []
         for peer in ("quiver", *LIBRARIES):
             if what not in values.get(peer, {}):
                 continue
             got = values[peer][what]
-            points = " · ".join(f"{it['recall']:.3f} → {it['qps']:,.0f}" for it in got["ef"].values())
             at = [f"{speed_at(got['ef'], recall):,.0f}" if speed_at(got["ef"], recall) else "–" for recall in (0.95, 0.98, 0.99)]
-            rows.append([peer, f"{got['build_s']:.1f} s", *at, points])
+            rows.append([peer, f"{got['build_s']:.1f} s", *at])
         name = what.removeprefix("index only, ")
-        parts.append(f"### {name}\n\n" + table(["", "build", "at 0.95", "at 0.98", "at 0.99", "ef 10 to 320: recall → queries/s"], rows))
+        parts.append(f"### {name}\n\n" + table(["", "build", "at 0.95", "at 0.98", "at 0.99"], rows))
     return "\n\n".join(parts) if sets else ""
 
 

@@ -6,6 +6,7 @@ Figures are kept in bench/out/results.json as they come, with --dist in results-
 import argparse
 import contextlib
 import pathlib
+import re
 import tempfile
 import time
 
@@ -14,7 +15,7 @@ import pgbench
 import report
 import streaming
 import wire
-from datasets import Clustered, WordNet
+from datasets import Clustered, Embedded, WordNet
 from harness import servers
 from results import Results
 
@@ -92,7 +93,7 @@ def settled(server, got: dict) -> dict:
     return got
 
 
-def over_the_wire(results, data, seconds: float, binary: str) -> None:
+def over_the_wire(results, data, seconds: float, binary: str, wanted: str) -> None:
     """The servers run beside each other and are asked in turn: a shared machine is faster at one time than at another."""
     names = ["version", "load", *(name for name, _, _ in steps(NoServer, data, seconds, True))]
     if results.has("quiver", [*names, "memory"]) and results.has("pgvector", names):
@@ -105,8 +106,11 @@ def over_the_wire(results, data, seconds: float, binary: str) -> None:
                 load(results, name, server, data, chunks)
             for steps_of_both in zip(*(steps(server, data, seconds, name == "quiver") for name, server in running.items())):
                 (name, turns, _), *_ = steps_of_both
+                if not re.search(wanted, name):
+                    continue
                 results.in_turn(name, {peer: measure for peer, (_, _, measure) in zip(running, steps_of_both)}, turns)
-        results.once("quiver", "memory", lambda: after_restart(binary, folder, data, seconds))
+        if re.search(wanted, "memory"):
+            results.once("quiver", "memory", lambda: after_restart(binary, folder, data, seconds))
 
 
 def load(results, name: str, server, data, chunks: list[bytes]) -> None:
@@ -151,6 +155,8 @@ def main() -> None:
     parser.add_argument("--data", required=True, type=pathlib.Path, help="the folder of the WordNet set")
     parser.add_argument("--seconds", type=float, default=5.0, help="how long each speed is measured")
     parser.add_argument("--only", choices=("index", "wire", "large"), help="one part of it")
+    parser.add_argument("--steps", default="", help="a regular expression that selects measurements over the wire by name")
+    parser.add_argument("--libraries", nargs="*", choices=report.LIBRARIES, default=report.LIBRARIES, help="the peers of the index alone")
     parser.add_argument("--again", action="store_true", help="forget what has been measured")
     parser.add_argument("--out", type=pathlib.Path, help="where figures are kept")
     parser.add_argument("--report", type=pathlib.Path, help="the folder to write benchmarks.md and its plots to")
@@ -161,12 +167,12 @@ def main() -> None:
     results = Results(arguments.out)
     words = WordNet(arguments.data)
     if arguments.only in (None, "index"):
-        index_only.measure(results, words, arguments.sweep)
+        index_only.measure(results, words, arguments.sweep, arguments.libraries)
     if arguments.only in (None, "wire"):
-        over_the_wire(results, words, arguments.seconds, arguments.quiver)
+        over_the_wire(results, words, arguments.seconds, arguments.quiver, arguments.steps)
     if arguments.only in (None, "large"):
-        for rows, dim in ((1_000_000, 128), (50_000, 1536)):
-            index_only.measure(results, Clustered(rows, dim, arguments.out.parent), arguments.sweep)
+        index_only.measure(results, Clustered(50_000, 1536, arguments.out.parent), arguments.sweep, arguments.libraries)
+        index_only.measure(results, Embedded(1_000_000, 768), arguments.sweep, arguments.libraries)
     if arguments.report:
         report.write(results, arguments.report, arguments.seconds, arguments.dist)
 

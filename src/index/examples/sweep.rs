@@ -1,7 +1,7 @@
 //! Builds a graph over vectors in a flat file and prints recall and speed at each ef as JSON, for `bench/`.
 //!
 //! `sweep FOLDER DIM THREADS EF,EF,… [QUANTIZATION]`: the folder holds `base` and `queries` (f32, little-endian, row after row) and `truth` (i32, the ten
-//! nearest rows of each query). One thread searches; a speed is the best of six passes, by the clock,
+//! nearest rows of each query). One thread searches; a speed is the best of three passes, by the clock,
 //! with passes at all other efs between them. Vectors and graph are files that are mapped, written in pieces like a server's, which Linux may keep in
 //! huge pages.
 
@@ -17,7 +17,7 @@ use std::time::Instant;
 type AnyError = Box<dyn std::error::Error>;
 
 const K: usize = 10;
-const PASSES: usize = 6;
+const PASSES: usize = 3;
 const PIECE_BYTES: usize = 2 << 20;
 
 fn main() -> Result<(), AnyError> {
