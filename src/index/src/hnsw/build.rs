@@ -148,7 +148,12 @@ fn reserve_batch(
     if !batch::is_faster(header.nodes, kept.map_or(0, |kept| kept.nodes)) || !orders_like_l2() {
         return None;
     }
-    control.memory.try_reserve("Building an hnsw index", batch::extra_bytes(header, control.threads)).ok()
+    // A faster build is not worth the memory that statements and writers need.
+    let (memory, bytes) = (&control.memory, batch::extra_bytes(header, control.threads));
+    if memory.used_bytes() + bytes > memory.limit_bytes() / 4 * 3 {
+        return None;
+    }
+    memory.try_reserve("Building an hnsw index", bytes).ok()
 }
 
 /// Encodes all nodes, and finds out how much longer walks over these codes have to be. Returns the codes and their origin.
@@ -186,7 +191,7 @@ fn link(
 ) -> Result<(Graph, Surroundings)> {
     let kept_nodes = kept.as_ref().map_or(0, |kept| kept.nodes);
     let mut graph = grow(header.nodes, header.params, distances, kept, control)?;
-    let repaired = repair(&mut graph, header.nodes, header.degree(), distances);
+    let repaired = repair(&mut graph, header.nodes, header.degree(), distances, control)?;
     let links = FrozenLinks { links: &graph.links, degree: header.degree(), points: header.nodes };
     let around = surroundings(&links, header.length, |from| Seen { distances, from });
     tracing::debug!(

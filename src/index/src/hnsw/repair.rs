@@ -1,21 +1,30 @@
 //! Makes every node reachable from the entry point at the lowest level. Pruning can leave nodes that nobody
 //! links to; a search would never find them.
 
+use super::BuildControl;
 use super::format::NO_LINK;
 use super::grow::{Distances, Graph};
 use super::scorers::Scorer;
 use super::scratch::Scratch;
 use super::walk::{Ending, FrozenLinks, beam};
+use super::workers::check_cancel;
+use quiver_base::Result;
 
 /// How many near nodes are asked for a slot.
 const NEAREST: usize = 64;
 
 /// Links what cannot be reached; returns how many nodes that were.
-pub(super) fn repair(graph: &mut Graph, nodes: u32, degree: usize, distances: &impl Distances) -> u32 {
+pub(super) fn repair(
+    graph: &mut Graph,
+    nodes: u32,
+    degree: usize,
+    distances: &impl Distances,
+    control: &BuildControl,
+) -> Result<u32> {
     let entry = graph.entry();
     let mut reach = Reach { parent: vec![NO_LINK; nodes as usize], degree };
     if nodes == 0 {
-        return 0;
+        return Ok(0);
     }
     reach.parent[entry as usize] = entry;
     reach.spread(&graph.links, entry);
@@ -25,6 +34,7 @@ pub(super) fn repair(graph: &mut Graph, nodes: u32, degree: usize, distances: &i
         if reach.has(node) {
             continue;
         }
+        check_cancel(control)?;
         let scorer = Seen { distances, from: node };
         let links = FrozenLinks { links: &graph.links, degree, points: nodes };
         let near = beam(&links, &scorer, &[entry], NEAREST, Ending::LAST, &mut scratch)
@@ -45,7 +55,7 @@ pub(super) fn repair(graph: &mut Graph, nodes: u32, degree: usize, distances: &i
             repaired += 1;
         }
     }
-    repaired
+    Ok(repaired)
 }
 
 /// All nodes as one of them sees them.

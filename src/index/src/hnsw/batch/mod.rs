@@ -28,12 +28,15 @@ use quiver_base::Result;
 
 /// Smaller graphs are built about as fast by insertion.
 const NODES_MIN: u32 = 4096;
-/// Inserting a node takes about this many times as long as linking it in a batch.
-const INSERTION_COST: u32 = 3;
+/// Linking a node in a batch takes at least this share of the time of inserting it.
+const COST_MIN: f64 = 1.0 / 3.0;
+/// The share grows with the square root of the nodes. These are estimates of where it reaches one, with and without AVX2.
+const BREAK_EVEN_NODES: f64 = if cfg!(target_arch = "x86_64") { 16e6 } else { 1e6 };
 
 /// Whether linking all nodes in a batch is faster than inserting those that have no links to keep.
 pub(super) fn is_faster(nodes: u32, kept: u32) -> bool {
-    nodes >= NODES_MIN && nodes.saturating_sub(kept) > nodes / INSERTION_COST
+    let cost = (f64::from(nodes) / BREAK_EVEN_NODES).sqrt().max(COST_MIN);
+    nodes >= NODES_MIN && f64::from(nodes.saturating_sub(kept)) > cost * f64::from(nodes)
 }
 
 /// Returns how much more memory a batch build needs than insertion. Both hold two codes and the links of each node.
@@ -68,7 +71,7 @@ pub(super) fn link(
     let outgoing = Outgoing::find(&points, &clusters, &distant, params, control)?;
     graph.links = combine::combine(&distant, degree, &points, order, outgoing, control)?;
     routes::add_routes(&mut graph, degree, &points, order, control)?;
-    let repaired = repair(&mut graph, header.nodes, degree, &points);
+    let repaired = repair(&mut graph, header.nodes, degree, &points, control)?;
     tracing::debug!(nodes = header.nodes, repaired, "linked an hnsw graph in a batch");
     Ok(graph)
 }

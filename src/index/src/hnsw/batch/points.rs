@@ -1,6 +1,6 @@
 //! Vectors as [short codes](crate::distance::tile), with squared Euclidean distances between them.
 //!
-//! A distance is exact for the rounded vectors, so its error shrinks with the distance and near-duplicates stay distinguishable.
+//! A distance is exact for the rounded vectors, so its error shrinks with the distance, down to one unit of the codes.
 
 use crate::BuildControl;
 use crate::distance::tile::{BIAS, COMPONENT_MAX};
