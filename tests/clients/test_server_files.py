@@ -91,6 +91,27 @@ def test_an_error_names_the_file_and_the_row(db, root):
     assert caught.value.diag.context == f'COPY again, file "{root}/big.parquet", row 2, column id'
 
 
+def test_read_parquet_skips_row_groups(db, root):
+    days = pa.array(range(6), pa.int32()).cast(pa.date32())
+    columns = {"id": [1, 2, 3, 4, 5, None], "tag": [*"abcdeé"], "day": days, "bad": ["", "", "\0", "", "", ""]}
+    pq.write_table(pa.table(columns), root / "groups.parquet", row_group_size=2)
+    query = f"SELECT string_agg(tag || bad, '' ORDER BY day) FROM read_parquet('{root}/groups.parquet') f WHERE "
+    for condition, expected in {
+        "id < 3": "ab",
+        "id IN (2, 5) AND length(tag) = 1": "be",
+        "id BETWEEN 5 AND 9": "e",
+        "id IS NULL OR tag = 'a'": "aé",
+        "tag = 'é'": "é",
+        "day > '1970-01-04'": "eé",
+        "id > 5": None,
+    }.items():
+        assert db.execute(query + condition).fetchone() == (expected,), condition
+    for key, tag in [(1, "a"), (5, "e")] * 2:
+        assert db.execute(query + "id = %s", [key], prepare=True).fetchone() == (tag,)
+    with pytest.raises(psycopg.errors.CharacterNotInRepertoire, match="row 3, column bad"):
+        db.execute(query + "id = 4")
+
+
 def test_each_execution_of_read_parquet_sees_the_current_file(db, root):
     source = f"read_parquet('{root}/out/now.parquet')"
     for last in range(1, 7):

@@ -6,6 +6,7 @@ mod convert;
 mod errors;
 mod file_types;
 mod format;
+mod group_filter;
 mod infer;
 mod input;
 mod json;

@@ -1,12 +1,13 @@
 //! Parquet files as a relation of a query. It has the columns of the first file, which are found by name in the others.
 
 use crate::file_types::column_type;
+use crate::group_filter::GroupFilter;
 use crate::{Format, Input, ReadOptions, Reader, convert_column, read_ahead};
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::{Expr, TableType};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
@@ -23,6 +24,7 @@ pub struct ParquetTable {
     schema: SchemaRef,
     memory: Arc<MemoryBudget>,
     options: ReadOptions,
+    filter: Option<GroupFilter>,
 }
 
 quiver_base::opaque_debug!(ParquetTable);
@@ -51,6 +53,7 @@ impl ParquetTable {
             schema: Arc::new(Schema::new(fields)),
             memory: cluster.memory().clone(),
             options,
+            filter: None,
         })
     }
 
@@ -74,6 +77,9 @@ impl ParquetTable {
             columns.push(at);
         }
         reader.project(&columns);
+        if let Some(filter) = &self.filter {
+            reader.filter(filter);
+        }
         Ok(reader)
     }
 
@@ -115,19 +121,31 @@ impl TableProvider for ParquetTable {
         TableType::Temporary
     }
 
+    fn supports_filters_pushdown(
+        &self,
+        filters: &[&Expr],
+    ) -> datafusion::error::Result<Vec<TableProviderFilterPushDown>> {
+        let support = |filter: &&Expr| match GroupFilter::understands(filter, &self.schema) {
+            true => TableProviderFilterPushDown::Inexact,
+            false => TableProviderFilterPushDown::Unsupported,
+        };
+        Ok(filters.iter().map(support).collect())
+    }
+
     async fn scan(
         &self,
-        _: &dyn Session,
+        session: &dyn Session,
         projection: Option<&Vec<usize>>,
-        _: &[Expr],
+        filters: &[Expr],
         limit: Option<usize>,
     ) -> datafusion::error::Result<Arc<dyn ExecutionPlan>> {
         let schema = match projection {
             Some(columns) => Arc::new(self.schema.project(columns)?),
             None => self.schema.clone(),
         };
+        let filter = GroupFilter::new(session, filters, &self.schema);
         let rows: Arc<dyn PartitionStream> =
-            Arc::new(ParquetTable { schema: schema.clone(), ..self.clone() });
+            Arc::new(ParquetTable { schema: schema.clone(), filter, ..self.clone() });
         Ok(Arc::new(StreamingTableExec::try_new(schema, vec![rows], None, [], false, limit)?))
     }
 }

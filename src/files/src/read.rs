@@ -3,15 +3,20 @@
 mod arrow_ipc;
 mod csv;
 mod csv_layout;
+#[cfg(test)]
+mod fuzz;
 mod json_lines;
 mod npy;
 mod parquet_file;
+mod parquet_runs;
+mod parquet_vectors;
 mod text;
 
 pub use arrow_ipc::ArrowDecoder;
 pub use npy::NPY_COLUMN;
 
 use crate::errors::{catching, malformed, within};
+use crate::group_filter::GroupFilter;
 use crate::input::{OpenFile, read_up_to};
 use crate::{Format, Input, Scratch};
 use arrow::array::RecordBatch;
@@ -78,6 +83,12 @@ trait Batches: Send {
     fn project(&mut self, _columns: &[usize]) -> bool {
         false
     }
+    /// Allows the reader to skip rows that do not pass the filter.
+    fn filter(&mut self, _filter: &GroupFilter) {}
+    /// How many rows the filter has skipped so far.
+    fn skipped_rows(&self) -> u64 {
+        0
+    }
     /// Sentences about the parts of the file that were passed over.
     fn remarks(&self) -> Vec<String> {
         Vec::new()
@@ -139,10 +150,17 @@ impl Reader {
         });
     }
 
+    /// Skips the row groups that have no row for the filter. Call it before the first batch is read.
+    pub(crate) fn filter(&mut self, filter: &GroupFilter) {
+        self.batches.filter(filter);
+    }
+
     /// The next rows, or `None` at the end.
     pub fn next_rows(&mut self) -> Result<Option<Rows>> {
-        let (mut lines, before) = (Vec::new(), self.rows);
-        let batch = catching(|| self.batches.next(&mut lines)).map_err(|error| {
+        let mut lines = Vec::new();
+        let batch = catching(|| self.batches.next(&mut lines));
+        let before = self.rows + self.batches.skipped_rows();
+        let batch = batch.map_err(|error| {
             self.input.locate(match error.whereabouts() {
                 Some(_) => error,
                 None => within(error, format_args!("at or after row {}", before + 1)),

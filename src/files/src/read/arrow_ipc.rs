@@ -1,6 +1,6 @@
 //! Reads Arrow's IPC formats. The messages are framed here, because the library allocates whatever length a damaged file declares.
 
-use super::{Batches, Rows, batch_rows, check_column_count};
+use super::{BATCH_BYTES, Batches, Rows, batch_rows, check_column_count};
 use crate::errors::{catching, malformed, truncated};
 use crate::input::{OpenFile, PIECE_BYTES, Stream, read_up_to};
 use arrow::array::{ArrayRef, RecordBatch};
@@ -75,6 +75,26 @@ impl ArrowDecoder {
         self.schema.clone().filter(|_| self.start == self.pending.len()).ok_or_else(truncated)
     }
 
+    /// The next received bytes. If they fill most of the buffer they keep it, and the bytes after them are copied instead.
+    fn take_pending(&mut self, length: usize) -> Buffer {
+        let (start, end) = (self.start, self.start + length);
+        if length <= self.pending.len() / 4 * 3 {
+            self.start = end;
+            return Buffer::from(&self.pending[start..end]);
+        }
+        // The next message probably has about the same length.
+        let mut rest = Vec::with_capacity((end + end / 16).min(2 * BATCH_BYTES));
+        rest.extend_from_slice(&self.pending[end..]);
+        let taken = std::mem::replace(&mut self.pending, rest);
+        self.pending_memory.shrink(end);
+        self.start = 0;
+        match length < taken.capacity() / 4 * 3 {
+            // The memory limit would not count the unused capacity.
+            true => Buffer::from(&taken[start..end]),
+            false => Buffer::from_vec(taken).slice_with_length(start, length),
+        }
+    }
+
     /// Decodes a message if it has come whole.
     fn message(&mut self) -> Result<bool> {
         let (length, rest) = match &self.pending[self.start..] {
@@ -92,11 +112,14 @@ impl ArrowDecoder {
             return Ok(true);
         }
         let Some((header, rest)) = rest.split_at_checked(length) else { return Ok(false) };
-        let message = ipc::root_as_message(header).map_err(damaged)?;
-        let Some(body) = rest.get(..usize::try_from(message.bodyLength()).map_err(damaged)?) else {
+        let header = header.to_vec();
+        let message = ipc::root_as_message(&header).map_err(damaged)?;
+        let body_bytes = usize::try_from(message.bodyLength()).map_err(damaged)?;
+        if rest.len() < body_bytes {
             return Ok(false);
-        };
-        self.start += 8 + length + body.len();
+        }
+        self.start += 8 + length;
+        let body = &self.take_pending(body_bytes);
         let Some(schema) = &self.schema else {
             self.schema = Some(schema_of(message.header_as_schema())?);
             return Ok(true);
@@ -107,14 +130,8 @@ impl ArrowDecoder {
                 self.dictionary_memory.entry(dictionary.id()).or_insert(self.batch_memory.budget().empty());
             memory.shrink(if dictionary.isDelta() { 0 } else { memory.bytes() });
             memory.try_grow(WHAT, bytes)?;
-            reader::read_dictionary(
-                &Buffer::from(body),
-                dictionary,
-                schema,
-                &mut self.dictionaries,
-                &message.version(),
-            )
-            .map_err(damaged)?;
+            reader::read_dictionary(body, dictionary, schema, &mut self.dictionaries, &message.version())
+                .map_err(damaged)?;
             return Ok(true);
         }
         let batch =
@@ -123,7 +140,7 @@ impl ArrowDecoder {
         self.batch_memory.shrink(self.batch_memory.bytes());
         self.batch_memory.try_grow(WHAT, bytes)?;
         let batch = reader::read_record_batch(
-            &Buffer::from(body),
+            body,
             batch,
             schema.clone(),
             &self.dictionaries,

@@ -1,7 +1,9 @@
 //! Reads Parquet page by page, so that a large row group need not fit into memory.
 
+use super::parquet_vectors::{VectorChunk, VectorType};
 use super::{Batches, batch_rows, check_column_count};
 use crate::errors::{malformed, truncated};
+use crate::group_filter::GroupFilter;
 use crate::input::{Cursor, OpenFile};
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -14,6 +16,7 @@ use parquet::basic::Compression;
 use parquet::errors::{ParquetError, Result as ParquetResult};
 use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
 use parquet::file::reader::{ChunkReader, Length};
+use parquet::file::serialized_reader::SerializedPageReader;
 use quiver_base::{Error, MemoryBudget, Reservation, Result};
 use std::fmt::Display;
 use std::sync::Arc;
@@ -24,10 +27,39 @@ const HEADER_BYTES: usize = 8 << 10;
 pub(super) struct ParquetFile {
     file: Arc<OpenFile>,
     metadata: ArrowReaderMetadata,
-    columns: ProjectionMask,
-    reader: Option<ParquetRecordBatchReader>,
-    rows: i64,
+    /// The columns that are read, in ascending order.
+    columns: Vec<usize>,
+    /// Which row groups are read, unless all are.
+    needed: Option<Vec<bool>>,
+    skipped_rows: u64,
+    /// The number of the current row group, and how many of its rows have been returned.
+    group: usize,
+    rows: usize,
+    readers: Option<GroupReaders>,
     memory: Reservation,
+}
+
+/// The readers of one row group.
+struct GroupReaders {
+    schema: SchemaRef,
+    /// The columns of vectors, each with its position in the batches.
+    vectors: Vec<(usize, VectorChunk)>,
+    others: ParquetRecordBatchReader,
+    _memory: Reservation,
+}
+
+impl GroupReaders {
+    /// Adds the vectors to a batch of the other columns. Returns `None` if they are left to the library.
+    fn with_vectors(&mut self, others: RecordBatch) -> Option<RecordBatch> {
+        if self.vectors.is_empty() {
+            return Some(others);
+        }
+        let (_, mut columns, rows) = others.into_parts();
+        for (at, chunk) in &mut self.vectors {
+            columns.insert(*at, chunk.take(rows)?);
+        }
+        RecordBatch::try_new(self.schema.clone(), columns).ok()
+    }
 }
 
 impl ParquetFile {
@@ -42,23 +74,73 @@ impl ParquetFile {
         }
         Ok(ParquetFile {
             file: file.clone(),
+            columns: (0..metadata.schema().fields().len()).collect(),
             metadata,
-            columns: ProjectionMask::all(),
-            reader: None,
+            needed: None,
+            skipped_rows: 0,
+            group: 0,
             rows: 0,
+            readers: None,
             memory,
         })
     }
 
-    fn start(&mut self) -> Result<ParquetRecordBatchReader> {
-        let row_bytes = self.metadata.metadata().row_groups().iter().map(row_bytes).max().unwrap_or(0);
+    /// Begins the current row group.
+    fn start(&self) -> Result<GroupReaders> {
+        let (stored, group) =
+            (self.metadata.parquet_schema(), self.metadata.metadata().row_group(self.group));
+        let vectors = |(leaf, chunk): (usize, &ColumnChunkMetaData)| {
+            let column = stored.get_column_root_idx(leaf);
+            let at = self.columns.binary_search(&column).ok()?;
+            let ty = VectorType::of(
+                self.metadata.schema().fields().get(column)?.data_type(),
+                chunk.column_descr(),
+            )?;
+            let file = Arc::new(Ranges(self.file.clone()));
+            let pages = SerializedPageReader::new(file, chunk, group.num_rows() as usize, None).ok()?;
+            Some((at, VectorChunk::new(ty, Box::new(pages), self.memory.budget().empty())))
+        };
+        self.readers_beside(group.columns().iter().enumerate().filter_map(vectors).collect())
+    }
+
+    /// Lets the library read the rest of the current row group, apart from `vectors`.
+    fn readers_beside(&self, vectors: Vec<(usize, VectorChunk)>) -> Result<GroupReaders> {
+        let row_bytes = row_bytes(self.metadata.metadata().row_group(self.group));
         let rows = batch_rows(row_bytes);
-        self.memory.try_grow("the rows of a Parquet file", 2 * rows * row_bytes)?;
-        ParquetRecordBatchReaderBuilder::new_with_metadata(Ranges(self.file.clone()), self.metadata.clone())
-            .with_projection(self.columns.clone())
-            .with_batch_size(rows)
-            .build()
-            .map_err(|cause| failed(&self.file, cause))
+        let memory = self.memory.budget().try_reserve("the rows of a Parquet file", 2 * rows * row_bytes)?;
+        let others = (0..self.columns.len()).filter(|at| vectors.iter().all(|vector| vector.0 != *at));
+        let others = ProjectionMask::roots(self.metadata.parquet_schema(), others.map(|at| self.columns[at]));
+        let mut builder = ParquetRecordBatchReaderBuilder::new_with_metadata(
+            Ranges(self.file.clone()),
+            self.metadata.clone(),
+        )
+        .with_row_groups(vec![self.group])
+        .with_projection(others)
+        .with_batch_size(rows);
+        if self.rows > 0 {
+            builder = builder.with_offset(self.rows);
+        }
+        let others = builder.build().map_err(|cause| failed(&self.file, cause))?;
+        let schema = Arc::new(self.metadata.schema().project(&self.columns)?);
+        Ok(GroupReaders { schema, vectors, others, _memory: memory })
+    }
+
+    /// The next batch of the current row group, which should have `total` rows.
+    fn next_of_group(&mut self, total: usize) -> Result<Option<RecordBatch>> {
+        let mut readers = self.readers.take().map_or_else(|| self.start(), Ok)?;
+        while let Some(others) = readers.others.next() {
+            if let Some(batch) = readers.with_vectors(others.map_err(|cause| failed(&self.file, cause))?) {
+                self.rows += batch.num_rows();
+                self.readers = Some(readers);
+                return Ok(Some(batch));
+            }
+            drop(readers);
+            readers = self.readers_beside(Vec::new())?;
+        }
+        match self.rows == total && readers.vectors.iter().all(|(_, chunk)| chunk.is_drained()) {
+            true => Ok(None),
+            false => Err(wrong_row_count()),
+        }
     }
 }
 
@@ -68,29 +150,34 @@ impl Batches for ParquetFile {
     }
 
     fn project(&mut self, columns: &[usize]) -> bool {
-        self.columns = ProjectionMask::roots(self.metadata.parquet_schema(), columns.iter().copied());
+        self.columns = columns.to_vec();
         true
     }
 
-    fn next(&mut self, _lines: &mut Vec<u64>) -> Result<Option<RecordBatch>> {
-        if self.reader.is_none() {
-            self.reader = Some(self.start()?);
-        }
-        let batch = self
-            .reader
-            .as_mut()
-            .and_then(Iterator::next)
-            .transpose()
-            .map_err(|cause| failed(&self.file, cause))?;
-        self.rows += batch.as_ref().map_or(0, |batch| batch.num_rows() as i64);
-        let groups = self.metadata.metadata().row_groups();
-        if batch.is_none()
-            && self.rows != groups.iter().map(RowGroupMetaData::num_rows).fold(0, i64::saturating_add)
-        {
-            return Err(malformed("the Parquet file does not have as many rows as its footer says"));
-        }
-        Ok(batch)
+    fn filter(&mut self, filter: &GroupFilter) {
+        self.needed = filter.needed(&self.metadata);
     }
+
+    fn skipped_rows(&self) -> u64 {
+        self.skipped_rows
+    }
+
+    fn next(&mut self, _lines: &mut Vec<u64>) -> Result<Option<RecordBatch>> {
+        while let Some(group) = self.metadata.metadata().row_groups().get(self.group) {
+            let total = u32::try_from(group.num_rows()).map_err(|_| wrong_row_count())?;
+            if self.needed.as_ref().is_some_and(|needed| !needed[self.group]) {
+                self.skipped_rows += u64::from(total);
+            } else if let Some(batch) = self.next_of_group(total as usize)? {
+                return Ok(Some(batch));
+            }
+            (self.group, self.rows) = (self.group + 1, 0);
+        }
+        Ok(None)
+    }
+}
+
+fn wrong_row_count() -> Error {
+    malformed("the Parquet file does not have as many rows as its footer says")
 }
 
 /// About how many bytes a decoded row of a group takes.
