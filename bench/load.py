@@ -1,4 +1,5 @@
 """Loads one Parquet file of random vectors into Quiver and into LanceDB, and checks that an export loads as identical rows.
+It also times a clone of the loaded table and of a table with one row.
 
     python bench/load.py --quiver target/release/quiver
 
@@ -7,7 +8,9 @@ exceeds its memory limit, or returns other rows.
 """
 
 import argparse
+import os
 import pathlib
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -23,6 +26,7 @@ import pyarrow.parquet as pq
 from harness import servers
 
 GROUP_ROWS = 50_000
+CLONES = 9
 
 
 def write_file(path: pathlib.Path, rows: int, dimensions: int) -> None:
@@ -36,11 +40,26 @@ def write_file(path: pathlib.Path, rows: int, dimensions: int) -> None:
 
 
 def timed(label: str, work: Callable[[], object]) -> float:
+    # The disk must not be busy with what an earlier step has written.
+    os.sync()
     begun = time.perf_counter()
     work()
     seconds = time.perf_counter() - begun
     print(f"{label:24}{seconds:8.2f} s", flush=True)
     return seconds
+
+
+def time_clones(db: psycopg.Connection, rows: int) -> None:
+    """Prints the medians of clones that alternate, so that background merges slow both tables alike."""
+    db.execute("CREATE TABLE tiny AS SELECT * FROM docs LIMIT 1")
+    seconds: dict[str, list[float]] = {"docs": [], "tiny": []}
+    for source in [*seconds] * CLONES:
+        begun = time.perf_counter()
+        db.execute(f"CREATE TABLE trial CLONE {source}")
+        seconds[source].append(time.perf_counter() - begun)
+        db.execute("DROP TABLE trial")
+    for source, label in [("docs", f"clone of {rows} rows"), ("tiny", "clone of 1 row")]:
+        print(f"{label:24}{1000 * statistics.median(seconds[source]):8.2f} ms", flush=True)
 
 
 def fingerprint(path: pathlib.Path) -> int:
@@ -85,6 +104,7 @@ def main() -> int:
             db.execute(f"CREATE TABLE docs (id bigint, body text, embedding vector({args.dimensions}))")
             copy = timed("COPY FROM a file", lambda: db.execute(f"COPY docs FROM '{file}'"))
             peak = peak_megabytes(server.pid)
+            time_clones(db, args.rows)
         with servers.quiver(args.quiver, options=options) as server:
             load = timed("quiver load", lambda: command(server, "load", file))
             peak = max(peak, peak_megabytes(server.pid))

@@ -4,6 +4,7 @@ import datetime
 import decimal
 import gzip
 import io
+import itertools
 import json
 import os
 import random
@@ -103,7 +104,7 @@ REFUSED = {
     "headless.csv": (CSV.split("\n", 1)[1], "line 1: the first row has numbers"),
     "latin.csv": (CSV.encode("cp1252"), "line 2: invalid byte sequence"),
     "renamed.csv": (CSV.replace("embedding", "emb"), 'no column "emb", and the file lacks "embedding"'),
-    "twice.csv": (CSV + "1,,\n", "rows 1 to 4: duplicate key"),
+    "twice.csv": (CSV + "1,,\n", "line 5: duplicate key"),
     "cut.jsonl": (JSONL[:-9], "line 3: the JSON object does not end"),
     "cut.csv.gz": (gzip.compress(CSV.encode())[:-9], "truncated"),
     "cut.parquet": (SAME_ROWS["snappy.parquet"][:-9], "truncated"),
@@ -122,6 +123,44 @@ def test_an_error_names_the_file_the_row_and_the_cause_and_nothing_is_loaded(adm
     assert texts(admin, "docs") == []
     quiver("load", "short.csv", "--table", "new", status=1)
     assert admin.execute("SELECT to_regclass('new')").fetchone() == (None,)
+
+
+def copy_parquet(db, name: str, content: bytes, where: str = "") -> None:
+    with db.cursor().copy(f"COPY {name} FROM STDIN (FORMAT parquet) {where}") as copy:
+        copy.write(content)
+
+
+def test_a_constraint_violation_names_its_row(admin):
+    admin.execute("""
+        CREATE TABLE plain (id int PRIMARY KEY CHECK (id < 99));
+        CREATE TABLE parted (LIKE plain INCLUDING ALL) PARTITION BY LIST (id);
+        CREATE TABLE odd PARTITION OF parted FOR VALUES IN (1, 3, 5);
+        CREATE TABLE rest PARTITION OF parted DEFAULT""")
+    for name, bad, where in itertools.product(["plain", "parted"], [None, 2, 99], ["", "WHERE id IS DISTINCT FROM 6"]):
+        with pytest.raises(psycopg.IntegrityError) as caught:
+            copy_parquet(admin, name, parquet(pa.table({"id": [1, 2, 3, 4, 5, 6, bad, 8]}), row_group_size=4), where)
+        assert caught.value.diag.context == f'COPY {name}, file "STDIN", row 7'
+
+
+PAGE_LAYOUTS = [
+    (pa.list_(pa.float32(), 3), {"dictionary_pagesize_limit": 900, "data_page_size": 500, "write_batch_size": 100}),
+    (pa.list_(pa.field("item", pa.float64(), nullable=False)), {"data_page_version": "2.0", "data_page_size": 500}),
+    (pa.large_list(pa.float16()), {"use_dictionary": False, "row_group_size": 3000}),
+    (pa.list_(pa.float32()), {"use_dictionary": False, "use_byte_stream_split": True}),
+    (pa.list_(pa.float32()), {"use_dictionary": False, "data_page_size": 500, "write_batch_size": 100}),
+]
+
+
+@pytest.mark.parametrize(("kind", "options"), PAGE_LAYOUTS)
+def test_lists_of_floats_in_any_layout_of_pages(admin, kind, options):
+    admin.execute("CREATE TABLE docs (a real[], id int, b real[])")
+    is_fixed = pa.types.is_fixed_size_list(kind)
+    lists = [[float((row + at) % 2000) for at in range(3 if is_fixed else 1 + row % 19)] for row in range(9000)]
+    # The library takes over from the second batch on.
+    others = lists[::-1] if is_fixed else [*lists[2:], None, []]
+    rows = pa.table({"a": pa.array(lists).cast(kind), "id": range(9000), "b": pa.array(others).cast(kind)})
+    copy_parquet(admin, "docs", parquet(rows, **options))
+    assert admin.execute("SELECT a, b FROM docs ORDER BY id").fetchall() == [*zip(lists, others, strict=True)]
 
 
 def test_flags_settle_what_is_ambiguous(admin, quiver, tmp_path):
@@ -231,6 +270,8 @@ def damaged(content: bytes, dice: random.Random) -> bytes:
 
 FUZZED = [
     ("parquet", parquet(table(pa.list_(pa.float32())), store_schema=False, compression="none")),
+    ("parquet", parquet(table(pa.list_(pa.float32(), 3))[:2], compression="none", data_page_version="2.0")),
+    ("parquet", parquet(table(pa.list_(pa.float32()))[:2], store_schema=False, compression="none")),
     ("parquet", SAME_ROWS["half.parquet"]),
     ("arrow", SAME_ROWS["lz4.arrow"]),
     ("arrows", SAME_ROWS["stream.arrow"]),

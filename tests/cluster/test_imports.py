@@ -63,6 +63,23 @@ def test_rows_bypass_the_log_and_constraints_hold(tmp_path):
             assert intact(again) == intact(again, "restored") == [*range(10, 2001)]
 
 
+def test_rows_are_found_while_their_segment_is_written(tmp_path):
+    with nodes.cluster(nodes.binary(), tmp_path, 1, options=OPTIONS) as cluster, cluster.connect(1) as db:
+        db.execute(TABLE)
+        with pytest.raises(psycopg.errors.UniqueViolation, match="row 1501"):
+            load(db, [*range(1500), 1200])
+        db.execute("""
+            CREATE FUNCTION prune() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                ASSERT (SELECT count(*) FROM docs) = 1001;
+                DELETE FROM docs WHERE id % 7 = 0;
+                RETURN NEW;
+            END $$;
+            CREATE TRIGGER prune BEFORE INSERT ON docs FOR EACH ROW WHEN (NEW.id = 1000) EXECUTE FUNCTION prune()""")
+        db.execute("INSERT INTO docs VALUES (-1)")
+        load(db, [*range(1500), 700])
+        assert intact(db) == [key for key in range(1500) if key % 7 or key > 1000 or key == 700]
+
+
 def test_an_archive_has_the_rows_that_were_imported_while_it_was_off(tmp_path):
     place = f"{tmp_path}/backups"
     with nodes.cluster(nodes.binary(), tmp_path, 1, options=OPTIONS) as cluster:

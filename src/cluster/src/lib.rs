@@ -102,6 +102,7 @@ pub use table_options::{
 };
 pub use txn::new_indexes::NewIndex;
 pub use txn::read::ReadView;
+pub use txn::refused_row::RefusedRow;
 pub use txn::snapshots::ExportedSnapshot;
 pub use txn::temporary::TemporarySpace;
 pub use txn::{

@@ -18,6 +18,7 @@ mod past;
 pub(crate) mod read;
 mod reader;
 mod references;
+pub(crate) mod refused_row;
 pub(crate) mod snapshots;
 pub(crate) mod temporary;
 mod validation;
@@ -187,6 +188,7 @@ pub struct Txn {
     buffer: Buffer,
     own_keys: OwnKeys,
     import: import::Import,
+    early_segments: Vec<import::EarlySegment>,
     /// The transaction's id in the log, once it has staged rows there.
     staged: Option<TxnId>,
     edits: Vec<CatalogEdit>,
@@ -272,6 +274,7 @@ impl Txn {
             buffer: Buffer::default(),
             own_keys: OwnKeys::default(),
             import: import::Import::Off,
+            early_segments: Vec::new(),
             staged: None,
             edits: Vec::new(),
             edits_before: 0,

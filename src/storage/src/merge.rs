@@ -20,6 +20,8 @@ type Source = (RowId, u32, u32);
 const SCATTERED_SPAN: usize = 16;
 /// Scattered rows are read in pieces of this many, because each may need a decoded block of its own in memory.
 const SCATTERED_ROWS: usize = 256;
+/// Runs of rows from one part are written separately if they have this length on average.
+const RUN_ROWS_MIN: usize = 128;
 
 /// Writes the rows of `parts` that were not deleted by `as_of`. `None` if there are none.
 pub(crate) fn write_rows(
@@ -42,7 +44,7 @@ pub(crate) fn write_rows(
     let columns: Vec<ColumnId> = layout.columns.iter().map(|column| column.id).collect();
     let born = parts.iter().map(Part::commit_ts).collect::<Result<Vec<_>>>()?;
     let mut writer = SegmentWriter::new(env, shard, new_segment_id(), &layout)?;
-    for rows in order.chunks(env.options.row_group_rows.max(1)) {
+    for rows in order.chunks(env.options.row_group_rows.max(1)).flat_map(long_runs) {
         let batch = read_rows(&layout, &columns, parts, rows)?;
         let ids: Vec<RowId> = rows.iter().map(|(id, ..)| *id).collect();
         let ts: Vec<Timestamp> =
@@ -51,6 +53,12 @@ pub(crate) fn write_rows(
         control.advance(rows.len())?;
     }
     Ok(Some(writer.finish()?))
+}
+
+/// Cuts rows where their part changes, so that they need not be copied into one batch. They stay together if the runs would be short.
+fn long_runs(rows: &[Source]) -> Vec<&[Source]> {
+    let runs = || rows.chunk_by(|one, next| one.1 == next.1);
+    if runs().count() * RUN_ROWS_MIN <= rows.len() { runs().collect() } else { vec![rows] }
 }
 
 fn surviving_rows(env: &StorageEnv, parts: &[Part], as_of: Timestamp) -> Result<Vec<Source>> {

@@ -14,6 +14,7 @@ use crate::job::{Job, JobControl, JobInput, JobKind};
 use crate::objects::ObjectRef;
 use crate::objects::until_cancelled;
 use crate::policy::{OVERFULL, Pace, Policy};
+use crate::publish::Change;
 use crate::run::{Run, wanted_graphs};
 use crate::version::Version;
 use crate::{
@@ -137,6 +138,10 @@ impl Shard {
         // Held throughout, so that what leaves the manifest is at once on the list.
         let mut local = self.local.lock();
         let (staged, version) = self.change(|version| (version.staged.remove(&txn), version.clone()));
+        // A spill whose proposal had an unknown outcome can no longer take effect.
+        let waiting = local.unpublished.len();
+        local.unpublished.retain(|own| !matches!(own.change, Change::Spill { txn: of, .. } if of == txn));
+        local.to_sweep |= local.unpublished.len() < waiting;
         let segments = staged.map(|staged| staged.segments).unwrap_or_default();
         local.retired.extend(segments.iter().map(|sealed| Retired::new(sealed, &version)));
         self.env.note_changed(self.id);

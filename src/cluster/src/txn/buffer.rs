@@ -164,6 +164,13 @@ fn without(batch: &Arc<RowBatch>, gone: &HashSet<RowId>) -> Result<Option<Arc<Ro
     }
 }
 
+/// The rows of a batch whose ids are above `last`, unless there are none.
+pub(super) fn rows_after(rows: &RowBatch, last: RowId) -> Option<RowBatch> {
+    let start = rows.row_ids.partition_point(|row| *row <= last);
+    let row_ids = rows.row_ids[start..].to_vec();
+    (!row_ids.is_empty()).then(|| RowBatch { batch: rows.batch.slice(start, row_ids.len()), row_ids })
+}
+
 impl Buffer {
     /// As it is now, for a reader.
     pub(crate) fn written(&self) -> &Arc<Written> {
@@ -203,6 +210,11 @@ impl Buffer {
     pub(crate) fn pending_rows(&self) -> usize {
         let parts = self.written.shards.iter().filter(|(shard, _)| !is_temporary(**shard));
         parts.flat_map(|(_, part)| &part.inserts).map(|rows| rows.row_ids.len()).sum()
+    }
+
+    /// Whether rows of permanent tables have ended without the log having been told.
+    pub(crate) fn has_pending_deletes(&self) -> bool {
+        self.pending_deletes.iter().any(|(shard, rows)| !is_temporary(*shard) && !rows.is_empty())
     }
 
     /// Whether nothing is buffered.
@@ -300,6 +312,21 @@ impl Buffer {
             }
         }
         Ok(writes)
+    }
+
+    /// Forgets a shard's inserts up to the one that ended with the row `last`, because they are staged. Those of their rows that have
+    /// ended become deletes of staged rows. Savepoints from before are void.
+    pub(crate) fn set_staged(&mut self, shard: ShardId, last: RowId) {
+        let part = self.shard_mut(shard);
+        part.inserts =
+            part.inserts.iter().filter_map(|rows| rows_after(rows, last)).map(OwnRows::new).collect();
+        self.ops.retain(|op| match op {
+            Op::Insert { shard: at, first, bytes } if *at == shard && *first <= last => {
+                self.bytes -= bytes;
+                false
+            }
+            _ => true,
+        });
     }
 
     /// The log has been told everything but the writes to temporary tables, which stay. Savepoints from before are void.

@@ -158,17 +158,25 @@ impl Txn {
     /// Sends buffered rows ahead if they are many, unless a savepoint may want to take some of them back. Storage finds
     /// one row for a key, so rows also stay while a deferrable key has duplicates.
     pub(super) async fn stage_if_large(&mut self) -> Result<()> {
-        if self.is_buffer_large() && self.savepoints.is_empty() && self.duplicates.is_empty() {
+        let is_due = self.is_buffer_large() && self.savepoints.is_empty() && self.duplicates.is_empty();
+        if is_due && !Box::pin(self.write_early()).await? {
             self.stage().await?;
         }
         Ok(())
     }
 
-    /// Sends everything buffered to the log, where it waits for the commit.
-    async fn stage(&mut self) -> Result<()> {
+    /// Registers the transaction as one that stages rows. Returns its name and its term.
+    pub(super) async fn begin_staging(&mut self) -> Result<(TxnId, Term)> {
         let term = self.pin_term()?;
         let txn = self.name_in_log().await?;
         self.cluster.live_staged.lock().insert(txn, self.own_tables());
+        Ok((txn, term))
+    }
+
+    /// Sends everything buffered to the log, where it waits for the commit.
+    async fn stage(&mut self) -> Result<()> {
+        let (txn, term) = self.begin_staging().await?;
+        Box::pin(self.stage_early_segments(txn, term)).await?;
         let mut entries = Vec::new();
         let mut writes = self.buffer.to_writes()?;
         let imported = self.take_imported(&mut writes);
@@ -195,7 +203,7 @@ impl Txn {
         self.edits.iter().filter_map(table).collect()
     }
 
-    fn stage_entry(
+    pub(super) fn stage_entry(
         &self,
         txn: TxnId,
         term: Term,

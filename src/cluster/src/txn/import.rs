@@ -3,8 +3,12 @@
 //! The last row of each segment is still staged through the log. That entry creates the shard, registers the transaction, and tells
 //! every replica the highest row id in use. The segment then replaces that row as an ordinary spill does, so an import needs no command
 //! that an older node would not know.
+//!
+//! Where it can, the transaction writes a segment early: in the background, before its last row is staged. The rows stay in the buffer,
+//! where key checks and triggers find them, until the next segment's rows have arrived.
 
 use super::Txn;
+use super::buffer::rows_after;
 use crate::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
@@ -12,9 +16,11 @@ use crate::proposer::Stamp;
 use crate::requests::{Outcome, leader_changed};
 use crate::threads::blocking;
 use bytes::Bytes;
-use quiver_base::{Result, ShardId, Term, TxnId, batch_bytes, interrupt_flag};
+use quiver_base::{Error, Result, RowId, ShardId, Term, TxnId, batch_bytes, interrupt_flag};
 use quiver_storage::{JobControl, Publish, RowBatch, Shard, ShardWrite, TableLayout};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::oneshot;
 
 /// The most rows that an import buffers. The keys of short rows take more memory than the rows do.
 const BUFFERED_ROWS_MAX: usize = 1 << 18;
@@ -56,11 +62,61 @@ impl Drop for Unproposed {
     }
 }
 
+/// A segment that is written in the background while its rows are still buffered.
+pub(super) struct EarlySegment {
+    imported: Arc<Imported>,
+    /// The last row, which is not among the imported ones, and its id.
+    last: ShardWrite,
+    last_id: RowId,
+    written: oneshot::Receiver<Result<Unproposed>>,
+    cancel: Arc<AtomicBool>,
+}
+
+quiver_base::opaque_debug!(EarlySegment);
+
+impl EarlySegment {
+    /// Also returns the blocking work that writes the segment. Returns `None` if no log entry has created the shard yet.
+    fn new(
+        group: &Arc<DataGroup>,
+        txn: TxnId,
+        imported: Arc<Imported>,
+        last: ShardWrite,
+    ) -> Option<(EarlySegment, impl FnOnce() + Send + use<>)> {
+        let (shard, group, layout) = (group.shard(imported.shard)?, group.clone(), imported.layout.clone());
+        let last_id = *last.inserts.last()?.row_ids.last()?;
+        let (sender, written) = oneshot::channel();
+        let control = JobControl { threads: 1, ..JobControl::default() };
+        let segment = EarlySegment { imported, last, last_id, written, cancel: control.cancel.clone() };
+        let rows = ShardWrite { inserts: segment.batches().cloned().collect(), deletes: Vec::new() };
+        let write = move || {
+            let publish = shard.import_early(txn, &rows, &layout, &control);
+            // A segment that nobody waits for is dropped here, which abandons it.
+            drop(sender.send(publish.map(|publish| Unproposed {
+                group,
+                shard,
+                publish,
+                may_be_in_log: false,
+            })));
+        };
+        Some((segment, write))
+    }
+
+    fn batches(&self) -> impl Iterator<Item = &Arc<RowBatch>> {
+        self.imported.write.inserts.iter().chain(&self.last.inserts)
+    }
+}
+
+impl Drop for EarlySegment {
+    fn drop(&mut self) {
+        self.cancel.store(true, Ordering::Relaxed);
+    }
+}
+
 impl Txn {
     /// Lets the rows that are inserted from now on bypass the log. An archived log must hold every row, because a restore may have to
-    /// do without the newest segments, so this has no effect on a node with an archive.
+    /// do without the newest segments, so this has no effect on a node with an archive. Nor has it any after a savepoint.
     pub fn begin_import(&mut self) {
-        if self.cluster.archive().is_none() {
+        if self.cluster.archive().is_none() && self.savepoints.is_empty() {
             self.import = Import::Running;
         }
     }
@@ -73,13 +129,14 @@ impl Txn {
         self.import = Import::Ending;
         let staged = self.stage_if_large().await;
         self.import = Import::Off;
+        self.early_segments.clear();
         staged
     }
 
-    /// The bytes that an import buffers before it writes segments.
+    /// The bytes that an import buffers before it writes segments. As many may belong to early segments.
     fn import_bytes(&self) -> usize {
         let config = &self.cluster.config;
-        let affordable = self.memory.budget().least_limit_bytes() / 8;
+        let affordable = self.memory.budget().least_limit_bytes() / 16;
         config.storage.memtable_bytes_max.min(affordable).min(16 * config.txn_stage_bytes)
     }
 
@@ -88,7 +145,14 @@ impl Txn {
         let bytes = self.buffer.pending_bytes();
         match self.import {
             Import::Off => bytes > self.cluster.config.txn_stage_bytes,
-            Import::Running => bytes > self.import_bytes() || self.buffer.pending_rows() >= BUFFERED_ROWS_MAX,
+            Import::Running => {
+                let early = || self.early_segments.iter().flat_map(EarlySegment::batches);
+                let early_bytes: usize = early().map(|rows| batch_bytes(&rows.batch)).sum();
+                let early_rows: usize = early().map(|rows| rows.row_ids.len()).sum();
+                bytes > early_bytes + self.import_bytes()
+                    || self.buffer.pending_rows() >= early_rows + BUFFERED_ROWS_MAX
+            }
+            Import::Ending if !self.early_segments.is_empty() => true,
             Import::Ending => bytes > self.import_bytes().min(self.cluster.config.txn_stage_bytes),
         }
     }
@@ -123,6 +187,63 @@ impl Txn {
         writes.iter_mut().filter_map(take).collect()
     }
 
+    /// Starts early segments for the buffered rows that have none, and stages the previous ones. Returns false, without doing either,
+    /// if a part of the buffer must go through the log.
+    pub(super) async fn write_early(&mut self) -> Result<bool> {
+        if self.import != Import::Running || self.buffer.has_pending_deletes() {
+            return Ok(false);
+        }
+        let (txn, term) = self.begin_staging().await?;
+        let mut writes = self.buffer.to_writes()?;
+        writes.retain_mut(|(shard, write)| {
+            if let Some(early) = self.early_segments.iter().find(|early| early.imported.shard == *shard) {
+                let later = write.inserts.iter().filter_map(|rows| rows_after(rows, early.last_id));
+                write.inserts = later.map(Arc::new).collect();
+            }
+            !write.is_empty()
+        });
+        let imported = self.take_imported(&mut writes);
+        if imported.len() < writes.len() {
+            return Ok(false);
+        }
+        let next: Option<(Vec<_>, Vec<_>)> = std::iter::zip(imported, writes)
+            .map(|(imported, (_, last))| EarlySegment::new(&self.group, txn, imported, last))
+            .collect();
+        let Some((next, work)) = next else { return Ok(false) };
+        let write = move || work.into_iter().for_each(|write| write());
+        // A second thread would make the simulation depend on the system's scheduler.
+        if cfg!(test) {
+            write();
+        } else {
+            tokio::task::spawn_blocking(write);
+        }
+        self.stage_early_segments(txn, term).await?;
+        self.early_segments = next;
+        Ok(true)
+    }
+
+    /// Waits for the early segments, publishes them, and removes their rows from the buffer.
+    pub(super) async fn stage_early_segments(&mut self, txn: TxnId, term: Term) -> Result<()> {
+        if self.early_segments.is_empty() {
+            return Ok(());
+        }
+        for mut early in std::mem::take(&mut self.early_segments) {
+            let shard = early.imported.shard;
+            self.stage_entry(txn, term, shard.0, std::mem::take(&mut early.last)).await?.into_result()?;
+            let written = (&mut early.written).await;
+            let mut segment =
+                written.map_err(|_| Error::internal("the writer of a segment has failed"))??;
+            let fits = segment.shard.replace_staged_row(&mut segment.publish);
+            if !(fits && self.publish_segment(term, segment).await?) {
+                self.stage_segment(txn, term, early.imported.clone()).await?;
+            }
+            self.buffer.set_staged(shard, early.last_id);
+        }
+        self.own_keys.keep_buffered(&self.buffer);
+        self.memory.shrink(self.memory.bytes().saturating_sub(self.buffer.bytes()));
+        Ok(())
+    }
+
     /// Writes and publishes the segments, once their last rows are staged.
     pub(super) async fn stage_segments(&self, txn: TxnId, term: Term, all: Vec<Arc<Imported>>) -> Result<()> {
         for imported in all {
@@ -142,19 +263,25 @@ impl Txn {
                 Ok(Unproposed { group, shard, publish, may_be_in_log: false })
             };
             // A second thread would make the simulation depend on the system's scheduler.
-            let mut segment = if cfg!(test) { write() } else { blocking(write).await }?;
-            self.cluster.record_before_publish(&cancel).await?;
-            let blobs = vec![(imported.shard.0, Bytes::from(segment.publish.encode()))];
-            let command = Command { blobs, staged: true, ..Command::new(Kind::Publish, TxnId(0)) };
-            segment.may_be_in_log = true;
-            let outcome = self.cluster.propose_data(&self.group, &command, Stamp::checked_in(term)).await;
-            segment.may_be_in_log =
-                outcome.as_ref().map_or_else(Cluster::is_unknown, |it| *it == Outcome::Done);
-            match outcome? {
-                Outcome::Stale => {}
-                outcome => return outcome.into_result(),
+            let segment = if cfg!(test) { write() } else { blocking(write).await }?;
+            if self.publish_segment(term, segment).await? {
+                return Ok(());
             }
         }
         Err(leader_changed())
+    }
+
+    /// Returns false if another spill of the transaction was published first.
+    async fn publish_segment(&self, term: Term, mut segment: Unproposed) -> Result<bool> {
+        self.cluster.record_before_publish(&interrupt_flag().unwrap_or_default()).await?;
+        let blobs = vec![(segment.shard.id().0, Bytes::from(segment.publish.encode()))];
+        let command = Command { blobs, staged: true, ..Command::new(Kind::Publish, TxnId(0)) };
+        segment.may_be_in_log = true;
+        let outcome = self.cluster.propose_data(&self.group, &command, Stamp::checked_in(term)).await;
+        segment.may_be_in_log = outcome.as_ref().map_or_else(Cluster::is_unknown, |it| *it == Outcome::Done);
+        match outcome? {
+            Outcome::Stale => Ok(false),
+            outcome => outcome.into_result().map(|()| true),
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Rows going in: routed to shards, checked against every unique key under key locks, given row ids, buffered.
 
+use super::refused_row::RefusedRow;
 use super::{ConflictMode, InsertOutcome, Prior, RowRef, Txn};
 use crate::Table;
 use crate::keys::{KeyValues, as_shown, duplicate_key, is_routed_by, shard_positions};
@@ -366,7 +367,8 @@ impl Txn {
             for (at, key) in incoming.keys.iter().enumerate().filter(|(at, _)| found[*at].is_some()) {
                 if !self.may_defer(table, key.def.id) {
                     let key = as_shown(table, &incoming.layout, key, &incoming.batch)?;
-                    return Err(duplicate_key(table, &self.schema_name(table), &key, row));
+                    return Err(duplicate_key(table, &self.schema_name(table), &key, row)
+                        .with_source(RefusedRow(row)));
                 }
                 verdict.duplicates.entry(at).or_default().push(row as u32);
             }

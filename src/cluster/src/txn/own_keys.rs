@@ -110,6 +110,19 @@ impl OwnKeys {
         }
     }
 
+    /// Forgets the rows that have left the buffer. No later savepoint takes the others back.
+    pub(super) fn keep_buffered(&mut self, buffer: &Buffer) {
+        for keys in self.0.values_mut() {
+            keys.retain(|_, rows| {
+                rows.retain(|own| {
+                    buffer.shard(own.row.shard).is_some_and(|part| part.find(own.row.row).is_some())
+                });
+                rows.iter_mut().for_each(|own| own.position = 0);
+                !rows.is_empty()
+            });
+        }
+    }
+
     /// Forgets the rows that have gone to the log. Those of temporary tables stay, and no later savepoint takes them back.
     pub(super) fn set_flushed(&mut self) {
         self.0.retain(|_, keys| {

@@ -18,8 +18,8 @@ use tokio_postgres::Client;
 
 /// This is below the least `--message-size` of a server.
 const MESSAGE_BYTES: usize = 512 << 10;
-/// About one segment is decoded while the server writes the one before.
-const BATCHES_AHEAD: usize = 16;
+/// So many batches are decoded while an earlier one is sent.
+const BATCHES_AHEAD: usize = 4;
 
 /// Returns the number of rows that the table has taken.
 pub(super) async fn part(
@@ -131,13 +131,14 @@ impl Lines {
         self.0.iter().rfind(|(known, _)| *known <= row).map(|(known, line)| line + (row - known))
     }
 
-    /// The server's error, whose context is "COPY t, row 7, column c" or "COPY t, rows 1 to 9".
+    /// The server's error, whose context is "COPY t, row 7", "COPY t, row 7, column c" or "COPY t, rows 1 to 9".
     fn trace(&self, cause: &tokio_postgres::Error) -> Error {
         let context = cause.as_db_error().and_then(|error| error.where_()).unwrap_or_default();
         let Some(place) = context.find(", row").map(|at| &context[at + 2..]) else { return failed(cause) };
         let by_line = || {
-            let (row, rest) = place.strip_prefix("row ")?.split_once(',')?;
-            Some(format!("line {},{rest}", self.of_row(row.parse().ok()?)?))
+            let place = place.strip_prefix("row ")?;
+            let (row, rest) = place.split_at(place.find(',').unwrap_or(place.len()));
+            Some(format!("line {}{rest}", self.of_row(row.parse().ok()?)?))
         };
         failed(cause).with_whereabouts(by_line().unwrap_or_else(|| place.to_owned()))
     }

@@ -23,8 +23,8 @@ use quiver_wire::notice::Notice;
 use std::collections::HashSet;
 use std::fs::File;
 
-/// The most batches that are decoded while a segment is written, and the memory limit that each of them requires.
-const BATCHES_AHEAD_MAX: usize = 16;
+/// The most batches that are decoded ahead of the session, and the memory limit that each of them requires.
+const BATCHES_AHEAD_MAX: usize = 4;
 const LIMIT_BYTES_PER_BATCH: usize = 64 << 20;
 
 /// Loads files in one of PostgreSQL's formats.
@@ -72,11 +72,14 @@ struct Matched {
     types: Vec<SqlType>,
 }
 
-fn convert(rows: &Rows, types: &[SqlType], style: &CastStyle) -> Result<Vec<ArrayRef>> {
+/// Returns the rows without their values, and those as columns of the table.
+fn convert(rows: Rows, types: &[SqlType], style: &CastStyle) -> Result<(Rows, Vec<ArrayRef>)> {
     if types.is_empty() {
         return Err(Error::new(SqlState::BAD_COPY_FILE_FORMAT, "the file has no column of the table"));
     }
-    types.iter().enumerate().map(|(column, ty)| convert_column(rows, column, ty, style)).collect()
+    let columns = types.iter().enumerate().map(|(column, ty)| convert_column(&rows, column, ty, style));
+    let columns = columns.collect::<Result<_>>()?;
+    Ok((Rows { batch: rows.batch.project(&[])?, ..rows }, columns))
 }
 
 impl Import {
@@ -124,18 +127,28 @@ impl Import {
         let ahead = (memory.least_limit_bytes() / LIMIT_BYTES_PER_BATCH).clamp(1, BATCHES_AHEAD_MAX);
         let mut batches = read_ahead(ahead, move || {
             let Some(rows) = reader.next_rows()? else { return Ok(None) };
-            let columns = convert(&rows, &types, &style).map_err(|error| input.locate(error))?;
+            let (rows, columns) = convert(rows, &types, &style).map_err(|error| input.locate(error))?;
             let held =
                 memory.try_reserve("the rows of a file", columns.iter().map(|it| array_bytes(it)).sum())?;
-            Ok(Some((rows.span(), columns, held)))
+            Ok(Some((rows, columns, held)))
         });
-        while let Some((span, columns, _)) = batches.try_next().await? {
-            self.writer
-                .write(ctx, &positions, &columns)
-                .await
-                .map_err(|error| file.locate(within(error, span)))?;
+        while let Some((rows, columns, _)) = batches.try_next().await? {
+            self.write(ctx, &rows, &positions, &columns).await.map_err(|error| file.locate(error))?;
         }
         Ok(())
+    }
+
+    async fn write(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        rows: &Rows,
+        positions: &[usize],
+        columns: &[ArrayRef],
+    ) -> Result<()> {
+        let written = self.writer.write(ctx, positions, columns).await;
+        written.map_err(|error| {
+            within(error, self.writer.refused_row.map_or_else(|| rows.span(), |row| rows.place(row)))
+        })
     }
 
     fn match_columns(&mut self, ctx: &mut StatementContext<'_>, schema: &Schema) -> Result<Matched> {
@@ -198,9 +211,9 @@ impl Streamed {
             let Matched { sources, positions, types } =
                 self.import.match_columns(ctx, rows.batch.schema_ref())?;
             rows.batch = rows.batch.project(&sources)?;
-            let (span, style) = (rows.span(), self.import.writer.style.clone());
-            let columns = blocking(move || convert(&rows, &types, &style)).await?;
-            self.import.writer.write(ctx, &positions, &columns).await.map_err(|error| within(error, span))?;
+            let style = self.import.writer.style.clone();
+            let (rows, columns) = blocking(move || convert(rows, &types, &style)).await?;
+            self.import.write(ctx, &rows, &positions, &columns).await?;
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! The last step of every COPY FROM: columns get their defaults, pass the WHERE clause and the checks, and enter the table.
 
 use crate::dml::{DefaultValues, Defaults, Destination, References, Router, RowChecks, row_schema, settle};
-use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
@@ -9,7 +9,7 @@ use quiver_analyzer::bind::{Binder, Clause, LateBinder};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;
 use quiver_catalog::live_columns;
-use quiver_cluster::{Table, TriggerEvent};
+use quiver_cluster::{RefusedRow, Table, TriggerEvent};
 use quiver_types::{CastStyle, from_datafusion};
 use std::sync::Arc;
 
@@ -22,6 +22,8 @@ pub(super) struct TableWriter {
     router: Option<Router>,
     filter: Option<Arc<dyn PhysicalExpr>>,
     rows: u64,
+    /// Which of the given rows made the last write fail, if that is known.
+    pub(super) refused_row: Option<usize>,
 }
 
 impl TableWriter {
@@ -39,6 +41,7 @@ impl TableWriter {
             style: binder.style.clone(),
             table,
             rows: 0,
+            refused_row: None,
         })
     }
 
@@ -85,17 +88,37 @@ impl TableWriter {
         }
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         let mut batch = RecordBatch::try_new_with_options(row_schema(&self.table), columns, &options)?;
+        let mut kept: Vec<usize> = (0..rows).collect();
         if let Some(filter) = &self.filter {
             let keep =
                 filter.evaluate(&batch).and_then(|value| value.into_array(rows)).map_err(from_datafusion)?;
             batch = arrow::compute::filter_record_batch(&batch, keep.as_boolean())?;
+            kept.retain(|row| keep.is_valid(*row) && keep.as_boolean().value(*row));
         }
         let destination =
             Destination { table: &self.table, references: &self.references, router: self.router.as_ref() };
+        let mut kept = kept.as_slice();
         for rows in destination.groups(ctx, batch, &[TriggerEvent::Insert]) {
-            let rows = destination.admitted(ctx, &self.checks, &LateBinder::new(ctx), rows).await?;
-            destination.insert(ctx, &rows).await?;
-            self.rows += rows.num_rows() as u64;
+            let group = kept.split_off(..rows.num_rows()).unwrap_or_default();
+            let written: Result<usize> = async {
+                let rows = destination.admitted(ctx, &self.checks, &LateBinder::new(ctx), rows).await?;
+                destination.insert(ctx, &rows).await?;
+                Ok(rows.num_rows())
+            }
+            .await;
+            self.refused_row =
+                written.as_ref().err().and_then(|error| match group {
+                    [only] => Some(*only),
+                    // The trigger may have skipped rows before the refused one.
+                    _ if self.table.triggers.iter().any(|it| {
+                        it.is_before && it.is_per_row && it.events.contains(&TriggerEvent::Insert)
+                    }) =>
+                    {
+                        None
+                    }
+                    _ => group.get(RefusedRow::of(error)?).copied(),
+                });
+            self.rows += written? as u64;
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use datafusion::physical_plan::PhysicalExpr;
 use quiver_analyzer::bind::{Binder, Clause, DomainChecks};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{ConstraintKind, IndexText, Table};
+use quiver_cluster::{ConstraintKind, IndexText, RefusedRow, Table};
 use quiver_exec::IndexChecks;
 use quiver_parser::parse_expression;
 use quiver_types::{CastContext, CastStyle, from_datafusion, to_text_array};
@@ -142,6 +142,7 @@ impl RowChecks {
         let message = format!("new row for relation \"{}\" violates partition constraint", self.table.name);
         Err(Error::new(SqlState::CHECK_VIOLATION, message)
             .with_detail(self.failing_row(batch, row))
+            .with_source(RefusedRow(row))
             .with_table(&self.schema, &self.table.name))
     }
 
@@ -171,6 +172,7 @@ impl RowChecks {
                 ),
             )
             .with_detail(self.failing_row(batch, row))
+            .with_source(RefusedRow(row))
             .with_table(&self.schema, &self.table.name)
             .with_column(&column.name));
         }
@@ -187,6 +189,7 @@ impl RowChecks {
                     ),
                 )
                 .with_detail(self.failing_row(batch, row))
+                .with_source(RefusedRow(row))
                 .with_table(&self.schema, &self.table.name)
                 .with_constraint(name));
             }

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use quiver_analyzer::bind::{Binder, XMAX_COLUMN, cast_style};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType, TableId};
-use quiver_cluster::{ConflictMode, RowRef, Table, TriggerEvent};
+use quiver_cluster::{ConflictMode, RefusedRow, RowRef, Table, TriggerEvent};
 use quiver_exec::TABLE_COLUMN;
 use quiver_types::from_datafusion;
 use std::collections::{BTreeMap, HashMap};
@@ -281,8 +281,12 @@ async fn insert_into(
     positions: Vec<usize>,
     stored: &mut StoredRows,
 ) -> Result<()> {
-    let rows = leaf.completed(&rows_at(rows, &positions)?)?;
-    let outcome = leaf.insert(ctx, &rows, ConflictMode::Error).await?;
+    let among_all = |error: Error| match RefusedRow::of(&error).and_then(|row| positions.get(row)) {
+        Some(row) => error.with_source(RefusedRow(*row)),
+        None => error,
+    };
+    let rows = leaf.completed(&rows_at(rows, &positions)?).map_err(among_all)?;
+    let outcome = leaf.insert(ctx, &rows, ConflictMode::Error).await.map_err(among_all)?;
     stored.made.extend(outcome.inserted.iter().map(|(_, row)| *row));
     stored.push(leaf, positions, rows);
     Ok(())

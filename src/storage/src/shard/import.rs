@@ -5,6 +5,7 @@ use crate::chunk::{Born, Chunk};
 use crate::job::{Job, JobControl, JobInput, JobKind};
 use crate::publish::Change;
 use crate::run::Run;
+use crate::version::{Staged, Version};
 use crate::{Publish, ShardWrite, TableLayout};
 use quiver_base::{Error, Result, SqlState, Timestamp, TxnId};
 use std::sync::Arc;
@@ -19,17 +20,57 @@ impl Shard {
         layout: &TableLayout,
         control: &JobControl,
     ) -> Result<Publish> {
+        self.spill_with(txn, imported, layout, control, |version| {
+            version.staged.get(&txn).cloned().ok_or_else(|| {
+                Error::new(SqlState::SERIALIZATION_FAILURE, "the transaction of the import was aborted")
+            })
+        })
+    }
+
+    /// Writes only the inserts of `imported`, before the last of their rows is staged. The result must pass
+    /// [`Shard::replace_staged_row`] before it is proposed. Blocks.
+    pub fn import_early(
+        &self,
+        txn: TxnId,
+        imported: &ShardWrite,
+        layout: &TableLayout,
+        control: &JobControl,
+    ) -> Result<Publish> {
+        self.spill_with(txn, imported, layout, control, |_| Ok(Staged::default()))
+    }
+
+    /// Lets the result of [`Shard::import_early`] take the place of the row that its transaction has just staged. Returns false if that is
+    /// not the transaction's only batch in memory. Does not block.
+    pub fn replace_staged_row(&self, publish: &mut Publish) -> bool {
+        let mut local = self.local.lock();
+        let Some(own) = local.unpublished.iter_mut().find(|own| **own == *publish) else { return false };
+        let Change::Spill { txn, from, to, .. } = &mut publish.change else { return false };
+        let version = self.version();
+        let Some(staged) = version.staged.get(txn).filter(|staged| staged.chunks.len() == 1) else {
+            return false;
+        };
+        (*from, *to) = (staged.spilled_batches, staged.spilled_batches + 1);
+        own.clone_from(publish);
+        true
+    }
+
+    fn spill_with(
+        &self,
+        txn: TxnId,
+        imported: &ShardWrite,
+        layout: &TableLayout,
+        control: &JobControl,
+        staged: impl FnOnce(&Version) -> Result<Staged>,
+    ) -> Result<Publish> {
         self.note_arrival(imported);
         let job = Job { kind: JobKind::Spill, shard: self.id, input: JobInput::Txn(txn) };
         self.with_job(&job, Timestamp::ZERO, control, |version, as_of| {
-            let mut version = version.clone();
-            let staged = version.staged.get_mut(&txn).ok_or_else(|| {
-                Error::new(SqlState::SERIALIZATION_FAILURE, "the transaction of the import was aborted")
-            })?;
+            let (mut staged, mut version) = (staged(version)?, version.clone());
             for rows in &imported.inserts {
                 let chunk = Chunk::uncounted(rows.clone(), Born::All(Timestamp::ZERO), &self.env.memory);
                 staged.chunks.push(Arc::new(chunk));
             }
+            version.staged.insert(txn, staged);
             let run = Run { env: &self.env, shard: self.id, version: &version, layout, as_of, control };
             let mut publish = run.run(&job)?;
             if let Change::Spill { to, .. } = &mut publish.change {
