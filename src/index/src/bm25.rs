@@ -6,6 +6,7 @@
 mod builder;
 mod dictionary;
 mod encoding;
+mod excerpt;
 mod file;
 mod impacts;
 mod live;
@@ -16,6 +17,7 @@ mod search;
 mod writer;
 
 pub use builder::Bm25Builder;
+pub use excerpt::Excerpt;
 pub use file::Bm25Index;
 pub use merge::{MergeInput, NO_ROW, merge};
 pub use score::{Bm25Parameters, QueryTerms, Scorer, Statistics, Tokenizer};

@@ -7,6 +7,7 @@
 //! Each section is padded to 64 bytes. `squares` and `sums` are those of a row's values and of their absolute values.
 
 mod file;
+mod ranged;
 mod score;
 
 use crate::{Mapped, Metric, RowSet, SearchOutcome, Strategy, TopK};
@@ -149,12 +150,6 @@ impl SparseIndex {
         self.file.header.rows
     }
 
-    /// Whether a row exists and is not NULL.
-    pub fn is_present(&self, row: u32) -> bool {
-        row < self.rows()
-            && self.file.presence().get(row as usize / 64).is_some_and(|word| word >> (row % 64) & 1 == 1)
-    }
-
     /// The `k` nearest of the allowed rows, exactly.
     pub fn search(
         &self,
@@ -163,34 +158,63 @@ impl SparseIndex {
         k: usize,
         allowed: Option<&RowSet>,
     ) -> SearchOutcome {
-        let mut met = vec![0.0f64; self.rows() as usize];
-        let mut visited = 0;
-        let scorer = Scorer::new(metric, query);
-        for (place, own) in query.places.iter().zip(&query.values) {
-            let (rows, values) = self.file.list(*place);
-            visited += rows.len() as u64;
-            for (row, value) in rows.iter().zip(values) {
-                // A row beyond the end is one of a damaged file.
-                if let Some(met) = met.get_mut(*row as usize) {
-                    *met += scorer.common(*own, *value);
-                }
-            }
-        }
-        let (squares, sums) = (self.file.numbers(Section::Squares), self.file.numbers(Section::Sums));
-        let mut top = TopK::new(k);
-        for (row, met) in met.iter().enumerate() {
-            let id = row as u32;
-            if self.is_present(id) && allowed.is_none_or(|allowed| allowed.contains(id)) {
-                top.push(scorer.after(*met).finish(squares[row], sums[row]) as f32, id);
-            }
-        }
-        SearchOutcome {
-            neighbors: top.into_neighbors(),
-            visited,
-            strategy: Strategy::Inverted,
-            expected: None,
+        let totals = RowTotals::section(metric).map_or(&[][..], |section| self.file.numbers(section));
+        let rows = RowTotals { count: self.rows(), totals, presence: self.file.presence() };
+        let lists = self.file.lists();
+        search_lists(|place| lists.get(place), rows, (metric, query), k, allowed)
+    }
+}
+
+/// The facts about each row that a search needs beside the lists.
+#[derive(Clone, Copy)]
+struct RowTotals<'a> {
+    count: u32,
+    /// The content of the metric's [section](RowTotals::section).
+    totals: &'a [f64],
+    presence: &'a [u64],
+}
+
+impl RowTotals<'_> {
+    /// The one sum over a row's values that a metric uses, if any.
+    fn section(metric: Metric) -> Option<Section> {
+        match metric {
+            Metric::L2 | Metric::Cosine | Metric::Jaccard => Some(Section::Squares),
+            Metric::L1 => Some(Section::Sums),
+            Metric::InnerProduct => None,
         }
     }
+}
+
+/// Scores all allowed rows. `list` returns the rows that have a value at a place, and the values.
+fn search_lists<'a>(
+    list: impl Fn(u32) -> Option<(&'a [u32], &'a [f32])>,
+    RowTotals { count, totals, presence }: RowTotals<'_>,
+    (metric, query): (Metric, &SparseVector),
+    k: usize,
+    allowed: Option<&RowSet>,
+) -> SearchOutcome {
+    let mut met = vec![0.0f64; count as usize];
+    let mut visited = 0;
+    let scorer = Scorer::new(metric, query);
+    for (place, own) in query.places.iter().zip(&query.values) {
+        let (rows, values) = list(*place).unwrap_or_default();
+        visited += rows.len() as u64;
+        for (row, value) in rows.iter().zip(values) {
+            // A row beyond the end is one of a damaged file.
+            if let Some(met) = met.get_mut(*row as usize) {
+                *met += scorer.common(*own, *value);
+            }
+        }
+    }
+    let mut top = TopK::new(k);
+    for (row, met) in met.iter().enumerate() {
+        let is_present = presence.get(row / 64).is_some_and(|word| word >> (row % 64) & 1 == 1);
+        if is_present && allowed.is_none_or(|allowed| allowed.contains(row as u32)) {
+            let total = totals.get(row).copied().unwrap_or(0.0);
+            top.push(scorer.after(*met).finish(total, total) as f32, row as u32);
+        }
+    }
+    SearchOutcome { neighbors: top.into_neighbors(), visited, strategy: Strategy::Inverted, expected: None }
 }
 
 #[cfg(test)]

@@ -37,6 +37,7 @@ mod prewarm;
 mod publish;
 mod random;
 mod range_cache;
+mod ranged;
 mod remote_job;
 mod row_format;
 mod rows;

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 use std::sync::Arc;
 
+mod codes;
 mod file;
 mod found;
 mod items;
@@ -333,7 +334,38 @@ impl Coded for Segment {
         def: LookupDef,
         code: LookupCode,
     ) -> Result<Option<Arc<LookupIndex>>> {
-        self.lookup_index(layout, def, code).map(Some)
+        open_lookup(self, layout, def, code).map(Some)
+    }
+}
+
+/// Opens a segment's file, by range if this node has no copy of it.
+fn open_lookup(
+    segment: &Segment,
+    layout: &TableLayout,
+    def: LookupDef,
+    code: LookupCode,
+) -> Result<Arc<LookupIndex>> {
+    match segment.ranged_index(|meta| meta.lookup(def.id, def.column, code))? {
+        Some(file) => LookupIndex::ranged(file, code, segment.rows()).map(Arc::new),
+        None => segment.lookup_index(layout, def, code),
+    }
+}
+
+/// A segment whose files stay open over many searches, so that those read by range keep their pages and begin to read ahead.
+pub(crate) struct KeptOpen<'a>(pub(crate) &'a Segment, pub(crate) &'a Lookups);
+
+impl Coded for KeptOpen<'_> {
+    fn rows(&self) -> usize {
+        self.0.rows() as usize
+    }
+
+    fn lookup(
+        &self,
+        layout: &TableLayout,
+        def: LookupDef,
+        code: LookupCode,
+    ) -> Result<Option<Arc<LookupIndex>>> {
+        self.1.get((def.id, def.column, code), || open_lookup(self.0, layout, def, code)).map(Some)
     }
 }
 

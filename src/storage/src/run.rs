@@ -1,5 +1,6 @@
 //! Doing a job: reads one version of the shard, makes objects durable, and says in a publish what they are.
 
+mod outlines;
 mod texts;
 
 pub(crate) use texts::wanted_texts;
@@ -46,7 +47,7 @@ pub(crate) struct Run<'a> {
 impl Run<'_> {
     /// Does the work.
     pub(crate) fn run(&self, job: &Job) -> Result<Publish> {
-        let change = match (&job.kind, &job.input) {
+        let mut change = match (&job.kind, &job.input) {
             (JobKind::Flush, JobInput::Memtable) => self.flush(false)?,
             (JobKind::FlushIndexed, JobInput::Memtable) => self.flush(true)?,
             (JobKind::Spill, JobInput::Txn(txn)) => self.spill(*txn)?,
@@ -60,6 +61,7 @@ impl Run<'_> {
             }
             _ => return Err(Error::internal("a job whose input is of another kind")),
         };
+        self.add_outlines(&mut change)?;
         Ok(Publish { shard: self.shard, change })
     }
 
@@ -298,6 +300,7 @@ pub(crate) fn undeclared(layout: &TableLayout, sealed: &Sealed) -> Vec<IndexId> 
         layout.lookups.iter().any(|def| def.id == *id)
             || layout.orders.iter().any(|def| def.file_id == *id)
             || layout.text_index(*id).is_some()
+            || layout.vector_index(*id).is_some()
     };
     let lookups = sealed.meta().lookups.iter().map(|(id, ..)| *id);
     gone.chain(lookups.filter(|id| !declares(id))).collect()

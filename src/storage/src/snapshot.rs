@@ -1,6 +1,7 @@
 //! An immutable view of one shard: scan, look up by key, search by vector, fetch winners.
 
 mod candidates;
+mod cold_indexes;
 mod expired;
 mod in_order;
 mod narrowed;
@@ -194,6 +195,11 @@ impl Snapshot {
             expired: self.expired.as_ref().map(|expired| expired.for_parts(parts.len())),
             ..Snapshot::of(self.read_ts, parts, self.tombstones.clone(), hidden)
         })
+    }
+
+    /// Whether it is one node's share of a snapshot.
+    pub(crate) fn is_narrowed(&self) -> bool {
+        self.is_narrowed
     }
 
     /// The read timestamp.

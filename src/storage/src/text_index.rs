@@ -5,9 +5,10 @@ mod build;
 pub(crate) use build::{Reused, TextBuild};
 
 use crate::objects::ObjectMap;
+use crate::ranged::{RangedFile, if_memory_allows};
 use quiver_base::{ColumnId, Error, IndexId, MemoryBudget, Reservation, Result, SqlState};
 use quiver_index::Mapped;
-use quiver_index::bm25::{Bm25Index, Tokenizer};
+use quiver_index::bm25::{Bm25Index, Excerpt, QueryTerms, Tokenizer};
 use std::io::{BufWriter, Write};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -40,6 +41,17 @@ impl TextFile {
         Ok(TextFile { index: Bm25Index::open(map.mapped())?, map: Some(map), _memory: None })
     }
 
+    /// Reads the parts of a remote file that a query needs. Returns `None` if they do not fit in memory.
+    pub(crate) fn excerpt(
+        file: &RangedFile,
+        terms: &QueryTerms,
+        memory: &Arc<MemoryBudget>,
+    ) -> Result<Option<TextFile>> {
+        let excerpt = Excerpt::new(file.directory(), terms)?;
+        let Some(pieces) = file.read_into_memory(&excerpt.ranges())? else { return Ok(None) };
+        if_memory_allows(TextFile::of_bytes(&excerpt.file(pieces)?, memory))
+    }
+
     /// Opens the file that `write` writes, and keeps it in memory.
     fn in_memory(
         memory: &Arc<MemoryBudget>,
@@ -47,6 +59,10 @@ impl TextFile {
     ) -> Result<TextFile> {
         let mut bytes = Vec::new();
         write(&mut bytes)?;
+        TextFile::of_bytes(&bytes, memory)
+    }
+
+    fn of_bytes(bytes: &[u8], memory: &Arc<MemoryBudget>) -> Result<TextFile> {
         let memory = memory.try_reserve("a BM25 index in memory", bytes.len())?;
         Ok(TextFile { index: Bm25Index::open(Mapped::from_bytes(bytes))?, map: None, _memory: Some(memory) })
     }

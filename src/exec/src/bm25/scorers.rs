@@ -5,6 +5,7 @@ use parking_lot::Mutex;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, split_name};
 use quiver_cluster::{Access, Privileges, Securable, Table, TextIndex};
 use quiver_index::bm25::{QueryTerms, Scorer, Statistics};
+use quiver_storage::Snapshot;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -134,7 +135,13 @@ fn prepare(statement: &QueryContext, corpus: &Corpus, words: &str) -> Result<Pre
             Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         })?;
         let layout = view.layout(&leaf);
-        for snapshot in view.snapshots(&leaf)? {
+        let snapshots = view.snapshots(&leaf)?;
+        if snapshots.len() > 1 && !snapshots.iter().all(|snapshot| snapshot.is_local()) {
+            off_the_runtime(|| {
+                Snapshot::prefetch_terms(snapshots.iter().map(|it| &**it), &layout, own, &terms)
+            })?;
+        }
+        for snapshot in snapshots {
             let read = || snapshot.text_statistics(&layout, own, &terms);
             // A request to a remote store needs a free thread of the runtime.
             let is_quick = snapshot.is_local() && snapshot.is_text_indexed(own);

@@ -78,6 +78,9 @@ impl CollectionScanExec {
     ) -> Option<Found> {
         let Some(wanted) = &self.wanted else { return self.find_best(shards, layout, filter) };
         let scan = IndexScan::choose(layout, wanted, filter, &[]).ok()??;
+        if shards.len() > 1 {
+            Snapshot::prefetch_order(shards.iter().map(|(_, snapshot)| &**snapshot), &scan).ok()?;
+        }
         let rows = |(_, snapshot): &(ShardId, Arc<Snapshot>)| snapshot.index_reader(&scan)?.first_rows(&scan);
         // The filter may fail on a row that would not be looked at otherwise.
         let rows = shards.iter().map(rows).collect::<Result<Option<_>>>().ok()??;

@@ -249,6 +249,9 @@ impl Reader<'_> {
         let batch_rows = BATCH_ROWS.min(self.left.max(1));
         let request = ScanRequest { columns: self.stored_columns(), filter, batch_rows };
         let newest_first = self.scan.sort_bound.as_ref().is_some_and(|bound| bound.descending);
+        if shards.len() > 1 {
+            Snapshot::prefetch_scan(shards.iter().map(|(_, snapshot)| &**snapshot), layout, &request)?;
+        }
         for (place, (shard, snapshot)) in shards.iter().enumerate() {
             let (mut parts, index) = snapshot.scan_parts_by(layout, &request)?;
             // Partitions read the same parts of it by turns.

@@ -81,10 +81,11 @@ pub(super) struct PageReader<'a> {
 }
 
 impl<'a> PageReader<'a> {
-    pub(super) fn new(file: &'a [u8], page: &'a [u8]) -> Result<PageReader<'a>> {
+    /// `file` has the file's bytes from the offset `start` on, at least up to the page.
+    pub(super) fn new(file: &'a [u8], start: usize, page: &'a [u8]) -> Result<PageReader<'a>> {
         let mut entries = Input(&page[..page.len().saturating_sub(CHECKSUM_BYTES)]);
         let (offset, mut outside) = (entries.varint()?, Input(file));
-        outside.bytes(offset as usize)?;
+        outside.bytes((offset as usize).wrapping_sub(start))?;
         Ok(PageReader { entries, outside, offset, term: Vec::new() })
     }
 

@@ -16,15 +16,15 @@ use std::ops::Range;
 
 pub(super) const MAGIC: [u8; 8] = *b"QVBM25IX";
 const VERSION: u32 = 1;
-const FOOTER_BYTES: usize = 52;
+pub(super) const FOOTER_BYTES: usize = 52;
 /// In the table of lengths: the text is NULL, or the row is not in a partial index.
 pub(super) const NULL_LENGTH: u16 = u16::MAX;
 /// In the table of lengths: the length is at least this, and is listed among the long ones.
 pub(super) const LONG_LENGTH: u16 = u16::MAX - 1;
 /// A row and its length.
-const LONG_BYTES: usize = 8;
+pub(super) const LONG_BYTES: usize = 8;
 /// The offset of a page, its size, and the end of its first term among the first terms.
-const DIRECTORY_BYTES: usize = 16;
+pub(super) const DIRECTORY_BYTES: usize = 16;
 
 /// The end of a file, which says where everything else is.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +51,7 @@ impl Footer {
         bytes
     }
 
-    fn decode(file: &[u8]) -> Result<Footer> {
+    pub(super) fn decode(file: &[u8]) -> Result<Footer> {
         let bytes = file.last_chunk::<FOOTER_BYTES>().filter(|_| file.starts_with(&MAGIC));
         let bytes = bytes.ok_or_else(|| damaged("not such a file"))?;
         check_seal(bytes, "the footer")?;
@@ -134,6 +134,11 @@ impl Bm25Index {
         Ok(())
     }
 
+    /// The directory from which an [`Excerpt`](super::Excerpt) knows the ranges of terms: the file without its postings, pages and lengths.
+    pub fn range_directory(&self) -> Vec<u8> {
+        [&MAGIC[..], &self.bytes[self.directory.start..]].concat()
+    }
+
     pub(super) fn lengths(&self) -> Lengths<'_> {
         Lengths {
             short: self.bytes[self.lengths.clone()].as_chunks().0,
@@ -143,16 +148,7 @@ impl Bm25Index {
 
     /// Looks up a term.
     pub(super) fn entry(&self, term: &str) -> Result<Option<Entry<'_>>> {
-        let (mut low, mut high) = (0, self.footer.pages as usize);
-        while low < high {
-            let middle = low.midpoint(high);
-            if self.first_term(middle)? <= term.as_bytes() {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        let Some(page) = low.checked_sub(1) else { return Ok(None) };
+        let Some(page) = self.pages().find(term.as_bytes())? else { return Ok(None) };
         let mut reader = self.read_page(page)?;
         while let Some(entry) = reader.advance()? {
             match reader.term.as_slice().cmp(term.as_bytes()) {
@@ -165,23 +161,57 @@ impl Bm25Index {
     }
 
     pub(super) fn read_page(&self, page: usize) -> Result<PageReader<'_>> {
-        PageReader::new(&self.bytes, self.page(page)?)
+        PageReader::new(&self.bytes, 0, self.page(page)?)
     }
 
     fn page(&self, page: usize) -> Result<&[u8]> {
-        let (offset, size, _) = self.directory_entry(page)?;
-        let bytes = self.bytes.get(offset..offset.saturating_add(size));
+        let bytes = self.bytes.get(self.pages().range(page)?);
         bytes.ok_or_else(|| damaged("a dictionary page lies outside the file"))
     }
 
+    fn pages(&self) -> PageDirectory<'_> {
+        PageDirectory {
+            entries: &self.bytes[self.directory.clone()],
+            first_terms: &self.bytes[self.first_terms.clone()],
+        }
+    }
+}
+
+/// The places and the first terms of the dictionary pages.
+pub(super) struct PageDirectory<'a> {
+    pub(super) entries: &'a [u8],
+    pub(super) first_terms: &'a [u8],
+}
+
+impl PageDirectory<'_> {
+    /// The only page that may have a term.
+    pub(super) fn find(&self, term: &[u8]) -> Result<Option<usize>> {
+        let (mut low, mut high) = (0, self.entries.len() / DIRECTORY_BYTES);
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.first_term(middle)? <= term {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        Ok(low.checked_sub(1))
+    }
+
+    /// Where a page is in the file.
+    pub(super) fn range(&self, page: usize) -> Result<Range<usize>> {
+        let (offset, size, _) = self.entry(page)?;
+        Ok(offset..offset.saturating_add(size))
+    }
+
     fn first_term(&self, page: usize) -> Result<&[u8]> {
-        let start = if page == 0 { 0 } else { self.directory_entry(page - 1)?.2 };
-        let term = self.bytes[self.first_terms.clone()].get(start..self.directory_entry(page)?.2);
+        let start = if page == 0 { 0 } else { self.entry(page - 1)?.2 };
+        let term = self.first_terms.get(start..self.entry(page)?.2);
         term.ok_or_else(|| damaged("a first term lies outside its table"))
     }
 
-    fn directory_entry(&self, page: usize) -> Result<(usize, usize, usize)> {
-        let mut input = Input(&self.bytes[self.directory.clone()]);
+    fn entry(&self, page: usize) -> Result<(usize, usize, usize)> {
+        let mut input = Input(self.entries);
         input.bytes(page * DIRECTORY_BYTES)?;
         Ok((input.u64()? as usize, input.u32()? as usize, input.u32()? as usize))
     }

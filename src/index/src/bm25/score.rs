@@ -113,6 +113,11 @@ pub struct Scorer {
 }
 
 impl Scorer {
+    /// The terms of the query.
+    pub fn terms(&self) -> &QueryTerms {
+        &self.terms
+    }
+
     /// Weighs the terms by the statistics of the whole table.
     pub fn new(terms: QueryTerms, statistics: &Statistics, parameters: Bm25Parameters) -> Scorer {
         let Bm25Parameters { k1, b } = parameters;

@@ -7,7 +7,7 @@ use std::io::Write;
 
 const MAGIC: [u8; 8] = *b"QVSPARSE";
 const VERSION: u32 = 1;
-const HEADER_BYTES: usize = 64;
+pub(super) const HEADER_BYTES: usize = 64;
 const ALIGN: usize = 64;
 const SECTIONS: usize = 7;
 
@@ -48,7 +48,7 @@ impl Header {
         Some([places * 4, (places + 1) * 8, postings, postings, rows * 8, rows * 8, rows.div_ceil(64) * 8])
     }
 
-    fn offsets(&self) -> Option<[usize; SECTIONS + 1]> {
+    pub(super) fn offsets(&self) -> Option<[usize; SECTIONS + 1]> {
         let mut offsets = [HEADER_BYTES; SECTIONS + 1];
         for (at, bytes) in self.section_bytes()?.into_iter().enumerate() {
             offsets[at + 1] = offsets[at].checked_add(bytes.checked_next_multiple_of(ALIGN)?)?;
@@ -70,7 +70,7 @@ impl Header {
         header
     }
 
-    fn decode(bytes: &[u8]) -> Result<(Header, u32)> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<(Header, u32)> {
         let header = bytes.get(..HEADER_BYTES).ok_or_else(|| Error::corrupt("sparse lists: cut short"))?;
         let number =
             |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
@@ -123,6 +123,26 @@ pub(super) fn write(header: &Header, contents: Contents<'_>, out: &mut dyn Write
     Ok(offsets[SECTIONS] as u64)
 }
 
+/// The lists of consecutive places.
+#[derive(Clone, Copy)]
+pub(super) struct Lists<'a> {
+    pub(super) places: &'a [u32],
+    /// Where each list begins in the file's rows and values, and where the last one ends.
+    pub(super) starts: &'a [u64],
+    pub(super) rows: &'a [u32],
+    pub(super) values: &'a [f32],
+}
+
+impl<'a> Lists<'a> {
+    /// The rows that have a value at a place, and the values.
+    pub(super) fn get(self, place: u32) -> Option<(&'a [u32], &'a [f32])> {
+        let at = self.places.binary_search(&place).ok()?;
+        let start = |at: usize| Some(self.starts.get(at)?.checked_sub(self.starts[0])? as usize);
+        let range = start(at)?..start(at + 1)?;
+        self.rows.get(range.clone()).zip(self.values.get(range))
+    }
+}
+
 /// A file whose header is good and whose length fits it.
 #[derive(Clone, Debug)]
 pub(super) struct SparseFile {
@@ -162,26 +182,24 @@ impl SparseFile {
         as_numbers(self.section(Section::Presence)).unwrap_or_default()
     }
 
-    /// The rows that have a value at a place, and the values.
-    pub(super) fn list(&self, place: u32) -> (&[u32], &[f32]) {
-        let places: &[u32] = as_numbers(self.section(Section::Places)).unwrap_or_default();
-        let starts: &[u64] = as_numbers(self.section(Section::Starts)).unwrap_or_default();
-        let rows: &[u32] = as_numbers(self.section(Section::Rows)).unwrap_or_default();
-        let values: &[f32] = as_numbers(self.section(Section::Values)).unwrap_or_default();
-        let Ok(at) = places.binary_search(&place) else { return (&[], &[]) };
-        let Some([start, end]) = starts.get(at..at + 2) else { return (&[], &[]) };
-        let range = *start as usize..*end as usize;
-        let part = rows.get(range.clone()).zip(values.get(range));
-        part.unwrap_or_default()
+    pub(super) fn header_bytes(&self) -> &[u8] {
+        &self.bytes[..HEADER_BYTES]
+    }
+
+    pub(super) fn lists(&self) -> Lists<'_> {
+        Lists {
+            places: as_numbers(self.section(Section::Places)).unwrap_or_default(),
+            starts: as_numbers(self.section(Section::Starts)).unwrap_or_default(),
+            rows: as_numbers(self.section(Section::Rows)).unwrap_or_default(),
+            values: as_numbers(self.section(Section::Values)).unwrap_or_default(),
+        }
     }
 
     pub(super) fn verify(&self) -> Result<()> {
         if crc32c::crc32c(&self.bytes[HEADER_BYTES..]) != self.checksum {
             return Err(Error::corrupt("sparse lists: checksum"));
         }
-        let places: &[u32] = as_numbers(self.section(Section::Places)).unwrap_or_default();
-        let starts: &[u64] = as_numbers(self.section(Section::Starts)).unwrap_or_default();
-        let rows: &[u32] = as_numbers(self.section(Section::Rows)).unwrap_or_default();
+        let Lists { places, starts, rows, .. } = self.lists();
         let present: u32 = self.presence().iter().map(|word| word.count_ones()).sum();
         let sound = places.is_sorted_by(|a, b| a < b)
             && starts.first() == Some(&0)

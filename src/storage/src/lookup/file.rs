@@ -1,9 +1,11 @@
 //! The file of an index over one column, which holds either codes or terms.
 
+use super::codes::Codes;
 use super::key_index::{KeyIndex, KeyIndexBuilder};
 use super::term_index::{TermIndex, TermIndexBuilder};
 use super::{LookupCode, lexemes, trigrams};
 use crate::objects::{ObjectMap, ObjectWriter};
+use crate::ranged::{RangedFile, SortedPages};
 use arrow::array::{ArrayRef, AsArray};
 use quiver_base::{Error, MemoryBudget, Result};
 use std::sync::Arc;
@@ -52,7 +54,9 @@ impl LookupBuilder {
     /// An index of `rows` rows that lives in memory only.
     pub(crate) fn build(self, rows: u32) -> Result<LookupIndex> {
         Ok(match self {
-            LookupBuilder::Codes(builder, _) => LookupIndex::Codes(Arc::new(builder.build(rows)?)),
+            LookupBuilder::Codes(builder, _) => {
+                LookupIndex::Codes(Codes::Whole(Arc::new(builder.build(rows)?)))
+            }
             LookupBuilder::Lexemes(builder) | LookupBuilder::Trigrams(builder) => {
                 LookupIndex::Terms(Arc::new(builder.build(rows)?))
             }
@@ -63,7 +67,7 @@ impl LookupBuilder {
 /// An opened file.
 #[derive(Debug)]
 pub(crate) enum LookupIndex {
-    Codes(Arc<KeyIndex>),
+    Codes(Codes),
     Terms(Arc<TermIndex>),
 }
 
@@ -79,8 +83,27 @@ impl LookupIndex {
             LookupCode::Lexemes | LookupCode::Trigrams => {
                 LookupIndex::Terms(Arc::new(TermIndex::open(map, rows, memory)?))
             }
-            _ => LookupIndex::Codes(Arc::new(KeyIndex::open(map, rows, memory)?)),
+            _ => LookupIndex::Codes(Codes::Whole(Arc::new(KeyIndex::open(map, rows, memory)?))),
         })
+    }
+
+    /// Opens a file for one reader, who reads it by range.
+    pub(super) fn ranged(file: RangedFile, code: LookupCode, rows: u32) -> Result<LookupIndex> {
+        let pages = SortedPages::open(file)?;
+        Ok(match code {
+            LookupCode::Lexemes | LookupCode::Trigrams => {
+                LookupIndex::Terms(Arc::new(TermIndex::ranged(pages, rows, code == LookupCode::Lexemes)))
+            }
+            _ => LookupIndex::Codes(Codes::Ranged(Arc::new(pages), rows)),
+        })
+    }
+
+    /// The directory for the outline of a file.
+    pub(crate) fn directory(file: &[u8], code: LookupCode) -> Result<Vec<u8>> {
+        match code {
+            LookupCode::Lexemes | LookupCode::Trigrams => TermIndex::directory(file),
+            _ => Ok(Codes::directory(file)),
+        }
     }
 
     /// Fails with XX001 if the file is damaged.
@@ -93,7 +116,8 @@ impl LookupIndex {
 
     pub(crate) fn is_whole(&self) -> bool {
         match self {
-            LookupIndex::Codes(index) => index.is_whole(),
+            LookupIndex::Codes(Codes::Whole(index)) => index.is_whole(),
+            LookupIndex::Codes(Codes::Ranged(..)) => false,
             LookupIndex::Terms(index) => index.is_whole(),
         }
     }

@@ -1,6 +1,6 @@
 //! What one index has for one constraint: first a bound of the number of rows, which is cheap to know, and then the rows.
 
-use super::key_index::KeyIndex;
+use super::codes::Codes;
 use super::term_index::TermIndex;
 use super::term_query::TermQuery;
 use super::{
@@ -21,7 +21,7 @@ const VALUES_MAX: usize = 1_000;
 pub(super) enum Found {
     Entries(Entries),
     /// Rows that have some combination of codes.
-    Codes(Arc<KeyIndex>, Formula<Range<usize>>),
+    Codes(Codes, Formula<Range<usize>>),
     Trigrams(Arc<TermIndex>, TermQuery),
     Lexemes(Arc<TermIndex>, Arc<LexemeQuery>),
 }
@@ -38,13 +38,19 @@ impl Found {
             _ if !def.kind.serves(allowed) => None,
             _ if def.kind == LookupKind::Trigrams => {
                 let Some(query) = trigrams::required(allowed) else { return Ok(None) };
-                term_index(rows, layout, def)?.map(|index| Found::Trigrams(index, query))
+                term_index(rows, layout, def)?
+                    .inspect(|index| query.prefetch(index))
+                    .map(|index| Found::Trigrams(index, query))
             }
             Allowed::Lexemes(query) => {
                 term_index(rows, layout, def)?.map(|index| Found::Lexemes(index, query.clone()))
             }
             Allowed::Documents(documents) => {
                 key_index(rows, layout, def, LookupCode::Items)?.and_then(|index| {
+                    let leaves = std::iter::once_with(|| documents.conditions())
+                        .flatten()
+                        .filter_map(|it| items::leaves(it));
+                    index.prefetch(leaves.flatten().chain([items::UNREADABLE]));
                     let unreadable = Formula::One(index.between(items::UNREADABLE, items::UNREADABLE));
                     let entries = Formula::Any(vec![with_leaves(&index, documents)?, unreadable]);
                     Some(Found::Codes(index, entries))
@@ -98,7 +104,7 @@ fn key_index(
     layout: &TableLayout,
     def: LookupDef,
     code: LookupCode,
-) -> Result<Option<Arc<KeyIndex>>> {
+) -> Result<Option<Codes>> {
     Ok(match rows.lookup(layout, def, code)?.as_deref() {
         Some(LookupIndex::Codes(index)) => Some(index.clone()),
         _ => None,
@@ -106,7 +112,7 @@ fn key_index(
 }
 
 /// The entries of the leaves that some documents have; `None` if a row needs none of them.
-fn with_leaves(index: &KeyIndex, documents: &Formula<String>) -> Option<Formula<Range<usize>>> {
+fn with_leaves(index: &Codes, documents: &Formula<String>) -> Option<Formula<Range<usize>>> {
     let all: Vec<_> = match documents {
         Formula::One(document) => {
             items::leaves(document)?.into_iter().map(|code| Formula::One(index.between(code, code))).collect()
@@ -119,6 +125,17 @@ fn with_leaves(index: &KeyIndex, documents: &Formula<String>) -> Option<Formula<
     (!all.is_empty()).then_some(Formula::All(all))
 }
 
+impl<T> Formula<T> {
+    fn conditions(&self) -> Vec<&T> {
+        match self {
+            Formula::One(condition) => vec![condition],
+            Formula::All(operands) | Formula::Any(operands) => {
+                operands.iter().flat_map(Self::conditions).collect()
+            }
+        }
+    }
+}
+
 impl Formula<Range<usize>> {
     fn bound(&self) -> usize {
         match self {
@@ -128,12 +145,13 @@ impl Formula<Range<usize>> {
         }
     }
 
-    fn positions(&self, index: &KeyIndex) -> Vec<u32> {
+    fn positions(&self, index: &Codes) -> Vec<u32> {
         match self {
-            Formula::One(entries) => entries.clone().map(|at| index.position(at)).collect(),
+            Formula::One(entries) => index.positions(std::slice::from_ref(entries)),
             Formula::All(operands) => {
                 let rarest = operands.iter().min_by_key(|it| it.bound());
                 let mut rows = rarest.map_or_else(Vec::new, |it| it.positions(index));
+                index.prefetch_rows(&Vec::from_iter(self.conditions().into_iter().cloned()), &rows);
                 rows.retain(|row| operands.len() == 1 || self.has(index, *row));
                 rows
             }
@@ -146,7 +164,7 @@ impl Formula<Range<usize>> {
         }
     }
 
-    fn has(&self, index: &KeyIndex, row: u32) -> bool {
+    fn has(&self, index: &Codes, row: u32) -> bool {
         match self {
             Formula::One(entries) => index.has(entries, row),
             Formula::All(operands) => operands.iter().all(|it| it.has(index, row)),
@@ -157,7 +175,7 @@ impl Formula<Range<usize>> {
 
 /// Entries of one file.
 pub(super) struct Entries {
-    index: Arc<KeyIndex>,
+    index: Codes,
     entries: Vec<Range<usize>>,
     /// Rows without an entry.
     absent: Option<Arc<[u32]>>,
@@ -166,7 +184,7 @@ pub(super) struct Entries {
 }
 
 impl Entries {
-    fn of(index: Arc<KeyIndex>, entries: Vec<Range<usize>>) -> Entries {
+    fn of(index: Codes, entries: Vec<Range<usize>>) -> Entries {
         Entries { index, entries, absent: None, also: Vec::new() }
     }
 
@@ -175,8 +193,8 @@ impl Entries {
     }
 
     fn positions(self) -> Vec<u32> {
-        let at = |at| self.index.position(at);
-        let mut positions: Vec<u32> = self.entries.iter().cloned().flatten().map(at).collect();
+        let mut positions = self.index.positions(&self.entries);
+        self.index.prefetch_rows(&self.also, &positions);
         for other in &self.also {
             positions.retain(|row| self.index.has(other, *row));
         }
@@ -209,6 +227,7 @@ fn entries(
             let Some(index) = key_index(rows, layout, def, code)? else { return Ok(None) };
             let Some(coder) = Coder::new(values, code)? else { return Ok(None) };
             let wanted = (0..values.len()).filter_map(|row| coder.at(row));
+            index.prefetch(wanted.clone());
             let entries = wanted.map(|code| index.between(code, code)).collect();
             Ok(Some(Entries::of(index, entries)))
         }
@@ -266,7 +285,8 @@ fn item_codes(data_type: &DataType, allowed: &Allowed) -> Result<Option<(Vec<u64
     Ok(found.filter(|(codes, _)| !codes.is_empty()))
 }
 
-fn with_items(index: Arc<KeyIndex>, codes: &[u64], share: Share) -> Entries {
+fn with_items(index: Codes, codes: &[u64], share: Share) -> Entries {
+    index.prefetch(codes.iter().copied().chain([items::UNREADABLE]));
     let mut entries: Vec<Range<usize>> = codes.iter().map(|code| index.between(*code, *code)).collect();
     let unreadable = index.between(items::UNREADABLE, items::UNREADABLE);
     if share == Share::Any || !unreadable.is_empty() {

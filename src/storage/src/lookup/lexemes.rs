@@ -82,6 +82,7 @@ impl LexemeQuery {
 
     /// An upper bound of the number of matching rows.
     pub(crate) fn bound(&self, index: &TermIndex) -> usize {
+        self.terms.prefetch(index);
         self.terms.bound(index)
     }
 
@@ -151,6 +152,7 @@ pub(crate) fn map_excerpts<T: Copy>(
     let mut terms: Vec<_> = query.terms().collect();
     terms.sort_unstable_by_key(|it| (&it.lexeme, !it.prefix));
     terms.dedup_by(|it, kept| it.lexeme == kept.lexeme || kept.prefix && it.lexeme.starts_with(&kept.lexeme));
+    index.prefetch(|| terms.iter().map(|it| (it.lexeme.as_bytes(), it.prefix)).collect());
     let lists = terms.iter().flat_map(|it| index.lists(it.lexeme.as_bytes(), it.prefix));
     let mut cursors: Vec<Cursor<'_>> = lists.map(|list| list.cursor()).collect();
     let (mut values, mut occurrences) = (Vec::with_capacity(rows.len()), Vec::new());

@@ -9,12 +9,16 @@
 
 use crate::frame::Format;
 use crate::objects::ObjectMap;
+use crate::ranged::{SortedArrays, SortedPages};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use quiver_base::{Error, MemoryBudget, Reservation, Result, SqlState};
+use std::ops::Range;
 use std::sync::Arc;
 
 const FORMAT: Format = Format { magic: *b"QVTI", version: 1, name: "term index" };
+/// The bytes of a file before its offsets.
+const HEAD_BYTES: usize = 24;
 const BLOCK_POSTINGS: u32 = 64;
 /// The count bits of a file with positions, and the count that says that the real one follows.
 const COUNT_BITS: u32 = 2;
@@ -133,6 +137,20 @@ fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     }
 }
 
+/// Takes the term off the front of a record.
+#[inline]
+fn take_term<'a>(record: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let bytes = usize::try_from(take_varint(record)?).ok()?;
+    record.split_off(..bytes)
+}
+
+/// The records that may have a term or a prefix, as far as the directory tells.
+fn around(pages: &SortedPages, term: &[u8], is_prefix: bool) -> Range<usize> {
+    let is_not_after = |own: &[u8]| own <= term || is_prefix && own.starts_with(term);
+    let first = pages.around(|mut record| take_term(&mut record) < Some(term));
+    first.start..pages.around(|mut record| take_term(&mut record).is_some_and(is_not_after)).end
+}
+
 /// An opened file.
 #[derive(Debug)]
 pub(crate) struct TermIndex {
@@ -141,7 +159,9 @@ pub(crate) struct TermIndex {
     rows: u32,
     count_bits: u32,
     map: Option<Arc<ObjectMap>>,
-    _memory: Reservation,
+    /// Stands in for the offsets and the records of a file that is read by range.
+    pages: Option<Box<SortedPages>>,
+    _memory: Option<Reservation>,
 }
 
 impl TermIndex {
@@ -149,6 +169,33 @@ impl TermIndex {
     pub(super) fn open(map: &Arc<ObjectMap>, rows: u32, memory: &Arc<MemoryBudget>) -> Result<TermIndex> {
         let index = TermIndex::decode(&map.bytes(), rows, memory.empty())?;
         map.intact().map(|()| TermIndex { map: Some(map.clone()), ..index })
+    }
+
+    /// Opens a file for one reader, who reads it by range.
+    pub(super) fn ranged(pages: SortedPages, rows: u32, has_positions: bool) -> TermIndex {
+        let (offsets, records, map, _memory) = Default::default();
+        let count_bits = if has_positions { COUNT_BITS } else { 0 };
+        TermIndex { offsets, records, rows, count_bits, map, pages: Some(Box::new(pages)), _memory }
+    }
+
+    /// The directory for the outline of a file. Its entries are the records.
+    pub(super) fn directory(file: &[u8]) -> Result<Vec<u8>> {
+        let mut reader = FORMAT.open(file)?;
+        let (_rows, _count_bits, terms) = (reader.u32()?, reader.u32()?, reader.u64()? as usize);
+        let arrays =
+            SortedArrays { width: 0, positions: 0, ends: HEAD_BYTES + 8, keys: HEAD_BYTES + (terms + 1) * 8 };
+        Ok(arrays.directory(file, terms, |record| {
+            let mut rest = record;
+            take_term(&mut rest);
+            &record[..record.len() - rest.len()]
+        }))
+    }
+
+    /// Reads the lists of several terms or prefixes in one round trip. `terms` is called only for a file that is read by range.
+    pub(super) fn prefetch<'t>(&self, terms: impl FnOnce() -> Vec<(&'t [u8], bool)>) {
+        if let Some(pages) = &self.pages {
+            pages.prefetch(terms().into_iter().map(|(term, is_prefix)| around(pages, term, is_prefix)));
+        }
     }
 
     fn decode(frame: &Bytes, rows: u32, memory: Reservation) -> Result<TermIndex> {
@@ -162,11 +209,12 @@ impl TermIndex {
         let end = offsets.last_chunk().map_or(0, |end| u64::from_le_bytes(*end));
         let (offsets, records) = (frame.slice_ref(offsets), frame.slice_ref(reader.bytes(length(end))?));
         reader.end()?;
-        Ok(TermIndex { offsets, records, rows, count_bits, map: None, _memory: memory })
+        Ok(TermIndex { offsets, records, rows, count_bits, map: None, pages: None, _memory: Some(memory) })
     }
 
     /// Fails with XX001 if the file is damaged. Call it after a search, before its result is used.
     pub(super) fn intact(&self) -> Result<()> {
+        self.pages.as_ref().map_or(Ok(()), |pages| pages.intact())?;
         self.map.as_ref().map_or(Ok(()), |map| map.intact())
     }
 
@@ -181,8 +229,11 @@ impl TermIndex {
 
     /// The list of a term, or those of all terms that begin with it, in the order of the terms.
     pub(super) fn lists<'a>(&'a self, term: &[u8], is_prefix: bool) -> impl Iterator<Item = List<'a>> {
-        let terms = self.offsets.len() / 8 - 1;
-        let (mut low, mut high) = (0, terms);
+        let records = match &self.pages {
+            Some(pages) => around(pages, term, is_prefix),
+            None => 0..self.offsets.len() / 8 - 1,
+        };
+        let (mut low, mut high) = (records.start, records.end);
         while low < high {
             let middle = low.midpoint(high);
             if self.list(middle).is_some_and(|list| list.term < term) {
@@ -193,15 +244,17 @@ impl TermIndex {
         }
         let is_wanted =
             move |list: &List<'_>| if is_prefix { list.term.starts_with(term) } else { list.term == term };
-        (low..terms).map_while(move |at| self.list(at).filter(is_wanted))
+        (low..records.end).map_while(move |at| self.list(at).filter(is_wanted))
     }
 
     fn list(&self, at: usize) -> Option<List<'_>> {
         let offset =
             |at: usize| usize::try_from(u64::from_le_bytes(*self.offsets.as_chunks().0.get(at)?)).ok();
-        let mut record = self.records.get(offset(at)?..offset(at + 1)?)?;
-        let term_bytes = usize::try_from(take_varint(&mut record)?).ok()?;
-        let term = record.split_off(..term_bytes)?;
+        let mut record = match &self.pages {
+            Some(pages) => pages.key(at),
+            None => self.records.get(offset(at)?..offset(at + 1)?)?,
+        };
+        let term = take_term(&mut record)?;
         let len = u32::try_from(take_varint(&mut record)?).ok()?;
         let skips = record.split_off(..(len.saturating_sub(1) / BLOCK_POSTINGS) as usize * 8)?.as_chunks().0;
         Some(List { term, len, skips, postings: record, rows: self.rows, count_bits: self.count_bits })

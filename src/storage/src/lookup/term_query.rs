@@ -21,6 +21,25 @@ pub(super) enum TermQuery {
 }
 
 impl TermQuery {
+    /// Reads all lists of the query in one round trip, if the file is read by range.
+    pub(super) fn prefetch(&self, index: &TermIndex) {
+        index.prefetch(|| self.terms());
+    }
+
+    /// The terms whose lists may be needed, each with whether it is a prefix.
+    fn terms(&self) -> Vec<(&[u8], bool)> {
+        match self {
+            TermQuery::Term(term) => vec![(term, false)],
+            TermQuery::Prefix(prefix) => vec![(prefix, true)],
+            TermQuery::All(operands) if operands.is_empty() => vec![(PRESENT, false)],
+            TermQuery::All(operands) | TermQuery::Any(operands) => {
+                operands.iter().flat_map(Self::terms).collect()
+            }
+            TermQuery::Not(operand) => operand.terms().into_iter().chain([(PRESENT, false)]).collect(),
+            TermQuery::AtLeast(_, terms) => terms.iter().map(|term| (&term[..], false)).collect(),
+        }
+    }
+
     /// An upper bound of the number of matching rows. It reads no postings.
     pub(super) fn bound(&self, index: &TermIndex) -> usize {
         let (all, postings) =

@@ -168,6 +168,11 @@ impl<'a> Cursor<'a> {
 }
 
 impl IndexScan<'_> {
+    /// The ranges of keys that it reads.
+    pub(crate) fn key_ranges(&self) -> &[Range<Vec<u8>>] {
+        &self.ranges.ranges
+    }
+
     /// Moves a head on to an entry whose row is alive. False if it has none.
     fn settle(&self, head: &mut Head<'_>, is_lost: &mut bool) -> bool {
         let Run { index, alive, .. } = head.run;

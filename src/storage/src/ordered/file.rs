@@ -9,6 +9,7 @@ use crate::LookupCode;
 use crate::frame::Format;
 use crate::lazy::Lazy;
 use crate::objects::{ObjectMap, ObjectWriter};
+use crate::ranged::{RangedFile, SortedArrays, SortedPages};
 use arrow::array::ArrayRef;
 use bytes::Bytes;
 use quiver_base::{ColumnId, Error, IndexId, MemoryBudget, Reservation, Result};
@@ -16,6 +17,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 const FORMAT: Format = Format { magic: *b"QVOI", version: 2, name: "ordered index" };
+/// The bytes of a file before its positions.
+const FILE_HEAD_BYTES: usize = 24;
 const END_BYTES: usize = 8;
 const POSITION_BYTES: usize = 4;
 /// So much of a key is sorted as one integer with the entry's number.
@@ -142,6 +145,8 @@ impl OrderBuilder {
 enum Source {
     Memory(#[allow(dead_code, reason = "counts as long as it lives")] Reservation),
     File(Arc<ObjectMap>),
+    /// The arrays of the index are empty, and their failed bounds checks lead here. Other sources thus need no further branch.
+    Ranged(Box<SortedPages>),
 }
 
 /// An opened run.
@@ -160,6 +165,46 @@ impl OrderIndex {
     pub(crate) fn open(map: &Arc<ObjectMap>, rows: u32) -> Result<OrderIndex> {
         let index = OrderIndex::decode(map.bytes(), rows, Source::File(map.clone()))?;
         index.intact().map(|()| index)
+    }
+
+    /// Opens a file for one reader, who reads it by range.
+    pub(crate) fn ranged(file: RangedFile) -> Result<OrderIndex> {
+        let (ends, keys, positions) = Default::default();
+        Ok(OrderIndex {
+            width: 1,
+            ends,
+            keys,
+            positions,
+            source: Source::Ranged(Box::new(SortedPages::open(file)?)),
+        })
+    }
+
+    /// The directory for the outline of a file.
+    pub(crate) fn directory(file: &[u8]) -> Result<Vec<u8>> {
+        let mut reader = FORMAT.open(file)?;
+        let (entries, width) = (reader.u64()? as usize, reader.u64()? as usize);
+        let after = FILE_HEAD_BYTES + entries * POSITION_BYTES;
+        let (ends, keys) = if width == 0 { (after, after + entries * END_BYTES) } else { (0, after) };
+        Ok(SortedArrays { width, positions: FILE_HEAD_BYTES, ends, keys }.directory(file, entries, |key| key))
+    }
+
+    #[inline]
+    fn pages(&self) -> Option<&SortedPages> {
+        if let Source::Ranged(pages) = &self.source { Some(pages) } else { None }
+    }
+
+    /// Reads the pages for searches of several ranges in one round trip, if the file is read by range.
+    pub(crate) fn prefetch(&self, ranges: &[Range<Vec<u8>>]) -> Result<()> {
+        let Some(pages) = self.pages() else { return Ok(()) };
+        pages.prefetch_ends(ranges.iter().map(|keys| around(pages, keys)));
+        pages.intact()
+    }
+
+    /// Reads the rows of ranges of entries in one round trip, if the file is read by range.
+    pub(crate) fn prefetch_positions(&self, entries: &[Range<usize>]) {
+        if let Some(pages) = self.pages() {
+            pages.prefetch_positions(entries.iter().cloned());
+        }
     }
 
     fn decode(frame: Bytes, rows: u32, source: Source) -> Result<OrderIndex> {
@@ -186,6 +231,7 @@ impl OrderIndex {
         match &self.source {
             Source::Memory(_) => Ok(()),
             Source::File(map) => map.intact(),
+            Source::Ranged(pages) => pages.intact(),
         }
     }
 
@@ -193,18 +239,22 @@ impl OrderIndex {
         match &self.source {
             Source::Memory(_) => true,
             Source::File(map) => map.is_whole(),
+            Source::Ranged(_) => false,
         }
     }
 
     /// How many entries it has.
     pub(crate) fn len(&self) -> usize {
-        self.positions.len() / POSITION_BYTES
+        self.pages().map_or(self.positions.len() / POSITION_BYTES, SortedPages::len)
     }
 
     /// The row of an entry.
     #[inline]
     pub(crate) fn position(&self, at: usize) -> u32 {
-        self.positions.as_chunks().0.get(at).map_or(u32::MAX, |bytes| u32::from_le_bytes(*bytes))
+        match self.positions.as_chunks().0.get(at) {
+            Some(bytes) => u32::from_le_bytes(*bytes),
+            None => self.pages().map_or(u32::MAX, |pages| pages.position(at)),
+        }
     }
 
     /// The key of an entry.
@@ -216,11 +266,16 @@ impl OrderIndex {
             0 => at.checked_sub(1).map_or(0, end)..end(at),
             width => at * width..(at + 1) * width,
         };
-        self.keys.get(bytes).unwrap_or_default()
+        self.keys.get(bytes).unwrap_or_else(|| self.pages().map_or(&[], |pages| pages.key(at)))
     }
 
     /// The entries whose keys are in a range.
     pub(crate) fn between(&self, keys: &Range<Vec<u8>>) -> Range<usize> {
+        if let Some(pages) = self.pages() {
+            pages.prefetch_ends(Some(around(pages, keys)));
+            let end = pages.partition_point(0..pages.len(), |key| *key < *keys.end);
+            return pages.partition_point(0..end, |key| *key < *keys.start)..end;
+        }
         let Range { mut start, mut end } = 0..self.len();
         // Both ends share the way down to the first entry between them.
         while start < end {
@@ -239,6 +294,9 @@ impl OrderIndex {
 
     /// The first of some entries whose key is not before a place.
     pub(super) fn partition_point(&self, entries: Range<usize>, is_before: impl Fn(&[u8]) -> bool) -> usize {
+        if let Some(pages) = self.pages() {
+            return pages.partition_point(entries, is_before);
+        }
         let Range { mut start, mut end } = entries;
         while start < end {
             let middle = start.midpoint(end);
@@ -246,4 +304,9 @@ impl OrderIndex {
         }
         start
     }
+}
+
+/// The entries that may have a key in a range, as far as the directory tells.
+fn around(pages: &SortedPages, keys: &Range<Vec<u8>>) -> Range<usize> {
+    pages.around(|key| *key < *keys.start).start..pages.around(|key| *key < *keys.end).end
 }

@@ -13,8 +13,8 @@ use crate::{Opened, Segment, VectorForm, VectorIndexDef};
 use arrow::array::Array;
 use quiver_base::{Error, IndexId, Result};
 use quiver_index::{
-    AskedCodes, Effort, Neighbor, Rival, RowSet, SearchOutcome, Strategy, VectorColumn, VectorIndex,
-    compare_scores, search_segment, sifted_search,
+    AskedCodes, Effort, Neighbor, Rival, RowSet, SearchOutcome, SparseIndex, Strategy, VectorColumn,
+    VectorIndex, compare_scores, search_segment, sifted_search,
 };
 use std::sync::Arc;
 
@@ -203,18 +203,11 @@ impl Search<'_> {
 
     /// Searches an index whose file holds the vectors too, so that it also serves exact searches.
     fn in_index_file(&mut self, part: u32, sealed: &Sealed, allowed: &Alive) -> Result<Vec<Hit>> {
-        let index = self.graph(&sealed.segment)?;
-        let VectorQuery { metric, query, sparse, k, effort, exact, .. } = self.query;
-        let outcome = match (index.as_ref().map(|index| &***index), sparse) {
-            (Some(VectorIndex::Sparse(lists)), Some(query)) => {
-                lists.search(*metric, query, *k, allowed.as_filter())
-            }
-            (Some(VectorIndex::MaxSim(items)), _) => {
-                items.search(query, *k, (!exact).then_some(*effort), allowed.as_filter())?
-            }
-            _ => return self.in_rows(part, sealed, allowed),
+        let outcome = match self.in_sparse_ranges(&sealed.segment, allowed)? {
+            None => self.in_whole_index_file(&sealed.segment, allowed)?,
+            outcome => outcome,
         };
-        index.as_ref().map_or(Ok(()), |index| index.intact())?;
+        let Some(outcome) = outcome else { return self.in_rows(part, sealed, allowed) };
         self.stats.rows_visited += outcome.visited;
         self.stats.strategies.note(outcome.strategy);
         let hit = |neighbor: &Neighbor| {
@@ -223,6 +216,38 @@ impl Search<'_> {
             Some(Hit { distance, row_id, locator: Locator { part, row: neighbor.row } })
         };
         Ok(outcome.neighbors.iter().filter_map(hit).collect())
+    }
+
+    /// Searches a sparse index by range. Returns `None` if there is none, or if it has to be opened whole.
+    fn in_sparse_ranges(&self, segment: &Segment, allowed: &Alive) -> Result<Option<SearchOutcome>> {
+        let VectorQuery { metric, sparse: Some(query), k, index: Some(index), .. } = self.query else {
+            return Ok(None);
+        };
+        let Some(file) = segment.ranged_index(|meta| meta.graph(*index))? else { return Ok(None) };
+        SparseIndex::search_ranges(
+            file.directory(),
+            |ranges| file.read_into_memory(ranges),
+            (*metric, query),
+            *k,
+            allowed.as_filter(),
+        )
+    }
+
+    /// Returns `None` if the index has not been built.
+    fn in_whole_index_file(&self, segment: &Segment, allowed: &Alive) -> Result<Option<SearchOutcome>> {
+        let index = self.graph(segment)?;
+        let VectorQuery { metric, query, sparse, k, effort, exact, .. } = self.query;
+        let outcome = match (index.as_ref().map(|index| &***index), sparse) {
+            (Some(VectorIndex::Sparse(lists)), Some(query)) => {
+                lists.search(*metric, query, *k, allowed.as_filter())
+            }
+            (Some(VectorIndex::MaxSim(items)), _) => {
+                items.search(query, *k, (!exact).then_some(*effort), allowed.as_filter())?
+            }
+            _ => return Ok(None),
+        };
+        index.as_ref().map_or(Ok(()), |index| index.intact())?;
+        Ok(Some(outcome))
     }
 
     /// The index asked for; else one of the whole column for the distance asked for that has been built.

@@ -7,7 +7,7 @@ use crate::damage::surviving;
 use crate::snapshot::part::Part;
 use crate::text_index::TextFile;
 use crate::visibility::Alive;
-use crate::{Locator, RowFilter, Snapshot, TableLayout};
+use crate::{Locator, RowFilter, Segment, Snapshot, TableLayout};
 use quiver_base::{Error, IndexId, Result};
 use quiver_index::bm25::{QueryTerms, Scorer, Statistics};
 use std::sync::Arc;
@@ -59,6 +59,19 @@ struct Searched {
 }
 
 impl Snapshot {
+    /// Fetches the postings of some terms from the cold segments of these shards concurrently. Blocks.
+    pub fn prefetch_terms<'a>(
+        shards: impl IntoIterator<Item = &'a Snapshot>,
+        layout: &TableLayout,
+        index: IndexId,
+        terms: &QueryTerms,
+    ) -> Result<()> {
+        let is_cold = |segment: &Segment| {
+            segment.meta().text_file(index).is_some_and(|file| segment.is_remote_only(file))
+        };
+        Snapshot::in_cold_segments(shards, is_cold, |_, segment| segment.prefetch_terms(layout, index, terms))
+    }
+
     /// The statistics of a query's terms among the visible rows that an index has. Blocks.
     pub fn text_statistics(
         &self,
@@ -66,6 +79,7 @@ impl Snapshot {
         index: IndexId,
         terms: &QueryTerms,
     ) -> Result<Statistics> {
+        Snapshot::prefetch_terms([self], layout, index, terms)?;
         let mut sum = Statistics::default();
         for (at, part) in self.parts().iter().enumerate() {
             let visible = match surviving(|| self.alive(at), || self.damage())?? {
@@ -73,7 +87,7 @@ impl Snapshot {
                 Alive::All(_) => None,
                 Alive::Some(rows) => Some(rows),
             };
-            let file = part.text_index(layout, index)?;
+            let file = part.text_index(layout, index, terms)?;
             let own = file.statistics(terms, visible);
             sum.add(&file.intact().and(own)?);
         }
@@ -98,6 +112,10 @@ impl Snapshot {
 
     fn best_texts(&self, layout: &TableLayout, query: &TextQuery) -> Result<SearchResult> {
         let (SearchResult { mut hits, mut stats }, mut searched) = (SearchResult::default(), Vec::new());
+        // A query node has not computed the statistics, so its cache may still lack the postings.
+        if self.is_narrowed() {
+            Snapshot::prefetch_terms([self], layout, query.index, query.scorer.terms())?;
+        }
         // The k-th score so far. Later parts return no row below it.
         let mut floor = 0.0;
         for part in largest_first(self.parts()).into_iter().filter(|_| query.k > 0) {
@@ -105,7 +123,7 @@ impl Snapshot {
             if allowed.len() == 0 {
                 continue;
             }
-            let file = self.parts()[part].text_index(layout, query.index)?;
+            let file = self.parts()[part].text_index(layout, query.index, query.scorer.terms())?;
             let found = file.search(&query.scorer, query.k, floor, allowed.as_filter());
             let found = file.intact().and(found)?;
             match &self.parts()[part] {
@@ -158,13 +176,13 @@ impl Snapshot {
 }
 
 impl Part {
-    fn text_index(&self, layout: &TableLayout, index: IndexId) -> Result<Arc<TextFile>> {
+    fn text_index(&self, layout: &TableLayout, index: IndexId, terms: &QueryTerms) -> Result<Arc<TextFile>> {
         match self {
             Part::Memory(rows) => {
                 let def = layout.text_index(index).ok_or_else(|| Error::internal("an unknown BM25 index"))?;
                 rows.chunk.text_index(layout, def)
             }
-            Part::Segment(sealed) => sealed.segment.text_index(layout, index),
+            Part::Segment(sealed) => sealed.segment.text_index_for(layout, index, terms),
         }
     }
 }

@@ -6,6 +6,7 @@ use crate::objects::ObjectRef;
 use crate::text_index::{Reused, TextBuild, TextFile};
 use crate::{JobControl, LookupCode, SegmentMeta, TableLayout, TextIndexDef};
 use quiver_base::{ColumnId, Error, IndexId, Result, ShardId};
+use quiver_index::bm25::{Excerpt, QueryTerms};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -52,6 +53,34 @@ impl Segment {
             }
         };
         self.parts.texts.get_while(index, |file| file.is_whole(), open)
+    }
+
+    /// Brings the bytes that [`Segment::text_index_for`] reads into the cache.
+    pub(crate) fn prefetch_terms(
+        &self,
+        layout: &TableLayout,
+        index: IndexId,
+        terms: &QueryTerms,
+    ) -> Result<()> {
+        match self.ranged_index(|meta| meta.text_file(index))? {
+            Some(file) => file.read_into_memory(&Excerpt::new(file.directory(), terms)?.ranges()).map(drop),
+            None => self.text_index(layout, index).map(drop),
+        }
+    }
+
+    /// A BM25 index that has at least these terms.
+    pub(crate) fn text_index_for(
+        &self,
+        layout: &TableLayout,
+        index: IndexId,
+        terms: &QueryTerms,
+    ) -> Result<Arc<TextFile>> {
+        if let Some(file) = self.ranged_index(|meta| meta.text_file(index))?
+            && let Some(excerpt) = TextFile::excerpt(&file, terms, &self.parts.env.memory)?
+        {
+            return Ok(Arc::new(excerpt));
+        }
+        self.text_index(layout, index)
     }
 
     pub(super) fn open_text_file(&self, object: &ObjectRef) -> Result<TextFile> {

@@ -3,6 +3,7 @@
 use super::Shard;
 use crate::chunk::{Born, Chunk};
 use crate::frame::Format;
+use crate::ranged::OUTLINE_COLUMN;
 use crate::sealed::Sealed;
 use crate::segment::{cold_lists_id, index_of_graph};
 use crate::version::{Staged, Version};
@@ -47,7 +48,8 @@ impl CloneSource {
     /// The clone's manifest entry for a segment. Every field is named, so that a new kind of index file cannot be forgotten.
     fn entry(&self, clone: ShardId, meta: &SegmentMeta) -> SegmentMeta {
         let index = |id: &IndexId| self.indexes.get(id).copied();
-        let column = |id: &ColumnId| self.columns.get(id).copied();
+        let column =
+            |id: &ColumnId| if *id == OUTLINE_COLUMN { Some(*id) } else { self.columns.get(id).copied() };
         let renamed = |files: &[(IndexId, ObjectRef)]| {
             let renamed = |file: &(IndexId, ObjectRef)| {
                 let (old, new) = (index_of_graph(file), index(&index_of_graph(file))?);

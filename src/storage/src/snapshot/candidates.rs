@@ -5,8 +5,9 @@ use crate::filter::all_constraints;
 use crate::lookup::{
     Candidates, Coded, ROWS_PER_CANDIDATE, candidates, count_candidates, listed_keys, term_index,
 };
+use crate::objects::ObjectRef;
 use crate::ordered::{KeyRanges, OrderIndex};
-use crate::{Allowed, Constraint, LexemeFilter, OrderDef, RowFilter, TableLayout};
+use crate::{Allowed, Constraint, LexemeFilter, LookupDef, OrderDef, RowFilter, Segment, TableLayout};
 use quiver_base::{IndexId, Result, SqlState};
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -40,6 +41,7 @@ impl Entries {
     }
 
     fn candidates(self) -> Result<Candidates> {
+        self.index.prefetch_positions(&self.ranges);
         let mut rows: Vec<u32> =
             self.ranges.into_iter().flatten().map(|at| self.index.position(at)).collect();
         rows.sort_unstable();
@@ -131,10 +133,50 @@ impl<'a> IndexedFilter<'a> {
         };
         // A file of codes has the rows of one value in their order, so that it is the better of equals.
         let others = || count_candidates(coded(part), self.layout, &self.constraints).ok().flatten();
-        match entries.len() > FEW_CANDIDATES && others().is_some_and(|others| others <= entries.len()) {
+        match entries.len() > FEW_CANDIDATES
+            && !self.has_only_cold_rival(part, entries.id)
+            && others().is_some_and(|others| others <= entries.len())
+        {
             true => candidates(coded(part), self.layout, &self.constraints),
             false => entries.candidates().map(Some),
         }
+    }
+
+    /// Whether the only other file that serves the filter belongs to the same index and would have to be fetched first.
+    fn has_only_cold_rival(&self, part: &Part, index: IndexId) -> bool {
+        let Part::Segment(sealed) = part else { return false };
+        let segment = &sealed.segment;
+        !segment.is_local()
+            && self.lookups().all(|def| def.id == index)
+            && self.lookup_files(segment).all(|file| segment.is_remote_only(file))
+    }
+
+    /// Whether a segment has files of indexes that serve the filter, and this node has a copy of none. A search may never need some
+    /// of them, so one copy is enough to count as warm.
+    pub(super) fn is_cold(&self, segment: &Segment) -> bool {
+        let orders =
+            self.orders().unwrap_or_default().iter().filter_map(|(def, _)| segment.meta().order(def.file_id));
+        let mut files = orders.chain(self.lookup_files(segment)).peekable();
+        // The rows of a partition key are often found without any index.
+        files.peek().is_some()
+            && files.all(|file| segment.is_remote_only(file))
+            && listed_keys(self.layout, &self.constraints).is_none()
+    }
+
+    /// The indexes over one column that serve a condition of the filter.
+    fn lookups(&self) -> impl Iterator<Item = &LookupDef> {
+        self.layout.lookups.iter().filter(|def| {
+            let mut constraints = self.constraints.iter().chain(self.alternatives.iter().flatten());
+            constraints.any(|it| it.column == def.column && def.kind.serves(&it.allowed))
+        })
+    }
+
+    fn lookup_files<'s>(&self, segment: &'s Segment) -> impl Iterator<Item = &'s ObjectRef> {
+        let files = |def: &LookupDef| {
+            let wanted = (def.id, def.column);
+            segment.meta().lookups.iter().filter(move |file| (file.0, file.1) == wanted)
+        };
+        self.lookups().flat_map(files).map(|(.., object)| object)
     }
 
     /// The rows that can pass any side of an OR; `None` unless an index names those of each.
@@ -164,6 +206,7 @@ impl<'a> IndexedFilter<'a> {
                 Err(error) if error.state() == SqlState::OUT_OF_MEMORY => continue,
                 index => index?,
             };
+            index.prefetch(&keys.ranges)?;
             let ranges = keys.ranges.iter().map(|keys| index.between(keys)).collect();
             let entries = Entries { id: order.id, index, ranges };
             if fewest.as_ref().is_none_or(|fewest| entries.len() < fewest.len()) {

@@ -31,6 +31,7 @@ pub struct IndexPosition(Option<Vec<Rest>>);
 impl Snapshot {
     /// Opens the index of a scan. Parts without a file for it are sorted in memory, once: 53200 if there is no room for that.
     pub fn index_reader(&self, scan: &IndexScan<'_>) -> Result<IndexReader<'_>> {
+        Snapshot::prefetch_order([self], scan)?;
         let mut runs = Vec::with_capacity(self.parts().len());
         for (at, part) in self.parts().iter().enumerate() {
             let alive = self.committed(at)?;
@@ -81,9 +82,9 @@ impl IndexReader<'_> {
         let cursor = Cursor::new(scan, &self.runs);
         let (snapshot, filter) = (self.snapshot, scan.residual());
         let mut read = Read { snapshot, scan, filter, cursor, found: Vec::new(), work: 0, work_max: None };
-        let is_done = read.groups()?;
+        let is_done = read.groups();
         self.runs.iter().try_for_each(|run| run.index.intact())?;
-        Ok(is_done.then_some(read.found))
+        Ok(is_done?.then_some(read.found))
     }
 }
 

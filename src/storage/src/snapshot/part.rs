@@ -145,7 +145,10 @@ impl Part {
     pub(crate) fn order(&self, layout: &TableLayout, def: &OrderDef) -> Result<Arc<OrderIndex>> {
         match self {
             Part::Memory(rows) => rows.chunk.order(layout, def),
-            Part::Segment(sealed) => sealed.segment.order(layout, def),
+            Part::Segment(sealed) => match sealed.segment.ranged_index(|meta| meta.order(def.file_id))? {
+                Some(file) => OrderIndex::ranged(file).map(Arc::new),
+                None => sealed.segment.order(layout, def),
+            },
         }
     }
 

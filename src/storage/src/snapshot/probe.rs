@@ -2,9 +2,10 @@
 //! candidates, which may be more than the rows that meet the constraints.
 
 use super::candidates::coded;
+use super::part::Part;
 use super::{Locator, Snapshot};
 use crate::filter::all_constraints;
-use crate::lookup::candidates;
+use crate::lookup::{KeptOpen, Lookups, candidates};
 use crate::ordered::{KeyRanges, OrderIndex};
 use crate::{Constraint, RowFilter, TableLayout};
 use quiver_base::{IndexId, Result, RowId, SqlState};
@@ -22,6 +23,8 @@ pub struct IndexProbe {
     covering: Vec<usize>,
     /// The ordered index of each alternative that has been searched, if one serves it.
     chosen: Vec<(usize, Option<OpenOrder>)>,
+    /// The files of other indexes that have been searched in each part, if the store is remote.
+    lookups: Vec<Lookups>,
     used: Option<IndexId>,
 }
 
@@ -110,7 +113,7 @@ impl IndexProbe {
         let common = filter.map_or_else(Vec::new, |filter| all_constraints(filter, &layout).into_owned());
         let covering =
             (0..layout.orders.len()).filter(|at| layout.orders[*at].covers(&layout, filter)).collect();
-        IndexProbe { snapshot, layout, common, covering, chosen: Vec::new(), used: None }
+        IndexProbe { snapshot, layout, common, covering, chosen: Vec::new(), lookups: Vec::new(), used: None }
     }
 
     /// The snapshot that the candidates belong to.
@@ -199,7 +202,18 @@ impl IndexProbe {
             return Ok(());
         }
         for (at, part) in (0..).zip(self.snapshot.parts()) {
-            spans.push(match candidates(coded(part), &self.layout, constraints)? {
+            let found = match part {
+                Part::Segment(sealed) if !sealed.segment.is_local() => {
+                    self.lookups.resize_with(self.snapshot.parts().len(), Lookups::default);
+                    candidates(
+                        &KeptOpen(&sealed.segment, &self.lookups[at as usize]),
+                        &self.layout,
+                        constraints,
+                    )
+                }
+                _ => candidates(coded(part), &self.layout, constraints),
+            };
+            spans.push(match found? {
                 Some(found) => {
                     self.used = found.index;
                     Span::listed(at, found.rows)
@@ -222,6 +236,7 @@ impl IndexProbe {
             if !order.keys.iter().take(ranges.confined_keys()).any(|key| is_compared(key.column)) {
                 continue;
             }
+            Snapshot::prefetch_key_ranges([&*self.snapshot], &self.layout, order, &ranges.ranges)?;
             let runs = self.snapshot.parts().iter().map(|part| part.order(&self.layout, order));
             let runs = match runs.collect::<Result<Vec<_>>>() {
                 // An index that there is no memory for is not used.

@@ -1,6 +1,7 @@
 //! Finds the rows that rank best for a tsquery. The ranks are computed from a gin index, so that only the best rows are read.
 
 use super::candidates::{IndexedFilter, coded};
+use super::cold_indexes::prefetch_candidates;
 use super::scan::{evaluate, passing};
 use super::{Locator, Snapshot};
 use crate::lookup::{map_excerpts, of_float, term_index};
@@ -52,6 +53,7 @@ impl Snapshot {
     ) -> Result<Option<Vec<(RowId, Locator)>>> {
         let indexed = IndexedFilter::new(filter, layout);
         let Some(lexemes) = &indexed.lexemes else { return Ok(None) };
+        prefetch_candidates([self], layout, &indexed, None)?;
         let (mut found, mut ranked) = (Vec::new(), Vec::new());
         for (part, container) in (0..).zip(self.parts()) {
             let alive = self.alive(part as usize)?;

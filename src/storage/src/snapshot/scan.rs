@@ -1,6 +1,7 @@
 //! Scans: pieces, and the rows of a piece that are visible and pass the filter.
 
 use super::candidates::IndexedFilter;
+use super::cold_indexes::prefetch_candidates;
 use super::part::Part;
 use super::{Locator, ScanBatch, ScanPart, ScanRequest, Snapshot};
 use crate::lookup::{near_candidates, partition_key_candidates};
@@ -25,6 +26,9 @@ impl Snapshot {
     ) -> Result<(Vec<ScanPart>, Option<IndexId>)> {
         let (mut pieces, mut by) = (Vec::new(), None);
         let filter = request.filter.as_deref().map(|filter| IndexedFilter::new(filter, layout));
+        if let Some(filter) = &filter {
+            prefetch_candidates([self], layout, filter, Some(request))?;
+        }
         for (part, container) in self.parts().iter().enumerate() {
             let alive = self.committed(part)?;
             if alive.len() == 0 {
@@ -48,6 +52,7 @@ impl Snapshot {
     /// About how many rows pass a filter, deleted ones included; `None` if no index says.
     pub fn passing_rows(&self, layout: &TableLayout, filter: &dyn RowFilter) -> Result<Option<u64>> {
         let filter = IndexedFilter::new(filter, layout);
+        prefetch_candidates([self], layout, &filter, None)?;
         let mut passing = 0;
         for part in self.parts() {
             match (filter.count(part)?, part) {
