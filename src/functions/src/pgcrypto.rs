@@ -64,3 +64,8 @@ fn computed<D: Digest + BlockSizeUser>(data: &[u8], key: Option<&[u8]>) -> Vec<u
     let mac = SimpleHmac::<D>::new_from_slice(key).expect("HMAC takes a key of any length");
     mac.chain_update(data).finalize().into_bytes().to_vec()
 }
+
+/// Computes `md5(text)` for a single value.
+pub fn md5_hex(text: &str) -> String {
+    format!("{:x}", md5::Md5::digest(text))
+}

@@ -3,6 +3,7 @@
 //! These expressions have no effects and raise no errors. Where the result is not obvious, as on an overflow, evaluation gives up, and
 //! the general path computes the value or reports the error.
 
+mod calls;
 mod variable_width;
 
 use super::value::Value;
@@ -10,6 +11,7 @@ use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int16Array, Int32Array, Int64Array,
 };
 use arrow::datatypes::{DataType, Float64Type, Int16Type, Int32Type, Int64Type};
+use calls::Call;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
 use quiver_analyzer::bind::param_index;
@@ -205,6 +207,7 @@ enum Node {
     /// AND or OR, with the value of an operand that decides the result.
     Logic(bool, Box<[Native; 2]>),
     IsNull(Box<Native>),
+    Call(Call, Vec<Native>),
     /// Conditions with their results. If none is true, the result is NULL.
     Case(Vec<[Native; 2]>),
 }
@@ -263,17 +266,17 @@ impl Native {
                 }
                 // The analyser wraps the operands of a comparison in this, so that -0 equals 0. Here it does anyway.
                 [value] if call.func.name() == "one_zero" => return of(value),
-                [left, right] => {
+                [left, right] if let Some(operator) = operator_of(&call.func) => {
                     let widened = |it: Native| match kind {
                         Kind::Float8 if it.kind != kind => Native { kind, node: Node::Cast(Box::new(it)) },
                         _ => it,
                     };
-                    Node::Strict(
-                        arithmetic(operator_of(&call.func)?)?,
-                        Box::new([of(left)?, of(right)?].map(widened)),
-                    )
+                    Node::Strict(arithmetic(operator)?, Box::new([of(left)?, of(right)?].map(widened)))
                 }
-                _ => return None,
+                arguments => {
+                    let arguments: Vec<Native> = arguments.iter().map(of).collect::<Option<_>>()?;
+                    Node::Call(Call::of(call.func.name(), &arguments)?, arguments)
+                }
             },
             _ => return None,
         };
@@ -317,7 +320,8 @@ impl Native {
                 _ => Scalar::of(self.array(cells)?),
             },
             Node::Field(..) => Scalar::of(self.array(cells)?)?.cast(self.kind),
-            Node::Number(_) | Node::Text(_) => None,
+            Node::Number(_) | Node::Text(_) | Node::Call(Call::Text(_), _) => None,
+            Node::Call(Call::Scalar(call), arguments) => call(arguments, cells)?.cast(self.kind),
             Node::CompareTexts(operator, both) => {
                 let order = both[0].text(cells)?.cmp(&both[1].text(cells)?);
                 Scalar::Int(order as i64).apply(*operator, Scalar::Int(0))

@@ -1,6 +1,6 @@
 //! Evaluates native expressions of the types `text` and `numeric`. NULL and long values take the general path, which counts their memory.
 
-use super::{Cell, Kind, Native, Node, Scalar};
+use super::{Call, Cell, Kind, Native, Node};
 use crate::routines::frame::UNCOUNTED_BYTES;
 use arrow::array::AsArray;
 use datafusion::logical_expr::Operator;
@@ -11,9 +11,13 @@ impl Native {
     /// The value, cast to `text`.
     pub(super) fn text<'a>(&'a self, cells: &'a [Cell]) -> Option<Cow<'a, str>> {
         let text: Cow<'a, str> = match &self.node {
+            _ if matches!(self.kind, Kind::Int2 | Kind::Int4 | Kind::Int8) => {
+                self.integer(cells)?.to_string().into()
+            }
             _ if self.kind != Kind::Text => self.number(cells)?.to_string().into(),
             Node::Text(text) => text.into(),
             Node::Variable(slot) if let Cell::Text(text) = &cells[*slot] => text.into(),
+            Node::Call(Call::Text(call), arguments) => call(arguments, cells)?.into(),
             Node::Cast(value) => value.text(cells)?,
             Node::Strict(Operator::StringConcat, both) => {
                 [both[0].text(cells)?, both[1].text(cells)?].concat().into()
@@ -26,8 +30,7 @@ impl Native {
     /// The value of an integer or `numeric` expression.
     pub(super) fn number(&self, cells: &[Cell]) -> Option<Numeric> {
         let Kind::Numeric(modifier) = self.kind else {
-            let Scalar::Int(value) = self.evaluate(cells)? else { return None };
-            return Some(value.into());
+            return Some(self.integer(cells)?.into());
         };
         let number = match &self.node {
             Node::Number(number) => number.clone(),
