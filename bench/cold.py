@@ -1,6 +1,6 @@
 """Measures the first statements of a node with an empty cache, against a local bucket with 30 ms per request and 100 MB/s.
 
-The rows are WordNet's embeddings, repeated with noise. Each figure is the mean over several starts. LanceDB searches the
+The rows are WordNet's embeddings, repeated with noise. Each figure is the median over several starts. LanceDB searches the
 same rows in the same bucket, with the fewest probes that reach the recall of Quiver's hnsw table.
 
 On a busy machine, concurrent requests arrive so far apart that they count as several round trips. To count reliably,
@@ -12,6 +12,7 @@ import functools
 import importlib
 import os
 import pathlib
+import struct
 import sys
 import tempfile
 import time
@@ -26,10 +27,12 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from harness import cold_node, nodes, throttled_s3
 
-K, QUERIES, TENANT_ROWS = 10, 50, 500
+K, QUERIES, TENANT_ROWS, BATCH_ROWS = 10, 100, 500, 4096
 LATENCY = float(os.environ.get("QUIVER_BUCKET_LATENCY", "0.03"))
 # The rows of a category are adjacent, and those of a remainder are spread over the whole table.
 FILTERS = {"search": "true", "adjacent filter": "lexname = 'noun.food'", "scattered filter": "id % 50 = 0"}
+# The seconds of each figure at the first scale.
+FIRST_SECONDS: dict[str, float] = {}
 Start = Callable[..., AbstractContextManager[psycopg.Connection]]
 
 
@@ -40,13 +43,15 @@ class Data:
         ids = np.arange(count)
         source = ids % len(base) if count >= len(base) else ids * len(base) // count
         self.vectors = datasets.vectors(base)[source]
-        copies = self.vectors[len(base) :]
-        copies += np.random.default_rng(1).standard_normal(copies.shape, dtype=np.float32) * 0.01
+        random = np.random.default_rng(1)
+        for first in range(len(base), count, BATCH_ROWS):
+            copies = self.vectors[first : first + BATCH_ROWS]
+            copies += random.standard_normal(copies.shape, dtype=np.float32) * 0.01
         self.rows = base.select(["lexname", "gloss"]).take(source).append_column("id", pa.array(ids))
         self.queries = datasets.vectors(pq.read_table(folder / "queries.parquet"))[:QUERIES]
         passing = [ids, ids[self.rows["lexname"].to_numpy() == "noun.food"], ids[::50]]
         self.truth = {
-            kind: rows[datasets.nearest(self.vectors[rows], self.queries, K)]
+            kind: rows[datasets.nearest(self.vectors if rows is ids else self.vectors[rows], self.queries, K)]
             for kind, rows in zip(FILTERS, passing, strict=True)
         }
 
@@ -54,14 +59,32 @@ class Data:
         pairs = zip(self.queries, self.truth[kind], strict=True)
         return sum(len({*find(query)} & {*truth}) for query, truth in pairs) / self.truth[kind].size
 
-    def load(self, db: psycopg.Connection, table: str, count: int, index: str) -> None:
+    def load(self, db: psycopg.Connection, table: str, count: int) -> None:
         db.execute(f"CREATE TABLE {table} (id bigint PRIMARY KEY, lexname text, gloss text, embedding vector(384))")
         with db.cursor().copy(f"COPY {table} FROM STDIN (FORMAT BINARY)") as copy:
-            copy.set_types(["int8", "text", "text", "vector"])
-            for row in self.rows[:count].to_pylist():
-                copy.write_row((row["id"], row["lexname"], row["gloss"], self.vectors[row["id"]]))
-        for sql in [f"VACUUM {table}", f"CREATE INDEX ON {table} USING {index}", f"VACUUM {table}"]:
-            db.execute(sql)
+            copy.write(b"PGCOPY\n\xff\r\n\0" + bytes(8))
+            for first in range(0, count, BATCH_ROWS):
+                copy.write(self.encoded(first, min(count, first + BATCH_ROWS)))
+            copy.write(b"\xff\xff")
+        db.execute(f"VACUUM {table}")
+
+    def encoded(self, first: int, end: int) -> bytes:
+        """Rows in the binary format of COPY, several times as fast as the driver encodes them."""
+        texts = (self.rows[name][first:end].cast(pa.binary()).to_pylist() for name in ("lexname", "gloss"))
+        rows = zip(range(first, end), *texts, self.vectors[first:end].astype(">f4"), strict=True)
+        fields = []
+        for key, lexname, gloss, vector in rows:
+            fields += [struct.pack(">hiqi", 4, 8, key, len(lexname)), lexname, struct.pack(">i", len(gloss)), gloss]
+            fields += [struct.pack(">ihh", 4 + vector.nbytes, len(vector), 0), vector.tobytes()]
+        return b"".join(fields)
+
+
+def add_index(db: psycopg.Connection, table: str, method: str, scale: float) -> int:
+    """Returns the bytes of the table with its indexes."""
+    lists = f"WITH (lists = {int(300 * scale**0.5)})" if method == "ivfflat" else ""
+    db.execute(f"CREATE INDEX ON {table} USING {method} (embedding vector_l2_ops) {lists}")
+    db.execute(f"VACUUM {table}")
+    return int(db.execute("SELECT pg_total_relation_size(%s)", [table]).fetchall()[0][0])
 
 
 def throttle(bucket: throttled_s3.Bucket, is_slow: bool) -> None:
@@ -78,7 +101,10 @@ def cost(bucket: throttled_s3.Bucket, work: Callable[..., object], *arguments: o
 
 
 def report(name: str, costs: Sequence[list[float]], note: str = "") -> None:
-    seconds, requests, megabytes, trips = np.mean(costs, axis=0)
+    seconds, requests, megabytes, trips = np.median(costs, axis=0)
+    if name in FIRST_SECONDS:
+        note = f"{seconds / FIRST_SECONDS[name]:.2f} times the first scale  {note}"
+    FIRST_SECONDS.setdefault(name, seconds)
     print(f"{name:36}{seconds:8.4f} s{requests:6.0f} requests{megabytes:7.2f} MB{trips:5.1f} round trips  {note}")
 
 
@@ -119,7 +145,7 @@ def repeated_searches(start: Start, bucket: throttled_s3.Bucket, data: Data, tab
 
 def measure_lancedb(bucket: throttled_s3.Bucket, data: Data, recalls: dict[str, float], runs: int) -> None:
     # LanceDB would take our module of this name for that of Hugging Face.
-    del sys.modules["datasets"]
+    sys.modules.pop("datasets", None)
     lancedb = importlib.import_module("lancedb")
     options = {name.lower().removesuffix("_url"): value for name, value in bucket.environment.items()}
     connect = functools.partial(lancedb.connect, "s3://bucket/lance", storage_options=options | {"allow_http": "true"})
@@ -132,8 +158,15 @@ def measure_lancedb(bucket: throttled_s3.Bucket, data: Data, recalls: dict[str, 
         request = request if kind == "search" else request.where(FILTERS[kind], prefilter=True)
         return list(request.to_arrow()["id"].to_pylist())
 
+    # Tuning on a local copy of the same files takes a fraction of the time.
+    folder = bucket.folder.parent
+    for key in bucket.stored("lance/"):
+        (folder / key).parent.mkdir(parents=True, exist_ok=True)
+        with (folder / key).open("wb") as file:
+            file.writelines(part.read_bytes() for part in bucket.objects[key])
+    warm = lancedb.connect(folder / "lance").open_table("t")
     for kind, wanted in recalls.items():
-        for probes in (max(1, lists >> shift) for shift in range(4, -1, -1)):
+        for probes in (max(1, lists // part) for part in (32, 16, 11, 8, 6, 4, 3, 2, 1)):
             if (recall := data.recall(kind, functools.partial(find, warm, kind, probes))) >= wanted - 0.01:
                 break
         # A new connection has an empty cache. Opening the table is not counted, because Quiver's start is not either.
@@ -141,38 +174,49 @@ def measure_lancedb(bucket: throttled_s3.Bucket, data: Data, recalls: dict[str, 
         report(f"LanceDB, first {kind}", costs, f"recall {recall:.3f}, {probes} probes")
 
 
+def measure(options: argparse.Namespace, scale: float) -> None:
+    """Small tables and repeated searches are measured at the first scale only."""
+    data, recalls, is_first = Data(options.wordnet, scale), {}, scale == options.scales[0]
+    tenants, (loaded, *cloned) = options.tenants if is_first else 0, options.indexes
+    with tempfile.TemporaryDirectory() as root, throttled_s3.bucket(pathlib.Path(root, "bucket")) as bucket:
+        start = functools.partial(cold_node.started, options.binary, pathlib.Path(root, "data"), bucket)
+        with start("--cache-size", "30GB") as db:
+            began = time.monotonic()
+            db.execute("CREATE EXTENSION pg_prewarm; ALTER ROLE quiver SET ivfflat.probes = 30")
+            for tenant in range(tenants):
+                data.load(db, f"tenant{tenant}", TENANT_ROWS)
+                add_index(db, f"tenant{tenant}", "hnsw", scale)
+            data.load(db, loaded, len(data.vectors))
+            for table in cloned:
+                db.execute(f"CREATE TABLE {table} CLONE {loaded}")
+            sizes = {table: add_index(db, table, table, scale) for table in options.indexes}
+            print(f"{len(data.vectors):,} rows, loaded and indexed in {time.monotonic() - began:.0f} s")
+        if tenants:
+            with start() as db:
+                first = cost(bucket, search, db, "tenant0", "search", data.queries[0])
+                listings = sum(it.kind == "LIST" and "/shards" in it.key for it in bucket.requests)
+            report("small table, first search", [first], f"{listings} listings of segments before the answer")
+        for table, size in sizes.items():
+            print(f"{table}: {size / 1e6:.0f} MB in the bucket, {size / data.vectors.nbytes:.2f} times the vectors")
+            recalls[table] = first_statements(start, bucket, data, table, options.runs)
+            if is_first:
+                repeated_searches(start, bucket, data, table, size)
+        if options.lancedb:
+            measure_lancedb(bucket, data, recalls[loaded], options.runs)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
     parser.add_argument("wordnet", type=pathlib.Path, help="the directory with base.parquet and queries.parquet")
-    parser.add_argument("--scale", type=float, default=1, help="1 is 231,318 rows")
+    parser.add_argument("--scales", type=float, nargs="+", default=[1], help="1 is 231,318 rows")
     parser.add_argument("--indexes", nargs="+", choices=["hnsw", "ivfflat"], default=["hnsw", "ivfflat"])
     parser.add_argument("--tenants", type=int, default=200, help="the number of small tables")
     parser.add_argument("--runs", type=int, default=5, help="the starts for each figure")
     parser.add_argument("--lancedb", action="store_true", help="also measure LanceDB, which must be installed")
     options = parser.parse_args()
-    data, recalls = Data(options.wordnet, options.scale), {}
-    with tempfile.TemporaryDirectory() as root, throttled_s3.bucket(pathlib.Path(root, "bucket")) as bucket:
-        start = functools.partial(cold_node.started, options.binary, pathlib.Path(root, "data"), bucket)
-        with start() as db:
-            db.execute("CREATE EXTENSION pg_prewarm; ALTER ROLE quiver SET ivfflat.probes = 30")
-            for tenant in range(options.tenants):
-                data.load(db, f"tenant{tenant}", TENANT_ROWS, "hnsw (embedding vector_l2_ops)")
-        if options.tenants:
-            with start() as db:
-                first = cost(bucket, search, db, "tenant0", "search", data.queries[0])
-                listings = sum(it.kind == "LIST" and "/shards/" in it.key for it in bucket.requests)
-            report("small table, first search", [first], f"{listings} listings of segments before the answer")
-        for table in options.indexes:
-            with start() as db:
-                lists = f"WITH (lists = {int(300 * options.scale**0.5)})" if table == "ivfflat" else ""
-                data.load(db, table, len(data.vectors), f"{table} (embedding vector_l2_ops) {lists}")
-                [(size,)] = db.execute("SELECT pg_total_relation_size(%s)", [table]).fetchall()
-            print(f"{table}: {size / 1e6:.0f} MB in the bucket, {size / data.vectors.nbytes:.2f} times the vectors")
-            recalls[table] = first_statements(start, bucket, data, table, options.runs)
-            repeated_searches(start, bucket, data, table, size)
-        if options.lancedb:
-            measure_lancedb(bucket, data, recalls[options.indexes[0]], options.runs)
+    for scale in options.scales:
+        measure(options, scale)
 
 
 if __name__ == "__main__":

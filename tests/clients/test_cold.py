@@ -81,8 +81,7 @@ def wait_for(condition):
 def test_searches_find_the_nearest_rows_without_the_graph(start, bucket):
     with start(*SMALL_CACHE) as db:
         search(db, 1)
-        assert fetched(bucket, ".vec") < VECTORS.nbytes / 20
-        assert fetched(bucket, ".parquet") < stored(bucket, ".parquet") / 2
+        assert fetched(bucket, ".parquet") < stored(bucket, ".parquet") / 8
         for where, passes in [("true", True), ("id % 3 = 0", IDS % 3 == 0), ("id % 71 = 0", IDS % 71 == 0)]:
             found = {near: search(db, near, where) for near in range(10)}
             assert all(len(ids) == 10 and (passes & ~IS_DELETED)[ids].all() for ids in found.values())
@@ -139,15 +138,15 @@ def test_blocks_that_left_memory_come_from_disk_unless_they_are_damaged(start, b
     with start("--memory-limit", "64MB") as db:
         db.execute("SET enable_indexscan = off")
         assert search(db, 1, where) == nearest(1, passes)
-        first = fetched(bucket, ".vec")
-        # All that was fetched of the vector file is in blocks of 64 KiB, except for its head.
-        wait_for(lambda: list(nodes.file_sizes(blocks).values()).count(1 << 16) >= (first >> 16) - 1)
-        assert search(db, 2, where) == nearest(2, passes)
-        assert fetched(bucket, ".vec") == first
+        first = fetched(bucket, ".parquet")
+        # The gaps between coalesced ranges are fetched but not cached.
+        wait_for(lambda: sum(nodes.file_sizes(blocks).values()) >= first * 0.98)
+        assert search(db, 1, where) == nearest(1, passes)
+        assert fetched(bucket, ".parquet") == first
         for file in blocks.glob("*/*"):
             file.write_bytes(bytes(file.stat().st_size))
-        assert search(db, 3, where) == nearest(3, passes)
-        assert fetched(bucket, ".vec") > first
+        assert search(db, 1, where) == nearest(1, passes)
+        assert fetched(bucket, ".parquet") > first
 
 
 def test_a_hot_table_gets_its_graph(start, bucket):
@@ -162,7 +161,7 @@ def test_a_hot_table_gets_its_graph(start, bucket):
 def test_damage_and_refusals_are_errors_that_are_not_cached(start, bucket, monkeypatch):
     read = bucket.read
     with start(*SMALL_CACHE) as db:
-        for extension in [".key", ".parquet", ".lists", ".vec"]:
+        for extension in [".places", ".key", ".parquet", ".lists"]:
 
             def damaged(key, first, end, extension=extension):
                 return bytes(end - first) if key.endswith(extension) else read(key, first, end)
@@ -189,7 +188,7 @@ def test_pg_prewarm(start, bucket):
             assert refused.value.sqlstate == state, arguments
         db.execute("RESET ROLE")
         db.execute("SELECT pg_prewarm(oid, 'read') FROM pg_class WHERE relname = 'graph'")
-        assert (fetched(bucket, ".vec"), fetched(bucket, ".parquet")) == (stored(bucket, ".vec"), 0)
+        assert (fetched(bucket, ".parquet"), fetched(bucket, ".key")) == (stored(bucket, ".parquet"), 0)
         (pages,) = db.execute("SELECT pg_prewarm(%s)", ["t"]).fetchone()
         search(db, 1, "id > 5")
         assert pages == -(-fetched(bucket) // 8192)
@@ -198,16 +197,25 @@ def test_pg_prewarm(start, bucket):
 
 
 def test_vectors_are_stored_once_and_other_programs_can_read_them(start, bucket):
-    rows, vectors = (bucket.read(*bucket.stored(it), 0, 1 << 30) for it in (".parquet", ".vec"))
-    assert len(rows) < VECTORS.nbytes / 2
-    table = pq.read_table(io.BytesIO(rows))
+    assert stored(bucket, ".places") < VECTORS.nbytes / 100 and not bucket.stored(".vec")
+    table = pq.read_table(io.BytesIO(bucket.read(*bucket.stored(".parquet"), 0, 1 << 30)))
     ids = table["id"].to_numpy()
-    assert "v" not in table.column_names and table["body"].to_pylist() == [BODIES[id] for id in ids]
-    matrix = np.frombuffer(vectors, "<f4", ROWS * DIM, 64 + (ROWS + 511) // 512 * 64).reshape(ROWS, DIM)
-    assert (matrix == VECTORS[ids] * ~IS_NULL[ids, None]).all()
+    assert table["body"].to_pylist() == [BODIES[id] for id in ids]
+    assert table["v"].to_pylist() == [None if IS_NULL[id] else VECTORS[id].tolist() for id in ids]
 
 
-def test_a_clone_shares_the_cold_lists_and_the_vector_file(start, bucket):
+def test_a_filtered_search_fetches_its_rows_together_with_their_vectors(start, bucket, monkeypatch):
+    with start(*SMALL_CACHE) as db:
+        assert not [it for it in bucket.requests if it.kind == "LIST" and "/shards" in it.key]
+        # Concurrent requests overlap at this latency even on a busy machine.
+        monkeypatch.setattr(bucket, "latency", 1.0)
+        assert search(db, 1, "id % 11 = 0")[0] == nearest(1, IDS % 11 == 0)[0]
+        assert throttled_s3.round_trips([it for it in bucket.requests if it.kind == "GET" and "/shards" in it.key]) <= 4
+        (cached,) = db.execute("SELECT sum(cached_bytes) FROM quiver.tables").fetchone()
+        assert fetched(bucket) / 2 < cached <= fetched(bucket)
+
+
+def test_a_clone_shares_the_cold_lists_and_the_vectors(start, bucket):
     with start(*SMALL_CACHE) as db, db.transaction(force_rollback=True):
         expected = search(db, 1)
         db.execute("ALTER TABLE t RENAME TO source; CREATE TABLE t CLONE source")

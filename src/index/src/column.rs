@@ -5,13 +5,15 @@
 //! header 64 bytes | presence bitmap, padded to 64 | rows, padded to 64 | crc32c of each block | crc32c of those
 //! ```
 //! A row that is NULL is all zeros. The blocks cover everything between the header and the checksums.
+//! A column can also read f32 vectors in place from a file of another format, through [`RowPlaces`].
 
-use crate::Element;
 use crate::mapped::{Mapped, as_bytes, as_numbers};
 use crate::rowset::window;
+use crate::{Element, RowPlaces};
 use quiver_base::{Error, Result};
 use std::io::{self, Write};
 use std::ops::Range;
+use std::sync::Arc;
 
 const MAGIC: [u8; 8] = *b"QVVECTOR";
 /// Columns of f32 have the version that all had when there was nothing else.
@@ -57,6 +59,8 @@ pub struct VectorColumn {
     layout: Layout,
     presence: Mapped,
     present: u32,
+    /// Replaces the offsets of `layout` in a file of another format. The number is the position there of row 0.
+    places: Option<(Arc<RowPlaces>, u32)>,
 }
 
 impl VectorColumn {
@@ -111,7 +115,7 @@ impl VectorColumn {
         let (layout, present) = decode_header(&bytes, bytes.len())?;
         let presence =
             bytes.part(layout.presence()).ok_or_else(|| Error::corrupt("vector column: cut short"))?;
-        let column = VectorColumn { bytes, layout, presence, present };
+        let column = VectorColumn { bytes, layout, presence, present, places: None };
         // Checked once here, so that words and rows cannot fail later.
         let matrix = &column.bytes[layout.vectors..layout.vectors + layout.rows * layout.row_bytes];
         let aligned = match layout.element {
@@ -125,6 +129,16 @@ impl VectorColumn {
         Ok(column)
     }
 
+    /// The vectors within a file of another format, which the caller verifies.
+    pub fn within(bytes: Mapped, places: Arc<RowPlaces>) -> Result<VectorColumn> {
+        if bytes.len() as u64 != places.file_bytes {
+            return Err(Error::corrupt("vector column: wrong length"));
+        }
+        let (layout, present) = (Layout::new(places.rows, places.dim, Element::F32), places.present());
+        let presence = Mapped::from_bytes(as_bytes(present.words()));
+        Ok(VectorColumn { bytes, layout, presence, present: present.len(), places: Some((places, 0)) })
+    }
+
     /// Some adjacent rows as a column of their own, numbered from 0. It shares the vectors, and cannot be verified by itself.
     pub fn window(&self, rows: Range<u32>) -> VectorColumn {
         let rows = rows.start.min(self.rows())..rows.end.min(self.rows());
@@ -135,11 +149,15 @@ impl VectorColumn {
             layout: Layout { rows: rows.len(), vectors, ..self.layout },
             presence: Mapped::from_bytes(as_bytes(&words)),
             present: words.iter().map(|word| word.count_ones()).sum(),
+            places: self.places.clone().map(|(places, first)| (places, first + rows.start)),
         }
     }
 
     /// Reads everything and compares it with its checksums: once, when the file is new on this machine.
     pub fn verify(&self) -> Result<()> {
+        if self.places.is_some() {
+            return Ok(());
+        }
         let table = &self.bytes[self.layout.checksums..];
         let (checksums, own) = table.split_at(self.layout.blocks * 4);
         if own != crc32c::crc32c(checksums).to_le_bytes() {
@@ -219,10 +237,16 @@ impl VectorColumn {
     /// The row's place in the file: zeros when it is NULL, nothing when there is no such row.
     #[inline(always)]
     pub(crate) fn row_bytes(&self, row: u32) -> &[u8] {
-        let start = self.layout.vectors + row as usize * self.layout.row_bytes;
         if row as usize >= self.layout.rows {
             return &[];
         }
+        let start = match &self.places {
+            None => self.layout.vectors + row as usize * self.layout.row_bytes,
+            Some((places, first)) => match places.offset(first + row) {
+                Some(offset) => offset as usize,
+                None => return as_bytes(&places.zeros),
+            },
+        };
         self.bytes.get(start..start + self.layout.row_bytes).unwrap_or_default()
     }
 

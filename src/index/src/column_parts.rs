@@ -99,20 +99,6 @@ impl ColumnHead {
         Err(Error::corrupt(format!("vector column: checksum of block {block}")))
     }
 
-    /// Copies a row's vector out of the blocks that hold it, which `block` hands out by number.
-    pub fn vector<'a>(&self, row: u32, block: impl Fn(usize) -> &'a [u8], out: &mut Vec<f32>) {
-        let place = ColumnParts { layout: self.layout }.vector(row);
-        let mut bytes = Vec::with_capacity(self.layout.row_bytes);
-        for number in self.blocks_of(row) {
-            let lies = self.block(number);
-            let (start, end) = (place.start.max(lies.start), place.end.min(lies.end));
-            bytes.extend_from_slice(
-                &block(number)[(start - lies.start) as usize..(end - lies.start) as usize],
-            );
-        }
-        self.layout.element.widen(&bytes, self.layout.dim, out);
-    }
-
     /// Memory that it takes, in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.presence.len() * 8 + self.checksums.len() * 4
@@ -153,13 +139,10 @@ mod tests {
             assert_eq!(parts.file_bytes(), file.len() as u64);
             let [beginning, table] = parts.head();
             let head = ColumnHead::open(parts, part(&file, beginning), part(&file, table)).unwrap();
-            let mut vector = Vec::new();
             for row in (0..rows).step_by(if rows > 10_000 { 1009 } else { 1 }) {
                 assert_eq!(head.is_present(row), column.is_present(row));
                 head.blocks_of(row)
                     .for_each(|block| head.check_block(block, part(&file, head.block(block))).unwrap());
-                head.vector(row, |block| part(&file, head.block(block)), &mut vector);
-                assert_eq!(vector, column.widened(row, &mut Vec::new()));
                 assert_eq!(part(&file, parts.vector(row)), column.row_bytes(row));
             }
             assert!(!head.is_present(rows));

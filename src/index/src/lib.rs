@@ -15,6 +15,7 @@ mod maxsim;
 mod metric;
 pub mod rabitq;
 mod row_codes;
+mod row_places;
 mod rowset;
 mod scorer;
 mod segment;
@@ -29,11 +30,14 @@ pub use hnsw::{
     BuildControl, BuildStats, Earlier, EarlierGraph, HnswGraph, HnswParams, MemtableGraph, MemtableLinks,
     Quantization, Wanted,
 };
-pub use ivf::{Breadth, ColdLayout, IvfIndex, IvfParams, ListHead, ListSource, WantedList, WantedVector};
+pub use ivf::{
+    Breadth, ColdLayout, IvfIndex, IvfParams, ListHead, ListOwners, ListSource, WantedList, WantedVector,
+};
 pub use mapped::Mapped;
 pub use maxsim::{ItemRanges, MaxSim, MaxSimIndex};
 pub use metric::Metric;
 pub use row_codes::{AskedCodes, RowCodes};
+pub use row_places::{RowPlaces, RowRun};
 pub use rowset::RowSet;
 pub use segment::{
     Expected, SearchOutcome, Strategy, exact_search, range_segment, search_segment, sifted_search,

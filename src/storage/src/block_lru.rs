@@ -87,10 +87,14 @@ impl<V: Clone> BlockLru<V> {
         evicted
     }
 
+    /// The blocks of an object, in ascending order.
+    pub(crate) fn blocks_of(&self, object: u64) -> Vec<BlockId> {
+        self.entries.range((object, 0, 0)..(object + 1, 0, 0)).map(|(id, _)| *id).collect()
+    }
+
     /// Removes the blocks of an object, and returns them.
     pub(crate) fn forget(&mut self, object: u64) -> Vec<BlockId> {
-        let ids: Vec<BlockId> =
-            self.entries.range((object, 0, 0)..(object + 1, 0, 0)).map(|(id, _)| *id).collect();
+        let ids = self.blocks_of(object);
         for id in &ids {
             self.remove(*id);
         }

@@ -42,6 +42,10 @@ impl DiskBlocks {
         self.index.lock().bytes()
     }
 
+    pub(crate) fn blocks_of(&self, object: u64) -> Vec<BlockId> {
+        self.index.lock().blocks_of(object)
+    }
+
     /// The unverified content of a block.
     pub(crate) fn read(&self, id: BlockId, access: Access) -> Option<Vec<u8>> {
         self.index.lock().get(id, access)?;

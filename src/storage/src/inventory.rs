@@ -1,4 +1,4 @@
-//! Describes the segments of a shard, and how much of them is on this node's disk. It opens no object.
+//! Describes the segments of a shard, and how much of them this node has cached. It opens no object.
 
 use crate::snapshot::part::Part;
 use crate::{ObjectRef, Shard, Snapshot};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 pub struct StoredBytes {
     /// The bytes of all of them.
     pub total: u64,
-    /// The bytes of those that can be read without a request to a remote store.
+    /// The bytes that can be read without a request to a remote store.
     pub cached: u64,
 }
 
@@ -36,9 +36,7 @@ impl Shard {
         for sealed in version.segments.iter() {
             let add = |size: &mut StoredBytes, object: &ObjectRef| {
                 size.total += object.bytes;
-                if sealed.segment.env().objects.is_at_hand(&object.path) {
-                    size.cached += object.bytes;
-                }
+                size.cached += sealed.segment.cached_bytes(object);
             };
             let (meta, mut bytes, mut indexes) = (sealed.meta(), StoredBytes::default(), BTreeMap::new());
             meta.objects().for_each(|object| add(&mut bytes, object));

@@ -1,15 +1,21 @@
 //! Values that are made when they are first wanted, each by one thread while others who want it wait.
 
-use hashbrown::HashMap;
+use hashbrown::{Equivalent, HashMap};
 use parking_lot::Mutex;
 use quiver_base::Result;
 use std::hash::Hash;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// A map whose values make themselves. A failure is not kept: the next who asks tries again.
 #[derive(Debug)]
 pub(crate) struct Lazy<K, V> {
-    slots: Mutex<HashMap<K, Arc<Mutex<Option<V>>>>>,
+    slots: Mutex<HashMap<K, Arc<Slot<V>>>>,
+}
+
+#[derive(Debug)]
+struct Slot<V> {
+    making: Mutex<()>,
+    value: OnceLock<V>,
 }
 
 impl<K, V> Default for Lazy<K, V> {
@@ -20,13 +26,19 @@ impl<K, V> Default for Lazy<K, V> {
 
 impl<K: Eq + Hash, V: Clone> Lazy<K, V> {
     pub(crate) fn get(&self, key: K, make: impl FnOnce() -> Result<V>) -> Result<V> {
-        let slot = self.slots.lock().entry(key).or_default().clone();
-        let mut value = slot.lock();
-        if let Some(value) = &*value {
+        let empty = || Arc::new(Slot { making: Mutex::default(), value: OnceLock::new() });
+        let slot = self.slots.lock().entry(key).or_insert_with(empty).clone();
+        let _making = slot.making.lock();
+        if let Some(value) = slot.value.get() {
             return Ok(value.clone());
         }
         let made = make()?;
-        Ok(value.insert(made).clone())
+        Ok(slot.value.get_or_init(|| made).clone())
+    }
+
+    /// The value, if it has been made. Does not wait for a thread that is making it.
+    pub(crate) fn made<Q: Hash + Equivalent<K> + ?Sized>(&self, key: &Q) -> Option<V> {
+        self.slots.lock().get(key)?.value.get().cloned()
     }
 
     /// Lets go of values whose keys are not wanted any more.

@@ -36,5 +36,5 @@ fn objects_of(meta: &SegmentMeta, index: Option<IndexId>) -> Vec<&ObjectRef> {
     let own = meta.index_objects().filter(|(id, _)| *id == index).map(|(_, object)| object);
     // A vector index without a copy of the vectors is of no use without the table's.
     let needs_vectors = meta.graph(index).is_some() && meta.index_vector_file(index).is_none();
-    own.chain(meta.vectors.iter().filter(|_| needs_vectors).map(|(_, object)| object)).collect()
+    own.chain(meta.vector_objects().filter(|_| needs_vectors)).collect()
 }

@@ -87,6 +87,19 @@ impl RangeCache {
         (self.state.lock().blocks.bytes(), self.bytes_max)
     }
 
+    /// The bytes of an object that are in memory or on disk. Those of overlapping blocks count once.
+    pub(crate) fn cached_bytes(&self, object: u64) -> u64 {
+        let mut blocks = self.state.lock().blocks.blocks_of(object);
+        blocks.extend(self.disk.iter().flat_map(|disk| disk.blocks_of(object)));
+        blocks.sort_unstable();
+        let (mut bytes, mut counted_to) = (0, 0);
+        for (_, start, end) in blocks {
+            bytes += end.saturating_sub(start.max(counted_to));
+            counted_to = counted_to.max(end);
+        }
+        bytes
+    }
+
     /// A number that no other object has.
     pub(crate) fn number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed)

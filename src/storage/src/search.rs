@@ -64,6 +64,8 @@ pub struct VectorQuery {
     pub exact: bool,
     /// Rows to choose from.
     pub filter: Option<Arc<dyn RowFilter>>,
+    /// The columns that the caller will fetch for the hits. A filtered search of a remote segment reads them ahead.
+    pub fetched: Vec<ColumnId>,
 }
 
 /// A row that a search found.

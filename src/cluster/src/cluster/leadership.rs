@@ -118,6 +118,9 @@ impl Cluster {
 
     /// Looks for objects that earlier leaders could not delete any more.
     fn sweep_in_background(self: &Arc<Self>) {
+        if let Some(at) = self.data.values().next().and_then(|group| group.env.listings_deferred_until()) {
+            return self.upkeep.sweep_at(at);
+        }
         let cluster = self.clone();
         drop(tokio::task::spawn_blocking(move || {
             if let Err(error) = cluster.sweep_dropped_shards() {

@@ -213,6 +213,7 @@ impl VectorRanking {
             k,
             effort: widened(Effort::new(settings.ef_search.max(results), settings.probes), results, k),
             exact: !settings.use_index,
+            fetched: if filter.is_some() { source.stored(run.fetched) } else { Vec::new() },
             filter,
         };
         // Candidates from query nodes come with the columns that the filter reads.

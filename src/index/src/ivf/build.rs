@@ -3,7 +3,7 @@
 use super::IvfParams;
 use super::codes::{ListCoder, bits_for, origin};
 use super::format::{Header, new_list, seal, write_head};
-use super::kmeans::{Space, assign, centres, check};
+use super::kmeans::{Centres, Space, assign, centres, chained, check};
 use crate::rowset::positions;
 use crate::{BuildControl, BuildStats, Metric, RowSet, VectorColumn, distance};
 use quiver_base::{Error, Result};
@@ -25,6 +25,10 @@ pub(super) struct Plan {
     /// The vectors on which k-means is trained, and its rounds.
     pub(super) sample: usize,
     pub(super) rounds: usize,
+    /// The vectors of the sample among which the first centres are chosen.
+    pub(super) seeds: usize,
+    /// Whether similar lists are stored next to each other, and followed by the list of each row.
+    pub(super) is_cold: bool,
     /// The rows that are assigned together.
     pub(super) batch_rows: usize,
     /// The most bits of a code for each dimension.
@@ -35,11 +39,19 @@ impl Plan {
     pub(super) fn of_index(params: IvfParams) -> Plan {
         let lists = usize::from(params.lists.max(1));
         let sample = SAMPLE_MIN.max(lists * SAMPLE_PER_LIST);
-        Plan { lists, sample, rounds: ROUNDS_MAX, batch_rows: ASSIGN_ROWS, bits_max: u8::MAX }
+        Plan {
+            lists,
+            sample,
+            rounds: ROUNDS_MAX,
+            seeds: sample,
+            is_cold: false,
+            batch_rows: ASSIGN_ROWS,
+            bits_max: u8::MAX,
+        }
     }
 
     pub(super) fn memory_bytes(self, rows: usize, dim: usize) -> usize {
-        (self.sample.min(rows) + 2 * self.batch_rows + 3 * self.lists.min(rows)) * dim * 4 + rows * 12
+        (self.sample.min(rows) + 2 * self.batch_rows + 3 * self.lists.min(rows)) * dim * 4 + rows * 14
     }
 }
 
@@ -72,12 +84,13 @@ pub(super) fn build(
         Vec::new()
     } else {
         let sample = Prepared::of(space, vectors, &spread(&rows, sampled));
-        centres(space, &sample.rows(), lists, plan.rounds, control.threads, &control.cancel)?
+        centres(space, &sample.rows(), lists, plan.seeds, plan.rounds, control.threads, &control.cancel)?
     };
-    let mut owners = vec![0u32; rows.len()];
+    let centres = if plan.is_cold { chained(space, &centres, dim) } else { centres };
+    let (mut owners, targets) = (vec![0u32; rows.len()], Centres::new(space, &centres, dim));
     for (rows, owners) in rows.chunks(plan.batch_rows).zip(owners.chunks_mut(plan.batch_rows)) {
         let some = Prepared::of(space, vectors, rows);
-        assign(space, &some.rows(), &centres, dim, control.threads, owners, &control.cancel)?;
+        assign(&some.rows(), &targets, control.threads, owners, &control.cancel)?;
         control.done_rows.fetch_add(rows.len() as u64, Ordering::Relaxed);
     }
     let (starts, listed) = sorted(&rows, &owners, lists);
@@ -88,10 +101,16 @@ pub(super) fn build(
         lists: lists as u32,
         linked: rows.len() as u32,
         bits: bits_for(metric, vectors.dim()).min(plan.bits_max),
+        has_owners: plan.is_cold,
         length: centre_length(metric, vectors, &spread(&rows, sampled)),
     };
     let lists = Lists { header, vectors, centres: &centres, starts: &starts, rows: &listed };
-    let file_bytes = lists.write(control, out)?;
+    let mut file_bytes = lists.write(control, out)?;
+    if plan.is_cold {
+        let owners = super::owners::encode(vectors.rows(), &rows, &owners);
+        out.write_all(&owners).map_err(|e| Error::io("writing cold lists", e))?;
+        file_bytes += owners.len() as u64;
+    }
     Ok(BuildStats { rows: lists.header.rows, nodes: lists.header.linked, file_bytes })
 }
 

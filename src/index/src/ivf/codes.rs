@@ -5,6 +5,7 @@ use super::format::Header;
 use crate::Metric;
 use crate::rabitq::{Aim, Centre, Coder, Query};
 use quiver_base::Result;
+use std::borrow::Cow;
 
 /// Of each dimension. With 4, hardly more vectors are read in full than are asked for, and a list takes a seventh of its vectors.
 const CODE_BITS: u8 = 4;
@@ -35,12 +36,16 @@ impl ListCoder {
     }
 
     /// Centres lie on a sphere if only directions matter for the choice of lists. Vectors themselves may be longer.
-    pub(super) fn centre(&self, point: &[f32]) -> Centre {
+    fn scaled<'a>(&self, point: &'a [f32]) -> Cow<'a, [f32]> {
         if self.length == 1.0 {
-            return self.coder.centre(point);
+            point.into()
+        } else {
+            point.iter().map(|value| value * self.length).collect()
         }
-        let scaled: Vec<f32> = point.iter().map(|value| value * self.length).collect();
-        self.coder.centre(&scaled)
+    }
+
+    pub(super) fn centre(&self, point: &[f32]) -> Centre {
+        self.coder.centre(&self.scaled(point))
     }
 
     pub(super) fn encode(&self, vector: &[f32], centre: &Centre, code: &mut [u8]) {
@@ -78,7 +83,7 @@ pub(super) struct Between {
 
 impl Question<'_> {
     pub(super) fn aim(&self, centre: &[f32]) -> Aim {
-        self.query.aim(&self.coder.centre(centre))
+        self.query.aim_at(&self.coder.scaled(centre))
     }
 
     #[inline]

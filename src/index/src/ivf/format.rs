@@ -1,13 +1,14 @@
 //! The file of lists. Knows where each part lies and whether it is whole; knows nothing of searching, nor of what a code means.
 //!
 //! ```text
-//! header 64 bytes | centres, lists × dim f32 | starts, (lists + 1) u32 | origin, dim f32 | list | list | …
+//! header 64 bytes | centres, lists × dim f32 | starts, (lists + 1) u32 | origin, dim f32 | list | list | … | owners
 //! a list: rows u32 each | checksums u32 each | codes | padding | crc32c
 //! ```
 //! Each part is padded to 64 bytes. List `i` has `starts[i + 1] - starts[i]` rows, ascending; one without rows takes no bytes. All
 //! before the first list is the head: who has it knows where every list is, and each list is checked on its own.
 
 use super::codes::ListCoder;
+use super::owners::ListOwners;
 use crate::mapped::{as_bytes, as_numbers};
 use crate::rabitq::{BITS_MAX, Coder};
 use crate::{Mapped, Metric};
@@ -18,6 +19,8 @@ use std::sync::Arc;
 
 const MAGIC: [u8; 8] = *b"QVIVFLAT";
 const VERSION: u32 = 2;
+/// Cold lists, which no release with only version 2 opens.
+const VERSION_WITH_OWNERS: u32 = 3;
 const HEADER_BYTES: usize = 64;
 const ALIGN: usize = 64;
 const CHECKSUM_BYTES: usize = 4;
@@ -41,6 +44,8 @@ pub(super) struct Header {
     pub(super) bits: u8,
     /// How long the centres of codes are, if all have one length.
     pub(super) length: f32,
+    /// Whether the file ends with [`ListOwners`].
+    pub(super) has_owners: bool,
 }
 
 impl Header {
@@ -86,7 +91,7 @@ impl Header {
         let mut header = [0u8; HEADER_BYTES];
         header[..8].copy_from_slice(&MAGIC);
         let mut put = |at: usize, number: u32| header[at..at + 4].copy_from_slice(&number.to_le_bytes());
-        put(8, VERSION);
+        put(8, if self.has_owners { VERSION_WITH_OWNERS } else { VERSION });
         put(12, self.rows);
         put(16, self.lists);
         put(20, self.linked);
@@ -112,7 +117,8 @@ impl Header {
             return Err(Error::corrupt("ivfflat lists: checksum of the header"));
         }
         let version = number(8);
-        if version != VERSION {
+        let has_owners = version == VERSION_WITH_OWNERS;
+        if version != VERSION && !has_owners {
             return Err(Error::unsupported(format!("ivfflat list format {version}")));
         }
         let wrong = || Error::corrupt("ivfflat lists: header");
@@ -123,7 +129,7 @@ impl Header {
             return Err(wrong());
         }
         let (bits, length) = (header[29], f32::from_bits(number(36)));
-        Ok((Header { metric, dim, rows, lists, linked, bits, length }, number(32)))
+        Ok((Header { metric, dim, rows, lists, linked, bits, length, has_owners }, number(32)))
     }
 }
 
@@ -226,7 +232,8 @@ impl Head {
             let list = header.list_bytes((bounds[1] - bounds[0]) as usize) as u64;
             offsets.push(offsets[offsets.len() - 1] + list);
         }
-        let end = offsets[offsets.len() - 1].next_multiple_of(ALIGN as u64);
+        let owners = if header.has_owners { ListOwners::bytes_of(header.rows) } else { 0 };
+        let end = offsets[offsets.len() - 1].next_multiple_of(ALIGN as u64) + owners;
         if file_bytes != end {
             return Err(Error::corrupt(format!("ivfflat lists: {file_bytes} bytes, expected {end}")));
         }

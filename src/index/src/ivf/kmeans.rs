@@ -1,6 +1,7 @@
 //! Centres of a sample of vectors, so that each is close to one: chosen far apart at first, then moved to the middle of what
 //! is nearest to them.
 
+use super::shortlist::{CodedCentres, Scratch};
 use crate::distance;
 use quiver_base::{Error, Result, SqlState};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,16 +25,44 @@ impl Space {
     }
 }
 
-/// The centre nearest to a vector, and its score.
-pub(super) fn nearest(space: Space, centres: &[f32], dim: usize, vector: &[f32]) -> (u32, f32) {
-    let mut best = (0, f32::INFINITY);
-    for (at, centre) in centres.chunks_exact(dim).enumerate() {
-        let score = space.score(centre, vector);
-        if score < best.1 {
-            best = (at as u32, score);
-        }
+/// Centres that vectors are assigned to.
+pub(super) struct Centres<'a> {
+    space: Space,
+    values: &'a [f32],
+    coded: Option<CodedCentres>,
+}
+
+impl Centres<'_> {
+    pub(super) fn new(space: Space, values: &[f32], dim: usize) -> Centres<'_> {
+        Centres { space, values, coded: CodedCentres::new(values, dim) }
     }
-    best
+
+    fn nearest(&self, vector: &[f32], scratch: &mut Scratch) -> u32 {
+        let (dim, mut best) = (vector.len(), (0, f32::INFINITY));
+        let offer = |at: usize| {
+            let score = self.space.score(&self.values[at * dim..][..dim], vector);
+            if score < best.1 {
+                best = (at as u32, score);
+            }
+        };
+        match &self.coded {
+            Some(coded) => coded.shortlist(vector, scratch).for_each(offer),
+            None => (0..self.values.len() / dim).for_each(offer),
+        }
+        best.0
+    }
+}
+
+/// The centres in an order in which each is followed by the nearest of the remaining ones. The lists that a search reads are then
+/// often adjacent in the file, and share a request.
+pub(super) fn chained(space: Space, centres: &[f32], dim: usize) -> Vec<f32> {
+    let mut order: Vec<&[f32]> = centres.chunks_exact(dim).collect();
+    for next in 1..order.len() {
+        let scores = (next..order.len()).map(|at| (at, space.score(order[at], order[next - 1])));
+        let nearest = scores.min_by(|a, b| a.1.total_cmp(&b.1)).map_or(next, |(at, _)| at);
+        order.swap(next, nearest);
+    }
+    order.concat()
 }
 
 /// A sequence of numbers that is the same in every build.
@@ -52,20 +81,23 @@ impl Random {
     }
 }
 
-/// `count` centres of the sample, one after the other. The sample is not empty.
+/// `count` centres of the sample, one after the other. The sample is not empty. The first centres are chosen among about
+/// `seeds` of its vectors.
 pub(super) fn centres(
     space: Space,
     sample: &[&[f32]],
     count: usize,
+    seeds: usize,
     rounds: usize,
     threads: usize,
     cancel: &AtomicBool,
 ) -> Result<Vec<f32>> {
     let dim = sample[0].len();
-    let mut centres = first_centres(space, sample, count, cancel)?;
+    let seeds: Vec<&[f32]> = sample.iter().copied().step_by((sample.len() / seeds).max(1)).collect();
+    let mut centres = first_centres(space, &seeds, count, cancel)?;
     let mut owners = vec![u32::MAX; sample.len()];
     for _ in 0..rounds {
-        let moved = assign(space, sample, &centres, dim, threads, &mut owners, cancel)?;
+        let moved = assign(sample, &Centres::new(space, &centres, dim), threads, &mut owners, cancel)?;
         if moved == 0 {
             break;
         }
@@ -104,10 +136,8 @@ fn first_centres(space: Space, sample: &[&[f32]], count: usize, cancel: &AtomicB
 
 /// Finds each vector's nearest centre; says how many have another one than before.
 pub(super) fn assign(
-    space: Space,
     vectors: &[&[f32]],
-    centres: &[f32],
-    dim: usize,
+    centres: &Centres<'_>,
     threads: usize,
     owners: &mut [u32],
     cancel: &AtomicBool,
@@ -118,9 +148,7 @@ pub(super) fn assign(
         let workers: Vec<_> = vectors
             .chunks(share)
             .zip(owners.chunks_mut(share))
-            .map(|(vectors, owners)| {
-                scope.spawn(move || assign_some(space, vectors, centres, dim, owners, cancel))
-            })
+            .map(|(vectors, owners)| scope.spawn(move || assign_some(vectors, centres, owners, cancel)))
             .collect();
         workers.into_iter().map(|worker| worker.join().unwrap_or(0)).sum()
     });
@@ -128,20 +156,13 @@ pub(super) fn assign(
     Ok(moved)
 }
 
-fn assign_some(
-    space: Space,
-    vectors: &[&[f32]],
-    centres: &[f32],
-    dim: usize,
-    owners: &mut [u32],
-    cancel: &AtomicBool,
-) -> usize {
-    let mut moved = 0;
+fn assign_some(vectors: &[&[f32]], centres: &Centres<'_>, owners: &mut [u32], cancel: &AtomicBool) -> usize {
+    let (mut moved, mut scratch) = (0, Scratch::default());
     for (vector, owner) in vectors.iter().zip(owners) {
         if cancel.load(Ordering::Relaxed) {
             return moved;
         }
-        let (centre, _) = nearest(space, centres, dim, vector);
+        let centre = centres.nearest(vector, &mut scratch);
         moved += usize::from(*owner != centre);
         *owner = centre;
     }

@@ -6,7 +6,9 @@ mod codes;
 mod cold;
 mod format;
 mod kmeans;
+mod owners;
 mod search;
+mod shortlist;
 mod source;
 
 use crate::segment::exact_outcome;
@@ -18,6 +20,7 @@ use std::io::Write;
 
 pub use cold::{Breadth, ColdLayout};
 pub(crate) use format::is_list_file;
+pub use owners::ListOwners;
 pub use source::{ListSource, WantedList, WantedVector};
 
 /// What `WITH (lists = …)` sets.
@@ -136,6 +139,11 @@ impl ListHead {
         self.head.header.dim
     }
 
+    /// Whether the file ends with [`ListOwners`].
+    pub fn has_owners(&self) -> bool {
+        self.head.header.has_owners
+    }
+
     /// Memory that it takes, in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.head.memory_bytes()
@@ -160,7 +168,7 @@ impl ListHead {
         search::search(&self.head, source, query, k, probes, allowed)
     }
 
-    /// As [`ListHead::search`], through as many of the nearest lists as hold a share of the allowed rows.
+    /// As [`ListHead::search`], through the most promising lists that hold a share of all rows. With `owners`, one round of lists is enough.
     pub fn search_share(
         &self,
         source: &dyn ListSource,
@@ -168,8 +176,9 @@ impl ListHead {
         k: usize,
         breadth: Breadth,
         allowed: Option<&RowSet>,
+        owners: Option<&ListOwners>,
     ) -> Result<Option<SearchOutcome>> {
-        search::search_share(&self.head, source, query, k, breadth, allowed)
+        search::search_share(&self.head, source, query, k, breadth, allowed, owners)
     }
 }
 

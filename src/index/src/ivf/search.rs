@@ -4,9 +4,10 @@
 use super::build::space;
 use super::codes::{Between, Question};
 use super::cold::Breadth;
-use super::format::{Head, ListRows};
+use super::format::Head;
+use super::owners::ListOwners;
 use super::source::{ListSource, WantedList, WantedVector};
-use crate::rabitq::Aim;
+use crate::rowset::positions;
 use crate::{Metric, RowSet, SearchOutcome, Strategy, TopK, distance};
 use quiver_base::Result;
 
@@ -17,6 +18,8 @@ const CANDIDATES_MORE: usize = 256;
 const SPARE: f64 = 2.0;
 /// If the nearest lists hold less than this share of the allowed rows that were expected, those rows lie elsewhere, and more lists are read.
 const FOUND_SHARE_MIN: f64 = 0.8;
+/// The chance that an allowed row is among the nearest falls with this power of the allowed rows in nearer lists, as measured on WordNet.
+const RANK_EXPONENT: f64 = 1.5;
 
 /// A row that may be among the best.
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +69,7 @@ pub(super) fn search_share(
     k: usize,
     breadth: Breadth,
     allowed: Option<&RowSet>,
+    owners: Option<&ListOwners>,
 ) -> Result<Option<SearchOutcome>> {
     let linked = head.header.linked;
     let survivors = allowed.map_or(linked, |allowed| allowed.len().min(linked));
@@ -73,8 +77,12 @@ pub(super) fn search_share(
         return Ok(None);
     }
     let (mut search, mut candidates) = (Search::new(head, source, query, k, allowed), Candidates::new(k));
-    let mut order = search.nearest_lists().into_iter().peekable();
-    let enough = (breadth.share * f64::from(survivors) * FOUND_SHARE_MIN).max(k as f64);
+    let nearest = search.nearest_lists();
+    let (order, enough) = match owners.zip(allowed) {
+        Some((owners, allowed)) => (by_yield(head, &nearest, &owners.counts(allowed), k), k as f64),
+        None => (nearest, (breadth.share * f64::from(survivors) * FOUND_SHARE_MIN).max(k as f64)),
+    };
+    let mut order = order.into_iter().peekable();
     let (mut rows_wanted, mut rows_read, mut compared) = (breadth.share * f64::from(linked), 0.0, 0);
     while (compared as f64) < enough && order.peek().is_some() {
         let mut lists = Vec::new();
@@ -87,8 +95,26 @@ pub(super) fn search_share(
         compared += search.look_through(&lists, &mut candidates)?;
         rows_wanted = 2.0 * rows_read;
     }
-    search.rerank(&candidates.best(breadth.reranked))?;
+    search.rerank(&candidates.likely(k, breadth.reranked))?;
     Ok((search.top.len() == k).then(|| search.outcome()))
+}
+
+/// Reorders lists, which come nearest first, by the results that they are expected to yield for each row that is read. `counts` are
+/// their allowed rows, and lists without any are left out.
+fn by_yield(head: &Head, nearest: &[u32], counts: &[u32], k: usize) -> Vec<u32> {
+    let (mut rated, mut nearer) = (Vec::new(), k as f64);
+    for &list in nearest {
+        let count = f64::from(counts.get(list as usize).copied().unwrap_or(0));
+        if count > 0.0 {
+            rated.push((
+                count / f64::from(head.list_len(list)) / (nearer + count / 2.0).powf(RANK_EXPONENT),
+                list,
+            ));
+            nearer += count;
+        }
+    }
+    rated.sort_by(|a, b| b.0.total_cmp(&a.0));
+    rated.into_iter().map(|(_, list)| list).collect()
 }
 
 fn can_answer(head: &Head, query: &[f32], k: usize) -> bool {
@@ -170,8 +196,8 @@ impl<'a> Search<'a> {
     fn rerank(&mut self, candidates: &[Candidate]) -> Result<()> {
         let source = self.source;
         for some in candidates.chunks(source.vectors_at_once().max(1)) {
-            // They come in order, so none after this one is nearer.
-            if self.top.bound().is_some_and(|bound| some[0].between.least > bound) {
+            // The most hopeful come first, so the later ones are no nearer.
+            if self.top.bound().is_some_and(|bound| some.iter().all(|it| it.between.least > bound)) {
                 break;
             }
             let wanted: Vec<WantedVector> = some.iter().map(|candidate| candidate.wanted).collect();
@@ -190,25 +216,26 @@ impl<'a> Search<'a> {
         let dim = self.query.len();
         let centre = self.head.centres().get(list as usize * dim..(list as usize + 1) * dim);
         let asked = self.question.as_ref().zip(centre).map(|(asked, centre)| (asked, asked.aim(centre)));
-        let mut looked = 0;
-        for at in 0..rows.rows.len() {
-            if self.allowed.is_none_or(|allowed| allowed.contains(rows.rows[at])) {
-                candidates.offer(self.candidate(&rows, at, &asked));
-                looked += u64::from(asked.is_some());
-            }
-        }
-        looked
-    }
-
-    #[inline]
-    fn candidate(&self, rows: &ListRows<'_>, at: usize, asked: &Option<(&Question<'_>, Aim)>) -> Candidate {
+        let (code_bytes, mut bound, mut looked) = (self.head.header.code_bytes(), f32::INFINITY, 0);
         let anywhere = Between { least: f32::NEG_INFINITY, most: f32::INFINITY };
-        let between = asked.as_ref().map_or(anywhere, |(question, aim)| {
-            let bytes = self.head.header.code_bytes();
-            question.score(*aim, rows.codes.get(at * bytes..(at + 1) * bytes).unwrap_or_default())
+        // A filter is tested without branches, because its result is unpredictable.
+        let passing = rows.rows.chunks(64).map(|some| match self.allowed {
+            Some(allowed) => some.iter().rfold(0, |word, row| word << 1 | u64::from(allowed.contains(*row))),
+            None => u64::MAX >> (64 - some.len()),
         });
-        let crc32c = rows.checksums.get(at).copied().unwrap_or(0);
-        Candidate { between, wanted: WantedVector { row: rows.rows[at], crc32c } }
+        for at in positions(passing).map(|at| at as usize) {
+            let between = match asked {
+                Some((question, aim)) => question.score(aim, &rows.codes[at * code_bytes..][..code_bytes]),
+                None => anywhere,
+            };
+            if may_be_within(between.least, bound) {
+                let wanted = WantedVector { row: rows.rows[at], crc32c: rows.checksums[at] };
+                candidates.offer(Candidate { between, wanted });
+                bound = candidates.most.bound().unwrap_or(bound);
+            }
+            looked += 1;
+        }
+        if asked.is_some() { looked } else { 0 }
     }
 
     fn outcome(self) -> SearchOutcome {
@@ -249,6 +276,20 @@ impl Candidates {
             self.most.push(most, candidate.wanted.row);
             self.kept.push(candidate);
         }
+    }
+
+    /// The candidates that may beat the k-th estimate, by ascending estimate. This allows for the error of only one of the two
+    /// codes, because each candidate costs a request.
+    fn likely(mut self, k: usize, count: usize) -> Vec<Candidate> {
+        let estimate = |it: &Candidate| it.between.least.midpoint(it.between.most);
+        self.kept.sort_unstable_by(|a, b| {
+            estimate(a).total_cmp(&estimate(b)).then(a.wanted.row.cmp(&b.wanted.row))
+        });
+        if let Some(bound) = self.kept.get(k - 1).map(estimate) {
+            self.kept.retain(|candidate| may_be_within(candidate.between.least, bound));
+        }
+        self.kept.truncate(count);
+        self.kept
     }
 
     /// The candidates that are left, the most hopeful first.

@@ -260,10 +260,10 @@ fn any_damaged_byte_is_found() {
 #[test]
 fn a_newer_version_is_refused() {
     let mut file = bytes(&column(&clustered(60, 3, 6)), Metric::L2, 4, None);
-    file[8] = 3;
+    file[8] = 4;
     let crc = crc32c::crc32c(&file[..60]);
     file[60..64].copy_from_slice(&crc.to_le_bytes());
-    assert!(IvfIndex::open(Mapped::from_bytes(&file)).unwrap_err().message().contains("format 3"));
+    assert!(IvfIndex::open(Mapped::from_bytes(&file)).unwrap_err().message().contains("format 4"));
 }
 
 #[test]

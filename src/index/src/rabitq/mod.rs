@@ -219,12 +219,17 @@ impl Coder {
 impl Query {
     /// Turns to the codes of one centre.
     pub fn aim(&self, centre: &Centre) -> Aim {
-        let square = distance::l2_squared(&self.prepared, &centre.point);
-        let product = || distance::dot(&self.prepared, &centre.point);
+        self.aim_at(&centre.point)
+    }
+
+    /// As [`Query::aim`], without the rotation that making a [`Centre`] costs.
+    pub(crate) fn aim_at(&self, point: &[f32]) -> Aim {
+        let square = distance::l2_squared(&self.prepared, point);
+        let product = || distance::dot(&self.prepared, point);
         let (base, size) = match self.metric {
             Metric::L2 => (square, square),
             Metric::Cosine => (1.0 - product(), 2.0),
-            _ => (-product(), self.length * distance::norm(&centre.point)),
+            _ => (-product(), self.length * distance::norm(point)),
         };
         Aim { base, distance: square.sqrt(), rounding: self.relative * size }
     }

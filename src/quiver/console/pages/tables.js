@@ -64,7 +64,7 @@ export function storageTiles(figures) {
     [
       "Cached",
       format.percent(figures.cached_bytes / figures.bytes),
-      `${format.bytes(figures.cached_bytes)} on the leader's disk`,
+      `${format.bytes(figures.cached_bytes)} cached by the leader`,
     ],
   );
 }

@@ -6,12 +6,15 @@ use super::{ObjectRef, Objects};
 use quiver_base::{Error, Result};
 use std::cell::RefCell;
 use std::io::{self, Write};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 /// What is written at once, from a multiple of it on: Linux keeps such a piece in one huge page, if the file system can (ext4 from 6.16 on, XFS), and
 /// maps it so. A walk through a graph touches hundreds of pages.
 const PIECE_BYTES: usize = 2 << 20;
+/// The disk gets a local object in steps of this size while it is being written, so that the final fsync has little to wait for.
+const WRITEBACK_BYTES: u64 = 8 << 20;
 
 thread_local! {
     /// The paths that this thread has written, while [`listing_written`] runs.
@@ -88,18 +91,30 @@ impl ObjectWriter {
     /// [`ObjectWriter::finish_with_blocks`] with smaller blocks in a remote store, unless the object is small enough to be fetched whole.
     pub(crate) fn finish_for_range_reads(mut self) -> Result<(ObjectRef, Vec<u32>)> {
         let bytes = self.written.bytes;
-        if self.objects.is_local() || bytes <= BLOCK_BYTES as u64 {
+        if !self.is_read_by_range() {
             return self.finish_with_blocks();
         }
-        self.flush().map_err(|e| self.failed(e))?;
         // The size of the blocks depends on that of the object, so it is read back.
         let (mut piece, mut checksums) = (Vec::new(), Vec::new());
         for start in (0..bytes).step_by(BLOCK_BYTES) {
-            piece.resize(BLOCK_BYTES.min((bytes - start) as usize), 0);
-            self.temp.file.read_exact_at(&mut piece, start).map_err(|e| self.failed(e))?;
+            self.read_back(start..bytes.min(start + BLOCK_BYTES as u64), &mut piece)?;
             checksums.extend(piece.chunks(remote_block_bytes(bytes) as usize).map(crc32c::crc32c));
         }
         Ok((self.finish()?, checksums))
+    }
+
+    /// Whether the store is remote and the object is too large to be fetched whole.
+    pub(crate) fn is_read_by_range(&self) -> bool {
+        !self.objects.is_local() && self.written.bytes > BLOCK_BYTES as u64
+    }
+
+    /// Replaces the content of `out` with bytes that have been written.
+    pub(crate) fn read_back(&mut self, range: Range<u64>, out: &mut Vec<u8>) -> Result<()> {
+        if !self.buffer.is_empty() {
+            self.flush().map_err(|e| self.failed(e))?;
+        }
+        out.resize((range.end - range.start) as usize, 0);
+        self.temp.file.read_exact_at(out, range.start).map_err(|e| self.failed(e))
     }
 
     fn add_checksum(&mut self, mut bytes: &[u8]) {
@@ -129,6 +144,17 @@ impl ObjectWriter {
     }
 }
 
+/// Only a hint. The fsync reports any failure.
+fn start_writeback(file: &std::fs::File) {
+    #[cfg(target_os = "linux")]
+    // SAFETY: the descriptor is open, and the call touches no memory.
+    unsafe {
+        libc::sync_file_range(std::os::fd::AsRawFd::as_raw_fd(file), 0, 0, libc::SYNC_FILE_RANGE_WRITE);
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = file;
+}
+
 impl Write for ObjectWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut rest = bytes;
@@ -147,7 +173,11 @@ impl Write for ObjectWriter {
                 self.flush()?;
             }
         }
+        let before = self.written.bytes / WRITEBACK_BYTES;
         self.add_checksum(bytes);
+        if self.written.bytes / WRITEBACK_BYTES > before && self.objects.is_local() {
+            start_writeback(&self.temp.file);
+        }
         Ok(bytes.len())
     }
 

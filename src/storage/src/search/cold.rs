@@ -1,26 +1,32 @@
 //! Searches a segment whose vectors stay in a remote store, with a few rounds of range reads. It chooses between probing lists and
 //! reading the allowed vectors by the bytes that each would fetch.
 
+use super::allowed::allowed_rows;
 use super::parallel::side_by_side;
 use super::source::Source;
-use super::{Hit, Search, VectorQuery};
+use super::{Hit, Search, SearchStats, VectorQuery};
 use crate::block_lru::Access;
 use crate::io_threads::overlapped;
 use crate::objects::{ObjectRef, RemoteReads};
 use crate::sealed::Sealed;
-use crate::segment::{ColdSource, ColdVectors, Reading};
+use crate::segment::{ColdSource, ColdVectors, Prefetch, Reading};
 use crate::snapshot::part::Part;
 use crate::snapshot::{Locator, Snapshot};
 use crate::visibility::Alive;
 use crate::{Segment, TableLayout};
-use quiver_base::Result;
+use quiver_base::{ColumnId, Result};
 use quiver_index::{Breadth, ColdLayout, SearchOutcome, Strategy, TopK, VectorIndexKind};
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
 
 /// So many bytes arrive in about the time of the round trip that lists need for reranking.
-const ROUND_TRIP_BYTES: u64 = 2 << 20;
+const ROUND_TRIP_BYTES: u64 = 1 << 20;
+/// The bytes that are fetched for the columns of candidates, before it is known which of them are hits.
+const CANDIDATE_BYTES_MAX: u64 = 4 << 20;
+/// Lists are chosen by the allowed rows that they hold if a filter leaves at most this share of the rows.
+const SELECTIVE_SHARE: f64 = 0.8;
 /// An exact search is a scan if it reads more than these bytes, and more than this share of the vectors.
 const POINT_BYTES_MAX: u64 = 32 << 20;
 const SCAN_SHARE: u64 = 2;
@@ -28,7 +34,8 @@ const SCAN_SHARE: u64 = 2;
 /// The files of a segment that is searched by range.
 struct ColdFiles<'a> {
     object: &'a ObjectRef,
-    vectors: Arc<ColdVectors>,
+    /// The column, unless the index has vectors of its own.
+    column: Option<ColumnId>,
     dim: u16,
     /// Absent if the search is exact.
     index: Option<ColdIndex<'a>>,
@@ -41,7 +48,7 @@ struct ColdIndex<'a> {
     lists: &'a ObjectRef,
     /// The most lists that the file can have.
     count: u32,
-    is_graph: bool,
+    kind: VectorIndexKind,
 }
 
 /// Searches shards or segments concurrently: all of them if several are `cold`, and otherwise as far as CPUs are idle.
@@ -60,6 +67,7 @@ impl Snapshot {
         let is_cold = |(at, part): &(usize, &Part)| match part {
             Part::Segment(sealed) if !self.is_known_empty(*at) => source
                 .flat_object(sealed.meta())
+                .or_else(|| sealed.meta().graph(query.index?))
                 .is_some_and(|it| !sealed.segment.env().objects.is_at_hand(&it.path)),
             _ => false,
         };
@@ -69,78 +77,101 @@ impl Snapshot {
 
 impl Search<'_> {
     /// Fetches in one round trip the footers, heads and small files that the search of a segment would otherwise wait for one by
-    /// one. Returns whether the segment is searched by range.
-    pub(super) fn open_remote(&self, part: usize, segment: &Segment) -> Result<bool> {
+    /// one. The filter is evaluated while the heads arrive. Returns whether the segment is searched by range.
+    pub(super) fn open_remote(&mut self, part: usize, segment: &Segment) -> Result<bool> {
         let snapshot = self.snapshot;
         let Some(vectors) =
             self.source.flat_object(segment.meta()).filter(|_| !snapshot.is_known_empty(part))
         else {
             return Ok(false);
         };
-        let (objects, cold) = (&segment.env().objects, self.cold_files(segment)?);
+        let (objects, cold) = (&segment.env().objects, self.cold_files(segment));
+        // The rows of one partition key are mostly read without lists.
+        let needs_owners = self.whole.is_filtered
+            && !self.query.filter.as_deref().is_some_and(|filter| {
+                filter.constraints().iter().any(|it| Some(it.column) == segment.meta().grouped_by)
+            });
         let is_due = match &cold {
-            Some(cold) => cold.vectors.is_first_search(),
+            Some(ColdFiles { index: Some(index), .. }) => {
+                !segment.has_opened(index.lists, needs_owners && index.has_cold_lists())
+            }
+            Some(cold) => !segment.has_cold_vectors(cold.object, cold.column),
             None => !segment.is_ranged(vectors) && !objects.is_at_hand(&vectors.path),
         };
         if !is_due {
             return Ok(cold.is_some());
         }
-        let reading = &Reading::default();
-        let mut reads: Vec<Box<dyn Fn() -> Result<()> + Sync + '_>> =
-            vec![Box::new(|| segment.row_groups().map(drop))];
+        let (reading, filtered) = (&Reading::default(), OnceLock::new());
+        let (layout, source, is_filtered) = (self.layout, self.source, self.whole.is_filtered);
+        let filter = self.query.filter.as_deref().filter(|_| cold.is_some());
+        let mut reads: Vec<Box<dyn Fn() -> Result<()> + Sync + '_>> = vec![Box::new(|| {
+            segment.row_groups()?;
+            if filter.is_some() {
+                let mut stats = SearchStats::default();
+                let allowed = allowed_rows(snapshot, layout, filter, part, &mut stats)?;
+                filtered.get_or_init(|| (allowed, stats));
+            }
+            Ok(())
+        })];
         if segment.meta().deletes.is_some() {
             reads.push(Box::new(|| snapshot.alive(part).map(drop)));
         }
         if let Some(cold) = &cold {
+            reads.push(Box::new(move || {
+                let vectors = cold.vectors(segment)?;
+                if is_filtered { vectors.head(reading).map(drop) } else { Ok(()) }
+            }));
             if let Some(index) = cold.index {
-                reads.push(Box::new(move || {
-                    segment.open_lists(index.lists, index.count, cold.dim, reading).map(drop)
-                }));
-            }
-            if self.whole.is_filtered {
-                reads.push(Box::new(move || cold.vectors.head(reading).map(drop)));
+                let open = move || segment.open_lists(index.lists, index.count, cold.dim, reading);
+                reads.push(Box::new(move || open().map(drop)));
+                if needs_owners && index.has_cold_lists() {
+                    reads.push(Box::new(move || segment.list_owners(index.lists, open, reading).map(drop)));
+                }
             }
         } else {
-            let source = self.source;
             reads.push(Box::new(move || source.flat_file(segment).map(drop)));
+            reads.push(Box::new(move || objects.map(vectors).map(drop)));
             if let Some(index) = self.index_for(segment).filter(|_| !self.query.exact) {
                 reads.push(Box::new(move || segment.graph(index).map(drop)));
             }
         }
         overlapped(reads.len(), |at| reads[at]())?;
+        drop(reads);
         self.count(reading.total());
+        if let Some((allowed, stats)) = filtered.into_inner() {
+            self.stats.add(&stats);
+            self.known.resize(snapshot.parts().len(), None);
+            self.known[part] = Some(allowed);
+        }
         Ok(cold.is_some())
     }
 
     /// The files to read by range. Returns `None` if the segment is searched in whole local files.
-    fn cold_files<'s>(&self, segment: &'s Segment) -> Result<Option<ColdFiles<'s>>> {
+    fn cold_files<'s>(&self, segment: &'s Segment) -> Option<ColdFiles<'s>> {
         let (meta, objects) = (segment.meta(), &segment.env().objects);
         let object = self.source.flat_object(meta).filter(|object| segment.is_ranged(object));
         let (Some(object), Ok(dim)) = (object, u16::try_from(self.query.query.len())) else {
-            return Ok(None);
+            return None;
         };
         let def =
             self.index_for(segment).filter(|_| !self.query.exact).and_then(|id| self.layout.vector_index(id));
         let index = match def.and_then(|def| Some((def.id, def.kind, meta.graph(def.id)?))) {
-            Some((_, VectorIndexKind::IvfFlat(params), lists)) => {
-                Some(ColdIndex { warm: lists, lists, count: params.lists.into(), is_graph: false })
-            }
-            Some((id, VectorIndexKind::Hnsw(_), warm)) => {
-                let Some(lists) = meta.cold_lists(id) else { return Ok(None) };
-                Some(ColdIndex {
-                    warm,
-                    lists,
-                    count: ColdLayout::new(meta.rows, dim).lists(),
-                    is_graph: true,
-                })
+            Some((id, kind, warm)) => {
+                let (lists, count) = match (meta.cold_lists(id), kind) {
+                    (Some(lists), _) => (lists, ColdLayout::new(meta.rows, dim).lists()),
+                    (None, VectorIndexKind::IvfFlat(params)) => (warm, params.lists.into()),
+                    (None, VectorIndexKind::Hnsw(_)) => return None,
+                };
+                Some(ColdIndex { warm, lists, count, kind })
             }
             None => None,
         };
         if objects.is_at_hand(&object.path) && index.is_none_or(|index| objects.is_at_hand(&index.warm.path))
         {
-            return Ok(None);
+            return None;
         }
-        Ok(Some(ColdFiles { object, vectors: segment.cold_vectors(object, dim)?, dim, index }))
+        let column = if let Source::Column(column) = self.source { Some(column) } else { None };
+        Some(ColdFiles { object, column, dim, index })
     }
 
     /// The k nearest rows of a segment that is read by range. Returns `None` if it has to be searched in whole local files.
@@ -151,8 +182,8 @@ impl Search<'_> {
         allowed: &Alive,
     ) -> Result<Option<Vec<Hit>>> {
         let segment = &sealed.segment;
-        let Some(cold) = self.cold_files(segment)? else { return Ok(None) };
-        cold.note_search(segment);
+        let Some(cold) = self.cold_files(segment) else { return Ok(None) };
+        cold.note_search(segment)?;
         let (reading, distances) = (Reading::default(), RefCell::new(HashMap::new()));
         let VectorQuery { metric, query, .. } = self.query;
         let seen = |row: u32, vector: &[f32]| {
@@ -184,24 +215,45 @@ impl Search<'_> {
     ) -> Result<Option<SearchOutcome>> {
         let Some(index) = cold.index else { return Ok(None) };
         let VectorQuery { metric, query, k, effort, .. } = self.query;
-        let probed_share = effort.probes as f64 / f64::from(index.count.max(1));
-        let breadth = if index.is_graph {
-            Some(Breadth::like_graph(allowed.len(), *k, effort.ef))
+        let probed_share = match index.kind {
+            VectorIndexKind::IvfFlat(params) => effort.probes as f64 / f64::from(params.lists.max(1)),
+            VectorIndexKind::Hnsw(_) => 0.0,
+        };
+        // Probing all lists asks for the exact answer.
+        if probed_share >= 1.0 {
+            return Ok(None);
+        }
+        let breadth = if index.has_cold_lists() {
+            // A filter may leave all results in one small segment.
+            let all_rows = if self.whole.is_filtered { segment.rows().into() } else { self.whole.rows };
+            let mut breadth = Breadth::like_graph(allowed.len(), segment.rows(), all_rows, *k, effort.ef);
+            breadth.share = breadth.share.max(probed_share);
+            Some(breadth)
         } else {
             // A warm search compares all allowed rows if they are fewer than the rows of the probed lists.
             let are_few = f64::from(allowed.len()) <= probed_share * f64::from(segment.rows());
-            (are_few && probed_share < 1.0).then(|| Breadth::all(*k))
+            are_few.then(|| Breadth::all(*k))
         };
         let list_bytes = breadth.map_or(probed_share, |breadth| breadth.share) * index.lists.bytes as f64;
-        let filter = allowed.as_filter();
-        if filter.is_some_and(|rows| cold.vectors.fit_in(rows.iter(), list_bytes as u64 + ROUND_TRIP_BYTES)) {
+        let (filter, vectors) = (allowed.as_filter(), cold.vectors(segment)?);
+        if filter.is_some_and(|rows| vectors.fit_in(rows.iter(), list_bytes as u64 + ROUND_TRIP_BYTES)) {
             return Ok(None);
         }
         let lists = segment.open_lists(index.lists, index.count, cold.dim, reading)?;
-        let source = ColdSource { lists: &lists, vectors: &cold.vectors, reading, seen };
+        let is_selective = f64::from(allowed.len()) <= SELECTIVE_SHARE * f64::from(segment.rows());
+        let owners = if is_selective && lists.head.has_owners() {
+            segment.list_owners(index.lists, || Ok(lists.clone()), reading)?
+        } else {
+            None
+        };
+        // The filter's columns have cost a round trip. Fetching the rows together with their vectors wins it back.
+        let fetched = &self.query.fetched;
+        let prefetch = |rows: &[Range<u32>]| segment.prefetch_pages(fetched, rows, CANDIDATE_BYTES_MAX);
+        let prefetch = (!fetched.is_empty()).then_some::<Prefetch<'_>>(&prefetch);
+        let source = ColdSource { lists: &lists, vectors: &vectors, reading, seen, prefetch };
         match breadth {
             _ if lists.head.metric() != *metric => Ok(None),
-            Some(breadth) => lists.head.search_share(&source, query, *k, breadth, filter),
+            Some(breadth) => lists.head.search_share(&source, query, *k, breadth, filter, owners.as_ref()),
             None => lists.head.search(&source, query, *k, effort.probes, filter),
         }
     }
@@ -216,13 +268,14 @@ impl Search<'_> {
         seen: &dyn Fn(u32, &[f32]),
     ) -> Result<Option<SearchOutcome>> {
         let bytes_max = POINT_BYTES_MAX.max(cold.object.bytes / SCAN_SHARE);
-        let is_scan = allowed.as_filter().is_none_or(|rows| !cold.vectors.fit_in(rows.iter(), bytes_max));
+        let vectors = cold.vectors(segment)?;
+        let is_scan = allowed.as_filter().is_none_or(|rows| !vectors.fit_in(rows.iter(), bytes_max));
         if is_scan && cold.object.bytes <= segment.env().objects.spare_cache_bytes() {
             return Ok(None);
         }
         let access = if is_scan { Access::Scan } else { Access::Point };
         let (mut top, mut visited) = (TopK::new(self.query.k), 0);
-        cold.vectors.each_vector(allowed.to_set().iter(), access, reading, |row, vector| {
+        vectors.each_vector(allowed.to_set().iter(), access, reading, |row, vector| {
             let score = self.query.metric.score(&self.query.query, vector);
             // Rows come in ascending order, so a row that only ties with the k-th does not displace it.
             if top.bound().is_none_or(|bound| quiver_index::compare_scores(score, bound).is_lt()) {
@@ -241,11 +294,12 @@ impl Search<'_> {
 
     /// The first k rows out of `allowed` whose vector is NULL, in a segment that is read by range.
     pub(super) fn cold_null_rows(&self, segment: &Segment, allowed: &Alive) -> Result<Option<Vec<u32>>> {
-        let Some(cold) = self.cold_files(segment)? else { return Ok(None) };
+        let Some(cold) = self.cold_files(segment) else { return Ok(None) };
         let reading = Reading::default();
-        let head = cold.vectors.head(&reading)?;
+        let vectors = cold.vectors(segment)?;
+        let head = vectors.head(&reading)?;
         self.count(reading.total());
-        let null = |row: &u32| !head.is_present(*row) && allowed.contains(*row);
+        let null = |row: &u32| head.place(*row).is_none() && allowed.contains(*row);
         Ok(Some((0..segment.rows()).filter(null).take(self.query.k).collect()))
     }
 
@@ -256,17 +310,28 @@ impl Search<'_> {
     }
 }
 
+impl ColdIndex<'_> {
+    fn has_cold_lists(&self) -> bool {
+        self.lists != self.warm
+    }
+}
+
 impl ColdFiles<'_> {
+    fn vectors(&self, segment: &Segment) -> Result<Arc<ColdVectors>> {
+        segment.cold_vectors(self.object, self.column, self.dim)
+    }
+
     /// Counts a search towards the promotion of the files that a warm search reads.
-    fn note_search(&self, segment: &Segment) {
-        let is_ivfflat = self.index.is_some_and(|index| !index.is_graph);
+    fn note_search(&self, segment: &Segment) -> Result<()> {
+        let is_ivfflat = self.index.is_some_and(|index| matches!(index.kind, VectorIndexKind::IvfFlat(_)));
         if is_ivfflat && self.object.bytes >= segment.env().options.cold_bytes_min {
-            return;
+            return Ok(());
         }
-        self.vectors.remote.note_use_with(Access::Point, || {
+        self.vectors(segment)?.remote.note_use_with(Access::Point, || {
             let searched = self.index.map(|index| index.warm).into_iter().chain([self.object]);
             vec![searched.cloned().collect(), segment.meta().searched_rows().into_iter().cloned().collect()]
         });
+        Ok(())
     }
 }
 

@@ -35,7 +35,7 @@ impl SegmentSize {
     pub(crate) fn of(meta: &SegmentMeta) -> SegmentSize {
         let indexes = meta.graphs.iter().chain(&meta.index_vectors).map(|(_, object)| object.bytes);
         let indexes = indexes.chain(meta.text_files().map(|object| object.bytes));
-        let vector_bytes = meta.vectors.iter().map(|(_, object)| object.bytes).chain(indexes).sum();
+        let vector_bytes = meta.vector_objects().map(|object| object.bytes).chain(indexes).sum();
         SegmentSize { id: meta.id, rows: meta.rows, vector_bytes }
     }
 }

@@ -76,8 +76,7 @@ impl SegmentCache {
         let fetched = query.fetched.clone();
         let (layout, query) = unpack(columns, query);
         let load = |meta: &SegmentMeta| {
-            let mut vectors =
-                meta.vectors.iter().map(|it| &it.1).chain(meta.index_vectors.iter().map(|it| &it.1));
+            let mut vectors = meta.vector_objects().chain(meta.index_vectors.iter().map(|it| &it.1));
             // A large segment is searched by range until it is hot.
             if vectors.any(|file| is_ranged(&self.env, file)) {
                 Ok(())
@@ -106,7 +105,8 @@ impl SegmentCache {
     ) -> Result<Option<RemoteAnswer>> {
         let RemoteTextQuery { indexes, scorer, k, fills, fetched } = query;
         let (layout, scorer) = (TableLayout { columns, ..TableLayout::default() }, Arc::new(scorer));
-        let load = |meta: &SegmentMeta| self.load(meta.text_files());
+        let load =
+            |meta: &SegmentMeta| self.load(meta.text_files().filter(|file| meta.outline(file).is_none()));
         let search = |shard: &Snapshot, request: &SegmentRequest| {
             let index = indexes.get(request.shard as usize).copied();
             let index = index.ok_or_else(|| Error::internal("a BM25 search names no index for a shard"))?;
@@ -196,7 +196,8 @@ impl SegmentCache {
         let meta = request.meta.as_ref()?;
         Some(load(meta).map(|()| {
             let sealed = Sealed::new(&self.env, meta.clone(), Default::default());
-            let bytes = meta.data.bytes + super::SegmentSize::of(meta).vector_bytes;
+            let rows = if meta.has_vectors_in_data() { 0 } else { meta.data.bytes };
+            let bytes = rows + super::SegmentSize::of(meta).vector_bytes;
             self.segments.put(request.meta_digest, sealed.clone(), bytes);
             sealed
         }))
@@ -238,7 +239,18 @@ fn unpack(columns: Vec<ColumnDef>, query: RemoteQuery) -> (TableLayout, VectorQu
     let (index, effort) = (index.map(|index| index.id), Effort::new(ef, probes));
     (
         layout,
-        VectorQuery { column, index, metric, query: vector, sparse: None, k, effort, exact, filter: None },
+        VectorQuery {
+            column,
+            index,
+            metric,
+            query: vector,
+            sparse: None,
+            k,
+            effort,
+            exact,
+            filter: None,
+            fetched: Vec::new(),
+        },
     )
 }
 

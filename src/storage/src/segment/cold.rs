@@ -1,4 +1,4 @@
-//! Lists that stay in a remote store: those of an `ivfflat` index, and the *cold lists* that stand in for an `hnsw` graph until it
+//! Lists that stay in a remote store: those of an `ivfflat` index, and the *cold lists* that stand in for a large index until it
 //! is downloaded. A search reads their head once, and then the lists and the vectors that it needs.
 
 use super::cold_vectors::ColdVectors;
@@ -6,12 +6,13 @@ use super::parts::named;
 use super::remote_object::{Reading, RemoteObject};
 use super::{Segment, SegmentMeta, unique_path};
 use crate::block_lru::Access;
+use crate::io_threads::overlapped;
 use crate::objects::ObjectRef;
 use crate::{Indexed, JobControl, TableLayout, VectorForm, VectorIndexDef};
 use arrow::datatypes::DataType;
 use quiver_base::{Error, IndexId, Reservation, Result, ShardId};
 use quiver_index::{
-    BuildControl, ColdLayout, Element, ListHead, ListSource, RowSet, VectorIndexKind, WantedList,
+    BuildControl, ColdLayout, Element, ListHead, ListOwners, ListSource, RowSet, VectorIndexKind, WantedList,
     WantedVector,
 };
 use std::ops::Range;
@@ -21,6 +22,8 @@ use std::sync::Arc;
 const EXACT_ROWS_MAX: usize = 256;
 /// Cold lists are optional, so they are built only if that takes at most this share of the memory limit.
 const BUILD_MEMORY_SHARE: usize = 4;
+/// The smaller codes of cold lists save too little for a smaller file of an `ivfflat` index.
+const IVFFLAT_BYTES_MIN: u64 = 8 << 20;
 const EXTENSION: &str = "lists";
 
 /// The id under which the manifest has the cold lists of an index among the graphs. Earlier releases take them for a dropped index.
@@ -34,7 +37,7 @@ pub(crate) fn index_of_graph((id, object): &(IndexId, ObjectRef)) -> IndexId {
 }
 
 impl SegmentMeta {
-    /// The cold lists of an `hnsw` index, if they have been built.
+    /// The cold lists of an index, if they have been built.
     pub(crate) fn cold_lists(&self, index: IndexId) -> Option<&ObjectRef> {
         self.graph(cold_lists_id(index)).filter(|object| object.path.ends_with(EXTENSION))
     }
@@ -48,7 +51,38 @@ pub(crate) struct ColdLists {
     _memory: Reservation,
 }
 
+/// The list of each row, with the memory that it takes.
+pub(super) type ColdOwners = (ListOwners, Arc<Reservation>);
+
 impl Segment {
+    /// Whether the head of a file of lists has been read, and if `with_owners` also its owners.
+    pub(crate) fn has_opened(&self, object: &ObjectRef, with_owners: bool) -> bool {
+        self.parts.cold.made(&object.path).is_some()
+            && (!with_owners || self.parts.owners.made(&object.path).is_some())
+    }
+
+    /// Reads the owners at the end of cold lists, if the file has them. `open` is called afterwards, so that both can arrive together.
+    pub(crate) fn list_owners(
+        &self,
+        object: &ObjectRef,
+        open: impl FnOnce() -> Result<Arc<ColdLists>>,
+        reading: &Reading,
+    ) -> Result<Option<ListOwners>> {
+        let owners = self.parts.owners.get(object.path.clone(), || {
+            let bytes = ListOwners::bytes_of(self.meta.rows);
+            let memory = self.parts.env.memory.try_reserve("The owners of cold lists", bytes as usize)?;
+            let range = object.bytes.saturating_sub(bytes)..object.bytes;
+            let read =
+                self.remote_object(object)?.read_uncached(std::slice::from_ref(&range), reading)?.remove(0);
+            if !open()?.head.has_owners() {
+                return Ok(None);
+            }
+            let owners = ListOwners::open(read, self.meta.rows).map_err(|error| named(object, error))?;
+            Ok(Some((owners, Arc::new(memory))))
+        })?;
+        Ok(owners.map(|(owners, _)| owners))
+    }
+
     /// Opens a file of lists, with one request if it has at most `lists` of them.
     pub(crate) fn open_lists(
         &self,
@@ -82,10 +116,14 @@ impl Segment {
         })
     }
 
-    /// Whether an index has a graph here that should get cold lists, and has none yet.
+    /// Whether an index has a file here that should get cold lists, and has none yet.
     pub(crate) fn lacks_cold_lists(&self, layout: &TableLayout, index: &VectorIndexDef) -> bool {
-        let has_graph = matches!(index.kind, VectorIndexKind::Hnsw(_)) && self.meta.graph(index.id).is_some();
-        if !has_graph || self.meta.graph(cold_lists_id(index.id)).is_some() {
+        let needs_lists = |file: &ObjectRef| {
+            matches!(index.kind, VectorIndexKind::Hnsw(_)) || file.bytes >= IVFFLAT_BYTES_MIN
+        };
+        if !self.meta.graph(index.id).is_some_and(needs_lists)
+            || self.meta.graph(cold_lists_id(index.id)).is_some()
+        {
             return false;
         }
         let (vectors, dim) = match &index.of {
@@ -135,6 +173,9 @@ impl Segment {
     }
 }
 
+/// Fetches other columns of some rows into the block cache.
+pub(crate) type Prefetch<'a> = &'a (dyn Fn(&[Range<u32>]) -> Result<()> + Sync);
+
 /// Lists and vectors for one search.
 pub(crate) struct ColdSource<'a> {
     pub(crate) lists: &'a ColdLists,
@@ -142,6 +183,8 @@ pub(crate) struct ColdSource<'a> {
     pub(crate) reading: &'a Reading,
     /// Called with every full vector.
     pub(crate) seen: &'a dyn Fn(u32, &[f32]),
+    /// Runs for the candidates while their vectors are being fetched.
+    pub(crate) prefetch: Option<Prefetch<'a>>,
 }
 
 impl ListSource for ColdSource<'_> {
@@ -165,17 +208,29 @@ impl ListSource for ColdSource<'_> {
     }
 
     fn vectors(&self, rows: &[WantedVector], each: &mut dyn FnMut(usize, &[f32])) -> Result<()> {
-        let ColdVectors { remote, parts, dim, .. } = self.vectors;
-        let places: Vec<Range<u64>> = rows.iter().map(|wanted| parts.vector(wanted.row)).collect();
+        let ColdVectors { remote, element, dim, .. } = self.vectors;
+        let places: Option<Vec<Range<u64>>> =
+            rows.iter().map(|wanted| self.vectors.place(wanted.row)).collect();
+        let places = places.ok_or_else(|| {
+            named(&self.lists.remote.object, Error::corrupt("ivfflat lists: a row without a vector"))
+        })?;
         let check = |at: usize, bytes: &[u8]| {
             if crc32c::crc32c(bytes) == rows[at].crc32c {
                 return Ok(());
             }
             Err(Error::corrupt(format!("vector column: checksum of row {}", rows[at].row)))
         };
+        let (reading, prefetch) =
+            (self.reading, self.prefetch.filter(|_| !places.iter().all(|place| remote.is_in_memory(place))));
+        let read =
+            overlapped(1 + usize::from(prefetch.is_some()), |piece| match prefetch.filter(|_| piece > 0) {
+                Some(prefetch) => prefetch(&rows.iter().map(|it| it.row..it.row + 1).collect::<Vec<_>>())
+                    .map(|()| Vec::new()),
+                None => remote.read(&places, check, Access::Point, reading),
+            })?;
         let mut wide = Vec::new();
-        for (at, vector) in remote.read(&places, check, Access::Point, self.reading)?.iter().enumerate() {
-            parts.element().widen(vector, *dim, &mut wide);
+        for (at, vector) in read[0].iter().enumerate() {
+            element.widen(vector, *dim, &mut wide);
             (self.seen)(rows[at].row, &wide);
             each(at, &wide);
         }
@@ -183,8 +238,8 @@ impl ListSource for ColdSource<'_> {
     }
 
     fn vectors_at_once(&self) -> usize {
-        let ColdVectors { remote, parts, dim, .. } = self.vectors;
-        remote.env.round_bytes() as usize / parts.element().row_bytes(*dim).max(1)
+        let ColdVectors { remote, element, dim, .. } = self.vectors;
+        remote.env.round_bytes() as usize / element.row_bytes(*dim).max(1)
     }
 
     fn exact_max(&self, _probed: usize) -> usize {

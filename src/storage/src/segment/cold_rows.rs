@@ -2,12 +2,11 @@
 //! needs are first fetched into the block cache together.
 
 use super::Segment;
-use super::cold_vectors::POINT_ROWS_MAX;
+use super::block_table::BlockTable;
 use super::data_file::DataFile;
 use super::remote_object::{Reading, RemoteObject};
 use crate::block_lru::Access;
 use crate::column_cache::BlockKey;
-use crate::objects::BlockMap;
 use bytes::Bytes;
 use quiver_base::{ColumnId, Error, Result};
 use quiver_index::Mapped;
@@ -27,12 +26,16 @@ const AHEAD_BYTES_MAX: u64 = 8 << 20;
 /// The bytes that are fetched for the other columns of rows that were found by key, before any statement has asked for them.
 const KEYED_BYTES_MAX: u64 = 1 << 20;
 
-/// An object whose blocks have checksums in the manifest.
+/// Reading more rows than this for their values counts as a scan.
+pub(super) const POINT_ROWS_MAX: usize = 256;
+
+/// An object that is read in checksummed blocks.
 #[derive(Debug)]
 pub(super) struct ColdRows {
     remote: Arc<RemoteObject>,
-    block_bytes: u64,
-    checksums: Vec<u32>,
+    blocks: Arc<BlockTable>,
+    /// Such an object is promoted by the readers of its vectors only, because the other columns are a small part of it.
+    has_vectors: bool,
     ahead_rows: AtomicU32,
 }
 
@@ -53,42 +56,35 @@ impl ColdRows {
                 self.remote.object.path
             )));
         }
-        let mut bytes = Vec::new();
-        for block in self.fetch(self.blocks_of(range.clone()), Access::Scan)? {
+        let (blocks, mut bytes) = (self.blocks.covering(range.clone()), Vec::new());
+        let first = self.blocks.start(blocks.start);
+        for block in self.fetch(blocks, Access::Scan)? {
             bytes.extend_from_slice(&block);
         }
-        let start = (range.start % self.block_bytes) as usize;
-        Ok(Bytes::from(bytes).slice(start..start + (range.end - range.start) as usize))
+        let (start, end) = ((range.start - first) as usize, (range.end - first) as usize);
+        bytes.extend_from_slice(&self.blocks.tail[..end.saturating_sub(bytes.len())]);
+        Ok(Bytes::from(bytes).slice(start..end))
     }
 
     /// Fetches pages that are about to be decoded, as far as one round allows.
     pub(super) fn prefetch(&self, pages: Vec<Range<u64>>) -> Result<()> {
-        let blocks: BTreeSet<u64> = pages.into_iter().flat_map(|page| self.blocks_of(page)).collect();
-        let count = self.remote.env.round_bytes() / self.block_bytes;
-        self.fetch(blocks.into_iter().take(count as usize), Access::Scan).map(drop)
-    }
-
-    fn blocks_of(&self, range: Range<u64>) -> Range<u64> {
-        range.start / self.block_bytes..range.end.min(self.len()).div_ceil(self.block_bytes)
-    }
-
-    fn range_of(&self, block: u64) -> Range<u64> {
-        block * self.block_bytes..self.len().min((block + 1) * self.block_bytes)
-    }
-
-    fn fetch(&self, blocks: impl IntoIterator<Item = u64>, access: Access) -> Result<Vec<Mapped>> {
-        let ranges: Vec<Range<u64>> = blocks.into_iter().map(|block| self.range_of(block)).collect();
-        let check = |at: usize, bytes: &[u8]| {
-            let Range { start, end } = ranges[at];
-            if crc32c::crc32c(bytes) == self.checksums[(start / self.block_bytes) as usize] {
-                return Ok(());
-            }
-            Err(Error::corrupt(format!("the checksum of bytes {start} to {end} is wrong")))
+        let blocks: BTreeSet<usize> = pages.into_iter().flat_map(|page| self.blocks.covering(page)).collect();
+        let mut bytes = 0;
+        let fits = |block: &usize| {
+            bytes += self.blocks.bytes(*block);
+            bytes <= self.remote.env.round_bytes()
         };
+        self.fetch(blocks.into_iter().take_while(fits), Access::Scan).map(drop)
+    }
+
+    fn fetch(&self, blocks: impl IntoIterator<Item = usize>, access: Access) -> Result<Vec<Mapped>> {
+        let blocks: Vec<usize> = blocks.into_iter().collect();
+        let ranges: Vec<Range<u64>> = blocks.iter().map(|block| self.blocks.range(*block)).collect();
+        let check = |at: usize, bytes: &[u8]| self.blocks.check(blocks[at], bytes);
         let reading = Reading::default();
         let read = self.remote.read(&ranges, check, access, &reading)?;
         // Cached blocks serve as well as a whole copy, so only misses make the object hot.
-        if reading.total().requests > 0 {
+        if reading.total().requests > 0 && !self.has_vectors {
             self.remote.note_use(access);
         }
         Ok(read)
@@ -103,17 +99,24 @@ impl Segment {
 
     /// Fetches the footer of the Parquet object, if the object is to be read by range.
     pub(super) fn open_cold_rows(&self) -> Result<Option<Arc<ColdRows>>> {
-        let (bytes, checksums) = (self.meta.data.bytes, &self.meta.data_blocks);
-        let is_ranged = checksums.len() > 1 && self.has_cold_rows();
-        let Some(block_bytes) = BlockMap::block_bytes(bytes, checksums.len()).filter(|_| is_ranged) else {
+        if self.meta.data_blocks.len() <= 1 || !self.has_cold_rows() {
             return Ok(None);
-        };
-        let remote = self.remote_object(&self.meta.data)?;
-        let cold =
-            ColdRows { remote, block_bytes, checksums: checksums.clone(), ahead_rows: AHEAD_ROWS.into() };
-        let footer = (FOOTER_BYTES.start + bytes / FOOTER_SHARE).min(FOOTER_BYTES.end);
-        cold.fetch(cold.blocks_of(bytes.saturating_sub(footer)..bytes), Access::Point)?;
+        }
+        let Some(blocks) = self.data_blocks()? else { return Ok(None) };
+        let (remote, has_vectors) = (self.remote_object(&self.meta.data)?, self.meta.has_vectors_in_data());
+        let cold = ColdRows { remote, blocks, has_vectors, ahead_rows: AHEAD_ROWS.into() };
+        if cold.blocks.tail.is_empty() {
+            let footer = (FOOTER_BYTES.start + cold.len() / FOOTER_SHARE).min(FOOTER_BYTES.end);
+            cold.fetch(cold.blocks.covering(cold.len().saturating_sub(footer)..cold.len()), Access::Point)?;
+        }
         Ok(Some(Arc::new(cold)))
+    }
+
+    /// The smallest blocks of the Parquet object that have checksums.
+    pub(super) fn data_blocks(&self) -> Result<Option<Arc<BlockTable>>> {
+        let places = self.meta.places_files().next().map_or(Ok(None), |(column, _)| self.places(column))?;
+        let in_manifest = || BlockTable::uniform(self.meta.data.bytes, &self.meta.data_blocks).map(Arc::new);
+        Ok(places.and_then(|places| places.blocks.clone()).or_else(in_manifest))
     }
 
     /// Fetches the pages of some columns for ranges of rows in one round trip.
@@ -126,7 +129,13 @@ impl Segment {
         self.prefetch_pages(&[key, &self.meta.columns].concat(), rows, KEYED_BYTES_MAX)
     }
 
-    fn prefetch_pages(&self, columns: &[ColumnId], rows: &[Range<u32>], bytes_max: u64) -> Result<()> {
+    /// As [`Self::prefetch_rows`], for as many of the first ranges as fit in about `bytes_max`.
+    pub(crate) fn prefetch_pages(
+        &self,
+        columns: &[ColumnId],
+        rows: &[Range<u32>],
+        bytes_max: u64,
+    ) -> Result<()> {
         let is_in_parquet =
             |id: &&ColumnId| self.meta.columns.contains(id) && self.meta.vector_file(**id).is_none();
         let mut columns = columns.iter().filter(is_in_parquet).peekable();
@@ -139,12 +148,14 @@ impl Segment {
         let mut blocks = self.undecoded_blocks(&file, cold, &places, rows, bytes_max);
         if let [scanned] = rows
             && scanned.len() >= SCAN_ROWS_MIN
-            && !blocks.iter().all(|block| cold.remote.is_in_memory(&cold.range_of(*block)))
+            && !blocks.iter().all(|block| cold.remote.is_in_memory(&cold.blocks.range(*block)))
         {
             let count = cold.ahead_rows.load(Ordering::Relaxed);
             cold.ahead_rows.store(count.saturating_mul(4), Ordering::Relaxed);
             let ahead = scanned.end..self.meta.rows.min(scanned.end.saturating_add(count));
-            let room = bytes_max.min(AHEAD_BYTES_MAX).saturating_sub(blocks.len() as u64 * cold.block_bytes);
+            let room = bytes_max
+                .min(AHEAD_BYTES_MAX)
+                .saturating_sub(blocks.iter().map(|block| cold.blocks.bytes(*block)).sum());
             blocks.extend(self.undecoded_blocks(&file, cold, &places, std::slice::from_ref(&ahead), room));
         }
         let is_point = rows.iter().map(Range::len).sum::<usize>() <= POINT_ROWS_MAX;
@@ -159,8 +170,8 @@ impl Segment {
         places: &[usize],
         rows: &[Range<u32>],
         bytes_max: u64,
-    ) -> BTreeSet<u64> {
-        let (mut blocks, mut previous) = (BTreeSet::new(), vec![None; places.len()]);
+    ) -> BTreeSet<usize> {
+        let (mut blocks, mut bytes, mut previous) = (BTreeSet::new(), 0, vec![None; places.len()]);
         for rows in rows.iter().filter(|rows| !rows.is_empty()) {
             for group in file.group_of(rows.start)..=file.group_of(rows.end - 1) {
                 let bounds = file.group(group);
@@ -169,7 +180,7 @@ impl Segment {
                 for (&place, previous) in places.iter().zip(&mut previous) {
                     let step = file.block_rows(place);
                     for block in start / step..end.div_ceil(step) {
-                        if blocks.len() as u64 * cold.block_bytes >= bytes_max {
+                        if bytes >= bytes_max {
                             return blocks;
                         }
                         let key = BlockKey {
@@ -180,7 +191,11 @@ impl Segment {
                         };
                         if previous.replace(key) != Some(key) && !self.parts.env.columns.contains(&key) {
                             let pages = file.pages(place, group, block * step..(block + 1) * step);
-                            blocks.extend(pages.into_iter().flat_map(|page| cold.blocks_of(page)));
+                            let added = pages
+                                .into_iter()
+                                .flat_map(|page| cold.blocks.covering(page))
+                                .filter(|block| blocks.insert(*block));
+                            bytes += added.map(|block| cold.blocks.bytes(block)).sum::<u64>();
                         }
                     }
                 }

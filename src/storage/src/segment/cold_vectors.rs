@@ -1,6 +1,8 @@
-//! A vector file that stays in a remote store, and is read in its checksummed blocks.
+//! Vectors that stay in a remote store, in a Parquet object or a flat file, and are read in its checksummed blocks.
 
 use super::Segment;
+use super::block_table::BlockTable;
+use super::cold_rows::POINT_ROWS_MAX;
 use super::parts::named;
 use super::remote_object::{Reading, RemoteObject};
 use crate::StorageEnv;
@@ -8,27 +10,74 @@ use crate::block_lru::Access;
 use crate::lazy::Lazy;
 use crate::objects::ObjectRef;
 use arrow::buffer::NullBuffer;
-use quiver_base::{Error, Reservation, Result, check_interrupts};
-use quiver_index::{ColumnHead, ColumnParts, Element};
+use quiver_base::{ColumnId, Error, Reservation, Result, check_interrupts};
+use quiver_index::{ColumnHead, ColumnParts, Element, RowPlaces};
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A smaller file is downloaded in about the time of the round trips that reading it by range would add.
 const RANGED_BYTES_MIN: u64 = 8 << 20;
-/// The size of a checksummed block.
+/// The size of a checksummed block of a flat file.
 const BLOCK_BYTES: u64 = 64 << 10;
-/// Reading more rows than this for their values counts as a scan.
-pub(super) const POINT_ROWS_MAX: usize = 256;
 
-/// A vector file that is read by range.
+/// Vectors that are read by range.
 #[derive(Debug)]
 pub(crate) struct ColdVectors {
     pub(crate) remote: Arc<RemoteObject>,
-    pub(super) parts: ColumnParts,
+    pub(super) element: Element,
     pub(super) dim: u16,
-    head: Lazy<(), (Arc<ColumnHead>, Arc<Reservation>)>,
-    was_searched: AtomicBool,
+    form: Form,
+}
+
+#[derive(Debug)]
+enum Form {
+    Parquet(Arc<RowPlaces>, Arc<BlockTable>),
+    /// Single vectors can be read without the head.
+    Flat(ColumnParts, Lazy<(), (Arc<ColumnHead>, Arc<Reservation>)>),
+}
+
+/// Knows which rows have a vector, and the blocks that hold them.
+pub(crate) struct Head<'a> {
+    vectors: &'a ColdVectors,
+    blocks: Blocks<'a>,
+}
+
+enum Blocks<'a> {
+    Parquet(&'a BlockTable),
+    Flat(Arc<ColumnHead>),
+}
+
+impl Head<'_> {
+    /// The bytes of a row's vector, or `None` if it is NULL.
+    pub(crate) fn place(&self, row: u32) -> Option<Range<u64>> {
+        match &self.blocks {
+            Blocks::Flat(head) if !head.is_present(row) => None,
+            _ => self.vectors.place(row),
+        }
+    }
+}
+
+impl Blocks<'_> {
+    fn of_row(&self, row: u32, place: &Range<u64>) -> Range<usize> {
+        match self {
+            Blocks::Parquet(table) => table.covering(place.clone()),
+            Blocks::Flat(head) => head.blocks_of(row),
+        }
+    }
+
+    fn range(&self, block: usize) -> Range<u64> {
+        match self {
+            Blocks::Parquet(table) => table.range(block),
+            Blocks::Flat(head) => head.block(block),
+        }
+    }
+
+    fn check(&self, block: usize, bytes: &[u8]) -> Result<()> {
+        match self {
+            Blocks::Parquet(table) => table.check(block, bytes),
+            Blocks::Flat(head) => head.check_block(block, bytes),
+        }
+    }
 }
 
 /// Whether a vector file is read by range while the cache has no copy of it.
@@ -41,19 +90,37 @@ impl Segment {
         is_ranged(&self.parts.env, vectors)
     }
 
-    /// Reads nothing.
-    pub(crate) fn cold_vectors(&self, object: &ObjectRef, dim: u16) -> Result<Arc<ColdVectors>> {
-        self.parts.cold_vectors.get(object.path.clone(), || {
-            let parts = self.column_parts(object, dim);
-            let parts = parts.ok_or_else(|| named(object, Error::corrupt("vector column: wrong length")))?;
-            Ok(Arc::new(ColdVectors {
-                remote: self.remote_object(object)?,
-                parts,
-                dim,
-                head: Lazy::default(),
-                was_searched: false.into(),
-            }))
+    /// Opens the vectors of a column, or those of an index, in the object that holds them. Reads their places, if they have any.
+    pub(crate) fn cold_vectors(
+        &self,
+        object: &ObjectRef,
+        column: Option<ColumnId>,
+        dim: u16,
+    ) -> Result<Arc<ColdVectors>> {
+        self.parts.cold_vectors.get(self.vectors_key(object, column).clone(), || {
+            let opened = match column.map_or(Ok(None), |column| self.places(column))? {
+                Some(places) => {
+                    let blocks = self.data_blocks()?.filter(|_| places.rows.dim() == dim);
+                    blocks.map(|blocks| (Element::F32, Form::Parquet(places.rows.clone(), blocks)))
+                }
+                None => self
+                    .column_parts(object, dim)
+                    .map(|parts| (parts.element(), Form::Flat(parts, Lazy::default()))),
+            };
+            let (element, form) =
+                opened.ok_or_else(|| named(object, Error::corrupt("vector column: wrong length")))?;
+            Ok(Arc::new(ColdVectors { remote: self.remote_object(object)?, element, dim, form }))
         })
+    }
+
+    /// Whether [`Self::cold_vectors`] has opened them.
+    pub(crate) fn has_cold_vectors(&self, object: &ObjectRef, column: Option<ColumnId>) -> bool {
+        self.parts.cold_vectors.made(self.vectors_key(object, column)).is_some()
+    }
+
+    /// The columns of one Parquet object are told apart by the paths of their places.
+    fn vectors_key<'a>(&'a self, object: &'a ObjectRef, column: Option<ColumnId>) -> &'a String {
+        &column.and_then(|column| self.meta.places_file(column)).unwrap_or(object).path
     }
 
     /// The length of the file tells the type of its elements. Checksums confirm that when any part is read.
@@ -65,31 +132,48 @@ impl Segment {
 }
 
 impl ColdVectors {
-    /// Returns true once.
-    pub(crate) fn is_first_search(&self) -> bool {
-        !self.was_searched.swap(true, Ordering::Relaxed)
+    /// The bytes of a row's vector. A NULL row has none, or zeros in a flat file.
+    pub(super) fn place(&self, row: u32) -> Option<Range<u64>> {
+        match &self.form {
+            Form::Parquet(rows, _) => {
+                rows.offset(row).map(|start| start..start + self.element.row_bytes(self.dim) as u64)
+            }
+            Form::Flat(parts, _) => Some(parts.vector(row)),
+        }
     }
 
-    /// Which rows have a vector, and the checksums of the blocks. It is read once.
-    pub(crate) fn head(&self, reading: &Reading) -> Result<Arc<ColumnHead>> {
-        let (head, _) = self.head.get((), || {
-            let read = self.remote.read_uncached(&self.parts.head(), reading)?;
-            let head = ColumnHead::open(self.parts, &read[0], &read[1])
-                .map_err(|e| named(&self.remote.object, e))?;
+    /// Reads the head of a flat file, once.
+    pub(crate) fn head(&self, reading: &Reading) -> Result<Head<'_>> {
+        let (parts, head) = match &self.form {
+            Form::Parquet(_, table) => return Ok(Head { vectors: self, blocks: Blocks::Parquet(table) }),
+            Form::Flat(parts, head) => (parts, head),
+        };
+        let (head, _) = head.get((), || {
+            let read = self.remote.read_uncached(&parts.head(), reading)?;
+            let head =
+                ColumnHead::open(*parts, &read[0], &read[1]).map_err(|e| named(&self.remote.object, e))?;
             let memory =
                 self.remote.env.memory.try_reserve("The head of a vector column", head.memory_bytes())?;
             Ok((Arc::new(head), Arc::new(memory)))
         })?;
-        Ok(head)
+        Ok(Head { vectors: self, blocks: Blocks::Flat(head) })
     }
 
     /// Whether the blocks of some ascending rows take at most about `bytes_max`.
-    pub(crate) fn fit_in(&self, mut rows: impl Iterator<Item = u32>, bytes_max: u64) -> bool {
+    pub(crate) fn fit_in(&self, rows: impl Iterator<Item = u32>, bytes_max: u64) -> bool {
         let (mut bytes, mut read_to) = (0, 0);
-        rows.all(|row| {
-            let place = self.parts.vector(row);
-            let end = place.end.next_multiple_of(BLOCK_BYTES);
-            bytes += end - (place.start - place.start % BLOCK_BYTES).max(read_to);
+        rows.filter_map(|row| self.place(row)).all(|place| {
+            let (start, end) = match &self.form {
+                _ if place.end <= read_to => return true,
+                Form::Parquet(_, table) => {
+                    let blocks = table.covering(place);
+                    (table.start(blocks.start), table.start(blocks.end))
+                }
+                Form::Flat(..) => {
+                    (place.start - place.start % BLOCK_BYTES, place.end.next_multiple_of(BLOCK_BYTES))
+                }
+            };
+            bytes += end - start.max(read_to);
             read_to = end;
             bytes <= bytes_max
         })
@@ -104,28 +188,38 @@ impl ColdVectors {
         mut each: impl FnMut(u32, &[f32]),
     ) -> Result<()> {
         let head = self.head(reading)?;
-        let blocks_max = (self.remote.env.round_bytes() / BLOCK_BYTES).max(1) as usize;
-        let (mut rows, mut vector) = (rows.filter(|row| head.is_present(*row)).peekable(), Vec::new());
+        let mut rows = rows.filter_map(|row| Some((row, head.place(row)?))).peekable();
+        let (mut packed, mut vector) = (Vec::new(), Vec::new());
         while rows.peek().is_some() {
             check_interrupts()?;
-            let (mut batch, mut blocks) = (Vec::new(), Vec::<usize>::new());
-            while let Some(row) = rows.next_if(|_| blocks.len() < blocks_max) {
+            let (mut batch, mut blocks, mut bytes) = (Vec::new(), Vec::<usize>::new(), 0);
+            while let Some((row, place)) = rows.next_if(|_| bytes < self.remote.env.round_bytes()) {
                 let last = blocks.last().copied();
-                blocks.extend(head.blocks_of(row).filter(|block| Some(*block) != last));
-                batch.push(row);
+                for block in head.blocks.of_row(row, &place).filter(|block| Some(*block) != last) {
+                    let range = head.blocks.range(block);
+                    bytes += range.end - range.start;
+                    blocks.push(block);
+                }
+                batch.push((row, place));
             }
             blocks.sort_unstable();
             blocks.dedup();
-            let ranges: Vec<Range<u64>> = blocks.iter().map(|block| head.block(*block)).collect();
-            let read = self.remote.read(
-                &ranges,
-                |at, bytes| head.check_block(blocks[at], bytes),
-                access,
-                reading,
-            )?;
-            let block = |number: usize| -> &[u8] { &read[blocks.partition_point(|other| *other < number)] };
-            for row in batch {
-                head.vector(row, block, &mut vector);
+            let ranges: Vec<Range<u64>> = blocks.iter().map(|block| head.blocks.range(*block)).collect();
+            let check = |at: usize, bytes: &[u8]| head.blocks.check(blocks[at], bytes);
+            let read = self.remote.read(&ranges, check, access, reading)?;
+            for (row, place) in batch {
+                packed.clear();
+                let first = ranges.partition_point(|range| range.end <= place.start);
+                for (range, block) in ranges[first..]
+                    .iter()
+                    .zip(&read[first..])
+                    .take_while(|(range, _)| range.start < place.end)
+                {
+                    let (start, end) =
+                        (place.start.saturating_sub(range.start), place.end.min(range.end) - range.start);
+                    packed.extend_from_slice(&block[start as usize..end as usize]);
+                }
+                self.element.widen(&packed, self.dim, &mut vector);
                 each(row, &vector);
             }
         }
@@ -138,7 +232,7 @@ impl ColdVectors {
         self.remote.note_use(access);
         let (reading, dim) = (Reading::default(), usize::from(self.dim));
         let head = self.head(&reading)?;
-        let nulls = NullBuffer::from_iter(rows.iter().map(|row| head.is_present(*row)));
+        let nulls = NullBuffer::from_iter(rows.iter().map(|row| head.place(*row).is_some()));
         let (mut values, mut places) = (vec![0.0; rows.len() * dim], nulls.valid_indices());
         self.each_vector(rows.iter().copied(), access, &reading, |_, vector| {
             if let Some(at) = places.next() {

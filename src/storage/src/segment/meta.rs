@@ -3,7 +3,7 @@
 use crate::LookupCode;
 use crate::objects::ObjectRef;
 use crate::ordered::ORDERED;
-use crate::segment::{RowIds, index_of_graph};
+use crate::segment::{RowIds, index_of_graph, places};
 use quiver_base::{ColumnId, IndexId, SegmentId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,8 @@ pub struct SegmentMeta {
     pub data: ObjectRef,
     /// Checksums of its blocks, so that a few rows can be read without reading all of it first.
     pub data_blocks: Vec<u32>,
-    /// One flat file for each `vector(n)` column.
+    /// For each `vector(n)` column, the places of its vectors in `data`, under the complement of its id. Earlier releases
+    /// overlook such an entry and decode the Parquet column. Their own segments have a flat file here, under the id itself.
     pub vectors: Vec<(ColumnId, ObjectRef)>,
     /// Vector indexes built so far: graphs and lists.
     pub graphs: Vec<(IndexId, ObjectRef)>,
@@ -85,12 +86,12 @@ impl SegmentMeta {
     pub(crate) fn vector_search_objects(&self) -> impl Iterator<Item = &ObjectRef> {
         let rows = self.searched_rows();
         let indexes = self.graphs.iter().chain(&self.index_vectors).map(|(_, object)| object);
-        rows.into_iter().chain(self.vectors.iter().map(|(_, object)| object)).chain(indexes)
+        rows.into_iter().chain(self.vector_objects()).chain(indexes)
     }
 
-    /// The Parquet object, unless it is so large that searches read little of it.
+    /// The Parquet object, unless it is among the [`Self::vector_objects`] or so large that searches read little of it.
     pub(crate) fn searched_rows(&self) -> Option<&ObjectRef> {
-        (self.data.bytes <= SEARCHED_DATA_BYTES_MAX).then_some(&self.data)
+        (self.data.bytes <= SEARCHED_DATA_BYTES_MAX && !self.has_vectors_in_data()).then_some(&self.data)
     }
 
     /// Bytes of all its objects.
@@ -142,8 +143,33 @@ impl SegmentMeta {
         self.lookup(index, ORDERED.0, ORDERED.1)
     }
 
-    /// The flat file of a vector column.
+    /// The object from which the vectors of a column are read in place: the Parquet object, or a flat file.
     pub fn vector_file(&self, column: ColumnId) -> Option<&ObjectRef> {
-        self.vectors.iter().find(|(id, _)| *id == column).map(|(_, object)| object)
+        let flat = || self.vectors.iter().find(|(id, _)| *id == column).map(|(_, object)| object);
+        self.places_file(column).map(|_| &self.data).or_else(flat)
     }
+
+    /// The objects that reading all vector columns needs.
+    pub(crate) fn vector_objects(&self) -> impl Iterator<Item = &ObjectRef> {
+        self.vectors.iter().map(|(_, object)| object).chain(self.has_vectors_in_data().then_some(&self.data))
+    }
+
+    /// Whether vectors are read in place from the Parquet object.
+    pub(crate) fn has_vectors_in_data(&self) -> bool {
+        self.places_files().next().is_some()
+    }
+
+    pub(super) fn places_file(&self, column: ColumnId) -> Option<&ObjectRef> {
+        self.places_files().find(|(id, _)| *id == column).map(|(_, object)| object)
+    }
+
+    pub(super) fn places_files(&self) -> impl Iterator<Item = (ColumnId, &ObjectRef)> {
+        let files = self.vectors.iter().filter(|(_, object)| object.path.ends_with(places::EXTENSION));
+        files.map(|(id, object)| (places_id(*id), object))
+    }
+}
+
+/// Converts between the id of a column and that under which the manifest has its places.
+pub(super) fn places_id(column: ColumnId) -> ColumnId {
+    ColumnId(!column.0)
 }

@@ -1,12 +1,14 @@
 //! Sealed segments: the objects that hold a shard's rows, how they are written and how they are read. Knows positions,
 //! columns and layouts; knows no visibility, no transactions and no manifest.
 
+mod block_table;
 mod blocks;
 mod cold;
 mod cold_keys;
 mod cold_rows;
 mod cold_vectors;
 mod data_file;
+mod data_writer;
 mod deletes;
 mod extend;
 mod group_graphs;
@@ -14,6 +16,8 @@ mod key_groups;
 mod maxsim;
 mod meta;
 mod parts;
+mod places;
+mod ranged_indexes;
 mod read_ahead;
 mod reader;
 mod remote_object;
@@ -22,10 +26,11 @@ mod source;
 mod statistics;
 mod stored;
 mod texts;
+mod vector_pages;
 mod vector_spill;
 mod writer;
 
-pub(crate) use cold::{ColdSource, cold_lists_id, index_of_graph};
+pub(crate) use cold::{ColdSource, Prefetch, cold_lists_id, index_of_graph};
 pub(crate) use cold_vectors::{ColdVectors, is_ranged};
 pub use extend::IndexedRows;
 pub(crate) use meta::LookupFile;

@@ -3,6 +3,8 @@
 use super::data_file::DataFile;
 use super::extend::{Heritage, IndexedRows};
 use super::group_graphs::{GroupBuild, index_of_all_rows};
+use super::places::Places;
+use super::ranged_indexes::is_outline;
 use super::reader::Opened;
 use super::source::Source;
 use super::vector_spill::VectorSpill;
@@ -72,12 +74,29 @@ impl Segment {
         Ok(ColumnDef { id, field: Arc::new(field), missing: None })
     }
 
-    /// The flat file of a `vector(n)` column; `None` if the segment has no such column.
+    /// The mapped vectors of a `vector(n)` column; `None` if the segment has no such column.
     pub fn vectors(&self, column: ColumnId) -> Result<Option<Arc<Opened<VectorColumn>>>> {
         let Some(object) = self.meta.vector_file(column) else { return Ok(None) };
-        let opened =
-            self.parts.vectors.get_while(column, |opened| opened.is_whole(), || self.open_vectors(object))?;
-        Ok(Some(opened))
+        let open = || {
+            let Some(places) = self.places(column)? else { return self.open_vectors(object) };
+            let map = self.parts.env.objects.map(object)?;
+            let part =
+                VectorColumn::within(map.mapped(), places.rows.clone()).map_err(|e| named(object, e))?;
+            Ok(Arc::new(Opened::new(part, map)))
+        };
+        self.parts.vectors.get_while(column, |opened| opened.is_whole(), open).map(Some)
+    }
+
+    /// Where a column's vectors lie in the Parquet object; `None` if it has a flat file or no vectors.
+    pub(super) fn places(&self, column: ColumnId) -> Result<Option<Arc<Places>>> {
+        let Some(object) = self.meta.places_file(column) else { return Ok(None) };
+        let open = || {
+            let map = self.parts.env.objects.map(object)?;
+            let places = Places::decode(&map, &self.meta.data, self.meta.rows, &self.parts.env.memory);
+            map.intact()?;
+            places.map(Arc::new).map_err(|e| named(object, e))
+        };
+        self.parts.places.get(column, open).map(Some)
     }
 
     /// The vectors of an index that computes them; `None` if it has not been built.
@@ -526,8 +545,10 @@ impl Segment {
         }
         self.data()?;
         self.deletes()?;
-        for (column, object) in &self.meta.vectors {
-            let Some(vectors) = self.vectors(*column)? else { continue };
+        for column in &self.meta.columns {
+            let Some((vectors, object)) = self.vectors(*column)?.zip(self.meta.vector_file(*column)) else {
+                continue;
+            };
             vectors.verify().map_err(|e| named(object, e))?;
         }
         for (index, object) in &self.meta.graphs {
@@ -548,8 +569,11 @@ impl Segment {
             let map = self.parts.env.objects.map(object)?;
             OrderIndex::open(&map, self.meta.rows).map_err(|e| named(object, e))?;
         }
-        for (_, _, code, object) in
-            self.meta.lookups.iter().filter(|file| !is_order(file) && !is_text_file(file))
+        for (_, _, code, object) in self
+            .meta
+            .lookups
+            .iter()
+            .filter(|file| !is_order(file) && !is_text_file(file) && !is_outline(file))
         {
             self.open_lookup(object, *code)?;
         }

@@ -1,11 +1,12 @@
 //! An opened segment. Its objects are opened, and checked, when they are first wanted.
 
 use super::blocks::Blocks;
-use super::cold::ColdLists;
+use super::cold::{ColdLists, ColdOwners};
 use super::cold_vectors::ColdVectors;
 use super::data_file::DataFile;
 use super::group_graphs::GroupGraphs;
 use super::key_groups::KeyGroups;
+use super::places::Places;
 use super::read_ahead::ReadAhead;
 use super::remote_object::RemoteObject;
 use super::statistics::SegmentStatistics;
@@ -62,6 +63,8 @@ pub(super) struct Parts {
     pub(super) remote: Lazy<String, Arc<RemoteObject>>,
     pub(super) cold: Lazy<String, Arc<ColdLists>>,
     pub(super) cold_vectors: Lazy<String, Arc<ColdVectors>>,
+    pub(super) owners: Lazy<String, Option<ColdOwners>>,
+    pub(super) places: Lazy<ColumnId, Arc<Places>>,
     pub(super) keys: Files<(IndexId, Vec<ColumnId>), KeyIndex>,
     pub(super) lookups: Files<(IndexId, ColumnId, LookupCode), LookupIndex>,
     pub(super) orders: Files<IndexId, OrderIndex>,
@@ -151,6 +154,8 @@ impl Segment {
             remote: Lazy::default(),
             cold: Lazy::default(),
             cold_vectors: Lazy::default(),
+            owners: Lazy::default(),
+            places: Lazy::default(),
             keys: Files::new(&env.open_files),
             lookups: Files::new(&env.open_files),
             orders: Files::new(&env.open_files),
@@ -172,6 +177,7 @@ impl Segment {
         let is_live = |path: &String| meta.objects().any(|object| object.path == *path);
         self.parts.remote.retain(is_live);
         self.parts.cold.retain(is_live);
+        self.parts.owners.retain(is_live);
         self.parts.cold_vectors.retain(is_live);
         // One that was made in memory gives way to its file.
         let has = |meta: &SegmentMeta, (id, column, code): &(IndexId, ColumnId, LookupCode)| {
@@ -302,7 +308,9 @@ impl Segment {
         let is_cold =
             |file: &&ObjectRef| self.is_ranged(file) && !self.parts.env.objects.is_at_hand(&file.path);
         let (values, nulls) = match self.meta.vector_file(id).filter(is_cold) {
-            Some(file) => self.cold_vectors(file, width as u16)?.values(&rows.iter().collect::<Vec<_>>())?,
+            Some(file) => {
+                self.cold_vectors(file, Some(id), width as u16)?.values(&rows.iter().collect::<Vec<_>>())?
+            }
             None => self.mapped_vectors(id, width, rows)?,
         };
         let nulls = (nulls.null_count() > 0).then_some(nulls);

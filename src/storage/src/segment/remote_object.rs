@@ -49,6 +49,17 @@ impl Reading {
 }
 
 impl Segment {
+    /// The bytes of one of its objects that can be read without a request.
+    pub(crate) fn cached_bytes(&self, object: &ObjectRef) -> u64 {
+        if self.parts.env.objects.is_at_hand(&object.path) {
+            return object.bytes;
+        }
+        self.parts
+            .remote
+            .made(&object.path)
+            .map_or(0, |remote| self.parts.env.ranges.cached_bytes(remote.number))
+    }
+
     pub(super) fn remote_object(&self, object: &ObjectRef) -> Result<Arc<RemoteObject>> {
         self.parts.remote.get(object.path.clone(), || {
             let (env, object) = (self.parts.env.clone(), object.clone());
@@ -131,6 +142,15 @@ impl RemoteObject {
     /// Counts a use, and promotes the object if that makes it hot.
     pub(super) fn note_use(&self, access: Access) {
         self.note_use_with(access, || vec![vec![self.object.clone()]]);
+    }
+
+    /// Counts a use unless there was one just now. One statement opens an index several times.
+    pub(super) fn note_opening(&self) {
+        const SAME_USE: Duration = Duration::from_millis(100);
+        let used_at = self.heat.lock().used_at;
+        if used_at.is_none_or(|at| at.elapsed() > SAME_USE) {
+            self.note_use(Access::Point);
+        }
     }
 
     /// Counts a use. If that makes the object hot, each of `sets` is downloaded in the background, provided that all of it fits.

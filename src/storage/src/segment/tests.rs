@@ -8,6 +8,7 @@ mod lookups;
 mod remote;
 mod round_trip;
 mod shortened;
+mod vectors;
 
 use crate::objects::{Objects, RealFs};
 use crate::{

@@ -1,4 +1,4 @@
-//! The vectors of a segment being written: its file begins with which rows have one, so they wait in a scratch file.
+//! The computed vectors of an index being written: its file begins with which rows have one, so they wait in a scratch file.
 
 use crate::ComputedVectors;
 use crate::objects::{ObjectRef, Objects};
@@ -19,15 +19,11 @@ pub(super) struct VectorSpill {
 }
 
 impl VectorSpill {
-    pub(super) fn new(objects: &Objects, dim: u16, element: Element) -> Result<VectorSpill> {
-        let file = BufWriter::with_capacity(1 << 20, objects.scratch_file()?);
-        Ok(VectorSpill { dim, element, file, present: BooleanBufferBuilder::new(0) })
-    }
-
     pub(super) fn of_computed(objects: &Objects, computed: &dyn ComputedVectors) -> Result<VectorSpill> {
         let dim = u16::try_from(computed.dim());
         let dim = dim.map_err(|_| Error::internal("too many dimensions for a flat file"))?;
-        VectorSpill::new(objects, dim, computed.element())
+        let file = BufWriter::with_capacity(1 << 20, objects.scratch_file()?);
+        Ok(VectorSpill { dim, element: computed.element(), file, present: BooleanBufferBuilder::new(0) })
     }
 
     /// Adds rows, given as lists of f32 that the element can be.

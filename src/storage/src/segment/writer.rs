@@ -1,10 +1,13 @@
-//! Rows become the objects of a segment: Parquet, flat vector files, key indexes. Rows go by once; what must be seen twice
-//! waits in scratch files, so memory holds a row group and the key hashes.
+//! Rows become the objects of a segment: Parquet, the places of its vectors, and the files of keys and value indexes. Rows go by
+//! once, so memory holds a row group and the entries of those indexes.
 
+use super::block_table::BlockTable;
 use super::cold_keys::key_directory;
+use super::data_writer::{DataWriter, WrittenData};
+use super::meta::places_id;
+use super::places::{self, Places};
 use super::row_ids::{RowIds, RowIdsBuilder};
 use super::stored::{convert, stored_field};
-use super::vector_spill::VectorSpill;
 use super::{
     COMMIT_TS_FIELD_ID, COMPANION_FIELD_IDS, NAN_COLUMNS_KEY, ROW_ID_FIELD_ID, object_error, unique_path,
 };
@@ -13,13 +16,12 @@ use crate::columns::{column_ids, conform};
 use crate::key::{KeyEncoder, key_hash};
 use crate::lookup::LookupBuilder;
 use crate::lookup::key_index::KeyIndexBuilder;
-use crate::objects::{ObjectRef, ObjectWriter};
+use crate::objects::ObjectRef;
 use crate::ordered::{ORDERED, OrderBuilder};
 use crate::{ColumnDef, KeyDef, LookupCode, LookupDef, OrderDef, SegmentMeta, StorageEnv, TableLayout};
-use arrow::array::{ArrayRef, AsArray, Int64Array, new_null_array};
+use arrow::array::{ArrayRef, AsArray, Int64Array};
 use arrow::datatypes::{DataType, Field, Float32Type, Float64Type, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
-use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
@@ -27,17 +29,14 @@ use parquet::schema::types::ColumnPath;
 use quiver_base::{
     ColumnId, Error, FIELD_ID_KEY, Reservation, Result, RowId, SegmentId, ShardId, SqlState, Timestamp,
 };
-use quiver_index::Element;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// Pages end at whichever comes first, so that a few rows can be fetched without much around them.
 const PAGE_ROWS_MAX: usize = 4096;
 const PAGE_BYTES: usize = 64 * 1024;
-/// Vectors are read from their own files; here they need no index of small pages.
+/// Lists of floats other than `vector(n)` are mostly read whole, and need no index of small pages.
 const VECTOR_PAGE_BYTES: usize = 4 << 20;
-/// Rows of a row group wait in memory until it is full.
-const ROW_GROUP_BYTES_MAX: usize = 128 << 20;
 /// A dictionary is read before any page that uses it.
 const DICTIONARY_BYTES_MAX: usize = 16 * 1024;
 
@@ -49,8 +48,7 @@ pub struct SegmentWriter {
     layout: TableLayout,
     columns: Vec<ColumnDef>,
     schema: SchemaRef,
-    parquet: ArrowWriter<ObjectWriter>,
-    vectors: Vec<(usize, VectorSpill)>,
+    parquet: DataWriter,
     keys: Vec<(KeyDef, Vec<usize>, KeyIndexBuilder)>,
     lookups: Vec<(LookupDef, LookupCode, usize, LookupBuilder)>,
     orders: Vec<(OrderDef, Vec<usize>, OrderBuilder)>,
@@ -79,18 +77,11 @@ impl SegmentWriter {
         layout: &TableLayout,
     ) -> Result<SegmentWriter> {
         let columns = layout.columns.clone();
-        let schema = stored_schema(&columns, env.objects.is_local());
+        let schema = stored_schema(&columns);
         let object = env.objects.create(&unique_path(shard, segment, "data", "parquet"))?;
         let path = object.path().to_owned();
-        let properties = properties(&columns, env.options.row_group_rows);
-        let parquet = ArrowWriter::try_new(object, schema.clone(), Some(properties))
+        let parquet = DataWriter::new(object, &schema, properties(&columns), env.options.row_group_rows)
             .map_err(|e| object_error(&path, e))?;
-        let mut vectors = Vec::new();
-        for (at, column) in columns.iter().enumerate() {
-            if let Some(dim) = vector_dim(column.field.data_type()) {
-                vectors.push((at, VectorSpill::new(&env.objects, dim, Element::F32)?));
-            }
-        }
         // Computed columns come behind the stored ones.
         let place = |id: ColumnId| match layout.computed.iter().position(|it| it.def.id == id) {
             Some(at) => Ok(columns.len() + at),
@@ -122,7 +113,6 @@ impl SegmentWriter {
             columns,
             schema,
             parquet,
-            vectors,
             keys,
             lookups,
             orders,
@@ -164,12 +154,6 @@ impl SegmentWriter {
         self.append_keys(&arrays, rows)?;
         self.append_lookups(&arrays)?;
         arrays.truncate(self.columns.len());
-        for (at, spill) in &mut self.vectors {
-            spill.append(&arrays[*at])?;
-            if !self.env.objects.is_local() {
-                arrays[*at] = new_null_array(arrays[*at].data_type(), rows);
-            }
-        }
         for (column, array) in self.columns.iter().zip(&arrays) {
             if has_nan(array) {
                 self.nan_columns.insert(column.id);
@@ -248,7 +232,7 @@ impl SegmentWriter {
         let batch = RecordBatch::try_new(self.schema.clone(), stored)?;
         let written = self.parquet.write(&batch);
         self.memory = self.env.memory.reserve_unchecked(self.parquet.memory_size());
-        written.map_err(|e| object_error(self.parquet.inner().path(), e))
+        written.map_err(|e| object_error(self.parquet.path(), e))
     }
 
     /// Makes all objects durable. The meta has no graphs, no deletes and no commit override.
@@ -280,15 +264,21 @@ impl SegmentWriter {
         }
         let nans: Vec<String> = self.nan_columns.iter().map(ToString::to_string).collect();
         self.parquet.append_key_value_metadata(KeyValue::new(NAN_COLUMNS_KEY.to_owned(), nans.join(",")));
-        let path = self.parquet.inner().path().to_owned();
-        let written = self.parquet.into_inner().map_err(|e| object_error(&path, e))?;
-        let (data, data_blocks) = written.finish_for_range_reads()?;
+        let path = self.parquet.path().to_owned();
+        let WrittenData { mut object, vectors: pages, chunks } =
+            self.parquet.finish().map_err(|e| object_error(&path, e))?;
+        // With vectors, the object has too many small blocks for the manifest.
+        let has_table = !pages.is_empty() && object.is_read_by_range();
+        let mut blocks = has_table.then(|| BlockTable::of_chunks(&mut object, &chunks)).transpose()?;
+        let (data, data_blocks) =
+            if has_table { object.finish_with_blocks()? } else { object.finish_for_range_reads()? };
         let data = keep(data);
         let mut vectors = Vec::new();
-        for (at, spill) in self.vectors {
+        for (at, pages) in pages {
             let id = self.columns[at].id;
-            let path = unique_path(shard, segment, &id.to_string(), "vec");
-            vectors.push((id, keep(spill.finish(&objects, &path)?)));
+            let path = unique_path(shard, segment, &id.to_string(), places::EXTENSION);
+            let content = Places::encode(&data, &pages, blocks.take().as_ref());
+            vectors.push((places_id(id), keep(objects.put(&path, &content)?)));
         }
         let mut lookups = Vec::new();
         for (def, code, _, index) in self.lookups {
@@ -327,20 +317,11 @@ impl SegmentWriter {
     }
 }
 
-/// Unless the file `has_vectors`, a `vector(n)` column is a placeholder of NULLs. Every release requires the column and reads its values from the
-/// vector file. The placeholder gets another name, so that other readers do not take the NULLs for the vectors.
-fn stored_schema(columns: &[ColumnDef], has_vectors: bool) -> SchemaRef {
+fn stored_schema(columns: &[ColumnDef]) -> SchemaRef {
     let mut fields: Vec<Field> = columns
         .iter()
         .map(|column| {
-            let mut field = stored_field(&column.field);
-            if !has_vectors && vector_dim(field.data_type()).is_some() {
-                let mut name = format!("__in_vec_file_{}", column.id);
-                while columns.iter().any(|other| *other.field.name() == name) {
-                    name.push('_');
-                }
-                field = field.with_name(name);
-            }
+            let field = stored_field(&column.field);
             let mut metadata = field.metadata().clone();
             metadata.insert(FIELD_ID_KEY.to_owned(), column.id.to_string());
             let ty = released_type(field.data_type()).unwrap_or_else(|| field.data_type().clone());
@@ -366,13 +347,11 @@ fn stored_schema(columns: &[ColumnDef], has_vectors: bool) -> SchemaRef {
     Arc::new(Schema::new(fields))
 }
 
-fn properties(columns: &[ColumnDef], row_group_rows: usize) -> WriterProperties {
+fn properties(columns: &[ColumnDef]) -> WriterProperties {
     let mut properties = WriterProperties::builder()
         .set_created_by(format!("quiver {}", env!("CARGO_PKG_VERSION")))
         .set_compression(Compression::ZSTD(ZstdLevel::default()))
         .set_statistics_enabled(EnabledStatistics::Chunk)
-        .set_max_row_group_row_count(Some(row_group_rows.max(1)))
-        .set_max_row_group_bytes(Some(ROW_GROUP_BYTES_MAX))
         .set_data_page_row_count_limit(PAGE_ROWS_MAX)
         .set_data_page_size_limit(PAGE_BYTES)
         .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX);
@@ -392,16 +371,6 @@ fn properties(columns: &[ColumnDef], row_group_rows: usize) -> WriterProperties 
             .set_column_data_page_size_limit(path, VECTOR_PAGE_BYTES);
     }
     properties.build()
-}
-
-/// n of a `vector(n)` column.
-fn vector_dim(data_type: &DataType) -> Option<u16> {
-    match data_type {
-        DataType::FixedSizeList(item, dim) if *item.data_type() == DataType::Float32 => {
-            u16::try_from(*dim).ok()
-        }
-        _ => None,
-    }
 }
 
 fn place(columns: &[ColumnDef], id: ColumnId) -> Result<usize> {

@@ -1,12 +1,20 @@
 //! Whether a shard can still need background work, so that a scheduler may leave it alone until it changes.
 
 use super::Shard;
+use crate::StorageEnv;
 use crate::policy::Pace;
 use quiver_base::Timestamp;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// After a start, a remote store is left to statements for this long before each shard's objects are listed.
 const FIRST_SWEEP_DELAY: Duration = Duration::from_secs(10);
+
+impl StorageEnv {
+    /// The time until which a process that has just started lists no remote store for garbage; `None` if it may do so now.
+    pub fn listings_deferred_until(&self) -> Option<Instant> {
+        Some(self.started + FIRST_SWEEP_DELAY).filter(|at| !self.objects.is_local() && Instant::now() < *at)
+    }
+}
 
 impl Shard {
     /// Whether no job is worth doing under any layout: all rows are in memory, and they are too few for a flush or a graph.
@@ -30,7 +38,7 @@ impl Shard {
 
     /// Whether garbage collection should wait, because the process has just started and would only list a remote store.
     pub fn defers_collection(&self) -> bool {
-        !self.env.objects.is_local() && self.env.started.elapsed() < FIRST_SWEEP_DELAY && !self.has_retired()
+        self.env.listings_deferred_until().is_some() && !self.has_retired()
     }
 
     /// Whether [`Shard::collect_garbage`] has anything to do, now or when readers have ended.

@@ -483,8 +483,7 @@ impl World {
             metric == index.metric && !matches!(&index.of, Indexed::Column { rows: Some(_), .. })
         });
         let halved = index.is_some_and(|index| matches!(index.of, Indexed::Computed(_)));
-        let index = index.map(|index| index.id);
-        let effort = Effort::new(200, 2);
+        let (index, effort) = (index.map(|index| index.id), Effort::new(200, 2));
         let ask = VectorQuery {
             column: VECTOR,
             index,
@@ -495,6 +494,7 @@ impl World {
             effort,
             exact,
             filter,
+            fetched: Vec::new(),
         };
         let found = snapshot.search(&self.layout, &ask).unwrap().hits;
         let distance = |row: &Row| match row.vector {

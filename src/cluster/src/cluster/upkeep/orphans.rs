@@ -55,7 +55,12 @@ impl Upkeep {
 
     /// Objects of dropped shards could not be deleted: they are looked for again.
     pub(crate) fn sweep_later(&self) {
-        self.state.lock().sweep_at = Some(Instant::now() + SWEEP_AGAIN);
+        self.sweep_at(Instant::now() + SWEEP_AGAIN);
+    }
+
+    /// Schedules the next search for objects of dropped shards.
+    pub(crate) fn sweep_at(&self, at: Instant) {
+        self.state.lock().sweep_at = Some(at);
     }
 
     /// Looks for them when it is time.

@@ -119,6 +119,8 @@ impl Table {
         let columns = vec![
             column(KEY, "key", &SqlType::Int8),
             column(VECTOR, "vector", &SqlType::Vector(Some(dim as u16))),
+            // Makes the Parquet object large enough to be read by range.
+            column(ColumnId(3), "padding", &SqlType::Vector(Some(64))),
         ];
         let index = VectorIndexDef {
             id: IndexId(7),
@@ -132,6 +134,10 @@ impl Table {
         let arrays: Vec<ArrayRef> = vec![
             Arc::new(Int64Array::from_iter_values(0..ROWS as i64)),
             Arc::new(FixedSizeListArray::from_iter_primitive::<Float32Type, _, _>(vectors, dim as i32)),
+            Arc::new(FixedSizeListArray::from_iter_primitive::<Float32Type, _, _>(
+                (0..ROWS).map(|row| vector(row, 64)),
+                64,
+            )),
         ];
         let batch = RecordBatch::try_new(Arc::new(Schema::new(fields)), arrays).unwrap();
         let rows = Arc::new(RowBatch { batch, row_ids: (1..=ROWS).map(RowId).collect() });
@@ -149,10 +155,8 @@ impl Table {
         assert!(shard.is_indexed(&layout, IndexId(7)));
         let version = shard.version();
         let meta = version.segments.first().unwrap().meta();
-        let (lists, vectors) = (
-            meta.graphs[0].1.clone(),
-            meta.index_vector_file(IndexId(7)).unwrap_or(&meta.vectors[0].1).clone(),
-        );
+        let (lists, vectors) =
+            (meta.graphs[0].1.clone(), meta.index_vector_file(IndexId(7)).unwrap_or(&meta.data).clone());
         let state = shard.encode_state()();
         drop(version);
         Table { store, layout, writer: Reader { shard, _cache: cache }, state, lists, vectors }
@@ -180,6 +184,7 @@ impl Table {
             k,
             effort: Effort::new(40, 4),
             exact: false,
+            fetched: Vec::new(),
             filter: filter.map(|(low, high)| -> Arc<dyn RowFilter> { KeyBetween::filter(low, high) }),
         }
     }
@@ -220,13 +225,14 @@ fn a_cold_query_is_three_rounds_deep_and_a_warm_one_reads_nothing() {
 
 #[test]
 fn a_vector_where_a_block_begins_is_not_taken_for_the_block() {
-    let table = Table::new(48, Metric::L2);
+    let table = Table::computed(48, Metric::L2, Element::F32);
     let reader = table.reader();
     let parts = ColumnParts::new(ROWS as u32, 48, Element::F32);
     let begins_block = |row: &u64| (parts.vector(*row as u32).start - 64).is_multiple_of(64 * 1024);
     let first = (0..ROWS).find(begins_block).unwrap();
-    table.search(&reader, &table.query(first, 10, None)).unwrap();
-    let few = table.query(first, 10, Some((first as i64 - 2, first as i64 + 9)));
+    let query = |filter| VectorQuery { index: Some(IndexId(7)), ..table.query(first, 10, filter) };
+    table.search(&reader, &query(None)).unwrap();
+    let few = query(Some((first as i64 - 2, first as i64 + 9)));
     let found = table.search(&reader, &few).unwrap();
     assert_eq!(rows(&found), rows(&table.search(&table.writer, &few).unwrap()));
 }
