@@ -124,15 +124,15 @@ def test_the_cache_of_a_replica_returns_to_its_bound(tmp_path):
             return sum(nodes.file_sizes(cluster.nodes[1].folder / "data" / "cache").values())
 
         def read(table: str) -> None:
-            assert connection.execute(f"SELECT sum(length(note)) FROM {table}").fetchone() == (500 * 1600,)
-            assert connection.execute(f"SELECT length(note) FROM {table} WHERE id = 7").fetchone() == (1600,)
+            assert connection.execute(f"SELECT sum(length(note)) FROM {table}").fetchone() == (500 * 3200,)
+            assert connection.execute(f"SELECT length(note) FROM {table} WHERE id = 7").fetchone() == (3200,)
             assert connection.execute(f"SELECT id FROM {table} ORDER BY v <-> '[9,0]' LIMIT 1").fetchone() == (9,)
 
         for table in tables:
             connection.execute(f"CREATE TABLE {table} (id int PRIMARY KEY, note text, v vector(2))")
             with connection.cursor().copy(f"COPY {table} FROM STDIN") as copy:
                 for id in range(500):
-                    copy.write_row((id, base64.b64encode(os.urandom(1200)).decode(), f"[{id},0]"))
+                    copy.write_row((id, base64.b64encode(os.urandom(2400)).decode(), f"[{id},0]"))
             connection.execute(f"VACUUM {table}")
         for table in tables:
             read(table)

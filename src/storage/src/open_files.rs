@@ -14,6 +14,14 @@ use std::time::{Duration, Instant};
 /// One opening examines at most so many files, so that it takes a bounded time even if all are in use.
 const EXAMINED_MAX: usize = 64;
 
+/// For how long a file must have been unused before it is closed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct IdleMin {
+    pub(crate) large: Duration,
+    /// For files that one request brings back.
+    pub(crate) small: Duration,
+}
+
 /// The open files of all segments of a process.
 #[derive(Debug)]
 pub(crate) struct OpenFiles {
@@ -35,7 +43,7 @@ impl OpenFiles {
                 if clock.len() > self.files_max { clock.pop_front() } else { None }
             };
             let Some(oldest) = oldest else { return };
-            self.examine(oldest, Duration::ZERO);
+            self.examine(oldest, IdleMin::default());
         }
     }
 
@@ -45,7 +53,7 @@ impl OpenFiles {
     }
 
     /// Examines the next `count` files, and closes those that have not been used for `idle_min`. Returns whether it has closed any.
-    pub(crate) fn close_idle(&self, count: usize, idle_min: Duration) -> bool {
+    pub(crate) fn close_idle(&self, count: usize, idle_min: IdleMin) -> bool {
         let mut has_closed = false;
         for _ in 0..count {
             let Some(oldest) = self.clock.lock().pop_front() else { break };
@@ -55,7 +63,7 @@ impl OpenFiles {
     }
 
     /// Closes a file that was taken off the clock, or puts it back. Returns whether it is closed.
-    fn examine(&self, file: Weak<dyn Close>, idle_min: Duration) -> bool {
+    fn examine(&self, file: Weak<dyn Close>, idle_min: IdleMin) -> bool {
         let is_closed = file.upgrade().is_none_or(|file| file.close_if_unused(idle_min));
         if !is_closed {
             self.clock.lock().push_back(file);
@@ -66,7 +74,7 @@ impl OpenFiles {
 
 trait Close: Debug + Send + Sync {
     /// Closes the file unless it was used since the last call, or within `idle_min`. Returns whether it is closed.
-    fn close_if_unused(&self, idle_min: Duration) -> bool;
+    fn close_if_unused(&self, idle_min: IdleMin) -> bool;
 }
 
 #[derive(Debug)]
@@ -77,10 +85,11 @@ struct Slot<T> {
     /// When it was opened, or the clock last found it used. Readers only set the flag, which is cheaper.
     used_at: Instant,
     is_on_clock: bool,
+    is_small: bool,
 }
 
 impl<T: Debug + Send + Sync> Close for Mutex<Slot<T>> {
-    fn close_if_unused(&self, idle_min: Duration) -> bool {
+    fn close_if_unused(&self, idle_min: IdleMin) -> bool {
         let Some(mut slot) = self.try_lock() else { return false };
         // A file stays while a reader holds it, and a damaged one until it is wanted again: readers find damage by asking the open files.
         let stays = |file: &Arc<T>| Arc::strong_count(file) > 1 || !(slot.is_whole)(file);
@@ -88,6 +97,7 @@ impl<T: Debug + Send + Sync> Close for Mutex<Slot<T>> {
         if is_in_use {
             (slot.was_used, slot.used_at) = (false, Instant::now());
         }
+        let idle_min = if slot.is_small { idle_min.small } else { idle_min.large };
         let stays = is_in_use || slot.used_at.elapsed() < idle_min;
         if !stays {
             (slot.file, slot.is_on_clock) = (None, false);
@@ -101,11 +111,12 @@ impl<T: Debug + Send + Sync> Close for Mutex<Slot<T>> {
 pub(crate) struct Files<K, T> {
     slots: Mutex<HashMap<K, Arc<Mutex<Slot<T>>>>>,
     all: Arc<OpenFiles>,
+    are_small: bool,
 }
 
 impl<K: Eq + Hash, T: Debug + Send + Sync + 'static> Files<K, T> {
-    pub(crate) fn new(all: &Arc<OpenFiles>) -> Files<K, T> {
-        Files { slots: Mutex::default(), all: all.clone() }
+    pub(crate) fn new(all: &Arc<OpenFiles>, are_small: bool) -> Files<K, T> {
+        Files { slots: Mutex::default(), all: all.clone(), are_small }
     }
 
     /// Returns the open file, or opens it. One that is not whole any more is opened anew.
@@ -122,6 +133,7 @@ impl<K: Eq + Hash, T: Debug + Send + Sync + 'static> Files<K, T> {
                 was_used: false,
                 used_at: Instant::now(),
                 is_on_clock: false,
+                is_small: self.are_small,
             }))
         };
         let shared = self.slots.lock().entry(key).or_insert_with(closed).clone();
@@ -161,8 +173,17 @@ mod tests {
     use quiver_base::{MemoryBudget, ShardId, Timestamp};
 
     #[test]
+    fn small_files_are_closed_sooner() {
+        let all = OpenFiles::new(5);
+        let files = [false, true].map(|are_small| Files::new(&all, are_small));
+        files.iter().for_each(|files| drop(files.get_while(0, |_| true, || Ok(Arc::new(0)))));
+        all.close_idle(2, IdleMin { large: Duration::MAX, small: Duration::ZERO });
+        assert_eq!(files.map(|files| files.made().len()), [1, 0]);
+    }
+
+    #[test]
     fn files_that_are_used_held_or_damaged_stay_open() {
-        let files: Files<u32, u32> = Files::new(&OpenFiles::new(5));
+        let files: Files<u32, u32> = Files::new(&OpenFiles::new(5), false);
         let get = |key| files.get_while(key, |file| *file != 2, || Ok(Arc::new(key))).unwrap();
         let held = get(0);
         get(2);

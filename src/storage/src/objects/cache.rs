@@ -6,7 +6,7 @@ use super::remote::RemoteStore;
 use super::{ObjectRef, Objects, Store};
 use crate::block_lru::Access;
 use crate::disk_blocks::DiskBlocks;
-use crate::open_files::OpenFiles;
+use crate::open_files::{IdleMin, OpenFiles};
 use parking_lot::Mutex;
 use quiver_base::Result;
 use quiver_index::Mapped;
@@ -14,10 +14,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// A file that was read within this time stays, unless the disk is short. Statements over more than the cache holds would otherwise fetch all
-/// of it again after each flush.
-const HOT: Duration = Duration::from_secs(10);
+/// of it again after each flush. Small files stay for about one statement, or many small tables would exceed the bound for good.
+const HOT: IdleMin = IdleMin { large: Duration::from_secs(10), small: Duration::from_millis(100) };
 /// Promotions and blocks, which no statement waits for, displace an open file only if it has been idle for this long.
-const STALE: Duration = Duration::from_secs(60);
+const STALE: IdleMin = IdleMin { large: Duration::from_secs(60), small: Duration::from_secs(60) };
 /// Between attempts to bring a cache back within its bound.
 const TRIM_EVERY: Duration = Duration::from_secs(1);
 
@@ -60,17 +60,17 @@ impl Objects {
     /// Removes copies so that `bytes` more fit.
     pub(super) fn make_room(&self, bytes: u64) {
         let shortage = self.disk.get().map_or(0, |disk| disk.shortage(bytes));
-        self.make_room_closing(bytes, shortage, if shortage > 0 { Duration::ZERO } else { HOT });
+        self.make_room_closing(bytes, shortage, if shortage > 0 { IdleMin::default() } else { HOT });
     }
 
-    pub(super) fn make_room_closing(&self, bytes: u64, shortage: u64, idle_min: Duration) {
+    pub(super) fn make_room_closing(&self, bytes: u64, shortage: u64, idle_min: IdleMin) {
         let (chosen, is_enough) = self.choose_evicted(bytes, shortage, idle_min);
         self.drop_cached(&chosen);
         self.shrink_blocks(bytes, if is_enough { 0 } else { shortage });
     }
 
     /// Closes idle files until enough copies can leave. Returns those copies, and whether they are enough.
-    fn choose_evicted(&self, bytes: u64, shortage: u64, idle_min: Duration) -> (Vec<String>, bool) {
+    fn choose_evicted(&self, bytes: u64, shortage: u64, idle_min: IdleMin) -> (Vec<String>, bool) {
         let (mut chosen, mut is_enough) = self.maps.make_room(bytes, shortage);
         if let Some(files) = self.trim.open_files.get() {
             // The clock's first round may only clear the marks of use. Its steps double, as each choice sorts all copies.

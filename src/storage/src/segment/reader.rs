@@ -33,6 +33,9 @@ use std::ops::{Deref, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+/// Fetching a segment with a Parquet object of this size again takes hardly longer than a round trip.
+const SMALL_BYTES_MAX: u64 = 1 << 20;
+
 /// A segment, open for reading. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Segment {
@@ -141,25 +144,26 @@ impl Segment {
     /// Opens no object.
     pub fn new(env: &Arc<StorageEnv>, meta: Arc<SegmentMeta>) -> Segment {
         static OPENED: AtomicU64 = AtomicU64::new(0);
+        let is_small = meta.data.bytes <= SMALL_BYTES_MAX;
         let parts = Arc::new(Parts {
             number: OPENED.fetch_add(1, Ordering::Relaxed),
             ahead: ReadAhead::default(),
             env: env.clone(),
-            data: Files::new(&env.open_files),
-            vectors: Files::new(&env.open_files),
-            graphs: Files::new(&env.open_files),
-            group_graphs: Files::new(&env.open_files),
+            data: Files::new(&env.open_files, is_small),
+            vectors: Files::new(&env.open_files, is_small),
+            graphs: Files::new(&env.open_files, is_small),
+            group_graphs: Files::new(&env.open_files, is_small),
             key_groups: Lazy::default(),
-            index_vectors: Files::new(&env.open_files),
+            index_vectors: Files::new(&env.open_files, is_small),
             remote: Lazy::default(),
             cold: Lazy::default(),
             cold_vectors: Lazy::default(),
             owners: Lazy::default(),
             places: Lazy::default(),
-            keys: Files::new(&env.open_files),
-            lookups: Files::new(&env.open_files),
-            orders: Files::new(&env.open_files),
-            texts: Files::new(&env.open_files),
+            keys: Files::new(&env.open_files, is_small),
+            lookups: Files::new(&env.open_files, is_small),
+            orders: Files::new(&env.open_files, is_small),
+            texts: Files::new(&env.open_files, is_small),
         });
         Segment { meta, parts, deletes: Arc::default(), codes: Arc::default() }
     }

@@ -314,7 +314,7 @@ fn idle_open_files_are_closed_to_make_room_and_hot_ones_stay() {
     let (put, objects) = remote.with_objects(6, 450);
     let all = crate::open_files::OpenFiles::new(100);
     objects.set_open_files(&all);
-    let files = crate::open_files::Files::new(&all);
+    let files = crate::open_files::Files::new(&all, false);
     let read = |at: usize| files.get_while(at, |_| true, || objects.map(&put[at])).unwrap();
     let cached = || (0..6).filter(|at| remote.cached(&put[*at]).exists()).collect::<Vec<_>>();
     let held = read(0);
@@ -322,7 +322,7 @@ fn idle_open_files_are_closed_to_make_room_and_hot_ones_stay() {
     assert_eq!(cached().len(), 6, "all were read just now");
     assert!(objects.is_trim_due() && !objects.is_trim_due());
     read(1);
-    objects.make_room_closing(0, 0, Duration::ZERO);
+    objects.make_room_closing(0, 0, Default::default());
     assert_eq!(cached(), [0, 1, 5]);
     assert_eq!((held[0], read(2)[0]), (0, 2));
 }
