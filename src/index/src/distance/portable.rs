@@ -123,7 +123,11 @@ pub(crate) fn dot4_nibbles_i8(codes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
 }
 
 /// [`dot_packed`] of the bytes from `start` on: what is left when vector registers have taken the rest.
+#[inline]
 pub(crate) fn dot_packed_from<const WIDTH: i32>(plane: &[u8], query: &[i8], start: usize) -> i32 {
+    if start == plane.len() {
+        return 0;
+    }
     let stretches = query.chunks_exact(plane.len().max(1));
     let stretch = |(at, stretch): (usize, &[i8])| -> i32 {
         let value = |byte: u8| i32::from(byte >> (at as i32 * WIDTH)) & ((1 << WIDTH) - 1);
