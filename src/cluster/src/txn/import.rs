@@ -90,6 +90,10 @@ impl EarlySegment {
         let rows = ShardWrite { inserts: segment.batches().cloned().collect(), deletes: Vec::new() };
         let write = move || {
             let publish = shard.import_early(txn, &rows, &layout, &control);
+            if publish.is_err() {
+                // The objects that were finished are garbage.
+                group.changes.note(shard.id());
+            }
             // A segment that nobody waits for is dropped here, which abandons it.
             drop(sender.send(publish.map(|publish| Unproposed {
                 group,

@@ -19,10 +19,13 @@ use parquet::file::reader::{ChunkReader, Length};
 use parquet::file::serialized_reader::SerializedPageReader;
 use quiver_base::{Error, MemoryBudget, Reservation, Result};
 use std::fmt::Display;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The library reads only the headers of pages as a stream.
 const HEADER_BYTES: usize = 8 << 10;
+/// Consecutive row groups are read together if each has at most this fraction of a batch.
+const SMALL_GROUP_SHARE: usize = 16;
 
 pub(super) struct ParquetFile {
     file: Arc<OpenFile>,
@@ -32,14 +35,14 @@ pub(super) struct ParquetFile {
     /// Which row groups are read, unless all are.
     needed: Option<Vec<bool>>,
     skipped_rows: u64,
-    /// The number of the current row group, and how many of its rows have been returned.
-    group: usize,
+    /// The current row groups, and how many of their rows have been returned.
+    groups: Range<usize>,
     rows: usize,
     readers: Option<GroupReaders>,
     memory: Reservation,
 }
 
-/// The readers of one row group.
+/// The readers of one row group, or of several small ones.
 struct GroupReaders {
     schema: SchemaRef,
     /// The columns of vectors, each with its position in the batches.
@@ -78,17 +81,34 @@ impl ParquetFile {
             metadata,
             needed: None,
             skipped_rows: 0,
-            group: 0,
+            groups: 0..0,
             rows: 0,
             readers: None,
             memory,
         })
     }
 
-    /// Begins the current row group.
+    fn current(&self) -> &[RowGroupMetaData] {
+        &self.metadata.metadata().row_groups()[self.groups.clone()]
+    }
+
+    /// Moves on to the next needed row groups. Returns false at the end of the file.
+    fn advance(&mut self) -> Result<bool> {
+        let all = self.metadata.metadata().row_groups();
+        let is_needed = |at: usize| self.needed.as_ref().is_none_or(|needed| needed[at]);
+        let is_small =
+            |at: usize| all[at].num_rows() as usize <= batch_rows(row_bytes(&all[at])) / SMALL_GROUP_SHARE;
+        let Some(first) = (self.groups.end..all.len()).find(|at| is_needed(*at)) else { return Ok(false) };
+        let small = (first..all.len()).take_while(|at| is_needed(*at) && is_small(*at)).count();
+        self.skipped_rows += row_count(&all[self.groups.end..first])? as u64;
+        (self.groups, self.rows) = (first..first + small.max(1), 0);
+        row_count(self.current()).map(|_| true)
+    }
+
+    /// Begins the current row groups.
     fn start(&self) -> Result<GroupReaders> {
-        let (stored, group) =
-            (self.metadata.parquet_schema(), self.metadata.metadata().row_group(self.group));
+        let [group] = self.current() else { return self.readers_beside(Vec::new()) };
+        let stored = self.metadata.parquet_schema();
         let vectors = |(leaf, chunk): (usize, &ColumnChunkMetaData)| {
             let column = stored.get_column_root_idx(leaf);
             let at = self.columns.binary_search(&column).ok()?;
@@ -103,9 +123,9 @@ impl ParquetFile {
         self.readers_beside(group.columns().iter().enumerate().filter_map(vectors).collect())
     }
 
-    /// Lets the library read the rest of the current row group, apart from `vectors`.
+    /// Lets the library read the rest of the current row groups, apart from `vectors`.
     fn readers_beside(&self, vectors: Vec<(usize, VectorChunk)>) -> Result<GroupReaders> {
-        let row_bytes = row_bytes(self.metadata.metadata().row_group(self.group));
+        let row_bytes = self.current().iter().map(row_bytes).max().unwrap_or(0);
         let rows = batch_rows(row_bytes);
         let memory = self.memory.budget().try_reserve("the rows of a Parquet file", 2 * rows * row_bytes)?;
         let others = (0..self.columns.len()).filter(|at| vectors.iter().all(|vector| vector.0 != *at));
@@ -114,7 +134,7 @@ impl ParquetFile {
             Ranges(self.file.clone()),
             self.metadata.clone(),
         )
-        .with_row_groups(vec![self.group])
+        .with_row_groups(self.groups.clone().collect())
         .with_projection(others)
         .with_batch_size(rows);
         if self.rows > 0 {
@@ -125,8 +145,8 @@ impl ParquetFile {
         Ok(GroupReaders { schema, vectors, others, _memory: memory })
     }
 
-    /// The next batch of the current row group, which should have `total` rows.
-    fn next_of_group(&mut self, total: usize) -> Result<Option<RecordBatch>> {
+    /// The next batch of the current row groups.
+    fn next_of_groups(&mut self) -> Result<Option<RecordBatch>> {
         let mut readers = self.readers.take().map_or_else(|| self.start(), Ok)?;
         while let Some(others) = readers.others.next() {
             if let Some(batch) = readers.with_vectors(others.map_err(|cause| failed(&self.file, cause))?) {
@@ -137,7 +157,9 @@ impl ParquetFile {
             drop(readers);
             readers = self.readers_beside(Vec::new())?;
         }
-        match self.rows == total && readers.vectors.iter().all(|(_, chunk)| chunk.is_drained()) {
+        match self.rows == row_count(self.current())?
+            && readers.vectors.iter().all(|(_, chunk)| chunk.is_drained())
+        {
             true => Ok(None),
             false => Err(wrong_row_count()),
         }
@@ -163,17 +185,18 @@ impl Batches for ParquetFile {
     }
 
     fn next(&mut self, _lines: &mut Vec<u64>) -> Result<Option<RecordBatch>> {
-        while let Some(group) = self.metadata.metadata().row_groups().get(self.group) {
-            let total = u32::try_from(group.num_rows()).map_err(|_| wrong_row_count())?;
-            if self.needed.as_ref().is_some_and(|needed| !needed[self.group]) {
-                self.skipped_rows += u64::from(total);
-            } else if let Some(batch) = self.next_of_group(total as usize)? {
+        while self.readers.is_some() || self.advance()? {
+            if let Some(batch) = self.next_of_groups()? {
                 return Ok(Some(batch));
             }
-            (self.group, self.rows) = (self.group + 1, 0);
         }
         Ok(None)
     }
+}
+
+fn row_count(groups: &[RowGroupMetaData]) -> Result<usize> {
+    let rows = |group: &RowGroupMetaData| u32::try_from(group.num_rows()).map_err(|_| wrong_row_count());
+    groups.iter().map(|group| Ok(rows(group)? as usize)).sum()
 }
 
 fn wrong_row_count() -> Error {
