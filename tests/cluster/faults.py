@@ -283,6 +283,26 @@ def small_disks(folder: str) -> Iterator[None]:
             subprocess.run(["umount", "--lazy", place], check=False)
 
 
+def drop_everything(cluster: nodes.Cluster) -> None:
+    """Drops all tables, and waits until no node has an object of a shard."""
+
+    def is_empty(number: int) -> bool:
+        return not nodes.file_sizes(cluster.node(number).folder / "data" / "objects" / "shards")
+
+    assert not is_empty(cluster.leader())
+    others = "SELECT datname FROM pg_database WHERE NOT datistemplate AND datname NOT IN ('quiver', 'postgres')"
+    for (database,) in cluster.execute(others):
+        cluster.execute(f"DROP DATABASE IF EXISTS {database} WITH (FORCE)")
+    cluster.execute("DROP SCHEMA IF EXISTS public CASCADE")
+    cluster.wait_for("the leader deletes all objects", lambda: is_empty(cluster.leader()), patience=240)
+    # A follower looks for copies that were never published when it starts, and then only every ten minutes.
+    for number in itertools.filterfalse(is_empty, [1, 2, 3]):
+        cluster.terminate(number)
+        cluster.start(number)
+        cluster.wait_whole(3)
+    cluster.wait_for("the followers delete all objects", lambda: all(map(is_empty, [1, 2, 3])), patience=240)
+
+
 def round_of_faults(
     binary: str,
     seed: int,
@@ -344,10 +364,12 @@ def round_of_faults(
                 backups.finish()
                 print(backups.summary())
         lineage.finish()
-        print(f"clones: {dict(lineage.counts)}")
+        print(f"clones and imports: {dict(lineage.counts)}")
         load.finish()
         assert (found := serial.finish()) is None, found
         print("every answer keeps the guarantee of its level")
+        drop_everything(cluster)
+        print("no object is left over")
         return faults
 
 

@@ -8,7 +8,7 @@ import time
 
 import psycopg
 
-from harness import lineage, nodes, servers
+from harness import cargo, lineage, nodes, servers
 from harness.history import Event
 from harness.workload import ACCOUNTS, BALANCE, Workload
 
@@ -40,21 +40,28 @@ class Backups:
 
     def _run(self) -> None:
         while not self.over.wait(self.pause):
-            added, cloned, begun = set(self.load.added), self.clones.acknowledged, time.monotonic()
-            try:
-                # The place is one for all nodes, whichever leads.
-                with self.cluster.connect() as connection:
-                    row = connection.execute(f"BACKUP TO '{self.folder}/place'").fetchone()
-            except psycopg.Error:
-                self.failed += 1
-                continue
-            try:
-                self._compare(str((row or [""])[0]), added, cloned, begun, time.monotonic())
-                self.done += 1
-            except (AssertionError, RuntimeError, psycopg.Error, subprocess.SubprocessError) as error:
-                self.wrong.append(f"backup {row}: {error}")
+            self._take()
+        if not self.done:
+            self._take()
 
-    def _compare(self, name: str, added: set[int], cloned: int, begun: float, ended: float) -> None:
+    def _take(self) -> None:
+        added, begun = set(self.load.added), time.monotonic()
+        cloned, delivered = self.clones.acknowledged, self.clones.delivered
+        try:
+            # The place is one for all nodes, whichever leads.
+            with self.cluster.connect() as connection:
+                row = connection.execute(f"BACKUP TO '{self.folder}/place'").fetchone()
+        except psycopg.Error:
+            self.failed += 1
+            return
+        try:
+            self._compare(str((row or [""])[0]), added, cloned, delivered, begun)
+            self.done += 1
+        except (AssertionError, RuntimeError, psycopg.Error, subprocess.SubprocessError) as error:
+            self.wrong.append(f"backup {row}: {error}")
+
+    def _compare(self, name: str, added: set[int], cloned: int, delivered: int, begun: float) -> None:
+        ended = time.monotonic()
         newest = self.load.newest_register()
         asked = {*range(max(0, newest - REGISTERS), newest + 1)}
         asked |= {self.dice.randrange(newest + 1) for _ in range(REGISTERS)}
@@ -74,8 +81,10 @@ class Backups:
             servers.quiver(nodes.binary(), str(restored), has_nodes=False) as server,
             psycopg.connect(host=server.host, port=server.port, user="quiver", dbname="quiver") as connection,
             psycopg.connect(host=server.host, port=server.port, user="quiver", dbname=lineage.DATABASE) as clones,
+            psycopg.connect(host=server.host, port=server.port, user="quiver", dbname=cargo.DATABASE) as imports,
         ):
             lineage.check(clones, cloned)
+            cargo.check(imports, delivered)
             found = [row[0] for row in connection.execute("SELECT id FROM added")]
             total = connection.execute("SELECT sum(balance) FROM accounts").fetchone()
             registers: dict[int, int] = dict(connection.execute("SELECT key, value FROM registers").fetchall())

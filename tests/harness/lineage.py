@@ -1,14 +1,19 @@
 """A client that keeps replacing a table by its clone, and drops either side of other clones, while nodes fail.
+It also runs the imports of `cargo`.
 
 The table has the rows 1 to n without a gap, so every clone and every restored backup shows whether a shared object was lost.
 """
 
 import collections
+import contextlib
+import itertools
 import random
 import threading
 from collections.abc import Callable
 
 import psycopg
+
+from harness import cargo
 
 DATABASE = "lineage"
 APPEND = """
@@ -32,6 +37,7 @@ class Lineage:
     def __init__(self, connect: Callable[[str], psycopg.Connection], seed: int, pause: Callable[[], object]) -> None:
         self.connect, self.dice, self.pause = connect, random.Random(seed), pause
         self.acknowledged = 0
+        self.deliveries, self.delivered = itertools.count(1), 0
         self.counts: collections.Counter[str] = collections.Counter()
         self.wrong: list[str] = []
         self.over = threading.Event()
@@ -40,6 +46,11 @@ class Lineage:
     def start(self) -> None:
         with self.connect("quiver") as connection:
             connection.execute(f"CREATE DATABASE {DATABASE}")
+            connection.execute(f"CREATE DATABASE {cargo.DATABASE}")
+            connection.execute(f"ALTER DATABASE {cargo.DATABASE} SET quiver.database_memory_limit = '{cargo.QUOTA}'")
+        with self.connect(cargo.DATABASE) as connection:
+            connection.execute(cargo.TABLE)
+            cargo.deliver(connection, 0, self.dice)
         with self.connect(DATABASE) as connection:
             connection.execute("CREATE TABLE heir (id int PRIMARY KEY, note text) WITH (shards = 2)")
         self.thread.start()
@@ -54,14 +65,18 @@ class Lineage:
         assert not self.wrong, self.wrong[:5]
         with self.connect(DATABASE) as connection:
             check(connection, self.acknowledged)
+        with self.connect(cargo.DATABASE) as connection:
+            cargo.check(connection, self.delivered)
 
     def run(self) -> None:
         actions = [self.append, self.vacuum, self.replace, self.clone_table, self.clone_database, self.roll_back]
+        imports = [self.import_rows, self.fail_import]
+        actions += imports
         while not self.over.is_set():
             for action in self.dice.sample(actions, len(actions)):
                 self.pause()
                 try:
-                    with self.connect(DATABASE) as connection:
+                    with self.connect(cargo.DATABASE if action in imports else DATABASE) as connection:
                         action(connection)
                     self.counts[action.__name__] += 1
                 except (psycopg.Error, AssertionError) as error:
@@ -95,6 +110,16 @@ class Lineage:
             return
         with self.connect("branch") as branch:
             check(branch, self.acknowledged)
+
+    def import_rows(self, connection: psycopg.Connection) -> None:
+        cargo.check(connection, self.delivered)
+        cargo.deliver(connection, delivery := next(self.deliveries), self.dice)
+        self.delivered = delivery
+
+    def fail_import(self, connection: psycopg.Connection) -> None:
+        with contextlib.suppress(psycopg.errors.UniqueViolation):
+            cargo.deliver(connection, next(self.deliveries), self.dice, repeats_key=True)
+            raise AssertionError("an import took a key twice")
 
     def roll_back(self, connection: psycopg.Connection) -> None:
         with connection.transaction(force_rollback=True):

@@ -1,4 +1,4 @@
-"""Clones and the past on three nodes that fail, with local stores and with a bucket, and on query nodes."""
+"""Clones, imports and the past on three nodes that fail, with local stores and with a bucket, and on query nodes."""
 
 import os
 import random
@@ -36,7 +36,7 @@ def test_nothing_is_lost_and_nothing_is_left(options, tmp_path):
         def work():
             is_awake.set()
             done = client.counts.total()
-            cluster.wait_for("the client gets on", lambda: client.wrong or client.counts.total() > done + 8)
+            cluster.wait_for("the client gets on", lambda: client.wrong or client.counts.total() > done + 10)
 
         is_awake = threading.Event()
         client = lineage.Lineage(connect, 1, lambda: is_awake.wait() and time.sleep(0.02))
@@ -59,7 +59,7 @@ def test_nothing_is_lost_and_nothing_is_left(options, tmp_path):
             is_awake.set()
             client.stop()
         client.finish()
-        assert len(client.counts) == 6 and objects()
+        assert len(client.counts) == 8 and objects()
         for node in [1, 2, 3]:
             with connect("lineage", node) as connection:
                 lineage.check(connection, client.acknowledged)
@@ -71,7 +71,7 @@ def test_nothing_is_lost_and_nothing_is_left(options, tmp_path):
                     assert connection.execute("SELECT count(*) FROM heir").fetchone() == past
                     lineage.check(connection, rows)
                     connection.execute("COMMIT")
-        for database in ["lineage", "branch"]:
+        for database in ["lineage", "branch", "imports"]:
             cluster.execute(f"DROP DATABASE IF EXISTS {database} WITH (FORCE)")
         # A follower looks for the leftovers of a crash when it starts, and then only every ten minutes.
         leader = cluster.leader()

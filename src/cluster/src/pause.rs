@@ -61,3 +61,9 @@ pub(crate) fn now() -> Instant {
 fn since_boot() -> Duration {
     crate::simulation::clock().map_or_else(quiver_raft::boot_time, |clock| clock.now())
 }
+
+/// Whether a simulation runs on this thread.
+#[cfg(test)]
+pub(crate) fn is_simulated() -> bool {
+    crate::simulation::clock().is_some()
+}

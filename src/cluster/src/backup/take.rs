@@ -305,6 +305,11 @@ pub(super) async fn gently<T: Send + 'static>(
     progress: &Arc<BackupProgress>,
     work: impl FnOnce(&BackupProgress) -> Result<T> + Send + 'static,
 ) -> Result<T> {
+    // A second thread would make the simulation depend on the system's scheduler.
+    #[cfg(test)]
+    if crate::pause::is_simulated() {
+        return work(progress);
+    }
     on_thread(progress, |progress| {
         yield_to_others();
         work(progress)

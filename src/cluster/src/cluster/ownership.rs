@@ -4,6 +4,7 @@
 //! The mark is the object `CLUSTER`: magic `QVOW`, version u32, cluster id u64, crc32c of all before it; little endian.
 
 use crate::cluster::Cluster;
+use crate::data::DataGroup;
 use quiver_base::{Error, NodeId, Result, ShardId, SqlState};
 use quiver_storage::{Objects, Shard};
 use std::collections::BTreeSet;
@@ -108,12 +109,17 @@ fn encode(cluster: NodeId) -> Vec<u8> {
 impl Cluster {
     /// Deletes objects of shards that no group has: a crash came between their drop and their objects'. Blocks.
     pub(crate) fn sweep_dropped_shards(&self) -> Result<()> {
+        self.sweep_dropped_shards_if(|group| self.confirm_lead(group))
+    }
+
+    /// As [`Cluster::sweep_dropped_shards`], where `confirm` fails if another node may lead.
+    pub(crate) fn sweep_dropped_shards_if(&self, confirm: impl Fn(&DataGroup) -> Result<()>) -> Result<()> {
         let Some(group) = self.data.values().next() else { return Ok(()) };
         let env = &group.env;
         let mut listed = env.objects.list("shards")?.into_iter().map(|object| object.path).collect();
         self.without_kept(&mut listed);
         // Another node may have taken the lead and made shards since: what was listed before is none of its.
-        self.confirm_lead(group)?;
+        confirm(group)?;
         let next_shard = self.catalog().next_shard;
         // A shard that comes into being has no objects before it is in its group.
         let is_dropped =

@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 pub(super) struct Client {
     pub(super) id: u64,
     pub(super) reads_percent: u64,
-    /// Whether some of its transactions replace the table by a clone.
+    /// Whether some of its transactions replace the table by a clone or by an import.
     pub(super) clones: bool,
     /// The session's token.
     pub(super) seen: Cut,
@@ -46,6 +46,14 @@ pub(super) enum Deed {
     Rewrite,
     /// The same, but the new shards are clones that share the objects of the dropped ones.
     Clone,
+    /// The same, but the new shards are clones of an import of several segments, whose own shards are dropped.
+    Import,
+}
+
+impl Deed {
+    fn replaces_table(self) -> bool {
+        matches!(self, Deed::Rewrite | Deed::Clone | Deed::Import)
+    }
 }
 
 impl Client {
@@ -129,15 +137,15 @@ impl Client {
         let deed = match self.dice.below(20) {
             0 => Deed::Rewrite,
             1 | 18.. if self.clones => Deed::Clone,
+            16..=17 if self.clones => Deed::Import,
             1..=2 => Deed::Comment,
             // Often to a key that another account has.
             3..=8 => Deed::Move(self.dice.below(12) as i64),
             _ => Deed::Transfer(self.dice.below(20) as i64),
         };
-        let mark =
-            if matches!(deed, Deed::Comment | Deed::Rewrite | Deed::Clone) { CATALOG_MARK } else { "" };
+        let mark = if deed == Deed::Comment || deed.replaces_table() { CATALOG_MARK } else { "" };
         let name = format!("c{}n{count}{mark}", self.id);
-        let is_repeatable = self.dice.chance(50) && !matches!(deed, Deed::Rewrite | Deed::Clone);
+        let is_repeatable = self.dice.chance(50) && !deed.replaces_table();
         let isolation = if is_repeatable { Isolation::RepeatableRead } else { Isolation::ReadCommitted };
         let options = TxnOptions { isolation, ..TxnOptions::default() };
         let places = [self.dice.below(64) as usize, self.dice.below(64) as usize];
@@ -196,7 +204,7 @@ pub(super) async fn change(
     name: String,
 ) -> Result<Cut> {
     let (mut txn, table) = begin(&cluster, options).await?;
-    if matches!(deed, Deed::Rewrite | Deed::Clone) {
+    if deed.replaces_table() {
         txn.lock_table(table.id, TableLock::Exclusive).await?;
     }
     let wanted = if matches!(deed, Deed::Transfer(_)) { 2 } else { 1 };
@@ -232,17 +240,10 @@ pub(super) async fn change(
         Deed::Clone => {
             txn.update(&table, &rows, &batch(&[(*key, &renamed(account, 0, &name))])).await?;
             txn.begin_statement().await?;
-            // The first clone gets no table, so it is dropped without the loss of anything that the second needs.
-            let mut clone = table.clone();
-            for _ in 0..2 {
-                let shards = txn.new_shards(table.schema, table.shards.len());
-                clone = Arc::new(Table { shards, version: table.version + 1, ..(*table).clone() });
-                txn.clone_rows(txn.database().id, &[(table.clone(), clone.clone())], None).await?;
-            }
-            txn.edit(vec![CatalogEdit::PutTable(txn.database().id, clone)]).await?;
+            replace_by_clone(&mut txn, &table).await?;
             comment(&mut txn, name).await?;
         }
-        Deed::Rewrite => {
+        Deed::Rewrite | Deed::Import => {
             txn.begin_statement().await?;
             let (all, changed) = (txn.try_seen(&table)?, renamed(account, 0, &name));
             let all: Vec<_> =
@@ -252,14 +253,31 @@ pub(super) async fn change(
             txn.edit(vec![CatalogEdit::PutTable(txn.database().id, table.clone())]).await?;
             // In the runs that stage every row, these rows bypass the log.
             txn.begin_import();
-            txn.insert(&table, &batch(&all), ConflictMode::Error).await?;
+            for rows in all.chunks(if deed == Deed::Import { 2 } else { all.len() }) {
+                txn.insert(&table, &batch(rows), ConflictMode::Error).await?;
+            }
             txn.end_import().await?;
+            if deed == Deed::Import {
+                txn.begin_statement().await?;
+                replace_by_clone(&mut txn, &table).await?;
+            }
             comment(&mut txn, name).await?;
         }
     }
     let database = txn.database().id;
     txn.commit().await?;
     Ok(cluster.seen_now(database))
+}
+
+async fn replace_by_clone(txn: &mut Txn, table: &Arc<Table>) -> Result<()> {
+    // The first clone gets no table, so it is dropped without the loss of anything that the second needs.
+    let mut clone = table.clone();
+    for _ in 0..2 {
+        let shards = txn.new_shards(table.schema, table.shards.len());
+        clone = Arc::new(Table { shards, version: table.version + 1, ..(**table).clone() });
+        txn.clone_rows(txn.database().id, &[(table.clone(), clone.clone())], None).await?;
+    }
+    txn.edit(vec![CatalogEdit::PutTable(txn.database().id, clone)]).await
 }
 
 /// Leaves the transaction's name in the catalog.

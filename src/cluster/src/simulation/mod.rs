@@ -4,6 +4,7 @@
 //! `QUIVER_SEEDS=1000` runs more seeds, `QUIVER_SEED=7` one again.
 #![allow(clippy::unwrap_used, clippy::expect_used)] // tests
 
+mod backups;
 mod clients;
 mod follower;
 mod history;
@@ -59,7 +60,7 @@ struct Plan {
     is_restored: bool,
     /// In the end all nodes lose power, and start on copies of their disks.
     is_moved: bool,
-    /// Clients clone the table, and the leader deletes the objects that no shard needs.
+    /// Clients import, clone and back up the table, and the leader deletes the objects that no shard needs.
     has_clones: bool,
 }
 
@@ -68,7 +69,7 @@ impl Plan {
         let nodes = if seed % 4 == 3 { 5 } else { 3 };
         Plan {
             nodes,
-            stages_rows: seed % 3 == 2,
+            stages_rows: seed % 3 == 2 || (seed >= FIRST_SEED_WITH_CLONES && seed % 3 == 1),
             is_restored: seed % 5 > 2,
             is_moved: seed % 5 == 1,
             has_clones: seed >= FIRST_SEED_WITH_CLONES,
@@ -178,7 +179,7 @@ impl Simulated {
         let seen = self.create_table().await;
 
         let end = self.simulation.now() + TROUBLE;
-        let clients: Vec<_> = (0..)
+        let mut clients: Vec<_> = (0..)
             .zip(CLIENTS)
             .map(|(id, reads_percent)| {
                 let dice = Dice::new(self.dice.below(u64::MAX));
@@ -196,6 +197,14 @@ impl Simulated {
                 tokio::spawn(client.work(end))
             })
             .collect();
+        if self.plan.has_clones {
+            clients.push(tokio::spawn(backups::take(
+                self.directory.clone(),
+                self.simulation.clock(),
+                history.clone(),
+                end,
+            )));
+        }
         let mut nemesis = Nemesis::new(self.dice.below(u64::MAX));
         nemesis.restores = usize::from(self.plan.is_restored);
         while self.simulation.now() < end {
@@ -213,6 +222,10 @@ impl Simulated {
         }
         self.until("all nodes take part", |it| it.simulation.all_take_part()).await;
         self.until("new replicas", |it| it.renewals.iter().all(JoinHandle::is_finished)).await;
+        if self.plan.has_clones {
+            let removal = upkeep::remove_leftovers(self.directory.clone(), self.simulation.clock());
+            self.finish("the removal of all objects that the table does not need", removal).await;
+        }
         self.compare_states().await;
         for machine in self.directory.lock().values() {
             let objects: Vec<_> = machine.data().shards().iter().flat_map(|shard| shard.objects()).collect();
@@ -273,6 +286,6 @@ fn transactions_keep_their_promises_in_a_simulated_cluster() {
 }
 
 #[test]
-fn clones_lose_nothing_in_a_simulated_cluster() {
+fn imports_and_clones_lose_nothing_and_leave_nothing_in_a_simulated_cluster() {
     run_seeds(8, |seed| _ = run(FIRST_SEED_WITH_CLONES | seed, None));
 }

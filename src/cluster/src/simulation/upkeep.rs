@@ -1,7 +1,8 @@
 //! The background work of a simulated leader, done in the simulation's thread: it flushes and merges shards, and drops those that no table names.
 //! As in production, none of it waits for readers on other nodes.
 
-use super::node::Machine;
+use super::Directory;
+use super::node::{DATA, Machine, ready};
 use crate::Table;
 use crate::command::{Command, Kind};
 use crate::proposer::Stamp;
@@ -44,6 +45,30 @@ fn collect_garbage(machine: &Machine) -> Result<()> {
         shard.collect_retired(&|| Ok(()))?;
     }
     group.env.delete_released(&|| Ok(())).map(drop)
+}
+
+/// Sweeps the store as a leader does, until it has exactly the objects of the tables. No fault may occur meanwhile.
+pub(super) async fn remove_leftovers(directory: Directory, clock: SimulatedClock) {
+    loop {
+        clock.sleep(ROUND + ROUND / 7).await;
+        let [cluster] = &ready(&directory)[..] else { continue };
+        let group = &cluster.data[&DATA];
+        cluster.sweep_dropped_shards_if(|_| Ok(())).unwrap();
+        for shard in group.shards() {
+            shard.collect_garbage(&|| Ok(())).unwrap();
+        }
+        let database = cluster.database("postgres").unwrap();
+        let shards =
+            database.tables.values().flat_map(|table| &table.shards).filter_map(|id| group.shard(*id));
+        let needed: BTreeSet<String> =
+            shards.flat_map(|shard| shard.objects()).map(|object| object.path).collect();
+        let stored: BTreeSet<String> =
+            group.env.objects.list("shards").unwrap().into_iter().map(|object| object.path).collect();
+        if stored == needed {
+            return;
+        }
+        tracing::debug!(paths = ?(&stored ^ &needed), "objects are left over or missing");
+    }
 }
 
 async fn round(machine: &Machine) -> Result<()> {
