@@ -95,6 +95,12 @@ def test_every_form_gives_the_same_table(admin, quiver, tmp_path, name):
     assert admin.execute("SELECT id, body, embedding::text FROM docs ORDER BY id").fetchall() == ROWS
 
 
+def test_a_long_integer_among_decimals_keeps_its_digits(admin, quiver, tmp_path):
+    (tmp_path / "long.csv").write_text("id,n\n1,9007199254740993\n2,1.5\n")
+    quiver("load", "long.csv", "--table", "docs")
+    assert texts(admin, "docs") == ["(1,9007199254740993)", "(2,1.5)"]
+
+
 REFUSED = {
     "short.csv": (CSV + '\n4,"two\nlines",\n5,x,"[1,2]"\n', "line 8, column embedding: expected 3 dimensions, not 2"),
     "unquoted.csv": ("id,body,embedding\n1,a,[1,2,3]\n2,b,[1,2,3]\n", "line 2: expected 3 fields, but found 5"),

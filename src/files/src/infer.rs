@@ -20,6 +20,8 @@ pub struct Guess {
     length: Option<usize>,
     is_ragged: bool,
     has_fractions: bool,
+    /// Whether `double precision` would round one of the integers.
+    has_long_integers: bool,
     /// The values that are lists of numbers, and the others.
     lists: u64,
     others: u64,
@@ -63,6 +65,8 @@ impl Guess {
                 None => self.others += 1,
             }
             if is_untyped {
+                self.has_long_integers |=
+                    text.parse::<i64>().is_ok_and(|it| it.unsigned_abs() > 1 << f64::MANTISSA_DIGITS);
                 self.widen(if is_json { json_type(value) } else { text_type(text) });
             }
         }
@@ -91,6 +95,7 @@ impl Guess {
                 SqlType::Vector(Some(length as u16))
             }
             (_, Some(SqlType::Array(item))) if **item == SqlType::Unknown => SqlType::Jsonb,
+            (_, Some(SqlType::Float8)) if self.has_long_integers => SqlType::Numeric(None),
             (_, ty) => ty.clone().unwrap_or(SqlType::Text),
         }
     }

@@ -91,7 +91,7 @@ impl ServerFiles {
                 SqlState::INVALID_NAME,
                 "the path of a server's file must be absolute, without \"..\"",
             )
-            .with_hint("For a file on the client, use quiver load, quiver export or psql's \\copy."));
+            .with_hint("For a file on the client, use quiver load, quiver export or psql's \\copy with a FORMAT option."));
         }
         let real = resolved(location.clone());
         let denied = Error::new(
