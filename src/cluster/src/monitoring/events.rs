@@ -63,6 +63,10 @@ impl EventLog {
                 false => "learner",
             };
             match self.roles.insert(node, role) {
+                // Such a node may have joined between the start and the first call.
+                None if is_first && !member.removed && id != nodes.node => {
+                    tracing::info!(target: EVENTS, node, address, role, "a node joined earlier")
+                }
                 before if is_first || before == Some(role) => {}
                 _ if member.removed => tracing::info!(target: EVENTS, node, address, "a node was removed"),
                 None => tracing::info!(target: EVENTS, node, address, role, "a node joined"),
