@@ -211,6 +211,10 @@ def statements(rows: int) -> dict[str, tuple[str, Arguments]]:
             "SELECT e.body, a.name FROM events e JOIN accounts a ON a.id = e.tenant JOIN documents d ON d.id = e.id WHERE d.owner = %s",
             lambda run: (run,),
         ),
+        "listed events, sorted": (
+            "SELECT e.id, e.body FROM unnest(%s::bigint[]) x(id) JOIN events e USING (id) ORDER BY e.body, e.id",
+            lambda run: ([(run * 131 + step * 8191) % rows for step in range(20)],),
+        ),
         "a chain of 300 steps": (
             "WITH RECURSIVE w(id, n) AS (SELECT %s::bigint, 0 UNION ALL SELECT e.id + 7, n + 1 FROM w JOIN events e USING (id) WHERE n < 300) SELECT max(id) FROM w",
             lambda run: (run + 1,),

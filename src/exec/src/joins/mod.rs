@@ -5,12 +5,14 @@
 //! | `estimate.rs` | estimates the rows and the cost of a plan |
 //! | `order.rs` | reorders joins |
 //! | `index_join` | joins by a parameterised index scan |
+//! | `sorts.rs` | keeps sorts above joins |
 //! | `merge_join.rs` | joins two tables in index order when a hash table would not fit in memory |
 
 mod estimate;
 pub(crate) mod index_join;
 pub(crate) mod merge_join;
 mod order;
+pub(crate) mod sorts;
 
 use crate::plan_nodes::{Plan, Role, role};
 use crate::scan::CollectionScanExec;

@@ -10,6 +10,7 @@ use crate::index_plans::pages::PagesInRounds;
 use crate::joins::PlanJoins;
 use crate::joins::index_join::IndexJoins;
 use crate::joins::merge_join::ChooseMergeJoins;
+use crate::joins::sorts::SortsAboveJoins;
 use crate::operators::append::UnionsInOrder;
 use crate::operators::cancel::Stops;
 use crate::operators::row_by_row::EffectsRowByRow;
@@ -166,7 +167,8 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
 
 /// The rule that adds the sorts and repartitions that operators need, and removes the others.
 pub(crate) fn ensure_requirements() -> Physical {
-    Arc::new(SortsStopAtOffsets(Arc::new(LimitsAboveGroups(Arc::new(EnsureRequirements::new())))))
+    let rule = Arc::new(SortsAboveJoins(Arc::new(EnsureRequirements::new())));
+    Arc::new(SortsStopAtOffsets(Arc::new(LimitsAboveGroups(rule))))
 }
 
 #[cfg(test)]

@@ -94,9 +94,13 @@ impl UnorderedExec {
         UnorderedExec::over(input, true)
     }
 
-    /// The input of an operator that was made by [`Self::while_planning`].
-    pub(crate) fn removable_input(&self) -> Option<Plan> {
-        self.is_removable.then(|| self.input.clone())
+    /// The plan without the operators that were made by [`Self::while_planning`].
+    pub(crate) fn removed_from(plan: Plan) -> Result<Plan> {
+        let remove = |node: Plan| match node.downcast_ref::<UnorderedExec>() {
+            Some(it) if it.is_removable => Ok(Transformed::yes(it.input.clone())),
+            _ => Ok(Transformed::no(node)),
+        };
+        plan.transform_up(remove).data()
     }
 
     fn over(input: Plan, is_removable: bool) -> Plan {

@@ -24,13 +24,7 @@ impl PhysicalOptimizerRule for LimitsAboveGroups {
             return self.0.optimize(plan, config);
         }
         let plan = self.0.optimize(unordered(plan, false)?.data, config)?;
-        let bare = plan.transform_up(|node| {
-            Ok(match node.downcast_ref::<UnorderedExec>().and_then(UnorderedExec::removable_input) {
-                Some(groups) => Transformed::yes(groups),
-                None => Transformed::no(node),
-            })
-        });
-        Ok(bare?.data.transform_up(without_soft_limit)?.data)
+        Ok(UnorderedExec::removed_from(plan)?.transform_up(without_soft_limit)?.data)
     }
 
     fn name(&self) -> &str {
