@@ -156,5 +156,36 @@ def test_few_rows_are_read(connection: psycopg.Connection) -> None:
     for statement in [
         "DELETE FROM items USING unnest('{7, 8, 700}'::bigint[]) x(id) WHERE items.id = x.id",
         "UPDATE items SET name = x.t FROM unnest('{1, 2}'::int[], '{a, b}'::text[]) x(id, t) WHERE items.id = x.id",
+        "SELECT i.name FROM asked a JOIN items i USING (id) ORDER BY i.name",
+        "SELECT rank() OVER (ORDER BY name) FROM items WHERE id IN (SELECT id FROM asked)",
     ]:
         assert "IndexJoin" in str(connection.execute(f"EXPLAIN {statement}").fetchall()), statement
+
+
+def test_a_page_in_the_order_of_the_join_key_uses_both_primary_keys(connection: psycopg.Connection) -> None:
+    connection.execute("CREATE TABLE wide (id bigint PRIMARY KEY); INSERT INTO wide SELECT generate_series(1, 30000)")
+    ids = sorted((row[0] for row in connection.execute("SELECT id FROM items")), reverse=True)
+    page = "SELECT w.id, i.kind FROM wide w JOIN items i USING (id) {} ORDER BY w.id DESC LIMIT 20"
+    plan = "\n".join(row[0] for row in connection.execute("EXPLAIN VERBOSE " + page.format("")))
+    assert "HashJoin" not in plan and "in order of=items_pkey" in plan, plan
+    for below in [30000, 2000, 7, 2410, 0, 30000] * 2:
+        rows = connection.execute(page.format("WHERE w.id < %s"), [below], prepare=True)
+        assert [row[0] for row in rows] == [key for key in ids if key < below][:20]
+
+
+@pytest.mark.parametrize("deferral", ["", "DEFERRABLE INITIALLY DEFERRED"])
+def test_a_key_with_many_deleted_versions(admin: psycopg.Connection, deferral: str) -> None:
+    admin.execute(f"CREATE TABLE counters (id int PRIMARY KEY {deferral}, n int)")
+    admin.execute("INSERT INTO counters SELECT g, 0 FROM generate_series(1, 5000) g")
+    join = "SELECT c.n FROM unnest(%s::int[]) x(id) JOIN counters c USING (id) ORDER BY 1"
+    assert "IndexJoin" in str(admin.execute("EXPLAIN " + join % "'{7}'").fetchall())
+    for n in range(1, 50):
+        admin.execute("UPDATE counters SET n = n + 1 WHERE id = 7")
+        assert admin.execute(join, [[7, 8]]).fetchall() == [(0,), (n,)]
+    with admin.transaction():
+        if deferral:
+            admin.execute("INSERT INTO counters VALUES (7, 100)")
+            assert admin.execute(join, [[7]]).fetchall() == [(49,), (100,)]
+        admin.execute("DELETE FROM counters WHERE id = 7")
+        assert admin.execute(join, [[7]]).fetchall() == []
+    admin.execute("DROP TABLE counters")

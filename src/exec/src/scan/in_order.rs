@@ -1,10 +1,11 @@
 //! Uses an ordered index to find the first rows that the operators above a scan need.
 
 use super::CollectionScanExec;
+use crate::expressions::lists::widens;
 use crate::scan::filter::{Predicate, indexed_column};
 use arrow::compute::SortOptions;
 use datafusion::physical_expr::PhysicalSortExpr;
-use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::expressions::{CastExpr, Column};
 use datafusion::physical_expr::utils::collect_columns;
 use quiver_base::{IndexId, Result, RowId, ShardId};
 use quiver_storage::{FirstRows, IndexScan, Locator, OrderKey, RowFilter, Snapshot, TableLayout};
@@ -35,7 +36,12 @@ impl CollectionScanExec {
             let expr = self.over_table(key.expr.clone())?;
             let column = match expr.downcast_ref::<Column>() {
                 Some(column) => ids[column.index()]?,
-                None => indexed_column(&expr, layout, &ids)?,
+                None => indexed_column(&expr, layout, &ids).or_else(|| {
+                    // A join of an int with a bigint sorts by the widened column, which has the order of the column's index.
+                    let cast = expr.downcast_ref::<CastExpr>()?;
+                    let narrow = cast.expr().data_type(&self.table_schema).ok()?;
+                    indexed_column(cast.expr(), layout, &ids).filter(|_| widens(&narrow, cast.cast_type()))
+                })?,
             };
             let SortOptions { descending, nulls_first } = key.options;
             Some(OrderKey { column, descending, nulls_first })

@@ -4,13 +4,18 @@
 use super::candidates::coded;
 use super::part::Part;
 use super::{Locator, Snapshot};
+use crate::columns::definition;
 use crate::filter::all_constraints;
 use crate::lookup::{KeptOpen, Lookups, candidates};
 use crate::ordered::{KeyRanges, OrderIndex};
-use crate::{Constraint, RowFilter, TableLayout};
+use crate::{Allowed, Constraint, RowFilter, TableLayout};
+use arrow::datatypes::DataType;
 use quiver_base::{IndexId, Result, RowId, SqlState};
 use std::ops::Range;
 use std::sync::Arc;
+
+/// From this many entries for one unique key on, a key lookup is faster than testing each deleted version of the row.
+const VERSIONS_MAX: usize = 32;
 
 /// The indexes of a snapshot, open for any number of searches.
 #[derive(Debug)]
@@ -21,6 +26,8 @@ pub struct IndexProbe {
     common: Vec<Constraint>,
     /// The positions in the layout of the ordered indexes that have every row that passes the filter.
     covering: Vec<usize>,
+    /// The unique indexes that have no duplicates at any time.
+    strict_keys: Vec<IndexId>,
     /// The ordered index of each alternative that has been searched, if one serves it.
     chosen: Vec<(usize, Option<OpenOrder>)>,
     /// The files of other indexes that have been searched in each part, if the store is remote.
@@ -109,11 +116,21 @@ impl IndexProbe {
         snapshot: Arc<Snapshot>,
         layout: Arc<TableLayout>,
         filter: Option<&dyn RowFilter>,
+        strict_keys: Vec<IndexId>,
     ) -> IndexProbe {
         let common = filter.map_or_else(Vec::new, |filter| all_constraints(filter, &layout).into_owned());
         let covering =
             (0..layout.orders.len()).filter(|at| layout.orders[*at].covers(&layout, filter)).collect();
-        IndexProbe { snapshot, layout, common, covering, chosen: Vec::new(), lookups: Vec::new(), used: None }
+        IndexProbe {
+            snapshot,
+            layout,
+            common,
+            covering,
+            strict_keys,
+            chosen: Vec::new(),
+            lookups: Vec::new(),
+            used: None,
+        }
     }
 
     /// The snapshot that the candidates belong to.
@@ -190,6 +207,7 @@ impl IndexProbe {
         if let Some(OpenOrder { position, runs }) = at.and_then(|at| self.chosen[at].1.as_ref()) {
             let order = &self.layout.orders[*position];
             self.used = Some(order.id);
+            let first = spans.len();
             for keys in &KeyRanges::of(&self.layout, order, constraints, &[])?.ranges {
                 for (part, run) in (0..).zip(runs) {
                     let left = run.between(keys);
@@ -198,6 +216,12 @@ impl IndexProbe {
                         spans.push(Span { part, rows: Positions::Entries(run.clone()), left });
                     }
                 }
+            }
+            if spans[first..].iter().map(|span| span.left.len()).sum::<usize>() >= VERSIONS_MAX
+                && let Some(found) = self.by_key(order.id, constraints)
+            {
+                spans.truncate(first);
+                spans.extend(found?.map(|at| Span::listed(at.part, vec![at.row])));
             }
             return Ok(());
         }
@@ -222,6 +246,26 @@ impl IndexProbe {
             });
         }
         Ok(())
+    }
+
+    /// Looks up the one visible row, if the constraints give one value for each column of a unique index.
+    fn by_key(&self, index: IndexId, constraints: &[Constraint]) -> Option<Result<Option<Locator>>> {
+        let key = self.layout.keys.iter().find(|key| key.id == index && self.strict_keys.contains(&index))?;
+        let value = |column: &_| {
+            let ty = definition(&self.layout, *column).ok()?.field.data_type();
+            // Equal values of these types have equal bytes.
+            let is_exact = ty.is_integer() || matches!(ty, DataType::Utf8 | DataType::FixedSizeBinary(_));
+            constraints.iter().filter(|it| is_exact && it.column == *column).find_map(|it| {
+                match &it.allowed {
+                    Allowed::Values(values) if values.len() == 1 && values.data_type() == ty => {
+                        Some(values.clone())
+                    }
+                    _ => None,
+                }
+            })
+        };
+        let values = key.columns.iter().map(value).collect::<Option<Vec<_>>>()?;
+        Some(self.snapshot.lookup(&self.layout, key, &values).map(|found| found[0].map(|(_, at)| at)))
     }
 
     /// The ordered index with the fewest entries for these constraints, among those that use one of the first `own`.

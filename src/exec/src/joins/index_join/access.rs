@@ -48,7 +48,10 @@ impl Access {
         let indexed = join.on.iter().position(|(_, key)| takes(key, &|scan, key, _| scan.leads_index(key)));
         let key = indexed
             .or_else(|| join.on.iter().position(|(_, key)| takes(key, &|_, _, is_grouped| is_grouped)));
-        let condition = condition_of(join).ok().flatten();
+        // One scan for all keys finds the first partners in an index's order, which a scan for each key would not.
+        let prefers_one_scan = indexed.is_some()
+            && table_below(&join.right).is_some_and(|(scan, _)| scan.needs_first_partners());
+        let condition = condition_of(join).ok().flatten().filter(|_| !prefers_one_scan);
         let has_index = indexed.is_some() || condition.is_some();
         (has_index || key.is_some()).then_some(Access { condition, key, has_index })
     }
@@ -92,11 +95,7 @@ fn takes_values(scan: &CollectionScanExec) -> bool {
 }
 
 fn condition_of(join: &Join) -> Result<Option<IndexCondition>> {
-    // One scan for all keys finds the first partners in an index's order, which a scan for each key would not.
-    let Some((scan, projections)) = table_below(&join.right).filter(|(scan, _)| !scan.needs_first_partners())
-    else {
-        return Ok(None);
-    };
+    let Some((scan, projections)) = table_below(&join.right) else { return Ok(None) };
     let mut inner = scan.outputs_over_table();
     for projection in &projections {
         let over_table = |(expr, name): Output| Ok((substitute(expr, &inner)?, name));

@@ -75,7 +75,9 @@ impl ProbedShard {
         let filter = scan.predicate.as_ref().map(|it| it.prepare(statement)).transpose()?;
         let table = Arc::new(ProbedTable { scan, layout, filter });
         let open = |(id, snapshot): (&ShardId, _)| {
-            let probe = IndexProbe::new(snapshot, table.layout.clone(), table.filter.as_deref());
+            let keys =
+                table.scan.table.indexes.iter().filter(|it| it.is_strict_key()).map(|it| it.id).collect();
+            let probe = IndexProbe::new(snapshot, table.layout.clone(), table.filter.as_deref(), keys);
             ProbedShard { table: table.clone(), id: *id, probe, waiting: VecDeque::new() }
         };
         Ok(table.scan.table.shards.iter().zip(snapshots).map(open).collect())
