@@ -34,7 +34,8 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
@@ -149,6 +150,9 @@ impl Engine {
     ) -> Result<Option<(GenericPlan, Vec<Slot>)>> {
         let (bound, scorers) = self.with_scores(state, plan)?.unzip();
         let optimized = optimized(state, bound.as_ref().unwrap_or(plan)).map_err(from_datafusion)?;
+        if optimized.exists(|node| Ok(parameters_may_remove(node))).map_err(from_datafusion)? {
+            return Ok(None);
+        }
         let mut reusable = ReusablePlan::of(state, optimized, expected).await.map_err(from_datafusion)?;
         let plan = reusable.plan.clone();
         let mut scans = Vec::new();
@@ -223,6 +227,18 @@ fn is_like(rows: u64, planned: u64) -> bool {
     const SMALL_ROWS: u64 = 1_000;
     rows.max(planned) <= SMALL_ROWS
         || (rows <= planned.saturating_mul(2) && planned <= rows.saturating_mul(2))
+}
+
+/// Whether a filter on parameters alone discards the result of an aggregate, as in the branch of a UNION that has another tag. A generic
+/// plan would compute the aggregate first.
+fn parameters_may_remove(node: &LogicalPlan) -> bool {
+    let LogicalPlan::Filter(filter) = node else { return false };
+    let is_of_parameters = |part: &Expr| {
+        !part.any_column_refs()
+            && part.exists(|it| Ok(matches!(it, Expr::Placeholder(_)))).unwrap_or_default()
+    };
+    split_conjunction(&filter.predicate).into_iter().any(is_of_parameters)
+        && filter.input.exists(|it| Ok(matches!(it, LogicalPlan::Aggregate(_)))).unwrap_or_default()
 }
 
 /// Whether a plan can run twice once its state is reset, and what it scans.

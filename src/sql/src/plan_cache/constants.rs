@@ -12,6 +12,7 @@ const TEXT_BYTES_MAX: usize = 512 << 10;
 const CONSTANTS_MAX: usize = 32;
 /// Lists whose items would make more constants keep them: they become sets once, those of parameters at each run.
 const LISTED_MAX: usize = 16;
+const WRITES: [&str; 4] = ["insert", "update", "delete", "merge"];
 
 /// A constant of a statement.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -128,10 +129,14 @@ enum After {
     /// BETWEEN, and the constant that follows it.
     Between,
     Low,
-    /// IN, its parenthesis or a comma of its list, and a constant of the list.
+    /// IN, the parenthesis or a comma of its list or of a compared row, a constant of that list, and the `::` of its cast.
     In,
     List,
     Item,
+    ItemCast,
+    /// The start of a condition, and a literal there. `1 = 0` stays as written, so that the planner can remove what it excludes.
+    Start,
+    Literal,
     /// ROWS, RANGE, GROUPS: a frame's numbers are part of it.
     Frame,
     /// `+`, `-` and `*`.
@@ -144,7 +149,7 @@ enum After {
 /// What kind of statement constants are taken out of, and where in it.
 #[derive(Clone, Copy, PartialEq)]
 enum Part {
-    /// SELECT, DELETE, and an UPDATE from its WHERE on.
+    /// A query, a DELETE, and an UPDATE from its WHERE on.
     Condition,
     /// Before the WHERE of an UPDATE numbers are taken out only: a text is cut or refused by the length that the column allows.
     Assignments,
@@ -158,7 +163,7 @@ impl Part {
         let begins = |word: &str| statement.get(..word.len()).is_some_and(|it| it.eq_ignore_ascii_case(word));
         match () {
             () if begins("update") => Some(Part::Assignments),
-            () if begins("select") || begins("delete") => Some(Part::Condition),
+            () if ["select", "delete", "with", "("].into_iter().any(begins) => Some(Part::Condition),
             () if begins("insert") => Some(Part::Target),
             () => None,
         }
@@ -182,10 +187,18 @@ impl After {
     /// A word or one other character.
     fn word(self, word: &str) -> After {
         match self {
-            After::In if word == "(" => After::List,
+            After::In | After::Comparison if word == "(" => After::List,
+            After::Item | After::ItemCast if word == ":" => After::ItemCast,
+            After::ItemCast => After::Item,
             After::Item if word == "," => After::List,
             After::Low if word.eq_ignore_ascii_case("and") => After::Comparison,
             After::Frame if word.eq_ignore_ascii_case("between") => After::Other,
+            _ if ["where", "having", "when", "on", "and", "or", "("]
+                .iter()
+                .any(|it| word.eq_ignore_ascii_case(it)) =>
+            {
+                After::Start
+            }
             _ if word.eq_ignore_ascii_case("in") => After::In,
             // Searches for different words share a plan.
             _ if word.eq_ignore_ascii_case("to_bm25query") => After::In,
@@ -226,13 +239,14 @@ pub(crate) fn lift(query: &str) -> Option<Lifted<'_>> {
         return None;
     }
     let mut part = Part::of(start)?;
+    let may_have_with = start.starts_with(['w', 'W', '(']);
     let bytes = query.as_bytes();
     let (mut at, mut kept) = (0, 0);
     let mut lifted = Lifted::default();
     // The operator before, if nothing but blanks came since.
     let mut after = After::Other;
-    // How many parentheses are open in VALUES.
-    let mut depth = 0_usize;
+    // How many parentheses are open, and how many were at the WHERE that ended the assignments, which may belong to a subquery.
+    let (mut depth, mut where_depth) = (0_usize, 0);
     while let Some(byte) = bytes.get(at) {
         if part == Part::Rows && (*byte == b'\'' || *byte == b'-' || byte.is_ascii_digit()) {
             // Rows with other constants than these differ in text each time, and are not worth being remembered.
@@ -277,7 +291,8 @@ pub(crate) fn lift(query: &str) -> Option<Lifted<'_>> {
                 if operator.contains("--") || operator.contains("/*") {
                     return None;
                 }
-                (at, after) = (end, After::operator(operator));
+                (at, after) =
+                    (end, if after == After::Literal { After::Other } else { After::operator(operator) });
                 continue;
             }
             byte if byte.is_ascii_whitespace() => {
@@ -289,13 +304,25 @@ pub(crate) fn lift(query: &str) -> Option<Lifted<'_>> {
                 let word = query.get(at..end)?;
                 after = after.word(word);
                 match (part, word) {
-                    (Part::Assignments, word) if word.eq_ignore_ascii_case("where") => part = Part::Condition,
+                    (Part::Assignments, word) if word.eq_ignore_ascii_case("where") => {
+                        (part, where_depth) = (Part::Condition, depth)
+                    }
                     (Part::Target, word) if word.eq_ignore_ascii_case("values") => part = Part::Rows,
-                    (Part::Rows, "(" | "[") => depth += 1,
-                    (Part::Rows, ")" | "]") => depth = depth.saturating_sub(1),
-                    // RETURNING and ON CONFLICT evaluate more once rows are written: if that fails, they cannot run again the usual way.
+                    (_, "(" | "[") => depth += 1,
+                    (_, ")" | "]") => {
+                        depth = depth.saturating_sub(1);
+                        if depth < where_depth {
+                            (part, where_depth) = (Part::Assignments, 0);
+                        }
+                    }
+                    (_, word) if word.eq_ignore_ascii_case("returning") => {
+                        return lists_columns(query.get(end..)?).then(|| finished(lifted, query, kept))?;
+                    }
+                    // ON CONFLICT and WITH evaluate more once rows are written. If that fails, the statement cannot run again with its constants.
                     (Part::Rows, word) if depth == 0 && word != "," => return None,
-                    (_, word) if word.eq_ignore_ascii_case("returning") => return None,
+                    (_, word) if may_have_with && WRITES.iter().any(|it| word.eq_ignore_ascii_case(it)) => {
+                        return None;
+                    }
                     _ => {}
                 }
                 if part == Part::Rows {
@@ -323,10 +350,21 @@ pub(crate) fn lift(query: &str) -> Option<Lifted<'_>> {
             }
             kept = end;
         }
-        let next = constant.map_or(After::Other, |_| after.constant());
+        let next = match constant {
+            Some(_) => after.constant(),
+            None if after == After::Start && *byte != b'"' => After::Literal,
+            None => After::Other,
+        };
         (at, after) = (end, next);
     }
     finished(lifted, query, kept)
+}
+
+/// Whether the list after RETURNING consists only of names. An error in such a list has no position, and so repeats no write.
+fn lists_columns(list: &str) -> bool {
+    let list = list.trim_ascii().trim_end_matches(';').trim_ascii_end();
+    list == "*"
+        || list.chars().all(|it| it.is_alphanumeric() || it.is_ascii_whitespace() || "_\".,".contains(it))
 }
 
 /// The constant that is a whole value of a row, or that is cast to be one, and where it ends.
@@ -361,7 +399,11 @@ fn value_at(query: &str, at: usize) -> Option<(Constant<'_>, usize)> {
 /// `'1'::interval day` is a day.
 fn casts_to_fields(text: &str) -> bool {
     const FIELDS: [&str; 6] = ["year", "month", "day", "hour", "minute", "second"];
-    let Some(ty) = text.trim_ascii_start().strip_prefix("::").map(str::trim_ascii_start) else {
+    let Some(ty) = text
+        .trim_start_matches(|it: char| it == ')' || it.is_ascii_whitespace())
+        .strip_prefix("::")
+        .map(str::trim_ascii_start)
+    else {
         return false;
     };
     let (name, rest) = ty.split_at(word(ty.as_bytes()));
@@ -409,131 +451,4 @@ fn is_vector(text: &str) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)] // tests
-mod tests {
-    use super::Constant::{Number, Text, Value, ValueNumber, Vector};
-    use super::*;
-
-    #[test]
-    fn vectors_after_distance_operators_are_taken_out() {
-        let lifted =
-            lift(" select id from t where b <-> '[1, -2.5e3]' < 3 order by c <#>\n'[7]'::vector limit 5; ")
-                .unwrap();
-        assert_eq!(lifted.text, " select id from t where b <-> $1 < $2 order by c <#>\n$3::vector limit 5; ");
-        assert_eq!(lifted.constants, [Vector("[1, -2.5e3]"), Number("3"), Vector("[7]")]);
-        let same = lift("select id from t where v <-> '[1]' < 3 order by v <-> '[1]', w <-> '[2]'").unwrap();
-        assert_eq!(same.text, "select id from t where v <-> $1 < $2 order by v <-> $1, w <-> $3");
-        assert_eq!(same.constants, [Vector("[1]"), Number("3"), Vector("[2]")]);
-        assert_eq!(same.apart, "select id from t where v <-> $1 < $2 order by v <-> $3, w <-> $4");
-        assert_eq!((same.places.as_slice(), same.is_shared()), ([0, 1, 0, 2].as_slice(), true));
-    }
-
-    #[test]
-    fn constants_after_comparisons_are_taken_out() {
-        let lifted =
-            lift("SELECT a1 = 1, \"b = 2\" FROM t3 WHERE c>=30 AND d<>'x y' AND e = 'é' LIMIT 4").unwrap();
-        assert_eq!(lifted.text, "SELECT a1 = $1, \"b = 2\" FROM t3 WHERE c>=$2 AND d<>$3 AND e = $4 LIMIT 4");
-        assert_eq!(lifted.constants, [Number("1"), Number("30"), Text("x y"), Text("é")]);
-        let declared: Vec<_> = [Number("2147483647"), Number("2147483648"), Text("1")]
-            .iter()
-            .map(|constant| constant.declared())
-            .collect();
-        assert_eq!(declared, [Some(SqlType::Int4), Some(SqlType::Int8), None]);
-    }
-
-    #[test]
-    fn lists_and_ranges_are_taken_out() {
-        let lifted =
-            lift("select 1 from t where a in (1, 2,3) and b NOT IN('x' , 'y') and c between 4 and 5 and 6")
-                .unwrap();
-        assert_eq!(
-            lifted.text,
-            "select 1 from t where a in ($1, $2,$3) and b NOT IN($4 , $5) and c between $6 and $7 and 6"
-        );
-        assert_eq!(lifted.constants.len(), 7);
-        let mixed = lift("select 1 from t where a in (1, b, 2, -3, 4)").unwrap();
-        assert_eq!(mixed.text, "select 1 from t where a in ($1, b, 2, -3, 4)");
-        let long = (0..=LISTED_MAX).map(|item| item.to_string()).collect::<Vec<_>>().join(", ");
-        let text = format!("select 1 from t where a in ({long}) and b = 5 and c in (6)");
-        assert_eq!(
-            lift(&text).unwrap().text,
-            format!("select 1 from t where a in ({long}) and b = $1 and c in ($2)")
-        );
-        let many =
-            format!("select {}", (0..40).map(|item| format!("a = {item}")).collect::<Vec<_>>().join(", "));
-        assert_eq!(lift(&many), None);
-        let frame =
-            "select sum(a) over (order by a rows between 1 preceding and 2 following) from t where b = 7";
-        assert_eq!(lift(frame).unwrap().text, frame.replace("= 7", "= $1"));
-    }
-
-    #[test]
-    fn updates_and_deletes_have_constants_too() {
-        let update = "UPDATE t SET a = a + -5, b = 7, c = 'x' WHERE id = 3 AND d = 'y' AND e = f + 1";
-        let lifted = lift(update).unwrap();
-        assert_eq!(
-            lifted.text,
-            "UPDATE t SET a = a + $1, b = $2, c = 'x' WHERE id = $3 AND d = $4 AND e = f + 1"
-        );
-        assert_eq!(lifted.constants, [Number("-5"), Number("7"), Number("3"), Text("y")]);
-        assert_eq!(lift("delete from t where id = 5").unwrap().text, "delete from t where id = $1");
-        assert_eq!(lift("select a + 5 from t"), None);
-    }
-
-    #[test]
-    fn values_of_an_insert_are_taken_out() {
-        let insert = "INSERT INTO t (a, b) VALUES (1, 'x'), (-2.5e3, '[1]'::vector );";
-        let lifted = lift(insert).unwrap();
-        assert_eq!(lifted.text, "INSERT INTO t (a, b) VALUES ($1, $2), ($3, $4::vector );");
-        assert_eq!(lifted.constants, [ValueNumber("1"), Value("x"), ValueNumber("-2.5e3"), Value("[1]")]);
-        let same = lift("insert into t values (1, 1, null, default, now())").unwrap();
-        assert_eq!(same.text, "insert into t values ($1, $2, null, default, now())");
-        assert_ne!(ValueNumber("1").kind(), Value("1").kind());
-        for values in [
-            "1 + 2",
-            "f(1)",
-            "'it''s'",
-            "E'x'",
-            "ARRAY[1, 2]",
-            "-0",
-            "1, date '2000-01-01'",
-            "1::int",
-            "'1'::interval day",
-            "1) returning (a",
-            "1) on conflict (a",
-            "null",
-        ] {
-            assert_eq!(lift(&format!("insert into t values ({values})")), None, "{values}");
-        }
-    }
-
-    #[test]
-    fn what_is_out_of_the_ordinary_is_left_alone() {
-        for query in [
-            "select 1",
-            "insert into t select a <-> '[1]' from u",
-            "select a <-> '[1]' from t where b = $1",
-            "select a <-> '[1]' -- from u\nfrom t",
-            "select a <-> '[1]' /* from u */ from t",
-            "select a <-> '[1]' from t; select 2",
-            "select a <-> '{1:2}/5' from t",
-            "select 'a <-> ', '[1]' from t",
-            "select a <-> E'\\x5b' from t",
-            "select a <-> b, '[1]' from t",
-            "select a <-> '[1]''' from t",
-            "select a <-> '[1] from t",
-            "select \"a <-> '[1]'\" from t",
-            "select a -> 'b', a ->> 'c', a @> 'd', a || 'e' from t where b",
-            "select a = 1.5, b = 1e3, c = 0x1f, d = -1::int2, e =-1, f = date '2000-01-01' from t",
-            "select a = 99999999999999999999 from t",
-            "select a = E'b', c = 'it''s' from t limit 3",
-            "select a = 'foo'\n'bar'",
-            "select a = 1 'bar'",
-            "select a = '1:30' :: INTERVAL minute to second from t",
-            "select a in (select 1), in 1, in, 2, between and 3, a not in ((1)) from t order by 1",
-            "select f(1, 2), (3, 4), a between symmetric 1 and 2, a between b and 3 from t limit 5",
-        ] {
-            assert_eq!(lift(query), None, "{query}");
-        }
-    }
-}
+mod tests;
