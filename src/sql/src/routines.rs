@@ -207,7 +207,11 @@ impl Instance {
             (ctx.calls.nested(self.site.clone(), Some(&self.callee)), Collected::new(ctx.memory));
         calls.control =
             ctx.calls.control.as_ref().and_then(|it| it.within(&self.callee, &self.settings.settings));
-        let all = self.compiled.arguments(args)?;
+        let mut all = self.compiled.arguments(args)?;
+        // One NULL serves all rows, as for OLD in an INSERT.
+        for (_, value) in all.iter_mut().filter(|(_, it)| it.array.len() > 1 && it.is_null()) {
+            *value = value.row(0);
+        }
         let mut arguments = all.clone();
         for row in 0..rows {
             for ((_, one), (_, all)) in arguments.iter_mut().zip(&all) {

@@ -12,6 +12,7 @@ use arrow::array::{
 };
 use arrow::datatypes::{DataType, Float64Type, Int16Type, Int32Type, Int64Type};
 use calls::Call;
+pub(super) use calls::NATIVE_FUNCTIONS;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
 use quiver_analyzer::bind::param_index;

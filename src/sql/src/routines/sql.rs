@@ -3,7 +3,7 @@
 
 use super::control::null_not_allowed;
 use super::frame::Frame;
-use super::native::{Cell, Kind, Native};
+use super::native::{Cell, Kind, NATIVE_FUNCTIONS, Native};
 use super::value::{Value, detached, fields_of, scalar};
 use crate::dml::Held;
 use crate::outcome::Outcome;
@@ -18,12 +18,12 @@ use quiver_analyzer::bind::literal;
 use quiver_analyzer::context::{CallKind, TransactionControl, VariableUse, Variables, transition_variable};
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use quiver_catalog::built_in_routines;
-use quiver_cluster::{Language, Routine};
+use quiver_cluster::{Database, Language, Routine};
 use quiver_exec::Rows;
 use quiver_parser::ddl::Ddl;
-use quiver_parser::plpgsql::{self, Query, Sql, Target};
+use quiver_parser::plpgsql::{self, Query, Slot, Sql, Target};
 use quiver_parser::session_command::SessionCommand;
-use quiver_parser::{Parsed, Statement, folded, parse};
+use quiver_parser::{Parsed, Statement, folded, idents, parse};
 use quiver_settings::SetScope;
 use quiver_types::{from_datafusion, without_modifier};
 use std::ops::ControlFlow;
@@ -34,6 +34,8 @@ pub(super) struct Prepared {
     analyzed: Analyzed,
     variables: Option<Arc<Variables>>,
     used: Vec<VariableUse>,
+    /// The variable, if the statement is an expression that consists of nothing else, as in `RETURN NEW`.
+    only_variable: Option<Slot>,
     /// The type of the statement's rows, and that of their first column.
     pub row_type: Arc<SqlType>,
     first_type: Arc<SqlType>,
@@ -47,10 +49,18 @@ impl Prepared {
         }
     }
 
-    /// An expression that names a function has no native form: the function may have been inlined, and can be replaced or revoked.
-    fn native(&self, cells: &[Cell]) -> Option<Native> {
+    /// The native form is kept without further checks, so the expression may name only functions that always mean the same. Any
+    /// other one may have been inlined or folded into a constant, and can be replaced or revoked.
+    fn native(&self, cells: &[Cell], database: &Database) -> Option<Native> {
+        let is_fixed = |name: String| {
+            NATIVE_FUNCTIONS.contains(&name.as_str()) && database.routines.named(&name).next().is_none()
+        };
         let call = ast::visit_expressions(self.tree()?, |it| match it {
-            ast::Expr::Function(_) => ControlFlow::Break(()),
+            ast::Expr::Function(call)
+                if !idents(&call.name).last().is_some_and(|it| is_fixed(folded(it))) =>
+            {
+                ControlFlow::Break(())
+            }
             _ => ControlFlow::Continue(()),
         });
         let value = self.analyzed.only_expression().filter(|_| call.is_continue())?;
@@ -156,7 +166,7 @@ impl Frame<'_> {
         if let Some(limited) = self.program.fragments[at].rows_max.and_then(|rows| prepared.limited(rows)) {
             prepared = Box::pin(self.analyze(Arc::new(limited), variables, &[])).await?;
         }
-        self.compiled.natives[at] = prepared.native(&self.values);
+        self.compiled.natives[at] = prepared.native(&self.values, &self.ctx.txn.database());
         self.compiled.statements[at] = Some(prepared.clone());
         Ok(prepared)
     }
@@ -201,7 +211,21 @@ impl Frame<'_> {
         let fields: Vec<_> =
             columns.map(|it| (it.name().clone(), SqlType::of_field(it).unwrap_or(SqlType::Text))).collect();
         let first_type = Arc::new(fields.first().map_or(SqlType::Text, |(_, ty)| ty.clone()));
+        let is_name = |it: &ast::Expr| match it {
+            ast::Expr::Identifier(_) => ControlFlow::Continue(()),
+            _ => ControlFlow::Break(()),
+        };
+        let only_variable = match (used.as_slice(), &analyzed.parsed.statement) {
+            ([VariableUse { slot, field: None }], Statement::Plannable(tree))
+                if ast::visit_expressions(tree, is_name).is_continue() =>
+            {
+                matches!(analyzed.only_expression().map(Expr::unalias), Some(Expr::Placeholder(_)))
+                    .then_some(*slot)
+            }
+            _ => None,
+        };
         Ok(Arc::new(Prepared {
+            only_variable,
             analyzed,
             variables,
             used,
@@ -226,6 +250,12 @@ impl Frame<'_> {
             && let Some(value) = native.cell(&self.values, native.kind).and_then(|it| it.value())
         {
             return Ok(value);
+        }
+        if let Some(slot) = self.compiled.statements[sql.0].as_ref().and_then(|it| it.only_variable)
+            && let Cell::Array(value) = &self.values[slot]
+            && value.is_record()
+        {
+            return Ok(value.clone());
         }
         let prepared = self.prepare(sql).await?;
         let params = self.parameters(&prepared)?;

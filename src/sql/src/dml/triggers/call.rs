@@ -82,9 +82,13 @@ impl Call {
             false => list_of(&text_array, &[texts(trigger.arguments.iter().map(String::as_str))])?,
         };
         let mut values = Vec::new();
+        // Every variable is set up for every row, so those that the body never names are left out.
+        let body = routine.body.to_ascii_lowercase();
         let mut define = |name: &str, ty: SqlType, value: ArrayRef| {
-            predefined.push((name.to_owned(), ty));
-            values.push(value);
+            if body.contains(name) {
+                predefined.push((name.to_owned(), ty));
+                values.push(value);
+            }
         };
         define("tg_name", SqlType::Name, texts([trigger.name.as_str()]));
         define("tg_when", SqlType::Text, texts([trigger.timing()]));
@@ -115,7 +119,8 @@ impl Call {
                 .filter(|it| (it.triggered.table.id, it.triggered.event) == (due.table.id, due.event));
             let ty = SqlType::Array(Box::new(row.clone()));
             let rows = list_of(&ty, &own.map(|it| it.versions[at].clone()).collect::<Vec<_>>())?;
-            define(&transition_variable(name), ty, rows);
+            predefined.push((transition_variable(name), ty));
+            values.push(rows);
         }
         let result = if trigger.is_before && trigger.is_per_row { row } else { SqlType::Void };
         Ok(Call {

@@ -2,6 +2,29 @@
 
 use super::{Cell, Kind, Native, Scalar};
 
+/// The names by which SQL calls the functions of this file, and the conditional expressions that look like functions.
+pub(in crate::routines) const NATIVE_FUNCTIONS: &[&str] = &[
+    "abs",
+    "ascii",
+    "btrim",
+    "ceil",
+    "char_length",
+    "character_length",
+    "coalesce",
+    "floor",
+    "greatest",
+    "least",
+    "left",
+    "length",
+    "lower",
+    "md5",
+    "mod",
+    "sqrt",
+    "strpos",
+    "substr",
+    "upper",
+];
+
 /// A function that reads its own arguments.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Call {
