@@ -6,6 +6,7 @@ use crate::command::{Command, Kind};
 use crate::leases::Leases;
 use crate::oracle::Oracle;
 use crate::requests::{Outcome, Outcomes, Requests};
+use crate::undecided::UndecidedPublishes;
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
@@ -48,6 +49,7 @@ pub(crate) struct DataGroup {
     unresolved: Mutex<BTreeMap<TxnId, Unresolved>>,
     /// The term in which this replica leads; 0: it does not.
     pub(crate) term: watch::Sender<Term>,
+    pub(crate) undecided_publishes: UndecidedPublishes,
     /// Told whenever a prepared transaction ends. Those who wait go on in the order in which they came.
     resolved: Notify,
     pub(crate) outcomes: Arc<Outcomes>,
@@ -85,6 +87,7 @@ impl DataGroup {
             installs: AtomicU64::new(0),
             unresolved: Mutex::default(),
             term: watch::Sender::new(Term(0)),
+            undecided_publishes: UndecidedPublishes::default(),
             resolved: Notify::new(),
             outcomes: Arc::default(),
             leases: Arc::default(),
@@ -399,7 +402,10 @@ impl StateMachine for DataMachine {
             return;
         }
         match Command::decode(entry.data).and_then(|command| self.execute(entry.term, &command)) {
-            Ok(outcome) => self.group.outcomes.set(entry.slot(), outcome),
+            Ok(outcome) => {
+                self.group.undecided_publishes.note_applied(entry.term);
+                self.group.outcomes.set(entry.slot(), outcome);
+            }
             Err(cause) => self.fail(entry.index, cause),
         }
     }
@@ -449,6 +455,7 @@ impl StateMachine for DataMachine {
             Leadership::BecameLeader { term } => {
                 // An earlier leader may have stamped more than the bound here says.
                 self.group.oracle.raise_commits(self.small.last_commit);
+                self.group.undecided_publishes.note_applied(term);
                 term
             }
             Leadership::LostLeader => Term(0),

@@ -51,6 +51,7 @@ pub mod testing;
 mod tests;
 mod threads;
 mod txn;
+mod undecided;
 mod usage;
 #[cfg(any(test, feature = "testing"))]
 mod watched;

@@ -204,6 +204,13 @@ impl Upkeep {
             let objects = cluster.objects();
             drop(tokio::task::spawn_blocking(move || objects.trim_cache()));
         }
+        for group in cluster.data.values() {
+            group
+                .undecided_publishes
+                .release_decided()
+                .into_iter()
+                .for_each(|shard| group.changes.note(shard));
+        }
         let leads = cluster.is_serving();
         self.mirror(cluster, leads);
         self.collect_released(cluster, leads);

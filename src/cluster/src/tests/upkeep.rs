@@ -159,3 +159,25 @@ fn walk(dir: &Path) -> Vec<std::path::PathBuf> {
     let entries = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     entries.flat_map(|path| if path.is_dir() { walk(&path) } else { vec![path] }).collect()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_objects_of_a_lost_publish_are_deleted_after_its_term() {
+    let node = Node::new().await;
+    let table = node.table("t").await;
+    node.insert(&table, &[(1, "a")]).await.unwrap();
+    let (group, shard) =
+        node.cluster.data.values().find_map(|group| Some((group, group.shard(table.shards[0])?))).unwrap();
+    let layout = node.begin().await.read_view().layout(&table);
+    let flush = shard.flush_job().unwrap();
+    let publish = shard.run_job(&flush, &layout, group.last_commit(), &Default::default()).unwrap();
+    let files: Vec<_> =
+        shard.needed_objects().iter().map(|it| node.dir.path().join("objects").join(it)).collect();
+    let term = group.leader_term().unwrap();
+    group.undecided_publishes.add(term, &shard, publish);
+    assert_eq!(group.undecided_publishes.release_decided(), []);
+    shard.collect_garbage(&|| Ok(())).unwrap();
+    assert!(!files.is_empty() && files.iter().all(|file| file.exists()));
+    group.undecided_publishes.note_applied(quiver_base::Term(term.0 + 1));
+    until(|| files.iter().all(|file| !file.exists())).await;
+    assert_eq!(node.rows(&table).await, map(&[(1, "a")]));
+}

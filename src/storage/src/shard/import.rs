@@ -84,7 +84,10 @@ impl Shard {
     /// Leaves the objects of a publish that will never be applied to the next garbage collection. Does not block.
     pub fn abandon(&self, publish: &Publish) {
         let mut local = self.local.lock();
-        local.unpublished.retain(|own| own != publish);
+        // A later job may have made the same objects again, and still needs their protection.
+        if let Some(at) = local.unpublished.iter().position(|own| own == publish) {
+            local.unpublished.remove(at);
+        }
         local.to_sweep = true;
     }
 }

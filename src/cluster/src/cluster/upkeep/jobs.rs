@@ -309,8 +309,10 @@ async fn run(
             discard(place, publish).await?;
             Ok(())
         }
-        // Its objects may be named by the log: they stay.
-        Err(error) if Cluster::is_unknown(&error) => Err(error),
+        Err(error) if Cluster::is_unknown(&error) => {
+            group.undecided_publishes.add(term, &place.shard, publish);
+            Err(error)
+        }
         Err(error) => {
             discard(place, publish).await?;
             Err(error)
