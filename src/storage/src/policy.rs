@@ -34,17 +34,41 @@ const COLD_LISTS_PATIENCE: u32 = 300;
 /// At so many times the bytes at which memory is flushed rows leave it without waiting for a graph.
 pub(crate) const OVERFULL: usize = 2;
 
+/// A stream brings up to this many times the bytes a second of a trickle, and is flushed at this many times its bytes. A batch build
+/// is about that much faster than insertion.
+pub(crate) const STREAM_FACTOR: usize = 4;
+/// The most segments that are smaller than a full memtable during a stream.
+const STREAM_SEGMENTS_MAX: usize = 12;
+
 /// How fast rows come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pace {
     /// Faster than they could be indexed in small pieces.
     Load,
+    /// Too fast for insertion into a graph, but slowly enough that a batch build can follow each flush.
+    Stream,
     /// Slowly.
     Trickle,
     /// Nothing has been written for a while: what is there may be brought into its final form.
     Settled,
     /// So may what is in segments, as a statement waits for it; what came into memory since stays there, or there would be no end of it.
     Awaited,
+}
+
+impl Pace {
+    /// A stream counts as a bulk load if it needs no graphs, or if small segments pile up because builds or merges fall behind.
+    pub(crate) fn for_shard(self, env: &StorageEnv, version: &Version, layout: &TableLayout) -> Pace {
+        let small = version
+            .segments
+            .iter()
+            .filter(|it| it.meta().object_bytes() < env.options.memtable_bytes_max as u64);
+        match self {
+            Pace::Stream if layout.vector_indexes.is_empty() || small.count() > STREAM_SEGMENTS_MAX => {
+                Pace::Load
+            }
+            pace => pace,
+        }
+    }
 }
 
 /// What is to be merged.
@@ -76,8 +100,12 @@ pub(crate) struct Policy<'a> {
 impl Policy<'_> {
     /// The most useful job that there is a thread for and that does not get in the way of a running one.
     pub(crate) fn choose(&self) -> Option<Job> {
-        // What trickles in is searched row by row until it has a graph; a merge of it can wait.
-        let graph_first = || if self.pace == Pace::Trickle { self.build_index() } else { None };
+        // A segment is searched row by row until it has a graph, so a merge of it can wait.
+        let graph_first = || match self.pace {
+            Pace::Trickle | Pace::Stream => self.build_index(),
+            Pace::Settled if self.is_mostly_indexed() => self.build_index(),
+            Pace::Load | Pace::Settled | Pace::Awaited => None,
+        };
         self.flush()
             .or_else(|| self.spill())
             .or_else(|| self.link())
@@ -87,6 +115,16 @@ impl Policy<'_> {
             .or_else(|| self.build_index())
             .or_else(|| self.write_deletes())
             .or_else(|| self.build_cold_lists())
+    }
+
+    /// Whether some rows lack a graph, but so few that building it adds little to the merge that follows.
+    fn is_mostly_indexed(&self) -> bool {
+        let (mut lacking, mut indexed) = (0, 0);
+        for sealed in self.version.segments.iter() {
+            let has_graphs = wanted_graphs(self.env, self.layout, sealed).is_empty();
+            *if has_graphs { &mut indexed } else { &mut lacking } += self.written_rows(sealed);
+        }
+        lacking > 0 && indexed > LARGE_ROWS && lacking as f64 * SIZE_RATIO <= indexed as f64
     }
 
     fn job(&self, kind: JobKind, input: JobInput) -> Option<Job> {
@@ -103,11 +141,14 @@ impl Policy<'_> {
         let indexed = is_searched && memtable.rows() >= options.index_rows_min;
         let bare = if indexed { memtable.bare(self.layout).bytes } else { bytes };
         // Most rows have a graph: there is time for the segment to get one first, unless far more have come meanwhile.
-        let is_linked = bare < bytes / 2 && self.pace != Pace::Load && bytes < OVERFULL * bytes_max;
+        let is_linked = bare < bytes / 2
+            && !matches!(self.pace, Pace::Load | Pace::Stream)
+            && bytes < OVERFULL * bytes_max;
         let due = indexed
             && match self.pace {
                 Pace::Load | Pace::Awaited => false,
                 Pace::Trickle => bare >= options.trickle_bytes_max,
+                Pace::Stream => bare >= options.trickle_bytes_max.saturating_mul(STREAM_FACTOR),
                 Pace::Settled => true,
             };
         if bytes < bytes_max && !due && !self.is_memory_mostly_expired() {
@@ -145,7 +186,11 @@ impl Policy<'_> {
     /// through. A large one is left alone until the smaller ones together are worth making its graph anew.
     fn merge(&self) -> Option<Job> {
         let mut alike: BTreeMap<Vec<ColumnId>, Vec<&Sealed>> = BTreeMap::new();
-        for sealed in self.free_segments() {
+        let graphs_first =
+            self.pace == Pace::Stream || self.pace == Pace::Settled && self.is_mostly_indexed();
+        let waits =
+            |sealed: &Sealed| graphs_first && !wanted_graphs(self.env, self.layout, sealed).is_empty();
+        for sealed in self.free_segments().filter(|sealed| !waits(sealed)) {
             let unknown = unknown_columns(self.layout, &Part::Segment(sealed.clone()));
             alike.entry(unknown).or_default().push(sealed);
         }
@@ -161,7 +206,9 @@ impl Policy<'_> {
         let wanted: &[Wanted] = match self.pace {
             Pace::Trickle if self.merges_many_rows() => &[small],
             Pace::Trickle => &[small, any, large],
-            Pace::Load => &[many],
+            // Merges must leave processors to the builds that follow the flushes.
+            Pace::Stream if self.merges_many_rows() => &[],
+            Pace::Load | Pace::Stream => &[many],
             Pace::Settled | Pace::Awaited => &[any],
         };
         let run = wanted.iter().find_map(|wanted| self.longest_run(&alike, wanted))?;
@@ -207,7 +254,7 @@ impl Policy<'_> {
         match self.pace {
             Pace::Trickle if rows > LARGE_ROWS => LARGE_SIZE_RATIO,
             Pace::Trickle => TRICKLE_SIZE_RATIO,
-            Pace::Load | Pace::Settled | Pace::Awaited => SIZE_RATIO,
+            Pace::Load | Pace::Stream | Pace::Settled | Pace::Awaited => SIZE_RATIO,
         }
     }
 

@@ -13,7 +13,7 @@ use crate::gc::{self, Retired};
 use crate::job::{Job, JobControl, JobInput, JobKind};
 use crate::objects::ObjectRef;
 use crate::objects::until_cancelled;
-use crate::policy::{OVERFULL, Pace, Policy};
+use crate::policy::{OVERFULL, Pace, Policy, STREAM_FACTOR};
 use crate::publish::Change;
 use crate::run::{Run, wanted_graphs};
 use crate::version::Version;
@@ -270,6 +270,7 @@ impl Shard {
     ) -> Option<Job> {
         let version = self.version();
         version.memtable.memtable_indexes.keep(layout);
+        let pace = pace.for_shard(&self.env, &version, layout);
         let (env, shard) = (self.env.as_ref(), self.id);
         Policy { env, shard, version: &version, layout, running, without_thread, oldest_read_ts, pace }
             .choose()
@@ -549,6 +550,10 @@ impl Shard {
             Pace::Settled
         } else if arrivals.bytes_per_second(now) <= options.trickle_bytes_per_second as f64 {
             Pace::Trickle
+        } else if arrivals.bytes_per_second(now) / STREAM_FACTOR as f64
+            <= options.trickle_bytes_per_second as f64
+        {
+            Pace::Stream
         } else {
             Pace::Load
         }

@@ -410,6 +410,40 @@ fn rows_that_trickle_in_are_indexed_as_they_come() {
     assert_eq!(pending(usize::MAX, 80, &[]), kinds);
 }
 
+#[test]
+fn a_stream_is_indexed_after_each_flush_unless_builds_fall_behind() {
+    use JobKind::{BuildIndex, Compact, Flush};
+    let index = crate::VectorIndexDef {
+        id: IndexId(7),
+        of: crate::Indexed::Column { column: VECTOR, rows: None },
+        metric: Metric::L2,
+        kind: VectorIndexKind::Hnsw(quiver_index::HnswParams::default()),
+    };
+    let indexed = TableLayout { vector_indexes: vec![index], ..layout() };
+    let jobs = |layout: &TableLayout, batches: u64, without_thread: &[JobKind]| {
+        let options =
+            StorageOptions { index_rows_min: 100, trickle_bytes_max: 100, ..StorageOptions::default() };
+        let shard = Shard::new(
+            ShardId(1),
+            StorageEnv::new(env().objects.clone(), MemoryBudget::unlimited(), options),
+        );
+        let mut kinds = Vec::new();
+        for ts in 1..=batches {
+            let rows: Vec<Row> = (0..200).map(|row| Row::new(ts * 200 + row, row as i64)).collect();
+            shard.commit(Timestamp(ts), insert(&rows), None);
+            while let Some(job) = shard.work(layout, &[], without_thread, Timestamp(ts), Pace::Stream) {
+                kinds.push(job.kind);
+                let publish = shard.run_job(&job, layout, Timestamp(ts), &JobControl::default()).unwrap();
+                assert_eq!(shard.publish(&publish), PublishOutcome::Done);
+            }
+        }
+        kinds
+    };
+    assert_eq!(jobs(&indexed, 4, &[]), [[Flush, BuildIndex].repeat(4), vec![Compact]].concat());
+    assert_eq!(jobs(&indexed, 13, &[BuildIndex]), [vec![Flush; 13], vec![Compact]].concat());
+    assert_eq!(jobs(&layout(), 4, &[]), []);
+}
+
 /// A shard into which rows trickle, with segments of so many rows.
 fn trickling(segments: &[u64]) -> Arc<Shard> {
     let options = StorageOptions {
