@@ -3,7 +3,7 @@
 use super::IvfParams;
 use super::codes::{ListCoder, bits_for, origin};
 use super::format::{Header, new_list, seal, write_head};
-use super::kmeans::{Centres, Space, assign, centres, chained, check};
+use super::kmeans::{Centres, Space, assign, centres, chained, check, spread};
 use crate::rowset::positions;
 use crate::{BuildControl, BuildStats, Metric, RowSet, VectorColumn, distance};
 use quiver_base::{Error, Result};
@@ -203,11 +203,6 @@ impl Lists<'_> {
 fn can_link(metric: Metric, vector: &[f32]) -> bool {
     let square = distance::dot(vector, vector);
     square.is_finite() && (metric != Metric::Cosine || square > 0.0)
-}
-
-/// Some rows, evenly over all.
-fn spread(rows: &[u32], count: usize) -> Vec<u32> {
-    (0..count).map(|at| rows[(at as u128 * rows.len() as u128 / count as u128) as usize]).collect()
 }
 
 /// Vectors as the centres see them.

@@ -81,6 +81,16 @@ impl Random {
     }
 }
 
+/// Draws one item from each of `count` equal ranges. A fixed stride would miss most kinds of rows in a table where they recur periodically.
+pub(super) fn spread<T: Copy>(items: &[T], count: usize) -> Vec<T> {
+    let (mut random, len, count) = (Random(0), items.len() as u64, count.min(items.len()) as u64);
+    let draw = |at: u64| {
+        let (start, end) = (at * len / count, (at + 1) * len / count);
+        items[(start + random.next() % (end - start)) as usize]
+    };
+    (0..count).map(draw).collect()
+}
+
 /// `count` centres of the sample, one after the other. The sample is not empty. The first centres are chosen among about
 /// `seeds` of its vectors.
 pub(super) fn centres(
@@ -93,7 +103,7 @@ pub(super) fn centres(
     cancel: &AtomicBool,
 ) -> Result<Vec<f32>> {
     let dim = sample[0].len();
-    let seeds: Vec<&[f32]> = sample.iter().copied().step_by((sample.len() / seeds).max(1)).collect();
+    let seeds = spread(sample, seeds);
     let mut centres = first_centres(space, &seeds, count, cancel)?;
     let mut owners = vec![u32::MAX; sample.len()];
     for _ in 0..rounds {

@@ -274,3 +274,12 @@ fn a_build_can_be_stopped() {
     let built = IvfIndex::build(&vectors, Metric::L2, IvfParams::default(), None, &control, &mut Vec::new());
     assert_eq!(built.unwrap_err().state(), quiver_base::SqlState::QUERY_CANCELED);
 }
+
+#[test]
+fn a_training_sample_has_all_kinds_of_rows_that_recur_periodically() {
+    for period in [2, 20, 100] {
+        let kinds: Vec<usize> = (0..100_000).map(|row| row % period).collect();
+        let sampled: std::collections::HashSet<_> = kmeans::spread(&kinds, 1000).into_iter().collect();
+        assert_eq!(sampled.len(), period);
+    }
+}
