@@ -57,6 +57,8 @@ class Bucket(http.server.ThreadingHTTPServer):
         # An object is the list of the files of its parts.
         self.objects: dict[str, list[pathlib.Path]] = {}
         self.uploads: dict[str, dict[int, pathlib.Path]] = {}
+        # Asking the file system for the sizes of hundreds of parts would take longer than the latency.
+        self.part_sizes: dict[pathlib.Path, int] = {}
         self.requests: list[Request] = []
 
     @property
@@ -82,15 +84,16 @@ class Bucket(http.server.ThreadingHTTPServer):
     def store(self, content: bytes) -> pathlib.Path:
         file = self.folder / uuid.uuid4().hex
         file.write_bytes(content)
+        self.part_sizes[file] = len(content)
         return file
 
     def size(self, key: str) -> int:
-        return sum(part.stat().st_size for part in self.objects.get(key, []))
+        return sum(self.part_sizes[part] for part in self.objects.get(key, []))
 
     def read(self, key: str, start: int, end: int) -> bytes:
         pieces = []
         for part in self.objects[key]:
-            size = part.stat().st_size
+            size = self.part_sizes[part]
             if start < size and end > 0:
                 with part.open("rb") as file:
                     file.seek(max(start, 0))
