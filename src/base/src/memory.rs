@@ -1,17 +1,30 @@
 //! One memory limit for the process. Queries, memtables, index builds and caches reserve from it before they
 //! allocate; past it a reservation fails with 53200 and the caller backs off or gives up. Sessions with quotas see the same
-//! limit through a budget that counts against their quotas, too.
+//! limit through a budget that counts against their quotas, too. Caches use only spare memory, and are evicted when another
+//! reservation needs it.
 
 use crate::{Error, Result, SqlState};
-use std::sync::Arc;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 /// A shared limit in bytes.
 #[derive(Debug)]
 pub struct MemoryBudget {
     limit_bytes: usize,
     used_bytes: Arc<AtomicUsize>,
+    caches: Arc<Mutex<Vec<Weak<dyn MemoryCache>>>>,
     quotas: Vec<MemoryQuota>,
+}
+
+/// A cache whose entries hold reservations and can be dropped at any time. Any thread that reserves memory may call these
+/// methods, so a cache must not reserve memory while it holds its own locks.
+pub trait MemoryCache: Send + Sync {
+    /// The bytes that its entries have reserved.
+    fn reserved_bytes(&self) -> usize;
+
+    /// Drops entries of at least `bytes` in all, or every entry if it has fewer.
+    fn evict(&self, bytes: usize);
 }
 
 /// A limit for a part of the reservations.
@@ -62,12 +75,28 @@ fn give_back(quotas: &[MemoryQuota], bytes: usize) {
 impl MemoryBudget {
     /// A budget of `limit_bytes`.
     pub fn new(limit_bytes: usize) -> Arc<Self> {
-        Arc::new(MemoryBudget { limit_bytes, used_bytes: Arc::default(), quotas: Vec::new() })
+        Arc::new(MemoryBudget {
+            limit_bytes,
+            used_bytes: Arc::default(),
+            caches: Arc::default(),
+            quotas: Vec::new(),
+        })
     }
 
     /// A budget that shares this one's memory, for reservations that also count against `quotas`.
     pub fn with_quotas(&self, quotas: Vec<MemoryQuota>) -> Arc<Self> {
-        Arc::new(MemoryBudget { limit_bytes: self.limit_bytes, used_bytes: self.used_bytes.clone(), quotas })
+        Arc::new(MemoryBudget {
+            limit_bytes: self.limit_bytes,
+            used_bytes: self.used_bytes.clone(),
+            caches: self.caches.clone(),
+            quotas,
+        })
+    }
+
+    /// Registers a cache, which is then evicted whenever another reservation would not fit beside it.
+    pub fn add_cache(&self, cache: &Arc<impl MemoryCache + 'static>) {
+        let cache = Arc::downgrade(cache);
+        self.caches.lock().push(cache);
     }
 
     /// The quotas that its reservations count against.
@@ -102,13 +131,61 @@ impl MemoryBudget {
         Ok(reservation)
     }
 
+    /// Reserves `bytes` for an entry of a cache if they are free. It evicts nothing. The caller
+    /// calls [`MemoryBudget::evict_excess`] after it has stored the entry.
+    pub fn reserve_spare(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
+        debug_assert!(self.quotas.is_empty(), "caches belong to the process, not to a session");
+        add_within(&self.used_bytes, bytes, self.limit_bytes).ok()?;
+        Some(Reservation { budget: self.clone(), bytes })
+    }
+
+    /// Evicts caches while more than the limit is reserved. An unchecked reservation does so itself, but it cannot evict an
+    /// entry that another thread has reserved and not yet stored.
+    pub fn evict_excess(&self) {
+        if self.used_bytes() > self.limit_bytes {
+            self.evict_for(0, &self.live_caches());
+        }
+    }
+
+    fn live_caches(&self) -> Vec<Arc<dyn MemoryCache>> {
+        self.caches.lock().iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// By how many bytes a reservation of `bytes` would pass the limit.
+    fn shortfall(&self, bytes: usize) -> usize {
+        self.used_bytes().saturating_add(bytes).saturating_sub(self.limit_bytes)
+    }
+
+    fn evict_for(&self, bytes: usize, caches: &[Arc<dyn MemoryCache>]) {
+        for cache in caches {
+            match self.shortfall(bytes) {
+                0 => return,
+                shortfall => cache.evict(shortfall),
+            }
+        }
+    }
+
+    /// Adds `bytes` to the count if they fit, after evicting caches if that helps. The error is the count otherwise.
+    fn add_evicting(&self, bytes: usize) -> std::result::Result<(), usize> {
+        add_within(&self.used_bytes, bytes, self.limit_bytes).or_else(|used| {
+            let caches = self.live_caches();
+            // A request that fails in any case must not cost the other sessions their caches.
+            if self.shortfall(bytes) > caches.iter().map(|cache| cache.reserved_bytes()).sum() {
+                return Err(used);
+            }
+            self.evict_for(bytes, &caches);
+            add_within(&self.used_bytes, bytes, self.limit_bytes)
+        })
+    }
+
     /// A reservation of nothing, to grow later.
     pub fn empty(self: &Arc<Self>) -> Reservation {
         Reservation { budget: self.clone(), bytes: 0 }
     }
 
     /// A reservation that may pass the limit: for what has been accepted already and must not fail, such as
-    /// applying a committed entry. New work is refused until it is given back.
+    /// applying a committed entry. It passes the limit only when the caches are empty, and new work is then refused until it is
+    /// given back.
     pub fn reserve_unchecked(self: &Arc<Self>, bytes: usize) -> Reservation {
         self.add(bytes);
         Reservation { budget: self.clone(), bytes }
@@ -119,13 +196,14 @@ impl MemoryBudget {
         for quota in &self.quotas {
             quota.used_bytes.fetch_add(bytes, Ordering::Relaxed);
         }
+        self.evict_excess();
     }
 
     fn try_add(&self, what: &str, bytes: usize) -> Result<()> {
         for (at, quota) in self.quotas.iter().enumerate() {
             quota.try_add(what, bytes).inspect_err(|_| give_back(&self.quotas[..at], bytes))?;
         }
-        add_within(&self.used_bytes, bytes, self.limit_bytes).map_err(|used| {
+        self.add_evicting(bytes).map_err(|used| {
             give_back(&self.quotas, bytes);
             Error::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(format!(
                 "{what} needs {bytes} bytes; {used} of {} bytes are in use.",
@@ -197,6 +275,53 @@ mod tests {
         drop(held);
         assert_eq!(budget.used_bytes(), 0);
         assert_eq!(budget.try_reserve("test", 100).expect("fits again").bytes(), 100);
+    }
+
+    struct Entries(Mutex<Vec<Reservation>>);
+
+    impl MemoryCache for Entries {
+        fn reserved_bytes(&self) -> usize {
+            self.0.lock().iter().map(Reservation::bytes).sum()
+        }
+
+        fn evict(&self, bytes: usize) {
+            let rest = self.reserved_bytes().saturating_sub(bytes);
+            while self.reserved_bytes() > rest {
+                self.0.lock().pop();
+            }
+        }
+    }
+
+    /// A budget of 100 bytes, which a cache has filled with entries of 10.
+    fn filled_by_a_cache() -> (Arc<MemoryBudget>, Arc<Entries>) {
+        let budget = MemoryBudget::new(100);
+        let cache = Arc::new(Entries(Mutex::new(std::iter::from_fn(|| budget.reserve_spare(10)).collect())));
+        budget.add_cache(&cache);
+        assert_eq!(cache.reserved_bytes(), 100);
+        (budget, cache)
+    }
+
+    #[test]
+    fn a_cache_gives_way_to_other_reservations() {
+        let (budget, cache) = filled_by_a_cache();
+        assert!(budget.reserve_spare(1).is_none());
+        let _checked = budget.with_quotas(Vec::new()).try_reserve("test", 25).expect("the cache gives way");
+        assert_eq!((cache.reserved_bytes(), budget.used_bytes()), (70, 95));
+        let _unchecked = budget.reserve_unchecked(20);
+        assert_eq!((cache.reserved_bytes(), budget.used_bytes()), (50, 95));
+        budget.try_reserve("test", 56).expect_err("does not fit beside the other two");
+        assert_eq!(cache.reserved_bytes(), 50, "a hopeless request evicts nothing");
+    }
+
+    #[test]
+    fn an_entry_that_is_stored_after_the_limit_was_passed_is_evicted() {
+        let (budget, cache) = filled_by_a_cache();
+        let unstored = cache.0.lock().pop().expect("an entry");
+        let _unchecked = budget.reserve_unchecked(95);
+        assert_eq!(budget.used_bytes(), 105);
+        cache.0.lock().push(unstored);
+        budget.evict_excess();
+        assert_eq!(budget.used_bytes(), 95);
     }
 
     #[test]

@@ -4,13 +4,16 @@
 use arrow::array::{Array, ArrayRef};
 use quick_cache::Weighter;
 use quick_cache::sync::{Cache, GuardResult};
-use quiver_base::{MemoryBudget, Reservation, Result};
+use quiver_base::{MemoryBudget, MemoryCache, Reservation, Result};
+use std::cell::Cell;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Blocks are about this large, for sizing the cache's tables.
 const BLOCK_BYTES_GUESS: usize = 32 * 1024;
+/// An eviction visits every block, so it frees at least one part in this many.
+const EVICTED_SHARE: usize = 8;
 
 /// A run of rows of one column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -50,9 +53,12 @@ pub(crate) struct ColumnCache {
 
 impl ColumnCache {
     /// Keeps at most `bytes_max`, each block reserved from `memory` while it is kept.
-    pub(crate) fn new(bytes_max: usize, memory: Arc<MemoryBudget>) -> ColumnCache {
+    pub(crate) fn new(bytes_max: usize, memory: Arc<MemoryBudget>) -> Arc<ColumnCache> {
         let blocks = Cache::with_weighter(bytes_max / BLOCK_BYTES_GUESS + 1, bytes_max as u64, Bytes);
-        ColumnCache { blocks, memory, hits: AtomicU64::new(0), misses: AtomicU64::new(0) }
+        let cache =
+            Arc::new(ColumnCache { blocks, memory, hits: AtomicU64::new(0), misses: AtomicU64::new(0) });
+        cache.memory.add_cache(&cache);
+        cache
     }
 
     /// A block, if it is there.
@@ -84,6 +90,7 @@ impl ColumnCache {
                 if let Some(block) = self.charge(&array) {
                     // Refused only if somebody removed the placeholder meanwhile.
                     let _ = guard.insert(block);
+                    self.memory.evict_excess();
                 }
                 Ok(array)
             }
@@ -95,6 +102,7 @@ impl ColumnCache {
     pub(crate) fn insert(&self, key: BlockKey, array: &ArrayRef) {
         if let Some(block) = self.charge(array) {
             self.blocks.insert(key, block);
+            self.memory.evict_excess();
         }
     }
 
@@ -118,16 +126,31 @@ impl ColumnCache {
         (self.hits.load(Ordering::Relaxed), self.misses.load(Ordering::Relaxed))
     }
 
-    /// When memory is short the cache stops growing; what it holds others may need more.
+    /// When memory is short, the cache stops growing.
     fn charge(&self, array: &ArrayRef) -> Option<Block> {
         let bytes = array.get_array_memory_size() + size_of::<(BlockKey, Block)>();
-        let memory = Arc::new(self.memory.try_reserve("the column cache", bytes).ok()?);
+        let memory = Arc::new(self.memory.reserve_spare(bytes)?);
         Some(Block { array: array.clone(), bytes, _memory: memory })
     }
 
     fn count(&self, hit: bool) {
         let counter = if hit { &self.hits } else { &self.misses };
         counter.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+impl MemoryCache for ColumnCache {
+    fn reserved_bytes(&self) -> usize {
+        self.blocks.weight() as usize
+    }
+
+    fn evict(&self, bytes: usize) {
+        let reserved = self.reserved_bytes();
+        if reserved == 0 {
+            return;
+        }
+        let left = Cell::new(bytes.max(reserved / EVICTED_SHARE));
+        self.blocks.retain(|_, block| left.replace(left.get().saturating_sub(block.bytes)) == 0);
     }
 }
 

@@ -22,8 +22,8 @@ pub struct StorageEnv {
     pub memory: Arc<MemoryBudget>,
     /// Tunables.
     pub options: StorageOptions,
-    pub(crate) columns: ColumnCache,
-    pub(crate) ranges: RangeCache,
+    pub(crate) columns: Arc<ColumnCache>,
+    pub(crate) ranges: Arc<RangeCache>,
     /// Downloads of hot objects.
     pub(crate) promotions: BackgroundQueue,
     pub(crate) started: Instant,

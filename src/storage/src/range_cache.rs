@@ -8,7 +8,7 @@ use crate::io_threads::BackgroundQueue;
 use crate::objects::is_cancelled;
 use hashbrown::HashMap;
 use parking_lot::{Condvar, Mutex};
-use quiver_base::{Error, MemoryBudget, Reservation, Result, SqlState};
+use quiver_base::{Error, MemoryBudget, MemoryCache, Reservation, Result, SqlState};
 use quiver_index::Mapped;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -64,12 +64,12 @@ pub(crate) struct Claim<'a> {
 
 impl RangeCache {
     /// Keeps at most `bytes_max` in memory, and reserves each block from `memory` while it is there.
-    pub(crate) fn new(bytes_max: usize, memory: Arc<MemoryBudget>, objects: Arc<Objects>) -> RangeCache {
+    pub(crate) fn new(bytes_max: usize, memory: Arc<MemoryBudget>, objects: Arc<Objects>) -> Arc<RangeCache> {
         let (disk, disk_jobs) = (objects.disk_blocks(), BackgroundQueue::default());
         if let Some(disk) = disk.clone() {
             disk_jobs.push(move || disk.remove_stale());
         }
-        RangeCache {
+        let cache = Arc::new(RangeCache {
             state: Mutex::default(),
             fetched: Condvar::new(),
             bytes_max: bytes_max as u64,
@@ -79,7 +79,9 @@ impl RangeCache {
             disk_jobs,
             unwritten: MemoryBudget::new(UNWRITTEN_BYTES_MAX),
             numbers: AtomicU64::new(0),
-        }
+        });
+        cache.memory.add_cache(&cache);
+        cache
     }
 
     /// The bytes that the cache holds in memory, and those that it may hold.
@@ -144,8 +146,7 @@ impl RangeCache {
     /// Writes blocks to disk in the background, unless the disk has fallen behind or memory is short.
     pub(crate) fn write_behind(&self, blocks: Vec<(BlockId, Mapped)>, access: Access) {
         let bytes: usize = blocks.iter().map(|(_, block)| block.len()).sum();
-        let reserved =
-            [&self.unwritten, &self.memory].map(|budget| budget.try_reserve("the block cache", bytes).ok());
+        let reserved = [&self.unwritten, &self.memory].map(|budget| budget.reserve_spare(bytes));
         let Some(disk) = self.disk.clone().filter(|_| reserved.iter().all(Option::is_some)) else { return };
         let objects = self.objects.clone();
         self.disk_jobs.push(move || {
@@ -170,6 +171,17 @@ impl RangeCache {
     }
 }
 
+impl MemoryCache for RangeCache {
+    fn reserved_bytes(&self) -> usize {
+        self.state.lock().blocks.bytes() as usize
+    }
+
+    fn evict(&self, bytes: usize) {
+        let blocks = &mut self.state.lock().blocks;
+        blocks.shrink(blocks.bytes().saturating_sub(bytes as u64), usize::MAX);
+    }
+}
+
 impl Claim<'_> {
     /// The unverified block, if it is on disk.
     pub(crate) fn read_disk(&self) -> Option<Mapped> {
@@ -185,8 +197,7 @@ impl Claim<'_> {
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
         let cache = self.cache;
-        let reserve =
-            |block: &Mapped| cache.memory.try_reserve("the block cache", block.len() + ENTRY_BYTES).ok();
+        let reserve = |block: &Mapped| cache.memory.reserve_spare(block.len() + ENTRY_BYTES);
         let memory = self.block.as_ref().and_then(reserve);
         let mut state = cache.state.lock();
         if let Some((block, memory)) = self.block.clone().zip(memory) {
@@ -198,5 +209,7 @@ impl Drop for Claim<'_> {
             fetch.get_or_init(|| self.block.take());
         }
         cache.fetched.notify_all();
+        drop(state);
+        cache.memory.evict_excess();
     }
 }

@@ -461,6 +461,25 @@ fn without_memory_rows_are_read_and_not_kept() {
     assert!(memory.used_bytes() <= 10_000);
 }
 
+/// The positions of a vector column are reserved whatever the limit, here after the column cache has taken the last free byte.
+#[test]
+fn cached_columns_give_way_to_the_positions_of_vectors() {
+    let fixture = fixture();
+    let (layout, batch) = every_type(300);
+    let meta = write(&fixture.env, &layout, &batch, 300);
+    let memory = MemoryBudget::new(1 << 20);
+    let env = StorageEnv::new(fixture.env.objects.clone(), memory.clone(), fixture.env.options.clone());
+    let segment = open(&env, &meta);
+    let (vectors, others): (Vec<_>, Vec<_>) =
+        ids(&layout).into_iter().partition(|id| meta.places_file(*id).is_some());
+    segment.read(&layout, &others, 0..300).unwrap();
+    let _rest = memory.try_reserve("test", memory.limit_bytes() - memory.used_bytes()).unwrap();
+    let (cached_before, _) = env.columns.size();
+    segment.read(&layout, &vectors, 0..300).unwrap();
+    assert!(memory.used_bytes() <= memory.limit_bytes());
+    assert!(env.columns.size().0 < cached_before);
+}
+
 #[test]
 fn rows_that_do_not_fit_are_refused() {
     let fixture = fixture();
