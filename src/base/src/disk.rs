@@ -55,8 +55,9 @@ struct Held {
 impl DiskSpace {
     /// Looks after the disk of a data folder, and that of its objects if they are in another folder. `reserve` is in bytes; 0: none is kept.
     pub fn open(data_dir: &Path, objects: Option<&Path>, reserve: Option<u64>) -> Result<Arc<DiskSpace>> {
-        let failed =
-            |path: &Path, cause| Error::io(format!("looking at the disk of {}", path.display()), cause);
+        let failed = |path: &Path, cause| {
+            Error::io(format!("reading the free disk space of {}", path.display()), cause)
+        };
         let total = fs2::total_space(data_dir).map_err(|cause| failed(data_dir, cause))?;
         let reserve = reserve.unwrap_or_else(|| RESERVE_BYTES.min(total / RESERVE_SHARE));
         let path = data_dir.join("RESERVE");
@@ -226,11 +227,14 @@ impl DiskSpace {
         let megabytes = |bytes: u64| bytes.div_ceil(1 << 20);
         Error::new(SqlState::DISK_FULL, format!("could not write: {why}"))
             .with_detail(format!(
-                "{} MB are free, and {} MB are kept for what makes room.",
+                "{} MB are free, and {} MB are reserved for operations that free space (--disk-reserve).",
                 megabytes(self.free()),
                 megabytes(self.reserve)
             ))
-            .with_hint("DELETE, TRUNCATE, DROP and VACUUM still work. Writes go on as soon as there is room.")
+            .with_hint(
+                "Free some disk space. DELETE, TRUNCATE, DROP and VACUUM still work, and writes resume as \
+                 soon as there is space.",
+            )
     }
 
     /// Does something that the log cannot do without. If the disk is full it gets what is in the file, piece by piece, and then waits for others to make
@@ -270,7 +274,10 @@ impl DiskSpace {
             return false;
         }
         held.bytes = left;
-        tracing::warn!(left, "the disk is full: the log uses its reserve");
+        tracing::warn!(
+            left,
+            "disk: the disk is full, so the Raft log is using its reserved space; free some disk space now"
+        );
         true
     }
 

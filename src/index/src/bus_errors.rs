@@ -90,7 +90,10 @@ fn install() {
             libc::sigaction(libc::SIGBUS, &raw const action, ptr::null_mut()) == 0
         };
         if !is_set {
-            tracing::warn!("a file that becomes shorter while it is read will end the process");
+            tracing::warn!(
+                "storage: could not install the SIGBUS handler; the server will crash if a memory-mapped \
+                 file is truncated or becomes unreadable"
+            );
         }
     });
 }

@@ -113,8 +113,9 @@ impl VectorColumn {
     /// Opens a column. Reads the header only; see [`verify`](Self::verify).
     pub fn open(bytes: Mapped) -> Result<VectorColumn> {
         let (layout, present) = decode_header(&bytes, bytes.len())?;
-        let presence =
-            bytes.part(layout.presence()).ok_or_else(|| Error::corrupt("vector column: cut short"))?;
+        let presence = bytes
+            .part(layout.presence())
+            .ok_or_else(|| Error::corrupt("vector column: the file is truncated"))?;
         let column = VectorColumn { bytes, layout, presence, present, places: None };
         // Checked once here, so that words and rows cannot fail later.
         let matrix = &column.bytes[layout.vectors..layout.vectors + layout.rows * layout.row_bytes];
@@ -161,12 +162,12 @@ impl VectorColumn {
         let table = &self.bytes[self.layout.checksums..];
         let (checksums, own) = table.split_at(self.layout.blocks * 4);
         if own != crc32c::crc32c(checksums).to_le_bytes() {
-            return Err(Error::corrupt("vector column: checksum of the checksums"));
+            return Err(Error::corrupt("vector column: checksum mismatch in the table of block checksums"));
         }
         let blocks = self.bytes[HEADER_BYTES..self.layout.checksums].chunks(BLOCK_BYTES);
         for (number, (block, expected)) in blocks.zip(checksums.chunks(4)).enumerate() {
             if expected != crc32c::crc32c(block).to_le_bytes() {
-                return Err(Error::corrupt(format!("vector column: checksum of block {number}")));
+                return Err(Error::corrupt(format!("vector column: checksum mismatch in block {number}")));
             }
         }
         let counted: u32 = self.presence_words().iter().map(|word| word.count_ones()).sum();
@@ -175,7 +176,7 @@ impl VectorColumn {
             .last()
             .is_some_and(|word| !self.layout.rows.is_multiple_of(64) && word >> (self.layout.rows % 64) != 0);
         if counted != self.present || beyond {
-            return Err(Error::corrupt("vector column: presence bitmap"));
+            return Err(Error::corrupt("vector column: invalid presence bitmap"));
         }
         Ok(())
     }
@@ -273,13 +274,14 @@ fn encode_header(layout: &Layout, present: u32) -> [u8; HEADER_BYTES] {
 
 /// The layout of a column of `file_bytes` that begins so, and how many of its rows are not NULL.
 pub(crate) fn decode_header(bytes: &[u8], file_bytes: usize) -> Result<(Layout, u32)> {
-    let header = bytes.get(..HEADER_BYTES).ok_or_else(|| Error::corrupt("vector column: cut short"))?;
+    let header =
+        bytes.get(..HEADER_BYTES).ok_or_else(|| Error::corrupt("vector column: the file is truncated"))?;
     let number = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
     if header[..8] != MAGIC {
-        return Err(Error::corrupt("vector column: not such a file"));
+        return Err(Error::corrupt("vector column: unrecognized file format"));
     }
     if number(60) != crc32c::crc32c(&header[..60]) {
-        return Err(Error::corrupt("vector column: checksum of the header"));
+        return Err(Error::corrupt("vector column: checksum mismatch in the header"));
     }
     let element = match number(8) {
         VERSION_OF_F32 => Some(Element::F32),

@@ -54,10 +54,10 @@ impl ColumnHead {
     /// Checks and takes the two parts that [`ColumnParts::head`] names.
     pub fn open(parts: ColumnParts, beginning: &[u8], table: &[u8]) -> Result<ColumnHead> {
         let (layout, present) = decode_header(beginning, parts.layout.file_bytes)?;
-        let cut = || Error::corrupt("vector column: cut short");
+        let cut = || Error::corrupt("vector column: the file is truncated");
         let (checksums, own) = table.split_at_checked(layout.blocks * 4).ok_or_else(cut)?;
         if layout != parts.layout || own != crc32c::crc32c(checksums).to_le_bytes() {
-            return Err(Error::corrupt("vector column: checksum of the checksums"));
+            return Err(Error::corrupt("vector column: checksum mismatch in the table of block checksums"));
         }
         let checksums = checksums.as_chunks::<4>().0.iter().map(|bytes| u32::from_le_bytes(*bytes)).collect();
         let presence = beginning.get(layout.presence()).ok_or_else(cut)?;
@@ -68,7 +68,7 @@ impl ColumnHead {
         }
         let counted: u32 = head.presence.iter().map(|word| word.count_ones()).sum();
         if counted != present {
-            return Err(Error::corrupt("vector column: presence bitmap"));
+            return Err(Error::corrupt("vector column: invalid presence bitmap"));
         }
         Ok(head)
     }
@@ -96,7 +96,7 @@ impl ColumnHead {
         if self.checksums.get(block) == Some(&crc32c::crc32c(bytes)) {
             return Ok(());
         }
-        Err(Error::corrupt(format!("vector column: checksum of block {block}")))
+        Err(Error::corrupt(format!("vector column: checksum mismatch in block {block}")))
     }
 
     /// Memory that it takes, in bytes.

@@ -45,7 +45,7 @@ impl RowPlaces {
                 && offset_in(run, run.end) <= file_bytes
         };
         if !runs.iter().all(is_sound) || !runs.is_sorted_by(|a, b| a.end <= b.first) {
-            return Err(Error::corrupt("vector places: a run of rows is out of bounds"));
+            return Err(Error::corrupt("vector positions: a run of rows is out of bounds"));
         }
         let entry = |first: u32| {
             let at = runs.partition_point(|run| run.end <= first);

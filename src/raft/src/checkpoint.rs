@@ -123,7 +123,10 @@ fn payload(mut file: Vec<u8>, group: GroupId, index: LogIndex, path: &Path) -> R
     if version > VERSION {
         return Err(Error::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            format!("checkpoint {} has version {version}, this Quiver reads up to {VERSION}", path.display()),
+            format!(
+                "checkpoint {} has version {version}, but this binary reads only up to version {VERSION}",
+                path.display()
+            ),
         ));
     }
     let number = |at: usize| u64::from_le_bytes(file[at..at + 8].try_into().expect("8 bytes"));
@@ -132,7 +135,7 @@ fn payload(mut file: Vec<u8>, group: GroupId, index: LogIndex, path: &Path) -> R
         return Err(damaged("checksum mismatch"));
     }
     if (number(12), number(20)) != (group.0, index.0) || number(28) != (body.len() - HEADER_LEN) as u64 {
-        return Err(damaged("the content is not what the name says"));
+        return Err(damaged("the content does not match the file name"));
     }
     file.truncate(file.len() - 4);
     file.drain(..HEADER_LEN);

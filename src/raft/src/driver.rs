@@ -72,7 +72,7 @@ impl Driver for Threads {
         for handle in threads {
             // A state machine that holds the last handle is dropped on the Raft thread itself.
             if handle.thread().id() != thread::current().id() && handle.join().is_err() {
-                tracing::error!("a Raft thread panicked");
+                tracing::error!("Raft: a thread panicked; this is a bug, please report it with the log");
             }
         }
     }

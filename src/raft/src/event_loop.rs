@@ -78,12 +78,20 @@ impl EventLoop {
             Err(panic) => Error::internal(format!("the Raft thread failed: {}", panic_text(&*panic))),
         };
         if cause.state() != SqlState::ADMIN_SHUTDOWN {
-            tracing::error!(error = %cause, "Raft stopped on this node");
+            tracing::error!(
+                error = %cause,
+                "Raft: replication stopped on this node after an error, and the node accepts no more \
+                 writes; fix the cause and restart the node"
+            );
         }
         self.shared.fail(cause.clone());
         for group in self.groups.values_mut() {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| group.shut_down(&cause))) {
-                tracing::error!(group = %group.id, panic = panic_text(&*panic), "while stopping");
+                tracing::error!(
+                    group = %group.id, panic = panic_text(&*panic),
+                    "Raft: a group panicked while shutting down; this is a bug, please report it with the \
+                     log"
+                );
             }
         }
         false
@@ -170,7 +178,10 @@ impl EventLoop {
                     }
                 }
             }
-            Err(e) => tracing::warn!(error = %e, "dropped a frame"),
+            Err(e) => tracing::warn!(
+                error = %e,
+                "Raft: dropped an invalid message from another node; Raft resends lost messages"
+            ),
         }
         Ok(frame.len())
     }

@@ -194,7 +194,7 @@ pub(crate) fn read_all(file: &dyn RaftFile) -> io::Result<Vec<u8>> {
 
 /// Writes a file so that after a power cut either the old or the new content is there, whole.
 pub(crate) fn replace(fs: &dyn RaftFs, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
-    let dir = path.parent().ok_or_else(|| io::Error::other("a file has no folder"))?;
+    let dir = path.parent().ok_or_else(|| io::Error::other("the file path has no parent directory"))?;
     let temporary = path.with_extension(TEMPORARY);
     let written = (|| {
         let file = fs.create(&temporary)?;

@@ -26,14 +26,18 @@ pub(crate) fn claim(fs: &dyn RaftFs, dir: &Path, node: NodeId, has_log: bool) ->
             if found != node {
                 return Err(Error::new(
                     SqlState::CONFIG_FILE_ERROR,
-                    format!("data folder \"{}\" belongs to node {found}, not to node {node}", dir.display()),
+                    format!(
+                        "data directory \"{}\" belongs to node {found}, not to node {node}",
+                        dir.display()
+                    ),
                 ));
             }
             Ok(())
         }
-        Err(e) if e.kind() == io::ErrorKind::NotFound && has_log => {
-            Err(Error::corrupt(format!("{} is missing, but the folder has a log", path.display())))
-        }
+        Err(e) if e.kind() == io::ErrorKind::NotFound && has_log => Err(Error::corrupt(format!(
+            "{} is missing, but the directory contains a Raft log",
+            path.display()
+        ))),
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             replace(fs, &path, &[&encode(node)]).map_err(|e| Error::io(path.display(), e))
         }
@@ -61,9 +65,12 @@ fn decode(bytes: &[u8], path: &Path) -> Result<NodeId> {
     if version > VERSION {
         return Err(Error::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            format!("{} has version {version}; this Quiver reads up to version {VERSION}", path.display()),
+            format!(
+                "{} has version {version}, but this binary reads only up to version {VERSION}",
+                path.display()
+            ),
         )
-        .with_hint("Start it with the Quiver that wrote it, or a newer one."));
+        .with_hint("Run the version of Quiver that wrote it, or a newer one."));
     }
     let crc = crc32c::crc32c(&bytes[..bytes.len().min(20)]);
     if bytes.len() != LEN || bytes[20..] != crc.to_le_bytes() {

@@ -259,14 +259,16 @@ fn encode(state: &State) -> Vec<u8> {
 }
 
 fn decode(bytes: &[u8], path: &Path) -> Result<State> {
-    let damaged = || Error::corrupt(format!("{} is not a node's list of incarnations", path.display()));
+    let damaged = || Error::corrupt(format!("{} is not a valid node incarnation file", path.display()));
     let mut rest = bytes.strip_prefix(MAGIC).ok_or_else(damaged)?;
     let version = take(&mut rest, 4).ok_or_else(damaged)?;
     if version > VERSION.into() {
-        let message =
-            format!("{} has version {version}; this Quiver reads up to version {VERSION}", path.display());
+        let message = format!(
+            "{} has version {version}, but this binary reads only up to version {VERSION}",
+            path.display()
+        );
         return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-            .with_hint("Start it with the Quiver that wrote it, or a newer one."));
+            .with_hint("Run the version of Quiver that wrote it, or a newer one."));
     }
     let (body, crc) = bytes.split_at(bytes.len() - 4);
     if crc32c::crc32c(body).to_le_bytes() != crc {

@@ -48,7 +48,10 @@ impl Worker {
             }
             Job::Purge(group, index, rewritten) => {
                 if let Err(e) = self.checkpoints.purge_before(group, index) {
-                    tracing::warn!(%group, error = %e, "could not remove old checkpoints");
+                    tracing::warn!(
+                        %group, error = %e,
+                        "Raft: could not remove old checkpoint files; retrying after the next checkpoint"
+                    );
                 }
                 self.purge_log(rewritten);
             }
@@ -75,7 +78,10 @@ impl Worker {
         let has_room = self.disk.as_ref().is_none_or(|disk| disk.has_room_for(rewritten));
         let held_by = match has_room {
             true => self.log.purge().unwrap_or_else(|e| {
-                tracing::warn!(error = %e, "could not purge the log");
+                tracing::warn!(
+                    error = %e,
+                    "Raft: could not remove old log files; retrying later"
+                );
                 Vec::new()
             }),
             false => self.log.groups(),

@@ -216,7 +216,7 @@ impl RaftNode {
             |found: &Checkpoint| joining.is_some_and(|replica| replica.0 > found.peers.highest_replica);
         match checkpoint::latest(self.0.checkpoints.as_ref(), group)? {
             Some(found) if found.index > FIRST_INDEX && !is_new(&found) => Err(Error::corrupt(format!(
-                "the log of node {} has nothing of group {group}, but there is a checkpoint at {}",
+                "the log of node {} has no data for group {group}, but there is a checkpoint at {}",
                 self.node(),
                 found.index
             ))),

@@ -78,7 +78,7 @@ fn encode_frame(from: NodeId, messages: &[(GroupId, Message)]) -> Result<Bytes> 
 
 /// Takes a frame apart. Entries' data shares the frame's memory.
 pub(crate) fn decode(frame: &Bytes) -> Result<(NodeId, Vec<(GroupId, Message)>)> {
-    parse(frame).ok_or_else(|| Error::corrupt("a Raft frame"))
+    parse(frame).ok_or_else(|| Error::corrupt("invalid Raft frame"))
 }
 
 fn parse(frame: &Bytes) -> Option<(NodeId, Vec<(GroupId, Message)>)> {

@@ -91,7 +91,11 @@ impl Endpoint {
                 return Err(error);
             }
             if tries.is_due(error.message()) {
-                tracing::warn!(%error, "waiting for this node's own name");
+                tracing::warn!(
+                    %error,
+                    "RPC: cannot listen on the host name in --rpc, which may not resolve to this machine \
+                     yet; retrying"
+                );
             }
             tokio::time::sleep(NAME_RETRY).await;
         };
@@ -152,7 +156,7 @@ impl Endpoint {
         if self.tls.is_none() && !is_local(&resolved) {
             return Err(Error::new(
                 SqlState::CONFIG_FILE_ERROR,
-                format!("refusing to call node {address} without certificates"),
+                format!("refusing to connect to node {address} without certificates"),
             )
             .with_hint("Set --rpc-cert, --rpc-key and --rpc-ca."));
         }
@@ -192,7 +196,12 @@ impl Endpoint {
                                 tracing::debug!(%peer, %error, "a call of another node was put off");
                             }
                             Err(error) if endpoint.said.is_due(&format!("{} {error}", peer.ip())) => {
-                                tracing::warn!(%peer, %error, "a call of another node was not taken");
+                                tracing::warn!(
+                                    %peer, %error,
+                                    "RPC: an incoming connection from another node was rejected or \
+                                     failed; if this persists, check that node's --join, --rpc and \
+                                     certificates"
+                                );
                             }
                             Err(_) => {}
                             Ok(()) => {}
@@ -201,7 +210,11 @@ impl Endpoint {
                 }
                 Err(error) => {
                     // Out of file descriptors, most likely: wait for some to be closed.
-                    tracing::warn!(%error, "could not take a call of another node");
+                    tracing::warn!(
+                        %error,
+                        "RPC: could not accept a connection from another node; retrying (check the limit \
+                         on open files)"
+                    );
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             }
@@ -236,7 +249,7 @@ impl Endpoint {
 }
 
 async fn in_time<T>(whom: &str, limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
-    timeout(limit, work).await.unwrap_or_else(|_| Err(unreachable(whom, &"it takes too long")))
+    timeout(limit, work).await.unwrap_or_else(|_| Err(unreachable(whom, &"timed out")))
 }
 
 fn unreachable(whom: &str, cause: &dyn std::fmt::Display) -> Error {
@@ -247,7 +260,7 @@ fn unreachable(whom: &str, cause: &dyn std::fmt::Display) -> Error {
 fn split(address: &str) -> Result<(&str, u16)> {
     let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
     let (host, port) = parts.filter(|(host, _)| !host.is_empty()).ok_or_else(|| {
-        Error::new(SqlState::CONFIG_FILE_ERROR, format!("\"{address}\" is not an address"))
+        Error::new(SqlState::CONFIG_FILE_ERROR, format!("\"{address}\" is not a valid address"))
             .with_hint("Write it as host:port.")
     })?;
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
@@ -258,8 +271,11 @@ fn split(address: &str) -> Result<(&str, u16)> {
 async fn open(address: &str, has_certificates: bool) -> Result<TcpListener> {
     let resolved = resolve(address).await?;
     if resolved.ip().is_unspecified() {
-        return Err(Error::new(SqlState::CONFIG_FILE_ERROR, format!("other nodes cannot call {address}"))
-            .with_hint("Give --rpc the name or address by which they reach this one."));
+        return Err(Error::new(
+            SqlState::CONFIG_FILE_ERROR,
+            format!("other nodes cannot connect to the wildcard address {address}"),
+        )
+        .with_hint("Set --rpc to a host name or address at which the other nodes can reach this node."));
     }
     if !has_certificates && !is_local(&resolved) {
         return Err(Error::new(
@@ -280,7 +296,10 @@ async fn resolve(address: &str) -> Result<SocketAddr> {
     let mut found: Vec<SocketAddr> = found.collect();
     // One family on all nodes, whatever the order of answers.
     found.sort_by_key(SocketAddr::is_ipv6);
-    found.first().copied().ok_or_else(|| unreachable(address, &"its name has no address"))
+    found
+        .first()
+        .copied()
+        .ok_or_else(|| unreachable(address, &"the host name does not resolve to an address"))
 }
 
 fn is_local(address: &SocketAddr) -> bool {

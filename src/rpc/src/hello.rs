@@ -62,7 +62,7 @@ pub(crate) async fn greet<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S, hel
     let body =
         rmp_serde::to_vec_named(hello).map_err(|cause| Error::internal(format!("a hello: {cause}")))?;
     if body.len() > BYTES_MAX {
-        return Err(Error::internal("a hello that is too long"));
+        return Err(Error::internal("the RPC handshake message is too long"));
     }
     let mut bytes = [MAGIC.as_slice(), &[PROTOCOL]].concat();
     bytes.extend_from_slice(&(body.len() as u32).to_le_bytes());
@@ -87,7 +87,7 @@ pub(crate) async fn hear<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S) -> R
         return Err(error);
     }
     let body = read_body(stream).await?;
-    rmp_serde::from_slice(&body).map_err(|cause| strange(format!("a hello that cannot be read: {cause}")))
+    rmp_serde::from_slice(&body).map_err(|cause| strange(format!("invalid RPC handshake message: {cause}")))
 }
 
 /// Lets the caller in, or says why not.
@@ -110,11 +110,11 @@ async fn check_head<S: AsyncRead + Unpin>(stream: &mut S) -> Result<()> {
     let mut head = [0; 5];
     stream.read_exact(&mut head).await.map_err(lost)?;
     if &head[..4] != MAGIC {
-        return Err(strange("the other side is not a node of Quiver, or only one of the two uses TLS"));
+        return Err(strange("the peer is not a Quiver node, or only one of the two nodes uses TLS"));
     }
     if head[4] != PROTOCOL {
         return Err(strange(format!(
-            "one node speaks version {} of the protocol between nodes, the other version {PROTOCOL}",
+            "RPC protocol version mismatch: the peer uses version {}, and this node uses version {PROTOCOL}",
             head[4]
         )));
     }
@@ -124,7 +124,7 @@ async fn check_head<S: AsyncRead + Unpin>(stream: &mut S) -> Result<()> {
 async fn read_body<S: AsyncRead + Unpin>(stream: &mut S) -> Result<Vec<u8>> {
     let length = stream.read_u32_le().await.map_err(lost)? as usize;
     if length > BYTES_MAX {
-        return Err(strange("a first message that is too long"));
+        return Err(strange("the first RPC message is too long"));
     }
     let mut body = vec![0; length];
     stream.read_exact(&mut body).await.map_err(lost)?;

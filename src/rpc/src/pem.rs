@@ -11,7 +11,7 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let chain: std::result::Result<Vec<_>, pem::Error> =
         CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
     match chain {
-        Ok(chain) if chain.is_empty() => Err(refused(&what(), &"it holds no certificate")),
+        Ok(chain) if chain.is_empty() => Err(refused(&what(), &"the file contains no certificate")),
         Ok(chain) => Ok(chain),
         Err(cause) => Err(refused(&what(), &cause)),
     }

@@ -60,10 +60,14 @@ impl<T> Renewed<T> {
                 match (self.make)() {
                     Ok(value) => {
                         state.value = Arc::new(value);
-                        tracing::info!(files = ?self.files, "changed files have been read");
+                        tracing::info!(files = ?self.files, "TLS: reloaded the changed certificate files");
                     }
                     Err(error) => {
-                        tracing::error!(%error, "changed files cannot be used: what was read of them earlier stays")
+                        tracing::error!(
+                            %error,
+                            "TLS: could not load the changed certificate files, so the previous ones stay \
+                             in use; correct the files"
+                        )
                     }
                 }
             }

@@ -87,23 +87,28 @@ impl Tls {
     /// server of that name as well.
     pub(crate) fn require_node(&self, stream: &TlsStream<TcpStream>, host: &str) -> Result<()> {
         let not_a_node = |cause: &dyn std::fmt::Display| {
-            refused(&format!("the caller's certificate is not that of a node at \"{host}\""), cause)
+            refused(&format!("the peer's certificate is not valid for a node at \"{host}\""), cause)
         };
         let name = ServerName::try_from(host).map_err(|cause| not_a_node(&cause))?;
         let chain = stream.get_ref().1.peer_certificates().and_then(<[_]>::split_first);
-        let (certificate, intermediates) = chain.ok_or_else(|| not_a_node(&"it has sent none"))?;
+        let (certificate, intermediates) =
+            chain.ok_or_else(|| not_a_node(&"the peer sent no certificate"))?;
         let verified =
             self.node_verifier.verify_server_cert(certificate, intermediates, &name, &[], UnixTime::now());
         verified.map(drop).map_err(|cause| not_a_node(&cause))
     }
 
     pub(crate) async fn connect(&self, host: &str, stream: TcpStream) -> Result<TlsStream<TcpStream>> {
-        let name = ServerName::try_from(host.to_owned())
-            .map_err(|cause| refused(&format!("\"{host}\" cannot be the name in a certificate"), &cause))?;
+        let name = ServerName::try_from(host.to_owned()).map_err(|cause| {
+            refused(&format!("\"{host}\" is not a valid host name for a certificate"), &cause)
+        })?;
         self.connector.connect(name, stream).await.map(TlsStream::from).map_err(|cause| failed(host, cause))
     }
 }
 
 fn failed(whom: &str, cause: std::io::Error) -> Error {
-    Error::new(SqlState::CONNECTION_FAILURE, format!("no TLS connection with {whom}: {cause}"))
+    Error::new(
+        SqlState::CONNECTION_FAILURE,
+        format!("could not establish a TLS connection with {whom}: {cause}"),
+    )
 }

@@ -33,7 +33,11 @@ impl DiskBlocks {
         let Some(Ok(entries)) = self.directory.parent().map(fs::read_dir) else { return };
         for stale in entries.flatten().map(|entry| entry.path()).filter(|path| *path != self.directory) {
             if let Err(error) = fs::remove_dir_all(&stale) {
-                tracing::warn!(directory = %stale.display(), %error, "cannot remove stale cached blocks");
+                tracing::warn!(
+                    directory = %stale.display(), %error,
+                    "block cache: could not remove the cached blocks of an earlier run; the next start \
+                     tries again"
+                );
             }
         }
     }

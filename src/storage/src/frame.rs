@@ -36,7 +36,7 @@ impl Format {
     /// Checks a frame and returns its body.
     pub(crate) fn open<'a>(&self, frame: &'a [u8]) -> Result<Reader<'a>> {
         if frame.len() < HEADER_BYTES + CHECKSUM_BYTES || frame[..4] != self.magic {
-            return Err(Error::corrupt(format!("{}: not such a record", self.name)));
+            return Err(Error::corrupt(format!("{}: unrecognized record format", self.name)));
         }
         let (checked, checksum) = frame.split_at(frame.len() - CHECKSUM_BYTES);
         if checksum != crc32c::crc32c(checked).to_le_bytes() {

@@ -169,7 +169,8 @@ impl Objects {
     pub fn open_to_read(url: &str, options: ObjectsOptions) -> Result<Arc<Objects>> {
         Objects::open_unprobed(url, options, |root| match root.is_dir() {
             true => Ok(LocalStore::read_only(root)),
-            false => Err(missing(&redact_url(url)).with_hint("It is a folder of the machine that reads it.")),
+            false => Err(missing(&redact_url(url))
+                .with_hint("The path refers to a directory on the machine that reads it.")),
         })
     }
 
@@ -186,7 +187,9 @@ impl Objects {
                 }
                 tracing::warn!(
                     url = %redact_url(url),
-                    "an earlier release made the query of this URL a part of the object keys: if it is a secret, revoke it and move to a URL without one"
+                    "object store: an earlier release included the query string of this URL in the object \
+                     keys; if it contains a secret, revoke the secret and move to a URL without a query \
+                     string"
                 );
             }
             Ok(())
@@ -242,7 +245,10 @@ impl Objects {
     /// What is written to this disk from now on leaves room for the log.
     pub fn set_disk(&self, disk: Arc<DiskSpace>) {
         if self.disk.set(disk).is_err() {
-            tracing::warn!("the disk of the objects is known already");
+            tracing::warn!(
+                "object store: the disk space monitor was set twice; keeping the first one (this is a \
+                 bug, please report it)"
+            );
         }
     }
 
@@ -341,7 +347,7 @@ impl Objects {
             Store::Remote(store) => store.temp_dir(),
         };
         let file = NamedTempFile::new_in(&dir)
-            .map_err(|e| Error::io(format!("making a file in {}", dir.display()), e))?;
+            .map_err(|e| Error::io(format!("creating a file in {}", dir.display()), e))?;
         local::mark_in_use(file.as_file());
         Ok(file)
     }
@@ -505,7 +511,7 @@ fn check_path(path: &str) -> Result<()> {
     if path.split('/').all(plain) {
         return Ok(());
     }
-    Err(Error::internal(format!("\"{path}\" is not a path of an object")))
+    Err(Error::internal(format!("\"{path}\" is not a valid object path")))
 }
 
 fn unusable(url: &str, error: Error) -> Error {

@@ -149,7 +149,7 @@ impl RangedFile {
             return Ok(());
         }
         Err(Error::corrupt(format!(
-            "object \"{}\": its outline names bytes beyond its end",
+            "object \"{}\": its index outline points past the end of the object",
             self.object.path
         )))
     }

@@ -69,7 +69,11 @@ impl JobOutput {
 impl Drop for JobOutput {
     fn drop(&mut self) {
         if let Err(error) = self.written.iter().try_for_each(|path| self.env.objects.delete(path)) {
-            tracing::warn!(%error, "the objects of a job that ended without a result are left to the leader");
+            tracing::warn!(
+                %error,
+                "background job: could not delete the objects of an unfinished job; the leader will clean \
+                 them up"
+            );
         }
     }
 }

@@ -92,7 +92,7 @@ pub(crate) fn fits(batch: &RecordBatch) -> bool {
 
 /// Appends rows that [`fits`] lets through.
 pub(crate) fn put_rows(out: &mut Vec<u8>, batch: &RecordBatch) -> Result<()> {
-    let unfit = || Error::internal("a column that the log has no form for");
+    let unfit = || Error::internal("a column type cannot be encoded in the log");
     out.extend_from_slice(&(batch.num_columns() as u32).to_le_bytes());
     for field in batch.schema_ref().fields() {
         let (number, detail) = type_number(field.data_type()).ok_or_else(unfit)?;
@@ -172,7 +172,7 @@ fn take_column(reader: &mut Reader<'_>, ty: &DataType, rows: usize) -> Result<Ar
         DataType::Utf8 | DataType::Binary => {
             let (ends, bytes) = take_texts(reader, rows)?;
             few_rows::of_texts(ty, ends, bytes, nulls)
-                .ok_or_else(|| Error::corrupt("row batch: broken texts"))
+                .ok_or_else(|| Error::corrupt("row batch: invalid text data"))
         }
         ty if let Some(width) = ty.primitive_width() => {
             let bytes = reader.bytes(rows.saturating_mul(width))?;

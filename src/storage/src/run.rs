@@ -59,7 +59,7 @@ impl Run<'_> {
             (JobKind::WriteDeletes, JobInput::Segments(segments)) => {
                 self.write_deletes(self.only(segments)?)?
             }
-            _ => return Err(Error::internal("a job whose input is of another kind")),
+            _ => return Err(Error::internal("the input of a background job is of the wrong kind")),
         };
         self.add_outlines(&mut change)?;
         Ok(Publish { shard: self.shard, change })
@@ -308,5 +308,5 @@ pub(crate) fn undeclared(layout: &TableLayout, sealed: &Sealed) -> Vec<IndexId> 
 
 /// Not an error of anybody: another job was first.
 pub(crate) fn gone() -> Error {
-    Error::internal("what the job was to work on is gone")
+    Error::internal("the input of the background job no longer exists")
 }

@@ -400,7 +400,11 @@ impl Shard {
         let mut local = self.local.lock();
         local.unpublished.retain(|own| own != publish);
         if let Some(error) = failed {
-            tracing::warn!(shard = self.id.0, %error, "objects of an unpublished job stay for now");
+            tracing::warn!(
+                shard = self.id.0, %error,
+                "background job: could not delete the objects of a discarded job; garbage collection will \
+                 retry"
+            );
             local.to_sweep = true;
         }
     }

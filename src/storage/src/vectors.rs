@@ -32,7 +32,7 @@ impl<'a> Vectors<'a> {
         };
         let values: &Float32Array = values
             .as_primitive_opt::<Float32Type>()
-            .ok_or_else(|| Error::internal("a vector of something else than real"))?;
+            .ok_or_else(|| Error::internal("vector elements are not of type real"))?;
         Ok(Vectors { column: column.as_ref(), values: values.values(), offsets })
     }
 

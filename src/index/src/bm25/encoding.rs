@@ -39,7 +39,7 @@ pub(super) fn seal(piece: &mut Vec<u8>) {
 pub(super) fn check_seal(piece: &[u8], what: &str) -> Result<()> {
     match piece.split_last_chunk() {
         Some((body, checksum)) if crc32c::crc32c(body) == u32::from_le_bytes(*checksum) => Ok(()),
-        _ => Err(damaged(&format!("wrong checksum of {what}"))),
+        _ => Err(damaged(&format!("checksum mismatch in {what}"))),
     }
 }
 
@@ -50,12 +50,12 @@ pub(super) struct Input<'a>(pub(super) &'a [u8]);
 impl<'a> Input<'a> {
     #[inline]
     pub(super) fn bytes(&mut self, count: usize) -> Result<&'a [u8]> {
-        self.0.split_off(..count).ok_or_else(|| damaged("a piece ends early"))
+        self.0.split_off(..count).ok_or_else(|| damaged("a section is truncated"))
     }
 
     #[inline]
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
-        let (array, rest) = self.0.split_first_chunk().ok_or_else(|| damaged("a piece ends early"))?;
+        let (array, rest) = self.0.split_first_chunk().ok_or_else(|| damaged("a section is truncated"))?;
         self.0 = rest;
         Ok(*array)
     }

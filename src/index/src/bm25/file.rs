@@ -53,7 +53,7 @@ impl Footer {
 
     pub(super) fn decode(file: &[u8]) -> Result<Footer> {
         let bytes = file.last_chunk::<FOOTER_BYTES>().filter(|_| file.starts_with(&MAGIC));
-        let bytes = bytes.ok_or_else(|| damaged("not such a file"))?;
+        let bytes = bytes.ok_or_else(|| damaged("unrecognized file format"))?;
         check_seal(bytes, "the footer")?;
         let mut input = Input(bytes);
         let footer = Footer {
@@ -68,7 +68,7 @@ impl Footer {
         match (input.u32()?, input.array()?) {
             (VERSION, MAGIC) => Ok(footer),
             (version, MAGIC) => Err(Error::unsupported(format!("BM25 index format {version}"))),
-            _ => Err(damaged("not such a file")),
+            _ => Err(damaged("unrecognized file format")),
         }
     }
 }

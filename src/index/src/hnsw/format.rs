@@ -214,14 +214,15 @@ impl Header {
     }
 
     fn decode(bytes: &[u8]) -> Result<(Header, [u32; SECTIONS])> {
-        let bytes = bytes.get(..HEADER_BYTES).ok_or_else(|| Error::corrupt("hnsw graph: cut short"))?;
+        let bytes =
+            bytes.get(..HEADER_BYTES).ok_or_else(|| Error::corrupt("hnsw graph: the file is truncated"))?;
         let u16_at = |at: usize| u16::from_le_bytes([bytes[at], bytes[at + 1]]);
         let u32_at = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
         if bytes[..8] != MAGIC {
-            return Err(Error::corrupt("hnsw graph: not such a file"));
+            return Err(Error::corrupt("hnsw graph: unrecognized file format"));
         }
         if u32_at(HEADER_BYTES - 4) != crc32c::crc32c(&bytes[..HEADER_BYTES - 4]) {
-            return Err(Error::corrupt("hnsw graph: checksum of the header"));
+            return Err(Error::corrupt("hnsw graph: checksum mismatch in the header"));
         }
         if u32_at(8) != VERSION {
             return Err(Error::unsupported(format!("hnsw graph format {}", u32_at(8))));
@@ -231,13 +232,14 @@ impl Header {
             (0, _) => CodeKind::Full,
             (1, _) => CodeKind::Scalar8,
             (2, bits @ 1..=BITS_MAX) => CodeKind::Rabitq(bits),
-            _ => return Err(Error::corrupt("hnsw graph: kind of codes")),
+            _ => return Err(Error::corrupt("hnsw graph: unknown kind of quantization codes")),
         };
-        let quantization =
-            Quantization::from_code(bytes[23]).ok_or_else(|| Error::corrupt("hnsw graph: quantization"))?;
+        let quantization = Quantization::from_code(bytes[23])
+            .ok_or_else(|| Error::corrupt("hnsw graph: invalid quantization"))?;
         let params = HnswParams { m: u16_at(16), ef_construction: u16_at(18), quantization };
         let header = Header {
-            metric: Metric::from_code(bytes[12]).ok_or_else(|| Error::corrupt("hnsw graph: metric"))?,
+            metric: Metric::from_code(bytes[12])
+                .ok_or_else(|| Error::corrupt("hnsw graph: unknown distance metric"))?,
             codes,
             identity: bytes[14] == 1,
             params,
@@ -274,7 +276,7 @@ impl Header {
             && (!self.is_halved() || self.codes == CodeKind::Scalar8 && self.metric != Metric::L1)
             && self.level_counts.first().is_none_or(|count| *count <= self.nodes)
             && self.level_counts.last().is_none_or(|count| *count > 0);
-        if sane { Ok(()) } else { Err(Error::corrupt("hnsw graph: header")) }
+        if sane { Ok(()) } else { Err(Error::corrupt("hnsw graph: invalid header")) }
     }
 }
 
@@ -361,7 +363,7 @@ impl GraphFile {
     pub(super) fn verify(&self) -> Result<()> {
         for (at, checksum) in self.checksums.iter().enumerate() {
             if crc32c::crc32c(&self.bytes[self.offsets[at]..self.offsets[at + 1]]) != *checksum {
-                return Err(Error::corrupt(format!("hnsw graph: checksum of section {at}")));
+                return Err(Error::corrupt(format!("hnsw graph: checksum mismatch in section {at}")));
             }
         }
         let header = &self.header;
@@ -379,6 +381,10 @@ impl GraphFile {
             && self.numbers(Section::UpperNodes).iter().all(|node| *node < header.nodes)
             && mapped
             && self.numbers(Section::Rows).iter().all(|row| *row < header.rows);
-        if sound { Ok(()) } else { Err(Error::corrupt("hnsw graph: a link or row that does not exist")) }
+        if sound {
+            Ok(())
+        } else {
+            Err(Error::corrupt("hnsw graph: reference to a link or row that does not exist"))
+        }
     }
 }

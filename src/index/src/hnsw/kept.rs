@@ -135,7 +135,7 @@ impl<'a> Kept<'a> {
             earlier.rows.len() != earlier.graph.rows() as usize || vectors.dim() != earlier.graph.dim()
         };
         if earlier.iter().any(is_other) {
-            return Err(Error::internal("an earlier graph of another segment"));
+            return Err(Error::internal("the hnsw graph to be reused belongs to another segment"));
         }
         let ((links, degree), numbers) = (first.graph.links(), new_numbers(first, nodes, vectors.rows()));
         let mut kept = Kept {

@@ -164,7 +164,7 @@ impl MemtableGraph {
         let mut firsts = self.firsts.lock();
         let batch = self.next_batch();
         if vectors.len() != self.codes.block_rows() as usize || self.is_full() {
-            return Err(Error::internal("other rows than a growing graph has room for"));
+            return Err(Error::internal("the rows do not match the capacity of the in-memory hnsw graph"));
         }
         self.codes.add(batch, vectors)?;
         let grower = Grower::new(&self.levels, self.params, &self.codes, None, control);

@@ -36,7 +36,10 @@ pub(super) fn run_tasks<T, R: Send>(
             if let Err(error) =
                 thread::Builder::new().name(format!("index-build-{number}")).spawn_scoped(scope, work)
             {
-                tracing::warn!(%error, "an index build continues with fewer threads");
+                tracing::warn!(
+                    %error,
+                    "index build: could not start a worker thread; continuing with fewer threads"
+                );
                 break;
             }
         }

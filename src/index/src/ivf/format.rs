@@ -107,21 +107,23 @@ impl Header {
 
     /// With the checksum of all that is behind it in the head.
     fn decode(bytes: &[u8]) -> Result<(Header, u32)> {
-        let header = bytes.get(..HEADER_BYTES).ok_or_else(|| Error::corrupt("ivfflat lists: cut short"))?;
+        let header = bytes
+            .get(..HEADER_BYTES)
+            .ok_or_else(|| Error::corrupt("ivfflat lists: the file is truncated"))?;
         let number =
             |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
         if header[..8] != MAGIC {
-            return Err(Error::corrupt("ivfflat lists: not such a file"));
+            return Err(Error::corrupt("ivfflat lists: unrecognized file format"));
         }
         if number(60) != crc32c::crc32c(&header[..60]) {
-            return Err(Error::corrupt("ivfflat lists: checksum of the header"));
+            return Err(Error::corrupt("ivfflat lists: checksum mismatch in the header"));
         }
         let version = number(8);
         let has_owners = version == VERSION_WITH_OWNERS;
         if version != VERSION && !has_owners {
             return Err(Error::unsupported(format!("ivfflat list format {version}")));
         }
-        let wrong = || Error::corrupt("ivfflat lists: header");
+        let wrong = || Error::corrupt("ivfflat lists: invalid header");
         let metric = Metric::from_code(header[28]).ok_or_else(wrong)?;
         let dim = u16::try_from(number(24)).map_err(|_| wrong())?;
         let (rows, lists, linked) = (number(12), number(16), number(20));
@@ -162,7 +164,7 @@ pub(super) fn write_head(
     ];
     for (place, bytes) in parts {
         if place.len() != bytes.len() {
-            return Err(Error::internal("ivfflat lists: a part of the head has another length"));
+            return Err(Error::internal("ivfflat lists: a metadata section has the wrong length"));
         }
         head[place].copy_from_slice(bytes);
     }
@@ -219,13 +221,13 @@ impl Head {
     pub(super) fn open(bytes: Mapped, file_bytes: u64) -> Result<Head> {
         let (header, checksum) = Header::decode(&bytes)?;
         let head = bytes.get(HEADER_BYTES..header.head_bytes());
-        let head = head.ok_or_else(|| Error::corrupt("ivfflat lists: cut short"))?;
+        let head = head.ok_or_else(|| Error::corrupt("ivfflat lists: the file is truncated"))?;
         if crc32c::crc32c(head) != checksum {
-            return Err(Error::corrupt("ivfflat lists: checksum of the head"));
+            return Err(Error::corrupt("ivfflat lists: checksum mismatch in the metadata"));
         }
         let starts: &[u32] = as_numbers(&bytes[header.starts()]).unwrap_or_default();
         if starts.first() != Some(&0) || starts.last() != Some(&header.linked) || !starts.is_sorted() {
-            return Err(Error::corrupt("ivfflat lists: where lists begin"));
+            return Err(Error::corrupt("ivfflat lists: invalid list offsets"));
         }
         let mut offsets = vec![header.head_bytes() as u64];
         for bounds in starts.windows(2) {
@@ -291,11 +293,11 @@ impl Head {
             None => self.list_len(list) == 0,
         };
         if !sound {
-            return Err(Error::corrupt(format!("ivfflat lists: checksum of list {list}")));
+            return Err(Error::corrupt(format!("ivfflat lists: checksum mismatch in list {list}")));
         }
         let rows = self.list_rows(list, bytes).rows;
         if rows.len() != self.list_len(list) as usize || rows.iter().any(|row| *row >= self.header.rows) {
-            return Err(Error::corrupt(format!("ivfflat lists: rows of list {list}")));
+            return Err(Error::corrupt(format!("ivfflat lists: invalid rows in list {list}")));
         }
         Ok(())
     }

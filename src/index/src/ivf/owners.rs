@@ -41,7 +41,7 @@ impl ListOwners {
             Some((entries, checksum)) if crc32c::crc32c(entries).to_le_bytes() == *checksum => {
                 Ok(ListOwners { bytes, bits: entry_bits(rows) })
             }
-            _ => Err(Error::corrupt("cold lists: checksum of the owners")),
+            _ => Err(Error::corrupt("cold lists: checksum mismatch in the map from rows to lists")),
         }
     }
 

@@ -71,14 +71,15 @@ impl Header {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<(Header, u32)> {
-        let header = bytes.get(..HEADER_BYTES).ok_or_else(|| Error::corrupt("sparse lists: cut short"))?;
+        let header =
+            bytes.get(..HEADER_BYTES).ok_or_else(|| Error::corrupt("sparse lists: the file is truncated"))?;
         let number =
             |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
         if header[..8] != MAGIC {
-            return Err(Error::corrupt("sparse lists: not such a file"));
+            return Err(Error::corrupt("sparse lists: unrecognized file format"));
         }
         if number(60) != crc32c::crc32c(&header[..60]) {
-            return Err(Error::corrupt("sparse lists: checksum of the header"));
+            return Err(Error::corrupt("sparse lists: checksum mismatch in the header"));
         }
         if number(8) != VERSION {
             return Err(Error::unsupported(format!("sparse list format {}", number(8))));
@@ -110,7 +111,7 @@ pub(super) fn write(header: &Header, contents: Contents<'_>, out: &mut dyn Write
     let mut checksum = 0;
     for (section, bytes) in sections.iter().enumerate() {
         if bytes.len() != sizes[section] {
-            return Err(Error::internal(format!("sparse lists: section {section} has another length")));
+            return Err(Error::internal(format!("sparse lists: section {section} has the wrong length")));
         }
         checksum = crc32c::crc32c_append(crc32c::crc32c_append(checksum, bytes), padding(section));
     }
@@ -157,7 +158,7 @@ impl SparseFile {
     pub(super) fn open(bytes: Mapped) -> Result<SparseFile> {
         let (header, checksum) = Header::decode(&bytes)?;
         let parts = header.offsets().zip(header.section_bytes());
-        let (offsets, sizes) = parts.ok_or_else(|| Error::corrupt("sparse lists: header"))?;
+        let (offsets, sizes) = parts.ok_or_else(|| Error::corrupt("sparse lists: invalid header"))?;
         if bytes.len() != offsets[SECTIONS] {
             return Err(Error::corrupt(format!(
                 "sparse lists: {} bytes, expected {}",
@@ -197,7 +198,7 @@ impl SparseFile {
 
     pub(super) fn verify(&self) -> Result<()> {
         if crc32c::crc32c(&self.bytes[HEADER_BYTES..]) != self.checksum {
-            return Err(Error::corrupt("sparse lists: checksum"));
+            return Err(Error::corrupt("sparse lists: checksum mismatch"));
         }
         let Lists { places, starts, rows, .. } = self.lists();
         let present: u32 = self.presence().iter().map(|word| word.count_ones()).sum();
@@ -207,6 +208,10 @@ impl SparseFile {
             && starts.is_sorted()
             && rows.iter().all(|row| *row < self.header.rows)
             && present == self.header.present;
-        if sound { Ok(()) } else { Err(Error::corrupt("sparse lists: a row that does not exist")) }
+        if sound {
+            Ok(())
+        } else {
+            Err(Error::corrupt("sparse lists: reference to a row that does not exist"))
+        }
     }
 }

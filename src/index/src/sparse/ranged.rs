@@ -36,7 +36,7 @@ impl SparseIndex {
         allowed: Option<&RowSet>,
     ) -> Result<Option<SearchOutcome>> {
         let (header, _) = Header::decode(directory)?;
-        let offsets = header.offsets().ok_or_else(|| Error::corrupt("sparse lists: header"))?;
+        let offsets = header.offsets().ok_or_else(|| Error::corrupt("sparse lists: invalid header"))?;
         let groups = Mapped::from_bytes(&directory[HEADER_BYTES..]);
         let groups: &[[u64; 3]] = numbers(&groups).as_chunks().0;
         let group_of = |place: u32| {

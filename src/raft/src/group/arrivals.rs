@@ -75,7 +75,11 @@ impl Group {
                 self.arrived = Some(arrived);
                 self.step_raft(message);
             }
-            Err(error) => tracing::error!(group = %self.id, %error, "cannot take a snapshot at {index}"),
+            Err(error) => tracing::error!(
+                group = %self.id, %error,
+                "Raft: could not decode or store the leader's snapshot at index {index}; the leader will \
+                 send another one"
+            ),
         }
     }
 
@@ -85,7 +89,7 @@ impl Group {
         let Some(Arrived { checkpoint, state }) = self.arrived.take_if(|it| it.checkpoint.index == index)
         else {
             return Err(Error::internal(format!(
-                "group {}: a snapshot at {index} that nobody decoded",
+                "group {}: the snapshot at {index} was not decoded",
                 self.id
             )));
         };

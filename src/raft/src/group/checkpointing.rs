@@ -156,7 +156,10 @@ impl Group {
                 }
             }
             Err(e) => {
-                tracing::warn!(group = %self.id, error = %e, "could not store a checkpoint");
+                tracing::warn!(
+                    group = %self.id, error = %e,
+                    "Raft: could not write a checkpoint, so the log cannot be truncated yet; retrying later"
+                );
                 state.applied_bytes += covered_bytes;
                 state.retry_ticks = RETRY_TICKS;
                 for done in waiting {

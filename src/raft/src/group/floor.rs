@@ -72,6 +72,7 @@ impl Group {
             self.id,
             raft.raft_log.last_index()
         );
-        Err(Error::new(SqlState::SNAPSHOT_TOO_OLD, "the data folder is an older copy").with_detail(detail))
+        Err(Error::new(SqlState::SNAPSHOT_TOO_OLD, "the data directory is an outdated copy")
+            .with_detail(detail))
     }
 }

@@ -87,7 +87,7 @@ impl Group {
         if self.raw.raft.has_pending_conf() {
             return Err(Error::new(
                 SqlState::OBJECT_IN_USE,
-                format!("another change of the members of group {} is in progress", self.id),
+                format!("another membership change of group {} is in progress", self.id),
             ));
         }
         let mut conf_change = ConfChange::default();
@@ -122,7 +122,7 @@ impl Group {
                 SqlState::DUPLICATE_OBJECT,
                 format!("replica id {replica} of group {} was used before", self.id),
             )
-            .with_hint(format!("The next unused one is {}.", self.peers.highest_replica + 1)));
+            .with_hint(format!("The next unused replica id is {}.", self.peers.highest_replica + 1)));
         }
         if self.peers.nodes.values().any(|n| *n == node.0) {
             return Err(Error::new(
@@ -160,7 +160,7 @@ impl Group {
         if replica.0 == self.raw.raft.id {
             return Err(Error::new(
                 SqlState::OBJECT_IN_USE,
-                format!("replica {replica} leads group {} and cannot be removed", self.id),
+                format!("replica {replica} is the leader of group {} and cannot be removed", self.id),
             )
             .with_hint("Transfer the leadership first."));
         }

@@ -330,11 +330,11 @@ impl Group {
             if raft.state == StateRole::Leader {
                 format!("the leader of group {} is not ready yet", self.id)
             } else {
-                format!("this node does not lead group {}", self.id)
+                format!("this node is not the leader of group {}", self.id)
             },
         );
         match self.peers.nodes.get(&raft.leader_id) {
-            Some(node) if raft.leader_id != raft.id => error.with_hint(format!("Node {node} leads it.")),
+            Some(node) if raft.leader_id != raft.id => error.with_hint(format!("The leader is node {node}.")),
             _ => error,
         }
     }
@@ -398,7 +398,7 @@ fn displaced() -> Error {
         SqlState::SERIALIZATION_FAILURE,
         "could not commit: the leader changed before the commit was replicated",
     )
-    .with_hint("It has not taken effect; the transaction might succeed if retried.")
+    .with_hint("The transaction did not commit; it might succeed if retried.")
 }
 
 /// What an answer that never comes means to a proposal that was appended.
@@ -407,7 +407,7 @@ fn unknown_outcome(why: impl std::fmt::Display) -> Error {
         SqlState::TRANSACTION_RESOLUTION_UNKNOWN,
         format!("the outcome of the commit is unknown: {why}"),
     )
-    .with_hint("It may have taken effect, or may yet.")
+    .with_hint("The transaction may have committed or may still commit. Check before you repeat it.")
 }
 
 /// Waiters by log index; more than one when a deposed leader leads again.

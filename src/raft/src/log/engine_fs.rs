@@ -41,7 +41,9 @@ impl Failure {
 
     fn refuse_after(&self) -> io::Result<()> {
         match &*self.first.lock() {
-            Some((_, first)) => Err(io::Error::other(format!("refused after a failure ({first})"))),
+            Some((_, first)) => {
+                Err(io::Error::other(format!("the Raft log refuses I/O after an earlier failure ({first})")))
+            }
             None => Ok(()),
         }
     }
@@ -105,7 +107,7 @@ impl EngineFs {
 
     fn sync_folder_of(&self, path: &Path) -> io::Result<()> {
         match path.parent() {
-            Some(dir) => self.failure.note("syncing the log folder", self.fs.sync_dir(dir)),
+            Some(dir) => self.failure.note("syncing the log directory", self.fs.sync_dir(dir)),
             None => Ok(()),
         }
     }

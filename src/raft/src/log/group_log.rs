@@ -122,7 +122,10 @@ impl GroupLog {
             return Ok(());
         }
         if checkpoint.index <= self.state.commit && checkpoint.index > needed {
-            return missing(format!("its newest checkpoint is of another log at {}", checkpoint.index));
+            return missing(format!(
+                "its newest checkpoint, at {}, belongs to a different log",
+                checkpoint.index
+            ));
         }
         // A snapshot of the leader was stored, and the power went before the log followed it.
         let mut batch = LogBatch::default();

@@ -50,8 +50,9 @@ pub(super) fn verify(fs: &dyn RaftFs, dir: &Path) -> Result<()> {
             let file = fs.open(path, false).and_then(|file| read_all(file.as_ref()));
             let bytes = file.map_err(|e| Error::io(path.display(), e))?;
             let is_last = i + 1 == files.len();
-            verify_file(&bytes, *number as u32, queue, is_last)
-                .map_err(|at| Error::corrupt(format!("log file {} at offset {at}", path.display())))?;
+            verify_file(&bytes, *number as u32, queue, is_last).map_err(|at| {
+                Error::corrupt(format!("log file {} is damaged at offset {at}", path.display()))
+            })?;
         }
     }
     Ok(())

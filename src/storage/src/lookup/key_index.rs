@@ -148,7 +148,7 @@ impl KeyIndex {
         let (absent, memory) = (OnceLock::new(), Mutex::new(memory));
         let index = KeyIndex { hashes, positions, map: None, rows, absent, memory };
         if stored_rows != u64::from(rows) || (0..index.len()).any(|at| index.position(at) >= rows) {
-            return Err(Error::corrupt("key index: not of a segment of this size"));
+            return Err(Error::corrupt("key index: its row count does not match the segment"));
         }
         Ok(index)
     }

@@ -21,9 +21,11 @@ pub(super) fn explain(doing: &str, path: &str, error: object_store::Error) -> Fa
     let text = error.to_string();
     let never = |(state, why): (SqlState, String)| (state, why, false);
     let (state, why, passes) = match &error {
-        E::NotFound { .. } if text.contains("NoSuchUpload") => {
-            (SqlState::UNDEFINED_FILE, "the upload was ended by somebody else".to_owned(), false)
-        }
+        E::NotFound { .. } if text.contains("NoSuchUpload") => (
+            SqlState::UNDEFINED_FILE,
+            "the multipart upload was aborted or completed by another client".to_owned(),
+            false,
+        ),
         E::NotFound { .. } if doing == "reading" || doing == "deleting" => {
             return Failed { error: missing(path).with_source(error), passes: false };
         }

@@ -83,7 +83,10 @@ impl BlockMap {
     /// A part of it. Damage in any block that the part touches is XX001 and names the object.
     pub fn read(&self, range: Range<usize>) -> Result<Bytes> {
         if range.start > range.end || range.end > self.bytes.len() {
-            return Err(Error::internal(format!("object \"{}\": bytes beyond its end", self.object.path)));
+            return Err(Error::internal(format!(
+                "object \"{}\": read past the end of the object",
+                self.object.path
+            )));
         }
         if !self.blocks.is_empty() {
             for block in range.start / BLOCK_BYTES..range.end.div_ceil(BLOCK_BYTES) {

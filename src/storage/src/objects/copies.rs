@@ -22,7 +22,10 @@ impl Objects {
     /// Other nodes keep the same objects from now on. Of no effect on a store that nodes share.
     pub fn set_copies(&self, copies: Arc<dyn Copies>) {
         if self.copies.set(copies).is_err() {
-            tracing::warn!("the other nodes that keep objects are known already");
+            tracing::warn!(
+                "object store: object replication was set up twice; keeping the first setup (this is a \
+                 bug, please report it)"
+            );
         }
     }
 
@@ -97,12 +100,15 @@ impl Objects {
     ) -> Result<()> {
         super::check_path(&object.path)?;
         let Store::Local(store) = &self.store else {
-            return Err(Error::internal("a copy for a store that nodes share"));
+            return Err(Error::internal("received an object copy although the nodes share an object store"));
         };
         let mut copy = Copy { objects: self, file: store.create_temp()?, bytes: 0, crc32c: 0 };
         write(&mut copy)?;
         if (copy.bytes, copy.crc32c) != (object.bytes, object.crc32c) {
-            return Err(damaged(object, "another node's copy is not what the manifest names"));
+            return Err(damaged(
+                object,
+                "the copy from another node does not match the size and checksum in the manifest",
+            ));
         }
         store.publish(&object.path, &copy.file.path, &copy.file.file)?;
         self.note_here(&object.path);

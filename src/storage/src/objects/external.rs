@@ -125,7 +125,11 @@ impl ExternalBucket {
                 })
             });
             if let Err(error) = aborted {
-                tracing::warn!(%error, "the parts of a failed export stay in the bucket");
+                tracing::warn!(
+                    %error,
+                    "export: could not abort the multipart upload of a failed export; its parts stay in \
+                     the bucket until you or a lifecycle rule abort it"
+                );
             }
         })
     }

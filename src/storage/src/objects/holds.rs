@@ -86,7 +86,11 @@ impl Objects {
         let free = self.holds.state.lock().take_free();
         for path in free {
             if let Err(error) = self.delete_now(&path) {
-                tracing::warn!(%error, "an object that nobody needs is still there");
+                tracing::warn!(
+                    %error,
+                    "object store: could not delete an unused object; it takes up space but does not \
+                     affect queries"
+                );
             }
         }
     }

@@ -282,7 +282,11 @@ impl RemoteStore {
     pub(super) fn adopt(&self, path: &str, temp: &Path) -> bool {
         let moved = move_file(temp, &self.cache_path(path));
         if let Err(error) = &moved {
-            tracing::warn!(object = path, %error, "cannot cache an object");
+            tracing::warn!(
+                object = path, %error,
+                "object cache: could not store an object in the cache directory; it will be downloaded \
+                 when needed"
+            );
         }
         moved.is_ok()
     }

@@ -214,11 +214,11 @@ impl Asked {
                     }
                     failed.error
                 }
-                Err(_) => self.failed(&format_args!("no answer within {} s", self.timeout.as_secs_f32())),
+                Err(_) => self.failed(&format_args!("no response within {} s", self.timeout.as_secs_f32())),
             };
             let Some(pause) = pauses.next() else { return Err(error) };
             if pauses.is_worth_telling() {
-                tracing::warn!(%error, "the object store is in trouble; the request is tried again");
+                tracing::warn!(%error, "object store: a request failed; retrying");
             } else {
                 tracing::debug!(%error, "trying again");
             }

@@ -52,7 +52,12 @@ impl Notes {
         let note = self.dir.join(uuid::Uuid::new_v4().simple().to_string());
         self.active.lock().insert(note.clone());
         if let Err(error) = fs::write(&note, format!("{path}\n{id}\n")) {
-            tracing::warn!(object = path, %error, "cannot note that an upload has begun");
+            tracing::warn!(
+                object = path, %error,
+                "object store: could not record a multipart upload in the cache directory; the upload \
+                 continues, but if it is interrupted, only a lifecycle rule of the bucket removes its \
+                 parts"
+            );
         }
         Upload { id, note }
     }
@@ -220,7 +225,11 @@ impl RemoteStore {
                 match aborted.await {
                     Ok(()) => notes.end(&note, true),
                     Err(error) if error.state() == SqlState::UNDEFINED_FILE => notes.end(&note, true),
-                    Err(error) => tracing::warn!(object = path, %error, "parts of an upload are still there"),
+                    Err(error) => tracing::warn!(
+                        object = path, %error,
+                        "object store: could not abort an interrupted multipart upload; its parts stay in \
+                         the bucket until a later attempt succeeds"
+                    ),
                 }
             }
         };

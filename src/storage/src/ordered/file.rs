@@ -211,7 +211,7 @@ impl OrderIndex {
         let mut reader = FORMAT.open(&frame)?;
         let (entries, width) = (reader.u64()?, reader.u64()?);
         if entries > u64::from(rows) || width > KEY_BYTES_MAX as u64 {
-            return Err(Error::corrupt("ordered index: not of a segment of this size"));
+            return Err(Error::corrupt("ordered index: its row count does not match the segment"));
         }
         let (entries, width) = (entries as usize, width as usize);
         let positions = frame.slice_ref(reader.bytes(entries * POSITION_BYTES)?);
@@ -221,7 +221,7 @@ impl OrderIndex {
         reader.end()?;
         let index = OrderIndex { width, ends, keys, positions, source };
         match (0..index.len()).any(|at| index.position(at) >= rows) {
-            true => Err(Error::corrupt("ordered index: a row that its segment has not got")),
+            true => Err(Error::corrupt("ordered index: reference to a row that is not in the segment")),
             false => Ok(index),
         }
     }

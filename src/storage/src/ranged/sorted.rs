@@ -111,7 +111,7 @@ impl SortedPages {
         let directory = file.directory();
         let [pages, width, positions, ends, keys] = std::array::from_fn(|at| word(directory, at));
         if pages >= directory.len().saturating_sub(HEAD_BYTES) / START_BYTES {
-            return Err(Error::corrupt("index outline: its directory is cut short"));
+            return Err(Error::corrupt("index outline: its directory is truncated"));
         }
         let end = HEAD_BYTES + (pages + 1) * START_BYTES;
         Ok(SortedPages {

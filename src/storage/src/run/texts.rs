@@ -36,7 +36,11 @@ impl Run<'_> {
             match self.build_text_index(&segment, def, origins) {
                 Ok(file) => meta.lookups.push(file),
                 Err(error) if error.state() == SqlState::QUERY_CANCELED => return Err(error),
-                Err(error) => tracing::warn!(%error, index = %def.id, "a segment gets its BM25 index later"),
+                Err(error) => tracing::warn!(
+                    %error, index = %def.id,
+                    "BM25 index: could not build the index of a new segment; a later background job will \
+                     retry"
+                ),
             }
         }
         Ok(())

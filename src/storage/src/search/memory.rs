@@ -160,7 +160,8 @@ impl Search<'_> {
         allowed: &Alive,
     ) -> Result<(Vec<Hit>, u64)> {
         let stored = column.as_binary_opt::<i32>();
-        let stored = stored.ok_or_else(|| Error::internal("sparse vectors that are no bytes"))?;
+        let stored =
+            stored.ok_or_else(|| Error::internal("sparse vectors are not stored as binary values"))?;
         let mut top = TopK::new(self.query.k);
         let mut compared = 0;
         for at in (0..stored.len()).filter(|at| allowed.contains(rows.first + *at as u32)) {

@@ -65,7 +65,7 @@ impl BlockTable {
         }
         let tail = Bytes::copy_from_slice(reader.block()?);
         if end + tail.len() as u64 != object_bytes {
-            return Err(Error::corrupt("vector places: the blocks do not cover the Parquet object"));
+            return Err(Error::corrupt("vector positions: the blocks do not cover the Parquet object"));
         }
         Ok(BlockTable { starts, checksums, tail })
     }

@@ -70,7 +70,8 @@ impl Segment {
     ) -> Result<Option<ListOwners>> {
         let owners = self.parts.owners.get(object.path.clone(), || {
             let bytes = ListOwners::bytes_of(self.meta.rows);
-            let memory = self.parts.env.memory.try_reserve("The owners of cold lists", bytes as usize)?;
+            let memory =
+                self.parts.env.memory.try_reserve("The row map of cold ivfflat lists", bytes as usize)?;
             let range = object.bytes.saturating_sub(bytes)..object.bytes;
             let read =
                 self.remote_object(object)?.read_uncached(std::slice::from_ref(&range), reading)?.remove(0);
@@ -91,7 +92,7 @@ impl Segment {
         dim: u16,
         reading: &Reading,
     ) -> Result<Arc<ColdLists>> {
-        const WHAT: &str = "The head of a file of lists";
+        const WHAT: &str = "The metadata of an ivfflat file";
         self.parts.cold.get(object.path.clone(), || {
             let remote = self.remote_object(object)?;
             let read = |end: u64| {
@@ -110,7 +111,10 @@ impl Segment {
             memory.try_grow(WHAT, head.memory_bytes().saturating_sub(memory.bytes()))?;
             self.check_rows(object, head.rows())?;
             if head.dim() != dim {
-                return Err(named(object, Error::corrupt("ivfflat lists: they are of other vectors")));
+                return Err(named(
+                    object,
+                    Error::corrupt("ivfflat lists: the file does not match the vector column"),
+                ));
             }
             Ok(Arc::new(ColdLists { remote, head, _memory: memory }))
         })
@@ -218,7 +222,7 @@ impl ListSource for ColdSource<'_> {
             if crc32c::crc32c(bytes) == rows[at].crc32c {
                 return Ok(());
             }
-            Err(Error::corrupt(format!("vector column: checksum of row {}", rows[at].row)))
+            Err(Error::corrupt(format!("vector column: checksum mismatch in row {}", rows[at].row)))
         };
         let (reading, prefetch) =
             (self.reading, self.prefetch.filter(|_| !places.iter().all(|place| remote.is_in_memory(place))));

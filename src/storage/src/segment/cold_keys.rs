@@ -85,7 +85,7 @@ impl Segment {
             if crc32c::crc32c(bytes) == directory[page].1[at % 2] {
                 return Ok(());
             }
-            Err(Error::corrupt(format!("key index: checksum of page {page}")))
+            Err(Error::corrupt(format!("key index: checksum mismatch in page {page}")))
         };
         let remote = self.remote_object(file)?;
         remote.note_use(Access::Point);

@@ -52,7 +52,7 @@ impl ColdRows {
     pub(super) fn read(&self, range: Range<u64>) -> Result<Bytes> {
         if range.start > range.end || range.end > self.len() {
             return Err(Error::corrupt(format!(
-                "object \"{}\": bytes beyond its end",
+                "object \"{}\": read past the end of the object",
                 self.remote.object.path
             )));
         }

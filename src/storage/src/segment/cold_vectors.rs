@@ -153,7 +153,7 @@ impl ColdVectors {
             let head =
                 ColumnHead::open(*parts, &read[0], &read[1]).map_err(|e| named(&self.remote.object, e))?;
             let memory =
-                self.remote.env.memory.try_reserve("The head of a vector column", head.memory_bytes())?;
+                self.remote.env.memory.try_reserve("The header of a vector column", head.memory_bytes())?;
             Ok((Arc::new(head), Arc::new(memory)))
         })?;
         Ok(Head { vectors: self, blocks: Blocks::Flat(head) })

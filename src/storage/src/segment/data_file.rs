@@ -45,7 +45,7 @@ impl DataFile {
         let metadata = ArrowReaderMetadata::load(&source, options)
             .map_err(|e| source.failure().unwrap_or_else(|| object_error(path, e)))?;
         let starts = group_starts(metadata.metadata(), meta.rows)
-            .ok_or_else(|| damaged("not as many rows as the manifest says"))?;
+            .ok_or_else(|| damaged("the row count does not match the manifest"))?;
         let (mut columns, mut commit_ts) = (HashMap::new(), None);
         for (at, field) in metadata.schema().fields().iter().enumerate() {
             let id = field.metadata().get(FIELD_ID_KEY).and_then(|id| id.parse::<i32>().ok());

@@ -48,5 +48,5 @@ fn decode(bytes: &[u8], meta: &SegmentMeta, deletes: &DeletesRef) -> Result<Roar
         && count == deletes.count
         && dead.len() == u64::from(deletes.count)
         && dead.max().is_none_or(|last| last < meta.rows);
-    if same { Ok(dead) } else { Err(Error::corrupt("delete bitmap: not the one that the manifest names")) }
+    if same { Ok(dead) } else { Err(Error::corrupt("delete bitmap: it does not match the manifest")) }
 }

@@ -69,7 +69,7 @@ impl GroupGraphs {
         let end = body.len() - 4;
         let start = end.checked_sub(number(&body[end..]) as usize * ENTRY_BYTES);
         let start = start.filter(|start| crc32c::crc32c(&body[*start..]).to_le_bytes() == *checksum);
-        let start = start.ok_or_else(|| corrupt("checksum of the directory"))?;
+        let start = start.ok_or_else(|| corrupt("checksum mismatch in the directory"))?;
         let entry = |entry: &[u8]| {
             let (offset, length) = (number(&entry[8..16]) as usize, number(&entry[16..]) as usize);
             let bytes = bytes.part(offset..offset.checked_add(length)?)?;

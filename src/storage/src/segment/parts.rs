@@ -375,7 +375,7 @@ impl Segment {
                     }
                 }
             }
-            Indexed::Unknown => Err(Error::internal("an index of which nobody says what is in it")),
+            Indexed::Unknown => Err(Error::internal("the indexed expression of an index is unknown")),
         }
     }
 
@@ -391,7 +391,8 @@ impl Segment {
         for vectors in self.computed_batches(layout, computed) {
             let vectors = vectors?;
             let vectors = vectors.as_binary_opt::<i32>();
-            let vectors = vectors.ok_or_else(|| Error::internal("sparse vectors that are no bytes"))?;
+            let vectors =
+                vectors.ok_or_else(|| Error::internal("sparse vectors are not stored as binary values"))?;
             for vector in vectors {
                 match vector.map(sparse_vector).transpose()? {
                     Some(vector) => builder.push(Some((&vector.places, &vector.values)))?,
@@ -463,7 +464,11 @@ impl Segment {
             let heritage = Heritage::of(earlier, index, &self.meta.row_ids, vectors.dim(), &self.parts.env);
             // A merge is no worse off than without it, and perhaps is what mends it.
             heritage.unwrap_or_else(|error| {
-                tracing::warn!(%error, index = %index.id, "a graph cannot go on in a merged segment");
+                tracing::warn!(
+                    %error, index = %index.id,
+                    "merge: could not reuse the hnsw graph of an input segment; indexing its rows from \
+                     scratch"
+                );
                 None
             })
         });

@@ -43,7 +43,7 @@ impl Places {
         let (checksum, dim, has_blocks) = (reader.u32()?, reader.u32()?, reader.u32()? != 0);
         let dim = u16::try_from(dim).ok().filter(|_| checksum == data.crc32c);
         let dim =
-            dim.ok_or_else(|| Error::corrupt("vector places: they belong to another Parquet object"))?;
+            dim.ok_or_else(|| Error::corrupt("vector positions: they belong to another Parquet object"))?;
         let run =
             |(rows, offset): (u64, u64)| RowRun { first: rows as u32, end: (rows >> 32) as u32, offset };
         let runs = reader.u64s()?.into_iter().zip(reader.u64s()?).map(run).collect();

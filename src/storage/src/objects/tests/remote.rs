@@ -98,7 +98,7 @@ fn failures_that_stay_are_reported_in_bounded_time() {
     let objects = remote.open(u64::MAX);
     for (fault, state, words, requests) in [
         (Fault::Fail, SqlState::IO_ERROR, "injected", 3),
-        (Fault::Hang, SqlState::IO_ERROR, "no answer within 0.2 s", 3),
+        (Fault::Hang, SqlState::IO_ERROR, "no response within 0.2 s", 3),
         (Fault::Deny, SqlState::INSUFFICIENT_PRIVILEGE, "permission denied", 1),
         (Fault::NoBucket, SqlState::UNDEFINED_FILE, "the bucket does not exist", 1),
     ] {
