@@ -163,8 +163,10 @@ impl Cluster {
         }
         if config.data_dir.join(RESTORING).exists() {
             let message =
-                format!("the restore into data folder \"{}\" did not end", config.data_dir.display());
-            return Err(Error::new(SqlState::CONFIG_FILE_ERROR, message).with_hint("Run it again."));
+                format!("the restore into data directory \"{}\" did not finish", config.data_dir.display());
+            return Err(
+                Error::new(SqlState::CONFIG_FILE_ERROR, message).with_hint("Run \"quiver restore\" again.")
+            );
         }
         if let Some(others) = config.nodes.clone() {
             return Cluster::open_among_others(config, others).await;
@@ -177,9 +179,13 @@ impl Cluster {
     pub(crate) async fn open_alone(config: ClusterConfig, folder: Folder) -> Result<Arc<Cluster>> {
         let cluster = Cluster::open_folder(config, folder, Seat::alone()).await?;
         if !cluster.lead_alone().await? {
-            let error =
-                Error::new(SqlState::CONFIG_FILE_ERROR, "the data folder is that of one node of several");
-            return Err(error.with_hint("Start it with --rpc, so that the nodes find each other."));
+            let error = Error::new(
+                SqlState::CONFIG_FILE_ERROR,
+                "the data directory belongs to a node of a multi-node cluster",
+            );
+            return Err(
+                error.with_hint("Start the server with --rpc, so that the nodes can reach each other.")
+            );
         }
         Upkeep::start(&cluster);
         Archiver::start(&cluster);
@@ -341,14 +347,18 @@ impl Cluster {
         if self.is_serving()
             && let Err(error) = self.return_ranges().await
         {
-            tracing::warn!(%error, "sequences will skip values");
+            tracing::warn!(
+                %error,
+                "shutdown: could not return cached sequence values; sequences will skip them after the \
+                 restart"
+            );
         }
         let checkpoint = self.checkpoint().await;
         let cluster = self.clone();
         let stopped = tokio::task::spawn_blocking(move || cluster.proposer.stop()).await;
         let closed = self.nodes.as_ref().map_or(Ok(()), |nodes| nodes.standing.close());
         self.folder.unlock();
-        stopped.map_err(|panic| Error::internal(format!("the log did not stop: {panic}")))?;
+        stopped.map_err(|panic| Error::internal(format!("could not stop the Raft log: {panic}")))?;
         closed?;
         checkpoint
     }

@@ -136,8 +136,9 @@ impl Command {
 
     /// Reads an entry back. Damage is XX001, a kind of a newer version too.
     pub(crate) fn decode(data: &Bytes) -> Result<Command> {
-        Self::parse(data)
-            .ok_or_else(|| Error::corrupt("a log entry is not a command that this version knows"))
+        Self::parse(data).ok_or_else(|| {
+            Error::corrupt("a log entry contains a command that this version does not support")
+        })
     }
 
     fn parse(data: &Bytes) -> Option<Command> {

@@ -274,9 +274,9 @@ impl Cluster {
                 futures::future::select(rows, catalog).await;
             }
         };
-        tokio::time::timeout(APPLY_MAX, applied)
-            .await
-            .map_err(|_| Error::new(SqlState::CANNOT_CONNECT_NOW, "this node is far behind the leader"))
+        tokio::time::timeout(APPLY_MAX, applied).await.map_err(|_| {
+            Error::new(SqlState::CANNOT_CONNECT_NOW, "this follower is too far behind the leader")
+        })
     }
 
     /// Keeps what is known here from growing old, for those who ask nobody.
@@ -298,6 +298,7 @@ impl Cluster {
 
 /// 72000: the statement may begin again.
 pub(crate) fn outdated() -> Error {
-    Error::new(SqlState::SNAPSHOT_TOO_OLD, "snapshot too old")
-        .with_detail("What it reads was merged or dropped on this node meanwhile.")
+    Error::new(SqlState::SNAPSHOT_TOO_OLD, "snapshot too old").with_detail(
+        "The segments that the statement reads were merged or dropped on this node in the meantime.",
+    )
 }

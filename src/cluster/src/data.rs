@@ -113,7 +113,7 @@ impl DataGroup {
         match *self.term.borrow() {
             Term(0) => Err(Error::new(
                 quiver_base::SqlState::CANNOT_CONNECT_NOW,
-                format!("this node does not lead group {}", self.id),
+                format!("this node is not the leader of group {}", self.id),
             )),
             term => Ok(term),
         }
@@ -359,7 +359,11 @@ impl DataMachine {
 
     fn fail(&self, index: LogIndex, cause: Error) {
         let failure = cause.context(format!("group {}, log entry {index}", self.group.id));
-        tracing::error!(error = %failure, "a group has stopped");
+        tracing::error!(
+            error = %failure,
+            "Raft: a data group stopped because it could not apply a log entry; restart the node, and \
+             replace it if the error recurs"
+        );
         self.group.failure.lock().get_or_insert(failure);
     }
 }
@@ -438,7 +442,7 @@ impl StateMachine for DataMachine {
 
     fn install(&mut self, state: DecodedState) -> Result<()> {
         let state =
-            state.downcast::<State>().map_err(|_| Error::internal("not the state of a data group"))?;
+            state.downcast::<State>().map_err(|_| Error::internal("invalid state of a data group"))?;
         self.group.installs.fetch_add(1, Ordering::AcqRel);
         (self.small, self.shards) = *state;
         *self.group.shards.write() = self.shards.iter().map(|(id, shard)| (*id, shard.clone())).collect();

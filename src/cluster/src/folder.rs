@@ -51,7 +51,7 @@ pub(crate) struct Joined {
 impl Folder {
     /// Opens or makes the folder and locks it against a second process.
     pub(crate) fn open(dir: &Path) -> Result<Folder> {
-        std::fs::create_dir_all(dir).map_err(|cause| cannot("create data folder", dir, cause))?;
+        std::fs::create_dir_all(dir).map_err(|cause| cannot("create data directory", dir, cause))?;
         let lock = lock(dir)?;
         let path = dir.join("VERSION");
         let (node, groups, joined) = match std::fs::read_to_string(&path) {
@@ -75,7 +75,7 @@ impl Folder {
 
     /// Makes a new folder for a node that has an id already. It can be opened once [`Folder::set_groups`] has been called.
     pub(crate) fn make(dir: &Path, node: NodeId) -> Result<Folder> {
-        std::fs::create_dir_all(dir).map_err(|cause| cannot("create data folder", dir, cause))?;
+        std::fs::create_dir_all(dir).map_err(|cause| cannot("create data directory", dir, cause))?;
         let lock = lock(dir)?;
         Ok(Folder { dir: dir.to_owned(), node, groups: 0, joined: None, lock })
     }
@@ -113,7 +113,7 @@ impl Folder {
             }
             File::open(&aside)?.sync_all()
         };
-        set_aside().map_err(|cause| cannot("set aside what is in", &self.dir, cause))?;
+        set_aside().map_err(|cause| cannot("move aside the contents of", &self.dir, cause))?;
         write(&self.dir, node, 0, Some(joined))?;
         (self.node, self.groups, self.joined) = (node, 0, Some(joined));
         Ok(())
@@ -150,7 +150,10 @@ impl Folder {
     /// Lets another process open it.
     pub(crate) fn unlock(&self) {
         if let Err(error) = FileExt::unlock(&self.lock) {
-            tracing::warn!(%error, "cannot unlock the data folder");
+            tracing::warn!(
+                %error,
+                "shutdown: could not unlock the data directory; the lock is released when the process exits"
+            );
         }
     }
 }
@@ -175,7 +178,7 @@ fn cannot(verb: &str, path: &Path, cause: std::io::Error) -> Error {
     let read_only = matches!(cause.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied);
     let error = Error::io(format!("could not {verb} \"{}\"", path.display()), cause);
     if read_only {
-        error.with_hint("The data folder must be writable by the user that runs the server.")
+        error.with_hint("The data directory must be writable by the user that runs the server.")
     } else {
         error
     }
@@ -183,11 +186,11 @@ fn cannot(verb: &str, path: &Path, cause: std::io::Error) -> Error {
 
 /// Makes and locks the folder of a node without state, which has a cache and nothing else. Returns the lock and the cache's path.
 pub(crate) fn open_cache_only(dir: &Path) -> Result<(File, PathBuf)> {
-    std::fs::create_dir_all(dir).map_err(|cause| cannot("create data folder", dir, cause))?;
+    std::fs::create_dir_all(dir).map_err(|cause| cannot("create data directory", dir, cause))?;
     if dir.join("VERSION").exists() {
-        let message = format!("data folder \"{}\" belongs to a replica", dir.display());
+        let message = format!("data directory \"{}\" belongs to a replica", dir.display());
         return Err(Error::new(SqlState::CONFIG_FILE_ERROR, message)
-            .with_hint("Give a query or data node a folder of its own."));
+            .with_hint("Give each query node or data node its own --data-dir."));
     }
     Ok((lock(dir)?, dir.join("cache")))
 }
@@ -200,7 +203,7 @@ fn lock(dir: &Path) -> Result<File> {
         Ok(()) => Ok(file),
         Err(cause) if cause.raw_os_error() == fs2::lock_contended_error().raw_os_error() => Err(Error::new(
             SqlState::OBJECT_IN_USE,
-            format!("data folder \"{}\" is in use by another process", dir.display()),
+            format!("data directory \"{}\" is in use by another process", dir.display()),
         )),
         Err(cause) => Err(cannot("lock", &path, cause)),
     }
@@ -214,10 +217,10 @@ fn refuse_foreign(dir: &Path) -> Result<()> {
         if name != "LOCK" && name != "VERSION.tmp" && name != "lost+found" {
             return Err(Error::new(
                 SqlState::CONFIG_FILE_ERROR,
-                format!("folder \"{}\" is not empty and has no VERSION file", dir.display()),
+                format!("directory \"{}\" is not empty and has no VERSION file", dir.display()),
             )
             .with_detail(format!("It contains \"{}\".", name.to_string_lossy()))
-            .with_hint("Give an empty folder, or one that Quiver made."));
+            .with_hint("Set --data-dir to an empty directory or to an existing Quiver data directory."));
         }
     }
     Ok(())
@@ -242,7 +245,7 @@ fn write(dir: &Path, node: NodeId, groups: u64, joined: Option<Joined>) -> Resul
 }
 
 fn parse(text: &str, path: &Path) -> Result<(NodeId, u64, Option<Joined>)> {
-    let damaged = || Error::corrupt(format!("\"{}\" is not a VERSION file of Quiver", path.display()));
+    let damaged = || Error::corrupt(format!("\"{}\" is not a Quiver VERSION file", path.display()));
     let number = |name: &str| {
         let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         line.and_then(|value| value.parse::<u64>().ok()).ok_or_else(damaged)
@@ -255,9 +258,12 @@ fn parse(text: &str, path: &Path) -> Result<(NodeId, u64, Option<Joined>)> {
     if format > FORMAT {
         return Err(Error::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            format!("\"{}\" has format {format}; this Quiver reads up to format {FORMAT}", path.display()),
+            format!(
+                "\"{}\" has format {format}, but this binary reads only up to format {FORMAT}",
+                path.display()
+            ),
         )
-        .with_hint("Start it with the Quiver that wrote it, or a newer one."));
+        .with_hint("Run the version of Quiver that wrote it, or a newer one."));
     }
     let (body, crc) = text.rsplit_once("crc32c ").ok_or_else(damaged)?;
     if crc.trim_end() != format!("{:08x}", crc32c::crc32c(body.as_bytes())) {

@@ -270,7 +270,11 @@ impl Layouts {
         };
         let compiled = self.compiler.get().map(|compiler| compiler.compile_key(table, index, part));
         if let Some(Err(error)) = &compiled {
-            tracing::error!(%error, index = index.name, "cannot compile the index expression");
+            tracing::error!(
+                %error, index = index.name,
+                "index: could not compile the index expression, so the index cannot be used; drop the \
+                 index and create it again"
+            );
         }
         let of = compiled.and_then(Result::ok);
         let is_read = of.is_some();
@@ -297,7 +301,11 @@ impl Layouts {
     fn compiled(&self, table: &Table, index: &Index) -> Indexed {
         let Some(compiler) = self.compiler.get() else { return Indexed::Unknown };
         compiler.compile(table, index).unwrap_or_else(|error| {
-            tracing::error!(%error, index = index.name, "cannot compile the index expression");
+            tracing::error!(
+                %error, index = index.name,
+                "index: could not compile the index expression, so the index cannot be used; drop the \
+                 index and create it again"
+            );
             Indexed::Unknown
         })
     }
@@ -409,7 +417,11 @@ impl Column {
 /// expected; it reads as NULL.
 fn missing_value(ty: &SqlType, text: &str) -> ArrayRef {
     parse(ty, text).unwrap_or_else(|error| {
-        tracing::error!(%error, ty = %ty, text, "a column's default for older rows cannot be read");
+        tracing::error!(
+            %error, ty = %ty, text,
+            "storage: could not parse the default value of an added column, so older rows read as NULL; \
+             this is a bug, please report it"
+        );
         new_null_array(&ty.arrow_type(), 1)
     })
 }

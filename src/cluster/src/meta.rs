@@ -112,7 +112,7 @@ impl MetaGroup {
         self.check()?;
         match *self.term.borrow() {
             Term(0) => {
-                Err(Error::new(SqlState::CANNOT_CONNECT_NOW, "this node does not lead the meta group"))
+                Err(Error::new(SqlState::CANNOT_CONNECT_NOW, "this node is not the leader of the meta group"))
             }
             term => Ok(term),
         }
@@ -316,7 +316,11 @@ impl StateMachine for MetaMachine {
             Ok(outcome) => self.group.outcomes.set(entry.slot(), outcome),
             Err(cause) => {
                 let failure = cause.context(format!("meta group, log entry {}", entry.index));
-                tracing::error!(error = %failure, "the meta group has stopped");
+                tracing::error!(
+                    error = %failure,
+                    "Raft: the meta group stopped because it could not apply a log entry; restart the \
+                     node, and replace it if the error recurs"
+                );
                 self.group.failure.lock().get_or_insert(failure);
             }
         }
@@ -344,7 +348,7 @@ impl StateMachine for MetaMachine {
 
     fn install(&mut self, state: DecodedState) -> Result<()> {
         let state =
-            state.downcast::<State>().map_err(|_| Error::internal("not the state of the meta group"))?;
+            state.downcast::<State>().map_err(|_| Error::internal("invalid state of the meta group"))?;
         self.state = *state;
         self.publish();
         self.group.changes.note_all();

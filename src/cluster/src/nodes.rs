@@ -129,7 +129,7 @@ impl Threads {
             .thread_name("quiver-nodes")
             .enable_all()
             .build()
-            .map_err(|cause| Error::io("cannot start threads for other nodes", cause))?;
+            .map_err(|cause| Error::io("cannot start the RPC threads", cause))?;
         let handle = runtime.handle().clone();
         Ok(Threads(Some(runtime), handle))
     }
@@ -228,7 +228,9 @@ impl Nodes {
     pub(crate) async fn call_on_threads(self: &Arc<Self>, node: NodeId, purpose: Purpose) -> Result<Stream> {
         let nodes = self.clone();
         let called = self.threads().spawn(async move { nodes.call(node, purpose, Vec::new()).await });
-        called.await.unwrap_or_else(|panic| Err(Error::internal(format!("calling a node failed: {panic}"))))
+        called
+            .await
+            .unwrap_or_else(|panic| Err(Error::internal(format!("connecting to a node failed: {panic}"))))
     }
 
     pub(crate) fn is_draining(&self) -> bool {
@@ -243,7 +245,10 @@ impl Nodes {
         let message =
             format!("the clock of node {} is {way} that of node {}", hello.address, self.endpoint.address());
         if self.said.is_due(&message) {
-            tracing::warn!("{message} by {seconds} s: now() goes wrong when another node leads");
+            tracing::warn!(
+                "{message} by {seconds} s, so now() will jump when the leader changes; synchronize the \
+                 clocks"
+            );
         }
     }
 
@@ -259,9 +264,13 @@ impl Nodes {
         }
         let mut expelled = self.expelled.lock();
         if expelled.is_none() {
-            tracing::error!(%error, "this node does not belong to the cluster");
+            tracing::error!(
+                %error,
+                "cluster membership: the other nodes reject this node as a non-member; start it with an \
+                 empty data directory to join as a new node"
+            );
             let error = Error::new(SqlState::CANNOT_CONNECT_NOW, error.message().to_owned())
-                .with_hint("Start it on an empty data folder to have it join as a new one.");
+                .with_hint("Start this node with an empty data directory, so that it joins as a new node.");
             *expelled = Some((Instant::now(), error));
         }
     }

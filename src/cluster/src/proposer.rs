@@ -140,6 +140,6 @@ impl Proposer {
 
 /// The bound is raised long before it is reached, so this means that the meta group cannot commit.
 pub(crate) fn no_timestamp() -> Error {
-    Error::new(SqlState::CANNOT_CONNECT_NOW, "no timestamp can be given out now")
+    Error::new(SqlState::CANNOT_CONNECT_NOW, "cannot allocate a timestamp now")
         .with_hint("The meta group does not accept writes; the transaction might succeed if retried.")
 }

@@ -52,7 +52,11 @@ impl Cluster {
         let (claim, group) = (Claim(self.clone(), txn), group.clone());
         drop(tokio::spawn(async move {
             if let Err(error) = claim.0.resolve_prepared(&group, txn).await {
-                tracing::warn!(%error, %txn, "a prepared transaction is left to the next start");
+                tracing::warn!(
+                    %error, %txn,
+                    "transaction recovery: could not resolve a prepared transaction; the next leader or \
+                     the next start will resolve it"
+                );
             }
         }));
     }
@@ -68,7 +72,11 @@ impl Cluster {
             match self.propose_meta(&refuse, Stamp::any_term()).await {
                 Ok(outcome) => break outcome,
                 Err(error) if self.is_left_to_others(group) => return Err(self.undecided(error)),
-                Err(error) => tracing::warn!(%error, %txn, "a prepared transaction waits for its decision"),
+                Err(error) => tracing::warn!(
+                    %error, %txn,
+                    "transaction recovery: could not determine the outcome of a prepared transaction; \
+                     retrying"
+                ),
             }
             pause(RETRY).await;
         };
@@ -92,14 +100,21 @@ impl Cluster {
             match self.propose_data(group, &commit, Stamp::any_term().with_fresh_ts()).await {
                 Ok(_) => break,
                 Err(error) if self.is_left_to_others(group) => return Err(self.undecided(error)),
-                Err(error) => tracing::warn!(%error, %txn, "a decided transaction waits for its group"),
+                Err(error) => tracing::warn!(
+                    %error, %txn,
+                    "transaction commit: could not apply a committed transaction to its data group; retrying"
+                ),
             }
             pause(RETRY).await;
         }
         self.crash_point("committed")?;
         // It has committed, whatever becomes of this: the next leader forgets what is left.
         if let Err(error) = self.forget_decision(group, txn).await {
-            tracing::warn!(%error, %txn, "a decision that all have heard is still there");
+            tracing::warn!(
+                %error, %txn,
+                "transaction commit: could not remove the commit record of a finished transaction; the \
+                 next leader will remove it"
+            );
         }
         Ok(())
     }
@@ -127,7 +142,11 @@ impl Cluster {
     pub(crate) async fn abort_staged(&self, group: &Arc<DataGroup>, txn: TxnId) {
         let abort = Command::new(Kind::Abort, txn);
         if let Err(error) = self.propose_data(group, &abort, Stamp::any_term()).await {
-            tracing::warn!(%error, %txn, "a transaction's staged rows are still there");
+            tracing::warn!(
+                %error, %txn,
+                "transaction rollback: could not discard the staged rows; they stay invisible, and the \
+                 next recovery will discard them"
+            );
         }
     }
 }

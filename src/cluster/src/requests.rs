@@ -32,14 +32,14 @@ impl Outcome {
             Outcome::Refused => Err(leader_changed()),
             Outcome::Outdated => Err(Error::new(
                 SqlState::SERIALIZATION_FAILURE,
-                "could not commit: another transaction has changed what this one changed in the catalog",
+                "could not commit: a concurrent transaction changed the same catalog objects",
             )
             .with_hint(RETRY_HINT)),
         }
     }
 }
 
-const RETRY_HINT: &str = "It has not taken effect; the transaction might succeed if retried.";
+const RETRY_HINT: &str = "The transaction did not commit; it might succeed if retried.";
 
 /// The retryable error of a transaction whose locks went with their leader.
 pub(crate) fn leader_changed() -> Error {

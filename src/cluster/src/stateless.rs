@@ -72,7 +72,8 @@ impl StatelessNode {
         let nodes =
             config.nodes.filter(|nodes| !nodes.join.is_empty()).ok_or_else(|| needs("--rpc and --join"))?;
         let url = config.object_store.ok_or_else(|| {
-            needs("--object-store").with_hint("Give it the one that the cluster's replicas share.")
+            needs("--object-store")
+                .with_hint("Set --object-store to the store that the cluster's replicas share.")
         })?;
         let (lock, cache) = open_cache_only(&config.data_dir)?;
         let disk = DiskSpace::open(&config.data_dir, None, config.disk_reserve)?;
@@ -88,7 +89,11 @@ impl StatelessNode {
                 break;
             }
             if warnings.is_due(&url) {
-                tracing::warn!(url, "waiting for a cluster to use the object store");
+                tracing::warn!(
+                    url,
+                    "start-up: no cluster uses this object store yet; waiting (start the replicas with \
+                     the same --object-store)"
+                );
             }
             tokio::time::sleep(HEARTBEAT).await;
         }
@@ -183,7 +188,11 @@ impl StatelessNode {
                 *self.refusal.lock() = Some(error.clone());
             }
             if self.warnings.is_due(&address) {
-                tracing::warn!(address, %error, "a replica does not hear this node");
+                tracing::warn!(
+                    address, %error,
+                    "heartbeat: could not report to a replica; retrying (check that it is running and \
+                     reachable)"
+                );
             }
             tokio::time::sleep(RETRY).await;
         }
@@ -208,7 +217,7 @@ impl StatelessNode {
             .await?;
             let Ok(Ok(Some(Replicas(replicas)))) = tokio::time::timeout(SILENCE_MAX, read(&mut stream)).await
             else {
-                return Ok(lost("it does not answer"));
+                return Ok(lost("the request timed out"));
             };
             self.has_joined.store(true, Ordering::Relaxed);
             self.heard_by.lock().insert(address.to_owned(), replicas);
@@ -233,7 +242,10 @@ impl StatelessNode {
                 biased;
                 reply = answered => reply.unwrap_or_else(|error| {
                     if self.warnings.is_due(error.state().code()) {
-                        tracing::warn!(%error, "a search failed, and is asked of another node");
+                        tracing::warn!(
+                            %error,
+                            "query node: a search failed; the requesting replica will run it on another node"
+                        );
                     }
                     SearchReply::Failed(error.into())
                 }),
@@ -266,7 +278,7 @@ impl StatelessNode {
             None => Ok(SearchReply::UnknownDigest),
             Some(answer) if answer.bytes() > MESSAGE_BYTES_MAX / 2 => Err(Error::new(
                 SqlState::PROGRAM_LIMIT_EXCEEDED,
-                "the rows found are too long for one answer",
+                "the search result is too large for one RPC response",
             )),
             Some(answer) => {
                 self.searches.fetch_add(1, Ordering::Relaxed);

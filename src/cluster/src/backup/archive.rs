@@ -107,8 +107,15 @@ impl Archiver {
                     tokio::time::sleep(POLL).await;
                 }
             }
-            Ok(Err(error)) => tracing::warn!(%error, "the last changes are not archived"),
-            Err(_) => tracing::warn!("the last changes are not archived: the place does not answer"),
+            Ok(Err(error)) => tracing::warn!(
+                %error,
+                "log archiving: could not archive the last changes before shutdown; they cannot be \
+                 restored from the archive until archiving resumes"
+            ),
+            Err(_) => tracing::warn!(
+                "log archiving: the archive destination did not respond before shutdown; the last changes \
+                 cannot be restored from the archive until archiving resumes"
+            ),
         }
     }
 
@@ -166,7 +173,11 @@ async fn run(cluster: Weak<Cluster>, place: String) {
                 let unsent =
                     log.as_ref().and_then(|log| Some(log.cursor.try_lock()?.unsent.as_ref()?.0.name()));
                 archiver.monitor.note_failure(unsent.unwrap_or_else(|| "log".to_owned()));
-                tracing::warn!(%error, place = %redact_url(&place), "the log could not be archived");
+                tracing::warn!(
+                    %error, place = %redact_url(&place),
+                    "log archiving: could not archive the log; retrying (if this persists, check the \
+                     --archive destination)"
+                );
                 match error.state() {
                     // A new backup takes the place of what is missing.
                     SqlState::SNAPSHOT_TOO_OLD => archiver.close(&mut log, &cluster),
@@ -270,7 +281,7 @@ impl ArchivedLog {
     ) -> Result<()> {
         if is_ahead(cursor.last.until, now) {
             return Err(gap(
-                "the clock was set back: times of what comes next would mean two moments".to_owned()
+                "the system clock was set back, so timestamps in the archive would be ambiguous".to_owned(),
             ));
         }
         let is_sent = |ends: &Positions| {
@@ -286,7 +297,9 @@ impl ArchivedLog {
                     let mut ends = cursor.ends.clone();
                     let records = read(raft, &mut ends, positions)?;
                     if has_import(&records) {
-                        return Err(gap("a leader without an archive has imported rows".to_owned()));
+                        return Err(gap(
+                            "rows were bulk-loaded under a leader that was not archiving".to_owned()
+                        ));
                     }
                     cursor.published.extend(published_by(&records)?);
                     let bytes = write_piece(&records, &self.copier.watermark());
@@ -313,7 +326,9 @@ impl ArchivedLog {
     fn check_backup(&self, cursor: &mut Cursor) -> Result<()> {
         if !self.place.has(&cursor.backup)? {
             let newer = self.place.ids()?.pop().filter(|id| *id > cursor.backup);
-            let gone = || gap(format!("backup {}, which the archived log follows, is gone", cursor.backup));
+            let gone = || {
+                gap(format!("backup {}, on which the archived log is based, no longer exists", cursor.backup))
+            };
             cursor.backup = newer.ok_or_else(gone)?;
         }
         Ok(())
@@ -383,7 +398,7 @@ fn find_end(place: &BackupStore) -> Result<Option<ArchiveEnd>> {
     let Some(newest) = place.ids()?.pop() else { return Ok(None) };
     match end_behind(place, &newest) {
         Err(error) if error.state() == SqlState::DATA_CORRUPTED => {
-            tracing::warn!(%error, "the archive begins anew");
+            tracing::warn!(%error, "log archiving: the archive is damaged; starting again from a new backup");
             Ok(None)
         }
         found => found,
@@ -471,7 +486,7 @@ fn read(raft: &RaftNode, ends: &mut Positions, positions: &[(GroupId, LogIndex)]
     for (group, through) in positions {
         let Some(end) = ends.get_mut(group) else { continue };
         let Some(read) = raft.read_log(*group, *end, *through, PIECE_BYTES)? else {
-            return Err(gap(format!("the log of group {group} does not reach back to {end}")));
+            return Err(gap(format!("the log of group {group} was already truncated past entry {end}")));
         };
         let after = std::mem::replace(end, read.last().map_or(*end, |record| record.index));
         records.push((*group, after, read));

@@ -149,7 +149,11 @@ impl Shared {
                 {
                     return false;
                 }
-                Err(error) => tracing::warn!(%error, "objects could not be archived"),
+                Err(error) => tracing::warn!(
+                    %error,
+                    "log archiving: could not copy objects to the archive; retrying (if this persists, \
+                     check the --archive destination)"
+                ),
             }
             self.monitor.note_failure("objects".to_owned());
             pause = next_pause(pause);
@@ -179,7 +183,11 @@ impl Shared {
                 // The rest of the archive is as good without it.
                 SqlState::DATA_CORRUPTED => {
                     self.monitor.note_failure(object.path.clone());
-                    tracing::error!(%error, "a damaged object cannot be archived");
+                    tracing::error!(
+                        %error,
+                        "log archiving: skipped a damaged object, so the archive lacks it; rebuild the \
+                         index or restore the table that it belongs to"
+                    );
                 }
                 _ => return Err(error),
             }

@@ -13,7 +13,7 @@ pub(super) fn url_of(place: &str) -> Result<String> {
     if place.contains("://") {
         return Ok(place.trim_end_matches('/').to_owned());
     }
-    let message = format!("\"{}\" is no place for backups", redact_url(place));
+    let message = format!("\"{}\" is not a valid backup destination", redact_url(place));
     Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
         .with_hint("Use an absolute path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix."))
 }
@@ -43,9 +43,10 @@ pub(super) fn check_destination(url: &str, data_dir: &Path) -> Result<bool> {
     let Some(directory) = url.strip_prefix("file://").map(|path| resolved(Path::new(path))) else {
         return Ok(false);
     };
-    let data_dir = std::path::absolute(data_dir).map_err(|cause| Error::io("data folder", cause))?;
+    let data_dir = std::path::absolute(data_dir).map_err(|cause| Error::io("data directory", cause))?;
     if directory.starts_with(resolved(&data_dir)) {
-        let message = "a backup inside the data folder would be lost with it";
+        let message =
+            "cannot write a backup inside the data directory, because it would be lost with that directory";
         return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     // Systems other than Linux have no such file, and no private temporary directories either.

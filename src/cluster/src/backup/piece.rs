@@ -136,7 +136,7 @@ pub(super) fn read_piece(bytes: &Bytes) -> Result<PieceContent> {
     let mut content = PieceContent { groups: Vec::new(), watermark: Positions::new() };
     for part in state_bytes::decode(MAGIC, bytes)? {
         let (group, index, entries) =
-            read(part).ok_or_else(|| Error::corrupt("a piece of the archived log"))?;
+            read(part).ok_or_else(|| Error::corrupt("a file of the archived log"))?;
         if group & WATERMARK == 0 {
             content.groups.push((GroupId(group), index, entries));
         } else {

@@ -180,7 +180,7 @@ impl BackupStore {
     /// Makes a backup of what has been written for it.
     pub(crate) fn finish(&self, backup: &Backup) -> Result<()> {
         let part = rmp_serde::to_vec_named(backup)
-            .map_err(|cause| Error::internal("cannot encode a backup's list").with_source(cause))?;
+            .map_err(|cause| Error::internal("cannot encode the backup manifest").with_source(cause))?;
         let bytes = state_bytes::encode(MAGIC, std::iter::once(part));
         self.put(&format!("backups/{}/{HEAD}", backup.id), bytes).map(drop)
     }

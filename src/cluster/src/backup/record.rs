@@ -34,7 +34,11 @@ impl BackupRecord {
             Err(error) if matches!(error.state(), SqlState::QUERY_CANCELED | SqlState::OBJECT_IN_USE) => {}
             Err(error) => {
                 self.failed.fetch_add(1, Ordering::Relaxed);
-                tracing::warn!(place = &*redact_url(place), error = error.to_string(), "a backup failed");
+                tracing::warn!(
+                    place = &*redact_url(place),
+                    error = error.to_string(),
+                    "backup: the backup failed; fix the cause and take a new backup"
+                );
             }
         }
     }

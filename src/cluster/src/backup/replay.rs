@@ -108,7 +108,7 @@ impl OpenedBackup {
         if log.has_gap() && end < until {
             tracing::warn!(
                 after = show_moment(end),
-                "a piece of the archived log is missing: later changes cannot be restored"
+                "restore: a file of the archived log is missing, so later changes cannot be restored"
             );
         }
         // The last one is read in any case: it shows whether something before it was taken for older than it is.
@@ -118,7 +118,7 @@ impl OpenedBackup {
         }
         if !self.apply(chain, &pieces[first..], until)? && !self.apply(chain, pieces, until)? {
             return Err(Error::corrupt(format!(
-                "the archived log behind backup {} has a gap",
+                "the archived log after backup {} has a gap",
                 self.backup.id
             )));
         }
@@ -300,10 +300,10 @@ fn find(
     if found.iter().any(|(part, _)| part.cluster() != found[0].0.cluster()) {
         return refuse(
             SqlState::INVALID_PARAMETER_VALUE,
-            format!("\"{place}\" has backups of several clusters"),
+            format!("\"{place}\" contains backups of several clusters"),
         )
         .map_err(|error| {
-            error.with_hint("Name the one that is wanted (--backup, BACKUP 'id'): SHOW BACKUPS lists them.")
+            error.with_hint("Choose one with --backup or BACKUP 'id'. SHOW BACKUPS lists them.")
         });
     }
     // Ids rise with time.
@@ -318,7 +318,7 @@ fn find(
     refuse(
         SqlState::INVALID_PARAMETER_VALUE,
         format!(
-            "every backup is newer than the moment that is wanted: the oldest is of {}",
+            "every backup is newer than the requested time: the oldest was taken at {}",
             show_moment(oldest)
         ),
     )
@@ -326,7 +326,7 @@ fn find(
 
 /// A moment shortly before a crash or an outage of the archive: the server that knew the times has ended.
 fn not_known(since: u64, end: u64) -> Error {
-    let message = "it is not known which changes had been made at this moment";
+    let message = "the archive does not record which changes were committed at the requested time";
     Error::new(SqlState::INVALID_PARAMETER_VALUE, message).with_hint(format!(
         "Restore to {} or earlier, or to {} or later.",
         show_moment(since),

@@ -27,7 +27,11 @@ pub(super) async fn run(cluster: Weak<Cluster>, place: String, retention: Durati
         match apply(&cluster, &place, retention, &mut pruned_before).await {
             Err(error) if error.state() != SqlState::OBJECT_IN_USE && !cluster.is_stopping() => {
                 cluster.archiver.monitor.note_failure("retention".to_owned());
-                tracing::warn!(%error, "the archive's retention period could not be applied");
+                tracing::warn!(
+                    %error,
+                    "log archiving: could not delete data older than --archive-retention; retrying at the \
+                     next check"
+                );
             }
             _ => {}
         }

@@ -113,8 +113,8 @@ impl Cluster {
         let running = {
             let mut running = self.backup.lock();
             if running.is_some() {
-                let error = Error::new(SqlState::OBJECT_IN_USE, "a backup is being made already");
-                return Err(error.with_hint("pg_stat_progress_basebackup shows how far it is."));
+                let error = Error::new(SqlState::OBJECT_IN_USE, "another backup is already in progress");
+                return Err(error.with_hint("pg_stat_progress_basebackup shows its progress."));
             }
             *running = Some(progress.clone());
             Running(&self.backup)
@@ -212,7 +212,8 @@ impl Cluster {
         if !self.all_know_backups() {
             tracing::warn!(
                 place = url,
-                "SHOW BACKUPS needs the place until a backup is made after all nodes run this release"
+                "backup: the destination was not recorded, because some nodes run an older release; name \
+                 it in SHOW BACKUPS until you have upgraded all nodes and taken another backup"
             );
             return Ok(());
         }

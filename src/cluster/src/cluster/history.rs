@@ -151,7 +151,10 @@ impl Cluster {
         // A cluster has to survive the loss of its leader while the store is down. The background task checks once it is back.
         self.history.renewal.lock().recorded = None;
         if let Ok(Err(error)) = tokio::time::timeout(WAIT_MAX, self.renew_record()).await {
-            tracing::warn!(%error, "the object store's history record could not be checked");
+            tracing::warn!(
+                %error,
+                "object store: the new leader could not check the history record; retrying in the background"
+            );
         }
         self.history.failure().map_or(Ok(()), Err)
     }
@@ -195,7 +198,11 @@ impl Cluster {
             if let Err(error) = renewed.await
                 && !cluster.is_stopping()
             {
-                tracing::warn!(%error, "the object store's history record could not be renewed");
+                tracing::warn!(
+                    %error,
+                    "object store: could not update the history record; retrying while this node is the \
+                     leader"
+                );
             }
             drop((cluster, turn));
         }));
@@ -207,7 +214,10 @@ impl Cluster {
             && !self.is_recorded()
             && let Ok(Err(error)) = tokio::time::timeout(WAIT_MAX, self.renew_record()).await
         {
-            tracing::warn!(%error, "the object store's history record could not be renewed");
+            tracing::warn!(
+                %error,
+                "object store: could not update the history record; retrying while this node is the leader"
+            );
         }
     }
 
@@ -246,7 +256,11 @@ impl Cluster {
         let why = match blocking(move || cluster.record()).await? {
             Recorded::Written => return Ok(()),
             Recorded::Unwritten(error) => {
-                tracing::warn!(%error, "the object store's history record could not be written");
+                tracing::warn!(
+                    %error,
+                    "object store: could not write the history record; retrying later (check the store \
+                     and its credentials)"
+                );
                 return Ok(());
             }
             Recorded::Overtaken(why) => why,
@@ -310,17 +324,18 @@ impl Cluster {
 
     fn overtaken(&self, why: &str) -> Error {
         let message = format!(
-            "data folder \"{}\" is older than its object store, or another copy of it uses the store",
+            "data directory \"{}\" is older than its object store, or another copy of it uses the store",
             self.config.data_dir.display()
         );
         Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_detail(why.to_owned()).with_hint(
-            "Start the server on the newest data folder, or restore a backup into a new folder and an empty prefix with \"quiver restore\". \
-             To go on from this folder without the later changes, run \"quiver recover\" with the same --data-dir and --object-store; it \
-             deletes no object.",
+            "Start the server on the newest data directory, or restore a backup into a new directory and \
+             an empty prefix with \"quiver restore\". To continue from this directory without the later \
+             changes, run \"quiver recover\" with the same --data-dir and --object-store; it deletes no \
+             objects.",
         )
     }
 }
 
 fn not_leading() -> Error {
-    Error::new(SqlState::CANNOT_CONNECT_NOW, "this node does not lead the cluster")
+    Error::new(SqlState::CANNOT_CONNECT_NOW, "this node is not the leader of the cluster")
 }

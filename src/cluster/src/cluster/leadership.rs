@@ -91,7 +91,8 @@ impl Cluster {
 
     /// Makes the first catalog if there is none, ends what earlier leaders left open, and serves.
     async fn start_serving(self: &Arc<Self>) -> Result<()> {
-        let not_leading = || Error::new(SqlState::CANNOT_CONNECT_NOW, "this node does not lead every group");
+        let not_leading =
+            || Error::new(SqlState::CANNOT_CONNECT_NOW, "this node is not the leader of every Raft group");
         let terms = self.terms().ok_or_else(not_leading)?;
         self.groups().zip(&terms).for_each(|(group, term)| self.cuts.read_leases.begin_term(group, *term));
         self.begin_history(&terms).await?;
@@ -124,7 +125,10 @@ impl Cluster {
         let cluster = self.clone();
         drop(tokio::task::spawn_blocking(move || {
             if let Err(error) = cluster.sweep_dropped_shards() {
-                tracing::warn!(%error, "objects of dropped shards are still there");
+                tracing::warn!(
+                    %error,
+                    "garbage collection: could not delete the objects of dropped shards; retrying later"
+                );
                 cluster.upkeep.sweep_later();
             }
         }));
@@ -149,7 +153,7 @@ impl Cluster {
             }
             events.update(&cluster, &nodes);
             if let Err(error) = cluster.follow_terms(&nodes).await {
-                tracing::warn!(%error, "this node could not take the lead yet");
+                tracing::warn!(%error, "cluster: this node could not take over as leader yet; retrying");
             }
         }
     }
@@ -260,7 +264,10 @@ impl Cluster {
     /// Returns if a quorum says that this node leads, whatever its clock does.
     pub(crate) async fn ask_quorum(&self, group: &DataGroup) -> Result<()> {
         if !self.is_serving() {
-            return Err(Error::new(SqlState::CANNOT_CONNECT_NOW, "this node does not lead the cluster"));
+            return Err(Error::new(
+                SqlState::CANNOT_CONNECT_NOW,
+                "this node is not the leader of the cluster",
+            ));
         }
         let raft = self.proposer.raft()?;
         let (meta, data) = futures::join!(raft.read_index(GroupId::META), raft.read_index(group.id));

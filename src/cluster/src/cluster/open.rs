@@ -121,12 +121,13 @@ impl Cluster {
                 StoreUse::Inspect => Ok(()),
             });
             let claimed = claimed.await;
-            claimed.map_err(|panic| Error::internal(format!("the start failed: {panic}")))??;
+            claimed.map_err(|panic| Error::internal(format!("could not start the node: {panic}")))??;
         }
         let env = StorageEnv::new(objects, config.memory.clone(), config.storage.clone());
         let opening =
             tokio::task::spawn_blocking(move || Opened::new(config, folder, disk, env, &seat)).await;
-        let opened = opening.map_err(|panic| Error::internal(format!("the start failed: {panic}")))??;
+        let opened =
+            opening.map_err(|panic| Error::internal(format!("could not start the node: {panic}")))??;
         let cluster = Arc::new(Cluster::of(opened));
         if has_history {
             cluster.open_history(store_use != StoreUse::Claim)?;
@@ -152,7 +153,8 @@ fn fit_to_disk(config: &mut ClusterConfig, total: u64) {
 }
 
 pub(crate) fn local_url(folder: &Folder) -> Result<String> {
-    let objects = std::path::absolute(folder.objects()).map_err(|cause| Error::io("data folder", cause))?;
+    let objects =
+        std::path::absolute(folder.objects()).map_err(|cause| Error::io("data directory", cause))?;
     Ok(format!("file://{}", objects.display()))
 }
 
@@ -220,9 +222,9 @@ fn open_group(
     }
     match &seat.first_start {
         FirstStart::Alone if folder.joined.is_some() => {
-            let message = "this node was joining a cluster when it stopped";
+            let message = "this node was stopped before it finished joining a cluster";
             Err(Error::new(SqlState::CONFIG_FILE_ERROR, message)
-                .with_hint("Start it with --join, or on an empty data folder."))
+                .with_hint("Start it with --join, or with an empty data directory."))
         }
         FirstStart::Alone => {
             raft.create_group(id, &[Peer { replica: FIRST_REPLICA, node: raft.node() }], machine)

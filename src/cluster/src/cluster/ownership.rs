@@ -41,7 +41,7 @@ pub(crate) fn claim(objects: &Arc<Objects>, url: &str, cluster: NodeId, is_new: 
             Ok(true) | Err(_) => return claim_unconditionally(objects, url, &mark),
         }
     }
-    Err(Error::new(SqlState::OBJECT_IN_USE, format!("object store \"{url}\" is being claimed by others")))
+    Err(Error::new(SqlState::OBJECT_IN_USE, format!("another cluster is claiming object store \"{url}\"")))
 }
 
 /// The cluster whose store it is; 0 if nobody has used it.
@@ -52,11 +52,13 @@ pub(crate) async fn owner_of(url: &str, cache: &Path) -> Result<u64> {
 /// As [`owner_of`], for a store that is open.
 pub(crate) async fn owner(objects: Arc<Objects>, url: &str) -> Result<u64> {
     let read = tokio::task::spawn_blocking(move || objects.get(PATH)).await;
-    match read.map_err(|panic| Error::internal(format!("the start failed: {panic}")))? {
+    match read.map_err(|panic| Error::internal(format!("could not start the node: {panic}")))? {
         Ok(mark) if mark.len() == MARK_BYTES => {
             Ok(u64::from_le_bytes(mark[8..16].try_into().expect("8 bytes")))
         }
-        Ok(_) => Err(Error::corrupt(format!("object \"{PATH}\" in \"{url}\" is not a cluster's mark"))),
+        Ok(_) => Err(Error::corrupt(format!(
+            "object \"{PATH}\" in \"{url}\" is not a valid cluster ownership marker"
+        ))),
         Err(error) if error.state() == SqlState::UNDEFINED_FILE => Ok(0),
         Err(error) => Err(error),
     }
@@ -71,7 +73,8 @@ pub(crate) fn take_over(objects: &Arc<Objects>, cluster: NodeId) -> Result<()> {
 fn claim_unconditionally(objects: &Arc<Objects>, url: &str, mark: &[u8]) -> Result<()> {
     tracing::warn!(
         url,
-        "the object store knows no conditional writes: do not start two clusters on it at once"
+        "object store: the store does not support conditional writes; do not start two clusters on it at \
+         the same time"
     );
     objects.put(PATH, mark)?;
     std::thread::sleep(SETTLE);
@@ -83,17 +86,20 @@ fn check(found: &[u8], mark: &[u8], url: &str) -> Result<()> {
         return Ok(());
     }
     if !found.starts_with(MAGIC) {
-        return Err(Error::corrupt(format!("object \"{PATH}\" in \"{url}\" is not a cluster's mark")));
+        return Err(Error::corrupt(format!(
+            "object \"{PATH}\" in \"{url}\" is not a valid cluster ownership marker"
+        )));
     }
     let message = format!("object store \"{url}\" belongs to another cluster");
     Err(Error::new(SqlState::OBJECT_IN_USE, message).with_hint(
-        "Give each cluster a prefix of its own. If \"quiver recover\" made another node the owner, join it from an empty data folder; to make \
-         this folder the owner instead, stop that node and run \"quiver recover\" here.",
+        "Give each cluster its own prefix. If \"quiver recover\" made another node the owner, join that \
+         node from an empty data directory. To make this directory the owner instead, stop that node and \
+         run \"quiver recover\" here.",
     ))
 }
 
 fn another_store(url: &str) -> Error {
-    let message = format!("object store \"{url}\" is not the one that this data folder was used with");
+    let message = format!("object store \"{url}\" is not the one that this data directory was used with");
     Error::new(SqlState::CONFIG_FILE_ERROR, message).with_detail(format!("It has no object \"{PATH}\"."))
 }
 
@@ -131,7 +137,10 @@ impl Cluster {
         env.defer_pinned(&mut listed);
         let found: BTreeSet<ShardId> = listed.iter().filter_map(|path| id_of(path)).collect();
         for id in found {
-            tracing::info!(shard = %id, "deleting what a crash left of a dropped shard");
+            tracing::info!(
+                shard = %id,
+                "garbage collection: deleting objects of a dropped shard that a crash left behind"
+            );
             Shard::new(id, env.clone()).destroy()?;
         }
         Ok(())

@@ -157,7 +157,11 @@ impl Upkeep {
                 let own = upkeep.clone();
                 // A bug in one round must not be the end of all flushes.
                 if let Err(panic) = tokio::spawn(async move { own.round(&cluster).await }).await {
-                    tracing::error!(%panic, "a round of background work failed");
+                    tracing::error!(
+                        %panic,
+                        "background maintenance: a round panicked and will be retried; this is a bug, \
+                         please report it with the log"
+                    );
                     tokio::time::sleep(AFTER_FAILURE).await;
                 }
             }
@@ -256,10 +260,10 @@ impl Upkeep {
             if Instant::now() >= deadline {
                 return Err(Error::new(
                     SqlState::CONFIGURATION_LIMIT_EXCEEDED,
-                    "writes come in faster than they can be flushed",
+                    "writes are arriving faster than they can be flushed",
                 )
-                .with_detail(format!("{unflushed} bytes of rows wait to be flushed."))
-                .with_hint("Retry later, or raise the memory limit."));
+                .with_detail(format!("{unflushed} bytes of rows are waiting to be flushed."))
+                .with_hint("Retry later, or raise --memory-limit."));
             }
             self.pressure.store(true, Ordering::Release);
             self.wake();

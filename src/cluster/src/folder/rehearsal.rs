@@ -21,7 +21,10 @@ impl Rehearsal {
 impl Drop for Rehearsal {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(%error, folder = %self.0.display(), "a temporary copy of the log could not be removed");
+            tracing::warn!(
+                %error, folder = %self.0.display(),
+                "recovery: could not remove a temporary copy of the Raft log; you can delete the directory"
+            );
         }
     }
 }

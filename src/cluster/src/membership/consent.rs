@@ -42,7 +42,12 @@ impl Cluster {
                 RETRY
             } else if nodes.standing.takes_part() {
                 if let Err(error) = cluster.renew_standing(&nodes).await {
-                    tracing::warn!(%error, "the others do not hear that this node still runs");
+                    tracing::warn!(
+                        %error,
+                        "cluster membership: could not write this node's incarnation number, by which the \
+                         other nodes detect outdated copies of its data directory; retrying (check the \
+                         disk)"
+                    );
                 }
                 RAISE
             } else {
@@ -57,7 +62,10 @@ impl Cluster {
                         RETRY
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "this node cannot take part yet");
+                        tracing::warn!(
+                            %error,
+                            "cluster membership: this node cannot rejoin the cluster yet; retrying"
+                        );
                         RETRY
                     }
                 }
@@ -154,7 +162,12 @@ impl Nodes {
                 Err(error)
                     if [SqlState::SNAPSHOT_TOO_OLD, SqlState::OBJECT_IN_USE].contains(&error.state()) =>
                 {
-                    tracing::error!(%error, "this node must not take part in the cluster");
+                    tracing::error!(
+                        %error,
+                        "cluster membership: this node stops participating, because its data directory is \
+                         out of date or another node runs on a copy of it; run only one node for each \
+                         data directory"
+                    );
                     self.standing.fail(error);
                     return 0;
                 }

@@ -74,7 +74,12 @@ impl NodeCopies {
             };
             match answer {
                 Answer::Kept(some) => kept.extend(some),
-                _ => return Err(Error::new(SqlState::CONNECTION_FAILURE, "a node does not say what it has")),
+                _ => {
+                    return Err(Error::new(
+                        SqlState::CONNECTION_FAILURE,
+                        "a node did not report which objects it has",
+                    ));
+                }
             }
         }
         Ok(kept)
@@ -100,7 +105,7 @@ impl NodeCopies {
             // A part of one copy cannot be followed by another's.
             return copy(&mut Blocking { stream, threads: threads.clone() }, into, object);
         }
-        let message = format!("object \"{}\" is on no node that can be reached", object.path);
+        let message = format!("object \"{}\" is not available on any reachable node", object.path);
         let error = Error::new(SqlState::UNDEFINED_FILE, message);
         Err(last.into_iter().fold(error, |error, cause| error.with_detail(cause.message().to_owned())))
     }
@@ -200,7 +205,7 @@ async fn send(nodes: &Nodes, node: NodeId, object: &ObjectRef, file: &Path) -> i
     };
     match answer {
         KEPT => Ok(()),
-        _ => Err(io::Error::other("it was refused")),
+        _ => Err(io::Error::other("the receiving node refused the object")),
     }
 }
 
@@ -227,14 +232,14 @@ pub(crate) async fn receive(objects: Arc<Objects>, head: &[u8], stream: Stream) 
         if is_new {
             objects.take_copy(&object, |into| copy(&mut stream, into, &object))?;
         }
-        stream.write_all(&[KEPT]).map_err(|cause| Error::io("an answer to a node", cause))?;
+        stream.write_all(&[KEPT]).map_err(|cause| Error::io("sending a response to another node", cause))?;
         if !is_new {
             // A connection that is closed while something comes in loses the answer. The other side ends it.
             let _ = copy(&mut stream, &mut io::sink(), &object);
         }
         Ok(())
     });
-    taken.await.unwrap_or_else(|panic| Err(Error::internal(format!("taking an object failed: {panic}"))))
+    taken.await.unwrap_or_else(|panic| Err(Error::internal(format!("receiving an object failed: {panic}"))))
 }
 
 impl Nodes {
@@ -242,11 +247,11 @@ impl Nodes {
     pub(crate) async fn unneeded(&self, paths: Vec<String>) -> Result<Vec<String>> {
         let unknown = |why: &str| Error::new(SqlState::CANNOT_CONNECT_NOW, why.to_owned());
         let leader = self.leader.borrow().filter(|leader| *leader != self.node);
-        let leader = leader.ok_or_else(|| unknown("no other node leads the cluster"))?;
+        let leader = leader.ok_or_else(|| unknown("no other node is the leader of the cluster"))?;
         let mut stream = self.call(leader, Purpose::Ask, Vec::new()).await?;
         match ask_on(&mut stream, &Question::Unneeded(paths)).await? {
             Answer::Unneeded(paths) => Ok(paths),
-            _ => Err(unknown("the node that was asked does not lead the cluster")),
+            _ => Err(unknown("the contacted node is not the leader of the cluster")),
         }
     }
 }
@@ -279,7 +284,7 @@ pub(crate) async fn give(objects: Arc<Objects>, head: &[u8], mut stream: Stream)
 }
 
 fn read_head(head: &[u8]) -> Result<ObjectRef> {
-    rmp_serde::from_slice(head).map_err(|cause| Error::corrupt(format!("the name of an object: {cause}")))
+    rmp_serde::from_slice(head).map_err(|cause| Error::corrupt(format!("invalid object name: {cause}")))
 }
 
 fn copy(stream: &mut Blocking, into: &mut (dyn Write + Send), object: &ObjectRef) -> Result<()> {

@@ -42,9 +42,10 @@ impl Cluster {
         let floor = |own: &Status| Some((own.group, floor_of(&ReplicaLog::of(own), &logs)?));
         let Some(floors) = raft.statuses().iter().map(floor).collect::<Option<Floors>>() else {
             if has_leader(&nodes.endpoint, &addresses).await {
-                nodes
-                    .standing
-                    .fail(older_copy("the data folder is a copy of a running node, and the cluster went on"));
+                nodes.standing.fail(older_copy(
+                    "the data directory was copied from a running node, and the cluster has advanced \
+                         since",
+                ));
             }
             return Ok(None);
         };
@@ -64,9 +65,9 @@ impl Cluster {
     fn check_against_learners(&self, nodes: &Nodes, own: &[Status], logs: &[ReplicaLog]) -> bool {
         let Some(inherited) = self.history.inherited() else { return false };
         if logs.iter().any(|log| log.commit > inherited.applied(log.group)) {
-            nodes
-                .standing
-                .fail(older_copy("the data folder is an older copy: a learner has entries that it lacks"));
+            nodes.standing.fail(older_copy(
+                "the data directory is an outdated copy: a learner has log entries that it lacks",
+            ));
             return false;
         }
         let has_answered =

@@ -34,9 +34,13 @@ impl NodeHost {
                 self.nodes.reported_address(hello.node).filter(|alive| *alive != hello.address)
         {
             // It may have moved just now.
-            let message = format!("nodes {alive} and {} have copies of one data folder", hello.address);
+            let message =
+                format!("nodes {alive} and {} run on copies of the same data directory", hello.address);
             if self.nodes.said.is_due(&message) {
-                tracing::warn!("{message}");
+                tracing::warn!(
+                    "cluster membership: {message}; stop one of them, unless the node has just changed \
+                     its address"
+                );
             }
             return Err(Error::new(SqlState::CANNOT_CONNECT_NOW, message));
         }
@@ -75,7 +79,7 @@ impl NodeHost {
                     && at.elapsed() < SILENCE_MAX
                 {
                     return Answer::Never(format!(
-                        "nodes at {} and {} have copies of one data folder",
+                        "nodes at {} and {} run on copies of the same data directory",
                         known.address, report.address
                     ));
                 }
@@ -114,7 +118,9 @@ impl Host for NodeHost {
         let (own, endpoint) = (self.nodes.endpoint.cluster(), &self.nodes.endpoint);
         let is_question = hello.purpose == Purpose::Ask as u8;
         if own == 0 || hello.cluster == 0 {
-            let not_yet = || Error::new(SqlState::CANNOT_CONNECT_NOW, "one of the nodes has no cluster yet");
+            let not_yet = || {
+                Error::new(SqlState::CANNOT_CONNECT_NOW, "one of the two nodes has not joined a cluster yet")
+            };
             return if is_question { Ok(()) } else { Err(not_yet()) };
         }
         if hello.cluster != own {
@@ -130,7 +136,7 @@ impl Host for NodeHost {
         }
         if hello.node == self.nodes.node && hello.address != endpoint.address() {
             let message = format!(
-                "node {} has a copy of the data folder of node {}",
+                "node {} has a copy of the data directory of node {}",
                 hello.address,
                 endpoint.address()
             );
@@ -141,7 +147,7 @@ impl Host for NodeHost {
         }
         let cluster = self.cluster();
         if hello.purpose == Purpose::Session as u8 && !cluster.as_ref().is_ok_and(|it| it.is_serving()) {
-            let message = format!("node {} does not lead the cluster", endpoint.address());
+            let message = format!("node {} is not the leader of the cluster", endpoint.address());
             return Err(Error::new(SqlState::CANNOT_CONNECT_NOW, message));
         }
         if hello.purpose == Purpose::Session as u8 {
@@ -194,7 +200,10 @@ impl Host for NodeHost {
                     stream.wait_for_reader();
                     let passed = PassedSession { head: hello.head.clone(), stream };
                     self.nodes.passed.try_send(passed).map_err(|_| {
-                        Error::new(SqlState::TOO_MANY_CONNECTIONS, "too many sessions wait to be served")
+                        Error::new(
+                            SqlState::TOO_MANY_CONNECTIONS,
+                            "too many forwarded sessions are waiting to be served",
+                        )
                     })
                 }
                 purpose if purpose == Purpose::PutObject as u8 => {
@@ -211,7 +220,7 @@ impl Host for NodeHost {
                     let metrics = self.cluster()?.metrics();
                     write(&mut stream, &metrics).await
                 }
-                purpose => Err(Error::internal(format!("a call for purpose {purpose}"))),
+                purpose => Err(Error::internal(format!("unknown RPC connection type {purpose}"))),
             }
         };
         if let Err(error) = served.await {

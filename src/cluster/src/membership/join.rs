@@ -81,7 +81,7 @@ impl Newcomer<'_> {
                         return Err(error);
                     }
                     Ok(Answer::NoCluster) => without += 1,
-                    Ok(_) => last = format!("{other} knows no leader"),
+                    Ok(_) => last = format!("{other} does not know the current leader"),
                     Err(error) => last = error.message().to_owned(),
                 }
             }
@@ -91,14 +91,19 @@ impl Newcomer<'_> {
             if let Some(why) = in_use {
                 rounds_in_use += 1;
                 if rounds_in_use > IN_USE_MAX {
-                    return Err(Error::new(SqlState::CONFIG_FILE_ERROR, why)
-                        .with_hint("Start it on an empty data folder to have it join as a new one."));
+                    return Err(Error::new(SqlState::CONFIG_FILE_ERROR, why).with_hint(
+                        "Start this node with an empty data directory, so that it joins as a new node.",
+                    ));
                 }
                 last = why;
             }
             rounds += 1;
             if rounds == PATIENCE {
-                tracing::warn!(addresses = ?self.addresses, last, "waiting for a cluster to join");
+                tracing::warn!(
+                    addresses = ?self.addresses, last,
+                    "cluster membership: waiting for a cluster to join; check that the nodes in --join \
+                     are running and reachable"
+                );
             }
             tokio::time::sleep(RETRY).await;
             if owner == Some(0) {

@@ -42,7 +42,7 @@ impl Cluster {
                 Some("the nodes of this cluster share an object store: start with the same --object-store")
             }
             (Some(of), Some(_)) => (of != nodes.endpoint.cluster()).then_some(
-                "the object store is not that of this cluster: start with the same --object-store",
+                "the object store differs from that of this cluster: start with the same --object-store",
             ),
         };
         if let Some(refusal) = refusal {
@@ -51,7 +51,9 @@ impl Cluster {
         if let Some(alive) =
             instead_of.and_then(|old| nodes.reported_address(old)).filter(|it| *it != address)
         {
-            let why = format!("node {alive} runs on the data folder of which node {address} has a copy");
+            let why = format!(
+                "node {address} has a copy of the data directory of node {alive}, which is still running"
+            );
             if nodes.said.is_due(&why) {
                 tracing::warn!("{why}");
             }
@@ -64,10 +66,13 @@ impl Cluster {
                 groups: self.data.len() as u64 + 1,
             },
             Ok(None) => Answer::Never(
-                "the node was removed from this cluster: start it on an empty data folder".to_owned(),
+                "the node was removed from this cluster: start it with an empty data directory".to_owned(),
             ),
             Err(error) => {
-                tracing::warn!(%node, %error, "a node could not join yet");
+                tracing::warn!(
+                    %node, %error,
+                    "cluster membership: could not add a joining node yet; that node will retry"
+                );
                 Answer::AskLeader(None)
             }
         }
@@ -106,7 +111,7 @@ impl Cluster {
         let is_gone = |node: NodeId, member: &Member| member.address == address || Some(node) == instead_of;
         for (gone, member) in members.present().filter(|(node, member)| is_gone(*node, member)) {
             if nodes.has_reported(gone) {
-                let message = format!("a node at {address} was heard of just now");
+                let message = format!("another node at {address} was still running a moment ago");
                 return Err(Error::new(SqlState::OBJECT_IN_USE, message));
             }
             self.remove_member(nodes, gone, member.replica).await?;
@@ -137,17 +142,17 @@ impl Cluster {
         let (nodes, node) = self.node_by_number(number)?;
         if node == nodes.node {
             // Nobody could tell the caller when the next leader has let it go.
-            let message = format!("node {number} leads the cluster");
+            let message = format!("node {number} is the leader of the cluster");
             return Err(Error::new(SqlState::OBJECT_IN_USE, message)
-                .with_hint("Have another one lead first: SELECT quiver.transfer_leadership(id)."));
+                .with_hint("Transfer the leadership first with SELECT quiver.transfer_leadership(id)."));
         }
         self.remove_member(nodes, node, ReplicaId(number)).await?;
         let deadline = Instant::now() + REMOVAL_MAX;
         while !self.has_left(node) {
             if Instant::now() >= deadline {
-                let message = format!("node {number} has still to leave some groups");
+                let message = format!("node {number} has not left all Raft groups yet");
                 return Err(Error::new(SqlState::OBJECT_IN_USE, message)
-                    .with_hint("Let it run until quiver.nodes shows it no more."));
+                    .with_hint("Keep the node running until it disappears from quiver.nodes."));
             }
             // Others may be at it, too.
             let _ = self.keep_replicas(nodes).await;
@@ -190,7 +195,8 @@ impl Cluster {
         }
         let lacks = |node: &NodeId| nodes.missing_objects_of(*node).is_some_and(|missing| missing > 0);
         if alive.iter().any(lacks) {
-            let message = format!("nodes that stay have still to fetch objects that node {number} may have");
+            let message =
+                format!("the remaining nodes are still fetching objects that node {number} may have");
             return refused(message, "Wait until quiver.nodes shows no missing_objects.");
         }
         self.mark_removed(node).await
@@ -228,7 +234,9 @@ impl Cluster {
             self.groups().filter_map(|group| raft.status(group)).filter(|it| it.leads_in.is_some()).collect();
         let votes = |status: &Status, replica| status.voters.contains(&replica);
         // Who votes on the meta group's leader may become it, and must be able to lead the others, too: it votes there last and leaves it first.
-        let (meta, data) = statuses.split_first().ok_or_else(|| Error::internal("no group is led"))?;
+        let (meta, data) = statuses
+            .split_first()
+            .ok_or_else(|| Error::internal("this node is not the leader of any Raft group"))?;
         // An even number of votes bears no more losses than the odd one below it, and two less than one: a single new node waits for another.
         let ready = members.present().filter(|(node, member)| {
             statuses.iter().any(|status| status.learners.contains(&member.replica))

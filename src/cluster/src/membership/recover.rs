@@ -32,13 +32,14 @@ impl Cluster {
         cluster.shutdown().await?;
         let Some(loss) = loss? else { return Ok(()) };
         let message = format!(
-            "data folder \"{}\" is older than its object store; nothing was changed",
+            "data directory \"{}\" is older than its object store; nothing was changed",
             config.data_dir.display()
         );
         Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_detail(loss).with_hint(
-            "Recover the node that ran last instead, or restore a backup into a new folder and an empty prefix with \"quiver restore\". To go \
-             on from this folder, add --accept-missing: the later objects then stay in the store and are listed under \"kept/\", and a table \
-             with missing objects can only be truncated or dropped.",
+            "Recover the node that ran last instead, or restore a backup into a new directory and an \
+             empty prefix with \"quiver restore\". To continue from this directory, add --accept-missing: \
+             the later objects then stay in the store and are listed under \"kept/\", and a table with \
+             missing objects can only be truncated or dropped.",
         ))
     }
 
@@ -102,12 +103,12 @@ impl Cluster {
 
 fn open_filled(config: &ClusterConfig) -> Result<Folder> {
     if !config.data_dir.exists() {
-        let message = format!("data folder \"{}\" does not exist", config.data_dir.display());
+        let message = format!("data directory \"{}\" does not exist", config.data_dir.display());
         return Err(Error::new(SqlState::UNDEFINED_FILE, message));
     }
     let folder = Folder::open(&config.data_dir)?;
     if folder.groups == 0 {
-        let message = format!("data folder \"{}\" was never filled", config.data_dir.display());
+        let message = format!("data directory \"{}\" was never initialized", config.data_dir.display());
         return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
     Ok(folder)

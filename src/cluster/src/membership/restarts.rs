@@ -49,7 +49,7 @@ impl Cluster {
         match tokio::time::timeout(ANSWER_MAX, nodes.ask_leader_whether_needed()).await {
             Ok(Ok(reason)) => reason,
             Ok(Err(error)) => Some(error.message().to_owned()),
-            Err(_) => Some("the node that leads does not answer".to_owned()),
+            Err(_) => Some("the leader does not respond".to_owned()),
         }
     }
 
@@ -58,7 +58,9 @@ impl Cluster {
         let member = self.meta.view().members.get(node).map(|member| member.replica.0);
         let known =
             self.nodes().into_iter().find(|status| member.is_none_or(|number| status.number == Some(number)));
-        known.map_or(Some("it does not belong to the cluster".to_owned()), |status| status.needed_because)
+        known.map_or(Some("this node is not a member of the cluster".to_owned()), |status| {
+            status.needed_because
+        })
     }
 }
 
@@ -67,15 +69,15 @@ impl Nodes {
     fn unfit_because(&self, node: NodeId, statuses: &[Status]) -> Option<&'static str> {
         let reports = self.reports.lock();
         let known = reports.get(&node).filter(|(at, _)| at.elapsed() < REPORT_AGE_MAX);
-        let Some((_, report)) = known else { return Some("does not answer") };
+        let Some((_, report)) = known else { return Some("does not respond") };
         let is_behind = |status: &Status| {
             report.applied.get(&status.group).map_or(0, |index| index.0) + LAG_MAX < status.commit.0
         };
         let obstacles = [
             (report.has_failed, "has failed"),
             (report.is_draining, "is drained"),
-            (statuses.iter().any(is_behind), "has still to catch up"),
-            (report.missing_objects > 0, "has still to fetch objects"),
+            (statuses.iter().any(is_behind), "is still catching up"),
+            (report.missing_objects > 0, "is still fetching objects"),
         ];
         obstacles.into_iter().find_map(|(is_so, why)| is_so.then_some(why))
     }
@@ -83,11 +85,11 @@ impl Nodes {
     async fn ask_leader_whether_needed(&self) -> Result<Option<String>> {
         let unknown = |why: &str| Error::new(SqlState::CANNOT_CONNECT_NOW, why.to_owned());
         let leader = *self.leader.borrow();
-        let leader = leader.ok_or_else(|| unknown("no node leads the cluster"))?;
+        let leader = leader.ok_or_else(|| unknown("the cluster has no leader"))?;
         let mut stream = self.call(leader, Purpose::Ask, Vec::new()).await?;
         match ask_on(&mut stream, &Question::AmINeeded).await? {
             Answer::Needed(reason) => Ok(reason),
-            _ => Err(unknown("the node that was asked does not lead the cluster")),
+            _ => Err(unknown("the contacted node is not the leader of the cluster")),
         }
     }
 }

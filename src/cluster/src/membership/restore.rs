@@ -61,8 +61,10 @@ async fn fill(
     if let Some(url) = &config.object_store
         && owner_of(url, &config.data_dir.join("cache")).await? != 0
     {
-        let message = format!("object store \"{}\" belongs to a cluster already", crate::redact_url(url));
-        return Err(Error::new(SqlState::OBJECT_IN_USE, message).with_hint("Give an empty prefix."));
+        let message = format!("object store \"{}\" already belongs to a cluster", crate::redact_url(url));
+        return Err(
+            Error::new(SqlState::OBJECT_IN_USE, message).with_hint("Set --object-store to an empty prefix.")
+        );
     }
     let written = {
         let config = config.clone();
@@ -139,8 +141,8 @@ fn begin(target: &Path) -> Result<()> {
     match begun.map_err(|cause| Error::io(target.display(), cause))? {
         true => Ok(()),
         false => {
-            let message = format!("folder \"{}\" is not empty", target.display());
-            let hint = "A restore makes a new data folder.";
+            let message = format!("directory \"{}\" is not empty", target.display());
+            let hint = "A restore creates a new data directory. Set --data-dir to an empty or new directory.";
             Err(Error::new(SqlState::OBJECT_IN_USE, message).with_hint(hint))
         }
     }

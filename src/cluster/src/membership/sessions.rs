@@ -60,7 +60,7 @@ impl Cluster {
         tokio::select! {
             biased;
             ended = wait => ended,
-            () = self.is_cut_off(nodes) => Err(Leaderless::error("this node reaches too few others to have a leader")),
+            () = self.is_cut_off(nodes) => Err(Leaderless::error("this node cannot reach a majority of the voters")),
         }
     }
 

@@ -41,7 +41,11 @@ impl Cluster {
                     && others.join.is_empty()
                     && others.rpc.address.parse::<SocketAddr>().is_ok() =>
             {
-                tracing::warn!(%error, "no other node can join this one");
+                tracing::warn!(
+                    %error,
+                    "RPC: cannot listen on the --rpc address, so this node runs alone and no other node \
+                     can join it; correct --rpc or the certificates to form a cluster"
+                );
                 return Cluster::open_alone(config, folder).await;
             }
             bound => bound?,
@@ -132,7 +136,11 @@ impl Cluster {
                     cluster.keep_replicas(&nodes).await
                 };
                 if let Err(error) = kept.await {
-                    tracing::warn!(%error, "the groups' replicas are not yet what the list of nodes says");
+                    tracing::warn!(
+                        %error,
+                        "cluster membership: could not update the Raft groups to match the list of nodes; \
+                         retrying"
+                    );
                 }
             }
         }
@@ -169,8 +177,10 @@ async fn learn_anew(
 ) -> Result<Found> {
     tracing::error!(
         folder = %config.data_dir.display(),
-        "this data folder is an older copy, and has forgotten what the node promised: it learns anew from the others once one of them leads. \
-         If none ever will, stop all nodes, run \"quiver recover\" on the newest data folder, and let the others join it from empty folders"
+        "cluster membership: this data directory is an outdated copy and may lack votes and log entries \
+         that the node acknowledged; the node will copy the data from the other nodes once they have a \
+         leader. If they cannot elect one, stop all nodes, run \"quiver recover\" on the newest data \
+         directory, and let the others join it with empty data directories"
     );
     let addresses: Vec<String> = join.iter().cloned().chain(standing.addresses()).collect();
     let node = new_node();
@@ -200,12 +210,14 @@ async fn refuse_strangers(endpoint: &Endpoint, addresses: &[String]) -> Result<(
                 return Err(error);
             }
             Err(error) if error.state() == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {
-                return Err(error.with_hint("Start it on an empty data folder to have it join as a new one."));
+                return Err(error.with_hint(
+                    "Start this node with an empty data directory, so that it joins as a new node.",
+                ));
             }
             Err(error) if error.state() == SqlState::CONFIG_FILE_ERROR => refusal = Some(error),
             Err(error) => tracing::debug!(%address, %error, "a node that was named does not answer"),
         }
     }
-    let hint = "A data folder that was used joins no other cluster: start on an empty one.";
+    let hint = "A used data directory cannot join another cluster. Start with an empty one.";
     refusal.map_or(Ok(()), |error| Err(error.with_hint(hint)))
 }

@@ -267,14 +267,14 @@ impl Cluster {
     pub async fn transfer_leadership(&self, number: u64) -> Result<()> {
         let (nodes, node) = self.node_by_number(number)?;
         let refused = |why: &str| {
-            let message = format!("node {number} cannot lead now: {why}");
+            let message = format!("node {number} cannot become the leader now: {why}");
             Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
         };
         if node == nodes.node {
             return Ok(());
         }
         if !nodes.has_reported(node) {
-            return refused("it has not been heard of lately");
+            return refused("it has not reported recently");
         }
         if nodes.missing_objects_of(node).is_none() {
             return refused("it is drained, or has failed");
@@ -322,14 +322,14 @@ impl Cluster {
             }
             answer => Err(Error::new(
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                format!("node {number} does not do so now: {answer:?}"),
+                format!("node {number} did not accept the drain request: {answer:?}"),
             )),
         }
     }
 }
 
 fn no_heir(number: u64) -> Error {
-    let message = format!("node {number} still leads: no other one can take over");
+    let message = format!("node {number} is still the leader: no other node can take over");
     Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-        .with_hint("It hands the lead over as soon as one can.")
+        .with_hint("It transfers the leadership as soon as another node can take over.")
 }

@@ -30,7 +30,11 @@ impl EventLog {
         };
         let Some(leader) = status.leader else {
             if self.led_since.take().is_some() {
-                tracing::warn!(target: EVENTS, term = status.term.0, "this node knows no leader");
+                tracing::warn!(
+                    target: EVENTS, term = status.term.0,
+                    "this node has lost contact with the leader; waiting for an election, which needs a \
+                     majority of the voters"
+                );
             }
             return;
         };
@@ -65,7 +69,10 @@ impl EventLog {
             match self.roles.insert(node, role) {
                 // Such a node may have joined between the start and the first call.
                 None if is_first && !member.removed && id != nodes.node => {
-                    tracing::info!(target: EVENTS, node, address, role, "a node joined earlier")
+                    tracing::info!(
+                        target: EVENTS, node, address, role,
+                        "a node joined the cluster earlier"
+                    )
                 }
                 before if is_first || before == Some(role) => {}
                 _ if member.removed => tracing::info!(target: EVENTS, node, address, "a node was removed"),
@@ -77,10 +84,13 @@ impl EventLog {
             }
             match nodes.has_reported(id) {
                 true if self.silent.remove(&node) => {
-                    tracing::info!(target: EVENTS, node, address, "a node reports again")
+                    tracing::info!(target: EVENTS, node, address, "a node is reporting to the leader again")
                 }
                 false if self.silent.insert(node) => {
-                    tracing::warn!(target: EVENTS, node, address, "a node has stopped reporting")
+                    tracing::warn!(
+                        target: EVENTS, node, address,
+                        "a node has stopped reporting to the leader; check that it is running and reachable"
+                    )
                 }
                 _ => {}
             }

@@ -143,9 +143,9 @@ pub(crate) async fn ask_on(
 ) -> Result<Answer> {
     let asked = async {
         write(stream, question).await?;
-        read(stream).await?.ok_or_else(|| lost("it was closed"))
+        read(stream).await?.ok_or_else(|| lost("the peer closed it"))
     };
-    tokio::time::timeout(ANSWER_MAX, asked).await.unwrap_or_else(|_| Err(lost("it does not answer")))
+    tokio::time::timeout(ANSWER_MAX, asked).await.unwrap_or_else(|_| Err(lost("the request timed out")))
 }
 
 /// Writes one message.
@@ -153,8 +153,8 @@ pub(crate) async fn write<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), 
     // In one piece: each write is a packet, and wakes the other side.
     let mut bytes = vec![0; 4];
     rmp_serde::encode::write_named(&mut bytes, message)
-        .map_err(|cause| Error::internal(format!("a message to a node: {cause}")))?;
-    let length = u32::try_from(bytes.len() - 4).map_err(|_| lost("a message is too long"))?;
+        .map_err(|cause| Error::internal(format!("could not encode an RPC message: {cause}")))?;
+    let length = u32::try_from(bytes.len() - 4).map_err(|_| lost("an RPC message is too long"))?;
     bytes[..4].copy_from_slice(&length.to_le_bytes());
     stream.write_all(&bytes).await.map_err(lost)?;
     stream.flush().await.map_err(lost)
@@ -172,13 +172,13 @@ pub(crate) async fn read_up_to<T: DeserializeOwned>(
 ) -> Result<Option<T>> {
     let Ok(length) = stream.read_u32_le().await else { return Ok(None) };
     if length as usize > bytes_max {
-        return Err(lost("a message is too long"));
+        return Err(lost("an RPC message is too long"));
     }
     let mut bytes = vec![0; length as usize];
     stream.read_exact(&mut bytes).await.map_err(lost)?;
     rmp_serde::from_slice(&bytes)
         .map(Some)
-        .map_err(|cause| lost(format!("a message cannot be read: {cause}")))
+        .map_err(|cause| lost(format!("could not decode an RPC message: {cause}")))
 }
 
 pub(crate) fn lost(why: impl std::fmt::Display) -> Error {

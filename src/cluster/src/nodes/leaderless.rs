@@ -9,7 +9,9 @@ pub struct Leaderless;
 impl Leaderless {
     pub(crate) fn error(message: &str) -> Error {
         Error::new(SqlState::CANNOT_CONNECT_NOW, message)
-            .with_hint("More than half of the cluster's nodes must run and reach each other.")
+            .with_hint(
+                "More than half of the cluster's voting nodes must be running and able to reach each other.",
+            )
             .with_source(Leaderless)
     }
 
@@ -21,12 +23,12 @@ impl Leaderless {
 
 impl std::fmt::Display for Leaderless {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("no leader answers")
+        f.write_str("no leader responds")
     }
 }
 
 impl std::error::Error for Leaderless {}
 
 pub(crate) fn no_leader() -> Error {
-    Leaderless::error("the cluster has no leader now")
+    Leaderless::error("the cluster currently has no leader")
 }

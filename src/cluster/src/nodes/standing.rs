@@ -86,21 +86,25 @@ impl Standing {
             && let Err(error) = stamp::renew(dir, is_durable)
         {
             // A full disk must not stop the node, and its log does not grow then either.
-            tracing::debug!(%error, "the data folder's stamp could not be renewed");
+            tracing::debug!(%error, "the data directory's stamp could not be renewed");
         }
     }
 
     /// What a started node waits for.
     pub(crate) fn lack(&self) -> &'static str {
         if self.needs_floor() {
-            "This node's data folder is a copy of a node that was running or had crashed, so it may lack what the node promised. It takes \
-             part once all voters run, or once the others have a leader. If nodes are lost for good or their copies are of different times, \
-             stop all nodes, run \"quiver recover\" on the newest data folder, and let the others join it from empty folders."
+            "This node's data directory was copied from a running or crashed node, so it may lack votes \
+             and log entries that the node acknowledged. The node rejoins once all voters are running, or \
+             once the others have a leader. If nodes are permanently lost or their copies were made at \
+             different times, stop all nodes, run \"quiver recover\" on the newest data directory, and \
+             let the others join it with empty data directories."
         } else if self.incarnations.lock().is_copy() {
-            "This node's data folder was copied, and may be older than what the node promised. It takes part once enough other nodes run that \
-             know; if they are lost for good, see quiver recover."
+            "This node's data directory was copied and may be outdated. The node rejoins once enough \
+             other nodes are running to confirm that it is current. If they are permanently lost, use \
+             \"quiver recover\"."
         } else {
-            "This node has started, and takes part once enough other nodes run. If they are lost for good, see quiver recover."
+            "This node has started and rejoins the cluster once enough other nodes are running. If they \
+             are permanently lost, use \"quiver recover\"."
         }
     }
 
@@ -147,7 +151,11 @@ impl Standing {
         if cause.state() == SqlState::SNAPSHOT_TOO_OLD
             && let Err(error) = self.incarnations.lock().mark_outdated()
         {
-            tracing::warn!(%error, "the next start has to ask again whether the data folder is outdated");
+            tracing::warn!(
+                %error,
+                "cluster membership: could not mark the data directory as outdated; the next start will \
+                 check it with the other nodes again"
+            );
         }
         self.failure.lock().get_or_insert(cause);
     }
@@ -171,7 +179,7 @@ impl Standing {
             self.last.write().insert(hello.node, token);
             return Ok(());
         }
-        let message = format!("the data folder of node {} is an older copy", hello.address);
+        let message = format!("the data directory of node {} is an outdated copy", hello.address);
         Err(Error::new(SqlState::SNAPSHOT_TOO_OLD, message))
     }
 

@@ -113,7 +113,11 @@ impl Carrier {
             Err(error) => {
                 self.nodes.note_refusal(&error);
                 if self.nodes.said.is_due(&error.to_string()) {
-                    tracing::warn!(%error, "a node cannot be reached");
+                    tracing::warn!(
+                        %error,
+                        "Raft: could not connect to another node; retrying (check that it is running and \
+                         that its --rpc address is reachable)"
+                    );
                 }
                 None
             }

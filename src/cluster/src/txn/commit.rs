@@ -47,7 +47,7 @@ impl Txn {
             self.end_staged();
             return outcome.into_result();
         }
-        let message = "a commit panicked: whether it has taken effect is not known";
+        let message = "a commit panicked, and its outcome is unknown";
         Err(Error::new(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, message))
     }
 

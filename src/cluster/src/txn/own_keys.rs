@@ -145,7 +145,7 @@ fn columns_by_id(layout: &TableLayout, batch: &RecordBatch, ids: &[ColumnId]) ->
             return computed.evaluate(layout, inputs, batch.num_rows());
         }
         position(id).map(|at| batch.column(at).clone()).ok_or_else(|| {
-            Error::unsupported("a key over a column that was added in the same transaction as its rows")
+            Error::unsupported("a key on a column that was added in the same transaction as its rows")
         })
     };
     ids.iter().map(column).collect()

@@ -24,7 +24,7 @@ impl Txn {
             ));
         }
         if group.last_commit().0 > clock().0 + CLOCK_OFFSET_MAX {
-            let message = "the past cannot be read while the clock is behind the last commit";
+            let message = "cannot run AS OF SYSTEM TIME while the system clock is behind the last commit";
             return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 .with_detail(format!("The last commit was at {}.", shown(group.last_commit()))));
         }

@@ -150,7 +150,7 @@ impl Txn {
         }
         Err(Error::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            "the temporary objects of this session were lost in a change of leader",
+            "the temporary objects of this session were lost when the leader changed",
         ))
     }
 

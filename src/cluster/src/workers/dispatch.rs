@@ -110,7 +110,10 @@ impl Slot {
                 if control.cancel.load(Ordering::Acquire) || !leads() {
                     return Err(Error::new(SqlState::QUERY_CANCELED, "background job was cancelled"));
                 }
-                match news.map_err(|_| lost("it does not answer"))??.ok_or_else(|| lost("it was closed"))? {
+                match news
+                    .map_err(|_| lost("the request timed out"))??
+                    .ok_or_else(|| lost("the peer closed it"))?
+                {
                     JobNews::Progress { done_rows, total_rows, building } => {
                         control.done_rows.store(done_rows, Ordering::Relaxed);
                         control.total_rows.store(total_rows, Ordering::Relaxed);

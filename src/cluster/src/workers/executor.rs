@@ -74,7 +74,7 @@ impl Executor {
     ) -> Result<()> {
         let (mut from, mut to) = tokio::io::split(stream);
         let order: JobOrder =
-            read_up_to(&mut from, MESSAGE_BYTES_MAX).await?.ok_or_else(|| lost("it was closed"))?;
+            read_up_to(&mut from, MESSAGE_BYTES_MAX).await?.ok_or_else(|| lost("the peer closed it"))?;
         let control = JobControl { threads, ..JobControl::default() };
         let (env, layouts, own, yields) = (env.clone(), layouts.clone(), control.clone(), order.yields);
         let work = move || {
@@ -115,7 +115,7 @@ impl Executor {
         let accepted = async {
             write(to, &JobNews::Finished(output.publish.clone()?)).await?;
             let answer = tokio::time::timeout(ACCEPT_MAX, read::<Accept>(from)).await;
-            answer.map_err(|_| lost("it does not answer"))??.ok_or_else(|| lost("it was closed"))
+            answer.map_err(|_| lost("the request timed out"))??.ok_or_else(|| lost("the peer closed it"))
         };
         if let Err(error) = accepted.await {
             let told = write(to, &JobNews::Failed(error.into())).await;
@@ -149,8 +149,8 @@ impl Cluster {
     /// Does a job for the leader.
     pub(crate) async fn serve_job(&self, stream: Stream) -> Result<()> {
         let group = self.data.values().next().filter(|_| self.takes_jobs());
-        let group =
-            group.ok_or_else(|| Error::new(SqlState::CANNOT_CONNECT_NOW, "the node takes no jobs now"))?;
+        let group = group
+            .ok_or_else(|| Error::new(SqlState::CANNOT_CONNECT_NOW, "the node is not accepting jobs now"))?;
         self.workers.executor.serve(&group.env, &self.layouts, self.config.background_threads, stream).await
     }
 }

@@ -81,8 +81,9 @@ impl Link {
                 }
             };
             write(&mut stream, request).await?;
-            let reply =
-                read_up_to(&mut stream, MESSAGE_BYTES_MAX).await?.ok_or_else(|| lost("it was closed"))?;
+            let reply = read_up_to(&mut stream, MESSAGE_BYTES_MAX)
+                .await?
+                .ok_or_else(|| lost("the peer closed it"))?;
             let mut idle = self.idle.lock();
             if idle.len() < IDLE_STREAMS_MAX {
                 idle.push(stream);
@@ -98,7 +99,7 @@ impl Link {
         tokio::select! {
             biased;
             reply = asked => reply,
-            _ = is_gone.wait_for(|is_gone| *is_gone) => Err(lost("its heartbeats have ended")),
+            _ = is_gone.wait_for(|is_gone| *is_gone) => Err(lost("its heartbeats have stopped")),
         }
     }
 }

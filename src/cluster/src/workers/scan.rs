@@ -243,7 +243,7 @@ impl SpreadScan {
             loop {
                 let reply = read_up_to(&mut stream, MESSAGE_BYTES_MAX).await?;
                 liveness.lock().note_message(matches!(reply, Some(ScanReply::Waiting)));
-                match reply.ok_or_else(|| lost("it was closed"))? {
+                match reply.ok_or_else(|| lost("the peer closed it"))? {
                     ScanReply::Working | ScanReply::Waiting => {}
                     ScanReply::Batch(batch) => {
                         room = room.checked_sub(batch.0.len()).ok_or_else(too_large)?;
@@ -305,5 +305,5 @@ fn is_of_node(error: &Error) -> bool {
 }
 
 fn too_large() -> Error {
-    Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "the answer of a query node does not fit into memory")
+    Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "the response of a query node does not fit into memory")
 }

@@ -84,7 +84,7 @@ impl Scanner {
         let _turn = self.turns.acquire().await;
         let (mut from, mut to) = tokio::io::split(stream);
         let request: ScanRequest =
-            read_up_to(&mut from, MESSAGE_BYTES_MAX).await?.ok_or_else(|| lost("it was closed"))?;
+            read_up_to(&mut from, MESSAGE_BYTES_MAX).await?.ok_or_else(|| lost("the peer closed it"))?;
         // Decoding makes a second copy of the rows that a fragment carries.
         let _memory = self.memory.try_reserve("a plan fragment", request.fragment_bytes.saturating_mul(2))?;
         let mut fragment = vec![0; request.fragment_bytes];

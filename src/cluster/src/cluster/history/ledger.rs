@@ -144,8 +144,9 @@ impl Ledger {
         let (newest, survey) = (self.newest()?, self.survey(own)?);
         let later = survey.unknown.iter().filter(|path| !self.kept.contains(*path)).count();
         let behind = newest.and_then(|newest| self.why_behind(&newest, own)).filter(|_| later > 0);
-        let behind = behind
-            .map(|why| format!("{why} The store has {later} objects that the data folder does not know."));
+        let behind = behind.map(|why| {
+            format!("{why} The store has {later} objects that are unknown to the data directory.")
+        });
         let reasons: Vec<String> = behind.into_iter().chain(survey.describe_missing()).collect();
         Ok((!reasons.is_empty()).then(|| reasons.join(" ")))
     }
@@ -182,8 +183,8 @@ impl Ledger {
         }
         (!self.has_reached(newest, own)).then(|| {
             format!(
-                "The store's last history record, written at {at} after {} log entries, is not part of the history in the data folder, \
-                 which has {} entries.",
+                "The store's last history record, written at {at} after {} log entries, is not part of \
+                 the history in the data directory, which has {} entries.",
                 newest.progress.entries(),
                 own.inherited().entries()
             )
@@ -212,7 +213,8 @@ impl Ledger {
         tracing::warn!(
             objects = paths.len(),
             list,
-            "the object store has objects that another history may need; they are kept until you delete the list and restart"
+            "object store: found objects that a newer copy of the data directory may need; they are kept \
+             until you delete the list object and restart"
         );
         self.kept.extend(paths);
         Ok(())
@@ -238,7 +240,9 @@ impl Ledger {
 impl Survey {
     fn describe_missing(&self) -> Option<String> {
         let (first, count) = (self.missing.first()?, self.missing.len());
-        Some(format!("The store lacks {count} objects that the data folder needs, among them \"{first}\"."))
+        Some(format!(
+            "The object store lacks {count} objects that the data directory needs, among them \"{first}\"."
+        ))
     }
 }
 

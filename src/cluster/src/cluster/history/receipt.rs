@@ -37,7 +37,7 @@ impl Receipt {
             true => [0; 3],
             false => decode(&bytes).ok_or_else(|| {
                 Error::corrupt(format!(
-                    "\"{}\" is not a history receipt that this version reads",
+                    "\"{}\" is not a history receipt that this version can read",
                     path.display()
                 ))
                 .with_hint("Unless a newer Quiver wrote it, remove the file and run \"quiver recover\".")

@@ -72,11 +72,14 @@ impl Record {
         let parts = state_bytes::decode(MAGIC, &bytes).ok();
         let record = parts.and_then(|parts| rmp_serde::from_slice::<Record>(parts.first()?).ok());
         let unreadable = || {
-            Error::corrupt(format!("object \"{}\" is not a history record that this version reads", path(number)))
-                .with_hint(format!(
-                    "Unless a newer Quiver wrote it, delete the objects under \"{FOLDER}/\". The next start then checks the store against \
-                     the data folder and writes a new record."
-                ))
+            Error::corrupt(format!(
+                "object \"{}\" is not a history record that this version can read",
+                path(number)
+            ))
+            .with_hint(format!(
+                "Unless a newer Quiver wrote it, delete the objects under \"{FOLDER}/\". The next \
+                     start then checks the store against the data directory and writes a new record."
+            ))
         };
         record.filter(|record| record.number == number).map(Some).ok_or_else(unreadable)
     }

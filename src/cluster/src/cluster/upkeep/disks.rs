@@ -39,9 +39,17 @@ impl Upkeep {
         let (free, reserve) = (cluster.disk.free(), cluster.disk.reserve());
         match is_short {
             true => {
-                tracing::warn!(free, reserve, others = are_short, "disks are nearly full: rows are refused")
+                tracing::warn!(
+                    free,
+                    reserve,
+                    others = are_short,
+                    "disk: free space is below --disk-reserve on this node or on too many others, so new \
+                     rows are rejected; free some disk space"
+                )
             }
-            false => tracing::warn!(free, reserve, "there is room on the disks again"),
+            false => {
+                tracing::warn!(free, reserve, "disk: there is enough free space again; new rows are accepted")
+            }
         }
     }
 }

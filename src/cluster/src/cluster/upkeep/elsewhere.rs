@@ -65,7 +65,10 @@ pub(super) async fn run_elsewhere(
                     Ok(publish) => return Ok(Some(publish)),
                     Err(error) if error.state() == SqlState::QUERY_CANCELED => {}
                     Err(error) => {
-                        tracing::warn!(node = address, %error, "a node has not finished a job, another one does it")
+                        tracing::warn!(
+                            node = address, %error,
+                            "background job: a data node did not finish a job; running it on another node"
+                        )
                     }
                 }
                 tried.push(address);

@@ -83,7 +83,10 @@ impl State {
                 Err(error) => {
                     self.warned_at = Some(Instant::now());
                     cluster.monitoring.job_failures.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-                    tracing::warn!(%table, %error, "deleting expired rows failed and will be tried again");
+                    tracing::warn!(
+                        %table, %error,
+                        "row expiration: could not delete expired rows; retrying later"
+                    );
                 }
             }
         }

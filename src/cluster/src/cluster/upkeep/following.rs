@@ -74,7 +74,11 @@ impl Cluster {
             if !objects.has_copies() {
                 dropped.leave();
             } else if !serves && let Err(error) = dropped.destroy() {
-                tracing::warn!(shard = %dropped.id(), %error, "objects of a dropped shard are still there");
+                tracing::warn!(
+                    shard = %dropped.id(), %error,
+                    "garbage collection: could not delete this follower's objects of a dropped shard; \
+                     they take up disk space but do not affect queries"
+                );
             }
         }
         let Some(env) = self.data.values().next().map(|group| &group.env) else { return };

@@ -217,7 +217,10 @@ impl Upkeep {
         } else {
             cluster.monitoring.job_failures.fetch_add(1, Ordering::Relaxed);
             let (kind, table, shard) = (running.kind_name(), running.table.0, job.shard.0);
-            tracing::warn!(kind, table, shard, %error, "background work failed and will be tried again");
+            tracing::warn!(
+                kind, table, shard, %error,
+                "background maintenance: a job failed; retrying later"
+            );
         }
         let rest = if error.state() == SqlState::DISK_FULL { FULL_BACK_OFF } else { BACK_OFF };
         self.state.lock().backing_off.insert(job.shard, Instant::now() + rest);
@@ -243,8 +246,9 @@ impl Upkeep {
             if let Some(job) = claimed {
                 let guard = CancelOnDrop(job.control.clone());
                 let task = self.spawn(cluster, group, place.clone(), job, None);
-                let result =
-                    task.await.unwrap_or_else(|panic| Err(Error::internal(format!("a job failed: {panic}"))));
+                let result = task.await.unwrap_or_else(|panic| {
+                    Err(Error::internal(format!("a background job failed: {panic}")))
+                });
                 std::mem::forget(guard);
                 return result.map(|()| true);
             }

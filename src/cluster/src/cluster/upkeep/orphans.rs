@@ -36,8 +36,18 @@ impl Upkeep {
         let command = Command { blobs, ..Command::new(Kind::DropShards, TxnId(0)) };
         match cluster.propose_data(group, &command, Stamp::checked_in(term)).await {
             Ok(Outcome::Done) => {}
-            Ok(outcome) => return tracing::warn!(?outcome, "dropped tables' shards are still there"),
-            Err(error) => return tracing::warn!(%error, "dropped tables' shards are still there"),
+            Ok(outcome) => {
+                return tracing::warn!(
+                    ?outcome,
+                    "garbage collection: could not remove the shards of dropped tables; retrying later"
+                );
+            }
+            Err(error) => {
+                return tracing::warn!(
+                    %error,
+                    "garbage collection: could not remove the shards of dropped tables; retrying later"
+                );
+            }
         }
         for shard in orphans {
             self.state.lock().orphans.remove(&shard.id());
@@ -47,7 +57,11 @@ impl Upkeep {
             let destroyed: Result<()> = destroyed
                 .unwrap_or_else(|panic| Err(Error::internal(format!("a storage task failed: {panic}"))));
             if let Err(error) = destroyed {
-                tracing::warn!(%error, shard = %id, "objects of a dropped shard are still there");
+                tracing::warn!(
+                    %error, shard = %id,
+                    "garbage collection: could not delete this follower's objects of a dropped shard; \
+                     they take up disk space but do not affect queries"
+                );
                 self.sweep_later();
             }
         }
@@ -72,7 +86,10 @@ impl Upkeep {
         let cluster = cluster.clone();
         drop(tokio::task::spawn_blocking(move || {
             if let Err(error) = cluster.sweep_dropped_shards() {
-                tracing::warn!(%error, "objects of dropped shards are still there");
+                tracing::warn!(
+                    %error,
+                    "garbage collection: could not delete the objects of dropped shards; retrying later"
+                );
                 cluster.upkeep.sweep_later();
             }
         }));

@@ -35,7 +35,11 @@ impl Upkeep {
             if !leads && !group.env.objects.has_copies() {
                 group.env.evict_released();
             } else if let Err(error) = group.env.delete_released(&confirm) {
-                tracing::warn!(%error, "objects that no table needs any more could not be deleted yet");
+                tracing::warn!(
+                    %error,
+                    "garbage collection: could not delete objects that no table needs any more; retrying \
+                     later"
+                );
                 cluster.upkeep.state.lock().release_at = Some(Instant::now() + RELEASE_AGAIN);
             }
             drop(turn);
@@ -56,7 +60,10 @@ impl Cluster {
         }
         let command = Command::new(Kind::TrimPast, TxnId(0));
         if let Err(error) = self.propose_meta(&command, Stamp::any_term().with_ts(clock())).await {
-            tracing::warn!(%error, "expired history could not be removed yet");
+            tracing::warn!(
+                %error,
+                "background maintenance: could not remove expired history; retrying later"
+            );
         }
     }
 
@@ -80,7 +87,10 @@ impl Cluster {
                 .await
         };
         if let Err(error) = reserved.await {
-            tracing::warn!(%error, "a clone that was rolled back could not be dropped yet");
+            tracing::warn!(
+                %error,
+                "background maintenance: could not drop a table clone that was rolled back; retrying later"
+            );
         }
     }
 }

@@ -109,7 +109,10 @@ impl Upkeep {
         drop(tokio::task::spawn_blocking(move || {
             for (group, shard) in shards.iter().filter(|(_, shard)| !cluster.awaits_objects(shard)) {
                 if let Err(error) = shard.collect_garbage(&|| cluster.confirm_lead(group)) {
-                    tracing::warn!(shard = %shard.id(), %error, "objects that nobody needs are still there");
+                    tracing::warn!(
+                        shard = %shard.id(), %error,
+                        "garbage collection: could not delete the unused objects of a shard; retrying later"
+                    );
                 }
             }
             drop(turn);

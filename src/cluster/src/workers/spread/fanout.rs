@@ -257,7 +257,7 @@ impl<'a> Fanout<'a> {
                 failure.into()
             }
             Ok(SearchReply::Loaded | SearchReply::UnknownDigest) => {
-                Error::internal("a reply to another request")
+                Error::internal("received the response to a different request")
             }
             Err(error) => error,
         };
