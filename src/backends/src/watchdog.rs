@@ -15,7 +15,11 @@ pub(super) fn start(backends: &Arc<Backends>) {
     let backends = Arc::downgrade(backends);
     let watching = thread::Builder::new().name("quiver-watchdog".to_owned()).spawn(move || watch(&backends));
     if let Err(cause) = watching {
-        tracing::error!(%cause, "no thread watches over statements: one that computes for long may not see its timeout");
+        tracing::error!(
+            %cause,
+            "statement watchdog: could not start its thread, so CPU-bound statements may overrun their \
+             timeouts; check the limit on threads and restart"
+        );
     }
 }
 

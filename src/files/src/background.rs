@@ -9,7 +9,7 @@ use quiver_base::{Error, Result, interrupt_flag, interruptible};
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     let flag = interrupt_flag();
     let done = tokio::task::spawn_blocking(move || interruptible(flag, work)).await;
-    done.unwrap_or_else(|panic| Err(Error::internal(format!("a task for a file failed: {panic}"))))
+    done.unwrap_or_else(|panic| Err(Error::internal(format!("a file task failed: {panic}"))))
 }
 
 /// Calls `next` on a thread of its own until it returns no item or fails, or until the stream is dropped. At most `ahead` items wait.

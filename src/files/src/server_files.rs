@@ -22,7 +22,7 @@ pub fn allowed_prefix(text: &str) -> Result<String> {
     if text.contains('*') {
         return Err(Error::new(
             SqlState::CONFIG_FILE_ERROR,
-            "name a directory or a prefix, without wildcards",
+            "expected a directory or a bucket prefix without wildcards",
         ));
     }
     Ok(resolved(Location::parse(text)?).to_string())
@@ -89,7 +89,7 @@ impl ServerFiles {
         {
             return Err(Error::new(
                 SqlState::INVALID_NAME,
-                "the path of a server's file must be absolute, without \"..\"",
+                "a file path on the server must be absolute and must not contain \"..\"",
             )
             .with_hint("For a file on the client, use quiver load, quiver export or psql's \\copy with a FORMAT option."));
         }

@@ -15,7 +15,7 @@ const POLL: Duration = Duration::from_millis(500);
 /// Where a backup goes.
 #[derive(Debug, Args)]
 pub(crate) struct Backup {
-    /// A folder of the server's machine, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix
+    /// A directory on the server's machine, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix
     #[arg(value_name = "PLACE")]
     place: String,
     #[command(flatten)]
@@ -25,10 +25,10 @@ pub(crate) struct Backup {
 /// What is restored, and where to.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// Where the backups are: a folder, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix
+    /// The backup destination to restore from: a directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix
     #[arg(value_name = "PLACE")]
     place: String,
-    /// A moment behind the backup, as '2026-12-22 14:05' (UTC unless it names a zone), or `latest`; needs the archived log
+    /// A time after the backup, as '2026-12-22 14:05' (UTC unless it names a zone), or `latest`; needs the archived log
     /// [default: the moment of the backup]
     #[arg(long, value_name = "TIME")]
     to: Option<String>,
@@ -86,7 +86,7 @@ pub(crate) async fn restore(restore: &Restore, config: &Config) -> Result<()> {
     bar.finish_and_clear();
     let report = restored?;
     println!(
-        "{} has the data of {} (backup {}, {} objects, {} MB)",
+        "{} now contains the data as of {} (backup {}, {} objects, {} MB)",
         config.data_dir.display(),
         show_moment(report.at),
         report.backup,
@@ -95,8 +95,8 @@ pub(crate) async fn restore(restore: &Restore, config: &Config) -> Result<()> {
     );
     if until.is_some_and(|until| until > report.archived_until && until != u64::MAX) {
         match report.next_backup {
-            Some(next) => println!("no later change is archived before backup {next}"),
-            None => println!("no later change is archived"),
+            Some(next) => println!("the archive contains no later changes before backup {next}"),
+            None => println!("the archive contains no later changes"),
         }
     }
     Ok(())

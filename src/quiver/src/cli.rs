@@ -20,16 +20,16 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Start a server. An empty data folder becomes a complete one; nothing else is needed.
+    /// Start a server. An empty data directory is initialized automatically.
     Start(Options),
     /// Start a server, load a sample of real embeddings through a PostgreSQL connection, search it, and go on serving.
     Demo(Options),
-    /// Make a data folder the only node of a new cluster, when most nodes of the old one are lost for good. Its server must not run. What had
-    /// not reached it is gone.
+    /// Make a data directory the only node of a new cluster after a majority of the nodes is permanently lost. Its server must be stopped.
+    /// Changes that had not reached this node are lost.
     Recover(Recovery),
-    /// Make a backup of a running server, or of its cluster, while everything goes on.
+    /// Make a backup of a running server, or of its cluster, without interrupting it.
     Backup(backup::Backup),
-    /// Make a new data folder of a backup. Start a server on it, and others on empty folders with --join.
+    /// Restore a backup into a new data directory. Start a server on it, and other nodes on empty directories with --join.
     Restore(Box<backup::Restore>),
     /// Load Parquet, Arrow, JSON Lines, CSV or NumPy files into a table of a running server. The table is created if it does not exist.
     Load(Box<load::Load>),
@@ -78,7 +78,10 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
     };
     let config = Config::load(options.clone())?;
     if config.worker_role.is_some() && !matches!(task, Task::Serve) {
-        return Err(Error::new(SqlState::CONFIG_FILE_ERROR, "only quiver start runs a query or data node"));
+        return Err(Error::new(
+            SqlState::CONFIG_FILE_ERROR,
+            "a query node or data node can only be run with \"quiver start\"",
+        ));
     }
     let set_filter = reload::install_logging(&config.log, config.log_format)?;
     allocator::trim_in_background()?;
@@ -130,13 +133,13 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
 /// The data folder is an older copy of the node's, from which the next start learns anew: nothing of this one may be left. Returns only why
 /// that is not possible.
 fn start_again(cause: &Error) -> Error {
-    eprintln!("quiver: starting again: {cause}");
+    eprintln!("quiver: restarting to resynchronize with the cluster: {cause}");
     let program = match std::env::current_exe() {
         Ok(program) => program,
-        Err(error) => return Error::io("cannot start again", error),
+        Err(error) => return Error::io("cannot restart the server", error),
     };
     Error::io(
-        "cannot start again",
+        "cannot restart the server",
         std::process::Command::new(program).args(std::env::args_os().skip(1)).exec(),
     )
 }

@@ -97,7 +97,7 @@ async fn connect_once(config: &Config, connector: Connector) -> std::result::Res
     let timeout = config.get_connect_timeout().copied().unwrap_or(Duration::MAX);
     let Ok(connected) = tokio::time::timeout(timeout, Box::pin(config.connect(connector))).await else {
         return Err((
-            Error::new(SqlState::CONNECTION_FAILURE, "cannot ask the server: timeout expired"),
+            Error::new(SqlState::CONNECTION_FAILURE, "request to the server failed: timeout expired"),
             false,
         ));
     };
@@ -130,7 +130,10 @@ pub(crate) async fn query(client: &Client, sql: &str) -> Result<Vec<Vec<String>>
 pub(crate) fn failed(cause: &tokio_postgres::Error) -> Error {
     let Some(error) = cause.as_db_error() else {
         let reason = cause.source().map(|reason| format!(": {reason}")).unwrap_or_default();
-        return Error::new(SqlState::CONNECTION_FAILURE, format!("cannot ask the server: {cause}{reason}"));
+        return Error::new(
+            SqlState::CONNECTION_FAILURE,
+            format!("request to the server failed: {cause}{reason}"),
+        );
     };
     let told = Error::new(SqlState::CONNECTION_FAILURE, error.message().to_owned());
     let told = error.detail().into_iter().fold(told, |told, detail| told.with_detail(detail.to_owned()));

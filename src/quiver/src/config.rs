@@ -27,7 +27,7 @@ pub(crate) struct Options {
     /// Where other nodes of a cluster reach this one, as host:port [default: none can]
     #[arg(long, env = "QUIVER_RPC", value_name = "ADDR")]
     rpc: Option<String>,
-    /// Nodes of the cluster that an empty data folder is to join, as host:port,…; of no effect on one that belongs to it already
+    /// Nodes of the cluster that an empty data directory joins, as host:port,…; has no effect on a node that is already a member
     #[arg(long, env = "QUIVER_JOIN", value_name = "ADDR,…", value_delimiter = ',')]
     #[serde(default, deserialize_with = "addresses")]
     join: Option<Vec<String>>,
@@ -51,13 +51,13 @@ pub(crate) struct Options {
     #[arg(long, env = "QUIVER_CONSOLE_HOSTS", value_name = "NAME,…", value_delimiter = ',')]
     #[serde(default, deserialize_with = "addresses")]
     console_hosts: Option<Vec<String>>,
-    /// Where segments go: file:///path, s3://bucket/prefix, gs://…, az://… [default: inside the data folder]
+    /// Where segments go: file:///path, s3://bucket/prefix, gs://…, az://… [default: inside the data directory]
     #[arg(long, env = "QUIVER_OBJECT_STORE", value_name = "URL", hide_env_values = true)]
     object_store: Option<String>,
-    /// Disk space in the data folder for copies of a remote store's objects [default: 64GB]
+    /// Disk space in the data directory for cached copies of a remote store's objects [default: 64GB]
     #[arg(long, env = "QUIVER_CACHE_SIZE", value_name = "SIZE")]
     cache_size: Option<String>,
-    /// Where backups are and the log is archived beside them, so that any moment can be restored: a folder, s3://bucket/prefix, gs://…, az://…
+    /// The destination of backups and the archived log, for point-in-time recovery: a directory, s3://bucket/prefix, gs://…, az://…
     /// [default: the log is not archived]
     #[arg(long, env = "QUIVER_ARCHIVE", value_name = "URL", hide_env_values = true)]
     archive: Option<String>,
@@ -120,7 +120,7 @@ pub(crate) struct Options {
     /// Unflushed bytes of one shard past which it is written as a segment; less where rows come slowly and have a vector index [default: 64MB]
     #[arg(long, env = "QUIVER_MEMTABLE_SIZE", value_name = "SIZE")]
     memtable_size: Option<String>,
-    /// Vectors of a segment in a remote object store from which size on an ivfflat search reads parts of them in place of fetching
+    /// The size of a segment's vectors in a remote object store from which an ivfflat search reads parts of them instead of fetching
     /// them into the cache [default: 2GB]
     #[arg(long, env = "QUIVER_COLD_SIZE", value_name = "SIZE")]
     cold_size: Option<String>,
@@ -130,7 +130,7 @@ pub(crate) struct Options {
     /// The longest row, in the log's encoding; a longer one is refused with 54000 [default: 64MB, at most 1GB]
     #[arg(long, env = "QUIVER_ROW_SIZE", value_name = "SIZE")]
     row_size: Option<String>,
-    /// Free disk space that rows leave alone, for DELETE, DROP, VACUUM, checkpoints and a start; 0 keeps none [default: 256MB, on a small disk a twentieth]
+    /// Free disk space reserved for DELETE, DROP, VACUUM, checkpoints and start-up; 0 reserves none [default: 256MB, on a small disk a twentieth]
     #[arg(long, env = "QUIVER_DISK_RESERVE", value_name = "SIZE")]
     disk_reserve: Option<String>,
     /// What to log, as error, warn, info, debug or a tracing filter [default: warn,quiver::cluster=info]
@@ -261,7 +261,7 @@ impl Config {
             false => Ok(()),
         };
         if self.archive_retention.is_some() && self.archive.is_none() {
-            return Err(config_error("archive-retention is set and archive is not"));
+            return Err(config_error("archive-retention requires archive to be set"));
         }
         if let Some(host) = self.console_hosts.iter().find(|host| host.contains([':', '/', '*', ' '])) {
             let message = format!("console-hosts takes names without a scheme, port or wildcard: \"{host}\"");
@@ -291,8 +291,8 @@ fn tls_files(cert: Option<PathBuf>, key: Option<PathBuf>) -> Result<Option<TlsFi
     match (cert, key) {
         (Some(cert), Some(key)) => Ok(Some(TlsFiles { cert, key })),
         (None, None) => Ok(None),
-        (Some(_), None) => Err(config_error("tls-cert is set and tls-key is not")),
-        (None, Some(_)) => Err(config_error("tls-key is set and tls-cert is not")),
+        (Some(_), None) => Err(config_error("tls-cert requires tls-key to be set")),
+        (None, Some(_)) => Err(config_error("tls-key requires tls-cert to be set")),
     }
 }
 
@@ -318,18 +318,20 @@ fn nodes(
     let tls = match tls {
         [Some(cert), Some(key), Some(ca)] => Some(TlsConfig { cert, key, ca }),
         [None, None, None] => None,
-        _ => return Err(config_error("rpc-cert, rpc-key and rpc-ca belong together")),
+        _ => return Err(config_error("rpc-cert, rpc-key and rpc-ca must be set together")),
     };
     let is_given = join.is_some();
     let join: Vec<String> = join.unwrap_or_default().into_iter().filter(|it| !it.is_empty()).collect();
     if is_given && join.is_empty() {
         // Without others it would begin a database of its own.
-        return Err(config_error("join names no node"));
+        return Err(config_error("join must list at least one node address"));
     }
     match rpc {
         Some(address) => Ok(Some(NodesConfig { rpc: RpcConfig { address, tls }, join })),
         None if join.is_empty() && tls.is_none() => Ok(None),
-        None => Err(config_error("rpc is not set: other nodes could not reach this one")),
+        None => Err(config_error(
+            "rpc must be set with join or the rpc certificates, so that other nodes can reach this node",
+        )),
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn run(export: &Export) -> Result<()> {
     let format = export.format.or(Format::of_path(&export.file)).ok_or_else(|| {
         Error::new(
             SqlState::INVALID_PARAMETER_VALUE,
-            format!("the name \"{}\" does not tell the format", export.file),
+            format!("cannot determine the format from the file name \"{}\"", export.file),
         )
         .with_hint("Use --format, or an extension such as .parquet, .arrow, .jsonl, .csv or .npy.")
     })?;

@@ -36,7 +36,7 @@ async fn ready(State(health): State<Health>) -> impl IntoResponse {
         true => (StatusCode::OK, "ready"),
         false => (
             StatusCode::SERVICE_UNAVAILABLE,
-            "no node leads the cluster, or this one is drained, was removed or is to stop",
+            "not ready: the cluster has no leader, or this node is drained, removed, failed or shutting down",
         ),
     };
     if !health.cluster.is_one_of_several() {

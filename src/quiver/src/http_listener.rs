@@ -41,7 +41,11 @@ pub(crate) async fn serve(listener: TcpListener, router: Router, gateway: Gatewa
                 }
                 Err(error) => {
                     // The process is probably out of file descriptors, so it waits for some to be closed.
-                    tracing::warn!(%error, "could not accept an HTTP connection");
+                    tracing::warn!(
+                        %error,
+                        "HTTP listener: could not accept a connection; retrying (check the limit on open \
+                         files)"
+                    );
                     tokio::time::sleep(Duration::from_secs(1)).await;
                 }
             },

@@ -67,7 +67,8 @@ fn invalid(message: impl Into<String>) -> Error {
 }
 
 fn assignment(text: &str) -> Result<(String, String)> {
-    let (name, value) = text.split_once('=').ok_or_else(|| invalid("it has no ="))?;
+    let (name, value) =
+        text.split_once('=').ok_or_else(|| invalid("expected two parts separated by \"=\""))?;
     Ok((name.to_owned(), value.to_owned()))
 }
 

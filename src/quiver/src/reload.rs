@@ -28,7 +28,7 @@ pub(crate) fn install_logging(filter: &str, format: LogFormat) -> Result<SetFilt
     builder.init();
     Ok(Box::new(move |filter| {
         let changed = handle.reload(parse(filter)?);
-        changed.map_err(|cause| Error::internal(format!("the log keeps its filter: {cause}")))
+        changed.map_err(|cause| Error::internal(format!("could not change the log filter: {cause}")))
     }))
 }
 
@@ -56,9 +56,13 @@ pub(crate) async fn on_signal(
             server.apply(config.hba.as_ref(), &config.session_options)
         });
         match applied {
-            Ok(()) => tracing::warn!("the configuration has been read again"),
+            Ok(()) => tracing::warn!("configuration: reloaded"),
             Err(error) => {
-                tracing::error!(%error, "the configuration cannot be used: what was read earlier stays")
+                tracing::error!(
+                    %error,
+                    "configuration: could not reload, so the previous settings stay in effect; correct \
+                     the error and reload again"
+                )
             }
         }
     }

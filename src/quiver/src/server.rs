@@ -136,7 +136,7 @@ impl Server {
 pub(crate) fn announce(ready: &str) {
     println!("{ready}");
     if let Err(error) = std::io::stdout().flush() {
-        eprintln!("quiver: cannot say that it is ready: {error}");
+        eprintln!("quiver: could not write the ready message to standard output: {error}");
     }
 }
 
@@ -182,13 +182,14 @@ pub(crate) async fn recover(config: &Config, accepts_missing: bool) -> Result<()
         println!("missing: {path}");
     }
     if !missing.is_empty() && !accepts_missing {
-        let message = format!("{} objects are missing, and the rows in them", missing.len());
+        let message = format!("{} objects are missing, so the data in them cannot be read", missing.len());
         return Err(Error::new(SqlState::UNDEFINED_FILE, message).with_hint(format!(
-            "Copy them from another node's data folder into \"{}\" and run this again, or go on without them: --accept-missing",
+            "Copy them from another node's data directory into \"{}\" and run this command again, or add \
+             --accept-missing to continue without them.",
             config.data_dir.join("objects").display()
         )));
     }
-    println!("{} is the only node of a new cluster now", config.data_dir.display());
+    println!("{} is now the only node of a new cluster", config.data_dir.display());
     Ok(())
 }
 

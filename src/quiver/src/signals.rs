@@ -71,7 +71,7 @@ impl Listener {
     /// The first signal stops the server, the second cancels what it waits for, the third ends the process.
     fn end(&self, stop: &CancellationToken, hurry: &CancellationToken, deadline: &mut Option<Instant>) {
         if hurry.is_cancelled() {
-            end_now("told to stop a third time", 0);
+            end_now("received a third stop signal", 0);
         }
         let limit = match stop.is_cancelled() {
             true => {
@@ -98,7 +98,7 @@ async fn at(deadline: Option<Instant>) {
 fn end_now(reason: &str, code: i32) -> ! {
     let _nobody_reads_it = writeln!(
         std::io::stderr(),
-        "quiver: {reason}: ending without a checkpoint, the next start reads the log"
+        "quiver: {reason}: exiting without a checkpoint; the next start will replay the log"
     );
     // SAFETY: ends the process without running anything of it: other threads still compute.
     unsafe { libc::_exit(code) }

@@ -40,7 +40,10 @@ pub(crate) async fn serve(config: &Config, role: WorkerRole) -> Result<()> {
 async fn ready(State(node): State<Arc<StatelessNode>>) -> impl IntoResponse {
     match node.is_ready() {
         true => (StatusCode::OK, "ready\nmay restart: yes\n"),
-        false => (StatusCode::SERVICE_UNAVAILABLE, "no replica hears this node\nmay restart: yes\n"),
+        false => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "not ready: no replica receives this node's heartbeats\nmay restart: yes\n",
+        ),
     }
 }
 

@@ -58,7 +58,7 @@ pub(crate) fn columns(command: &BackupCommand) -> Option<SchemaRef> {
 /// Runs a statement about backups.
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &BackupCommand) -> Result<Outcome> {
     if !crate::privileges::access(ctx).is_superuser() {
-        let message = "permission denied: only superusers make, see and restore backups";
+        let message = "permission denied: only superusers can create, list and restore backups";
         return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     }
     match command {
@@ -78,10 +78,9 @@ async fn take(
         return Err(Error::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
     }
     let Some(place) = place.or(ctx.cluster.archive()) else {
-        let message = "BACKUP needs a place: the log is archived nowhere";
-        return Err(
-            Error::new(SqlState::SYNTAX_ERROR, message).with_hint("Write BACKUP TO 's3://bucket/prefix'.")
-        );
+        let message = "BACKUP requires a destination, because no archive is configured";
+        return Err(Error::new(SqlState::SYNTAX_ERROR, message)
+            .with_hint("Use BACKUP TO 's3://bucket/prefix', or start the server with --archive."));
     };
     let taken = ctx.cluster.back_up(place, BackupProgress::of_session(ctx.session.pid)).await?;
     if taken.is_in_memory {
@@ -244,7 +243,10 @@ fn read_moment(text: &str, style: &InputStyle) -> Result<u64> {
         ScalarValue::TimestampMicrosecond(Some(micros), _) if (0..i64::MAX).contains(&micros) => {
             Ok(micros as u64)
         }
-        _ => Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, format!("no backup is of \"{text}\""))),
+        _ => Err(Error::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("\"{text}\" is not a valid time to restore to"),
+        )),
     }
 }
 

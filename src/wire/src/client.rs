@@ -64,7 +64,9 @@ impl Client {
             let login = serde_json::from_value(value["login"].clone()).ok()?;
             Some(Client { peer: value["peer"].as_str()?.parse().ok()?, encryption, end_point, login })
         };
-        parse().ok_or_else(|| Error::internal("what another node tells of a client cannot be read"))
+        parse().ok_or_else(|| {
+            Error::internal("could not decode the client information forwarded by another node")
+        })
     }
 }
 

@@ -428,7 +428,7 @@ impl Input {
             let room = (bytes - self.buffer.len()).clamp(8 * 1024, self.buffer.len().max(FLUSH_BYTES));
             let needed = (self.buffer.len() + room) * COPIES;
             if needed > UNCOUNTED_BYTES * COPIES && needed > self.memory.bytes() {
-                self.memory.try_grow("a message of a client", needed - self.memory.bytes())?;
+                self.memory.try_grow("a message from a client", needed - self.memory.bytes())?;
             }
             self.buffer.reserve(room);
             self.has_read = true;

@@ -131,7 +131,7 @@ impl Hba {
         }
         if rules.is_empty() {
             return Err(Error::new(SqlState::CONFIG_FILE_ERROR, format!("{file} has no rules")).with_hint(
-                "Nobody could connect. A rule is a line such as: host all all 10.0.0.0/8 scram-sha-256",
+                "No client could connect. A rule is a line such as: host all all 10.0.0.0/8 scram-sha-256",
             ));
         }
         Ok(Hba { file: file.to_owned(), rules })

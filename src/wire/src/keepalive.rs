@@ -82,7 +82,11 @@ fn set(socket: RawFd, level: libc::c_int, option: libc::c_int, value: u32) {
     };
     if result != 0 {
         let error = std::io::Error::last_os_error();
-        tracing::warn!(%error, option, value, "a client's socket keeps its option");
+        tracing::warn!(
+            %error, option, value,
+            "client connection: could not set a TCP keepalive or timeout option; the socket keeps its \
+             previous value"
+        );
     }
 }
 

@@ -77,7 +77,11 @@ impl Tls {
                     return Err(mismatch(&"the certificate is for another key"));
                 }
                 let certificate = files.cert.display();
-                tracing::warn!(%certificate, "some clients refuse an X.509 version 1 certificate; one with a subjectAltName has version 3");
+                tracing::warn!(
+                    %certificate,
+                    "TLS: some clients reject an X.509 version 1 certificate; reissue it with a \
+                     subjectAltName extension, which makes it version 3"
+                );
                 CertifiedKey::new(chain, key)
             }
         };

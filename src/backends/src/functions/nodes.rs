@@ -45,7 +45,7 @@ fn each(
     call: impl Fn(u64, bool) -> Result<()>,
 ) -> Result<arrow::array::ArrayRef> {
     if !context.access().is_superuser() {
-        let message = "permission denied: only superusers manage the nodes of the cluster";
+        let message = "permission denied: only superusers can manage the nodes of the cluster";
         return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     }
     let numbers = args.int8(0)?;

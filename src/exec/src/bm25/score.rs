@@ -88,7 +88,7 @@ impl Score {
     /// `queries` has one query for each document, or one for all.
     fn scores(&self, documents: &ArrayRef, queries: &ArrayRef) -> Result<Float64Array> {
         let Some(queries) = queries.as_string_opt::<i32>() else {
-            return Err(Error::internal("a query that is no text"));
+            return Err(Error::internal("the BM25 query is not a text value"));
         };
         let mut last: Option<(usize, Arc<PreparedQuery>)> = None;
         let score = |row: usize| {

@@ -85,7 +85,8 @@ impl IndexedType {
             IndexedType::Arrays(dim, _) => vector_arrays(values, dim),
             IndexedType::Bits(_) => {
                 let strings = values.as_binary_opt::<i32>();
-                let strings = strings.ok_or_else(|| Error::internal("bits that are no bytes"))?;
+                let strings =
+                    strings.ok_or_else(|| Error::internal("bit vectors are not stored as binary values"))?;
                 dense_column(&self.data_type(), strings.len(), |row| {
                     strings.is_valid(row).then(|| zeros_and_ones(strings.value(row))).transpose()
                 })

@@ -60,7 +60,9 @@ impl KeyValue {
             KeyValue::Constant(value) => Ok(value.clone()),
             KeyValue::Param(reader) => Ok(reader.value()),
             KeyValue::Computed(expr) => without_rows(expr),
-            KeyValue::AnyOf(_) | KeyValue::Items(_) => internal_err!("several values are no value"),
+            KeyValue::AnyOf(_) | KeyValue::Items(_) => {
+                internal_err!("expected a single value, but found several")
+            }
         }
     }
 

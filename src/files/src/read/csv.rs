@@ -46,8 +46,10 @@ impl Record {
             }
             while text.peek()?.is_some_and(|byte| ![delimiter, b'\n', b'\r'].contains(&byte)) {
                 if is_quoted {
-                    let error =
-                        malformed(format!("field {} goes on after its closing quote", self.fields.len() + 1));
+                    let error = malformed(format!(
+                        "field {} has characters after its closing quote",
+                        self.fields.len() + 1
+                    ));
                     return Err(at_line(
                         error.with_hint("A quote within a quoted field must be doubled."),
                         self.line,
@@ -71,7 +73,7 @@ impl Record {
             text.copy_plain(&mut self.bytes, |byte| byte == b'"');
             self.check_length(0)?;
             let byte =
-                text.next()?.ok_or_else(|| at_line(malformed("a quoted field does not end"), self.line))?;
+                text.next()?.ok_or_else(|| at_line(malformed("unterminated quoted field"), self.line))?;
             if byte == b'"' && !text.take(b'"')? {
                 return Ok(());
             }

@@ -109,7 +109,7 @@ impl Objects {
                 Some(b'{') => break,
                 Some(b' ' | b'\t' | b'\r' | b'\n' | b',') => continue,
                 Some(b']') if std::mem::take(&mut self.is_in_array) => continue,
-                None if self.is_in_array => "the file is truncated: its JSON array does not end".to_owned(),
+                None if self.is_in_array => "the file is truncated: its JSON array is not closed".to_owned(),
                 None => return Ok(None),
                 Some(other) => format!(
                     "each row must be a JSON object, but this one begins with \"{}\"",
@@ -124,7 +124,7 @@ impl Objects {
         while depth > 0 {
             self.text.copy_plain(&mut self.object, |byte| matches!(byte, b'"' | b'\\' | b'{' | b'}'));
             let byte = self.text.next()?.filter(|byte| !(is_in_string && *byte == b'\n'));
-            let byte = byte.ok_or_else(|| at_line(malformed("the JSON object does not end"), line))?;
+            let byte = byte.ok_or_else(|| at_line(malformed("the JSON object is not closed"), line))?;
             self.object.push(byte);
             match byte {
                 b'"' => is_in_string = !is_in_string,

@@ -127,7 +127,7 @@ impl Header {
         let dtype = value("'descr':", &[',', '}'])?.trim_matches('\'');
         let item = item_type(dtype).ok_or_else(|| {
             Error::unsupported(format!("the NumPy type \"{dtype}\""))
-                .with_hint("Save a matrix of numbers, as numpy.stack(vectors) makes.")
+                .with_hint("Save a numeric matrix, such as the result of numpy.stack(vectors).")
         })?;
         let is_by_column =
             value("'fortran_order':", &[',', '}'])?.to_lowercase().parse().map_err(|_| damaged())?;

@@ -39,7 +39,7 @@ pub(super) async fn part(
     let targets = table.targets(&source, &remark).map_err(|error| file.locate(error))?;
     if targets.is_empty() {
         if source.next_rows()?.is_some() {
-            return Err(file.locate(invalid("the file has no column of the table")));
+            return Err(file.locate(invalid("no column of the file matches a column of the table")));
         }
         remark("the file is empty".to_owned());
         return Ok(0);

@@ -75,7 +75,10 @@ struct Matched {
 /// Returns the rows without their values, and those as columns of the table.
 fn convert(rows: Rows, types: &[SqlType], style: &CastStyle) -> Result<(Rows, Vec<ArrayRef>)> {
     if types.is_empty() {
-        return Err(Error::new(SqlState::BAD_COPY_FILE_FORMAT, "the file has no column of the table"));
+        return Err(Error::new(
+            SqlState::BAD_COPY_FILE_FORMAT,
+            "no column of the file matches a column of the table",
+        ));
     }
     let columns = types.iter().enumerate().map(|(column, ty)| convert_column(&rows, column, ty, style));
     let columns = columns.collect::<Result<_>>()?;

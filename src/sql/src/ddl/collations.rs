@@ -62,7 +62,7 @@ pub(super) fn check_index(ctx: &StatementContext<'_>, table: &Table, create: &Cr
 
 fn check_unique_part(ctx: &StatementContext<'_>, table: &Table, part: &ast::Expr) -> Result<()> {
     if orders_by_language(&index_key::bound(ctx, table, part, Clause::IndexExpression)?.0) {
-        return Err(Error::unsupported("a comparison by the collation of a language in a unique index"));
+        return Err(Error::unsupported("a comparison with a linguistic collation in a unique index"));
     }
     Ok(())
 }
@@ -83,7 +83,7 @@ pub(super) fn check_partition_key(
         value = ast::Expr::BinaryOp { left: operand.clone(), op: ast::BinaryOperator::Lt, right: operand };
     }
     if orders_by_language(&index_key::bound(ctx, table, &value, Clause::Transform)?.0) {
-        return Err(Error::unsupported("a partition key that is ordered by the collation of a language")
+        return Err(Error::unsupported("a partition key that is ordered by a linguistic collation")
             .with_hint("Add COLLATE \"C\" to the key."));
     }
     Ok(())

@@ -64,8 +64,9 @@ pub(super) fn own_parts(ctx: &mut StatementContext<'_>, mut table: Table, old_na
             || quiver_cluster::row_within(&column.ty).is_some_and(is_lost)
         {
             let message = format!("the type of column \"{}\" does not exist", column.name);
-            return Err(Error::new(SqlState::UNDEFINED_OBJECT, message)
-                .with_hint("Restore the whole backup into a data folder of its own, and copy the table."));
+            return Err(Error::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
+                "Restore the whole backup into a separate data directory, and copy the table from there.",
+            ));
         }
         if let Some(renewed) = database.renewed_type(&column.ty) {
             column.ty = renewed;

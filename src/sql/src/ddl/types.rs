@@ -175,7 +175,7 @@ fn add_label(
         true => Ok(true),
         false => Err(Error::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,
-            "too many enum labels were added at the same place of the type",
+            "too many enum labels were added at the same position of the type",
         )),
     }
 }

@@ -212,7 +212,7 @@ pub(super) fn check_readers_of(
     name: &str,
 ) -> Result<()> {
     let Some(view) = changed_readers(ctx, id).into_iter().next() else { return Ok(()) };
-    let message = format!("cannot alter {kind} {name} as view {} would change", view.name);
+    let message = format!("cannot alter {kind} {name} because view {} would change", view.name);
     Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 }
 

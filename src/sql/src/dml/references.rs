@@ -255,7 +255,7 @@ fn push(ctx: &mut StatementContext<'_>, referrer: Referrer, change: Change, defe
         Change::Moved { from, to } => vec![from, to],
     };
     let bytes = keys.into_iter().flatten().map(|array| array.get_array_memory_size()).sum();
-    let memory = ctx.memory.try_reserve("keys that others refer to", bytes)?;
+    let memory = ctx.memory.try_reserve("the pending foreign key checks", bytes)?;
     ctx.pending.push(Event { referrer, change, _memory: Arc::new(memory) }, deferred);
     Ok(())
 }

@@ -73,7 +73,7 @@ impl ConnectionThreads {
                 state: thread.state.clone(),
             })
         });
-        place.ok_or_else(|| Error::internal("no thread for a connection"))
+        place.ok_or_else(|| Error::internal("no thread is available for the connection"))
     }
 }
 

@@ -41,7 +41,7 @@ impl Gateway {
         if is_loopback(self.server.config.listen) && !is_loopback(visitor.peer) {
             let message = "this server accepts clients only from its own machine";
             return Err(Error::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
-                .with_hint("Give --listen an address that other machines can reach."));
+                .with_hint("Set --listen to an address that other machines can reach."));
         }
         let failed = |cause| Error::io("could not open a connection", cause);
         let (near, far) = UnixStream::pair().map_err(failed)?;

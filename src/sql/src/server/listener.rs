@@ -185,7 +185,11 @@ impl SqlServer {
                 Ok((stream, peer)) => self.accept(&mut tasks, Arrival::direct(stream, peer)),
                 Err(error) => {
                     // Out of file descriptors, most likely: wait for some to be closed.
-                    tracing::warn!(%error, "could not accept a connection");
+                    tracing::warn!(
+                        %error,
+                        "client listener: could not accept a connection; retrying (check the limit on \
+                         open files)"
+                    );
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             }
@@ -210,12 +214,21 @@ impl SqlServer {
 
     fn accept(&self, tasks: &mut JoinSet<()>, arrival: Result<Arrival>) {
         let Ok(permit) = self.server.sockets.clone().try_acquire_owned() else {
-            return tracing::warn!("too many sockets: connection dropped");
+            return tracing::warn!(
+                "client listener: dropped a connection because too many sockets are open; use a \
+                 connection pool or raise --max-connections"
+            );
         };
         let server = self.server.clone();
         let (arrival, place) = match arrival.and_then(|arrival| Ok((arrival, self.threads.place()?))) {
             Ok(both) => both,
-            Err(error) => return tracing::warn!(%error, "connection dropped"),
+            Err(error) => {
+                return tracing::warn!(
+                    %error,
+                    "client listener: dropped a connection because it could not be set up; the client must \
+                     reconnect"
+                );
+            }
         };
         let thread = place.thread.clone();
         let life = async move {
@@ -224,7 +237,11 @@ impl SqlServer {
             metrics.connected();
             match arrival.connect(&server) {
                 Ok(conn) => place.within(async move { connection(&server, conn).await }).await,
-                Err(error) => tracing::warn!(%error, "connection dropped"),
+                Err(error) => tracing::warn!(
+                    %error,
+                    "client listener: dropped a connection because it could not be set up; the client \
+                     must reconnect"
+                ),
             }
             metrics.disconnected();
         };
@@ -277,7 +294,7 @@ impl Arrival {
 }
 
 fn not_moved(cause: std::io::Error) -> Error {
-    Error::io("could not hand a connection over", cause)
+    Error::io("could not pass the connection to its thread", cause)
 }
 
 /// Ends all sessions whenever this node ceases to lead its cluster: their locks and snapshots count there no more.

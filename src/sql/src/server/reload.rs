@@ -49,7 +49,8 @@ pub(super) fn refuse_open(config: &ServerConfig, hba: Option<&HbaSource>) -> Res
     }
     let message = format!("refusing to listen on {} without a password", config.listen);
     Err(Error::new(SqlState::CONFIG_FILE_ERROR, message).with_hint(
-        "Set a password, give rules (--hba), or listen on a loopback address such as 127.0.0.1:5433.",
+        "Set --password, configure authentication rules with --hba, or listen on a loopback address such \
+         as 127.0.0.1:5433.",
     ))
 }
 

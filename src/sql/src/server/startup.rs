@@ -136,7 +136,7 @@ async fn log_in(
     if !follows && !server.shared.cluster.is_serving() {
         return Err(Error::new(
             SqlState::CANNOT_CONNECT_NOW,
-            "this node has just ceased to lead the cluster",
+            "this node is no longer the leader of the cluster",
         ));
     }
     // Whoever drops a database looks for sessions first and then drops it: one of the two sees the other.
@@ -365,7 +365,10 @@ fn settings_of(
     // The session reads its quotas from the catalog itself.
     for setting in stored.filter(|setting| Holder::of_setting(&setting.name).is_none()) {
         if let Err(error) = set_initial(&setting.name, &setting.value) {
-            tracing::warn!(%error, user = startup.user, "a stored setting was left out");
+            tracing::warn!(
+                %error, user = startup.user,
+                "login: ignored an invalid stored setting; correct it with ALTER ROLE or ALTER DATABASE"
+            );
         }
     }
     for (name, value) in &startup.settings {

@@ -140,8 +140,9 @@ impl Session {
 impl Carried {
     /// From a message's body.
     pub(super) fn decode(body: &[u8]) -> Result<Carried> {
-        serde_json::from_slice(body)
-            .map_err(|cause| Error::internal("what another node tells of a session").with_source(cause))
+        serde_json::from_slice(body).map_err(|cause| {
+            Error::internal("could not decode the session state forwarded by another node").with_source(cause)
+        })
     }
 
     /// Whether the leader's session can go on as it is.
@@ -156,6 +157,7 @@ impl Carried {
 
 /// As a message's body.
 pub(super) fn encode(carried: &Carried) -> Result<Vec<u8>> {
-    serde_json::to_vec(carried)
-        .map_err(|cause| Error::internal("a session cannot be told").with_source(cause))
+    serde_json::to_vec(carried).map_err(|cause| {
+        Error::internal("could not encode the session state for another node").with_source(cause)
+    })
 }

@@ -102,9 +102,12 @@ async fn sleep_until(deadline: Option<Instant>) {
 fn panicked(panic: &(dyn Any + Send)) -> Error {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message");
-    tracing::error!(panic = text, "a statement panicked");
+    tracing::error!(
+        panic = text,
+        "query execution: a statement panicked and was aborted; this is a bug, please report it with the log"
+    );
     Error::internal(format!("internal error: {text}"))
-        .with_hint("This is a bug in Quiver. The server goes on; please report it.")
+        .with_hint("This is a bug in Quiver; please report it. The server keeps running.")
 }
 
 /// After these nobody is there to go on with.

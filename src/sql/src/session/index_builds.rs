@@ -47,7 +47,11 @@ impl Session {
                         return Err(cause);
                     }
                     Err(cause) => {
-                        tracing::warn!(index = index.name, %cause, "a stopped index build was not undone")
+                        tracing::warn!(
+                            index = index.name, %cause,
+                            "index build: could not drop the index of an interrupted statement; the build \
+                             continues in the background (use DROP INDEX to remove it)"
+                        )
                     }
                 }
             }

@@ -117,7 +117,7 @@ impl Upstream {
                 is_idle.store(false, Ordering::SeqCst);
                 send(write, if is_long { &message } else { &batch }).await?;
             }
-            Err::<Carried, _>(Error::new(SqlState::CONNECTION_FAILURE, "the client has left"))
+            Err::<Carried, _>(Error::new(SqlState::CONNECTION_FAILURE, "the client has disconnected"))
         };
         let down = async {
             let (mut limits, mut back, mut settings) = (Limits::default(), None::<Carried>, None);
@@ -284,5 +284,8 @@ async fn fill(read: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut, bytes:
 
 /// 57P01: what ran on the leader has ended with it.
 fn lost() -> Error {
-    Error::new(SqlState::ADMIN_SHUTDOWN, "terminating connection: the leader of the cluster has gone")
+    Error::new(
+        SqlState::ADMIN_SHUTDOWN,
+        "terminating connection because the connection to the cluster's leader was lost",
+    )
 }
