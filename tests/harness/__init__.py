@@ -3,6 +3,7 @@
     servers, nodes, network      a server, a cluster of processes, and a network between them that can fail
     workload, ledger, backups    clients that record what they are told, and backups that are taken meanwhile
     history                      whether what they were told keeps the guarantees
+    waiting                      waits for conditions, with one deadline
     answers, queries             answers in a form that compares, and random queries
     released, contents           the data folders of released versions, and what they hold
 
