@@ -1,9 +1,8 @@
 """SERIALIZABLE refuses the commits that have no serial order, and lets independent ones pass."""
 
-import time
-
 import psycopg
 import pytest
+from harness import runs, waiting
 from harness.serial_order import SerialOrder
 
 SETUP = """
@@ -56,11 +55,14 @@ def test_transactions_on_different_rows_both_commit(sessions, admin):
 
 @pytest.mark.parametrize("level", ["SERIALIZABLE", "REPEATABLE READ"])
 def test_the_checker_finds_a_cycle_only_under_repeatable_read(server, level):
-    load = SerialOrder(lambda: psycopg.connect(server.url(), autocommit=True), level, pause=lambda: None)
+    load = SerialOrder(
+        lambda: psycopg.connect(server.url(), autocommit=True), level, pause=lambda: None, seed=runs.SEED
+    )
     load.start()
-    deadline = time.monotonic() + 60
-    while len(load.reads) < 500 and time.monotonic() < deadline:
-        time.sleep(0.1)
+    try:
+        waiting.until("enough transactions", lambda: len(load.reads) >= runs.sized(500, 2000))
+    finally:
+        load.stop()
     found = load.finish()
     assert len(load.acknowledged) > 50
     assert found is None if level == "SERIALIZABLE" else found.startswith("cycle")

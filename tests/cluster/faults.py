@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable, Iterator
 
 import psycopg
-from harness import copying, network, nodes
+from harness import copying, network, nodes, runs
 from harness.backups import Backups
 from harness.lineage import Lineage
 from harness.serial_order import SerialOrder
@@ -226,7 +226,7 @@ class Faults:
                 connection.execute("CREATE TABLE IF NOT EXISTS padding (note text)")
                 for _ in range(QUIET_BYTES // PADDING_BYTES):
                     with connection.cursor().copy("COPY padding FROM STDIN") as copy:
-                        copy.write(os.urandom(PADDING_BYTES // 2).hex() + "\n")
+                        copy.write(self.dice.randbytes(PADDING_BYTES // 2).hex() + "\n")
                 connection.execute("TRUNCATE padding")
                 connection.execute("CHECKPOINT")
         self.all_killed()
@@ -330,15 +330,23 @@ def round_of_faults(
             faults.run(upgraded)
         load.ledger.has_levels.set()
         load.tenancy.start()
+        # These clients reconnect at times that vary, so they must not draw from the generator that chooses the faults.
+        serial_dice, lineage_dice = random.Random(f"{seed} serial"), random.Random(f"{seed} lineage")
         serial = SerialOrder(
-            lambda: load.connect(random.choice([1, 2, 3])),
+            lambda: load.connect(serial_dice.choice([1, 2, 3])),
             "SERIALIZABLE",
             pause=lambda: load.ledger.is_awake.wait() and time.sleep(max(pause, 0.05)),
+            seed=seed,
         )
         stack.callback(serial.stop)
         serial.start()
         lineage = Lineage(
-            lambda name: psycopg.connect(cluster.conninfo(random.choice([1, 2, 3])), dbname=name, autocommit=True),
+            lambda name: psycopg.connect(
+                cluster.conninfo(lineage_dice.choice([1, 2, 3])),
+                dbname=name,
+                autocommit=True,
+                connect_timeout=nodes.FAILOVER_SECONDS,
+            ),
             seed,
             pause=lambda: load.ledger.is_awake.wait() and time.sleep(max(pause, 0.2)),
         )
@@ -376,7 +384,7 @@ def round_of_faults(
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--minutes", type=float, default=10)
-    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--seed", type=int, default=runs.SEED)
     parser.add_argument("--backups", type=float, metavar="SECONDS", help="take a backup every so many seconds")
     parser.add_argument("--pause", type=float, default=0, metavar="SECONDS", help="between the requests of a client")
     parser.add_argument("--upgrade-from", metavar="PROGRAM", help="start on this program and upgrade to QUIVER_BIN")

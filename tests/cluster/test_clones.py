@@ -147,7 +147,7 @@ def test_a_template_is_copied_while_in_use_and_its_copy_is_independent(cluster, 
     cluster.execute(f"CREATE DATABASE copy TEMPLATE {sql.name}")
     copy = Session(cluster, "copy")
     assert objects(cluster) == files and copy("TABLE v") == [(1,)]
-    copy("SET lock_timeout = '20s'; SET default_transaction_isolation = serializable")
+    copy(f"SET lock_timeout = '{nodes.PATIENCE}s'; SET default_transaction_isolation = serializable")
     assert copy("INSERT INTO a (m) SELECT m FROM a RETURNING *") == [(2, "ok")]
     sql("COMMIT")
     assert copy("SELECT n_tup_ins FROM pg_stat_user_tables WHERE relname = 'a'") == [(1,)]

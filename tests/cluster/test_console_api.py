@@ -9,7 +9,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness import nodes
+from harness import needs, nodes
 
 ASSETS = pathlib.Path(__file__).parents[2] / "src/quiver/console"
 RULES = """
@@ -220,6 +220,7 @@ def test_a_statement_can_be_stopped(cluster, admin, action):
     cluster.wait_for("the end of the statement", lambda: not cluster.execute(sleepers))
 
 
+@needs.program("openssl")
 def test_tls(tmp_path):
     command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert -subj /CN=db"
     names = "subjectAltName=IP:127.0.0.1,DNS:db.test"

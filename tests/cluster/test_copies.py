@@ -49,7 +49,7 @@ def test_a_node_that_is_restored_from_an_older_copy_learns_anew(three, others_kn
     three.start(away)
     # They would be a majority, and know nothing of the rows.
     with pytest.raises(psycopg.OperationalError):
-        three.connect(away)
+        psycopg.connect(three.conninfo(away), connect_timeout=nodes.FAILOVER_SECONDS)
     three.start(leader)
     three.wait_whole(3)
     assert count(three) == 100
@@ -120,7 +120,7 @@ def test_an_older_copy_is_recognised_however_it_is_put_back(three, way, was_runn
     three.start(away)
     three.wait_for("a warning", lambda: "quiver recover" in log(three, copied))
     with pytest.raises(psycopg.OperationalError):
-        three.connect(away)
+        psycopg.connect(three.conninfo(away), connect_timeout=nodes.FAILOVER_SECONDS)
     three.start(leader)
     three.wait_whole(3)
     assert count(three) == 100

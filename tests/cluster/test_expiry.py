@@ -61,10 +61,7 @@ def test_a_follower_hides_rows_that_the_leader_still_stores(tmp_path: pathlib.Pa
             "SELECT min(n) FROM docs": ([1], [2]),
             "SELECT b.id FROM docs a JOIN docs b ON b.n = a.id + 1 WHERE a.id = 2": ([3], []),
         }
-        cluster.wait_for(
-            "the follower reads", lambda: cluster.connect(follower).execute("SELECT pg_is_in_recovery()").fetchone()[0]
-        )
-        with cluster.connect(follower) as local, cluster.connect(follower) as spread:
+        with cluster.connect_follower(follower) as local, cluster.connect_follower(follower) as spread:
             spread.execute("SET quiver.spread_searches = on; SET quiver.spread_scans = on")
             explain = f"EXPLAIN ANALYZE {NEAREST}"
             cluster.wait_for("a query node answers", lambda: "query node" in str(spread.execute(explain).fetchall()))
@@ -113,6 +110,7 @@ def test_a_row_that_is_being_renewed_keeps_its_key_and_its_parent(single: nodes.
             with pytest.raises(psycopg.errors.LockNotAvailable):
                 other.execute(statement)
         renewing.execute("COMMIT")
+        other.execute("RESET lock_timeout")
         for statement, error in refused.items():
             with pytest.raises(error):
                 other.execute(statement)

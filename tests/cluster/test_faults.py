@@ -1,14 +1,11 @@
-"""A short round of `faults`, other ones each day: a long one is a command of its own."""
-
-import datetime
+"""A round of `faults`. The seed determines the order of the faults, and a long run has time for all of them."""
 
 import faults
-import pytest
-from harness import network, nodes
+import prerequisites
+from harness import nodes, runs
 
 
-@pytest.mark.skipif(not network.is_possible(), reason="needs root and TUN devices")
+@prerequisites.own_network
 def test_clients_are_told_the_truth_whatever_fails():
-    seed = datetime.datetime.now(datetime.UTC).toordinal()
-    print(f"python tests/cluster/faults.py --seed {seed} --backups 30")
-    faults.round_of_faults(nodes.binary(), seed, 75, backup_pause=30)
+    print(f"python tests/cluster/faults.py --seed {runs.SEED} --backups 30")
+    faults.round_of_faults(nodes.binary(), runs.SEED, runs.sized(75, 600), backup_pause=30)

@@ -2,7 +2,6 @@
 there is room again. Each node has a small file system of its own."""
 
 import contextlib
-import os
 import pathlib
 import random
 import subprocess
@@ -12,14 +11,13 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from harness import nodes
+from harness import metrics, needs, nodes, runs
 
 DISK_BYTES = 400 << 20
 # A checkpoint has the rows in memory: they have to fit what a disk of this size keeps back.
 SMALL = ["--memtable-size", "4MB"]
 # Rows of a COPY.
 BATCH = 200
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount file systems")
 
 
 @contextlib.contextmanager
@@ -59,7 +57,7 @@ def fill(node: nodes.Node) -> pathlib.Path:
 
 def insert_until_refused(cluster: nodes.Cluster, table: str) -> int:
     """Rows that were acknowledged before 53100."""
-    rows, dice = 0, random.Random(1)
+    rows, dice = 0, random.Random(runs.SEED)
     while True:
         try:
             with cluster.connect() as connection:
@@ -78,6 +76,11 @@ def insert_until_refused(cluster: nodes.Cluster, table: str) -> int:
             rows = stored
 
 
+def is_short_of_room(node: nodes.Node) -> bool:
+    served = metrics.of(node)
+    return served["quiver_disk_free_bytes"] < served["quiver_disk_reserve_bytes"]
+
+
 def processes(cluster: nodes.Cluster) -> list[int]:
     return [node.process.pid for node in cluster.nodes.values() if node.process and node.process.poll() is None]
 
@@ -86,6 +89,7 @@ def count(cluster: nodes.Cluster, table: str) -> int:
     return cluster.execute(f"SELECT count(*) FROM {table}")[0][0]
 
 
+@needs.ROOT
 def test_rows_are_refused_while_there_is_room_for_what_makes_room(cluster):
     running = processes(cluster)
     with cluster.connect() as connection:
@@ -111,13 +115,14 @@ def test_rows_are_refused_while_there_is_room_for_what_makes_room(cluster):
     assert count(cluster, "small") == 1
 
 
+@needs.ROOT
 def test_a_disk_that_something_else_fills_ends_nothing(cluster):
     running = processes(cluster)
     with cluster.connect() as connection:
         connection.execute("CREATE TABLE t (id int PRIMARY KEY, note text)")
         connection.execute("INSERT INTO t SELECT g, 'a' FROM generate_series(1, 1000) g")
     fillers = [fill(node) for node in cluster.nodes.values()]
-    time.sleep(1)
+    cluster.wait_for("all nodes notice", lambda: all(map(is_short_of_room, cluster.nodes.values())))
     with pytest.raises(psycopg.errors.DiskFull):
         cluster.execute("INSERT INTO t VALUES (0, 'b')")
     cluster.execute("DELETE FROM t WHERE id > 900")
@@ -137,6 +142,7 @@ def test_a_disk_that_something_else_fills_ends_nothing(cluster):
     assert processes(cluster) == running
 
 
+@needs.ROOT
 def test_one_full_disk_of_three_stops_nobody(tmp_path):
     with small_disks(tmp_path, 3), nodes.cluster(nodes.binary(), str(tmp_path)) as cluster:
         running = processes(cluster)
@@ -162,5 +168,5 @@ def test_one_full_disk_of_three_stops_nobody(tmp_path):
 def test_metrics_and_options(tmp_path):
     with nodes.cluster(nodes.binary(), str(tmp_path), count=1, options=["--disk-reserve", "7MB"]) as cluster:
         node = cluster.nodes[1]
-        with urllib.request.urlopen(f"http://{node.host}:{node.http}/metrics", timeout=10) as answer:
+        with urllib.request.urlopen(f"http://{node.host}:{node.http}/metrics", timeout=nodes.PATIENCE) as answer:
             assert f"quiver_disk_reserve_bytes {7 << 20}" in answer.read().decode()

@@ -7,6 +7,7 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 
+import prerequisites
 import psycopg
 import pytest
 from harness import nodes, servers
@@ -30,11 +31,8 @@ def store(request, tmp_path, monkeypatch) -> Iterator[Store]:
     if getattr(request, "param", "file") == "file":
         yield Store(f"file://{tmp_path}/store", tmp_path / "store")
         return
-    binary = os.environ.get("QUIVER_S3_SERVER")
-    if not binary:
-        pytest.skip("QUIVER_S3_SERVER names no server")
     (tmp_path / "store").mkdir()
-    with servers.s3(binary, tmp_path / "store") as (_, environment):
+    with servers.s3(os.environ["QUIVER_S3_SERVER"], tmp_path / "store") as (_, environment):
         for name, value in environment.items():
             monkeypatch.setenv(name, value)
         yield Store("s3://bucket/data", tmp_path / "store")
@@ -94,7 +92,7 @@ def work_on_new_tables(cluster: nodes.Cluster, store: Store) -> None:
     cluster.wait_for("garbage collection", lambda: store.segments() <= before)
 
 
-@pytest.mark.parametrize("store", ["file", "s3"], indirect=True)
+@pytest.mark.parametrize("store", ["file", pytest.param("s3", marks=prerequisites.S3)], indirect=True)
 def test_an_older_folder_is_refused_and_the_newest_one_goes_on(one, store):
     one.start(1)
     later = merge(one, store)
@@ -186,7 +184,7 @@ def test_of_two_servers_on_copies_of_one_folder_the_overtaken_one_stops(one, sto
     assert one.connect(2).execute("SELECT count(id) FROM t").fetchone() == (1001,)
 
 
-@pytest.mark.parametrize("store", ["file", "s3"], indirect=True)
+@pytest.mark.parametrize("store", ["file", pytest.param("s3", marks=prerequisites.S3)], indirect=True)
 def test_recovering_a_node_that_missed_a_merge_deletes_nothing(store, tmp_path):
     with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), options=store.options) as cluster:
         left = next(number for number in [1, 2, 3] if number != cluster.leader())

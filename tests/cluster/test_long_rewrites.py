@@ -1,19 +1,21 @@
 """A rewrite sends its rows to the other nodes, then builds an index for a long time, and names both in the end. What happens to the others meanwhile must
 not cost the table when the leader's disk is lost right after."""
 
-import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import numpy as np
 import pgvector.psycopg
 import psycopg
 import pytest
-from harness import nodes
+from harness import nodes, runs
 
 DIMENSIONS = 256
 # A rewrite has to last while two nodes start again.
 SECONDS = 12
+# How often the table may be doubled because the load on the machine has changed since the rewrite was timed.
+DOUBLINGS_MAX = 3
 COPY = "COPY docs FROM STDIN WITH (FORMAT BINARY)"
 
 
@@ -30,6 +32,17 @@ def rewrite(cluster: nodes.Cluster) -> float:
     return time.monotonic() - begun
 
 
+def add_rows(cluster: nodes.Cluster, count: int) -> None:
+    vectors = np.random.default_rng([runs.SEED, cluster.rows]).standard_normal((count, DIMENSIONS)).astype(np.float32)
+    with cluster.connect() as connection:
+        pgvector.psycopg.register_vector(connection)
+        with connection.cursor().copy(COPY) as copy:
+            copy.set_types(["int4", "vector"])
+            for row in enumerate(vectors, cluster.rows + 1):
+                copy.write_row(row)
+    cluster.rows += count
+
+
 @pytest.fixture
 def cluster(tmp_path) -> Iterator[nodes.Cluster]:
     """Three nodes with a table whose index takes a while."""
@@ -37,39 +50,43 @@ def cluster(tmp_path) -> Iterator[nodes.Cluster]:
         with cluster.connect() as connection:
             connection.execute(f"CREATE TABLE docs (id int PRIMARY KEY, embedding vector({DIMENSIONS}))")
             connection.execute("CREATE INDEX ON docs USING hnsw (embedding vector_l2_ops)")
-        rows, took, dice = 0, 0.0, np.random.default_rng(1)
-        while took < SECONDS:
-            more = 4000 if not rows else min(rows * 3, int(rows * SECONDS / took))
-            with cluster.connect() as connection:
-                pgvector.psycopg.register_vector(connection)
-                with connection.cursor().copy(COPY) as copy:
-                    copy.set_types(["int4", "vector"])
-                    for at, vector in enumerate(dice.standard_normal((more, DIMENSIONS)).astype(np.float32)):
-                        copy.write_row((rows + at + 1, vector))
-            rows += more
-            took = rewrite(cluster)
-        cluster.rows = rows
+        cluster.rows = 0
+        add_rows(cluster, 4000)
+        while (took := rewrite(cluster)) < SECONDS:
+            add_rows(cluster, int(cluster.rows * min(3, SECONDS / took)))
         cluster.wait_whole(3)
         yield cluster
+
+
+def outlasts(cluster: nodes.Cluster, others: list[int], meanwhile: Callable[[list[int], set[str]], None]) -> bool:
+    """Runs `meanwhile` during a rewrite, and returns whether the rewrite was still running afterwards."""
+    before = set.union(*(objects(cluster, number) for number in cluster.nodes))
+
+    def written() -> set[str]:
+        # On a busy machine, one follower may still be receiving a file that the other has.
+        return set.intersection(*(objects(cluster, other) for other in others)) - before
+
+    with ThreadPoolExecutor(1) as pool:
+        rewriting = pool.submit(rewrite, cluster)
+        cluster.wait_for("rows on both followers", written)
+        time.sleep(1)
+        meanwhile(others, written())
+        is_running = not rewriting.done()
+        rewriting.result()
+    return is_running
 
 
 def lose_leader_after_rewrite(cluster: nodes.Cluster, meanwhile: Callable[[list[int], set[str]], None]) -> None:
     """Does something to the followers between the end of the rows and the publish; then the leader goes, with its disk."""
     leader = cluster.leader()
     others = [number for number in cluster.nodes if number != leader]
-    before = set.union(*(objects(cluster, number) for number in cluster.nodes))
-    rewriting = threading.Thread(target=rewrite, args=[cluster])
-    rewriting.start()
-
-    def written() -> set[str]:
-        # On a busy machine, one follower may still be receiving a file that the other has.
-        return set.intersection(*(objects(cluster, other) for other in others)) - before
-
-    cluster.wait_for("rows on both followers", written)
-    time.sleep(1)
-    meanwhile(others, written())
-    assert rewriting.is_alive(), "the rewrite was too short to show anything"
-    rewriting.join()
+    rows_max = cluster.rows << DOUBLINGS_MAX
+    while not outlasts(cluster, others, meanwhile):
+        assert cluster.rows < rows_max, "the rewrite was too short to show anything"
+        add_rows(cluster, cluster.rows)
+        # Otherwise a flush of the new rows could be taken for the files of the next rewrite.
+        rewrite(cluster)
+        cluster.wait_whole(3)
     cluster.kill(leader)
     cluster.lose_disk(leader)
     cluster.wait_for("another leader", lambda: cluster.connect(*others).execute("SELECT 1"))

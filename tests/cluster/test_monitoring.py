@@ -6,6 +6,7 @@ import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import prerequisites
 import psycopg
 import pytest
 from harness import metrics, nodes, servers
@@ -114,6 +115,7 @@ def test_changes_of_membership_are_logged(cluster):
     assert events(cluster, "a node left", role="query")
 
 
+@prerequisites.S3
 def test_a_job_is_listed_while_it_waits_for_the_bucket(tmp_path, monkeypatch):
     with servers.s3(os.environ["QUIVER_S3_SERVER"], tmp_path) as (s3, variables), ThreadPoolExecutor() as threads:
         for name, value in variables.items():

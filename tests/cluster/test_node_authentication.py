@@ -11,11 +11,11 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from harness import nodes, servers
+from asn1crypto import pem, x509
+from harness import needs, nodes, servers
 
 WELCOME, NEVER = 0, 2
 KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can open a socket as another user")
 
 
 def greet(connection: socket.socket, address: str = "127.0.0.1:1") -> tuple[int, str]:
@@ -51,8 +51,8 @@ def socket_of(user: int) -> Iterator[socket.socket]:
         yield opened
 
 
-def issue(folder: pathlib.Path, name: str, extensions: str | None) -> tuple[str, str]:
-    """Returns the files of a new certificate and its key. Without extensions it has X.509 version 1."""
+def issue(folder: pathlib.Path, name: str, extensions: str) -> tuple[str, str]:
+    """Returns the files of a new certificate and its key."""
 
     def openssl(command: str) -> None:
         subprocess.run(["openssl", *command.split()], check=True, capture_output=True, cwd=folder)
@@ -60,17 +60,33 @@ def issue(folder: pathlib.Path, name: str, extensions: str | None) -> tuple[str,
     if not (folder / "ca.crt").exists():
         openssl(f"req -x509 {KEY} -keyout ca.key -out ca.crt -subj /CN=authority -days 2")
     openssl(f"req {KEY} -keyout {name}.key -out {name}.csr -subj /CN=localhost")
-    (folder / f"{name}.ext").write_text(extensions or "")
+    (folder / f"{name}.ext").write_text(extensions)
     signed = f"x509 -req -in {name}.csr -out {name}.crt -CA ca.crt -CAkey ca.key -CAcreateserial -days 2"
-    openssl(f"{signed} -extfile {name}.ext" if extensions else signed)
+    openssl(f"{signed} -extfile {name}.ext")
     return str(folder / f"{name}.crt"), str(folder / f"{name}.key")
+
+
+def reissue_as_version_1(folder: pathlib.Path, certificate: str) -> None:
+    """Removes the version and the extensions from a certificate and signs it again. `openssl x509` writes only version 3 since 3.2."""
+    file = pathlib.Path(certificate)
+    issued = x509.Certificate.load(pem.unarmor(file.read_bytes())[2])
+    kept = ["serial_number", "signature", "issuer", "validity", "subject", "subject_public_key_info"]
+    body = x509.TbsCertificate({name: issued["tbs_certificate"][name] for name in kept})
+    sign = ["openssl", "dgst", f"-{issued.hash_algo}", "-sign", str(folder / "ca.key")]
+    signature = subprocess.run(sign, input=body.dump(), capture_output=True, check=True).stdout
+    parts = {
+        "tbs_certificate": body,
+        "signature_algorithm": issued["signature_algorithm"],
+        "signature_value": signature,
+    }
+    file.write_bytes(pem.armor("CERTIFICATE", x509.Certificate(parts).dump()))
 
 
 def node_options(folder: pathlib.Path, certificate: str, key: str) -> list[str]:
     return ["--rpc-cert", certificate, "--rpc-key", key, "--rpc-ca", str(folder / "ca.crt")]
 
 
-@needs_root
+@needs.ROOT
 def test_another_user_of_the_machine_is_refused(tmp_path: pathlib.Path) -> None:
     with nodes.cluster(nodes.binary(), str(tmp_path), 1) as cluster:
         for user, expected in [(0, WELCOME), (servers.NOBODY, NEVER)]:
@@ -80,7 +96,7 @@ def test_another_user_of_the_machine_is_refused(tmp_path: pathlib.Path) -> None:
             assert status == expected and ("the same user" in reason) == (expected == NEVER)
 
 
-@needs_root
+@needs.ROOT
 def test_a_node_sends_nothing_to_the_port_of_another_user(tmp_path: pathlib.Path) -> None:
     cluster = nodes.Cluster(nodes.binary(), str(tmp_path))
     with socket_of(servers.NOBODY) as listener:
@@ -101,6 +117,7 @@ def test_a_node_sends_nothing_to_the_port_of_another_user(tmp_path: pathlib.Path
             cluster.stop()
 
 
+@needs.program("openssl")
 def test_only_the_certificate_of_a_node_is_accepted(tmp_path: pathlib.Path) -> None:
     name = "subjectAltName=IP:127.0.0.1"
     options = node_options(tmp_path, *issue(tmp_path, "node", name))
@@ -122,6 +139,7 @@ def test_only_the_certificate_of_a_node_is_accepted(tmp_path: pathlib.Path) -> N
             assert status == expected and ("not that of a node" in reason) == (expected == NEVER), extensions
 
 
+@needs.program("openssl")
 def test_a_certificate_for_servers_only_is_refused(tmp_path: pathlib.Path) -> None:
     name = "subjectAltName=IP:127.0.0.1"
     options = node_options(tmp_path, *issue(tmp_path, "node", name))
@@ -135,11 +153,12 @@ def test_a_certificate_for_servers_only_is_refused(tmp_path: pathlib.Path) -> No
             tls.recv(1)
 
 
+@needs.program("openssl")
 def test_a_version_1_certificate_serves_clients_but_not_nodes(tmp_path: pathlib.Path) -> None:
-    certificate, key = issue(tmp_path, "old", None)
+    certificate, key = issue(tmp_path, "old", "basicConstraints=CA:FALSE")
+    reissue_as_version_1(tmp_path, certificate)
     shown = subprocess.run(["openssl", "x509", "-text", "-in", certificate], capture_output=True, text=True, check=True)
-    if "Version: 1" not in shown.stdout:
-        pytest.skip("this OpenSSL issues version 3 only")
+    assert "Version: 1" in shown.stdout
     with servers.quiver(nodes.binary(), options=["--tls-cert", certificate, "--tls-key", key]) as server:
         names = {"host": "localhost", "hostaddr": server.host, "sslrootcert": str(tmp_path / "ca.crt")}
         with psycopg.connect(server.url(), sslmode="verify-full", **names) as connection:

@@ -52,7 +52,7 @@ def test_connections_count_on_all_nodes_together(cluster: nodes.Cluster) -> None
 
 def test_a_statement_counts_once_on_the_node_that_runs_it(cluster: nodes.Cluster) -> None:
     cluster.execute(f"CREATE ROLE slow LOGIN; ALTER ROLE slow SET quiver.role_max_statements_per_second = {RATE}")
-    with connect(cluster, a_follower(cluster), "slow") as connection:
+    with cluster.connect_follower(a_follower(cluster), "slow") as connection:
         # Forwarded statements use up the leader's quota, and leave all of the follower's for reads.
         assert until_refused(connection, "DELETE FROM written") >= RATE
         assert until_refused(connection, "SELECT count(*) FROM written") >= RATE
@@ -65,7 +65,7 @@ def test_a_statement_counts_once_on_the_node_that_runs_it(cluster: nodes.Cluster
 
 def test_memory_is_limited_on_the_follower_and_on_the_leader(cluster: nodes.Cluster) -> None:
     cluster.execute("CREATE ROLE small LOGIN")
-    with connect(cluster, a_follower(cluster), "small") as connection:
+    with cluster.connect_follower(a_follower(cluster), "small") as connection:
         cluster.execute("ALTER ROLE small SET quiver.role_memory_limit = '1MB'")
         # After a strong read the follower has applied the change.
         connection.execute("SELECT count(*) FROM written")
@@ -89,7 +89,10 @@ def test_a_follower_applies_a_quota_to_the_next_statement(
     cluster: nodes.Cluster, statement: str, prepare: bool
 ) -> None:
     cluster.execute("DROP ROLE IF EXISTS prompt; CREATE ROLE prompt LOGIN")
-    with cluster.connect(cluster.leader()) as admin, connect(cluster, a_follower(cluster), "prompt") as connection:
+    with (
+        cluster.connect(cluster.leader()) as admin,
+        cluster.connect_follower(a_follower(cluster), "prompt") as connection,
+    ):
         for turn in range(10):
             admin.execute("ALTER ROLE prompt SET quiver.role_memory_limit = '1GB'")
             assert connection.execute(statement.format(turn), prepare=prepare).fetchone() == (40000,)

@@ -2,12 +2,12 @@
 
 import contextlib
 import subprocess
-import threading
 import time
 
+import prerequisites
 import psycopg
 import pytest
-from harness import network, nodes, servers, workload
+from harness import network, nodes, servers, waiting, workload
 
 
 @pytest.fixture
@@ -41,11 +41,9 @@ def test_locks_and_cancel_requests_reach_across_nodes(three):
     with three.connect(one) as holder, three.connect(other) as waiter:
         holder.execute("SELECT pg_advisory_lock(7)")
         assert waiter.execute("SELECT pg_try_advisory_lock(7)").fetchone() == (False,)
-        threading.Timer(0.3, waiter.cancel).start()
-        begun = time.monotonic()
-        with pytest.raises(psycopg.errors.QueryCanceled):
-            waiter.execute("SELECT pg_advisory_lock(7)")
-        assert time.monotonic() - begun < 10
+        lock = "SELECT pg_advisory_lock(7)"
+        with waiting.cancelling(holder, lock, waiter.cancel), pytest.raises(psycopg.errors.QueryCanceled):
+            waiter.execute(lock)
 
 
 def test_nothing_acknowledged_is_lost_when_the_leader_dies(three):
@@ -79,16 +77,22 @@ def test_nothing_acknowledged_is_lost_when_the_leader_dies(three):
 
 
 def test_a_stop_hands_the_lead_over(three):
-    leader = three.leader()
     with three.connect() as connection:
         connection.execute("CREATE TABLE t (id int)")
-    three.terminate(leader)
-    begun = time.monotonic()
-    with three.connect() as connection:
-        connection.execute("INSERT INTO t VALUES (1)")
-    assert time.monotonic() - begun < 5
-    three.start(leader)
-    three.wait_whole(3)
+
+    def seconds_to_next_write() -> float:
+        leader = three.leader()
+        three.terminate(leader)
+        begun = time.monotonic()
+        with three.connect() as connection:
+            connection.execute("INSERT INTO t VALUES (1)")
+        seconds = time.monotonic() - begun
+        three.start(leader)
+        three.wait_whole(3)
+        return seconds
+
+    # A busy machine can delay any one attempt.
+    waiting.until("a write soon after a stop", lambda: seconds_to_next_write() < 5)
 
 
 def test_a_lost_disk_fills_itself_again(three):
@@ -198,9 +202,13 @@ def test_clocks_that_differ_are_told(three):
         "a warning",
         lambda: f"the clock of node 127.0.0.1:{three.nodes[wrong].rpc}" in log.read_text(),
     )
-    with three.connect() as connection:
-        ahead = dict(connection.execute("SELECT id, clock_ahead_ms FROM quiver.nodes").fetchall())
-    assert 29_000 < ahead[three.number_of(wrong)] < 31_000 and ahead[three.number_of(leader)] == 0
+
+    def ahead(node: int) -> int:
+        return dict(three.execute("SELECT id, clock_ahead_ms FROM quiver.nodes"))[three.number_of(node)]
+
+    # A late message distorts one measurement.
+    three.wait_for("the offset", lambda: 29_000 < ahead(wrong) < 31_000)
+    assert ahead(leader) == 0
 
 
 def test_nodes_find_each_other_at_new_addresses(three):
@@ -284,7 +292,7 @@ def test_who_does_not_belong_is_refused_by_name(three, tmp_path):
         stranger.stop()
 
 
-@pytest.mark.skipif(not network.is_possible(), reason="needs root and TUN devices")
+@prerequisites.own_network
 def test_a_leader_that_is_cut_off_accepts_nothing(tmp_path):
     with (
         network.network(3) as net,

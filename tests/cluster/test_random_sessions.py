@@ -5,11 +5,11 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from harness import nodes
+from harness import nodes, runs
 from psycopg import pq
 from test_reads import on_follower
 
-SEEDS, STEPS = 40, 24
+SEEDS, STEPS = runs.sized(40, 200), 24
 SETTINGS = ["TimeZone", "search_path", "app.mark", "transaction_isolation", "transaction_read_only"]
 SHOW = "SELECT current_user, chr(233), " + ", ".join(f"current_setting('{name}', true)" for name in SETTINGS)
 INSERT = "INSERT INTO t SELECT count(*), current_user || current_setting('TimeZone') FROM t RETURNING *"
@@ -84,7 +84,7 @@ def observed(cluster: nodes.Cluster, connection: psycopg.Connection, steps: list
 
 
 def test_a_follower_answers_as_the_leader(cluster: nodes.Cluster) -> None:
-    for seed in range(SEEDS):
+    for seed in range((runs.SEED - 1) * SEEDS, runs.SEED * SEEDS):
         dice = random.Random(seed)
         steps = [random_step(dice) for _ in range(STEPS)]
         expected = observed(cluster, cluster.connect(cluster.leader()), steps)

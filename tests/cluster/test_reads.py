@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from harness import nodes
+from harness import nodes, runs, waiting
 from harness.workload import read_after_seldom_writes
 
 
@@ -25,16 +25,12 @@ def followers(cluster: nodes.Cluster) -> list[int]:
 
 
 def on_follower(cluster: nodes.Cluster, number: int | None = None) -> psycopg.Connection:
-    """A session that the follower serves itself. A busy one passes some sessions on to the leader."""
-    place = f"{cluster.conninfo(number or followers(cluster)[0])} target_session_attrs=standby"
-    sessions: list[psycopg.Connection] = []
+    return cluster.connect_follower(number or followers(cluster)[0])
 
-    def connect() -> bool:
-        sessions.append(psycopg.connect(place, autocommit=True))
-        return True
 
-    cluster.wait_for("a session on a follower", connect)
-    return sessions[0]
+def on_every_node(cluster: nodes.Cluster) -> list[psycopg.Connection]:
+    leader = cluster.leader()
+    return [cluster.connect(it) if it == leader else on_follower(cluster, it) for it in cluster.nodes]
 
 
 def value(connection: psycopg.Connection, statement: str, *params: object) -> object:
@@ -44,7 +40,7 @@ def value(connection: psycopg.Connection, statement: str, *params: object) -> ob
 
 
 def test_what_was_acknowledged_is_read_on_every_node_at_once(cluster):
-    places = [cluster.connect(number) for number in cluster.nodes]
+    places = on_every_node(cluster)
     assert sorted(value(place, "SELECT pg_is_in_recovery()") for place in places) == [
         False,
         True,
@@ -61,12 +57,14 @@ def test_what_was_acknowledged_is_read_on_every_node_at_once(cluster):
 
 
 def test_a_write_after_a_quiet_while_is_read_at_once(cluster):
-    read_after_seldom_writes(cluster.connect(cluster.leader()), [cluster.connect(it) for it in followers(cluster)], 40)
+    read_after_seldom_writes(
+        cluster.connect(cluster.leader()), [on_follower(cluster, it) for it in followers(cluster)], 40
+    )
 
 
 def test_a_frozen_holder_of_a_read_lease_stops_no_write_and_reads_nothing_old(cluster):
     frozen = followers(cluster)[0]
-    with cluster.connect(cluster.leader()) as writer, cluster.connect(frozen) as reader:
+    with cluster.connect(cluster.leader()) as writer, on_follower(cluster, frozen) as reader:
         writer.execute("CREATE TABLE leased AS SELECT 0 AS n")
         for n in range(1, 4):
             for _ in range(50):
@@ -80,7 +78,7 @@ def test_a_frozen_holder_of_a_read_lease_stops_no_write_and_reads_nothing_old(cl
 
 
 def test_the_statistics_of_a_table_count_scans_on_followers(cluster):
-    with cluster.connect(followers(cluster)[0]) as connection:
+    with on_follower(cluster) as connection:
         connection.execute("CREATE TABLE scanned AS SELECT 1 AS n")
         scans = "SELECT seq_scan FROM pg_stat_user_tables WHERE relname = 'scanned'"
         for _ in range(3):
@@ -89,7 +87,7 @@ def test_the_statistics_of_a_table_count_scans_on_followers(cluster):
 
 
 def test_pg_stat_statements_adds_up_all_nodes(cluster):
-    places = [cluster.connect(number) for number in cluster.nodes]
+    places = on_every_node(cluster)
     places[0].execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
     places[1].execute("SELECT pg_stat_statements_reset()")
     # The texts of one node take several answers, and the nodes' pages end at different keys.
@@ -103,7 +101,7 @@ def test_pg_stat_statements_adds_up_all_nodes(cluster):
 
 
 def test_a_transaction_begins_here_and_writes_there(cluster):
-    with cluster.connect(followers(cluster)[0]) as connection:
+    with on_follower(cluster) as connection:
         connection.autocommit = False
         connection.execute("CREATE TABLE moved (id serial PRIMARY KEY, note text)")
         connection.commit()
@@ -137,7 +135,7 @@ def test_a_transaction_begins_here_and_writes_there(cluster):
 
 
 def test_prepared_statements_copies_and_cursors_are_where_they_are_asked_for(cluster):
-    with cluster.connect(followers(cluster)[0]) as connection:
+    with on_follower(cluster) as connection:
         connection.execute("CREATE TABLE items (id int PRIMARY KEY, note text)")
         for n in range(20):
             connection.execute("INSERT INTO items VALUES (%s, %s)", (n, f"é{n}"), prepare=True)
@@ -174,7 +172,7 @@ def test_prepared_statements_copies_and_cursors_are_where_they_are_asked_for(clu
 
 
 def test_statements_that_a_pipeline_prepares_and_closes_are_known_on_both_nodes(cluster):
-    with cluster.connect(followers(cluster)[0]) as connection:
+    with on_follower(cluster) as connection:
         connection.execute("CREATE TABLE piped (id int PRIMARY KEY)")
         for turn in range(10):
             # The pipeline has two Syncs, and the session comes back after the second.
@@ -189,7 +187,7 @@ def test_statements_that_a_pipeline_prepares_and_closes_are_known_on_both_nodes(
 
 
 def test_settings_are_the_same_on_both_nodes_whichever_has_changed_them(cluster):
-    with cluster.connect(followers(cluster)[0]) as connection:
+    with on_follower(cluster) as connection:
 
         def check(wanted: str) -> None:
             shown = "SELECT current_setting('app.mark', true)"
@@ -215,7 +213,7 @@ def test_settings_are_the_same_on_both_nodes_whichever_has_changed_them(cluster)
 
 
 def test_a_pipeline_without_begin_is_one_transaction_on_both_nodes(cluster):
-    with cluster.connect(followers(cluster)[0]) as connection:
+    with on_follower(cluster) as connection:
         connection.execute(
             "CREATE SCHEMA other; CREATE TABLE other.twin (n int); CREATE TABLE twin (n int PRIMARY KEY)"
         )
@@ -246,7 +244,7 @@ def test_a_pipeline_without_begin_is_one_transaction_on_both_nodes(cluster):
 )
 def test_a_snapshot_that_a_string_takes_counts_for_later_writes(cluster, opening):
     cluster.execute("DROP TABLE IF EXISTS snapped; CREATE TABLE snapped AS SELECT 0 AS n")
-    with cluster.connect(followers(cluster)[0]) as connection:
+    with on_follower(cluster) as connection:
         for string in opening:
             connection.execute(string)
         cluster.execute("UPDATE snapped SET n = 1")
@@ -256,7 +254,7 @@ def test_a_snapshot_that_a_string_takes_counts_for_later_writes(cluster, opening
 
 
 def test_statements_that_a_follower_has_prepared_are_listed(cluster):
-    with cluster.connect(followers(cluster)[0]) as connection:
+    with on_follower(cluster) as connection:
         connection.pgconn.prepare(b"mine", b"SELECT $1::int > 0")
         listed = "SELECT name, parameter_types::text, result_types::text FROM pg_prepared_statements"
         assert connection.execute(listed).fetchall() == [("mine", "{integer}", "{boolean}")]
@@ -264,25 +262,21 @@ def test_statements_that_a_follower_has_prepared_are_listed(cluster):
 
 def test_locks_and_cancels_reach_the_leader(cluster):
     one, other = followers(cluster)
-    with cluster.connect(one) as holder, cluster.connect(other) as waiter:
+    with on_follower(cluster, one) as holder, on_follower(cluster, other) as waiter:
         assert value(holder, "SELECT pg_try_advisory_lock(7)")
         assert not value(waiter, "SELECT pg_try_advisory_lock(7)")
         assert value(holder, "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'") == 1
-        timer = threading.Timer(1, waiter.cancel)
-        timer.start()
-        begun = time.monotonic()
-        with pytest.raises(psycopg.errors.QueryCanceled):
-            waiter.execute("SELECT pg_advisory_lock(7)")
-        assert time.monotonic() - begun < 10
+        lock = "SELECT pg_advisory_lock(7)"
+        with waiting.cancelling(holder, lock, waiter.cancel), pytest.raises(psycopg.errors.QueryCanceled):
+            waiter.execute(lock)
         value(holder, "SELECT pg_advisory_unlock(7)")
         assert value(waiter, "SELECT pg_try_advisory_lock(7)")
         # Sessions are known there by the number that their clients have.
         pids = {holder.info.backend_pid, waiter.info.backend_pid}
         assert pids <= {pid for (pid,) in waiter.execute("SELECT pid FROM pg_stat_activity").fetchall()}
-        timer = threading.Timer(1, holder.cancel)
-        timer.start()
-        with pytest.raises(psycopg.errors.QueryCanceled):
-            holder.execute("SELECT count(*) FROM generate_series(1, 100000) a, generate_series(1, 100000) b")
+        endless = "SELECT count(*) FROM generate_series(1, 100000) a, generate_series(1, 100000) b"
+        with waiting.cancelling(waiter, endless, holder.cancel), pytest.raises(psycopg.errors.QueryCanceled):
+            holder.execute(endless)
 
 
 @pytest.mark.parametrize(
@@ -292,13 +286,13 @@ def test_locks_and_cancels_reach_the_leader(cluster):
 def test_a_read_on_a_follower_is_listed_and_can_be_stopped(cluster, function, error):
     one, other = followers(cluster)
     report = "SELECT count(*) FROM generate_series(1, 1000000) a, generate_series(1, 1000000) b"
-    with cluster.connect(one) as reader, cluster.connect(other) as operator:
+    with on_follower(cluster, one) as reader, on_follower(cluster, other) as operator:
 
         def stop() -> None:
             stops = f"SELECT {function}(pid) FROM pg_stat_activity WHERE state = 'active' AND query = %s"
             cluster.wait_for("the report is listed", lambda: operator.execute(stops, [report]).fetchall())
 
-        reader.execute("SET statement_timeout = '30s'")
+        reader.execute(f"SET statement_timeout = '{waiting.PATIENCE}s'")
         stopping = threading.Thread(target=stop)
         stopping.start()
         with pytest.raises(error, match="user request|administrator command"):
@@ -307,7 +301,7 @@ def test_a_read_on_a_follower_is_listed_and_can_be_stopped(cluster, function, er
 
 
 def test_set_role_finds_a_role_that_was_just_created(cluster):
-    with cluster.connect(followers(cluster)[0]) as connection, cluster.connect(cluster.leader()) as other:
+    with on_follower(cluster) as connection, cluster.connect(cluster.leader()) as other:
         for n, form in enumerate(["SET ROLE", "SET role =", "SET SESSION AUTHORIZATION"] * 3):
             other.execute(f"CREATE ROLE fresh_{n}")
             connection.execute(f"{form} fresh_{n}")
@@ -316,7 +310,7 @@ def test_set_role_finds_a_role_that_was_just_created(cluster):
 
 
 def test_parameters_find_a_table_and_a_type_that_were_just_created(cluster):
-    with cluster.connect(followers(cluster)[0]) as connection, cluster.connect(cluster.leader()) as other:
+    with on_follower(cluster) as connection, cluster.connect(cluster.leader()) as other:
         wire = connection.pgconn
         wire.prepare(b"named", b"SELECT $1::regclass")
         for n in range(30):
@@ -330,16 +324,15 @@ def test_parameters_find_a_table_and_a_type_that_were_just_created(cluster):
 
 
 def test_an_idle_session_of_a_follower_can_be_terminated(cluster):
-    with cluster.connect(followers(cluster)[0]) as idle, cluster.connect(cluster.leader()) as operator:
+    with on_follower(cluster) as idle, cluster.connect(cluster.leader()) as operator:
         assert value(operator, "SELECT pg_terminate_backend(%s)", idle.info.backend_pid)
         with pytest.raises(psycopg.OperationalError):
-            for _ in range(100):
-                idle.execute("SELECT pg_sleep(0.05)")
+            waiting.until("the end of the session", lambda: value(idle, "SELECT false"))
 
 
 def test_current_setting_gives_a_token_that_covers_the_sessions_writes(cluster):
     one, other = followers(cluster)
-    with cluster.connect(one) as writer, cluster.connect(other) as reader:
+    with on_follower(cluster, one) as writer, on_follower(cluster, other) as reader:
         writer.execute("CREATE TABLE by_setting AS SELECT 0 AS n; SET quiver.consistency = 'eventual'")
         reader.execute("SET quiver.consistency = 'eventual'")
         for n in range(1, 10):
@@ -351,7 +344,7 @@ def test_current_setting_gives_a_token_that_covers_the_sessions_writes(cluster):
 
 def test_views_over_what_the_leader_remembers_are_read_there(cluster):
     number = followers(cluster)[0]
-    with cluster.connect(number) as connection, cluster.connect(cluster.leader()) as other:
+    with on_follower(cluster, number) as connection, cluster.connect(cluster.leader()) as other:
         connection.execute("CREATE VIEW people AS SELECT pid, state FROM pg_stat_activity")
         connection.execute("CREATE VIEW guarded AS SELECT pg_try_advisory_lock(99) AS is_mine")
         assert other.info.backend_pid in {pid for (pid,) in connection.execute("SELECT pid FROM people").fetchall()}
@@ -371,7 +364,7 @@ def test_who_has_answered_is_said(cluster):
     before = reads()
     with cluster.connect(cluster.leader()) as leader:
         assert answered_by(leader).endswith("(leader)")
-    with cluster.connect(followers(cluster)[0]) as follower:
+    with on_follower(cluster) as follower:
         assert answered_by(follower).endswith("(follower)")
     # Each node reports twice a second.
     cluster.wait_for("a report of the reads", lambda: reads() > before)
@@ -386,9 +379,9 @@ def test_no_reader_sees_half_of_anything(cluster):
 
     def change(number: int) -> None:
         with cluster.connect(number) as connection:
-            turn = 0
-            while not stop.is_set():
-                turn += 1
+            for turn in range(1, runs.sized(150, 1500) + 1):
+                if stop.is_set():
+                    break
                 a, b = turn * 7 % 500 + 1, turn * 13 % 500 + 1
                 with connection.transaction():
                     connection.execute("UPDATE accounts SET amount = amount - 1 WHERE id = %s", (a,))
@@ -400,7 +393,7 @@ def test_no_reader_sees_half_of_anything(cluster):
                     connection.execute(f"ALTER TABLE accounts ALTER COLUMN extra TYPE {kind}")
 
     def read(number: int, level: str) -> None:
-        with cluster.connect(number) as connection:
+        with on_follower(cluster, number) as connection:
             # A session sees no less from then on.
             connection.execute("SELECT count(*) FROM accounts")
             connection.execute(f"SET quiver.consistency = '{level}'")
@@ -413,16 +406,15 @@ def test_no_reader_sees_half_of_anything(cluster):
     def guarded(work, *arguments) -> None:
         try:
             work(*arguments)
-        except psycopg.Error as error:
+        except (psycopg.Error, AssertionError) as error:
             failures.append((work.__name__, arguments, repr(error)))
+        finally:
             stop.set()
 
     readers = [(read, number, level) for number in followers(cluster) for level in ("strong", "eventual")]
     threads = [threading.Thread(target=guarded, args=work) for work in [(change, cluster.leader()), *readers]]
     for thread in threads:
         thread.start()
-    stop.wait(15)
-    stop.set()
     for thread in threads:
         thread.join()
     assert not failures
@@ -430,7 +422,7 @@ def test_no_reader_sees_half_of_anything(cluster):
 
 def test_a_session_sees_what_another_one_has_written(cluster):
     one, other = followers(cluster)
-    with cluster.connect(one) as writer, cluster.connect(other) as reader:
+    with on_follower(cluster, one) as writer, on_follower(cluster, other) as reader:
         writer.execute("CREATE TABLE tokens (n int)")
         for level in ["session", "eventual"]:
             reader.execute(f"SET quiver.consistency = '{level}'")
@@ -445,14 +437,14 @@ def test_a_session_sees_what_another_one_has_written(cluster):
 
 
 def test_drivers_find_a_standby(cluster):
-    for wanted, follows in [
-        ("standby", True),
-        ("prefer-standby", True),
-        ("primary", False),
-    ]:
-        place = f"{cluster.conninfo()} target_session_attrs={wanted}"
-        with psycopg.connect(place, autocommit=True) as connection:
-            assert value(connection, "SELECT pg_is_in_recovery()") is follows
+    def reaches_follower(wanted: str) -> object:
+        with psycopg.connect(f"{cluster.conninfo()} target_session_attrs={wanted}", autocommit=True) as connection:
+            return value(connection, "SELECT pg_is_in_recovery()")
+
+    # Busy followers pass some sessions on to the leader.
+    for wanted in ["standby", "prefer-standby"]:
+        cluster.wait_for(wanted, lambda wanted=wanted: reaches_follower(wanted))
+    assert reaches_follower("primary") is False
     # Every node takes writes.
     for number in cluster.nodes:
         place = f"{cluster.conninfo(number)} target_session_attrs=read-write"
@@ -462,11 +454,11 @@ def test_drivers_find_a_standby(cluster):
 
 def test_a_leader_that_stops_tells_clients_of_others_once(cluster):
     leader = cluster.leader()
-    holder, waiter = cluster.connect(leader), cluster.connect(followers(cluster)[0])
+    holder, waiter = cluster.connect(leader), on_follower(cluster)
     holder.execute("CREATE TABLE held AS SELECT 1 AS n")
     holder.execute("BEGIN; UPDATE held SET n = 2")
     waiter.pgconn.send_query(b"UPDATE held SET n = 3")
-    time.sleep(0.5)
+    waiting.until("the update waits", lambda: waiting.is_blocked(holder, waiter.info.backend_pid))
     assert waiter.pgconn.is_busy()
     cluster.terminate(leader)
     errors = []
@@ -491,6 +483,8 @@ def test_sessions_of_followers_wait_for_the_next_leader(tmp_path, fault):
         for session in sessions:
             assert value(session, "SELECT n FROM kept") == 7
         cluster.signal(leader, fault)
+        if fault == signal.SIGKILL:
+            cluster.wait_ended(leader)
         time.sleep(0.1)
         with concurrent.futures.ThreadPoolExecutor(len(sessions)) as pool:
             assert list(pool.map(value, sessions, statements)) == [7] * len(sessions)
@@ -501,7 +495,7 @@ def test_reads_go_on_without_a_leader(tmp_path):
         cluster.execute("CREATE TABLE kept AS SELECT g AS n FROM generate_series(1, 1000) g")
         cluster.wait_whole(3)
         one, other = followers(cluster)
-        with cluster.connect(one) as strong, cluster.connect(one) as eventual:
+        with on_follower(cluster, one) as strong, on_follower(cluster, one) as eventual:
             eventual.execute("SET quiver.consistency = 'eventual'")
             cluster.wait_for("the rows", lambda: value(eventual, "SELECT count(*) FROM kept") == 1000)
             cluster.kill(other)

@@ -8,7 +8,7 @@ LEVELS = ["strong", "session", "bounded", "eventual"]
 
 
 def reader_on(cluster: nodes.Cluster, number: int, level: str) -> psycopg.Connection:
-    session = cluster.connect(number)
+    session = cluster.connect_follower(number)
     session.execute("SET ROLE reader")
     for _ in range(3):
         assert state_of_read(session) is None
@@ -47,4 +47,4 @@ def test_a_follower_that_hears_of_no_changes_stops_answering(cluster):
     cluster.kill(other)
     cluster.kill(leader)
     assert [state_of_read(it) for it in sessions] == [None] * len(sessions)
-    cluster.wait_for("the refusals", lambda: all(state_of_read(it) for it in sessions), patience=120)
+    cluster.wait_for("the refusals", lambda: all(state_of_read(it) for it in sessions))

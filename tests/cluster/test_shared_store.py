@@ -2,21 +2,22 @@
 
 import base64
 import os
+import random
 import signal
 import subprocess
 import time
 
+import prerequisites
 import psycopg
 import pytest
-from harness import nodes, servers
+from harness import nodes, runs, servers
+
+pytestmark = prerequisites.S3
 
 
 @pytest.fixture(autouse=True)
 def store(tmp_path, monkeypatch):
-    binary = os.environ.get("QUIVER_S3_SERVER")
-    if not binary:
-        pytest.skip("QUIVER_S3_SERVER names no server")
-    with servers.s3(binary, tmp_path) as (server, environment):
+    with servers.s3(os.environ["QUIVER_S3_SERVER"], tmp_path) as (server, environment):
         for name, value in environment.items():
             monkeypatch.setenv(name, value)
         yield server
@@ -114,7 +115,7 @@ def test_backups_in_a_bucket(store, tmp_path):
 
 
 def test_the_cache_of_a_replica_returns_to_its_bound(tmp_path):
-    bound = 2 << 20
+    bound, dice = 2 << 20, random.Random(runs.SEED)
     options = ["--object-store", "s3://bucket/cached", "--cache-size", "2MB"]
     with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), count=1, options=options) as cluster:
         connection = cluster.connect()
@@ -132,7 +133,7 @@ def test_the_cache_of_a_replica_returns_to_its_bound(tmp_path):
             connection.execute(f"CREATE TABLE {table} (id int PRIMARY KEY, note text, v vector(2))")
             with connection.cursor().copy(f"COPY {table} FROM STDIN") as copy:
                 for id in range(500):
-                    copy.write_row((id, base64.b64encode(os.urandom(2400)).decode(), f"[{id},0]"))
+                    copy.write_row((id, base64.b64encode(dice.randbytes(2400)).decode(), f"[{id},0]"))
             connection.execute(f"VACUUM {table}")
         for table in tables:
             read(table)

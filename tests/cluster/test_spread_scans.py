@@ -6,12 +6,12 @@ import pathlib
 import re
 import signal
 import threading
-import time
 from collections.abc import Iterator
 
+import prerequisites
 import psycopg
 import pytest
-from harness import nodes, servers
+from harness import nodes, runs, servers
 from harness.queries import SETUP, queries
 from test_stateless import asked, plan, shared
 
@@ -177,11 +177,10 @@ def test_the_gateway_reads_each_row_once_when_no_node_answers(
                 cluster.signal(number, signal.SIGCONT)
 
 
+@prerequisites.S3
 def test_the_gateway_scans_what_a_cold_node_cannot_fetch(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    if "QUIVER_S3_SERVER" not in os.environ:
-        pytest.skip("QUIVER_S3_SERVER names no server")
     with servers.s3(os.environ["QUIVER_S3_SERVER"], tmp_path) as (store, environment):
         for name, value in environment.items():
             monkeypatch.setenv(name, value)
@@ -204,7 +203,7 @@ def test_random_queries_give_the_same_rows(session: psycopg.Connection) -> None:
     for statement in [*SETUP, "VACUUM"]:
         session.execute(statement)
     spread = 0
-    for query in queries(1, 150):
+    for query in queries(runs.SEED, 150):
         try:
             expected = on_one_node(session, query.text)
         except psycopg.Error:
@@ -234,7 +233,8 @@ def test_each_row_counts_once_while_nodes_are_frozen_killed_and_added(
     asking.start()
     try:
         for number in [11, 12, 13]:
-            time.sleep(0.3)
+            done = len(rounds)
+            cluster.wait_for("another round", lambda done=done: len(rounds) > done or not asking.is_alive())
             cluster.kill(number)
         cluster.add_stateless("query", 11, 12, 13)
     finally:

@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterator
 
 import numpy as np
+import prerequisites
 import psycopg
 import pytest
 from harness import nodes, servers
@@ -71,7 +72,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[nodes.Cluster]
 def session(cluster: nodes.Cluster) -> Iterator[psycopg.Connection]:
     """A session on a follower that spreads all searches."""
     follower = next(number for number in [1, 2, 3] if number != cluster.leader())
-    with cluster.connect(follower) as connection:
+    with cluster.connect_follower(follower) as connection:
         connection.execute("SET quiver.spread_searches = on")
         cluster.wait_for("three query nodes answer", lambda: len(asked(connection, nearest("docs", 1))) == 3)
         yield connection
@@ -187,7 +188,7 @@ def test_the_gateway_searches_what_a_stalled_node_does_not(tmp_path: pathlib.Pat
             os.mkfifo(file)
         cluster.options = ["--object-store", f"file://{tmp_path}/stalled"]
         cluster.add_stateless("query", 11)
-        connection.execute("SET quiver.spread_searches = on; SET statement_timeout = '50s'")
+        connection.execute(f"SET quiver.spread_searches = on; SET statement_timeout = '{nodes.PATIENCE}s'")
         assert connection.execute(nearest("docs", 1)).fetchall() == expected
         assert len(cluster.stateless_states()) == 1
 
@@ -258,11 +259,10 @@ def test_followers_with_disks_of_their_own_build_indexes(tmp_path: pathlib.Path)
         assert cluster.execute(nearest("docs", 1, "WHERE tenant > 0"))[0][0] == 1
 
 
+@prerequisites.S3
 def test_nodes_without_state_work_over_a_store_in_trouble(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    if "QUIVER_S3_SERVER" not in os.environ:
-        pytest.skip("QUIVER_S3_SERVER names no server")
     with servers.s3(os.environ["QUIVER_S3_SERVER"], tmp_path) as (store, environment):
         for name, value in environment.items():
             monkeypatch.setenv(name, value)

@@ -17,13 +17,9 @@ def cluster(tmp_path_factory):
 def test_a_read_after_a_suspend_is_as_fresh_as_its_level_promises(cluster, level, seconds):
     leader = cluster.leader()
     follower = next(number for number in cluster.nodes if number != leader)
-    cluster.wait_for(
-        "a session on the follower",
-        lambda: cluster.connect(follower).execute("SELECT pg_is_in_recovery()").fetchone()[0],
-    )
     with (
         cluster.connect(leader) as writer,
-        cluster.connect(follower) as reader,
+        cluster.connect_follower(follower) as reader,
         concurrent.futures.ThreadPoolExecutor() as pool,
     ):
         writer.execute(f"CREATE TABLE {level} AS SELECT 0 AS n")

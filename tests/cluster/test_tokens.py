@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from harness import nodes
+from harness import nodes, waiting
 from test_reads import followers, on_follower, value
 
 
@@ -49,8 +49,8 @@ def test_a_pipelined_read_does_not_use_the_cut_of_a_statement_that_failed(cluste
         reader.execute("SET statement_timeout = '300ms'")
         pipe = reader.pgconn
         pipe.enter_pipeline_mode()
-        # The follower renews its cut twice a second, which can hide the fault in one turn.
-        for _ in range(4):
+
+        def is_read_answered() -> bool:
             pipe.send_query_params(b"SELECT pg_sleep(60)", None)
             pipe.pipeline_sync()
             time.sleep(0.1)
@@ -62,6 +62,11 @@ def test_a_pipelined_read_does_not_use_the_cut_of_a_statement_that_failed(cluste
             assert slow and slow.error_field(psycopg.pq.DiagnosticField.SQLSTATE) == b"57014"
             # On a busy machine the timeout can end the read, too.
             assert read and (read.ntuples == 0 or read.get_value(0, 0) == str(written).encode())
+            return read.ntuples > 0
+
+        # The follower renews its cut twice a second, which can hide the fault in one turn.
+        for _ in range(4):
+            waiting.until("a read within the timeout", is_read_answered)
         pipe.exit_pipeline_mode()
 
 

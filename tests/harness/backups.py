@@ -14,7 +14,6 @@ from harness.workload import ACCOUNTS, BALANCE, Workload
 
 # Registers that a restored backup is asked for: the newest, and as many older ones.
 REGISTERS = 20
-RESTORE_SECONDS = 120
 
 
 class Backups:
@@ -75,7 +74,7 @@ class Backups:
             "--backup",
             name,
         ]
-        run = subprocess.run(command, check=False, capture_output=True, text=True, timeout=RESTORE_SECONDS)
+        run = subprocess.run(command, check=False, capture_output=True, text=True, timeout=nodes.PATIENCE)
         assert run.returncode == 0, run.stderr
         with (
             servers.quiver(nodes.binary(), str(restored), has_nodes=False) as server,

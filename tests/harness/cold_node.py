@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import psycopg
 from pgvector.psycopg import register_vector
 
-from . import servers, throttled_s3
+from . import servers, throttled_s3, waiting
 
 
 @contextlib.contextmanager
@@ -31,7 +31,7 @@ def started(
             register_vector(connection)
             yield connection
         process.terminate()
-        process.wait(120)
+        process.wait(waiting.PATIENCE)
     finally:
         process.kill()
         process.wait()

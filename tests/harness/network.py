@@ -19,6 +19,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from multiprocessing.connection import Connection
 
+from harness import runs
+
 TUN = "/dev/net/tun"
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 PACKET_BYTES_MAX = 60_000
@@ -36,15 +38,6 @@ class Rules:
     # Share of packets between nodes that is lost, and by how much the others are late, in seconds.
     loss: float = 0.0
     delay: float = 0.0
-
-
-def is_possible() -> bool:
-    """Whether this machine can have such a network."""
-    return (
-        os.geteuid() == 0
-        and os.path.exists(TUN)
-        and bool(subprocess.run(["which", "ip"], capture_output=True, check=False).stdout)
-    )
 
 
 class Network:
@@ -124,7 +117,7 @@ def _free_number() -> Iterator[int]:
 
 def _carry(number: int, devices: dict[int, int], control: Connection) -> None:
     """Takes packets from device to device until the other end of `control` is closed."""
-    rules, dice, packets = Rules(), random.Random(1), 0
+    rules, dice, packets = Rules(), random.Random(runs.SEED), 0
     late: list[tuple[float, int, int, bytes]] = []
     by_address = {ipaddress.ip_address(_address(number, host)).packed: host for host in devices}
     by_device = {device: host for host, device in devices.items()}

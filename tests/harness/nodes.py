@@ -1,6 +1,7 @@
 """Real server processes that are one cluster: started, killed, stopped for a while, replaced."""
 
 import contextlib
+import functools
 import os
 import pathlib
 import shutil
@@ -13,10 +14,22 @@ from dataclasses import dataclass
 
 import psycopg
 
-from harness import copying, network, servers
+from harness import copying, network, servers, waiting
 
 PASSWORD = "cluster"
-PATIENCE = 60
+PATIENCE = waiting.PATIENCE
+# A client that knows several nodes gives up on one after this many seconds, and tries the next.
+FAILOVER_SECONDS = 5
+# A client that knows one node waits longer than that node waits for an election.
+CONNECT_SECONDS = 30
+
+
+@functools.cache
+def clock_library() -> pathlib.Path:
+    """The library that makes the nodes' clocks go wrong."""
+    library, source = servers.scratch() / "clock.so", pathlib.Path(__file__).parent / "clock.c"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
+    return library
 
 
 def file_sizes(folder: pathlib.Path) -> dict[pathlib.Path, int]:
@@ -105,17 +118,9 @@ class Cluster:
                 [*command, *self.options, *options],
                 stdout=subprocess.DEVNULL,
                 stderr=log,
-                env=os.environ | {"LD_PRELOAD": str(self.clock()), "CLOCK_OFFSET": str(self.offset(number))},
+                env=os.environ | {"LD_PRELOAD": str(clock_library()), "CLOCK_OFFSET": str(self.offset(number))},
             )
         return node
-
-    def clock(self) -> pathlib.Path:
-        """What makes the nodes' wall clocks go wrong."""
-        library = self.folder / "clock.so"
-        if not library.exists():
-            source = pathlib.Path(__file__).parent / "clock.c"
-            subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
-        return library
 
     def offset(self, number: int) -> pathlib.Path:
         """The file that says by how many seconds a node's wall clock is wrong, and for how long its machine was suspended."""
@@ -132,14 +137,11 @@ class Cluster:
     @contextlib.contextmanager
     def frozen(self, number: int) -> Iterator[None]:
         """Stops all threads of a node for the time of the block."""
-        process = self.nodes[number].process
-        assert process is not None
-        process.send_signal(signal.SIGSTOP)
-        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        self.signal(number, signal.SIGSTOP)
         try:
             yield
         finally:
-            process.send_signal(signal.SIGCONT)
+            self.signal(number, signal.SIGCONT)
 
     @contextlib.contextmanager
     def suspended(self, number: int) -> Iterator[None]:
@@ -173,6 +175,9 @@ class Cluster:
         process = (self.nodes | self.stateless)[number].process
         assert process is not None
         process.send_signal(which)
+        if which == signal.SIGSTOP and process.returncode is None:
+            # The threads run on until the kernel has scheduled each of them.
+            os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def kill(self, number: int) -> None:
         """As a power cut does, but for what the system has written."""
@@ -212,10 +217,19 @@ class Cluster:
         """Of the nodes with these numbers, or of all that run."""
         nodes = [self.nodes[number] for number in numbers] or self.running()
         places = f"host={','.join(node.host for node in nodes)} port={','.join(str(node.sql) for node in nodes)}"
-        return f"{places} user=quiver dbname=quiver password={PASSWORD} connect_timeout=5"
+        seconds = FAILOVER_SECONDS if len(nodes) > 1 else CONNECT_SECONDS
+        return f"{places} user=quiver dbname=quiver password={PASSWORD} connect_timeout={seconds}"
 
     def connect(self, *numbers: int) -> psycopg.Connection:
         return psycopg.connect(self.conninfo(*numbers), autocommit=True)
+
+    def connect_follower(self, number: int, user: str = "quiver") -> psycopg.Connection:
+        """A session that the follower serves itself. A busy follower passes some sessions on to the leader."""
+        return waiting.until(
+            f"a session on follower {number}",
+            lambda: psycopg.connect(self.conninfo(number), user=user, target_session_attrs="standby", autocommit=True),
+            ignoring=(psycopg.OperationalError,),
+        )
 
     def execute(self, statement: str) -> list[tuple]:
         """The rows of a statement that may be repeated: a session ends when another node takes the lead."""
@@ -245,27 +259,22 @@ class Cluster:
         return next(node.number for node in self.nodes.values() if leaders == [f"{node.host}:{node.rpc}"])
 
     def wait_for(self, what: str, holds: Callable[[], object], patience: float = PATIENCE) -> None:
-        deadline, last = time.monotonic() + patience, None
-        while time.monotonic() < deadline:
-            try:
-                if holds():
-                    return
-                last = None
-            except (psycopg.Error, StopIteration) as error:
-                last = error
-            time.sleep(0.1)
-        logs = "".join(f"\n{node.number}: {(node.folder / 'log').read_text()[-1500:]}" for node in self.nodes.values())
-        raise AssertionError(f"not within {patience} s: {what} ({last}){logs}")
+        """Like `waiting.until`, but ignores errors of connections and statements, and shows the nodes' logs on failure."""
+        try:
+            waiting.until(what, holds, patience, ignoring=(psycopg.Error, StopIteration))
+        except AssertionError as error:
+            logs = (f"\n{node.number}: {(node.folder / 'log').read_text()[-1500:]}" for node in self.nodes.values())
+            raise AssertionError(f"{error}{''.join(logs)}") from error
 
     def wait_whole(self, count: int) -> None:
         """Until there are so many nodes, alive and with everything. One of an even number waits for another before it votes."""
 
         def is_whole() -> bool:
             states = self.states().values()
-            waiting = sum(role not in ("leader", "voter") for _, role, *_ in states)
+            learners = sum(role not in ("leader", "voter") for _, role, *_ in states)
             return (
                 len(states) == count
-                and waiting <= 1 - count % 2
+                and learners <= 1 - count % 2
                 and all(alive and not missing for *_, alive, _, missing in states)
             )
 

@@ -50,8 +50,10 @@ def anomaly(reads: dict[int, Keys], final: Keys) -> str | None:
 class SerialOrder:
     """The clients and what they were told."""
 
-    def __init__(self, connect: Callable[[], psycopg.Connection], level: str, pause: Callable[[], object]) -> None:
-        self.connect, self.level, self.pause = connect, level, pause
+    def __init__(
+        self, connect: Callable[[], psycopg.Connection], level: str, pause: Callable[[], object], seed: int
+    ) -> None:
+        self.connect, self.level, self.pause, self.seed = connect, level, pause, seed
         self.reads: dict[int, Keys] = {}
         # The acknowledged transactions, each with whether it has written.
         self.acknowledged: dict[int, bool] = {}
@@ -79,7 +81,7 @@ class SerialOrder:
                 self.unexpected.append(f"{error.sqlstate} {error}")
 
     def transact(self, connection: psycopg.Connection, number: int) -> None:
-        dice, first = random.Random(number), number // TRANSACTIONS_PER_KEY
+        dice, first = random.Random((self.seed - 1) * 1_000_000 + number), number // TRANSACTIONS_PER_KEY
         *read, written = dice.sample(range(first, first + LIVE_KEYS), 3)
         writes = dice.random() < 0.75
         try:

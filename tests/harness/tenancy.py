@@ -14,10 +14,11 @@ from collections.abc import Callable, Iterator
 
 import psycopg
 
+from harness import waiting
+
 SHELVES, KEYS = 4, 50
 # Far beyond any jump of a node's clock.
 MONTH_SECONDS = 30 * 86_400
-PURGE_SECONDS = 30
 SCHEMA = f"""
     CREATE TABLE stock (shelf int, id int, PRIMARY KEY (shelf, id)) PARTITION BY LIST (shelf);
     {"".join(f"CREATE TABLE shelf_{it} PARTITION OF stock FOR VALUES IN ({it});" for it in range(SHELVES))}
@@ -184,11 +185,8 @@ class Tenancy:
             assert not self.stocked - set(connection.execute(shelves)), "acknowledged rows of partitions are lost"
             leases = {key for (key,) in connection.execute("SELECT id FROM leases WHERE id >= %s", [KEYS])}
             assert not self.lasting - leases, "rows are lost that have not expired"
-            deadline = time.monotonic() + PURGE_SECONDS
             stored = "SELECT n_live_tup FROM pg_stat_user_tables WHERE relname = 'leases'"
-            while connection.execute(stored).fetchall() != [(len(leases),)]:
-                assert time.monotonic() < deadline, "expired rows are still stored"
-                time.sleep(0.2)
+            waiting.until("expired rows are deleted", lambda: connection.execute(stored).fetchall() == [(len(leases),)])
 
     def summary(self) -> str:
         return f"tenancy: {', '.join(f'{count:,} {what}' for what, count in sorted(self.counts.items()))}"

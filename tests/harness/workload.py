@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 
 import psycopg
 
-from harness import nodes
+from harness import nodes, waiting
 from harness.history import Event, violations
 from harness.ledger import Ledger
 from harness.tenancy import Tenancy
@@ -55,13 +55,16 @@ def writing(cluster: nodes.Cluster, table: str) -> Iterator[None]:
     writer = threading.Thread(target=write)
     writer.start()
     try:
+        waiting.until("the first rows", lambda: len(written) > 20)
+        before = len(written)
         yield
+        waiting.until("a hundred more rows", lambda: len(written) > before + 100)
     finally:
         over.set()
         writer.join()
     with cluster.connect() as connection:
         found = {row[0] for row in connection.execute(f"SELECT id FROM {table}")}
-    assert set(written) <= found and len(written) > 100
+    assert set(written) <= found
 
 
 def read_after_seldom_writes(writer: psycopg.Connection, readers: list[psycopg.Connection], rounds: int) -> None:
@@ -103,6 +106,7 @@ class Workload:
             self.cluster.conninfo(*numbers),
             autocommit=True,
             options=options,
+            connect_timeout=nodes.FAILOVER_SECONDS,
             tcp_user_timeout=TIMEOUT_SECONDS * 1000,
         )
 
@@ -196,7 +200,7 @@ class Workload:
         if total != (ACCOUNTS * BALANCE,):
             self.unexpected.append(f"half a transfer was seen: {total}")
 
-    def first_success_after(self, moment: float, patience: float = 60) -> float:
+    def first_success_after(self, moment: float, patience: float = waiting.PATIENCE) -> float:
         """Seconds until somebody was served again."""
         deadline = time.monotonic() + patience
         while time.monotonic() < deadline:
