@@ -6,6 +6,7 @@ import io
 
 import asyncpg
 import pytest
+from harness import waiting
 
 from samples import UTC
 
@@ -182,7 +183,7 @@ def test_pool_and_reset(server):
 def test_timeout_cancels_the_statement(run):
     async def work(connection):
         with pytest.raises(asyncio.TimeoutError):
-            await connection.fetch("SELECT pg_sleep(30)", timeout=0.3)
-        return await connection.fetchval("SELECT 1")
+            await connection.fetch(waiting.LONG_SLEEP, timeout=0.3)
+        return await asyncio.wait_for(connection.fetchval("SELECT 1"), waiting.PATIENCE)
 
     assert run(work) == 1

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from harness import servers
+from harness import needs, servers, waiting
 
 BINARY = os.environ.get("QUIVER_BIN", "")
 pytestmark = pytest.mark.skipif(not BINARY, reason="QUIVER_BIN names no binary")
@@ -30,12 +30,12 @@ def connected(folder: pathlib.Path, *options: str) -> Iterator[psycopg.Connectio
                 yield connection
         finally:
             process.terminate()
-            process.wait(timeout=60)
+            process.wait(timeout=waiting.PATIENCE)
 
 
 def restore(place: pathlib.Path, folder: pathlib.Path, *options: str) -> subprocess.CompletedProcess:
     command = [BINARY, "restore", str(place), "--data-dir", str(folder), *options]
-    return subprocess.run(command, check=False, capture_output=True, text=True, timeout=120)
+    return subprocess.run(command, check=False, capture_output=True, text=True, timeout=waiting.PATIENCE)
 
 
 def count(connection: psycopg.Connection, table: str = "docs") -> int:
@@ -82,6 +82,7 @@ def test_every_moment_since_a_backup_can_be_restored(tmp_path: pathlib.Path) -> 
     place, moments = tmp_path / "place", []
     with connected(tmp_path / "data", "--archive", str(place)) as db:
         fill(db, 100)
+        waiting.until("the first backup", lambda: db.execute("SHOW BACKUPS").fetchall())
         for step in range(5):
             db.execute(f"CREATE TABLE step{step} AS SELECT {step} AS n")
             db.execute("DELETE FROM docs WHERE id %% 5 = %s", [step])
@@ -183,13 +184,16 @@ def test_a_backup_is_of_one_moment_while_others_write(tmp_path: pathlib.Path) ->
         for writer in writers:
             writer.start()
         backups = []
-        for _ in range(4):
-            time.sleep(0.5)
-            before = list(reached)
-            backups.append((db.execute(f"BACKUP TO '{place}'").fetchone()[0], before, [n + 1 for n in reached]))
-        stop.set()
-        for writer in writers:
-            writer.join()
+        try:
+            for _ in range(4):
+                goal = min(reached) + 20
+                waiting.until("every writer goes on", lambda goal=goal: min(reached) >= goal)
+                before = list(reached)
+                backups.append((db.execute(f"BACKUP TO '{place}'").fetchone()[0], before, [n + 1 for n in reached]))
+        finally:
+            stop.set()
+            for writer in writers:
+                writer.join()
     for name, before, after in backups:
         folder = tmp_path / name
         assert restore(place, folder, "--backup", name).returncode == 0
@@ -227,13 +231,7 @@ def test_replaced_objects_go_once_they_are_archived(tmp_path: pathlib.Path) -> N
         fill(db)
         for _ in range(4):
             db.execute("VACUUM FULL docs")
-        files = []
-        for _ in range(100):
-            files = list(data.glob("objects/shards/**/data-*.parquet"))
-            if len(files) == 1:
-                break
-            time.sleep(0.1)
-        assert len(files) == 1
+        waiting.until("one file is left", lambda: len(list(data.glob("objects/shards/**/data-*.parquet"))) == 1)
 
 
 def test_moments_of_an_outage_are_told(tmp_path: pathlib.Path) -> None:
@@ -241,10 +239,7 @@ def test_moments_of_an_outage_are_told(tmp_path: pathlib.Path) -> None:
     place, away = tmp_path / "place", tmp_path / "away"
     with connected(tmp_path / "data", "--archive", str(place)) as db:
         fill(db, 100)
-        for _ in range(100):
-            if any(row[2] for row in db.execute("SHOW BACKUPS").fetchall()):
-                break
-            time.sleep(0.1)
+        waiting.until("an archived log", lambda: any(row[2] for row in db.execute("SHOW BACKUPS")))
         place.rename(away)
         place.write_text("in the way")
         db.execute("INSERT INTO docs (lang) VALUES ('meanwhile')")
@@ -253,10 +248,9 @@ def test_moments_of_an_outage_are_told(tmp_path: pathlib.Path) -> None:
     place.unlink()
     away.rename(place)
     with connected(tmp_path / "data", "--archive", str(place)) as db:
-        for _ in range(100):
-            if max(row[2] for row in db.execute("SHOW BACKUPS").fetchall()) > moment:
-                break
-            time.sleep(0.1)
+        waiting.until(
+            "the archive catches up", lambda: any(row[2] and row[2] > moment for row in db.execute("SHOW BACKUPS"))
+        )
     told = restore(place, tmp_path / "unknown", "--to", moment.isoformat())
     assert told.returncode != 0 and "not known" in told.stderr, told.stdout
     assert not (tmp_path / "unknown").exists()
@@ -265,6 +259,7 @@ def test_moments_of_an_outage_are_told(tmp_path: pathlib.Path) -> None:
         assert count(db) == 101
 
 
+@needs.program(*["setpriv"] if os.geteuid() == 0 else [])
 def test_foreign_files_in_the_destination_do_no_harm(tmp_path: pathlib.Path) -> None:
     place = tmp_path / "mount"
     for foreign in [".tmp/notes", "other/backups/daily/backup", "lost+found/1"]:
@@ -284,7 +279,7 @@ def test_foreign_files_in_the_destination_do_no_harm(tmp_path: pathlib.Path) -> 
     # Without these capabilities, root is refused as any other user is.
     as_user = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
     command = [*as_user, BINARY, "restore", str(place), "--data-dir", str(tmp_path / "restored")]
-    done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=120)
+    done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=waiting.PATIENCE)
     (place / "lost+found").chmod(0o700)
     assert done.returncode == 0, done.stderr
     assert (place / ".tmp/notes").exists()

@@ -23,7 +23,8 @@ def index_size(db: psycopg.Connection) -> int:
 
 @pytest.mark.parametrize("options", ["shards = 1", "shards = 2, partition_key = tenant"])
 def test_scores_follow_writes_and_do_not_change_with_merges(db: psycopg.Connection, options: str) -> None:
-    db.execute(f"CREATE TABLE docs (id int, tenant int DEFAULT (random() * 5)::int, body text) WITH ({options})")
+    db.execute("CREATE SEQUENCE tenants MINVALUE 0 MAXVALUE 5 CYCLE")
+    db.execute(f"CREATE TABLE docs (id int, tenant int DEFAULT nextval('tenants'), body text) WITH ({options})")
     db.execute(INDEX)
     bm25.load(db, range(300))
     bm25.check(db)

@@ -8,19 +8,17 @@ import re
 import shutil
 import signal
 import subprocess
-import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 import psycopg
 import pytest
-from harness import servers, throttled_s3
+from harness import servers, throttled_s3, waiting
 
 BINARY = os.environ.get("QUIVER_BIN", "")
 pytestmark = pytest.mark.skipif(not BINARY, reason="QUIVER_BIN names no binary")
 ARCHIVE = "s3://bucket/archive"
-PATIENCE = 120
 
 
 @pytest.fixture
@@ -52,7 +50,9 @@ class Node:
         """Waits until the archive has every change so far."""
         moment = self.one("SELECT clock_timestamp()")
         self.db.execute("COMMENT ON TABLE t IS 'archived'")
-        wait_for(lambda: self.one(f"SELECT last_archived_time > '{moment}' FROM pg_stat_archiver"))
+        waiting.until(
+            "the log is archived", lambda: self.one(f"SELECT last_archived_time > '{moment}' FROM pg_stat_archiver")
+        )
 
     def state(self) -> tuple:
         return self.db.execute("SELECT count(*), sum(id), max(body) FROM t").fetchone()
@@ -69,7 +69,7 @@ def started(folder: pathlib.Path, *options: str) -> Iterator[Node]:
         host, port = servers.wait_until_ready(process, f"{folder}.log")
         with psycopg.connect(host=host, port=port, user="quiver", dbname="quiver", autocommit=True) as db:
             if "--archive" in options:
-                wait_for(lambda: db.execute("SHOW BACKUPS").fetchall())
+                waiting.until("the first backup", lambda: db.execute("SHOW BACKUPS").fetchall())
             if is_new:
                 db.execute("CREATE TABLE t (id bigint PRIMARY KEY, body text)")
             yield Node(db, process, http)
@@ -78,15 +78,10 @@ def started(folder: pathlib.Path, *options: str) -> Iterator[Node]:
         process.wait()
 
 
-def wait_for(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < deadline, "it does not happen"
-        time.sleep(0.1)
-
-
 def run(*arguments: object) -> subprocess.CompletedProcess:
-    return subprocess.run([BINARY, *map(str, arguments)], check=False, capture_output=True, text=True, timeout=PATIENCE)
+    return subprocess.run(
+        [BINARY, *map(str, arguments)], check=False, capture_output=True, text=True, timeout=waiting.PATIENCE
+    )
 
 
 def restored(folder: pathlib.Path, *options: str, place: str = ARCHIVE) -> tuple:
@@ -100,7 +95,7 @@ def test_the_log_does_not_wait_for_objects(tmp_path, bucket):
     with started(tmp_path / "data", "--archive", ARCHIVE) as node:
         node.insert(0, 1000)
         node.db.execute("VACUUM t")
-        wait_for(lambda: len(bucket.stored("/objects/")) >= 2)
+        waiting.until("archived objects", lambda: len(bucket.stored("/objects/")) >= 2)
         bucket.refusal = lambda kind, key: 403 if kind == "PUT" and "/objects/" in key else None
         for step in range(1, 4):
             node.insert(step * 1000, 1000)
@@ -108,7 +103,7 @@ def test_the_log_does_not_wait_for_objects(tmp_path, bucket):
             node.db.execute("VACUUM FULL t" if step == 2 else "VACUUM t")
             node.db.execute(f"UPDATE t SET body = 'z{step}' WHERE id % 100 = 50")
         node.wait_archived()
-        wait_for(lambda: node.one("SELECT last_failed_wal FROM pg_stat_archiver") == "objects")
+        waiting.until("a refused object", lambda: node.one("SELECT last_failed_wal FROM pg_stat_archiver") == "objects")
         assert node.metric("object_lag_seconds") > 0
         before, moment = node.state(), node.one("SELECT clock_timestamp()").isoformat()
         node.wait_archived()
@@ -117,8 +112,11 @@ def test_the_log_does_not_wait_for_objects(tmp_path, bucket):
     bucket.refusal = lambda _kind, _key: None
     with started(tmp_path / "data", "--archive", ARCHIVE) as node:
         live = {file.name for file in (tmp_path / "data").glob("objects/shards/**/*.parquet")}
-        wait_for(
-            lambda: live & {key.rpartition("/")[2] for key in bucket.stored()} and not node.metric("object_lag_seconds")
+        waiting.until(
+            "the objects are archived",
+            lambda: (
+                live & {key.rpartition("/")[2] for key in bucket.stored()} and not node.metric("object_lag_seconds")
+            ),
         )
         node.insert(9000, 10)
         node.wait_archived()
@@ -134,7 +132,7 @@ def test_an_outage_shows_and_stops_no_writer(tmp_path, bucket):
         assert node.db.execute("SELECT failed_count, last_failed_time FROM pg_stat_archiver").fetchone() == (0, None)
         bucket.refusal = lambda _kind, _key: 503
         node.insert(0, 100)
-        wait_for(lambda: node.one("SELECT failed_count FROM pg_stat_archiver"))
+        waiting.until("a failure", lambda: node.one("SELECT failed_count FROM pg_stat_archiver"))
         node.insert(100, 100)
         assert node.metric("lag_seconds") > 5 and node.metric("failures_total") > 0
         assert node.metric("throttled_seconds_total") == 0
@@ -152,7 +150,7 @@ def test_writers_wait_for_an_archive_that_is_slower_than_they_are(tmp_path, buck
             node.db.execute("INSERT INTO t VALUES (%s, repeat('x', 400000))", [next(ids)])
             return node.metric("throttled_seconds_total") > 0
 
-        wait_for(is_throttled)
+        waiting.until("writes are throttled", is_throttled)
         bucket.latency, bucket.bandwidth = 0.0, float("inf")
         node.wait_archived()
         assert node.metric("failures_total") == 0
@@ -202,16 +200,18 @@ def test_retention_deletes_what_no_kept_backup_needs(tmp_path, bucket):
         node.insert(0, 100)
         node.db.execute("VACUUM t")
         node.wait_archived()
-        wait_for(lambda: bucket.stored(".parquet"))
+        waiting.until("a segment in the archive", lambda: bucket.stored(".parquet"))
         expiring = {*bucket.stored("/backups/"), bucket.stored("/log/")[0], *bucket.stored(".parquet")}
         node.db.execute("DELETE FROM t WHERE id < 50")
         node.db.execute("VACUUM FULL t")
         node.wait_archived()
-        wait_for(lambda: not expiring & set(bucket.stored()))
+        waiting.until("old backups are deleted", lambda: not expiring & set(bucket.stored()))
         assert node.metric("failures_total") == 0
         # A bucket that refuses to delete stops neither the archive nor the backups.
         bucket.is_append_only = True
-        wait_for(lambda: node.one("SELECT last_failed_wal FROM pg_stat_archiver") == "retention")
+        waiting.until(
+            "a refused deletion", lambda: node.one("SELECT last_failed_wal FROM pg_stat_archiver") == "retention"
+        )
         node.insert(100, 100)
         node.wait_archived()
         state, kept = node.state(), [row[0] for row in node.db.execute("SHOW BACKUPS")]
@@ -273,6 +273,6 @@ def test_a_cold_table_warms_although_every_statement_times_out(tmp_path, bucket)
                 answers.append(None)
             return answers[-1] is not None
 
-        wait_for(is_answered)
+        waiting.until("an answer", is_answered)
     assert answers[0] is None and answers[-1] == state
     assert sum(request.size for request in bucket.requests if request.key.endswith(".parquet")) == size

@@ -4,13 +4,12 @@ import concurrent.futures
 import functools
 import io
 import os
-import time
 
 import numpy as np
 import psycopg
 import pyarrow.parquet as pq
 import pytest
-from harness import cold_node, nodes, throttled_s3
+from harness import cold_node, nodes, throttled_s3, waiting
 
 BINARY = os.environ.get("QUIVER_BIN", "")
 pytestmark = pytest.mark.skipif(not BINARY, reason="QUIVER_BIN names no binary")
@@ -71,13 +70,6 @@ def nearest(near, passes=True, k=10):
     return ids[np.linalg.norm(VECTORS[ids] - VECTORS[near] - 0.5, axis=1).argsort()[:k]].tolist()
 
 
-def wait_for(condition):
-    deadline = time.monotonic() + 120
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-
-
 def test_searches_find_the_nearest_rows_without_the_graph(start, bucket):
     with start(*SMALL_CACHE) as db:
         search(db, 1)
@@ -91,7 +83,10 @@ def test_searches_find_the_nearest_rows_without_the_graph(start, bucket):
         db.execute("SET enable_indexscan = off")
         assert search(db, 2) == nearest(2)
         assert fetched(bucket, ".hnsw") == 0
-        wait_for(lambda: 0 < sum(nodes.file_sizes(bucket.folder.parent / "data/cache").values()) <= 2 << 20)
+        waiting.until(
+            "the cache fits its bound",
+            lambda: 0 < sum(nodes.file_sizes(bucket.folder.parent / "data/cache").values()) <= 2 << 20,
+        )
 
 
 def test_a_tenant_reads_only_its_vectors(start, bucket):
@@ -140,7 +135,7 @@ def test_blocks_that_left_memory_come_from_disk_unless_they_are_damaged(start, b
         assert search(db, 1, where) == nearest(1, passes)
         first = fetched(bucket, ".parquet")
         # The gaps between coalesced ranges are fetched but not cached.
-        wait_for(lambda: sum(nodes.file_sizes(blocks).values()) >= first * 0.98)
+        waiting.until("the blocks are cached", lambda: sum(nodes.file_sizes(blocks).values()) >= first * 0.98)
         assert search(db, 1, where) == nearest(1, passes)
         assert fetched(bucket, ".parquet") == first
         for file in blocks.glob("*/*"):
@@ -153,7 +148,7 @@ def test_a_hot_table_gets_its_graph(start, bucket):
     with start() as db:
         explain = f"EXPLAIN ANALYZE SELECT id FROM t ORDER BY v <-> '{VECTORS[1].tolist()}' LIMIT 10"
         assert "lists: 1" in str(db.execute(explain).fetchall())
-        wait_for(lambda: "lists: 1" not in str(db.execute(explain).fetchall()))
+        waiting.until("the graph is used", lambda: "lists: 1" not in str(db.execute(explain).fetchall()))
         assert fetched(bucket, ".hnsw") == stored(bucket, ".hnsw")
         assert search(db, 1)[0] == nearest(1)[0]
 
@@ -228,6 +223,6 @@ def test_a_cold_table_is_rewritten_and_its_lists_go_with_the_index(start, bucket
     # This changes the table, so it comes last.
     with start(*SMALL_CACHE) as db:
         db.execute("DROP INDEX graph")
-        wait_for(lambda: not bucket.stored(".lists"))
+        waiting.until("the lists are deleted", lambda: not bucket.stored(".lists"))
         db.execute("VACUUM FULL t")
         assert search(db, 3) == nearest(3)

@@ -2,13 +2,12 @@
 
 import contextlib
 import os
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 import psycopg
 import pytest
-from harness import cold_node, nodes, throttled_s3
+from harness import cold_node, nodes, throttled_s3, waiting
 
 BINARY = os.environ.get("QUIVER_BIN", "")
 pytestmark = pytest.mark.skipif(not BINARY, reason="QUIVER_BIN names no binary")
@@ -159,12 +158,13 @@ def test_damage_is_an_error_that_is_not_cached(store: Store, monkeypatch: pytest
 
 def test_hot_indexes_are_downloaded(store: Store) -> None:
     with store.start() as db:
-        deadline = time.monotonic() + 120
-        while sum(it.size == store.bucket.size(it.key) for it in store.reads(*INDEX_FILES)) < len(SELECTIVE):
-            assert time.monotonic() < deadline
+
+        def is_downloaded_after_use() -> bool:
             for sql in SELECTIVE.values():
                 store.check(db, sql)
-            time.sleep(0.1)
+            return sum(it.size == store.bucket.size(it.key) for it in store.reads(*INDEX_FILES)) >= len(SELECTIVE)
+
+        waiting.until("the indexes are downloaded", is_downloaded_after_use)
 
 
 def test_an_outline_is_deleted_with_its_file(store: Store) -> None:
@@ -175,8 +175,9 @@ def test_an_outline_is_deleted_with_its_file(store: Store) -> None:
         outlines = set(store.bucket.stored(".outline")) - before
         assert outlines
         db.execute("DROP INDEX dropped")
-        deadline = time.monotonic() + 120
-        while outlines & set(store.bucket.stored()):
-            assert time.monotonic() < deadline
+
+        def is_deleted_after_vacuum() -> bool:
             db.execute("VACUUM t")
-            time.sleep(0.1)
+            return not outlines & set(store.bucket.stored())
+
+        waiting.until("the outlines are deleted", is_deleted_after_vacuum)

@@ -10,10 +10,10 @@ import threading
 from collections.abc import Iterator
 
 import pytest
-from harness import servers
+from harness import needs, servers, waiting
 
 BINARY = os.environ.get("QUIVER_BIN", "")
-pytestmark = pytest.mark.skipif(not BINARY, reason="QUIVER_BIN names no binary")
+pytestmark = [pytest.mark.skipif(not BINARY, reason="QUIVER_BIN names no binary"), needs.program("openssl")]
 KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
 LIBPQ = "import psycopg, sys; psycopg.connect(sys.argv[1])"
 
@@ -52,7 +52,9 @@ def run(files: pathlib.Path, command: list[str], **variables: str) -> subprocess
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PG")}
     environment |= {"HOME": str(files), "PGPASSFILE": f"{files}/pgpass", **variables}
     command[0] = os.path.abspath(command[0])
-    return subprocess.run(command, check=False, capture_output=True, text=True, cwd=files, env=environment, timeout=60)
+    return subprocess.run(
+        command, check=False, capture_output=True, text=True, cwd=files, env=environment, timeout=waiting.PATIENCE
+    )
 
 
 @pytest.mark.parametrize(
@@ -108,7 +110,7 @@ def test_a_client_certificate_is_presented(files):
             subjects.append(encrypted.getpeercert()["subject"])
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        listener.settimeout(60)
+        listener.settimeout(waiting.PATIENCE)
         server = threading.Thread(target=shake_hands, args=(listener,))
         server.start()
         connection = f"port={listener.getsockname()[1]} sslmode=require sslcert=client.crt"

@@ -11,9 +11,7 @@ from collections.abc import Callable, Iterator
 
 import psycopg
 import pytest
-from harness import servers
-
-PATIENCE = 30
+from harness import needs, servers, waiting
 
 
 class Started:
@@ -49,13 +47,6 @@ def start(tmp_path) -> Iterator[Callable[..., Started]]:
         server.process.wait()
 
 
-def wait_for(what: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not what():
-        assert time.monotonic() < deadline, "it does not happen"
-        time.sleep(0.1)
-
-
 @pytest.mark.parametrize("first", [signal.SIGTERM, signal.SIGINT])
 def test_a_second_signal_ends_the_server_whatever_runs(start, first):
     server = start()
@@ -64,15 +55,16 @@ def test_a_second_signal_ends_the_server_whatever_runs(start, first):
     # An aggregate over many rows computes for long without a pause.
     rows = "generate_series(1, 300000) g, generate_series(1, 200) h"
     busy = f"SELECT length(array_to_string(array_agg('x' || g), ',')) FROM {rows}"
+    observer = server.connect()
     connection.pgconn.send_query(busy.encode())
-    time.sleep(1)
-    begun = time.monotonic()
+    waiting.until_running(observer, busy)
+    observer.close()
     server.process.send_signal(first)
     time.sleep(1)
     assert server.process.poll() is None, "a statement has time to end"
     server.process.send_signal(signal.SIGTERM)
-    assert server.process.wait(35) == 0
-    assert time.monotonic() - begun < 36
+    # The server gives itself 30 seconds after a second signal, and 90 without one.
+    assert server.process.wait(60) == 0
     assert start().connect().execute("SELECT count(*) FROM kept").fetchone() == (1000,)
 
 
@@ -120,28 +112,29 @@ def subject(port: int) -> str:
     return found[1] if found else ""
 
 
+@needs.program("openssl")
 def test_renewed_certificates_count_without_a_restart(start, tmp_path):
     certificate(tmp_path, "first")
     server = start("--tls-cert", str(tmp_path / "tls.crt"), "--tls-key", str(tmp_path / "tls.key"))
     assert subject(server.port) == "first"
     certificate(tmp_path, "second")
-    wait_for(lambda: subject(server.port) == "second")
+    waiting.until("the new certificate", lambda: subject(server.port) == "second")
     # A broken one changes nothing, and the log says so.
     (tmp_path / "tls.crt").write_text("nothing")
-    wait_for(lambda: "what was read of them earlier stays" in server.log.read_text())
+    waiting.until("the error in the log", lambda: "what was read of them earlier stays" in server.log.read_text())
     assert subject(server.port) == "second"
     with server.connect(sslmode="require") as connection:
         assert connection.pgconn.ssl_in_use
 
 
-@pytest.mark.skipif(psycopg.pq.version() < 170000, reason="libpq is too old")
+@needs.program("openssl")
 def test_a_client_begins_with_tls(start, tmp_path):
     certificate(tmp_path, "first")
     server = start("--tls-cert", str(tmp_path / "tls.crt"), "--tls-key", str(tmp_path / "tls.key"))
     with server.connect(sslmode="require", sslnegotiation="direct") as connection:
         assert connection.execute("SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()").fetchone() == (True,)
     without_protocol = ["openssl", "s_client", "-connect", f"127.0.0.1:{server.port}"]
-    subprocess.run(without_protocol, input="", capture_output=True, text=True, check=False, timeout=PATIENCE)
+    subprocess.run(without_protocol, input="", capture_output=True, text=True, check=False, timeout=waiting.PATIENCE)
     server.connect().close()
 
 
@@ -158,11 +151,11 @@ def test_rules_are_read_again(start, tmp_path):
             return False
         return True
 
-    wait_for(is_refused)
+    waiting.until("the new rules", is_refused)
     assert connection.execute("SELECT auth_method FROM pg_hba_file_rules").fetchall() == [("reject",)]
     rules.write_text("host all all nonsense trust\n")
     server.process.send_signal(signal.SIGHUP)
-    wait_for(lambda: "what was read earlier stays" in server.log.read_text())
+    waiting.until("the error in the log", lambda: "what was read earlier stays" in server.log.read_text())
     assert is_refused()
 
 
@@ -178,24 +171,26 @@ def test_a_slow_statement_leaves_a_line_in_the_log(start):
     with pytest.raises(psycopg.errors.InsufficientPrivilege):
         other.execute("SET log_min_duration_statement = -1")
     log = server.log.read_text()
-    assert re.search(r"duration: \d{3,4}\.\d{3} ms  statement: SELECT 'slow', pg_sleep\(0\.4\)", log), log
-    assert re.search(r"duration: \d{3,4}\.\d{3} ms  execute <unnamed>: SELECT 'slow too', pg_sleep\(\$1\)", log), log
+    assert re.search(r"duration: \d{3,}\.\d{3} ms  statement: SELECT 'slow', pg_sleep\(0\.4\)", log), log
+    assert re.search(r"duration: \d{3,}\.\d{3} ms  execute <unnamed>: SELECT 'slow too', pg_sleep\(\$1\)", log), log
     assert "slow of another" in log
-    assert "quick" not in log
+    # A busy machine can make the quick statement slow, too.
+    assert all(float(ms) >= 300 for ms in re.findall(r"duration: ([\d.]+) ms", log)), log
 
 
-def test_a_transaction_has_a_time_limit(server):
+def test_a_transaction_has_a_time_limit(server, admin):
     with psycopg.connect(server.url()) as connection:
-        connection.execute("SET transaction_timeout = '500ms'")
+        connection.execute("SET transaction_timeout = '2s'")
         connection.commit()
         connection.execute("SELECT 1")
         connection.commit()
-        time.sleep(0.7)
+        time.sleep(2.2)
         connection.execute("SELECT 'an idle session is no transaction'")
-        time.sleep(0.7)
+        listed, pid = "SELECT 1 FROM pg_stat_activity WHERE pid = %s", connection.info.backend_pid
+        waiting.until("the session ends", lambda: not admin.execute(listed, [pid]).fetchall())
         with pytest.raises(psycopg.errors.TransactionTimeout, match="due to transaction timeout"):
             connection.execute("SELECT 1")
     with psycopg.connect(server.url(), autocommit=True) as connection:
-        connection.execute("SET transaction_timeout = '500ms'")
+        connection.execute("SET transaction_timeout = '2s'")
         with pytest.raises(psycopg.errors.TransactionTimeout):
-            connection.execute("SELECT pg_sleep(5)")
+            connection.execute(waiting.LONG_SLEEP)

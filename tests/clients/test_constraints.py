@@ -12,11 +12,13 @@ from collections.abc import Callable
 
 import psycopg
 import pytest
-from harness import servers
+from harness import runs, servers, waiting
 
 ROUNDS = 3
 WRITERS = 4
-SECONDS = 4
+SECONDS = runs.sized(4, 12)
+# The transactions that each round commits at least, however slow the machine is.
+COMMITS_MIN = 10
 KEYS = 12
 
 SCHEMA = """
@@ -57,10 +59,10 @@ def writes(key: Callable[[], int]) -> list[str]:
         f"UPDATE team SET id = {key()} WHERE id = {key()}",
         f"DELETE FROM team WHERE id = {key()}",
         f"INSERT INTO person (team, later) VALUES ({key()}, {key()})",
-        f"INSERT INTO person (team, boss) SELECT {key()}, id FROM person ORDER BY random() LIMIT 2",
-        f"UPDATE person SET team = {key()} WHERE id IN (SELECT id FROM person ORDER BY random() LIMIT 2)",
-        "DELETE FROM person WHERE id IN (SELECT id FROM person ORDER BY random() LIMIT 1)",
-        f"INSERT INTO badge SELECT id, {key()} FROM person ORDER BY random() LIMIT 3",
+        f"INSERT INTO person (team, boss) SELECT {key()}, id FROM person ORDER BY md5(id || ' {key()} {key()}') LIMIT 2",
+        f"UPDATE person SET team = {key()} WHERE id IN (SELECT id FROM person ORDER BY md5(id || ' {key()} {key()}') LIMIT 2)",
+        f"DELETE FROM person WHERE id IN (SELECT id FROM person ORDER BY md5(id || ' {key()} {key()}') LIMIT 1)",
+        f"INSERT INTO badge SELECT id, {key()} FROM person ORDER BY md5(id || ' {key()} {key()}') LIMIT 3",
         f"INSERT INTO account (email, active, code) VALUES ('{email}', {random.choice(['true', 'false'])}, {key()})",
         f"UPDATE account SET active = NOT active WHERE code = {key()}",
         f"UPDATE account SET email = '{email}' WHERE code = {key()}",
@@ -69,7 +71,7 @@ def writes(key: Callable[[], int]) -> list[str]:
 
 
 def write(url: str, stop: threading.Event, seed: int, failures: list[str], written: list[int]) -> None:
-    choice = random.Random(seed)
+    choice = random.Random(f"{runs.SEED} {seed}")
     try:
         with psycopg.connect(url, autocommit=True) as connection:
             while not stop.is_set():
@@ -115,19 +117,20 @@ def test_nothing_is_ever_left_without_its_parent_or_there_twice(binary: str, tmp
                 check(connection)
                 seeds = range(round_number * WRITERS, (round_number + 1) * WRITERS)
                 threads = [threading.Thread(target=write, args=(url, stop, seed, failures, written)) for seed in seeds]
+                goal = len(written) + COMMITS_MIN
                 for thread in threads:
                     thread.start()
                 stop.wait(SECONDS)
+                waiting.until("the writers commit", lambda goal=goal: len(written) >= goal)
                 check(connection)
             process.send_signal(signal.SIGKILL)
             stop.set()
             for thread in threads:
-                thread.join(timeout=60)
+                thread.join(timeout=waiting.PATIENCE)
         finally:
             process.kill()
             process.wait()
         assert not failures, failures[:5]
-    assert len(written) > 10, "the writers came to write"
 
 
 def count(connection: psycopg.Connection, query: str) -> int:

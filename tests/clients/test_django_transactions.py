@@ -5,6 +5,7 @@ import threading
 import pytest
 from django.db import DataError, IntegrityError, OperationalError, ProgrammingError, connections, transaction
 from django.db.models import F
+from harness import waiting
 
 from django_setup import alias, connection, schema  # noqa: F401
 from django_app.models import Item
@@ -63,7 +64,7 @@ def test_row_locks(alias, server):
             with transaction.atomic(using=alias):
                 Item.objects.using(alias).select_for_update().get(name="a")
                 locked.set()
-                release.wait(20)
+                release.wait(waiting.PATIENCE)
                 Item.objects.using(alias).filter(name="a").update(stock=F("stock") + 10)
         except Exception as problem:
             problems.append(problem)
@@ -73,7 +74,7 @@ def test_row_locks(alias, server):
 
     other = threading.Thread(target=hold)
     other.start()
-    assert locked.wait(20)
+    assert locked.wait(waiting.PATIENCE)
     try:
         with pytest.raises(OperationalError) as caught, transaction.atomic(using=alias):
             Item.objects.select_for_update(nowait=True).get(name="a")
@@ -89,7 +90,7 @@ def test_row_locks(alias, server):
         waited = Item.objects.select_for_update(no_key=True).get(name="a")
         waited.stock += 1
         waited.save()
-    other.join(20)
+    other.join(waiting.PATIENCE)
     assert not problems and not other.is_alive()
     assert Item.objects.get(name="a").stock == 11
     with pytest.raises(transaction.TransactionManagementError):
@@ -156,7 +157,7 @@ def test_errors(connection):
     with connection.cursor() as cursor:
         cursor.execute("SET statement_timeout = '200ms'")
         with pytest.raises(OperationalError) as caught:
-            cursor.execute("SELECT pg_sleep(10)")
+            cursor.execute(waiting.LONG_SLEEP)
         assert caught.value.__cause__.sqlstate == "57014"
 
 

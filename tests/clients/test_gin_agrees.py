@@ -6,8 +6,9 @@ import random
 
 import psycopg
 import pytest
+from harness import runs
 
-ROUNDS = int(os.environ.get("QUIVER_GIN_ROUNDS", "40"))
+ROUNDS = int(os.environ.get("QUIVER_GIN_ROUNDS", runs.sized("40", "200")))
 WORDS = [
     "cat",
     "cats",
@@ -96,7 +97,7 @@ def empty_database():
 @pytest.fixture(scope="module", params=INDEXES)
 def tables(server, request):
     """Both tables have rows in a segment and in memory, and deleted ones in each."""
-    chance = random.Random(1)
+    chance = random.Random(runs.SEED)
     with psycopg.connect(server.url(), autocommit=True) as connection:
         connection.execute("CREATE SCHEMA gin_agrees; SET search_path = gin_agrees, public")
         connection.execute("CREATE EXTENSION IF NOT EXISTS pg_trgm")
@@ -128,7 +129,7 @@ def agree(connection, query, values):
 
 
 def test_conditions(tables):
-    chance, found = random.Random(2), 0
+    chance, found = random.Random(runs.SEED + 1), 0
     for _ in range(3 * ROUNDS):
         (one, values), (other, more) = condition(chance), condition(chance)
         choices = [(one, values)] * 3 + [(f"{one} AND tenant = 7", values)]
@@ -138,7 +139,7 @@ def test_conditions(tables):
 
 
 def test_first_rows_by_rank(tables):
-    chance, found = random.Random(3), 0
+    chance, found = random.Random(runs.SEED + 2), 0
     for _ in range(ROUNDS):
         vector, function = chance.choice(["tsv", "tsv", VECTOR]), chance.choice(["ts_rank", "ts_rank_cd"])
         rank = f"{function}({vector}, q{chance.choice(['', '', ', 32', ', 1', ', 4'])})"

@@ -3,19 +3,18 @@
 import contextlib
 import os
 import select
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
+from harness import waiting
 
 TABLE = "CREATE TABLE items (id int, tags int[], v vector(8))"
-VECTOR = "ARRAY[" + ", ".join(["random()"] * 8) + "]::vector"
+VECTOR = "ARRAY[" + ", ".join(f"sin(g * {n + 0.5} * g)" for n in range(8)) + "]::vector"
 HNSW = "CREATE INDEX built ON items USING hnsw (v vector_l2_ops)"
 # This build takes so long that a test can stop it.
 SLOW_HNSW = f"{HNSW} WITH (m = 100, ef_construction = 1000)"
 MARK = "INSERT INTO marks VALUES (1)"
-PATIENCE_SECONDS = 60
 
 
 def load(rows: int) -> str:
@@ -72,7 +71,7 @@ def in_pipeline(connection, statements):
     libpq.pipeline_sync()
     while True:
         while libpq.is_busy():
-            select.select([libpq.socket], [], [], PATIENCE_SECONDS)
+            select.select([libpq.socket], [], [], waiting.PATIENCE)
             libpq.consume_input()
         result = libpq.get_result()
         if result and result.status == psycopg.pq.ExecStatus.PIPELINE_SYNC:
@@ -91,20 +90,13 @@ def in_do(connection, statements):
 every_transaction = pytest.mark.parametrize("run", [in_block, in_string, in_string_with_commit, in_pipeline, in_do])
 
 
-def wait_until(holds) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
-
-
 @contextlib.contextmanager
 def building(admin, work):
     """Runs `work` in a thread, and yields its future once pg_stat_progress_create_index shows the build."""
     query = "SELECT 1 FROM pg_stat_progress_create_index WHERE index_relid = to_regclass('built')"
     with ThreadPoolExecutor() as pool:
         future = pool.submit(work)
-        wait_until(lambda: future.done() or admin.execute(query).fetchone())
+        waiting.until("the build begins", lambda: future.done() or admin.execute(query).fetchone())
         assert not future.done()
         yield future
 
@@ -193,7 +185,8 @@ def test_a_timeout_undoes_the_index_and_the_settings_of_its_transaction(connecti
 
 def test_a_timeout_does_not_fail_a_transaction_whose_rows_are_committed(connection, many_items):
     warnings = collect_warnings(connection)
-    in_block(connection, [MARK, SLOW_HNSW, "SET LOCAL statement_timeout = 200"])
+    # The timeout has to leave room for the commit, which comes before the build.
+    in_block(connection, [MARK, SLOW_HNSW, "SET LOCAL statement_timeout = 2000"])
     assert [warning.endswith("statement timeout") for warning in warnings] == [True]
     assert (marks(connection), index_bytes(connection)) == (1, 0)
 
@@ -215,7 +208,11 @@ def test_a_terminated_session_learns_that_it_has_committed(admin, connection, ma
 def test_a_client_that_leaves_stops_the_wait(admin, connection, many_items, writes):
     pid = connection.info.backend_pid
     connection.pgconn.send_query("; ".join(["BEGIN", *writes, SLOW_HNSW, "COMMIT"]).encode())
-    wait_until(lambda: index_bytes(admin) is not None)
+    waiting.until("the index exists", lambda: index_bytes(admin) is not None)
     connection.close()
-    wait_until(lambda: not admin.execute("SELECT 1 FROM pg_stat_activity WHERE pid = %s", [pid]).fetchone())
-    wait_until(lambda: (marks(admin), index_bytes(admin)) == ((1, 0) if writes else (0, None)))
+    waiting.until(
+        "the session ends", lambda: not admin.execute("SELECT 1 FROM pg_stat_activity WHERE pid = %s", [pid]).fetchone()
+    )
+    waiting.until(
+        "the transaction's outcome", lambda: (marks(admin), index_bytes(admin)) == ((1, 0) if writes else (0, None))
+    )

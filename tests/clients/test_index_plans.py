@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
+from harness import runs
 
 COLUMNS = "id int NOT NULL, a int, b text, c numeric(8,2) NOT NULL, d bool, e bigint"
 INDEXES = ["(a, e DESC)", "(b, a)", "(c, id)", "(e)", "(lower(b), (e + 1))", "(c DESC, e) WHERE d", "(d, a, id)"]
@@ -132,9 +133,7 @@ def change(connection: psycopg.Connection, dice: random.Random, ids: range) -> N
 
 @pytest.mark.parametrize("shards", [1, 3])
 def test_indexes_change_no_answer(server, shards: int) -> None:
-    seed = random.randrange(1 << 30)
-    print("seed", seed)
-    dice = random.Random(seed)
+    dice = random.Random(f"{runs.SEED} {shards}")
     with psycopg.connect(server.url(), autocommit=True) as connection:
         connection.execute(f"CREATE COLLECTION indexed ({COLUMNS}, PRIMARY KEY (id)) WITH (shards = {shards})")
         connection.execute(f"CREATE TABLE plain ({COLUMNS})")

@@ -5,9 +5,11 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from harness import needs
 
 FOLDER = Path(__file__).parent / "java"
-DRIVER = Path(os.environ.get("QUIVER_PGJDBC", "/usr/share/java/postgresql.jar"))
+DRIVER = Path(needs.JDBC_JAR)
+pytestmark = [needs.program("java", "javac"), needs.JDBC]
 
 # Options of the driver's URL. Its own defaults: extended protocol, prepared on the server and binary from the fifth run on.
 MODES = {
@@ -26,7 +28,6 @@ GROUPS = ["types", "vectors", "metadata", "batches", "results", "copy", "session
 @pytest.fixture(scope="module")
 def classes(tmp_path_factory):
     folder = tmp_path_factory.mktemp("classes")
-    assert DRIVER.exists(), "Debian's libpostgresql-jdbc-java is needed, or QUIVER_PGJDBC names the driver's jar"
     sources = [str(path) for path in sorted(FOLDER.glob("*.java"))]
     command = ["javac", "-Xlint:all", "-Werror", "-encoding", "UTF-8", "-cp", str(DRIVER), "-d", str(folder), *sources]
     done = subprocess.run(command, capture_output=True, text=True, timeout=300)

@@ -15,11 +15,13 @@ import psycopg
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from harness import runs
 
 BINARY = os.environ.get("QUIVER_BIN", "")
 pytestmark = pytest.mark.skipif(not BINARY, reason="QUIVER_BIN names no binary")
 # How many damaged copies of each sample are tried.
-FUZZ_ROUNDS = int(os.environ.get("QUIVER_FUZZ_ROUNDS", "10"))
+FUZZ_ROUNDS = int(os.environ.get("QUIVER_FUZZ_ROUNDS", runs.sized("10", "50")))
+FIRST_SEED = (runs.SEED - 1) * 5 * FUZZ_ROUNDS
 
 VECTORS = [[1, 2.5, 3], [4, 5, 6], None]
 ROWS = [(1, "Zoë", "[1,2.5,3]"), (2, 'a, "b"', "[4,5,6]"), (3, None, None)]
@@ -290,7 +292,7 @@ FUZZED = [
 def test_the_server_loads_or_refuses_damaged_files(admin):
     admin.execute("CREATE TABLE docs (id bigint, body text, embedding vector(3))")
     loaded = 0
-    for seed in range(5 * FUZZ_ROUNDS):
+    for seed in range(FIRST_SEED, FIRST_SEED + 5 * FUZZ_ROUNDS):
         for kind, content in FUZZED:
             try:
                 with admin.cursor() as cursor:
@@ -306,7 +308,7 @@ def test_the_server_loads_or_refuses_damaged_files(admin):
 
 def test_the_command_loads_or_refuses_damaged_text(admin, quiver, tmp_path):
     admin.execute("CREATE TABLE docs (id bigint, body text, embedding vector(3))")
-    for seed in range(FUZZ_ROUNDS):
+    for seed in range(FIRST_SEED, FIRST_SEED + FUZZ_ROUNDS):
         for name in ["titles.csv", "semicolons.csv", "numpy.txt"]:
             (tmp_path / name).write_bytes(damaged(SAME_ROWS[name], random.Random(seed)))
             done = quiver("load", name, "--table", "docs", status=None)

@@ -6,7 +6,7 @@ import time
 import numpy as np
 import psycopg
 import pytest
-from harness import servers
+from harness import servers, waiting
 
 RANDOM = np.random.default_rng(1)
 VECTORS = RANDOM.normal(size=(3000, 24)).astype(np.float32)
@@ -147,13 +147,9 @@ def test_privileges_policies_and_an_index_that_is_not_used(db):
 
 def test_rechecks_agree_with_numpy_and_keep_to_their_budget(db, loaded):
     def rechecked(at_least: int) -> tuple:
-        query, deadline = (
-            "SELECT rechecked_searches, recall FROM quiver.indexes WHERE index_name = 'lists'",
-            time.monotonic() + 60,
-        )
-        while (row := db.execute(query).fetchone())[0] < at_least and time.monotonic() < deadline:
-            time.sleep(0.01)
-        return row
+        query = "SELECT rechecked_searches, recall FROM quiver.indexes WHERE index_name = 'lists'"
+        waiting.until(f"{at_least} rechecks", lambda: db.execute(query).fetchone()[0] >= at_least)
+        return db.execute(query).fetchone()
 
     db.execute("SET quiver.recall_sample_rate = 1; SET quiver.recall_cpu_budget = 1")
     db.execute("SELECT * FROM quiver.measure_recall('lists', samples => 1)")

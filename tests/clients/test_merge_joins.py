@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from harness import servers
+from harness import runs, servers, waiting
 
 JOINS = [
     "SELECT l.id, r.id FROM l JOIN r ON {on}",
@@ -34,7 +34,7 @@ def plan(connection: psycopg.Connection, query: str, values: dict | None = None)
 @pytest.fixture
 def tables(server: servers.Server) -> Iterator[psycopg.Connection]:
     """Rows in segments, in memory and in the open transaction, some of them updated or deleted."""
-    chance = random.Random(1)
+    chance = random.Random(runs.SEED)
     with psycopg.connect(server.url(), autocommit=True) as connection:
         if not connection.execute("SELECT count(*) FROM pg_settings WHERE name LIKE 'quiver.%'").fetchall()[0][0]:
             pytest.skip("the plans are Quiver's")
@@ -88,16 +88,16 @@ def test_what_no_index_orders_is_hashed(tables: psycopg.Connection) -> None:
 
 
 def test_merge_joins_that_wait_for_their_clients_hold_no_threads(server: servers.Server) -> None:
-    with psycopg.connect(server.url(), autocommit=True) as connection, psycopg.connect(server.url()) as waiting:
+    with psycopg.connect(server.url(), autocommit=True) as connection, psycopg.connect(server.url()) as reader:
         if not server.pid:
             pytest.skip("it needs Quiver's shards")
         connection.execute("CREATE TABLE many (id int PRIMARY KEY) WITH (shards = 64)")
         connection.execute("INSERT INTO many SELECT generate_series(1, 60000)")
-        waiting.execute("SET enable_hashjoin = off; SET statement_timeout = '30s'")
+        reader.execute(f"SET enable_hashjoin = off; SET statement_timeout = '{waiting.PATIENCE}s'")
         for cursor in "abcde":
-            waiting.execute(f"DECLARE {cursor} CURSOR FOR SELECT id FROM many x JOIN many y USING (id) ORDER BY id")
-            assert waiting.execute(f"FETCH 1 FROM {cursor}").fetchall() == [(1,)]
-        assert waiting.execute("SELECT sum(id) FROM many").fetchall() == [(60000 * 60001 // 2,)]
+            reader.execute(f"DECLARE {cursor} CURSOR FOR SELECT id FROM many x JOIN many y USING (id) ORDER BY id")
+            assert reader.execute(f"FETCH 1 FROM {cursor}").fetchall() == [(1,)]
+        assert reader.execute("SELECT sum(id) FROM many").fetchall() == [(60000 * 60001 // 2,)]
 
 
 def test_tables_beyond_the_memory_limit_are_merged(tmp_path: pathlib.Path) -> None:

@@ -6,20 +6,31 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from harness import needs, waiting
 
 FOLDER = Path(__file__).parent / "node"
+MODULES = Path(os.environ.get("QUIVER_NODE_MODULES", FOLDER / "node_modules")).resolve()
+pytestmark = [
+    needs.program("node"),
+    pytest.mark.skipif(
+        not MODULES.is_dir(),
+        reason="needs the Node.js drivers (apt-get install npm, then npm ci --prefix tests/clients/node)",
+    ),
+]
 
 
 @pytest.mark.parametrize("program", ["pg.js", "pg-vectors.js", "postgres.js", "postgres-vectors.js"])
-def test_node(server, program):
-    node = shutil.which("node")
-    assert node, "node is needed; `npm ci` in tests/clients/node installs the clients"
+def test_node(server, tmp_path, program):
+    # Node.js looks for packages beside the importing file, and they may be installed outside the checkout.
+    for file in [*FOLDER.glob("*.js"), FOLDER / "package.json"]:
+        shutil.copy(file, tmp_path)
+    (tmp_path / "node_modules").symlink_to(MODULES)
     done = subprocess.run(
-        [node, program],
-        cwd=FOLDER,
+        ["node", program],
+        cwd=tmp_path,
         env={**os.environ, **server.environment},
         capture_output=True,
         text=True,
-        timeout=120,
+        timeout=waiting.PATIENCE,
     )
     assert done.returncode == 0, done.stdout + done.stderr

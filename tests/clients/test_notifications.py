@@ -2,6 +2,7 @@
 
 import psycopg
 import pytest
+from harness import waiting
 
 
 @pytest.fixture
@@ -21,7 +22,7 @@ def received(listener, sender):
     """The payloads that reach the idle listener before a last notification."""
     sender.execute('NOTIFY "End"')
     payloads = []
-    for notification in listener.notifies(timeout=30):
+    for notification in listener.notifies(timeout=waiting.PATIENCE):
         if notification.channel == "End":
             assert notification.pid == sender.info.backend_pid
             return payloads

@@ -6,6 +6,7 @@ import random
 from collections.abc import Callable
 
 import psycopg
+from harness import runs
 
 ROUNDS = 6
 QUERIES = 30
@@ -125,9 +126,7 @@ def change(connection: psycopg.Connection, rows: dict[int, Row], dice: random.Ra
 
 
 def test_the_first_rows_are_those_of_a_sort(server) -> None:
-    seed = random.randrange(1 << 30)
-    print("seed", seed)
-    dice, rows = random.Random(seed), dict[int, Row]()
+    dice, rows = random.Random(runs.SEED), dict[int, Row]()
     with psycopg.connect(server.url(), autocommit=True) as connection:
         connection.execute(SCHEMA)
         for number in range(ROUNDS):

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from harness import servers
+from harness import runs, servers, waiting
 
 BINARY = os.environ.get("QUIVER_BIN", "")
 needs_binary = pytest.mark.skipif(not BINARY, reason="QUIVER_BIN names no binary")
@@ -58,10 +58,10 @@ def after_commit(
     with concurrent.futures.ThreadPoolExecutor() as pool:
         with db.transaction():
             db.execute(first)
-            waiting = pool.submit(other.execute, second)
-            assert concurrent.futures.wait([waiting], timeout=0.3).not_done
+            statement = pool.submit(other.execute, second)
+            waiting.until_blocked(db, other.info.backend_pid, statement)
             db.execute(last)
-        return waiting.result()
+        return statement.result()
 
 
 def test_explain_names_the_partitions_that_are_read(db):
@@ -235,34 +235,34 @@ def test_dropping_a_partition_does_not_wait_for_writers_of_a_referenced_table(db
     db.execute(LEVELS.format("CASCADE"))
     with db.transaction():
         db.execute("INSERT INTO owners VALUES (2)")
-        other.execute("SET lock_timeout = '1s'; DROP TABLE older")
+        other.execute(f"SET lock_timeout = '{waiting.PATIENCE}s'; DROP TABLE older")
     assert column(db, "SELECT a FROM top") == [1]
 
 
 def test_rows_stay_within_their_bounds_while_partitions_come_and_go(server, db):
-    deadline = time.monotonic() + 3
+    deadline = time.monotonic() + runs.sized(3, 15)
     retried = (
         psycopg.errors.CheckViolation,
         psycopg.errors.SerializationFailure,
         psycopg.errors.DeadlockDetected,
     )
 
-    def repeat(statement) -> int:
-        done = 0
+    def repeat(client: int, statement) -> int:
+        done, dice = 0, random.Random(f"{runs.SEED} {client}")
         with psycopg.connect(server.url(), autocommit=True) as connection:
             while time.monotonic() < deadline or not done:
                 try:
-                    connection.execute(statement())
+                    connection.execute(statement(dice))
                     done += 1
                 except retried:
                     pass
         return done
 
-    def move() -> str:
-        return f"UPDATE docs SET tenant = {random.randint(1, 9)} WHERE id = {random.randint(1, 300)}"
+    def move(dice: random.Random) -> str:
+        return f"UPDATE docs SET tenant = {dice.randint(1, 9)} WHERE id = {dice.randint(1, 300)}"
 
-    def split() -> str:
-        name, tenant = f"docs_{random.getrandbits(40)}", random.randint(3, 9)
+    def split(dice: random.Random) -> str:
+        name, tenant = f"docs_{dice.getrandbits(40)}", dice.randint(3, 9)
         return f"""
             CREATE TABLE {name} PARTITION OF docs FOR VALUES IN (-1);
             ALTER TABLE docs DETACH PARTITION {name};
@@ -273,11 +273,11 @@ def test_rows_stay_within_their_bounds_while_partitions_come_and_go(server, db):
             DROP TABLE {name}
         """
 
-    def count() -> str:
+    def count(_dice: random.Random) -> str:
         return "SELECT 1 / (count(*) = 300)::int FROM docs"
 
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
-        list(pool.map(repeat, [move, move, split, count]))
+        list(pool.map(repeat, range(4), [move, move, split, count]))
     assert column(db, "SELECT id FROM docs ORDER BY 1") == list(range(1, 301))
     placed = "SELECT count(*) FROM docs WHERE tableoid::regclass::text <> 'docs_' || coalesce(nullif(least(tenant, 3), 3)::text, 'rest')"
     assert column(db, placed) == [0]
@@ -338,8 +338,8 @@ def test_one_search_of_several_partitions_spreads_over_query_nodes():
             (NEAREST.format("tenant <> 2"), [101, 99, 102]),
             ("SELECT sum(id) FROM docs WHERE tenant IN (1, 3)", [30_200]),
         ]:
-            deadline = time.monotonic() + 30
-            while "query node" not in (shown := "\n".join(column(db, f"EXPLAIN ANALYZE {query}"))):
-                assert time.monotonic() < deadline, shown
-                time.sleep(0.1)
+            explain = f"EXPLAIN ANALYZE {query}"
+            waiting.until(
+                f"a query node runs {query}", lambda explain=explain: "query node" in str(column(db, explain))
+            )
             assert column(db, query) == expected

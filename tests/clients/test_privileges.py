@@ -4,6 +4,7 @@ import concurrent.futures
 
 import psycopg
 import pytest
+from harness import waiting
 from psycopg import errors
 
 
@@ -73,7 +74,7 @@ def test_a_grant_does_not_wait_for_writers(connect):
     writer, admin = connect(), connect()
     with writer.transaction():
         writer.execute("INSERT INTO t VALUES (1)")
-        admin.execute("SET lock_timeout = '5s'; GRANT SELECT ON t TO alice")
+        admin.execute(f"SET lock_timeout = '{waiting.PATIENCE}s'; GRANT SELECT ON t TO alice")
     assert connect("alice").execute("SELECT * FROM t").fetchall() == [(1,)]
 
 
@@ -83,7 +84,7 @@ def test_a_role_cannot_be_dropped_past_an_uncommitted_grant(connect):
         with granting.transaction():
             granting.execute("GRANT SELECT ON t TO alice")
             dropped = pool.submit(dropping.execute, "DROP ROLE alice")
-            concurrent.futures.wait([dropped], timeout=0.2)
+            waiting.until_blocked(granting, dropping.info.backend_pid, dropped)
         assert isinstance(dropped.exception(), errors.DependentObjectsStillExist)
 
 

@@ -6,6 +6,7 @@ from decimal import Decimal
 
 import psycopg
 import pytest
+from harness import waiting
 from psycopg import errors, sql
 from psycopg.rows import dict_row, namedtuple_row
 from psycopg.types.json import Json, Jsonb
@@ -456,35 +457,40 @@ def test_json_operators(connection, binary):
     assert cursor.execute("SELECT id FROM t WHERE data ? 'b'").fetchall() == [(1,)]
 
 
-def test_notices_and_cancel(server, connection):
+def reset_timeout(connection):
+    """On a busy machine a short timeout can end this statement, too."""
+    waiting.until("the reset", lambda: connection.execute("RESET statement_timeout"), ignoring=(errors.QueryCanceled,))
+
+
+def test_notices_and_cancel(server, admin, connection):
     notices = []
     connection.add_notice_handler(lambda notice: notices.append(notice.message_primary))
     connection.execute("DROP TABLE IF EXISTS missing")
     assert notices == ['table "missing" does not exist, skipping']
     connection.execute("SET statement_timeout = '100ms'")
     with pytest.raises(errors.QueryCanceled):
-        connection.execute("SELECT pg_sleep(30)")
-    connection.execute("RESET statement_timeout")
+        connection.execute(waiting.LONG_SLEEP)
+    reset_timeout(connection)
     with pytest.raises(errors.QueryCanceled):
-        asyncio.run(cancelled(server))
+        asyncio.run(cancelled(server, admin))
 
 
-async def cancelled(server):
+async def cancelled(server, admin):
     async with await psycopg.AsyncConnection.connect(server.url()) as connection:
-        task = asyncio.create_task(connection.execute("SELECT pg_sleep(30)"))
-        await asyncio.sleep(0.2)
+        task = asyncio.create_task(connection.execute(waiting.LONG_SLEEP))
+        await asyncio.to_thread(waiting.until_running, admin, waiting.LONG_SLEEP)
         await connection.cancel_safe()
         await task
 
 
 def test_an_index_whose_statement_was_stopped_is_not_there(connection):
     connection.execute("CREATE TABLE v (id int, e vector(16))")
-    numbers = ", ".join(["random()"] * 16)
+    numbers = ", ".join(f"sin(g * {n + 0.5} * g)" for n in range(16))
     connection.execute(f"INSERT INTO v SELECT g, ARRAY[{numbers}]::real[]::vector FROM generate_series(1, 30000) g")
     connection.execute("SET statement_timeout = '50ms'")
     with pytest.raises(errors.QueryCanceled):
         connection.execute("CREATE INDEX found ON v USING hnsw (e vector_l2_ops)")
-    connection.execute("RESET statement_timeout")
+    reset_timeout(connection)
     assert connection.execute("SELECT count(*) FROM pg_indexes WHERE tablename = 'v'").fetchone() == (0,)
     connection.execute("CREATE INDEX found ON v USING hnsw (e vector_l2_ops)")
 

@@ -5,6 +5,7 @@ import io
 import psycopg2
 import psycopg2.extras
 import pytest
+from harness import waiting
 from psycopg2 import errors, extensions, sql
 
 from samples import DOCUMENT, SAMPLES, column_names, column_values, create_table
@@ -194,13 +195,8 @@ def test_notices(connection, cursor):
     assert connection.notices == ['NOTICE:  table "missing" does not exist, skipping\n']
 
 
-def test_cancel(server, connection, cursor):
-    import threading
-
-    timer = threading.Timer(0.3, connection.cancel)
-    timer.start()
-    with pytest.raises(errors.QueryCanceled):
-        cursor.execute("SELECT pg_sleep(30)")
-    timer.join()
+def test_cancel(admin, connection, cursor):
+    with waiting.cancelling(admin, waiting.LONG_SLEEP, connection.cancel), pytest.raises(errors.QueryCanceled):
+        cursor.execute(waiting.LONG_SLEEP)
     cursor.execute("SELECT 1")
     assert cursor.fetchone() == (1,)

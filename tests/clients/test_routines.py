@@ -2,13 +2,11 @@
 
 import contextlib
 import os
-import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
-from harness import servers
+from harness import servers, waiting
 
 pytestmark = pytest.mark.skipif("QUIVER_TEST_DSN" in os.environ, reason="tests Quiver's own plans and limits")
 
@@ -86,9 +84,9 @@ def test_an_update_that_starts_over_undoes_the_writes_of_its_functions(server, d
     with connect(server) as other, ThreadPoolExecutor(1) as pool:
         with other.transaction():
             other.execute("SELECT bump(1)")
-            waiting = pool.submit(db.execute, "UPDATE counter SET n = noted(n) + 1")
-            time.sleep(0.3)
-        waiting.result()
+            update = pool.submit(db.execute, "UPDATE counter SET n = noted(n) + 1")
+            waiting.until_blocked(other, db.info.backend_pid, update)
+        update.result()
     assert value(db, "SELECT array_agg(n ORDER BY n) FROM log") == [-1, 1, 2]
 
 
@@ -101,15 +99,18 @@ def test_a_cached_statement_fires_a_trigger_that_another_session_creates(server,
     assert value(db, "SELECT count(*) FROM log") == 10
 
 
-@pytest.mark.parametrize("body", ["LOOP END LOOP", "PERFORM bump(1)", "PERFORM pg_sleep(60)"])
+@pytest.mark.parametrize("body", ["LOOP END LOOP", "PERFORM bump(1)", "PERFORM pg_sleep(600)"])
 @pytest.mark.parametrize("statement", ["SELECT stuck()", "SELECT stuck(), pg_sleep(0)"])
-def test_a_cancel_ends_a_call_and_leaves_the_transaction_usable(server, db, body: str, statement: str) -> None:
+def test_a_cancel_ends_a_call_and_leaves_the_transaction_usable(server, admin, db, body: str, statement: str) -> None:
     db.execute(f"CREATE FUNCTION stuck() RETURNS void LANGUAGE plpgsql AS 'BEGIN PERFORM noted(1); {body}; END'")
     with connect(server) as other, other.transaction(force_rollback=True), db.transaction():
         other.execute("SELECT bump(1)")
         db.execute("INSERT INTO log VALUES (7)")
-        threading.Timer(0.5, db.cancel).start()
-        with pytest.raises(psycopg.errors.QueryCanceled), db.transaction():
+        with (
+            waiting.cancelling(admin, statement, db.cancel),
+            pytest.raises(psycopg.errors.QueryCanceled),
+            db.transaction(),
+        ):
             db.execute(statement)
     assert value(db, "SELECT array_agg(n) FROM log") == [7]
 
@@ -191,10 +192,8 @@ def test_hundreds_of_waiting_calls_leave_the_server_responsive(server, db) -> No
         others = [stack.enter_context(contextlib.closing(connect(server))).pgconn for _ in range(540)]
         for other in others:
             other.send_query(b"SELECT waits() * 1")
-        deadline = time.monotonic() + 120
-        while value(db, "SELECT count(*) FROM pg_locks WHERE NOT granted") < len(others):
-            assert time.monotonic() < deadline
-            time.sleep(0.1)
+        blocked = "SELECT count(*) FROM pg_locks WHERE NOT granted"
+        waiting.until("all calls wait", lambda: value(db, blocked) >= len(others))
         db.execute("SELECT pg_advisory_unlock(52)")
         assert {other.get_result().get_value(0, 0) for other in others} == {b"1"}
 
@@ -214,7 +213,6 @@ def test_drop_function_waits_for_a_transaction_that_creates_a_caller(server, db,
         with db.transaction():
             db.execute(definition)
             dropping = pool.submit(other.execute, "DROP FUNCTION peek")
-            with pytest.raises(TimeoutError):
-                dropping.result(timeout=0.3)
+            waiting.until_blocked(db, other.info.backend_pid, dropping)
         with pytest.raises(psycopg.errors.DependentObjectsStillExist):
             dropping.result()

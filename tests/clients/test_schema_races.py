@@ -7,14 +7,13 @@ updated") or by leaving something behind.
 
 import os
 import threading
-import time
 from dataclasses import dataclass
 
 import psycopg
 import pytest
+from harness import waiting
 
 DONE = None
-WAIT_SECONDS = 1
 
 COLUMNS = "SELECT string_agg(column_name, ',' ORDER BY ordinal_position) FROM information_schema.columns WHERE table_name = 'two'"
 INDEXES = "SELECT count(*) FROM pg_indexes WHERE tablename = 'two'"
@@ -138,15 +137,6 @@ SETTING_RACES = [
 ]
 
 
-def wait_until_blocked(admin, pid: int, thread: threading.Thread) -> None:
-    """Or until it is done."""
-    until = time.monotonic() + WAIT_SECONDS
-    while thread.is_alive() and time.monotonic() < until:
-        if admin.execute("SELECT cardinality(pg_blocking_pids(%s)) > 0", [pid]).fetchone()[0]:
-            return
-        thread.join(0.01)
-
-
 @pytest.fixture
 def clean(admin):
     def drop() -> None:
@@ -177,7 +167,7 @@ def test_both_are_there(server, admin, clean, race):
         psycopg.connect(server.url(), autocommit=True) as one,
         psycopg.connect(server.url(), autocommit=True) as other,
     ):
-        other.execute("SET statement_timeout = '20s'")
+        other.execute(f"SET statement_timeout = '{waiting.PATIENCE}s'")
 
         def run() -> None:
             try:
@@ -190,7 +180,8 @@ def test_both_are_there(server, admin, clean, race):
         one.execute(race.first)
         second = threading.Thread(target=run)
         second.start()
-        wait_until_blocked(admin, other.info.backend_pid, second)
+        pid = other.info.backend_pid
+        waiting.until("the second session waits or is done", lambda: outcome or waiting.is_blocked(admin, pid))
         one.execute(race.end)
         second.join()
     found = admin.execute(race.question).fetchone()

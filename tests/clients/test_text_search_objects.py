@@ -5,11 +5,11 @@ PostgreSQL leaves an index as it is when its configuration changes, so most of t
 
 import os
 import subprocess
-import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
-from harness import servers
+from harness import servers, waiting
 
 BINARY = os.environ.get("QUIVER_BIN", "")
 pytestmark = pytest.mark.skipif("QUIVER_TEST_DSN" in os.environ, reason="PostgreSQL does not rebuild indexes")
@@ -163,14 +163,13 @@ def test_an_index_is_created_while_its_configuration_changes(server, db, index_c
     db.execute("VACUUM docs")
     index = "CREATE INDEX i ON docs USING gin (to_tsvector('own.words', body))"
     first, second = (index, STEM) if index_comes_first else (STEM, index)
-    with psycopg.connect(server.url(), autocommit=True, options="-c statement_timeout=20s") as other:
-        waiting = threading.Thread(target=other.execute, args=[second])
+    options = f"-c statement_timeout={waiting.PATIENCE}s"
+    with psycopg.connect(server.url(), autocommit=True, options=options) as other, ThreadPoolExecutor(1) as pool:
         with db.transaction():
             db.execute(first)
-            waiting.start()
-            waiting.join(0.5)
-            assert waiting.is_alive()
-        waiting.join()
+            statement = pool.submit(other.execute, second)
+            waiting.until_blocked(db, other.info.backend_pid, statement)
+        statement.result()
     assert (one(db, "SELECT count(*) FROM pg_indexes WHERE indexname = 'i'"), counts(db)) == (1, {200})
 
 

@@ -108,21 +108,24 @@ final class Sessions {
   private static void cancels(Connection connection) throws Exception {
     try (Statement statement = connection.createStatement()) {
       statement.setQueryTimeout(1);
-      Check.fails("57014", () -> statement.execute("SELECT pg_sleep(20)"));
+      Check.fails("57014", () -> statement.execute("SELECT pg_sleep(200)"));
       statement.setQueryTimeout(0);
       Thread canceller = new Thread(() -> {
-        try {
-          Thread.sleep(300);
+        // A server ignores a cancel request that arrives before the statement.
+        String running = "SELECT 1 FROM pg_stat_activity WHERE state = 'active' AND query = 'SELECT pg_sleep(200)'";
+        try (Connection observer = Check.connect()) {
+          while (Check.rows(observer, running).isEmpty()) Thread.sleep(20);
           statement.cancel();
         } catch (InterruptedException | SQLException error) {
           throw new AssertionError(error);
         }
       });
+      canceller.setDaemon(true);
       canceller.start();
-      Check.fails("57014", () -> statement.execute("SELECT pg_sleep(20)"));
+      Check.fails("57014", () -> statement.execute("SELECT pg_sleep(200)"));
       canceller.join();
     }
-    Check.that(connection.isValid(5), "the connection goes on");
+    Check.that(connection.isValid(180), "the connection goes on");
     connection.unwrap(PGConnection.class).cancelQuery();
     Check.equal(Check.rows(connection, "SELECT 1"), List.of("1"));
   }

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import {pipeline} from 'node:stream/promises';
 import {Readable} from 'node:stream';
+import {setTimeout} from 'node:timers/promises';
 import postgres from 'postgres';
 import pgvector from 'pgvector';
 
@@ -93,7 +94,11 @@ assert.deepEqual(near.map((found) => ({...found})), [{id: '1', embedding: '[1,0,
 const filtered = await sql`SELECT id FROM items WHERE lang = ${'de'} AND id <> ${1} ORDER BY embedding <=> ${query} LIMIT 1`;
 assert.equal(filtered[0].id, '3');
 
-const slow = sql`SELECT pg_sleep(20)`.execute();
-setTimeout(() => slow.cancel(), 300);
+const slow = sql`SELECT pg_sleep(600)`.execute();
+// A server ignores a cancel request that arrives before the statement.
+const running = () => sql`SELECT 1 FROM pg_stat_activity WHERE state = 'active' AND query = 'SELECT pg_sleep(600)'`;
+while ((await running()).length === 0) await setTimeout(20);
+await setTimeout(300);
+slow.cancel();
 await assert.rejects(slow, {code: '57014'});
 await sql.end();
