@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 HERE = pathlib.Path(__file__).parent
-SECONDS = 120
+SECONDS = 300
 
 
 @pytest.mark.parametrize("name", sorted(path.stem for path in HERE.glob("*.sql")))

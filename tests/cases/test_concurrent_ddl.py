@@ -1,12 +1,11 @@
 """One session changes a table in a transaction, and a second that changes it meanwhile has to wait. What both were told is done is there afterwards."""
 
-import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
+from harness import waiting
 
-# How long the second session has to begin waiting, and may wait.
-BEGIN_SECONDS, STATEMENT_TIMEOUT = 1, "20s"
 COLUMNS = (
     "SELECT string_agg(column_name, ',' ORDER BY column_name) FROM information_schema.columns WHERE table_name = 'two'"
 )
@@ -41,18 +40,17 @@ PAIRS = [
 def test_changes_of_a_table_by_two_sessions_are_both_there(
     server, first: str, second: str, question: str, answer: object, state: str | None
 ) -> None:
-    outcomes: list[str | None] = []
-
-    def run_second(connection: psycopg.Connection) -> None:
+    def run_second(connection: psycopg.Connection) -> str | None:
         try:
             connection.execute(second)
-            outcomes.append(None)
         except psycopg.Error as error:
-            outcomes.append(error.sqlstate)
+            return error.sqlstate or str(error)
+        return None
 
     with (
         psycopg.connect(server.url(), autocommit=True) as watching,
-        psycopg.connect(server.url(), autocommit=True) as waiting,
+        psycopg.connect(server.url(), autocommit=True) as blocked,
+        ThreadPoolExecutor(1) as pool,
         psycopg.connect(server.url()) as changing,
     ):
         for statement in [
@@ -61,12 +59,9 @@ def test_changes_of_a_table_by_two_sessions_are_both_there(
             "INSERT INTO two VALUES (1), (2)",
         ]:
             watching.execute(statement)
-        waiting.execute(f"SET statement_timeout = '{STATEMENT_TIMEOUT}'")
+        blocked.execute(f"SET statement_timeout = '{waiting.PATIENCE}s'")
         changing.execute(first)
-        thread = threading.Thread(target=run_second, args=[waiting])
-        thread.start()
-        thread.join(BEGIN_SECONDS)
-        assert outcomes == [], "the second session waits"
+        outcome = pool.submit(run_second, blocked)
+        waiting.until_blocked(watching, blocked.info.backend_pid, outcome)
         changing.commit()
-        thread.join()
-        assert (watching.execute(question).fetchone()[0], outcomes) == (answer, [state])
+        assert (outcome.result(), watching.execute(question).fetchone()[0]) == (state, answer)

@@ -7,8 +7,8 @@ import pytest
 
 # The parameter may take so many times as long as the written list, or so many seconds.
 RATIO_MAX, SECONDS_MAX = 3, 0.02
-# Whatever else the machine does can disturb a comparison of times: one quiet run of these is enough.
-ATTEMPTS = 3
+# Other work on the machine only ever adds time, so the shortest times of up to this many attempts are compared.
+ATTEMPTS = 30
 TABLE = [
     "DROP TABLE IF EXISTS big",
     "CREATE TABLE big (id int PRIMARY KEY, k text, v vector(2))",
@@ -39,10 +39,10 @@ def test_a_list_of_ids_is_one_parameter(connection, column: str, count: int, tai
         assert connection.execute(query, parameters).fetchone() == (count,)
         return time.perf_counter() - started
 
-    times = []
+    bound, written = [], []
     for _ in range(ATTEMPTS):
-        bound, written = seconds("= ANY(%s)", [ids]), seconds(f"IN ({written_ids})", None)
-        if bound <= max(RATIO_MAX * written, SECONDS_MAX):
+        bound.append(seconds("= ANY(%s)", [ids]))
+        written.append(seconds(f"IN ({written_ids})", None))
+        if min(bound) <= max(RATIO_MAX * min(written), SECONDS_MAX):
             return
-        times.append((bound, written))
-    pytest.fail(f"seconds by a parameter and written out: {times}")
+    pytest.fail(f"{min(bound)} s by a parameter, {min(written)} s written out")

@@ -3,15 +3,13 @@
 import os
 
 import pytest
-from harness import servers
+from harness import runs, servers
 from harness.answers import Session
-
-SEED = 1
 
 
 def pytest_addoption(parser):
     parser.addoption("--all-statements", action="store_true", help="run every generated statement, not a sample")
-    parser.addoption("--seed", type=int, default=SEED, help="chooses edge values and the sample")
+    parser.addoption("--seed", type=int, default=runs.SEED, help="chooses edge values and the sample")
     parser.addoption("--sample", type=int, default=10_000, help="how many generated statements run")
     parser.addoption("--queries", type=int, default=1_500, help="how many random queries run")
     parser.addoption("--topic", help="run every generated statement whose topic has this in it")
@@ -25,7 +23,7 @@ def reference():
     if given := os.environ.get("QUIVER_REFERENCE_DSN"):
         yield Session(servers.at(given).url())
         return
-    with servers.pgvector() as started:
+    with servers.pgvector(fsync="off") as started:
         yield Session(started.url())
 
 

@@ -103,7 +103,7 @@ def test_json_paths(request, server):
     rng, count = random.Random(request.config.getoption("--seed")), request.config.getoption("--queries")
     found, with_values = [], 0
     with (
-        servers.pgvector() as reference,
+        servers.pgvector(fsync="off") as reference,
         psycopg.connect(reference.url(), autocommit=True) as postgresql,
         psycopg.connect(server.url(), autocommit=True) as quiver,
     ):

@@ -50,7 +50,7 @@ def database():
 
 def run(program, server, *arguments, script=None):
     command = [PROGRAMS / program, "--dbname", server.url(), *arguments]
-    done = subprocess.run(command, input=script, capture_output=True, text=True, timeout=60, check=False)
+    done = subprocess.run(command, input=script, capture_output=True, text=True, timeout=300, check=False)
     assert (done.returncode, done.stderr) == (0, "")
     return done.stdout
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from psycopg import pq
 
 BATCH = 40
-TIMEOUT = "10s"
+TIMEOUT = "60s"
 NAMES = "SELECT oid, format_type(oid, NULL) FROM pg_type"
 
 

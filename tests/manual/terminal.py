@@ -12,10 +12,9 @@ import signal
 import subprocess
 import sys
 import sysconfig
-import time
 from pathlib import Path
 
-from harness import servers
+from harness import servers, waiting
 from pages import Example
 
 SECONDS = 300
@@ -118,10 +117,9 @@ class Terminal:
                 command, cwd=self.directory, env=self.environment, stdout=output, stderr=output, start_new_session=True
             )
         self.servers.append(server)
-        deadline = time.monotonic() + SECONDS
-        while LAST_WORDS[started[1]] not in log.read_text():
-            assert server.poll() is None and time.monotonic() < deadline, f"no server started:\n{log.read_text()}"
-            time.sleep(0.05)
+        ready = LAST_WORDS[started[1]]
+        waiting.until("the server starts", lambda: server.poll() is not None or ready in log.read_text(), SECONDS)
+        assert ready in log.read_text(), f"no server started:\n{log.read_text()}"
         return log.read_text()
 
     def close(self) -> None:

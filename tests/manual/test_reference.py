@@ -9,7 +9,7 @@ from pathlib import Path
 import pages
 import psycopg
 import pytest
-from harness import servers
+from harness import needs, servers, waiting
 from terminal import Terminal
 
 SOURCE = pages.ROOT / "src"
@@ -73,7 +73,7 @@ def test_keys_of_the_configuration_file(binary: str, tmp_path: Path) -> None:
     config = tmp_path / "quiver.toml"
     config.write_text("no-such-key = 1\n")
     command = [binary, "start", "--config", str(config)]
-    refusal = subprocess.run(command, check=False, capture_output=True, text=True, timeout=60).stderr
+    refusal = subprocess.run(command, check=False, capture_output=True, text=True, timeout=waiting.PATIENCE).stderr
     keys = quoted(refusal.partition("expected one of")[2])
     assert "data-dir" in keys, refusal
     documented = {cell.split()[0].removeprefix("--") for cell in quoted(first_cells(reference("command-line")))}
@@ -107,6 +107,7 @@ def served_metrics(binary: str, directory: Path) -> set[str]:
     return set(re.findall(r"^# TYPE (\w+)", text, re.MULTILINE))
 
 
+@needs.program("curl")
 def test_metrics(binary: str, tmp_path: Path) -> None:
     # The source adds the metrics that a node reports only in some states.
     existing = served_metrics(binary, tmp_path) | found_in_source(r'"(quiver_[a-z_]*[a-z])"')

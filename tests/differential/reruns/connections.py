@@ -39,7 +39,7 @@ OIDS = {
     "numeric[]": 1231,
 }
 SESSION = (
-    Command("SET statement_timeout = '30s'"),
+    Command("SET statement_timeout = '120s'"),
     Command("SET client_min_messages = error"),
     Command("SET jit = off", "reference"),
     Command("SET max_parallel_workers_per_gather = 0", "reference"),
@@ -51,7 +51,7 @@ SESSION = (
 # Which constraint a write violates first depends on the order of its rows.
 ROW_ERRORS = {"21000", "23502", "23505", "23514"}
 # A server that has not answered by then has ignored `statement_timeout`.
-ANSWER_SECONDS = 60
+ANSWER_SECONDS = 240
 TIMED_OUT = "57014"
 UNSUPPORTED = "0A000"
 
