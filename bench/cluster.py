@@ -26,12 +26,12 @@ PIECES = 40
 INSERT = "INSERT INTO written (note) VALUES ('a note');\n"
 
 
-def speeds(server: servers.Server, data: WordNet) -> dict[str, Callable[[], float]]:
+def speeds(server: servers.Server, data: WordNet, seconds: float = SECONDS) -> dict[str, Callable[[], float]]:
     """Names and what measures them."""
     by_key = [f"\\set id random(0, {PIECES * 500 - 1})\nSELECT gloss FROM words WHERE id = :id;\n"]
 
     def run(scripts: list[str], clients: int) -> Callable[[], float]:
-        return lambda: pgbench.run(server, scripts, "prepared", clients, SECONDS)["qps"]
+        return lambda: pgbench.run(server, scripts, "prepared", clients, seconds)["qps"]
 
     scripts = {
         "SELECT 1": ["SELECT 1;\n"],
@@ -107,4 +107,5 @@ def main() -> None:
             )
 
 
-main()
+if __name__ == "__main__":
+    main()

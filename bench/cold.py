@@ -18,7 +18,7 @@ import tempfile
 import time
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
-from typing import Any
+from typing import Any, TypedDict
 
 import datasets
 import numpy as np
@@ -28,7 +28,7 @@ import pyarrow.parquet as pq
 from harness import cold_node, nodes, throttled_s3
 
 K, QUERIES, TENANT_ROWS, BATCH_ROWS = 10, 100, 500, 4096
-LATENCY = float(os.environ.get("QUIVER_BUCKET_LATENCY", "0.03"))
+LATENCY, BANDWIDTH = float(os.environ.get("QUIVER_BUCKET_LATENCY", "0.03")), 100e6
 # The rows of a category are adjacent, and those of a remainder are spread over the whole table.
 FILTERS = {"search": "true", "adjacent filter": "lexname = 'noun.food'", "scattered filter": "id % 50 = 0"}
 # The seconds of each figure at the first scale.
@@ -36,8 +36,15 @@ FIRST_SECONDS: dict[str, float] = {}
 Start = Callable[..., AbstractContextManager[psycopg.Connection]]
 
 
+class FirstStatement(TypedDict):
+    """The results of `cost` for each start, and the recall if the statement is a search."""
+
+    costs: list[list[float]]
+    recall: float | None
+
+
 class Data:
-    def __init__(self, folder: pathlib.Path, scale: float) -> None:
+    def __init__(self, folder: pathlib.Path, scale: float, queries: int = QUERIES) -> None:
         base = pq.read_table(folder / "base.parquet")
         count = int(2 * len(base) * scale)
         ids = np.arange(count)
@@ -48,7 +55,7 @@ class Data:
             copies = self.vectors[first : first + BATCH_ROWS]
             copies += random.standard_normal(copies.shape, dtype=np.float32) * 0.01
         self.rows = base.select(["lexname", "gloss"]).take(source).append_column("id", pa.array(ids))
-        self.queries = datasets.vectors(pq.read_table(folder / "queries.parquet"))[:QUERIES]
+        self.queries = datasets.vectors(pq.read_table(folder / "queries.parquet"))[:queries]
         passing = [ids, ids[self.rows["lexname"].to_numpy() == "noun.food"], ids[::50]]
         self.truth = {
             kind: rows[datasets.nearest(self.vectors if rows is ids else self.vectors[rows], self.queries, K)]
@@ -88,7 +95,7 @@ def add_index(db: psycopg.Connection, table: str, method: str, scale: float) -> 
 
 
 def throttle(bucket: throttled_s3.Bucket, is_slow: bool) -> None:
-    bucket.latency, bucket.bandwidth = (LATENCY, 100e6) if is_slow else (0.0, float("inf"))
+    bucket.latency, bucket.bandwidth = (LATENCY, BANDWIDTH) if is_slow else (0.0, float("inf"))
 
 
 def cost(bucket: throttled_s3.Bucket, work: Callable[..., object], *arguments: object) -> list[float]:
@@ -113,8 +120,11 @@ def search(db: psycopg.Connection, table: str, kind: str, query: np.ndarray) -> 
     return [row[0] for row in db.execute(sql, [query])]
 
 
-def first_statements(start: Start, bucket: throttled_s3.Bucket, data: Data, table: str, runs: int) -> dict[str, float]:
-    """Returns the cold recall of each kind of search."""
+def first_statements(
+    start: Start, bucket: throttled_s3.Bucket, data: Data, table: str, runs: int
+) -> dict[str, FirstStatement]:
+    """Measures each kind of search, and a "lookup" by key."""
+    found: dict[str, FirstStatement] = {}
     # Nothing is promoted into a cache of this size, so all of these searches are answered by range.
     with start("--cache-size", "1MB") as db:
         recalls = {kind: data.recall(kind, functools.partial(search, db, table, kind)) for kind in FILTERS}
@@ -123,13 +133,13 @@ def first_statements(start: Start, bucket: throttled_s3.Bucket, data: Data, tabl
         for query in data.queries[:runs]:
             with start() as db:
                 costs.append(cost(bucket, search, db, table, kind, query))
-        report(f"{table}, first {kind}", costs, f"recall {recall:.3f}")
+        found[kind] = {"costs": costs, "recall": recall}
     costs = []
     for run in range(runs):
         with start() as db:
             costs.append(cost(bucket, db.execute, f"SELECT id, gloss FROM {table} WHERE id = {321 + 997 * run}"))
-    report(f"{table}, first lookup", costs)
-    return recalls
+    found["lookup"] = {"costs": costs, "recall": None}
+    return found
 
 
 def repeated_searches(start: Start, bucket: throttled_s3.Bucket, data: Data, table: str, size: int) -> None:
@@ -176,7 +186,8 @@ def measure_lancedb(bucket: throttled_s3.Bucket, data: Data, recalls: dict[str, 
 
 def measure(options: argparse.Namespace, scale: float) -> None:
     """Small tables and repeated searches are measured at the first scale only."""
-    data, recalls, is_first = Data(options.wordnet, scale), {}, scale == options.scales[0]
+    data, is_first = Data(options.wordnet, scale), scale == options.scales[0]
+    recalls: dict[str, float] = {}
     tenants, (loaded, *cloned) = options.tenants if is_first else 0, options.indexes
     with tempfile.TemporaryDirectory() as root, throttled_s3.bucket(pathlib.Path(root, "bucket")) as bucket:
         start = functools.partial(cold_node.started, options.binary, pathlib.Path(root, "data"), bucket)
@@ -198,11 +209,15 @@ def measure(options: argparse.Namespace, scale: float) -> None:
             report("small table, first search", [first], f"{listings} listings of segments before the answer")
         for table, size in sizes.items():
             print(f"{table}: {size / 1e6:.0f} MB in the bucket, {size / data.vectors.nbytes:.2f} times the vectors")
-            recalls[table] = first_statements(start, bucket, data, table, options.runs)
+            for kind, statement in first_statements(start, bucket, data, table, options.runs).items():
+                recall = statement["recall"]
+                report(f"{table}, first {kind}", statement["costs"], "" if recall is None else f"recall {recall:.3f}")
+                if table == loaded and recall is not None:
+                    recalls[kind] = recall
             if is_first:
                 repeated_searches(start, bucket, data, table, size)
         if options.lancedb:
-            measure_lancedb(bucket, data, recalls[loaded], options.runs)
+            measure_lancedb(bucket, data, recalls, options.runs)
 
 
 def main() -> None:

@@ -1,5 +1,6 @@
 """Vectors to measure with: the WordNet embeddings, and clustered synthetic ones; exact neighbours of each. Knows no servers."""
 
+import copy
 import pathlib
 
 import numpy as np
@@ -12,8 +13,6 @@ TRUTH = 100
 class WordNet:
     """115,659 real sentence embeddings with their text, 1,000 held-out queries and the exact neighbours of those."""
 
-    name = "WordNet 115,659 × 384"
-
     def __init__(self, folder: pathlib.Path):
         base = pq.read_table(folder / "base.parquet")
         self.rows = base.drop(["embedding", "synset"]).to_pylist()
@@ -21,6 +20,15 @@ class WordNet:
         self.queries = vectors(pq.read_table(folder / "queries.parquet"))
         truth = pq.read_table(folder / "truth_l2_top100.parquet").column("neighbours").combine_chunks()
         self.truth = truth.flatten().to_numpy().reshape(len(self.queries), TRUTH)
+
+    def sample(self, rows: int, queries: int) -> "WordNet":
+        """Fewer rows, from all categories, and the first queries. The ids are row numbers again."""
+        chosen = np.arange(rows) * len(self.base) // rows
+        part = copy.copy(self)
+        part.rows = [self.rows[source] | {"id": id} for id, source in enumerate(chosen)]
+        part.base, part.queries = self.base[chosen], self.queries[:queries]
+        part.truth = nearest(part.base, part.queries, TRUTH)
+        return part
 
     def mask(self, where: str) -> np.ndarray:
         """Which rows pass a condition; one of our own, in the SQL that reads as Python once its signs are changed."""

@@ -3,8 +3,14 @@
 Each builds over the same vectors with M 16 and ef_construction 64, and is asked the same queries at each ef. Ours is the example
 `sweep` of the crate quiver-index, which reads vectors from a flat file. Wall time, the best of three passes over the queries, with passes at all other
 efs between them: a machine shared with others is slow for seconds at a time.
+
+    target/bench/bin/python bench/index_only.py SWEEP [--set embedded|clustered] [--libraries NAME...]
+
+The program measures a large synthetic set. `bench/run` measures WordNet.
 """
 
+import argparse
+import itertools
 import json
 import os
 import pathlib
@@ -12,36 +18,31 @@ import subprocess
 import tempfile
 import time
 
+import datasets
 import index_peers
 import numpy as np
 
 EFS = (10, 20, 40, 60, 80, 120, 160, 320)
 M, EF_CONSTRUCTION, BUILD_THREADS = 16, 64, 2
 PASSES = 3
+RECALLS = (0.95, 0.98, 0.99)
 
 
-def measure(results, data, sweep: pathlib.Path, libraries) -> None:
-    peers = {"faiss": faiss, "faiss SQ8": faiss_sq8, "hnswlib": hnswlib, "usearch": usearch} | index_peers.PEERS
-    results.once("quiver", f"index only, {data.name}", lambda: ours(data, sweep))
-    for name in libraries:
-        results.once(name, f"index only, {data.name}", lambda peer=peers[name]: theirs(peer, data))
-
-
-def ours(data, sweep: pathlib.Path) -> dict:
+def ours(data, sweep: pathlib.Path, efs=EFS, quantization="auto") -> dict:
     with tempfile.TemporaryDirectory() as folder:
         for name, rows in (("base", data.base), ("queries", data.queries), ("truth", data.truth[:, :10].astype(np.int32))):
             rows.tofile(f"{folder}/{name}")
-        command = [sweep, folder, str(data.base.shape[1]), str(BUILD_THREADS), ",".join(map(str, EFS))]
+        command = [sweep, folder, str(data.base.shape[1]), str(BUILD_THREADS), ",".join(map(str, efs)), quantization]
         done = subprocess.run(command, check=True, capture_output=True, text=True)
     return json.loads(done.stdout)
 
 
-def theirs(build, data) -> dict:
+def theirs(build, data, efs=EFS) -> dict:
     started = time.perf_counter()
     search, size = build(data.base)
     result = {"build_s": time.perf_counter() - started, "bytes": size, "ef": {}}
     for _ in range(PASSES):
-        for ef in EFS:
+        for ef in efs:
             began = time.perf_counter()
             found = search(data.queries, ef)
             qps = len(data.queries) / (time.perf_counter() - began)
@@ -49,6 +50,15 @@ def theirs(build, data) -> dict:
             before = result["ef"].get(str(ef), {"qps": 0})
             result["ef"][str(ef)] = {"recall": hits / (10 * len(data.queries)), "qps": max(before["qps"], qps)}
     return result
+
+
+def speed_at(efs: dict, recall: float) -> float | None:
+    """Queries a second at a recall, between the two efs around it (linear in the recall)."""
+    points = sorted((it["recall"], it["qps"]) for it in efs.values())
+    for (low, slow), (high, fast) in itertools.pairwise(points):
+        if low <= recall <= high and high > low:
+            return slow + (fast - slow) * (recall - low) / (high - low)
+    return None
 
 
 def faiss(base, kind=None):
@@ -101,5 +111,28 @@ def usearch(base):
     return search, index.serialized_length
 
 
+LIBRARIES = {"faiss": faiss, "faiss SQ8": faiss_sq8, "hnswlib": hnswlib, "usearch": usearch} | index_peers.PEERS
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("sweep", type=pathlib.Path, help="the example `sweep` of quiver-index, built with --release")
+    parser.add_argument("--set", choices=["embedded", "clustered"], default="embedded")
+    parser.add_argument("--rows", type=int, help="by default, 1,000,000 embedded or 50,000 clustered vectors")
+    parser.add_argument("--libraries", nargs="*", choices=LIBRARIES, default=list(LIBRARIES))
+    options = parser.parse_args()
+    if options.set == "embedded":
+        data = datasets.Embedded(options.rows or 1_000_000, 768)
+    else:
+        data = datasets.Clustered(options.rows or 50_000, 1536, pathlib.Path(__file__).parent / "out")
+    print(f"{data.name}: seconds to build, and searches a second at a recall of {RECALLS}")
+    for name in ["Quiver", *options.libraries]:
+        got = ours(data, options.sweep) if name == "Quiver" else theirs(LIBRARIES[name], data)
+        speeds = (speed_at(got["ef"], recall) for recall in RECALLS)
+        print(f"{name:10}{got['build_s']:8.1f}", *(f"{it:9,.0f}" if it else f"{'-':>9}" for it in speeds), flush=True)
+
+
 if os.environ.get("OMP_NUM_THREADS"):
     raise SystemExit("OMP_NUM_THREADS decides what faiss builds with: unset it")
+if __name__ == "__main__":
+    main()

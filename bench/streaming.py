@@ -1,4 +1,4 @@
-"""Searching while rows arrive: one client searches, another copies batches of 100 rows at a fixed rate, or as fast as rows are indexed.
+"""Searching while rows arrive: one client searches, another copies batches of 100 rows at a fixed rate.
 
 Rows that are not indexed yet are what `backlog` counts; pgvector indexes each row as it is inserted.
 """
@@ -13,6 +13,7 @@ import wire
 from psycopg.pq import ExecStatus
 
 BATCH = 100
+EF = 80
 # Made before the clock runs: what a client does to make its rows is not what is measured.
 PREPARED = 200
 DRAIN_SECONDS = 120
@@ -140,23 +141,6 @@ def backlog(server) -> float:
     return number("memtable_rows") + (number("rows_visited") if re.search(r"searched=.*\bexact( by codes)?: ", text) else 0.0)
 
 
-def highest_rate(server, data, seconds: float, first: float) -> dict:
-    """The highest of rates, each half as much again as the one before, that leaves no backlog: no batch was a second late, and five seconds
-    after rows stopped coming no more than a few were not indexed."""
-    held, found, rate = 0.0, None, first
-    while True:
-        with Stream(server.url(), data, rate) as stream:
-            latencies, _ = searching(server, data, seconds, stream)
-        began = time.perf_counter()
-        while backlog(server) > FEW and time.perf_counter() - began < 5:
-            time.sleep(0.5)
-        left = backlog(server) > FEW
-        clear(server)
-        if left or stream.late > 1:
-            return {"rows_per_s": held, "not": rate, "searching": found}
-        held, found, rate = rate, wire.speed(latencies, seconds), rate * 1.5
-
-
 def clear(server) -> None:
     with wire.connect(server.url()) as connection:
         connection.execute(f"DELETE FROM words WHERE id >= {FIRST}")
@@ -194,7 +178,7 @@ class Watching:
 
     def __init__(self, dsn, data, stream: Stream):
         self.connection = wire.connect(dsn)
-        self.connection.execute("SET hnsw.ef_search = 80")
+        self.connection.execute(f"SET hnsw.ef_search = {EF}")
         self.cursor = self.connection.cursor(binary=True)
         self.sql = wire.SEARCH.format(columns="id", where="", k=10)
         self.parameters = [wire.Vector(query) for query in data.queries]

@@ -21,7 +21,7 @@ import struct
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any
+from typing import Any, TypedDict
 
 import numpy as np
 import psycopg
@@ -43,11 +43,23 @@ NEAREST = f"SELECT id FROM docs ORDER BY embedding <=> %b::vector LIMIT {K}"
 HYBRID = f"SELECT id FROM docs ORDER BY rrf(body <@> %s::text, embedding <=> %b::vector) LIMIT {K}"
 
 
+class Built(TypedDict):
+    seconds: float
+    bytes: int
+
+
+class Comparison(TypedDict):
+    """The index of Quiver and that of its peer, and their mean milliseconds for each kind of query."""
+
+    indexes: list[Built]
+    queries: dict[str, list[float]]
+
+
 class Data:
     """The paragraphs, a synthetic vector for each, and the source of the queries."""
 
-    def __init__(self, rows: int, queries: int, connection: psycopg.Connection) -> None:
-        self.texts, self.count = texts.paragraphs(rows), queries
+    def __init__(self, paragraphs: list[str], queries: int, connection: psycopg.Connection) -> None:
+        self.texts, self.count, rows = paragraphs, queries, len(paragraphs)
         generator = np.random.default_rng(7)
         centres = generator.normal(size=(CENTRES, DIM))[generator.integers(CENTRES, size=rows)]
         self.vectors = (centres + generator.normal(scale=0.5, size=(rows, DIM))).astype(np.float32)
@@ -85,13 +97,14 @@ def timed(label: str) -> Iterator[None]:
     print(f"{label} in {time.perf_counter() - begun:,.1f} s", flush=True)
 
 
-def build(connection: psycopg.Connection, server: str, table: str, method: str, rest: str) -> None:
+def build(connection: psycopg.Connection, server: str, table: str, method: str, rest: str) -> Built:
     begun = time.perf_counter()
     connection.execute(f"CREATE INDEX {table}_{method} ON {table} USING {method} {rest}")
     connection.execute(f"VACUUM {table}")
     seconds = time.perf_counter() - begun
     [(size,)] = connection.execute(f"SELECT pg_relation_size('{table}_{method}')").fetchall()
     print(f"{server}: built the {method} index in {seconds:,.1f} s, {size / 1e6:,.1f} MB", flush=True)
+    return {"seconds": seconds, "bytes": size}
 
 
 def milliseconds(search: Callable[[Any], object], queries: Sequence[Any]) -> list[float]:
@@ -118,14 +131,15 @@ def server_milliseconds(connection: psycopg.Connection, statement: str, paramete
     return total / int(calls)
 
 
-def compare_ranked(data: Data, ours: psycopg.Connection, theirs: psycopg.Connection) -> None:
+def compare_ranked(data: Data, ours: psycopg.Connection, theirs: psycopg.Connection) -> Comparison:
     print("\nRanked @@ through a gin index")
+    result: Comparison = {"indexes": [], "queries": {}}
     for name, connection in [("Quiver", ours), ("PostgreSQL", theirs)]:
         generated = "GENERATED ALWAYS AS (to_tsvector('english', body)) STORED"
         connection.execute(f"CREATE TABLE ranked (id bigint, body text, tsv tsvector {generated})")
         with timed(f"{name}: loaded and parsed the texts"):
             data.copy(connection, "ranked", has_vectors=False)
-        build(connection, name, "ranked", "gin", "(tsv)")
+        result["indexes"].append(build(connection, name, "ranked", "gin", "(tsv)"))
     theirs.execute("CHECKPOINT")
 
     def ranks(connection: psycopg.Connection) -> Callable[[str], list[float]]:
@@ -145,29 +159,42 @@ def compare_ranked(data: Data, ours: psycopg.Connection, theirs: psycopg.Connect
         spent = [milliseconds(ranks(connection), queries) for connection in [ours, theirs]]
         own, other = (np.array([statistics.mean(it), statistics.median(it)]) for it in spent)
         totals += [own[0], other[0]]
+        result["queries"][name] = [float(own[0]), float(other[0])]
         print(f"{name:12}" + "".join(f"{it:14.2f}" for it in [*own, *other, *(other / own)]), flush=True)
     print(f"all queries: {totals[1] / totals[0]:.1f} times as fast")
     ours.execute("DROP TABLE ranked")
+    return result
 
 
-def tantivy_index(data: Data, folder: str) -> tantivy.Index:
+def load_docs(data: Data, connection: psycopg.Connection) -> Built:
+    """Creates the table `docs` with its bm25 index."""
+    connection.execute("CREATE EXTENSION pg_stat_statements; CREATE EXTENSION pg_textsearch")
+    connection.execute(f"CREATE TABLE docs (id bigint, body text, embedding vector({DIM}))")
+    with timed("Quiver: loaded the texts and synthetic vectors"):
+        data.copy(connection, "docs", has_vectors=True)
+    return build(connection, "Quiver", "docs", "bm25", "(body) WITH (text_config = 'english')")
+
+
+def tantivy_index(data: Data, folder: str) -> tuple[tantivy.Index, Built]:
     """An index without positions, with English stems and the stop words of the sample."""
     schema = tantivy.SchemaBuilder().add_text_field("body", tokenizer_name="english", index_option="freq").build()
     index = tantivy.Index(schema, path=folder)
     analyzer = tantivy.TextAnalyzerBuilder(tantivy.Tokenizer.simple()).filter(tantivy.Filter.lowercase())
     analyzer = analyzer.filter(tantivy.Filter.custom_stopword(sorted(data.stop_words)))
     index.register_tokenizer("english", analyzer.filter(tantivy.Filter.stemmer("english")).build())
-    with timed("tantivy: built its index with one thread"):
-        # One thread with ample memory writes one segment, which is the fastest to search.
-        writer = index.writer(heap_size=2_000_000_000, num_threads=1)
-        for text in data.texts:
-            writer.add_document(tantivy.Document(body=text))
-        writer.commit()
-        writer.wait_merging_threads()
+    begun = time.perf_counter()
+    # One thread with ample memory writes one segment, which is the fastest to search.
+    writer = index.writer(heap_size=2_000_000_000, num_threads=1)
+    for text in data.texts:
+        writer.add_document(tantivy.Document(body=text))
+    writer.commit()
+    writer.wait_merging_threads()
+    seconds = time.perf_counter() - begun
     index.reload()
     size = sum(file.stat().st_size for file in pathlib.Path(folder).iterdir())
+    print(f"tantivy: built its index with one thread in {seconds:,.1f} s")
     print(f"tantivy: {size / 1e6:,.1f} MB, segments: {index.searcher().num_segments}")
-    return index
+    return index, {"seconds": seconds, "bytes": size}
 
 
 def tantivy_milliseconds(index: tantivy.Index, queries: list[str]) -> float:
@@ -177,16 +204,21 @@ def tantivy_milliseconds(index: tantivy.Index, queries: list[str]) -> float:
     return statistics.mean(milliseconds(lambda query: searcher.search(query, K, count=False), parsed))
 
 
-def compare_bm25(data: Data, connection: psycopg.Connection) -> None:
+def compare_bm25(
+    data: Data, connection: psycopg.Connection, built: Built, lengths: Sequence[int] = (1, 2, 3, 10, 25)
+) -> Comparison:
     print("\nThe top ten by BM25")
     with tempfile.TemporaryDirectory(prefix="tantivy-") as folder:
-        index = tantivy_index(data, folder)
+        index, theirs = tantivy_index(data, folder)
+        result: Comparison = {"indexes": [built, theirs], "queries": {}}
         print("words  Quiver ms  tantivy ms  times as fast")
-        for length in [1, 2, 3, 10, 25]:
+        for length in lengths:
             queries = [" ".join(words) for words in data.queries(length)]
             own = server_milliseconds(connection, BM25, [[query] for query in queries])
             other = tantivy_milliseconds(index, queries)
             print(f"{length:5} {own:10.3f} {other:11.3f} {other / own:14.2f}", flush=True)
+            result["queries"][f"{length} word{'s' * (length > 1)}"] = [float(own), other]
+    return result
 
 
 def compare_hybrid(data: Data, connection: psycopg.Connection) -> None:
@@ -233,7 +265,7 @@ def main() -> None:
     arguments = parser.parse_args()
     parts = set(arguments.parts)
     with servers.quiver(arguments.program) as quiver, wire.connect(quiver.url()) as ours:
-        data = Data(arguments.rows, arguments.queries, ours)
+        data = Data(texts.paragraphs(arguments.rows), arguments.queries, ours)
         print(f"{arguments.rows:,} paragraphs with {sum(map(len, data.texts)) / 1e6:,.0f} million characters")
         if "ranked" in parts:
             settings = {
@@ -247,13 +279,9 @@ def main() -> None:
         if parts == {"ranked"}:
             return
         print()
-        ours.execute("CREATE EXTENSION pg_stat_statements; CREATE EXTENSION pg_textsearch")
-        ours.execute(f"CREATE TABLE docs (id bigint, body text, embedding vector({DIM}))")
-        with timed("Quiver: loaded the texts and synthetic vectors"):
-            data.copy(ours, "docs", has_vectors=True)
-        build(ours, "Quiver", "docs", "bm25", "(body) WITH (text_config = 'english')")
+        built = load_docs(data, ours)
         if "bm25" in parts:
-            compare_bm25(data, ours)
+            compare_bm25(data, ours, built)
         if parts & {"hybrid", "writes"}:
             build(ours, "Quiver", "docs", "hnsw", "(embedding vector_cosine_ops)")
         if "hybrid" in parts:

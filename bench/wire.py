@@ -3,6 +3,7 @@
 Every statement goes to both, prepared and with binary parameters, through psycopg 3; pgbench.py measures without Python's share.
 """
 
+import contextlib
 import multiprocessing
 import struct
 import time
@@ -11,16 +12,14 @@ import numpy as np
 import psutil
 import psycopg
 
-EFS = (20, 40, 50, 80, 160, 320)
-# Speeds are compared at this recall.
-ENOUGH = 0.98
-# With a filter, until one finds enough.
-FILTER_EFS = (40, 70, 100, 200, 400)
 CLIENTS = (1, 8)
 # More than one client asks in a run.
 TURNS = 1_000_000
 # Seconds that a client has to connect, warm up and tell; one that was killed tells nothing.
 CLIENT_GRACE = 120
+# Quiver begins some background work only after a second without writes, so a shorter pause proves nothing.
+QUIET_SECONDS = 2
+SETTLE_SECONDS_MAX = 60
 # Conditions from 0.01 % to 90 % of the rows. Categories go along with what a sentence is about; numbers and ids do not.
 FILTERS = (
     "pos = 'noun'",
@@ -193,14 +192,18 @@ class Asking:
         return self.hits, self.asked, self.short
 
 
-def searches(dsn, data, seconds, *, ef, clients=1, k=10, where="", settings=(), truth=None, columns="id") -> dict:
-    """Queries a second, latencies in ms, recall, and how many answers were short."""
+def asking(dsn, data, *, ef, clients=1, k=10, where="", settings=(), truth=None, columns="id"):
+    """A function that makes the searching client with a given number."""
     sql = SEARCH.format(columns=columns, where=f"WHERE {where}".replace("%", "%%") if where else "", k=k)
     parameters = [Vector(query) for query in data.queries]
     truth = truth or [set(row[:k].tolist()) for row in data.truth]
     settings = [f"SET hnsw.ef_search = {ef}", *settings]
-    prepare = lambda number: Asking(dsn, sql, settings, parameters, truth, number, clients)
-    latencies, told = together(clients, seconds, prepare)
+    return lambda number: Asking(dsn, sql, settings, parameters, truth, number, clients)
+
+
+def searches(dsn, data, seconds, *, clients=1, **options) -> dict:
+    """Queries a second, latencies in ms, recall, and how many answers were short."""
+    latencies, told = together(clients, seconds, asking(dsn, data, clients=clients, **options))
     hits, asked, short = map(sum, zip(*told))
     return speed(latencies, seconds) | {"recall": hits / max(asked, 1), "short": short}
 
@@ -259,25 +262,23 @@ def processor(pid: int) -> float:
     """Seconds of processor time of a server and of all that it has started."""
     used = lambda process: sum(process.cpu_times()[:2])
     parent = psutil.Process(pid)
-    return used(parent) + sum(parent.cpu_times()[2:4]) + sum(used(child) for child in parent.children(recursive=True))
+    total = used(parent) + sum(parent.cpu_times()[2:4])
+    for child in parent.children(recursive=True):
+        # PostgreSQL's process for a session that was just closed may end meanwhile.
+        with contextlib.suppress(psutil.NoSuchProcess):
+            total += used(child)
+    return total
 
 
 def settle(pid: int) -> float:
     """Waits until a server has nothing to do: seconds it took, a minute at most. What a load leaves behind is not measured with the rest."""
-    started = time.perf_counter()
-    while time.perf_counter() - started < 60:
+    started = busy = time.perf_counter()
+    while time.perf_counter() - busy < QUIET_SECONDS and busy - started < SETTLE_SECONDS_MAX:
         before = processor(pid)
-        time.sleep(1)
-        if processor(pid) - before < 0.05:
-            break
-    return time.perf_counter() - started
-
-
-def cost(server, seconds: float, run) -> dict:
-    """What a run of `seconds` took of the server's processor, in microseconds a statement."""
-    before = processor(server.pid)
-    got = run()
-    return got | {"server_us": 1e6 * (processor(server.pid) - before) / (got["qps"] * seconds)}
+        time.sleep(0.25)
+        if processor(pid) - before > 0.05:
+            busy = time.perf_counter()
+    return busy - started
 
 
 def resident(pid: int) -> dict:
