@@ -35,7 +35,7 @@ def test_partitions_and_segments(console, db):
 
 
 def test_the_recall_curve(console, db):
-    db.execute("CREATE TABLE t AS SELECT n, ARRAY[random(), random()]::vector(2) AS v FROM generate_series(1, 200) n")
+    db.execute("CREATE TABLE t AS SELECT n, ARRAY[sin(n), cos(n * n)]::vector(2) AS v FROM generate_series(1, 200) n")
     db.execute("CREATE INDEX ON t USING hnsw (v vector_l2_ops)")
     console.open_table("public.t")
     console.page.get_by_label("Searches").fill("3")

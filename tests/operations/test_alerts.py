@@ -7,13 +7,14 @@ scrapes lasts for 70 minutes, so that no test has to wait for a `for` clause.
 import contextlib
 import os
 import pathlib
+import random
 import shutil
 import time
 
 import psycopg
 import pytest
 import yaml
-from harness import metrics, nodes, servers
+from harness import metrics, needs, nodes, runs, servers
 from programs import PACKAGING, eventually, run
 
 RULES = PACKAGING / "prometheus" / "alerts.yml"
@@ -106,11 +107,15 @@ def test_every_rule_is_valid_tested_and_documented():
 
 def test_faults_of_a_cluster(start):
     cluster = start(count=3)
+
+    def change_leader() -> float:
+        with contextlib.suppress(psycopg.OperationalError):
+            cluster.execute("SELECT quiver.transfer_leadership(min(id)) FROM quiver.nodes WHERE role = 'voter'")
+        cluster.wait_whole(3)
+        return max(metrics.of(node)["quiver_leader_changes_total"] for node in cluster.running())
+
     with firing(cluster, "QuiverFrequentElections"):
-        while max(metrics.of(node)["quiver_leader_changes_total"] for node in cluster.running()) < 7:
-            with contextlib.suppress(psycopg.OperationalError):
-                cluster.execute("SELECT quiver.transfer_leadership(min(id)) FROM quiver.nodes WHERE role = 'voter'")
-            cluster.wait_whole(3)
+        eventually(lambda: change_leader() >= 7)
     leader = cluster.nodes[cluster.leader()]
     first, second = (number for number in cluster.nodes if number != leader.number)
     with firing(cluster, "QuiverClocksDiffer"):
@@ -125,6 +130,7 @@ def test_faults_of_a_cluster(start):
         eventually(lambda: metrics.of(leader)["quiver_ready"] == 0)
 
 
+@needs.ROOT
 def test_a_disk_that_fills_up(tmp_path):
     data = tmp_path / "1" / "data"
     data.mkdir(parents=True)
@@ -165,9 +171,13 @@ def test_a_small_cache_and_a_bucket_that_goes_away(s3, start):
     with firing(cluster, "QuiverBucketErrors"), cluster.connect() as connection:
         s3.kill()
         connection.execute("INSERT INTO t0 VALUES (NULL); SET statement_timeout = '5s'")
-        while metrics.of(cluster.nodes[1])["quiver_object_store_errors_total"] < 6:
+
+        def fail_to_flush() -> float:
             with pytest.raises(psycopg.errors.QueryCanceled):
                 connection.execute("VACUUM t0")
+            return metrics.of(cluster.nodes[1])["quiver_object_store_errors_total"]
+
+        eventually(lambda: fail_to_flush() >= 6)
 
 
 def test_a_store_and_an_archive_that_cannot_be_written(start, tmp_path):
@@ -203,16 +213,23 @@ def test_backups_that_are_old_or_fail(start, tmp_path):
 
 def test_searches_with_too_few_probes(start):
     cluster = start("--session-options=-c quiver.recall_sample_rate=1 -c quiver.recall_cpu_budget=1")
-    vector = f"ARRAY[{', '.join(['random()'] * 16)}]::vector(16)"
+    rng = random.Random(runs.SEED)
+
+    def vector() -> str:
+        return str([rng.random() for _ in range(16)])
+
     with cluster.connect() as connection:
-        connection.execute(f"CREATE TABLE t AS SELECT n, {vector} AS v FROM generate_series(1, 3000) n")
+        connection.execute("CREATE TABLE t (n int, v vector(16))")
+        with connection.cursor().copy("COPY t FROM STDIN") as copy:
+            for n in range(3000):
+                copy.write_row((n, vector()))
         connection.execute("CREATE INDEX ON t USING ivfflat (v vector_l2_ops) WITH (lists = 50)")
 
         def search(probes: int, until: int) -> None:
             connection.execute(f"SET ivfflat.probes = {probes}")
-            query = f"SELECT n FROM t ORDER BY v <-> (SELECT {vector}) LIMIT 10"
+            query = "SELECT n FROM t ORDER BY v <-> %s LIMIT 10"
             done = f"SELECT FROM quiver.indexes WHERE rechecked_searches >= {until}"
-            eventually(lambda: connection.execute(query).rowcount and connection.execute(done).rowcount)
+            eventually(lambda: connection.execute(query, [vector()]).rowcount and connection.execute(done).rowcount)
 
         search(probes=50, until=20)
         with firing(cluster, "QuiverRecallLow"):

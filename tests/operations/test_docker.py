@@ -7,6 +7,7 @@ import tomllib
 
 import containers
 import psycopg
+from harness import needs
 from programs import PACKAGING, PATIENCE, ROOT, eventually, run
 
 COMPOSE = PACKAGING / "docker" / "compose.yaml"
@@ -33,6 +34,8 @@ def test_the_build_stage_has_the_toolchain_and_the_whole_workspace(tmp_path):
     assert all((tmp_path / target["src_path"]).exists() for package in packages for target in package["targets"])
 
 
+@needs.ROOT
+@needs.program("ip")
 def test_the_default_command_starts_only_with_a_password(tmp_path):
     command = containers.ENTRYPOINT + json.loads(containers.instructions("CMD")[0])
     volumes = {"/data": tmp_path / "data"}
@@ -43,6 +46,8 @@ def test_the_default_command_starts_only_with_a_password(tmp_path):
         assert connect(hosts, "single").execute("SELECT current_user").fetchone() == ("quiver",)
 
 
+@needs.ROOT
+@needs.program("ip")
 def test_compose_starts_three_replicas_over_a_bucket(tmp_path):
     secrets = {"QUIVER_PASSWORD": "secret", "S3_SECRET_KEY": "another secret"}
     rendered = run("docker-compose", "--file", COMPOSE, "config", "--format=json", env=secrets)

@@ -9,6 +9,7 @@ import kubernetes_validate
 import psycopg
 import pytest
 import yaml
+from harness import needs
 from programs import PACKAGING, eventually, run
 
 CHART = PACKAGING / "helm" / "quiver"
@@ -75,6 +76,8 @@ def start_pod(hosts: containers.Hosts, host: str, pod: dict, resources: dict, fo
     hosts.start(host, containers.ENTRYPOINT + arguments, variables, volumes)
 
 
+@needs.ROOT
+@needs.program("ip")
 def test_the_pods_form_a_cluster_that_requires_tls(tmp_path):
     resources = render(f"{ALL_ROLES},bucket.url=file://{tmp_path}/bucket,replicas.options.max-connections=77")
     pods = {

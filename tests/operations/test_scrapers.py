@@ -46,6 +46,7 @@ def test_the_dashboard_has_data_and_no_alert_is_pending(cluster, tmp_path):
         return json.loads(metrics.fetch(f"http://{address}/api/v1/query?query={text}"))["data"]["result"]
 
     expressions = [target["expr"] for panel in json.loads(DASHBOARD)["panels"] for target in panel.get("targets", [])]
+    assert expressions
     with running([TOOLS / "prometheus", *flags], tmp_path / "log", cwd=tmp_path):
         for expression in [*set(re.findall(r"quiver_\w+", DASHBOARD + RULES.read_text())), *expressions]:
             print(expression)

@@ -2,17 +2,13 @@
 
 import os
 
-import pytest
 from animals import CAT, DOG, KINDS, KITTEN, QUERY, TRAIN, VECTORS
 from harness import servers
 
 os.environ["AGNO_TELEMETRY"] = "false"
-try:
-    from agno.knowledge.document import Document
-    from agno.knowledge.embedder import Embedder
-    from agno.vectordb.pgvector import PgVector
-except ModuleNotFoundError as missing:
-    pytest.skip(str(missing), allow_module_level=True)
+from agno.knowledge.document import Document
+from agno.knowledge.embedder import Embedder
+from agno.vectordb.pgvector import PgVector
 
 
 class Meanings(Embedder):

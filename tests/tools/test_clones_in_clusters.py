@@ -1,4 +1,4 @@
-"""Clones, imports and the past on three nodes that fail, with local stores and with a bucket, and on query nodes."""
+"""Clones, imports and the past on three nodes that fail, with local stores, a shared directory and a bucket, and on query nodes."""
 
 import os
 import random
@@ -8,27 +8,28 @@ import time
 
 import psycopg
 import pytest
-from harness import lineage, nodes, servers
+from harness import lineage, nodes, runs, servers
 
 
-@pytest.fixture(params=["local", "bucket"])
+@pytest.fixture(params=["local", "directory", "bucket"])
 def options(request, tmp_path, monkeypatch):
     if request.param == "local":
         yield []
-    elif binary := os.environ.get("QUIVER_S3_SERVER"):
-        with servers.s3(binary, tmp_path) as (_, environment):
+    elif request.param == "directory":
+        yield ["--object-store", f"file://{tmp_path}/objects"]
+    else:
+        with servers.s3(os.environ["QUIVER_S3_SERVER"], tmp_path) as (_, environment):
             for name, value in environment.items():
                 monkeypatch.setenv(name, value)
             yield ["--object-store", "s3://bucket/objects"]
-    else:
-        yield ["--object-store", f"file://{tmp_path}/objects"]
 
 
 def test_nothing_is_lost_and_nothing_is_left(options, tmp_path):
+    rng = random.Random(runs.SEED)
     with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), options=options) as cluster:
 
         def connect(database, node=None):
-            return psycopg.connect(cluster.conninfo(node or random.choice([1, 2, 3])), dbname=database, autocommit=True)
+            return psycopg.connect(cluster.conninfo(node or rng.choice([1, 2, 3])), dbname=database, autocommit=True)
 
         def objects():
             return [file for file in nodes.file_sizes(tmp_path) if "/objects/shards/" in str(file)]
@@ -39,7 +40,7 @@ def test_nothing_is_lost_and_nothing_is_left(options, tmp_path):
             cluster.wait_for("the client gets on", lambda: client.wrong or client.counts.total() > done + 10)
 
         is_awake = threading.Event()
-        client = lineage.Lineage(connect, 1, lambda: is_awake.wait() and time.sleep(0.02))
+        client = lineage.Lineage(connect, runs.SEED, lambda: is_awake.wait() and time.sleep(0.02))
         try:
             client.start()
             for turn in range(4):

@@ -7,16 +7,13 @@ from animals import CAT, DOG, KINDS, KITTEN, QUERY, TRAIN, VECTORS
 from harness import servers
 
 os.environ["HAYSTACK_TELEMETRY_ENABLED"] = "False"
-try:
-    from haystack import Document
-    from haystack.utils import Secret
-    from haystack_integrations.components.retrievers.pgvector import (
-        PgvectorEmbeddingRetriever,
-        PgvectorKeywordRetriever,
-    )
-    from haystack_integrations.document_stores.pgvector import PgvectorDocumentStore
-except ModuleNotFoundError as missing:
-    pytest.skip(str(missing), allow_module_level=True)
+from haystack import Document
+from haystack.utils import Secret
+from haystack_integrations.components.retrievers.pgvector import (
+    PgvectorEmbeddingRetriever,
+    PgvectorKeywordRetriever,
+)
+from haystack_integrations.document_stores.pgvector import PgvectorDocumentStore
 
 
 def texts(result: dict) -> list[str]:

@@ -7,16 +7,12 @@ from collections.abc import Iterator
 import psycopg
 import pytest
 from harness import servers
-
-try:
-    from langchain_core.documents import Document
-    from langchain_core.embeddings import Embeddings
-    from langchain_core.messages import AIMessage, HumanMessage
-    from langchain_postgres import Column, PGEngine, PGVector, PGVectorStore, PostgresChatMessageHistory
-    from langchain_postgres.v2.hybrid_search_config import HybridSearchConfig, reciprocal_rank_fusion
-    from langchain_postgres.v2.indexes import DistanceStrategy, HNSWIndex, HNSWQueryOptions, IVFFlatIndex
-except ModuleNotFoundError as missing:
-    pytest.skip(str(missing), allow_module_level=True)
+from langchain_core.documents import Document
+from langchain_core.embeddings import Embeddings
+from langchain_core.messages import AIMessage, HumanMessage
+from langchain_postgres import Column, PGEngine, PGVector, PGVectorStore, PostgresChatMessageHistory
+from langchain_postgres.v2.hybrid_search_config import HybridSearchConfig, reciprocal_rank_fusion
+from langchain_postgres.v2.indexes import DistanceStrategy, HNSWIndex, HNSWQueryOptions, IVFFlatIndex
 
 VECTORS = {
     "a cat sleeps": [1.0, 0.0, 0.0],

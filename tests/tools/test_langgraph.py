@@ -7,15 +7,11 @@ from typing import Annotated, TypedDict
 import psycopg
 import pytest
 from harness import servers
-
-try:
-    from langgraph.checkpoint.postgres import PostgresSaver
-    from langgraph.graph import END, START, StateGraph
-    from langgraph.graph.state import CompiledStateGraph
-    from langgraph.store.postgres import PostgresStore
-    from langgraph.types import Command, interrupt
-except ModuleNotFoundError as missing:
-    pytest.skip(str(missing), allow_module_level=True)
+from langgraph.checkpoint.postgres import PostgresSaver
+from langgraph.graph import END, START, StateGraph
+from langgraph.graph.state import CompiledStateGraph
+from langgraph.store.postgres import PostgresStore
+from langgraph.types import Command, interrupt
 
 VECTORS = {
     "likes cats": [1.0, 0.0, 0.0],

@@ -6,17 +6,13 @@ from collections.abc import Callable
 import psycopg
 import pytest
 from harness import servers
+from llama_index.core import StorageContext, VectorStoreIndex
+from llama_index.core.embeddings import BaseEmbedding
+from llama_index.core.schema import NodeRelationship, RelatedNodeInfo, TextNode
+from llama_index.core.vector_stores import types as stores
+from llama_index.core.vector_stores.types import FilterOperator, MetadataFilter, MetadataFilters
+from llama_index.vector_stores.postgres import PGVectorStore
 from sqlalchemy.pool import NullPool
-
-try:
-    from llama_index.core import StorageContext, VectorStoreIndex
-    from llama_index.core.embeddings import BaseEmbedding
-    from llama_index.core.schema import NodeRelationship, RelatedNodeInfo, TextNode
-    from llama_index.core.vector_stores import types as stores
-    from llama_index.core.vector_stores.types import FilterOperator, MetadataFilter, MetadataFilters
-    from llama_index.vector_stores.postgres import PGVectorStore
-except ModuleNotFoundError as missing:
-    pytest.skip(str(missing), allow_module_level=True)
 
 VECTORS = {
     "a cat sleeps": [1.0, 0.0, 0.0],

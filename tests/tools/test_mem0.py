@@ -4,17 +4,13 @@ import os
 import tempfile
 import uuid
 
-import pytest
 from animals import CAT, DOG, KINDS, KITTEN, QUERY, TRAIN, VECTORS
 from harness import servers
 
 # The import writes a configuration file.
 HOME = tempfile.TemporaryDirectory()
 os.environ.update(MEM0_TELEMETRY="False", MEM0_DIR=HOME.name)
-try:
-    from mem0.vector_stores.pgvector import PGVector
-except ModuleNotFoundError as missing:
-    pytest.skip(str(missing), allow_module_level=True)
+from mem0.vector_stores.pgvector import PGVector
 
 
 def texts(memories: list) -> list[str]:

@@ -1,15 +1,11 @@
 """Open WebUI's pgvector store: its start on an empty and on a filled database, and its vector and hybrid searches."""
 
-import importlib.util
+import importlib
 from pathlib import Path
 
 import pytest
 from animals import CAT, DOG, KINDS, KITTEN, QUERY, TRAIN, VECTORS
 from harness import servers
-
-pytestmark = [
-    pytest.mark.skipif(not importlib.util.find_spec("open_webui"), reason="no open_webui"),
-]
 
 
 def test_words_and_vectors(database: servers.Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

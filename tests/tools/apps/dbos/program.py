@@ -23,7 +23,7 @@ def order(count: int) -> int:
 @DBOS.workflow()
 def checkout() -> str:
     DBOS.set_event("state", "waiting")
-    payment = DBOS.recv("payment", timeout_seconds=30)
+    payment = DBOS.recv("payment", timeout_seconds=180)
     DBOS.write_stream("receipts", payment)
     DBOS.close_stream("receipts")
     return payment

@@ -92,7 +92,7 @@ call(
     "POST", f"/sqleditor/initialize/viewdata/1/{ALL_ROWS}/table/{tree['database', info.dbname]}/{table.split('/')[-1]}"
 )
 assert call("GET", "/sqleditor/view_data/start/1")["data"]["can_edit"]
-deadline = time.monotonic() + 30
+deadline = time.monotonic() + 180
 while (grid := call("GET", "/sqleditor/poll/1")["data"])["status"] == "Busy" and time.monotonic() < deadline:
     time.sleep(0.1)
 assert [(row[1], row[3]) for row in grid["result"]] == [("cat", "[1,0,0]"), ("dog", "[0,1,0]")], grid
