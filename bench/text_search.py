@@ -131,7 +131,14 @@ def server_milliseconds(connection: psycopg.Connection, statement: str, paramete
     return total / int(calls)
 
 
-def compare_ranked(data: Data, ours: psycopg.Connection, theirs: psycopg.Connection) -> Comparison:
+def are_alike(ranks: list[float], others: list[float]) -> bool:
+    return len(ranks) == len(others) and np.allclose(ranks, others, rtol=1e-5)
+
+
+def compare_ranked(
+    data: Data, ours: psycopg.Connection, theirs: psycopg.Connection, differing_max: int = 0
+) -> Comparison:
+    """Fails if more than `differing_max` queries of one kind have other ranks than on PostgreSQL."""
     print("\nRanked @@ through a gin index")
     result: Comparison = {"indexes": [], "queries": {}}
     for name, connection in [("Quiver", ours), ("PostgreSQL", theirs)]:
@@ -154,8 +161,8 @@ def compare_ranked(data: Data, ours: psycopg.Connection, theirs: psycopg.Connect
         ("phrase", 2, "<->"),
     ]:
         queries = [f" {operator} ".join(words) for words in data.queries(length)]
-        for query in queries:
-            assert np.allclose(ranks(ours)(query), ranks(theirs)(query), rtol=1e-5), f"the ranks of {query} differ"
+        differing = [query for query in queries if not are_alike(ranks(ours)(query), ranks(theirs)(query))]
+        assert len(differing) <= differing_max, f"the ranks of {differing} differ"
         spent = [milliseconds(ranks(connection), queries) for connection in [ours, theirs]]
         own, other = (np.array([statistics.mean(it), statistics.median(it)]) for it in spent)
         totals += [own[0], other[0]]

@@ -20,8 +20,8 @@ from page.section import Section
 from page.sections import SECTIONS
 
 OUT = pathlib.Path(__file__).resolve().parent / "out"
-# SVS is the fastest of the libraries, and the other two are the best known. All of them together take too long.
-LIBRARIES = ["faiss", "hnswlib", "SVS"]
+# faiss is the best known of the libraries, and SVS the fastest. Each further one adds about half a minute.
+LIBRARIES = ["faiss", "SVS"]
 
 
 def parse_arguments() -> argparse.Namespace:

@@ -14,7 +14,7 @@ from page.section import Section
 
 STEADY_RATE = 1_000
 # The burst ends by its rows on a fast server, and by its time on a slow one. Times are multiples of one timed run.
-BURST_ROWS, BURST_RUNS = 50_000, 8
+BURST_ROWS, BURST_RUNS = 30_000, 8
 # The stream is long enough for several flushes and index builds.
 STEADY_RUNS = 10
 # Checking an answer takes longer than Quiver takes to give it.

@@ -14,6 +14,8 @@ from page.section import Section
 
 QUERIES = 50
 BM25_WORDS = (1, 3, 10)
+# Quiver stems as PostgreSQL 16 does, and PostgreSQL 18 has other stems for a few words, such as "added".
+DIFFERING_MAX = 2
 
 
 class Result(TypedDict):
@@ -32,7 +34,7 @@ def measure(context: Context) -> Result:
     with servers.quiver(context.options.quiver) as quiver, wire.connect(quiver.url()) as ours:
         data = text_search.Data(texts, context.size(QUERIES, smoke=3), ours)
         with context.postgresql() as postgresql, wire.connect(postgresql.url()) as theirs:
-            ranked = text_search.compare_ranked(data, ours, theirs)
+            ranked = text_search.compare_ranked(data, ours, theirs, DIFFERING_MAX)
         bm25 = text_search.compare_bm25(data, ours, text_search.load_docs(data, ours), BM25_WORDS)
     return {
         "texts": len(texts),
@@ -56,7 +58,8 @@ def render(result: Result) -> list[str]:
     method = f"""The texts are WordNet's {result["texts"]:,} entries, with {number(result["characters"] / 1e6, 2)} million
         characters. Each time is the mean of {result["queries"]} queries for the top ten, whose words are drawn from the
         texts. `ts_rank` is timed at the client. BM25 is timed inside the server, because tantivy is a library. For
-        tantivy, only the search call is timed, and Python feeds the build on one thread."""
+        tantivy, only the search call is timed, and Python feeds the build on one thread. Quiver's time includes the
+        fixed cost of a statement, which is a large share with so little text."""
     return [
         paragraph(method),
         comparison("`ts_rank` with a `gin` index", "PostgreSQL", result["ranked"]),
