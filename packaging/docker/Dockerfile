@@ -1,4 +1,4 @@
-# Build from the root of the repository: docker build -f packaging/docker/Dockerfile -t quiver:0.2.0 .
+# Build from the root of the repository: docker build -f packaging/docker/Dockerfile -t quiver:0.3.0 .
 FROM rust:1.95.0-bookworm AS build
 WORKDIR /quiver
 COPY Cargo.toml Cargo.lock ./

@@ -5,7 +5,7 @@
 name: quiver
 
 x-image: &image
-  image: quiver:0.2.0
+  image: quiver:0.3.0
   pull_policy: never
 
 x-s3-keys: &s3-keys

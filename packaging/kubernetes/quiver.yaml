@@ -65,7 +65,7 @@ spec:
                   matchLabels: {app: quiver}
       containers:
         - name: quiver
-          image: quiver:0.2.0
+          image: quiver:0.3.0
           args:
             - start
             - --data-dir=/data/quiver
