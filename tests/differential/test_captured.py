@@ -4,6 +4,7 @@ The recordings are in `tests/data/clients`. Answers are compared as text, with o
 """
 
 import difflib
+import functools
 import json
 import os
 import pathlib
@@ -54,6 +55,8 @@ class Difference:
     reason: str
     subject: str
     ignored: str
+    # The first version of psql that shows the difference.
+    since_psql: int = 0
 
     def applies_to(self, subject: str) -> bool:
         return re.search(self.subject, subject, re.DOTALL) is not None
@@ -105,6 +108,7 @@ KNOWN = [
         r"pg_database_size",
         r"(?<=\|pg_default\|).*",
     ),
+    Difference("plpgsql has no default version.", r"^\\dx$", r"(?<=^plpgsql\|1\.0\|)(1\.0)?(?=\|)", since_psql=18),
 ]
 
 # The objects that had these OIDs during the recordings.
@@ -177,6 +181,11 @@ def has_order(statement: str) -> bool:
     return bool(getattr(pglast.parse_sql(statement)[0].stmt, "sortClause", None))
 
 
+@functools.cache
+def psql_version() -> int:
+    return int(re.search(r"\d+", subprocess.check_output(["psql", "--version"], text=True))[0])
+
+
 def problems(subject: str, expected: str, found: str) -> Iterator[str]:
     """Reports differences that no exception covers, and exceptions that are not needed."""
 
@@ -186,7 +195,7 @@ def problems(subject: str, expected: str, found: str) -> Iterator[str]:
             texts = [re.sub(exception.ignored, "", text, flags=re.MULTILINE) for text in texts]
         return "".join(difflib.unified_diff(*(text.splitlines(True) for text in texts), "PostgreSQL", "Quiver", n=1))
 
-    exceptions = [it for it in LEGITIMATE + KNOWN if it.applies_to(subject)]
+    exceptions = [it for it in LEGITIMATE + KNOWN if it.applies_to(subject) and it.since_psql <= psql_version()]
     if unexplained := diff(exceptions):
         yield f"{subject}\n{unexplained}"
     for exception in exceptions:
