@@ -1,5 +1,6 @@
 """The data folders that released versions wrote, which `tests/released` keeps as archives."""
 
+import json
 import pathlib
 import tarfile
 
@@ -20,6 +21,16 @@ def with_cluster() -> list[str]:
 def with_backup() -> list[str]:
     """The versions of which there is a backup."""
     return sorted(path.parent.name for path in ARCHIVES.glob("*/backup.tar.xz"))
+
+
+def with_bucket() -> list[str]:
+    """The versions of which there is a bucket."""
+    return sorted(path.parent.name for path in ARCHIVES.glob("*/bucket.tar.xz"))
+
+
+def expected(version: str) -> dict[str, object]:
+    """The answers of that version, by the names of the queries."""
+    return json.loads((ARCHIVES / version / "expected.json").read_text())
 
 
 def unpack(archive: pathlib.Path, folder: pathlib.Path) -> None:

@@ -3,7 +3,6 @@
 `python test_numeric_indexes.py BINARY` writes the data directory with the binary of that release.
 """
 
-import os
 import sys
 import tarfile
 import tempfile
@@ -11,7 +10,7 @@ import tempfile
 import fixture
 import psycopg
 import pytest
-from harness import released
+from harness import nodes, released
 
 ARCHIVE = released.ARCHIVES / "2da26a9" / "numeric-indexes.tar.xz"
 SETUP = [
@@ -32,10 +31,7 @@ ANSWERS = {
 
 
 def test_indexes_agree_with_the_present_arithmetic(tmp_path):
-    program = os.environ.get("QUIVER_BIN")
-    if not program:
-        pytest.skip("QUIVER_BIN names no program")
-    with fixture.started(program, str(tmp_path)) as cluster:
+    with fixture.started(nodes.binary(), str(tmp_path)) as cluster:
         released.unpack(ARCHIVE, cluster.node(1).folder)
         # The second start reads the files that the first one has built.
         for _ in range(2):
