@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn the_oldest_read_counts_until_it_ends_or_lapses() {
-        let leases = Arc::new(Leases::new(Duration::from_millis(20)));
+        let leases = Arc::new(Leases::default());
         let now = || Timestamp(9);
         let first = leases.take(|| Timestamp(3));
         let mark = leases.mark();
@@ -117,11 +117,12 @@ mod tests {
         drop(first);
         assert!(leases.all_ended_since(mark));
         assert_eq!(leases.oldest(now), Timestamp(5));
-        assert!(second.check().is_ok());
+        assert!(second.check().is_ok() && second.is_new());
+        let short = Arc::new(Leases::new(Duration::from_millis(20)));
+        let lapsed = short.take(|| Timestamp(5));
         std::thread::sleep(Duration::from_millis(25));
-        assert_eq!(leases.oldest(now), Timestamp(9));
-        assert!(!second.is_new());
-        assert!(Arc::new(Leases::default()).take(now).is_new());
-        assert_eq!(second.check().map_err(|error| error.state()), Err(SqlState::SNAPSHOT_TOO_OLD));
+        assert_eq!(short.oldest(now), Timestamp(9));
+        assert!(!lapsed.is_new());
+        assert_eq!(lapsed.check().map_err(|error| error.state()), Err(SqlState::SNAPSHOT_TOO_OLD));
     }
 }

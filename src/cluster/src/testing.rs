@@ -8,15 +8,12 @@ use crate::cluster::{Cluster, ClusterConfig};
 use crate::folder::Folder;
 use crate::watched::Watcher;
 use quiver_base::{GroupId, MemoryBudget, NodeId, ReplicaId, Result, SqlState};
-use quiver_raft::testing::Network;
+use quiver_raft::testing::{Network, PATIENCE};
 use quiver_raft::{Peer, RaftConfig};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-
-/// How long anything may take.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Nodes that share a network and an object store, and no disk.
 pub struct Nodes {

@@ -47,6 +47,8 @@ mod simplify;
 mod system;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;
 mod workarounds;
 
 pub use bm25::{IndexScope, bm25_score, is_bm25_score, to_bm25query};

@@ -147,13 +147,8 @@ async fn a_transaction_that_its_session_gave_up_is_finished() {
         *node.cluster.crash_at.lock() = Some(point);
         assert_eq!(txn.commit().await.is_ok(), told, "{point}");
         *node.cluster.crash_at.lock() = None;
-        let finished = async {
-            while node.cluster.data.values().any(|group| !group.unresolved().is_empty()) {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-            node.begin().await
-        };
-        let mut next = tokio::time::timeout(Duration::from_secs(5), finished).await.expect(point);
+        eventually(point, || node.cluster.data.values().all(|group| group.unresolved().is_empty())).await;
+        let mut next = node.begin().await;
         assert_eq!(next.database().tables.contains_key(&table.id), is_there, "{point}");
         if is_there {
             assert_eq!(next.rows(&table), map(&[(1, "a")]), "{point}");

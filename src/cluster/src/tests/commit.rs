@@ -58,9 +58,7 @@ async fn what_a_dropped_transaction_staged_is_aborted() {
     txn.insert(&table, &many(0..1_000), ConflictMode::Error).await.unwrap();
     drop(txn);
     let unresolved = || node.cluster.data.values().any(|group| !group.unresolved().is_empty());
-    while unresolved() {
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-    }
+    eventually("the transaction is aborted", || !unresolved()).await;
     node.insert(&table, &[(5, "x")]).await.unwrap();
     assert_eq!(node.rows(&table).await.len(), 1);
 }

@@ -15,6 +15,7 @@ use crate::*;
 use arrow::array::{Array, ArrayRef, Int64Array, StringArray};
 use arrow::record_batch::RecordBatch;
 use quiver_base::{ColumnId, DatabaseId, IndexId, MemoryBudget, Result, SqlType, TableId};
+use quiver_raft::testing::eventually;
 use quiver_storage::ScanRequest;
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -210,9 +210,7 @@ async fn a_crash_under_load_keeps_every_acknowledged_pair_and_no_half_one() {
             })
         })
         .collect();
-    while acknowledged.lock().len() < 300 {
-        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
-    }
+    eventually("300 commits", || acknowledged.lock().len() >= 300).await;
     let node = node.kill_and_reopen().await;
     for writer in writers {
         writer.await.unwrap();
@@ -235,13 +233,7 @@ async fn a_long_log_is_checkpointed_by_itself() {
         node.insert(&table, &[(key, &words)]).await.unwrap();
     }
     let longest = || node.cluster.group_stats().iter().map(|group| group.log_bytes).max().unwrap();
-    for _ in 0..400 {
-        if longest() < 60_000 {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-    }
-    assert!(longest() < 60_000, "a restart would replay {} bytes", longest());
+    eventually("a restart would replay less than 60,000 bytes", || longest() < 60_000).await;
     assert!(node.cluster.group_stats().iter().any(|group| group.checkpoint.0 > 100));
     let node = node.kill_and_reopen().await;
     assert_eq!(node.rows(&table).await.len(), 300);

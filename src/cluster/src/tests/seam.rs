@@ -6,7 +6,6 @@ use crate::testing::Nodes;
 use parking_lot::Mutex;
 use quiver_base::{ReplicaId, SqlState};
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 fn small(config: &mut ClusterConfig) {
     config.data_groups = 1;
@@ -67,9 +66,7 @@ async fn nothing_acknowledged_is_lost_and_all_replicas_agree() {
             })
         })
         .collect();
-    while acknowledged.lock().len() < 200 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    eventually("200 commits", || acknowledged.lock().len() >= 200).await;
     drop(first);
     nodes.stop(1).await;
     futures::future::try_join_all(writers).await.unwrap();

@@ -4,16 +4,6 @@
 use super::*;
 use std::time::Duration;
 
-async fn until(mut done: impl FnMut() -> bool) {
-    for _ in 0..1_000 {
-        if done() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    panic!("it did not happen in 5 s");
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_are_flushed_by_size_and_stay_readable_in_old_snapshots() {
     let node = Node::with(|config| config.storage.memtable_bytes_max = 2_000).await;
@@ -23,7 +13,7 @@ async fn rows_are_flushed_by_size_and_stay_readable_in_old_snapshots() {
     for key in 1..60 {
         node.insert(&table, &[(key, "a value that takes some room")]).await.unwrap();
     }
-    until(|| node.cluster.table_stats(&table).shards[0].segments > 0).await;
+    eventually("a segment is written", || node.cluster.table_stats(&table).shards[0].segments > 0).await;
     node.cluster.compact(node.database(), table.id, true).await.unwrap();
     let stats = node.cluster.table_stats(&table).shards[0].clone();
     assert_eq!((stats.segments, stats.memtable_rows, stats.live_rows), (1, 0, 60));
@@ -50,7 +40,7 @@ async fn shards_of_dropped_tables_go_once_nobody_reads_them() {
     assert_eq!(shards(), 1, "somebody reads it");
     assert_eq!(reader.rows(&table), map(&[(1, "a")]));
     drop(reader);
-    until(|| shards() == 0).await;
+    eventually("the shard is dropped", || shards() == 0).await;
     let node = node.kill_and_reopen().await;
     assert!(node.cluster.data.values().all(|group| group.shards().is_empty()));
 }
@@ -76,7 +66,10 @@ async fn tables_that_are_never_full_do_not_fill_checkpoints() {
         node.insert(&table, &[(1, &words)]).await.unwrap();
     }
     let shards = || node.cluster.data.values().flat_map(|group| group.shards());
-    until(|| shards().map(|shard| shard.stats().memtable_bytes).sum::<u64>() <= 64_000).await;
+    eventually("the rows are flushed", || {
+        shards().map(|shard| shard.stats().memtable_bytes).sum::<u64>() <= 64_000
+    })
+    .await;
     let rows = shards().map(|shard| shard.stats().live_rows).sum::<u64>();
     assert_eq!(rows, 40);
 }
@@ -98,7 +91,7 @@ async fn objects_of_a_dropped_shard_go_even_if_a_crash_came_between() {
     std::fs::create_dir_all(left.join("1")).unwrap();
     std::fs::write(left.join("1/data-00000000.parquet"), "x").unwrap();
     let node = node.kill_and_reopen().await;
-    until(|| !left.join("1/data-00000000.parquet").exists()).await;
+    eventually("the object is deleted", || !left.join("1/data-00000000.parquet").exists()).await;
     assert_eq!(node.rows(&table).await, map(&[(1, "a")]));
 }
 
@@ -116,7 +109,10 @@ async fn what_a_transaction_loads_into_its_own_table_leaves_memory_before_the_co
         let rows: Vec<(i64, &str)> = (start..start + 500).map(|key| (key, words.as_str())).collect();
         txn.insert(&table, &batch(&rows), ConflictMode::Error).await.unwrap();
     }
-    until(|| node.cluster.table_stats(&table).shards[0].staged_bytes < 50_000).await;
+    eventually("the staged rows are flushed", || {
+        node.cluster.table_stats(&table).shards[0].staged_bytes < 50_000
+    })
+    .await;
     assert_eq!(txn.rows(&table).len(), 4_000);
     let error = txn.insert(&table, &batch(&[(7, "x")]), ConflictMode::Error).await.unwrap_err();
     assert_eq!(error.detail(), Some("Key (id)=(7) already exists."));
@@ -139,7 +135,7 @@ async fn numbers_say_what_the_node_does_and_damage_has_a_name() {
     assert_eq!(groups.len(), 3);
     assert!(groups.iter().all(|group| group.leads_in.is_some()));
     let applied = || node.cluster.group_stats().iter().all(|group| group.applied == group.commit);
-    until(applied).await;
+    eventually("all entries are applied", applied).await;
     node.cluster.compact(node.database(), table.id, false).await.unwrap();
     node.cluster.verify().await.unwrap();
     let segment = node.dir.path().join("objects/shards").join(table.shards[0].to_string());
@@ -178,6 +174,6 @@ async fn the_objects_of_a_lost_publish_are_deleted_after_its_term() {
     shard.collect_garbage(&|| Ok(())).unwrap();
     assert!(!files.is_empty() && files.iter().all(|file| file.exists()));
     group.undecided_publishes.note_applied(quiver_base::Term(term.0 + 1));
-    until(|| files.iter().all(|file| !file.exists())).await;
+    eventually("the files are deleted", || files.iter().all(|file| !file.exists())).await;
     assert_eq!(node.rows(&table).await, map(&[(1, "a")]));
 }

@@ -1,7 +1,7 @@
 //! Protection against defects of DataFusion. Each file describes the defect that it avoids, and `docs/internals/optimizer.md`
 //! lists them by rule.
 //!
-//! Each file needs a case in `src/exec/tests/datafusion_defects.txt`, which is a query that DataFusion alone gets wrong. When an
+//! Each file needs a case in `src/exec/src/tests/datafusion_defects.txt`, which is a query that DataFusion alone gets wrong. When an
 //! upgrade corrects the defect, the test `datafusion_defects` fails and names the workaround that can be removed.
 
 pub(crate) mod distinct_aggregates;

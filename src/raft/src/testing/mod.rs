@@ -5,12 +5,14 @@ mod lossy_fs;
 mod network;
 mod simulation;
 mod stepped;
+mod waiting;
 
 pub use crate::group::Bug;
 pub use lossy_fs::{LossyFs, Residue};
 pub use network::Network;
 pub use simulation::{Links, Nemesis, SimulatedClock, Simulation, find_failure, run_seeds};
 pub use stepped::Stepped;
+pub use waiting::{PATIENCE, eventually};
 
 /// A small generator of repeatable randomness (splitmix64).
 pub struct Dice(u64);

@@ -166,11 +166,10 @@ pub(super) async fn write(nodes: &[RaftNode], name: &str, count: usize) -> Vec<S
 
 /// Promotes a learner once the leader has heard that it has everything.
 async fn promote(leader: &RaftNode, replica: u64) {
-    let mut tries = 0;
+    let deadline = Instant::now() + PATIENCE;
     while let Err(e) = leader.promote(GROUP, ReplicaId(replica)).await {
         assert_eq!(e.state(), SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "{e}");
-        tries += 1;
-        assert!(tries < 100, "never caught up");
+        assert!(Instant::now() < deadline, "never caught up");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

@@ -67,7 +67,7 @@ async fn nobody_waits_for_ever_when_the_node_stops() {
     node.stop();
     let mut acknowledged = 0;
     for _ in 0..PROPOSERS {
-        let (turns, error) = has_ended.recv_timeout(Duration::from_secs(20)).unwrap();
+        let (turns, error) = has_ended.recv_timeout(PATIENCE).unwrap();
         let expected = [SqlState::ADMIN_SHUTDOWN, SqlState::TRANSACTION_RESOLUTION_UNKNOWN];
         assert!(expected.contains(&error.state()), "{error}");
         acknowledged += turns;

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quiver_base::{GroupId, NodeId, ReplicaId, Result, Term};
 
+use crate::testing::{PATIENCE, eventually};
 use crate::{
     DiskFs, Entry, FileCheckpoints, Leadership, NoWire, Peer, RaftConfig, RaftFs, RaftNode, SnapshotEncoder,
     StateMachine,
@@ -119,15 +120,6 @@ pub(crate) fn open_with(config: RaftConfig, fs: Arc<dyn RaftFs>) -> Result<(Raft
 
 pub(crate) fn on_disk(dir: &Path) -> (RaftNode, Journal) {
     open_alone(dir, Arc::new(DiskFs)).unwrap()
-}
-
-/// Waits until something holds; panics with `what` if it does not within five seconds.
-pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(5);
-    while !holds() {
-        assert!(Instant::now() < deadline, "not within 5 s: {what}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
 }
 
 pub(crate) async fn leads(node: &RaftNode) {

@@ -203,12 +203,13 @@ async fn vectors(client: &Client) -> Result<()> {
 
 async fn cancel(client: &Client) -> Result<()> {
     let token = client.cancel_token();
-    let stop = async {
-        tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-        token.cancel_query(NoTls).await
-    };
-    let (slept, stopped) = future::join(client.batch_execute("SELECT pg_sleep(20)"), stop).await;
-    stopped?;
-    assert_eq!(slept.expect_err("cancelled").code(), Some(&SqlState::QUERY_CANCELED));
-    Ok(())
+    let mut sleeping = Box::pin(client.batch_execute("SELECT pg_sleep(300)"));
+    // A request that arrives before the statement has no effect, so it is repeated. No statement follows this one.
+    loop {
+        if let Ok(slept) = tokio::time::timeout(std::time::Duration::from_millis(100), &mut sleeping).await {
+            assert_eq!(slept.expect_err("cancelled").code(), Some(&SqlState::QUERY_CANCELED));
+            return Ok(());
+        }
+        token.cancel_query(NoTls).await?;
+    }
 }

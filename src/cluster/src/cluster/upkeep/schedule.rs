@@ -154,22 +154,12 @@ impl Cluster {
 mod tests {
     use crate::tests::{Node, batch, create};
     use crate::{CatalogEdit, ConflictMode, Table};
+    use quiver_raft::testing::eventually;
     use std::sync::Arc;
-    use std::time::Duration;
 
     const TABLES: usize = 300;
     /// The patrol, and the few shards that a test changes.
     const LOOKS_MAX: usize = 12;
-
-    async fn until(mut done: impl FnMut() -> bool) {
-        for _ in 0..6_000 {
-            if done() {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        panic!("it did not happen");
-    }
 
     /// A node with many tables of one row each, once its agenda is empty.
     async fn with_many_tables() -> (Node, Vec<Arc<Table>>) {
@@ -188,7 +178,7 @@ mod tests {
     }
 
     async fn at_rest(node: &Node) {
-        until(|| {
+        eventually("the agenda is empty", || {
             let mut agenda = node.cluster.upkeep.agenda.lock();
             agenda.catch_up(&node.cluster);
             agenda.len() == 0
@@ -207,7 +197,7 @@ mod tests {
         for key in 1..20 {
             node.insert(table, &[(key, &words)]).await.unwrap();
         }
-        until(|| node.cluster.table_stats(table).shards[0].segments > 0).await;
+        eventually("a segment is written", || node.cluster.table_stats(table).shards[0].segments > 0).await;
         at_rest(&node).await;
         assert!(most_looks(&node) <= LOOKS_MAX, "{}", most_looks(&node));
         let in_memory: u64 = node.cluster.shards().iter().map(|shard| shard.stats().memtable_bytes).sum();
@@ -222,7 +212,7 @@ mod tests {
         let mut txn = node.begin().await;
         txn.edit(vec![CatalogEdit::DropTable(node.database(), tables[TABLES - 1].id)]).await.unwrap();
         txn.commit().await.unwrap();
-        until(|| node.cluster.shards().len() == TABLES - 1).await;
+        eventually("the shard is dropped", || node.cluster.shards().len() == TABLES - 1).await;
         at_rest(&node).await;
         assert!(most_looks(&node) <= LOOKS_MAX, "{}", most_looks(&node));
         assert_eq!(node.cluster.upkeep.agenda.lock().unflushed.total(), before - before / TABLES as u64);
@@ -242,7 +232,7 @@ mod tests {
         txn.commit().await.unwrap();
         let (_, shard) = node.cluster.locate(table.shards[0]).unwrap();
         let group = node.cluster.data_group(reader.database().group);
-        until(|| shard.is_at_rest(group.last_commit())).await;
+        eventually("the shard is at rest", || shard.is_at_rest(group.last_commit())).await;
         assert!(!shard.is_at_rest(group.leases.oldest(|| group.last_commit())));
         assert_eq!(node.cluster.upkeep.agenda.lock().len(), 1);
         drop(reader);

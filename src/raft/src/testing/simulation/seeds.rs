@@ -7,10 +7,17 @@ use std::thread;
 use parking_lot::Mutex;
 use quiver_base::yield_to_others;
 
+/// A long run has this many times the usual number of seeds.
+const LONG_FACTOR: u64 = 3;
+
 /// Runs `usual` seeds, or as many as `QUIVER_SEEDS` says (`500`, or `500..900`), or only that of `QUIVER_SEED`. Panics if one does.
+/// A long run (`QUIVER_LONG=1`) begins at `QUIVER_SEED` instead.
 pub fn run_seeds(usual: u64, run: impl Fn(u64) + Sync) {
     let number = |text: &str| text.parse::<u64>().unwrap();
     let seeds = match (std::env::var("QUIVER_SEED"), std::env::var("QUIVER_SEEDS")) {
+        (Ok(first), _) if std::env::var("QUIVER_LONG").is_ok_and(|it| it == "1") => {
+            number(&first)..number(&first) + usual * LONG_FACTOR
+        }
         (Ok(one), _) => number(&one)..number(&one) + 1,
         (_, Ok(many)) => match many.split_once("..") {
             Some((from, to)) => number(from)..number(to),

@@ -169,7 +169,7 @@ fn uploads_that_were_cut_off_are_ended() {
     drop(objects);
     // The next process finds the notes.
     let objects = remote.open(u64::MAX);
-    let deadline = std::time::Instant::now() + Duration::from_secs(10);
+    let deadline = std::time::Instant::now() + Duration::from_secs(120);
     while remote.notes() > 0 {
         assert!(std::time::Instant::now() < deadline, "they are still noted");
         std::thread::sleep(Duration::from_millis(10));

@@ -54,19 +54,10 @@ impl Drop for S3Server {
     }
 }
 
-/// `QUIVER_S3_SERVER`, or `tests/s3-server` built now.
+/// `QUIVER_S3_SERVER`, or the binary beside the server's.
 fn binary() -> PathBuf {
-    if let Some(path) = std::env::var_os("QUIVER_S3_SERVER") {
-        return path.into();
-    }
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("s3-server");
-    let status = Command::new(env!("CARGO"))
-        .args(["build", "--quiet", "--locked", "--manifest-path"])
-        .arg(Path::new(super::CHECKOUT).join("tests/s3-server/Cargo.toml"))
-        .arg("--target-dir")
-        .arg(&target)
-        .status()
-        .expect("cargo runs");
-    assert!(status.success(), "tests/s3-server does not build");
-    target.join("debug/s3-server")
+    let beside = || Path::new(env!("CARGO_BIN_EXE_quiver")).with_file_name("s3-server");
+    let path = std::env::var_os("QUIVER_S3_SERVER").map_or_else(beside, PathBuf::from);
+    assert!(path.exists(), "{} is missing: run `cargo build --workspace`", path.display());
+    path
 }

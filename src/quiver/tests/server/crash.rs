@@ -1,13 +1,11 @@
 //! `kill -9` at random moments: what was acknowledged is there after the restart, and nothing is half there.
 
-mod support;
-
+use crate::support::{TestServer, kills, rows, seed, until, value};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use support::{TestServer, rows};
 use tokio_postgres::Client;
 
 /// Small enough that flushes, merges and index builds happen all the time.
@@ -29,10 +27,6 @@ struct Known {
 
 fn rows_of_transaction(transaction: i64) -> i64 {
     1 + transaction % 7
-}
-
-fn kills() -> usize {
-    std::env::var("QUIVER_KILLS").ok().and_then(|it| it.parse().ok()).unwrap_or(100)
 }
 
 /// Inserts and deletes whole transactions until the connection breaks.
@@ -107,15 +101,15 @@ async fn check(client: &Client, known: &mut Known) {
         }
     }
     let count: usize = there.values().map(Vec::len).sum();
-    let counted = support::value(client, "SELECT count(*) FROM t").await;
+    let counted = value(client, "SELECT count(*) FROM t").await;
     assert_eq!(counted, count.to_string(), "count(*) agrees with the rows");
     if let Some((transaction, ids)) = there.iter().next_back() {
         let id = ids[0];
-        let found = support::value(client, &format!("SELECT txn FROM t WHERE id = {id}")).await;
+        let found = value(client, &format!("SELECT txn FROM t WHERE id = {id}")).await;
         assert_eq!(found, transaction.to_string(), "the key finds its row");
         let query =
             format!("SELECT id FROM t ORDER BY embedding <-> '[{id},0,{}]' LIMIT 1", transaction % 100);
-        assert_eq!(support::value(client, &query).await, id.to_string(), "the search finds its row");
+        assert_eq!(value(client, &query).await, id.to_string(), "the search finds its row");
     }
     known.acknowledged = there.keys().copied().collect();
     known.attempted = known.acknowledged.clone();
@@ -125,9 +119,7 @@ async fn check(client: &Client, known: &mut Known) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_acknowledged_survives_kill_9() {
-    let seed = std::env::var("QUIVER_SEED").ok().and_then(|it| it.parse().ok()).unwrap_or_else(rand::random);
-    println!("QUIVER_SEED={seed}");
-    let mut random = StdRng::seed_from_u64(seed);
+    let mut random = StdRng::seed_from_u64(seed());
     let dir = tempfile::tempdir().expect("temp dir");
     let mut server = TestServer::start_on(dir.path(), &OPTIONS);
     let client = server.connect().await;
@@ -136,7 +128,7 @@ async fn what_was_acknowledged_survives_kill_9() {
     client.batch_execute(create).await.expect("created");
     let known = Arc::new(Mutex::new(Known::default()));
     let mut next = 1_000;
-    for _ in 0..kills() {
+    for _ in 0..kills(12, 100) {
         let mut writers = Vec::new();
         for writer in 0..WRITERS {
             let client = server.connect().await;
@@ -146,6 +138,11 @@ async fn what_was_acknowledged_survives_kill_9() {
         if random.random_ratio(1, 4) {
             let client = server.connect().await;
             tokio::spawn(async move { client.batch_execute("VACUUM t").await });
+        }
+        // On a slow machine, a kill after a fixed time could always come before the first commit.
+        let before = known.lock().expect("lock").acknowledged.len();
+        if random.random_ratio(3, 4) {
+            until("a commit", async || known.lock().expect("lock").acknowledged.len() > before).await;
         }
         tokio::time::sleep(Duration::from_millis(random.random_range(1..150))).await;
         server = server.crash_and_restart(&OPTIONS);

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 // Cargo runs a test in the directory of its package.
-const CASES: &str = "tests/datafusion_defects.txt";
+const CASES: &str = "src/tests/datafusion_defects.txt";
 const WORKAROUNDS: &str = "src/workarounds";
 
 /// The workarounds that have no case, each with the reason.

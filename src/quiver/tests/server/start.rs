@@ -1,12 +1,10 @@
 //! Starting and stopping: what is refused, in which words, and what an operator sees from outside.
 
-mod support;
-
+use crate::support::{PATIENCE, TestServer, rows, try_connect, value};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Output};
 use std::time::Duration;
-use support::{TestServer, rows, try_connect, value};
 
 /// What a start that must be refused says.
 fn refusal(dir: &std::path::Path, options: &[(&str, &str)]) -> String {
@@ -23,7 +21,7 @@ fn quiver(arguments: &[&str]) -> Output {
 /// One HTTP request over plain TCP: the status line and the body.
 fn get(address: SocketAddr, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).expect("connected");
-    stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     write!(stream, "GET {path} HTTP/1.1\r\nHost: quiver\r\nConnection: close\r\n\r\n").expect("sent");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("an answer");
@@ -51,10 +49,10 @@ fn a_folder_of_a_newer_version_is_refused_by_name() {
     let text = std::fs::read_to_string(&path).expect("VERSION");
     std::fs::write(&path, text.replace("format 1", "format 999")).expect("written");
     let message = refusal(dir.path(), &[]);
-    assert!(message.contains("VERSION\" has format 999; this Quiver reads up to"), "{message}");
+    assert!(message.contains("VERSION\" has format 999, but this binary reads only"), "{message}");
     std::fs::write(&path, "something else").expect("written");
     let message = refusal(dir.path(), &[]);
-    assert!(message.contains("is not a VERSION file of Quiver"), "{message}");
+    assert!(message.contains("is not a Quiver VERSION file"), "{message}");
 }
 
 #[test]

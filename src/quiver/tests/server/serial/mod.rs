@@ -1,23 +1,19 @@
 //! A few sessions change the same tables, schema, view, sequence and role, and their rows, by random statements and transactions, until the
 //! server is killed. What is there after the restart, and what each statement was answered, must be the outcome of some serial order of them.
 
-#[path = "../support/mod.rs"]
-mod support;
 mod world;
 
+use crate::support::{TestServer, kills, rows, seed, until};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, HashSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use support::{TestServer, rows};
 use tokio_postgres::{Client, SimpleQueryMessage};
 use world::{Change, Column, Role, Sequence, Table, World};
 
 const SESSIONS: usize = 4;
-const ROUNDS: usize = 16;
-/// No round begins after it, unless `QUIVER_KILLS` says how many there are to be.
-const TIME: Duration = Duration::from_secs(20);
 
 /// What a session was told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,8 +35,13 @@ struct Step {
     ended: Instant,
 }
 
-/// Works until the connection breaks. `drawn`: values of the sequence, with its oid.
-async fn work(client: Client, mut random: StdRng, drawn: Arc<Mutex<HashSet<String>>>) -> Vec<Step> {
+/// Works until the connection breaks. `drawn`: values of the sequence, with its oid. `ended` counts the steps of all sessions.
+async fn work(
+    client: Client,
+    mut random: StdRng,
+    drawn: Arc<Mutex<HashSet<String>>>,
+    ended: Arc<AtomicUsize>,
+) -> Vec<Step> {
     let mut steps = Vec::new();
     loop {
         if random.random_ratio(1, 8)
@@ -59,6 +60,7 @@ async fn work(client: Client, mut random: StdRng, drawn: Arc<Mutex<HashSet<Strin
             }
         };
         steps.push(Step { changes, told, began, ended: Instant::now() });
+        ended.fetch_add(1, Ordering::Relaxed);
         if told == Told::Nothing {
             return steps;
         }
@@ -193,27 +195,29 @@ async fn observe(client: &Client) -> World {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_acknowledged_is_the_outcome_of_a_serial_order() {
-    let seed = std::env::var("QUIVER_SEED").ok().and_then(|it| it.parse().ok()).unwrap_or_else(rand::random);
-    println!("QUIVER_SEED={seed}");
+    let seed = seed();
     let mut random = StdRng::seed_from_u64(seed);
-    let asked: Option<usize> = std::env::var("QUIVER_KILLS").ok().and_then(|it| it.parse().ok());
-    let started = Instant::now();
     let dir = tempfile::tempdir().expect("temp dir");
     let mut server = TestServer::start_on(dir.path(), &[]);
     let mut world = World::default();
     let drawn = Arc::new(Mutex::new(HashSet::new()));
     let mut counts = BTreeMap::new();
-    for round in 0..asked.unwrap_or(ROUNDS) {
-        if asked.is_none() && started.elapsed() > TIME {
-            break;
-        }
-        let mut sessions = Vec::new();
+    for round in 0..kills(8, 50) {
+        let (mut sessions, ended) = (Vec::new(), Arc::new(AtomicUsize::new(0)));
         for _ in 0..SESSIONS {
             let client = server.connect().await;
             client.batch_execute("SET statement_timeout = '20s'").await.expect("set");
-            sessions.push(tokio::spawn(work(client, StdRng::seed_from_u64(random.random()), drawn.clone())));
+            sessions.push(tokio::spawn(work(
+                client,
+                StdRng::seed_from_u64(random.random()),
+                drawn.clone(),
+                ended.clone(),
+            )));
         }
-        tokio::time::sleep(Duration::from_millis(random.random_range(20..400))).await;
+        // The kill comes after a number of steps, so that a slow machine checks as much as a fast one.
+        let steps = random.random_range(1..60);
+        until("the sessions make progress", async || ended.load(Ordering::Relaxed) >= steps).await;
+        tokio::time::sleep(Duration::from_millis(random.random_range(0..20))).await;
         server = server.crash_and_restart(&[]);
         let mut steps = Vec::new();
         for session in sessions {

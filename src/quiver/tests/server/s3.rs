@@ -1,10 +1,8 @@
 //! Segments in an S3 bucket: written, searched, and found again by a server that starts over.
 
-mod support;
-
+use crate::support::s3::S3Server;
+use crate::support::{PATIENCE, TestServer, rows, until, value};
 use std::path::Path;
-use support::s3::S3Server;
-use support::{TestServer, rows, value};
 
 /// Options of a server whose segments are small and in the bucket.
 fn options<'a>(endpoint: &'a str, url: &'a str) -> Vec<(&'a str, &'a str)> {
@@ -189,11 +187,7 @@ async fn what_is_dropped_goes_from_a_prefix_of_any_characters() {
     let objects = || files_below(&buckets.path().join("bucket"));
     let both = objects();
     client.batch_execute("DROP TABLE dropped").await.expect("dropped");
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
-    while objects() > both / 2 + 1 {
-        assert!(std::time::Instant::now() < deadline, "{} of {both} objects are there", objects());
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
+    until("the objects of the dropped table are deleted", async || objects() <= both / 2 + 1).await;
     let server = server.crash_and_restart(&options);
     assert_eq!(value(&server.connect().await, "SELECT count(*) FROM kept").await, "2000");
 }
@@ -223,7 +217,7 @@ async fn work_goes_on_when_a_busy_store_has_recovered() {
     tokio::time::sleep(std::time::Duration::from_millis(1500)).await;
     let (code, elapsed) = server.terminate();
     assert_eq!(code, Some(0));
-    assert!(elapsed < std::time::Duration::from_secs(10), "stopping took {elapsed:?}");
+    assert!(elapsed < PATIENCE / 4, "stopping took {elapsed:?}");
     s3.tell("refuse 0");
     let server = TestServer::start_on(dir.path(), &options);
     assert_eq!(value(&server.connect().await, "SELECT count(*) FROM t").await, "3715");

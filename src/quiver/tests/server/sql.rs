@@ -1,11 +1,9 @@
 //! Runs every `tests/sql/**/*.slt` over the wire, each file on a database folder of its own.
 
-mod support;
-
+use crate::support::topology::Topology;
+use crate::support::{CHECKOUT, try_connect};
 use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, MakeConnection, Record, Runner, TestError};
 use std::path::{Path, PathBuf};
-use support::topology::Topology;
-use support::try_connect;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 /// A connection as sqllogictest sees it: results as text.
@@ -88,10 +86,10 @@ fn files(dir: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// `SLT=dml cargo test --test sql` runs the files whose path has that text in it.
+/// `SLT=dml cargo test --test server sql::` runs the files whose path has that text in it.
 fn chosen_files() -> Vec<PathBuf> {
     let mut found = Vec::new();
-    files(&Path::new(support::CHECKOUT).join("tests/sql"), &mut found);
+    files(&Path::new(CHECKOUT).join("tests/sql"), &mut found);
     found.sort();
     if let Ok(only) = std::env::var("SLT") {
         found.retain(|it| it.to_string_lossy().contains(&only));

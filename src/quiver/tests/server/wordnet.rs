@@ -1,8 +1,8 @@
 //! The main job on real embeddings: binary COPY, an index, searches, and everything still there after `kill -9`. 4,000 of them are in
-//! this repository; the tests with all 115,659 are skipped where those are not.
+//! this repository. The test with all 115,659 runs only in `scripts/test long`.
 
-mod support;
-
+use crate::support::s3::S3Server;
+use crate::support::{CHECKOUT, TestServer, rows, value};
 use arrow::array::{Array, AsArray};
 use arrow::compute::concat_batches;
 use arrow::datatypes::{Float16Type, Int32Type, Int64Type};
@@ -11,11 +11,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures::SinkExt;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use std::fs::File;
-use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
-use support::s3::S3Server;
-use support::{CHECKOUT, TestServer, rows, value, wordnet_dir};
 use tokio_postgres::Client;
 
 const QUERIES: usize = 200;
@@ -68,15 +65,10 @@ impl Embeddings {
         Embeddings { base, queries }
     }
 
-    /// The whole of WordNet, if it is there.
-    fn all() -> Option<Embeddings> {
-        let folder = wordnet_dir();
-        if !folder.join("base.parquet").exists() {
-            // Not by a macro, whose words the test runner keeps for itself.
-            let notice = format!("skipped: {} with 115,659 embeddings is not there\n", folder.display());
-            std::io::stderr().write_all(notice.as_bytes()).expect("standard error");
-            return None;
-        }
+    /// The whole of WordNet, from `QUIVER_SHARED` or from `shared` beside the checkout. Panics if it is not there.
+    fn all() -> Embeddings {
+        let shared = std::env::var_os("QUIVER_SHARED").map(PathBuf::from);
+        let folder = shared.unwrap_or_else(|| Path::new(CHECKOUT).join("../shared")).join("data/wordnet");
         let (queries, truth) =
             (read(&folder.join("queries.parquet")), read(&folder.join("truth_l2_top100.parquet")));
         let neighbours = column(&truth, "neighbours").as_fixed_size_list();
@@ -85,10 +77,7 @@ impl Embeddings {
             let nearest = nearest.as_primitive::<Int32Type>().values()[..K].iter().map(|id| i64::from(*id));
             Query::new(&vector(&queries, row), nearest.collect())
         };
-        Some(Embeddings {
-            queries: (0..QUERIES).map(query).collect(),
-            base: read(&folder.join("base.parquet")),
-        })
+        Embeddings { queries: (0..QUERIES).map(query).collect(), base: read(&folder.join("base.parquet")) }
     }
 }
 
@@ -267,9 +256,9 @@ async fn the_same_from_a_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs data from outside the repository; `scripts/test long` runs it"]
 async fn the_same_with_the_whole_of_wordnet() {
-    if let Some(embeddings) = Embeddings::all() {
-        whole_way(&embeddings, &[], |_| {}).await;
-        whole_way_by_a_bucket(&embeddings).await;
-    }
+    let embeddings = Embeddings::all();
+    whole_way(&embeddings, &[], |_| {}).await;
+    whole_way_by_a_bucket(&embeddings).await;
 }

@@ -1,10 +1,8 @@
 //! The extended protocol message by message: order, suspended portals, recovery at Sync, COPY, what is refused.
 
-mod support;
-
+use crate::support::raw::{self, Raw, session};
+use crate::support::{PATIENCE, TestServer, until};
 use std::time::{Duration, Instant};
-use support::TestServer;
-use support::raw::{self, Raw, session};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -326,7 +324,7 @@ async fn until_polled(server: &TestServer, session: &mut Raw<TcpStream>) {
             session.send(b'S', &[]).await;
             assert_eq!(until_ready(session).await, "ZI");
         }
-        assert!(begun.elapsed() < Duration::from_secs(60), "a lone session's socket is polled");
+        assert!(begun.elapsed() < PATIENCE, "a lone session's socket is polled");
     }
 }
 
@@ -393,18 +391,12 @@ async fn a_session_that_is_polled_can_be_ended() {
         }
     });
     client.batch_execute(&format!("SELECT pg_terminate_backend({pid})")).await.expect("it is there");
-    let error =
-        tokio::time::timeout(Duration::from_secs(10), ended).await.expect("in time").expect("an error");
+    let error = tokio::time::timeout(PATIENCE, ended).await.expect("in time").expect("an error");
     assert!(error.contains("57P01"), "{error}");
     // The end of a connection is seen where its socket is polled: its place is free again.
     let mut session = raw::session(&server).await;
     until_polled(&server, &mut session).await;
     drop(session);
-    for _ in 0..100 {
-        if metrics(&server).await.contains("quiver_connections 1\n") {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("the session outlives its connection");
+    let has_ended = async || metrics(&server).await.contains("quiver_connections 1\n");
+    until("the session ends with its connection", has_ended).await;
 }

@@ -1,7 +1,5 @@
-//! What the tests of the whole server share: the real binary as a child process on a folder of its own, real connections
-//! to it, and the WordNet embeddings.
-
-#![allow(dead_code)] // each test binary uses a part of it
+//! What the tests of the whole server share: the real binary as a child process on a directory of its own, real connections
+//! to it, and the seed and length of the run.
 
 pub(crate) mod raw;
 pub(crate) mod s3;
@@ -13,6 +11,34 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tokio_postgres::{Client, NoTls};
+
+/// How long a test waits for something that must happen. Only a failing test waits this long.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Waits until a condition holds, and panics with `what` if it never does.
+pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !holds().await {
+        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// The seed of a random test: `QUIVER_SEED`, which `scripts/test long` draws, or else 1. A failing test prints it.
+pub(crate) fn seed() -> u64 {
+    let seed = std::env::var("QUIVER_SEED").map_or(1, |seed| seed.parse().expect("QUIVER_SEED is a number"));
+    println!("QUIVER_SEED={seed}");
+    seed
+}
+
+/// How often a test kills its server: `QUIVER_KILLS` times, or else `usual` or `long` times by the length of the run.
+pub(crate) fn kills(usual: usize, long: usize) -> usize {
+    match std::env::var("QUIVER_KILLS") {
+        Ok(kills) => kills.parse().expect("QUIVER_KILLS is a number"),
+        Err(_) if std::env::var("QUIVER_LONG").is_ok_and(|it| it == "1") => long,
+        Err(_) => usual,
+    }
+}
 
 /// A `quiver start` of its own. Killed when dropped.
 pub(crate) struct TestServer {
@@ -87,11 +113,6 @@ impl TestServer {
         try_connect(self.address).await.expect("a connection")
     }
 
-    /// The process's id.
-    pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
-    }
-
     /// `kill -9`.
     pub(crate) fn kill(mut self) {
         self.child.kill().expect("killed");
@@ -147,10 +168,19 @@ fn parse_ready(line: &str) -> Option<(SocketAddr, SocketAddr)> {
 /// Seen from where cargo runs tests. A path that is compiled in would be that of another checkout where both share a target folder.
 pub(crate) const CHECKOUT: &str = "../..";
 
-/// The folder of the whole WordNet set, which the repository does not bring: in `QUIVER_SHARED`, or in `shared` beside the checkout.
-pub(crate) fn wordnet_dir() -> PathBuf {
-    let shared = std::env::var_os("QUIVER_SHARED").map(PathBuf::from);
-    shared.unwrap_or_else(|| Path::new(CHECKOUT).join("../shared")).join("data/wordnet")
+/// What psql prints: rows, or the error.
+pub(crate) fn psql(server: &TestServer, options: &str, password: &str, sql: &str) -> Result<String, String> {
+    let port = server.address().port();
+    let output = Command::new("psql")
+        .args(["--no-psqlrc", "--no-password", "-XqAt", "-v", "VERBOSITY=verbose", "-c", sql])
+        .arg(format!("host=localhost hostaddr=127.0.0.1 port={port} {options}"))
+        .env("PGPASSWORD", password)
+        .output()
+        .expect("psql runs");
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
+        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+    }
 }
 
 /// One SQL statement's rows as text, as psql would show them.

@@ -1,6 +1,7 @@
 //! Queries over a real node: transactions, own uncommitted rows, flushes and merges, compared with brute force.
 #![allow(clippy::unwrap_used)] // tests
 
+use crate::{CollectionTable, Engine, QueryContext, ROW_COLUMN, SHARD_COLUMN, SearchSettings};
 use arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch, StringArray};
 use arrow::datatypes::Int64Type;
 use datafusion::catalog::{
@@ -13,7 +14,6 @@ use quiver_cluster::{
     CatalogEdit, Cluster, ClusterConfig, Column, ConflictMode, Constraint, ConstraintKind, Index,
     IndexMethod, KeyColumn, RowLock, RowRef, Table, Txn, TxnOptions,
 };
-use quiver_exec::{CollectionTable, Engine, QueryContext, ROW_COLUMN, SHARD_COLUMN, SearchSettings};
 use quiver_index::{HnswParams, Metric, VectorIndexKind};
 use quiver_types::vector;
 use rand::rngs::StdRng;

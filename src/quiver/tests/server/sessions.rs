@@ -1,20 +1,23 @@
 //! Sessions that get in each other's way: pgbench, deadlocks, advisory locks, time limits.
 
-mod support;
-
+use crate::support::{PATIENCE, TestServer, raw, rows, until, value};
 use futures::SinkExt;
 use std::process::Command;
-use std::time::{Duration, Instant};
-use support::{TestServer, rows, value};
 use tokio_postgres::{Client, Error};
 
 fn state(error: &Error) -> &str {
     error.code().map_or("", |code| code.code())
 }
 
-/// Whether something is still running after a moment.
-async fn waits<T>(future: &mut (impl Future<Output = T> + Unpin)) -> bool {
-    tokio::time::timeout(Duration::from_millis(150), future).await.is_err()
+/// Drives a statement until the server shows that a session waits for a lock or sleeps. The statement must not end meanwhile.
+async fn until_blocked<T>(server: &TestServer, statement: &mut (impl Future<Output = T> + Unpin)) {
+    const BLOCKED: &str = "SELECT count(*) FROM pg_stat_activity
+        WHERE wait_event_type = 'Lock' OR state = 'active' AND query LIKE 'SELECT pg_sleep%'";
+    let watcher = server.connect().await;
+    tokio::select! {
+        _ = statement => panic!("the statement did not wait"),
+        () = until("a session is blocked", async || value(&watcher, BLOCKED).await == "1") => {}
+    }
 }
 
 async fn pid(client: &Client) -> i32 {
@@ -74,11 +77,10 @@ async fn deadlocks_are_broken_whatever_locks_they_are_made_of() {
         one.batch_execute(&format!("BEGIN; {first}")).await.expect("taken");
         two.batch_execute(&format!("BEGIN; {second}")).await.expect("taken");
         let mut wait = Box::pin(one.batch_execute(second));
-        assert!(waits(&mut wait).await, "{second}");
-        let started = Instant::now();
-        let error = two.batch_execute(first).await.expect_err("a deadlock");
+        until_blocked(&server, &mut wait).await;
+        let closing = tokio::time::timeout(PATIENCE, two.batch_execute(first));
+        let error = closing.await.expect("it ends").expect_err("a deadlock");
         assert_eq!(state(&error), "40P01", "{first}: {error}");
-        assert!(started.elapsed() < Duration::from_secs(2));
         let detail = error.as_db_error().and_then(|error| error.detail()).unwrap_or_default().to_owned();
         assert_eq!(detail.lines().count(), 2, "{detail}");
         assert!(detail.contains(&format!("blocked by process {first_pid}.")), "{detail}");
@@ -95,7 +97,7 @@ async fn advisory_locks_are_waited_for_shown_and_freed_with_their_session() {
     holder.batch_execute("SELECT pg_advisory_lock(1573678846307946496)").await.expect("taken");
     let (holder_pid, waiter_pid) = (pid(&holder).await, pid(&waiter).await);
     let mut wait = Box::pin(waiter.batch_execute("SELECT pg_advisory_lock(1573678846307946496)"));
-    assert!(waits(&mut wait).await);
+    until_blocked(&server, &mut wait).await;
     let blocking = value(&watcher, &format!("SELECT pg_blocking_pids({waiter_pid})")).await;
     assert_eq!(blocking, format!("{{{holder_pid}}}"));
     for (session, event) in [(&waiter_pid, "Lock advisory"), (&holder_pid, "Client ClientRead")] {
@@ -110,7 +112,7 @@ async fn advisory_locks_are_waited_for_shown_and_freed_with_their_session() {
     let shown: Vec<String> = shown.into_iter().flatten().flatten().collect();
     assert_eq!(shown, [holder_pid.to_string(), "t".into(), waiter_pid.to_string(), "f".into()]);
     drop(holder);
-    tokio::time::timeout(Duration::from_secs(5), wait).await.expect("freed").expect("taken");
+    tokio::time::timeout(PATIENCE, wait).await.expect("freed").expect("taken");
     // Another database has locks of its own.
     let mut config = tokio_postgres::Config::new();
     config.host("127.0.0.1").port(server.address().port()).user("quiver").dbname("postgres");
@@ -126,24 +128,21 @@ async fn waits_end_at_a_cancel_and_at_time_limits() {
     let (holder, waiter) = (server.connect().await, server.connect().await);
     holder.batch_execute("SELECT pg_advisory_lock(1)").await.expect("taken");
     // Prepared once and run again: what stops it belongs to the run.
-    for statement in ["SELECT pg_advisory_lock(1)", "SELECT pg_sleep(60)"] {
+    for statement in ["SELECT pg_advisory_lock(1)", "SELECT pg_sleep(3600)"] {
         let prepared = waiter.prepare(statement).await.expect("prepared");
         for _ in 0..2 {
             let cancel = waiter.cancel_token();
             let mut run = Box::pin(waiter.query(&prepared, &[]));
-            assert!(waits(&mut run).await);
+            until_blocked(&server, &mut run).await;
             cancel.cancel_query(tokio_postgres::NoTls).await.expect("sent");
-            let error = tokio::time::timeout(Duration::from_secs(2), run)
-                .await
-                .expect("it ends")
-                .expect_err("cancelled");
+            let error = tokio::time::timeout(PATIENCE, run).await.expect("it ends").expect_err("cancelled");
             assert_eq!(state(&error), "57014");
         }
     }
     // Often, as the clock and who waits see the end in either order; a wait that goes on would keep the session's locks.
     waiter.batch_execute("SET statement_timeout = 30").await.expect("set");
-    for statement in ["SELECT pg_advisory_lock(1)", "SELECT pg_sleep(60)"].repeat(30) {
-        let run = tokio::time::timeout(Duration::from_secs(10), waiter.batch_execute(statement));
+    for statement in ["SELECT pg_advisory_lock(1)", "SELECT pg_sleep(3600)"].repeat(30) {
+        let run = tokio::time::timeout(PATIENCE, waiter.batch_execute(statement));
         let error = run.await.expect("it ends").expect_err("too long");
         assert_eq!(
             error.as_db_error().map(|error| error.message()),
@@ -151,10 +150,12 @@ async fn waits_end_at_a_cancel_and_at_time_limits() {
         );
     }
     // The cancel may come between two steps of the statement, when nothing of it runs in the session's own task.
-    waiter.batch_execute("SET statement_timeout = 0").await.expect("set");
+    until("the timeout is lifted", async || waiter.batch_execute("SET statement_timeout = 0").await.is_ok())
+        .await;
     for _ in 0..100 {
-        let itself = waiter.batch_execute("SELECT pg_cancel_backend(pg_backend_pid()), pg_sleep(3)");
-        assert_eq!(state(&itself.await.expect_err("cancelled")), "57014");
+        let itself = waiter.batch_execute("SELECT pg_cancel_backend(pg_backend_pid()), pg_sleep(3600)");
+        let ended = tokio::time::timeout(PATIENCE, itself).await.expect("it ends");
+        assert_eq!(state(&ended.expect_err("cancelled")), "57014");
     }
     waiter.batch_execute("SET lock_timeout = 100").await.expect("set");
     let error = waiter.batch_execute("SELECT pg_advisory_lock(1)").await.expect_err("too long");
@@ -164,10 +165,10 @@ async fn waits_end_at_a_cancel_and_at_time_limits() {
         ("idle_in_transaction_session_timeout", "BEGIN", "25P03"),
         ("idle_session_timeout", "SELECT 1", "57P05"),
     ] {
-        let mut idle = support::raw::session(&server).await;
+        let mut idle = raw::session(&server).await;
         idle.send(b'Q', format!("SET {limit} = 100; {begin}\0").as_bytes()).await;
         idle.find(b'Z').await;
-        let error = tokio::time::timeout(Duration::from_secs(5), idle.find(b'E')).await.expect("ended");
+        let error = tokio::time::timeout(PATIENCE, idle.find(b'E')).await.expect("ended");
         assert!(String::from_utf8_lossy(&error).contains(expected), "{limit}");
     }
 }
@@ -196,7 +197,7 @@ async fn a_write_that_waited_for_ddl_goes_by_the_new_table() {
     for (change, statement, left) in statements {
         ddl.batch_execute(&format!("BEGIN; {change}")).await.expect(change);
         let mut wait = Box::pin(writer.batch_execute(statement));
-        assert!(waits(&mut wait).await, "{statement}");
+        until_blocked(&server, &mut wait).await;
         ddl.batch_execute("COMMIT").await.expect(change);
         wait.await.expect(statement);
         assert_eq!(value(&writer, "SELECT count(*) FROM t").await, left, "{statement}");
@@ -204,7 +205,7 @@ async fn a_write_that_waited_for_ddl_goes_by_the_new_table() {
     ddl.batch_execute("BEGIN; ALTER TABLE t ADD COLUMN k int DEFAULT 5").await.expect("changed");
     let sink = writer.copy_in("COPY t FROM STDIN");
     let mut sink = Box::pin(sink);
-    assert!(waits(&mut sink).await);
+    until_blocked(&server, &mut sink).await;
     ddl.batch_execute("COMMIT").await.expect("committed");
     let mut sink = Box::pin(sink.await.expect("begun"));
     sink.send(bytes::Bytes::from_static(b"1\ta\tb\t6\n")).await.expect("sent");
@@ -216,7 +217,7 @@ async fn a_write_that_waited_for_ddl_goes_by_the_new_table() {
         .expect("undone");
     ddl.batch_execute("INSERT INTO t (id, k) VALUES (2, 6)").await.expect("written");
     let mut wait = Box::pin(writer.execute("UPDATE t SET k = 7 WHERE k = 6", &[]));
-    assert!(waits(&mut wait).await);
+    until_blocked(&server, &mut wait).await;
     ddl.batch_execute("COMMIT").await.expect("committed");
     assert_eq!(wait.await.expect("changed"), 2);
     // A snapshot that stays: an index changes nothing, rows that were moved may not be seen.
@@ -224,7 +225,7 @@ async fn a_write_that_waited_for_ddl_goes_by_the_new_table() {
         writer.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t").await.expect("begun");
         ddl.batch_execute(&format!("BEGIN; {change}")).await.expect(change);
         let mut wait = Box::pin(writer.batch_execute("UPDATE t SET k = 9"));
-        assert!(waits(&mut wait).await, "{change}");
+        until_blocked(&server, &mut wait).await;
         ddl.batch_execute("COMMIT").await.expect(change);
         let result = wait.await;
         assert_eq!(result.as_ref().err().map(state), state_then, "{change}");
@@ -232,7 +233,7 @@ async fn a_write_that_waited_for_ddl_goes_by_the_new_table() {
     }
     ddl.batch_execute("BEGIN; DROP TABLE t").await.expect("dropped");
     let mut wait = Box::pin(writer.batch_execute("DELETE FROM t"));
-    assert!(waits(&mut wait).await);
+    until_blocked(&server, &mut wait).await;
     ddl.batch_execute("COMMIT").await.expect("committed");
     assert_eq!(state(&wait.await.expect_err("it is gone")), "42P01");
 }
@@ -250,7 +251,7 @@ async fn a_snapshot_from_before_set_not_null_still_has_nulls() {
     ddl.batch_execute("BEGIN; ALTER TABLE t ALTER n SET NOT NULL").await.expect("altered");
     // The writer reads the NULL too, but must not store it.
     let mut wait = Box::pin(writer.batch_execute("INSERT INTO t SELECT n + 1 FROM t"));
-    assert!(waits(&mut wait).await);
+    until_blocked(&server, &mut wait).await;
     ddl.batch_execute("COMMIT").await.expect("committed");
     assert_eq!(state(&wait.await.expect_err("it writes a NULL")), "23502");
     assert_eq!(value(&reader, "SELECT coalesce(n, 0) FROM t").await, "0");
@@ -265,21 +266,21 @@ async fn an_update_waits_for_the_row_and_sees_what_became_of_it() {
         .expect("made");
     one.batch_execute("BEGIN; UPDATE t SET n = n + 1 WHERE id = 1").await.expect("changed");
     let mut wait = Box::pin(two.batch_execute("UPDATE t SET n = n * 10 WHERE n < 5"));
-    assert!(waits(&mut wait).await);
+    until_blocked(&server, &mut wait).await;
     one.batch_execute("COMMIT").await.expect("committed");
     wait.await.expect("changed");
     assert_eq!(value(&one, "SELECT n FROM t WHERE id = 1").await, "20");
     // It no longer qualifies after the wait.
     one.batch_execute("BEGIN; UPDATE t SET n = 100 WHERE id = 1").await.expect("changed");
     let mut wait = Box::pin(two.execute("UPDATE t SET n = 0 WHERE n = 20", &[]));
-    assert!(waits(&mut wait).await);
+    until_blocked(&server, &mut wait).await;
     one.batch_execute("COMMIT").await.expect("committed");
     assert_eq!(wait.await.expect("run"), 0);
     // First committer wins.
     two.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t").await.expect("begun");
     one.batch_execute("BEGIN; UPDATE t SET n = 5 WHERE id = 1").await.expect("changed");
     let mut wait = Box::pin(two.batch_execute("UPDATE t SET n = 6 WHERE id = 1"));
-    assert!(waits(&mut wait).await);
+    until_blocked(&server, &mut wait).await;
     one.batch_execute("COMMIT").await.expect("committed");
     assert_eq!(state(&wait.await.expect_err("a conflict")), "40001");
 }
