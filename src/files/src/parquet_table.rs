@@ -11,6 +11,7 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
+use futures::future::{BoxFuture, ready};
 use futures::{StreamExt, TryStreamExt, stream};
 use quiver_base::{Error, MemoryBudget, Result, SqlState, SqlType};
 use quiver_types::{CastStyle, to_datafusion};
@@ -111,7 +112,6 @@ impl ParquetTable {
     }
 }
 
-#[async_trait::async_trait]
 impl TableProvider for ParquetTable {
     fn schema(&self) -> SchemaRef {
         self.schema.clone()
@@ -132,7 +132,27 @@ impl TableProvider for ParquetTable {
         Ok(filters.iter().map(support).collect())
     }
 
-    async fn scan(
+    // Without `async_trait`, which would double the time to compile this crate: see `quiver_exec::CollectionTable`.
+    fn scan<'life0, 'life1, 'life2, 'life3, 'async_trait>(
+        &'life0 self,
+        session: &'life1 dyn Session,
+        projection: Option<&'life2 Vec<usize>>,
+        filters: &'life3 [Expr],
+        limit: Option<usize>,
+    ) -> BoxFuture<'async_trait, datafusion::error::Result<Arc<dyn ExecutionPlan>>>
+    where
+        Self: 'async_trait,
+        'life0: 'async_trait,
+        'life1: 'async_trait,
+        'life2: 'async_trait,
+        'life3: 'async_trait,
+    {
+        Box::pin(ready(self.plan_scan(session, projection, filters, limit)))
+    }
+}
+
+impl ParquetTable {
+    fn plan_scan(
         &self,
         session: &dyn Session,
         projection: Option<&Vec<usize>>,
