@@ -31,7 +31,7 @@ export function queryPage(login) {
     button("Run", () => run(""), { class: "primary" }),
     button("Explain", () => run("EXPLAIN (FORMAT JSON) "), { title: "Show the plan without running the statement" }),
     button("Run and explain", () => run("EXPLAIN (ANALYZE, FORMAT JSON) "), {
-      title: "Run the statement, including its writes, and show its plan with rows and times",
+      title: "Run the query and show its plan with rows and times",
     }),
   ];
   const stop = button("Cancel", () => cancel().catch((error) => results.prepend(failure(error))), {
