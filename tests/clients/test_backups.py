@@ -252,7 +252,7 @@ def test_moments_of_an_outage_are_told(tmp_path: pathlib.Path) -> None:
             "the archive catches up", lambda: any(row[2] and row[2] > moment for row in db.execute("SHOW BACKUPS"))
         )
     told = restore(place, tmp_path / "unknown", "--to", moment.isoformat())
-    assert told.returncode != 0 and "not known" in told.stderr, told.stdout
+    assert told.returncode != 0 and "does not record which changes" in told.stderr, told.stdout
     assert not (tmp_path / "unknown").exists()
     assert restore(place, tmp_path / "latest", "--to", "latest").returncode == 0
     with connected(tmp_path / "latest") as db:
@@ -270,7 +270,7 @@ def test_foreign_files_in_the_destination_do_no_harm(tmp_path: pathlib.Path) -> 
         fill(db, 100)
         name = db.execute(f"BACKUP TO '{place}'").fetchone()[0]
         (tmp_path / "link").symlink_to(tmp_path / "data")
-        with pytest.raises(psycopg.errors.InvalidParameterValue, match="inside the data folder"):
+        with pytest.raises(psycopg.errors.InvalidParameterValue, match="inside the data directory"):
             db.execute(f"BACKUP TO '{tmp_path}/link/backups'")
     backup = next(place.glob(f"*/backups/{name}"))
     backup.with_name("zz-copy").mkdir()

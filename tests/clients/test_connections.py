@@ -121,7 +121,7 @@ def test_renewed_certificates_count_without_a_restart(start, tmp_path):
     waiting.until("the new certificate", lambda: subject(server.port) == "second")
     # A broken one changes nothing, and the log says so.
     (tmp_path / "tls.crt").write_text("nothing")
-    waiting.until("the error in the log", lambda: "what was read of them earlier stays" in server.log.read_text())
+    waiting.until("the error in the log", lambda: "the previous ones stay in use" in server.log.read_text())
     assert subject(server.port) == "second"
     with server.connect(sslmode="require") as connection:
         assert connection.pgconn.ssl_in_use
@@ -155,7 +155,7 @@ def test_rules_are_read_again(start, tmp_path):
     assert connection.execute("SELECT auth_method FROM pg_hba_file_rules").fetchall() == [("reject",)]
     rules.write_text("host all all nonsense trust\n")
     server.process.send_signal(signal.SIGHUP)
-    waiting.until("the error in the log", lambda: "what was read earlier stays" in server.log.read_text())
+    waiting.until("the error in the log", lambda: "the previous settings stay in effect" in server.log.read_text())
     assert is_refused()
 
 

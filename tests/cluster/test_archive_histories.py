@@ -103,6 +103,6 @@ def test_a_restore_says_that_the_log_ends_only_if_it_does(one: nodes.Cluster, tm
     one.start(1)
     after = now(one)
     assert "no later change" not in restore(place, tmp_path / "within", within)
-    assert restore(place, tmp_path / "after", after).endswith("no later change is archived\n")
+    assert restore(place, tmp_path / "after", after).endswith("the archive contains no later changes\n")
     [(newer, *_)] = one.execute(f"BACKUP TO '{place}'")
-    assert restore(place, tmp_path / "between", after).endswith(f"no later change is archived before backup {newer}\n")
+    assert restore(place, tmp_path / "between", after).endswith(f"contains no later changes before backup {newer}\n")

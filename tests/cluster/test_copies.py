@@ -53,7 +53,7 @@ def test_a_node_that_is_restored_from_an_older_copy_learns_anew(three, others_kn
     three.start(leader)
     three.wait_whole(3)
     assert count(three) == 100
-    assert "is an older copy" in log(three, copied)
+    assert "is an outdated copy" in log(three, copied)
 
 
 def test_a_copy_beside_its_original_takes_no_part(three):
@@ -86,7 +86,7 @@ def test_copies_of_all_stopped_nodes_are_the_cluster(three):
         three.start(number)
     three.wait_whole(3)
     assert count(three) == 1
-    assert not any("older copy" in log(three, number) for number in [1, 2, 3])
+    assert not any("outdated copy" in log(three, number) for number in [1, 2, 3])
 
 
 @pytest.mark.parametrize(
@@ -151,7 +151,7 @@ def test_a_follower_that_is_rolled_back_unnoticed_learns_anew_from_its_leader(th
     folder = three.nodes[copied].folder
     copying.contents(folder / "copy" / "raft" / "log", folder / "data" / "raft" / "log")
     three.start(copied)
-    three.wait_for("a new start", lambda: "learns anew" in log(three, copied))
+    three.wait_for("a new start", lambda: "will copy the data" in log(three, copied))
     three.wait_for("all rows", lambda: three.connect(copied).execute("SELECT count(*) FROM t").fetchone() == (100,))
 
 

@@ -136,7 +136,7 @@ def test_only_the_certificate_of_a_node_is_accepted(tmp_path: pathlib.Path) -> N
             plain = socket.create_connection(("127.0.0.1", cluster.nodes[1].rpc))
             with context.wrap_socket(plain, server_hostname="127.0.0.1") as connection:
                 status, reason = greet(connection)
-            assert status == expected and ("not that of a node" in reason) == (expected == NEVER), extensions
+            assert status == expected and ("not valid for a node" in reason) == (expected == NEVER), extensions
 
 
 @needs.program("openssl")

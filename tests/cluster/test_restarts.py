@@ -42,7 +42,7 @@ def test_nodes_say_when_the_next_one_may_be_restarted(tmp_path):
             cluster.wait_for("all are there", lambda: all(map(may_restart, cluster.nodes.values())))
             cluster.kill(victim)
             time.sleep(0.2)
-            return "does not answer" in ask(cluster.nodes[leader], "/readyz")
+            return "does not respond" in ask(cluster.nodes[leader], "/readyz")
 
         def listed_verdicts() -> list[str]:
             command = [cluster.binary, "nodes", cluster.conninfo(leader)]

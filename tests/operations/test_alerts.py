@@ -192,7 +192,7 @@ def test_a_store_and_an_archive_that_cannot_be_written(start, tmp_path):
             wait_above(node, name, 30)
         for name in ["quiver_job_failures_total", "quiver_archive_failures_total"]:
             wait_above(node, name, 2)
-    assert 'background work failed and will be tried again kind="flush"' in (node.folder / "log").read_text()
+    assert 'a job failed; retrying later kind="flush"' in (node.folder / "log").read_text()
     (tmp_path / "store" / "shards").unlink()
     (tmp_path / "store" / "shards").mkdir()
     eventually(lambda: metrics.of(node)["quiver_backlog_shards"] == 0)
