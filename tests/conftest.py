@@ -1,9 +1,52 @@
-"""The server that the suites speak to: started for them, in the topology that QUIVER_TEST_TOPOLOGY names, or the one at QUIVER_TEST_DSN."""
+"""What all Python suites share: their server, the selection of long tests, and the report of skipped tests.
+
+The server is started in the topology that QUIVER_TEST_TOPOLOGY names, unless QUIVER_TEST_DSN names a running one.
+"""
 
 import os
+from collections import defaultdict
 
 import pytest
-from harness import servers
+from harness import runs, servers
+
+
+def spare_variants(items):
+    """The variants that a usual run leaves out of the tests marked `one_of(PARAMETER)`.
+
+    Such a test runs with one value of that parameter, and the next test of its file with the next value.
+    """
+    files = defaultdict(lambda: defaultdict(list))
+    for item in items:
+        marker = item.get_closest_marker("one_of")
+        parameters = item.callspec.params if hasattr(item, "callspec") else {}
+        if marker and marker.args[0] in parameters:
+            others = repr({name: value for name, value in parameters.items() if name != marker.args[0]})
+            files[item.path][item.originalname, others].append(item)
+    for tests in files.values():
+        for turn, variants in enumerate(tests.values()):
+            yield from (it for it in variants if it is not variants[turn % len(variants)])
+
+
+# After `-k`, so that a variant which is asked for by name runs.
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config, items):
+    if not runs.IS_LONG:
+        left_out = {item for item in items if item.get_closest_marker("long")}
+        left_out.update(spare_variants(items))
+        config.hook.pytest_deselected(items=[item for item in items if item in left_out])
+        items[:] = [item for item in items if item not in left_out]
+
+
+def pytest_terminal_summary(terminalreporter):
+    """Prints a line for each reason to skip. `scripts/test` lists these lines at its end, and fails on them in CI."""
+    skipped = defaultdict(list)
+    for report in terminalreporter.stats.get("skipped", []):
+        _, _, reason = report.longrepr
+        skipped[reason.removeprefix("Skipped: ")].append(report.nodeid.partition("::")[0])
+    for reason, files in sorted(skipped.items()):
+        terminalreporter.write_line(f"skipped: {len(files)} of the tests in {', '.join(sorted(set(files)))}: {reason}")
+    if terminalreporter.stats.get("failed") or terminalreporter.stats.get("error"):
+        terminalreporter.write_line(f"This run had QUIVER_SEED={runs.SEED} QUIVER_LONG={int(runs.IS_LONG)}.")
 
 
 @pytest.fixture(scope="module")

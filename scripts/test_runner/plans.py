@@ -1,0 +1,154 @@
+"""The steps of each mode of `scripts/test`, and their order.
+
+All lints end before the first test starts. Three sequences of tests then run side by side: the Python suites that mostly wait,
+those that mostly compute, and the Rust tests.
+"""
+
+import os
+import shutil
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+from . import clients, rust
+from .paths import BINARIES, INSTALLED, ROOT, TARGET, VENV
+from .schedule import Runner, Step
+
+# The variables of Quiver that a user may set for a run. All others are removed.
+USER_VARIABLES = {"QUIVER_CHROMIUM", "QUIVER_JDBC_JAR", "QUIVER_SCREENSHOTS", "QUIVER_SHARED"}
+PROGRAMS = {
+    "QUIVER_BIN": str(BINARIES / "quiver"),
+    "QUIVER_S3_SERVER": str(BINARIES / "s3-server"),
+    "QUIVER_RUST_CLIENTS": str(BINARIES / "rust-clients"),
+}
+# `scripts/test tools` runs the tests of dumps that take long.
+SLOW_DUMPS = "test_dumps.py or pginstall18"
+
+
+def pytest(*arguments: str, workers: int = 1, venv: Path = VENV, **env: str) -> Callable[[Runner], None]:
+    def run(runner: Runner) -> None:
+        # A worker runs whole files, because the tests of a file share a server.
+        parallel = ["-n", str(workers), "--dist", "loadfile", "--no-loadscope-reorder"] if workers > 1 else []
+        options = ["-q", "-p", "no:cacheprovider", "--durations", "10", f"--junitxml={runner.log.with_suffix('.xml')}"]
+        runner.run(venv / "bin" / "python", "-m", "pytest", *options, *parallel, *arguments, env=PROGRAMS | env)
+
+    return run
+
+
+def lint_python(runner: Runner) -> None:
+    runner.run("scripts/lint-python", VENV, TARGET / "mypy")
+
+
+def lint_console(runner: Runner) -> None:
+    if not shutil.which("npm"):
+        runner.skip("the lints of the console", "needs npm (apt-get install nodejs npm)")
+        return
+    # The linters look for their packages beside the sources, so they check a copy.
+    source, packages, copy = ROOT / "src" / "quiver" / "console", INSTALLED / "console-linters", INSTALLED / "console"
+    clients.install_npm_packages(runner, source, packages)
+    shutil.rmtree(copy, ignore_errors=True)
+    shutil.copytree(source, copy, ignore=shutil.ignore_patterns("node_modules"))
+    (copy / "node_modules").symlink_to(packages / "node_modules")
+    runner.run("npm", "run", "check", cwd=copy)
+
+
+def test_units(runner: Runner) -> None:
+    rust.run_tests(runner, rust.UNIT_TESTS)
+
+
+def test_server(runner: Runner) -> None:
+    arguments = []
+    if not shutil.which("openssl") or not clients.psql_has_tls():
+        runner.skip("the tests of TLS", "needs openssl and psql (apt-get install openssl postgresql-client)")
+        arguments += ["--skip", "tls::"]
+    if os.environ.get("QUIVER_LONG"):
+        shared = Path(os.environ.get("QUIVER_SHARED", ROOT.parent / "shared")).resolve()
+        if (shared / "data" / "wordnet").is_dir():
+            os.environ["QUIVER_SHARED"] = str(shared)
+            arguments += ["--include-ignored"]
+        else:
+            runner.skip("the test with all of WordNet", "needs its embeddings in $QUIVER_SHARED/data/wordnet")
+    rust.run_tests(runner, rust.SERVER_TESTS, arguments)
+
+
+def test_packages(runner: Runner) -> None:
+    if not shutil.which("dpkg-deb"):
+        runner.skip("the wheel and the Debian package", "needs dpkg-deb, which Debian and Ubuntu have")
+        return
+    output = BINARIES / "packages"
+    output.mkdir(exist_ok=True)
+    # Most of the binary is symbols, which would take longer to compress than the test takes.
+    runner.run("strip", "-o", output / "quiver", BINARIES / "quiver")
+    pinned = {"PIP_CONSTRAINT": (ROOT / "tests" / "requirements.txt").as_uri()}
+    runner.run(sys.executable, "scripts/package", "--program", output / "quiver", "--output", output, env=pinned)
+
+
+def install(script: str) -> Callable[[Runner], None]:
+    return lambda runner: runner.run(script, TARGET)
+
+
+def test_console(runner: Runner) -> None:
+    runner.run("tests/console/run", TARGET, env=PROGRAMS)
+
+
+FORMAT = Step("rustfmt", rust.check_format)
+PACKAGES = Step("install Python packages", clients.install_python_packages)
+CLIENTS = Step("install clients", clients.install_programs, needs=[PACKAGES.name])
+LINTS = [
+    Step("Python lints", lint_python, needs=[PACKAGES.name]),
+    Step("console lints", lint_console, needs=[CLIENTS.name]),
+]
+BUILD = Step("build, clippy and rustdoc", rust.build)
+# The simulations among the unit tests yield to all other threads, so they come last.
+UNITS = Step("unit tests", test_units, needs=[BUILD.name], after=["server tests"], is_test=True)
+
+
+def suite(name: str, action: Callable[[Runner], None], *after: str) -> Step:
+    """A step that tests the server's binary."""
+    return Step(
+        name, action, needs=[BUILD.name, CLIENTS.name], after=[*(lint.name for lint in LINTS), *after], is_test=True
+    )
+
+
+def tests() -> list[Step]:
+    usual = ["-k", f"not ({SLOW_DUMPS})"]
+    # The case of pages expects a scan in index order, which an optional rule chooses.
+    unoptimized = pytest("-k", "not page-fails-on-later-row", "tests/cases", QUIVER_TEST_TOPOLOGY="unoptimized")
+    drivers = ["-k", "asyncpg or defaults", "tests/clients/test_asyncpg.py", "tests/clients/test_java.py"]
+    return [
+        BUILD,
+        suite("clusters", pytest(*usual, "tests/cluster", "tests/released", "tests/manual", workers=2)),
+        suite(
+            "clients and PostgreSQL's answers",
+            pytest(*usual, "tests/differential", "tests/clients", "tests/cases", workers=2),
+        ),
+        suite("server tests", test_server),
+        UNITS,
+        suite("drivers through a follower", pytest(*drivers, QUIVER_TEST_TOPOLOGY="follower"), "clusters"),
+        suite("cases without optimizations", unoptimized, "drivers through a follower"),
+        suite("packages", test_packages, "cases without optimizations"),
+    ]
+
+
+def tools() -> list[Step]:
+    dumps = ["tests/differential/test_pg_dump.py", "tests/released/test_dumps.py"]
+    applications = pytest("tests/tools", *dumps, workers=2, venv=TARGET / "tools", QUIVER_APPS=str(TARGET / "apps"))
+    operations = pytest("tests/operations", venv=TARGET / "operations")
+    return [
+        PACKAGES,
+        CLIENTS,
+        BUILD,
+        Step("install applications", install("tests/tools/install"), needs=[CLIENTS.name]),
+        Step("install operators' tools", install("tests/operations/install"), needs=[CLIENTS.name]),
+        Step("applications and dumps", applications, needs=[BUILD.name, "install applications"], is_test=True),
+        Step("alerts and deployments", operations, needs=[BUILD.name, "install operators' tools"], is_test=True),
+        suite("console in a browser", test_console, "alerts and deployments"),
+    ]
+
+
+MODES: dict[str, Callable[[], list[Step]]] = {
+    "all": lambda: [FORMAT, PACKAGES, CLIENTS, *LINTS, *tests()],
+    "quick": lambda: [FORMAT, BUILD, UNITS],
+    "tools": tools,
+    "long": lambda: [PACKAGES, CLIENTS, *tests()],
+}
