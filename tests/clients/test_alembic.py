@@ -13,6 +13,8 @@ from alembic.script import ScriptDirectory
 from pgvector.sqlalchemy import BIT, HALFVEC, SPARSEVEC, VECTOR
 from sqlalchemy.dialects.postgresql import ARRAY, JSONB
 
+pytestmark = pytest.mark.one_of("config")
+
 ENVIRONMENT = """
 from alembic import context
 import sqlalchemy

@@ -20,7 +20,7 @@ from django_setup import alias, connection, schema  # noqa: F401
 from django_app.models import Item, Record, Sale, Seat
 
 UTC = dt.timezone.utc
-pytestmark = pytest.mark.usefixtures("schema")
+pytestmark = [pytest.mark.usefixtures("schema"), pytest.mark.one_of("alias")]
 
 
 @pytest.fixture

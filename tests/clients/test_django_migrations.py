@@ -11,6 +11,8 @@ from pgvector.django import HnswIndex
 from django_setup import alias, connection, migrate, schema  # noqa: F401
 from django_app.models import Item
 
+pytestmark = pytest.mark.one_of("alias")
+
 TABLES = ["django_migrations", "shelf_item", "shelf_record", "shelf_sale", "shelf_seat"]
 
 

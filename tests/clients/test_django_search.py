@@ -8,7 +8,7 @@ from django_setup import alias, connection, schema  # noqa: F401
 # isort: split
 from django_app.models import Item
 
-pytestmark = pytest.mark.usefixtures("items")
+pytestmark = [pytest.mark.usefixtures("items"), pytest.mark.one_of("alias")]
 WORDS = SearchVector("name", weight="A", config="english") + SearchVector("category", weight="B", config="english")
 
 

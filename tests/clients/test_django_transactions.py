@@ -10,7 +10,7 @@ from harness import waiting
 from django_setup import alias, connection, schema  # noqa: F401
 from django_app.models import Item
 
-pytestmark = pytest.mark.usefixtures("schema")
+pytestmark = [pytest.mark.usefixtures("schema"), pytest.mark.one_of("alias")]
 
 
 class Undone(Exception):

@@ -6,6 +6,7 @@ import random
 import numpy as np
 import psycopg
 import pytest
+from harness import runs
 
 ROWS = 5000
 DIM = 64
@@ -102,7 +103,7 @@ def connection(admin):
 def test_every_means_finds_the_same_rows_and_the_nearest_of_them(connection):
     rng = random.Random(21)
     found, wanted, filtered = 0, 0, set()
-    for turn in range(100):
+    for turn in range(runs.sized(40, 100)):
         where = predicate(rng)
         ids = {
             table: [row[0] for row in connection.execute(f"SELECT id FROM {table} WHERE {where} ORDER BY id").fetchall()]

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
+from harness import runs
 
 ROWS = """
 INSERT INTO items SELECT g, nullif(g % 97, 5), g % 3, timestamptz '2024-01-01' + g * 7 % 5000 * interval '1 minute',
@@ -116,6 +117,7 @@ def connection(server, request) -> Iterator[psycopg.Connection]:
         connection.execute("DROP TABLE items, asked, owners, regions")
 
 
+@pytest.mark.parametrize("connection", runs.sized([3], [1, 3]), indirect=True)
 def test_answers_do_not_depend_on_the_join_method(connection: psycopg.Connection) -> None:
     queries = [form.format(on=on) for form in FORMS for on in CONDITIONS] + OTHERS
     numbers = [36, 40, 1]

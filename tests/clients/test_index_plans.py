@@ -131,7 +131,7 @@ def change(connection: psycopg.Connection, dice: random.Random, ids: range) -> N
         connection.execute(f"DELETE FROM {table} WHERE a = {gone}")
 
 
-@pytest.mark.parametrize("shards", [1, 3])
+@pytest.mark.parametrize("shards", runs.sized([3], [1, 3]))
 def test_indexes_change_no_answer(server, shards: int) -> None:
     dice = random.Random(f"{runs.SEED} {shards}")
     with psycopg.connect(server.url(), autocommit=True) as connection:

@@ -22,7 +22,7 @@ MODES = {
     "simple": "preferQueryMode=simple",
     "strings": "stringtype=unspecified&defaultRowFetchSize=50",
 }
-GROUPS = ["types", "vectors", "metadata", "batches", "results", "copy", "sessions"]
+GROUPS = ["metadata", "batches", "results", "copy", "sessions"]
 
 
 @pytest.fixture(scope="module")
@@ -47,11 +47,19 @@ def run(server, classes, group, options):
 
 
 @pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("group", ["types", "vectors"])
+def test_values(server, classes, group, mode):
+    run(server, classes, group, MODES[mode])
+
+
+@pytest.mark.one_of("mode")
+@pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("group", GROUPS)
 def test_java(server, classes, group, mode):
     run(server, classes, group, MODES[mode])
 
 
+@pytest.mark.one_of("mode")
 @pytest.mark.parametrize("mode", ["defaults", "prepared", "simple"])
 def test_batches_rewritten_by_the_driver(server, classes, mode):
     run(server, classes, "batches", MODES[mode] + "&reWriteBatchedInserts=true")

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import psycopg
 from harness import runs
 
-ROUNDS = 6
+ROUNDS = runs.sized(3, 6)
 QUERIES = 30
 COLUMNS = {"id": False, "a": True, "b": True, "c": False}
 SCHEMA = """

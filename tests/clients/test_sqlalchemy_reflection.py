@@ -12,6 +12,8 @@ from sqlalchemy.orm import Session
 
 from engines import Database, every_driver
 
+pytestmark = pytest.mark.one_of("driver")
+
 # (column, its type in SQL, the type that SQLAlchemy shows)
 TYPES = [
     ("c_bool", "boolean", "BOOLEAN"),

@@ -90,6 +90,7 @@ def count(cluster: nodes.Cluster, table: str) -> int:
 
 
 @needs.ROOT
+@pytest.mark.one_of("cluster")
 def test_rows_are_refused_while_there_is_room_for_what_makes_room(cluster):
     running = processes(cluster)
     with cluster.connect() as connection:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from harness import nodes
+from harness import nodes, runs
 from psycopg import errors
 
 RATE = 3
@@ -93,7 +93,7 @@ def test_a_follower_applies_a_quota_to_the_next_statement(
         cluster.connect(cluster.leader()) as admin,
         cluster.connect_follower(a_follower(cluster), "prompt") as connection,
     ):
-        for turn in range(10):
+        for turn in range(runs.sized(3, 10)):
             admin.execute("ALTER ROLE prompt SET quiver.role_memory_limit = '1GB'")
             assert connection.execute(statement.format(turn), prepare=prepare).fetchone() == (40000,)
             admin.execute("ALTER ROLE prompt SET quiver.role_memory_limit = '256kB'")

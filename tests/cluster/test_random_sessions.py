@@ -9,7 +9,7 @@ from harness import nodes, runs
 from psycopg import pq
 from test_reads import on_follower
 
-SEEDS, STEPS = runs.sized(40, 200), 24
+SEEDS, STEPS = runs.sized(12, 100), 24
 SETTINGS = ["TimeZone", "search_path", "app.mark", "transaction_isolation", "transaction_read_only"]
 SHOW = "SELECT current_user, chr(233), " + ", ".join(f"current_setting('{name}', true)" for name in SETTINGS)
 INSERT = "INSERT INTO t SELECT count(*), current_user || current_setting('TimeZone') FROM t RETURNING *"

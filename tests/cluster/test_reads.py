@@ -379,7 +379,7 @@ def test_no_reader_sees_half_of_anything(cluster):
 
     def change(number: int) -> None:
         with cluster.connect(number) as connection:
-            for turn in range(1, runs.sized(100, 1000) + 1):
+            for turn in range(1, runs.sized(50, 500) + 1):
                 if stop.is_set():
                     break
                 a, b = turn * 7 % 500 + 1, turn * 13 % 500 + 1

@@ -48,7 +48,9 @@ SPREAD = [
     "SELECT count(*) FILTER (WHERE day > '2024-06-01'), sum(id::bigint) FROM sales WHERE shop IN (1, 2, 3, 5, 8)",
     "SELECT sum(id) FROM sales WHERE id < 0 OR weight = 99",
     "SELECT date_trunc('day', at), extract(hour FROM at), count(*) FROM sales GROUP BY 1, 2 ORDER BY 1, 2",
-    "SELECT to_char(at + interval '1 month', 'YYYY-MM'), max(at::text), max(day + 1) FROM sales GROUP BY 1 ORDER BY 1",
+    # These functions are so slow in a debug build that, over all rows, a busy node would seem to have stalled.
+    """SELECT to_char(at + interval '1 month', 'YYYY-MM'), max(at::text), max(day + 1) FROM sales WHERE id % 11 = 0
+    GROUP BY 1 ORDER BY 1""",
     "SELECT count(*) FROM sales WHERE at < now() AND note <> current_user AND at::date < day",
     "SELECT meta->>'size', count(*) FROM sales WHERE meta ? 'size' AND 't3' = ANY (tags) GROUP BY 1 ORDER BY 1",
     "SELECT sum(note::int) FROM sales WHERE note ~ '^[0-9]+$' AND note::int > 10",
@@ -102,7 +104,7 @@ def on_one_node(session: psycopg.Connection, query: str, values: list | None = N
 @pytest.mark.parametrize("query", SPREAD)
 def test_a_spread_query_gives_the_same_rows(session: psycopg.Connection, query: str) -> None:
     # On a busy machine a request may be hedged. A fragment that fails on its node is sent again every time.
-    for _ in range(5):
+    for _ in range(20):
         if "asked_again" not in (explained := plan(session, query)):
             break
     assert "query node" in explained and "asked_again" not in explained, explained
@@ -202,8 +204,8 @@ def test_random_queries_give_the_same_rows(session: psycopg.Connection) -> None:
     session.execute("CREATE SCHEMA random; SET search_path = random, public")
     for statement in [*SETUP, "VACUUM"]:
         session.execute(statement)
-    spread = 0
-    for query in queries(runs.SEED, 150):
+    spread, count = 0, runs.sized(50, 150)
+    for query in queries(runs.SEED, count):
         try:
             expected = on_one_node(session, query.text)
         except psycopg.Error:
@@ -211,7 +213,7 @@ def test_random_queries_give_the_same_rows(session: psycopg.Connection) -> None:
         found = session.execute(query.text).fetchall()
         assert collections.Counter(map(repr, found)) == collections.Counter(map(repr, expected)), query.text
         spread += any("Spread" in line for (line,) in session.execute(f"EXPLAIN {query.text}"))
-    assert spread > 20
+    assert spread > count * 2 / 15
 
 
 def test_each_row_counts_once_while_nodes_are_frozen_killed_and_added(

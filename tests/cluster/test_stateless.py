@@ -15,7 +15,7 @@ import numpy as np
 import prerequisites
 import psycopg
 import pytest
-from harness import nodes, servers
+from harness import nodes, runs, servers
 
 DIM, ROWS = 16, 6_000
 VECTORS = np.random.default_rng(1).normal(size=(ROWS, DIM)).round(3)
@@ -210,7 +210,7 @@ def left_over(connection: psycopg.Connection, store: pathlib.Path) -> int:
 def test_data_nodes_build_indexes_and_another_one_goes_on_when_one_fails(tmp_path: pathlib.Path) -> None:
     with shared(tmp_path, 1) as cluster, cluster.connect() as connection:
         create(connection, "docs", shards=1)
-        for turn, fault in enumerate([None, signal.SIGKILL, signal.SIGSTOP]):
+        for turn, fault in enumerate(runs.sized([signal.SIGKILL], [None, signal.SIGKILL, signal.SIGSTOP])):
             first, second = 11 + 2 * turn, 12 + 2 * turn
             cluster.add_stateless("data", first, second)
             connection.execute("DROP INDEX IF EXISTS graph")

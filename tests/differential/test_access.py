@@ -96,6 +96,7 @@ def tested(request):
         yield started
 
 
+@pytest.mark.one_of("tested")
 @pytest.mark.parametrize("script", SCRIPTS, ids=lambda it: it.stem)
 def test_the_same_is_allowed_and_refused(reference, tested, script):
     differences, roles = [], []

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from harness import servers
+from harness import runs, servers
 from psycopg import pq
 
 SCRIPTS = sorted((pathlib.Path(__file__).parent / "partitions").glob("*.sql"))
@@ -95,6 +95,7 @@ def tested(request):
         yield started
 
 
+@pytest.mark.one_of("tested")
 @pytest.mark.parametrize("script", SCRIPTS, ids=lambda it: it.stem)
 def test_answers_are_those_of_postgresql(reference, tested, script):
     differences = {}
@@ -127,7 +128,7 @@ VALUES = {
     ],
     "interval": ["-1 day", "0", "1 hour", "24 hours", "29 days", "1 month", "1 year"],
 }
-TREES, CONDITIONS = 12, 40
+TREES, CONDITIONS = runs.sized(5, 12), 40
 
 
 def random_bounds(rng: random.Random, types: dict[str, str]) -> tuple[str, list[str]]:

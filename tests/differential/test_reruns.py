@@ -3,13 +3,14 @@
 import itertools
 
 import pytest
+from harness import runs
 from harness.answers import Session
 from reruns import campaign
 from reruns.connections import TIMED_OUT, Answer, compare
 from reruns.reduce import script
 from reruns.rounds import Round
 
-EXECUTIONS = 2500
+EXECUTIONS = runs.sized(800, 2500)
 TIMEOUTS_MAX = 2
 # The shares of statements that find rows, fail or are refused vary with the seed. The close bounds hold for this one.
 TUNED_SEED = 1

@@ -5,10 +5,11 @@ QUIVER_TEXTS=20000 pytest tests/differential/test_text_search.py --seed=7
 
 import os
 
+from harness import runs
 from harness.answers import Session, Statement, both
 from text_samples import CALLS, calls
 
-TEXTS = int(os.environ.get("QUIVER_TEXTS", "160"))
+TEXTS = int(os.environ.get("QUIVER_TEXTS", runs.sized(60, 160)))
 SHOWN = 20
 
 

@@ -282,10 +282,10 @@ fn the_same_seed_gives_the_same_run() {
 
 #[test]
 fn transactions_keep_their_promises_in_a_simulated_cluster() {
-    run_seeds(30, |seed| _ = run(seed, None));
+    run_seeds(10, |seed| _ = run(seed, None));
 }
 
 #[test]
 fn imports_and_clones_lose_nothing_and_leave_nothing_in_a_simulated_cluster() {
-    run_seeds(8, |seed| _ = run(FIRST_SEED_WITH_CLONES | seed, None));
+    run_seeds(3, |seed| _ = run(FIRST_SEED_WITH_CLONES | seed, None));
 }

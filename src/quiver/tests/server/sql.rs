@@ -1,10 +1,14 @@
 //! Runs every `tests/sql/**/*.slt` over the wire, each file on a database folder of its own.
 
 use crate::support::topology::Topology;
-use crate::support::{CHECKOUT, try_connect};
+use crate::support::{CHECKOUT, sized, try_connect};
+use futures::StreamExt;
 use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, MakeConnection, Record, Runner, TestError};
 use std::path::{Path, PathBuf};
 use tokio_postgres::{Client, SimpleQueryMessage};
+
+/// A file keeps one core busy, and all files together take longer than the other tests of this binary.
+const FILES_AT_ONCE: usize = 2;
 
 /// A connection as sqllogictest sees it: results as text.
 struct Wire {
@@ -104,17 +108,21 @@ async fn every_file_answers_as_written() {
     run(&chosen_files(), Topology::chosen()).await;
 }
 
-/// A cluster takes long to start, so the default run has time for only some of the files.
+/// A usual run has time to repeat only every `step`th file in another topology. A long run repeats all.
+fn share_of_files(step: usize) -> Vec<PathBuf> {
+    chosen_files().into_iter().step_by(sized(step, 1)).collect()
+}
+
+/// A follower must answer as the leader does.
 #[tokio::test(flavor = "multi_thread")]
-async fn some_files_answer_the_same_through_a_follower() {
-    let files: Vec<PathBuf> = chosen_files().into_iter().step_by(12).collect();
-    run(&files, Topology::Follower).await;
+async fn files_answer_the_same_through_a_follower() {
+    run(&share_of_files(24), Topology::Follower).await;
 }
 
 /// The plan cache, inline execution and the optional rules must change no answer.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_file_answers_the_same_without_optimizations() {
-    run(&chosen_files(), Topology::Unoptimized).await;
+async fn files_answer_the_same_without_optimizations() {
+    run(&share_of_files(7), Topology::Unoptimized).await;
 }
 
 /// These files count how often cached plans are used.
@@ -148,32 +156,31 @@ const OF_ONE_NODE: [&str; 4] = [
     "quiver/statistics.slt",
 ];
 
-async fn run(found: &[PathBuf], topology: Topology) {
-    let mut failures = Vec::new();
-    for file in found {
-        let skipped: &[&str] = match topology {
-            Topology::Follower => &OF_ONE_NODE,
-            Topology::Unoptimized => &OF_THE_PLAN_CACHE,
-            Topology::Single | Topology::QueryNodes => &[],
-        };
-        if skipped.iter().any(|name| file.ends_with(name)) {
-            println!("skip {}", file.display());
-            continue;
-        }
-        let deployment = topology.start().await;
-        let address = deployment.address;
-        let mut runner = Runner::new(move || async move { Ok(Wire { client: try_connect(address).await? }) });
-        let outcome = match topology {
-            Topology::Unoptimized => run_ignoring_plans(&mut runner, file).await,
-            _ => runner.run_file_async(file).await,
-        };
-        match outcome {
-            Ok(()) => println!("ok   {}", file.display()),
-            Err(error) => {
-                println!("FAIL {}\n{}", file.display(), error.display(false));
-                failures.push(file);
-            }
-        }
+/// Runs a file on servers of its own, and returns whether it has passed.
+async fn run_file(file: &Path, topology: Topology) -> bool {
+    let deployment = topology.start().await;
+    let address = deployment.address;
+    let mut runner = Runner::new(move || async move { Ok(Wire { client: try_connect(address).await? }) });
+    let outcome = match topology {
+        Topology::Unoptimized => run_ignoring_plans(&mut runner, file).await,
+        _ => runner.run_file_async(file).await,
+    };
+    match &outcome {
+        Ok(()) => println!("ok   {}", file.display()),
+        Err(error) => println!("FAIL {}\n{}", file.display(), error.display(false)),
     }
+    outcome.is_ok()
+}
+
+async fn run(found: &[PathBuf], topology: Topology) {
+    let left_out: &[&str] = match topology {
+        Topology::Follower => &OF_ONE_NODE,
+        Topology::Unoptimized => &OF_THE_PLAN_CACHE,
+        Topology::Single | Topology::QueryNodes => &[],
+    };
+    let files = found.iter().filter(|file| !left_out.iter().any(|name| file.ends_with(name)));
+    let runs = files.map(|file| async move { (!run_file(file, topology).await).then_some(file) });
+    let outcomes: Vec<_> = futures::stream::iter(runs).buffer_unordered(FILES_AT_ONCE).collect().await;
+    let failures: Vec<_> = outcomes.into_iter().flatten().collect();
     assert!(failures.is_empty(), "{} of {} files failed: {failures:?}", failures.len(), found.len());
 }

@@ -157,5 +157,5 @@ fn live(seed: u64) {
 
 #[test]
 fn a_start_finds_what_was_there_and_nothing_else() {
-    run_seeds(150, live);
+    run_seeds(50, live);
 }

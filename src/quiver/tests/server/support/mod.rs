@@ -31,13 +31,15 @@ pub(crate) fn seed() -> u64 {
     seed
 }
 
-/// How often a test kills its server: `QUIVER_KILLS` times, or else `usual` or `long` times by the length of the run.
+/// Chooses a count by the length of the run.
+pub(crate) fn sized(usual: usize, long: usize) -> usize {
+    if std::env::var("QUIVER_LONG").is_ok_and(|it| it == "1") { long } else { usual }
+}
+
+/// How often a test kills its server, unless `QUIVER_KILLS` says otherwise.
 pub(crate) fn kills(usual: usize, long: usize) -> usize {
-    match std::env::var("QUIVER_KILLS") {
-        Ok(kills) => kills.parse().expect("QUIVER_KILLS is a number"),
-        Err(_) if std::env::var("QUIVER_LONG").is_ok_and(|it| it == "1") => long,
-        Err(_) => usual,
-    }
+    std::env::var("QUIVER_KILLS")
+        .map_or(sized(usual, long), |it| it.parse().expect("QUIVER_KILLS is a number"))
 }
 
 /// A `quiver start` of its own. Killed when dropped.

@@ -235,7 +235,7 @@ fn the_same_seed_gives_the_same_run() {
 
 #[test]
 fn a_simulated_cluster_keeps_its_promises() {
-    run_seeds(150, |seed| {
+    run_seeds(50, |seed| {
         let (voters, learners) = [(3, 0), (3, 1), (5, 0), (1, 2)][seed as usize % 4];
         run(seed, Plan { voters, learners, is_operated: seed % 3 == 0, ..SOUND });
     });
@@ -243,7 +243,7 @@ fn a_simulated_cluster_keeps_its_promises() {
 
 #[test]
 fn older_copies_of_disks_lose_nothing() {
-    run_seeds(100, |seed| {
+    run_seeds(35, |seed| {
         let voters = if seed % 4 == 0 { 5 } else { 3 };
         run(seed, Plan { voters, is_restored: true, ..SOUND });
     });

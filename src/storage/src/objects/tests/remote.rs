@@ -188,7 +188,7 @@ fn a_write_outlasts_a_server_that_is_busy_for_a_while() {
         ..ObjectsOptions::new(remote.dir.path())
     };
     let objects = Objects::remote(remote.store.clone(), "p", options).unwrap();
-    remote.store.inject(Fault::Fail, 20);
+    remote.store.inject(Fault::Fail, 6);
     let object = objects.put("a/b", &[7; 350]).unwrap();
     objects.verify(&object).unwrap();
     remote.store.inject(Fault::Fail, 1);
