@@ -5,6 +5,9 @@ COPY Cargo.toml Cargo.lock ./
 COPY benches benches
 COPY demo demo
 COPY src src
+# Cargo reads every member of the workspace, but builds only the server.
+COPY tests/clients/rust tests/clients/rust
+COPY tests/s3-server tests/s3-server
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/quiver/target \
     cargo build --locked --release --bin quiver \
     && strip --strip-debug -o /usr/local/bin/quiver target/release/quiver
