@@ -8,6 +8,9 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
+/// How often one reservation evicts caches. Another thread can take the freed memory before the reservation does.
+const EVICTIONS_MAX: usize = 8;
+
 /// A shared limit in bytes.
 #[derive(Debug)]
 pub struct MemoryBudget {
@@ -167,15 +170,16 @@ impl MemoryBudget {
 
     /// Adds `bytes` to the count if they fit, after evicting caches if that helps. The error is the count otherwise.
     fn add_evicting(&self, bytes: usize) -> std::result::Result<(), usize> {
-        add_within(&self.used_bytes, bytes, self.limit_bytes).or_else(|used| {
+        for _ in 0..EVICTIONS_MAX {
+            let Err(used) = add_within(&self.used_bytes, bytes, self.limit_bytes) else { return Ok(()) };
             let caches = self.live_caches();
             // A request that fails in any case must not cost the other sessions their caches.
             if self.shortfall(bytes) > caches.iter().map(|cache| cache.reserved_bytes()).sum() {
                 return Err(used);
             }
             self.evict_for(bytes, &caches);
-            add_within(&self.used_bytes, bytes, self.limit_bytes)
-        })
+        }
+        add_within(&self.used_bytes, bytes, self.limit_bytes)
     }
 
     /// A reservation of nothing, to grow later.
