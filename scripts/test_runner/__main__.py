@@ -5,7 +5,7 @@
     scripts/test tools    whole applications, migration tools, the console and the deployment files
     scripts/test long     the tests of the first mode with a new seed and more repetitions
 
-Everything is installed into Cargo's target directory, and root is not needed. Tests that lack an optional client or root are
+Clients are installed into Cargo's target directory, and root is not needed. Tests that lack an optional client or root are
 skipped and listed at the end. With CI=true, a skipped test is a failure.
 """
 

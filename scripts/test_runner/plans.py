@@ -4,6 +4,7 @@ All lints end before the first test starts. Three sequences of tests then run si
 those that mostly compute, and the Rust tests.
 """
 
+import dataclasses
 import os
 import shutil
 import sys
@@ -83,10 +84,6 @@ def test_packages(runner: Runner) -> None:
     runner.run(sys.executable, "scripts/package", "--program", output / "quiver", "--output", output, env=pinned)
 
 
-def install(script: str) -> Callable[[Runner], None]:
-    return lambda runner: runner.run(script, TARGET)
-
-
 def test_console(runner: Runner) -> None:
     runner.run("tests/console/run", TARGET, env=PROGRAMS)
 
@@ -131,24 +128,42 @@ def tests() -> list[Step]:
 
 
 def tools() -> list[Step]:
+    build = Step("build without test features", rust.build_as_released)
     dumps = ["tests/differential/test_pg_dump.py", "tests/released/test_dumps.py"]
-    applications = pytest("tests/tools", *dumps, workers=2, venv=TARGET / "tools", QUIVER_APPS=str(TARGET / "apps"))
-    operations = pytest("tests/operations", venv=TARGET / "operations")
+
+    def test_applications(runner: Runner) -> None:
+        if not shutil.which("npm"):
+            runner.skip("the applications and dumps", "needs npm (apt-get install nodejs npm)")
+            return
+        runner.run("tests/tools/install", TARGET)
+        pytest("tests/tools", *dumps, workers=2, venv=TARGET / "tools", QUIVER_APPS=str(TARGET / "apps"))(runner)
+
+    def test_operations(runner: Runner) -> None:
+        if not (shutil.which("apt-get") and shutil.which("micromamba")):
+            runner.skip("the alerts and deployments", "needs apt-get and micromamba to download their tools")
+            return
+        runner.run("tests/operations/install", TARGET)
+        pytest("tests/operations", venv=TARGET / "operations")(runner)
+
+    needs = [build.name, CLIENTS.name]
     return [
         PACKAGES,
         CLIENTS,
-        BUILD,
-        Step("install applications", install("tests/tools/install"), needs=[CLIENTS.name]),
-        Step("install operators' tools", install("tests/operations/install"), needs=[CLIENTS.name]),
-        Step("applications and dumps", applications, needs=[BUILD.name, "install applications"], is_test=True),
-        Step("alerts and deployments", operations, needs=[BUILD.name, "install operators' tools"], is_test=True),
-        suite("console in a browser", test_console, "alerts and deployments"),
+        build,
+        Step("applications and dumps", test_applications, needs, is_test=True),
+        Step("alerts and deployments", test_operations, needs, is_test=True),
+        Step("console in a browser", test_console, needs, after=["alerts and deployments"], is_test=True),
     ]
 
 
+def limited(steps: list[Step], minutes_max: int) -> list[Step]:
+    return [dataclasses.replace(step, minutes_max=minutes_max) if step.is_test else step for step in steps]
+
+
 MODES: dict[str, Callable[[], list[Step]]] = {
-    "all": lambda: [FORMAT, PACKAGES, CLIENTS, *LINTS, *tests()],
+    # A test that hangs must fail, with its output, before CI gives up on the whole run.
+    "all": lambda: [FORMAT, PACKAGES, CLIENTS, *LINTS, *limited(tests(), 50)],
     "quick": lambda: [FORMAT, BUILD, UNITS],
     "tools": tools,
-    "long": lambda: [PACKAGES, CLIENTS, *tests()],
+    "long": lambda: [PACKAGES, CLIENTS, *limited(tests(), 240)],
 }

@@ -1,6 +1,6 @@
 """Builds, lints and runs the Rust code.
 
-One cargo command builds all targets for every mode, so that no crate is compiled twice with different features. The script
+One cargo command builds all targets, so that no crate is compiled twice with different features. The script
 `compile-and-lint` runs clippy and rustdoc as part of that build.
 """
 
@@ -37,6 +37,11 @@ def build(runner: Runner) -> None:
     runner.run("cargo", "build", *options, env={"RUSTC_WORKSPACE_WRAPPER": str(wrapper())}, stdout=ARTIFACTS)
 
 
+def build_as_released(runner: Runner) -> None:
+    """Builds the server without the features that the unit tests turn on, as `cargo run` and a release do."""
+    runner.run("cargo", "build", "--locked", "--package", "quiver", "--package", "s3-server")
+
+
 def run_tests(runner: Runner, kinds: set[str], arguments: Sequence[str] = ()) -> None:
     """Runs the test binaries of these kinds of targets as cargo would, also after one of them has failed."""
     messages = [json.loads(line) for line in ARTIFACTS.read_text().splitlines()]
@@ -47,7 +52,7 @@ def run_tests(runner: Runner, kinds: set[str], arguments: Sequence[str] = ()) ->
         package = Path(binary["manifest_path"]).parent
         env = {"CARGO_MANIFEST_DIR": str(package), "CARGO_PKG_NAME": binary["target"]["name"].replace("_", "-")}
         try:
-            runner.run(binary["executable"], *arguments, env=env, cwd=package)
+            runner.run(binary["executable"], "--quiet", *arguments, env=env, cwd=package)
         except StepFailed:
             failed = True
     if failed:

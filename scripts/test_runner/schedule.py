@@ -16,11 +16,10 @@ from pathlib import Path
 
 from .paths import ROOT
 
-# A command that takes longer has hung.
-COMMAND_SECONDS_MAX = 2 * 3600
 # How long the commands of an interrupted run get to stop their servers and remove their mounts and network namespaces.
 STOP_SECONDS = 20
 FAILURE_LINES_MAX = 400
+INTERRUPTED_LINES_MAX = 10
 # The closing lines of cargo's and pytest's test runs.
 TOTALS = re.compile(r"^(?:test result: .*|\d+ (?:passed|skipped).* in [\d.]+s.*)$", re.MULTILINE)
 # A step reports a skip by printing such a line.
@@ -34,8 +33,9 @@ class StepFailed(Exception):
 class Runner:
     """Runs the commands of one step, with their output in the step's log."""
 
-    def __init__(self, log: Path) -> None:
+    def __init__(self, log: Path, minutes_max: int) -> None:
         self.log = log
+        self._minutes_max = minutes_max
         self.cpu_seconds = 0.0
         self._group: int | None = None
         self._is_stopped = False
@@ -67,7 +67,7 @@ class Runner:
                 process_group=0,
             )
         self._group = process.pid
-        watchdog = threading.Timer(COMMAND_SECONDS_MAX, self.send, [signal.SIGKILL])
+        watchdog = threading.Timer(self._minutes_max * 60, self._give_up)
         watchdog.daemon = True
         watchdog.start()
         _, status, usage = os.wait4(process.pid, 0)
@@ -80,6 +80,10 @@ class Runner:
         if process.returncode != 0:
             self.write(f"{words[0]} ended with status {process.returncode}.")
             raise StepFailed
+
+    def _give_up(self) -> None:
+        self.write(f"\nThe command has not ended within {self._minutes_max} minutes, so it is killed.")
+        self.send(signal.SIGKILL)
 
     def send(self, number: int) -> None:
         """Sends a signal to the running command and its children."""
@@ -102,6 +106,8 @@ class Step:
     after: Sequence[str] = ()
     # A failed test lets the other tests finish. Any other failure, such as a lint, ends the run at once.
     is_test: bool = False
+    # A command that takes longer has hung.
+    minutes_max: int = 120
 
 
 @dataclass
@@ -157,7 +163,7 @@ def run(steps: Sequence[Step], logs: Path) -> dict[str, Result]:
         while True:
             for step in [step for step in waiting if is_ready(step)]:
                 waiting.remove(step)
-                runner = Runner(logs / f"{re.sub(r'[^a-z0-9]+', '-', step.name.lower())}.log")
+                runner = Runner(logs / f"{re.sub(r'[^a-z0-9]+', '-', step.name.lower())}.log", step.minutes_max)
                 thread = threading.Thread(target=work, args=(step, runner), daemon=True)
                 running[step.name] = runner, thread
                 print(f"[{clock(time.monotonic() - start):>5}] started: {step.name}", flush=True)
@@ -170,6 +176,11 @@ def run(steps: Sequence[Step], logs: Path) -> dict[str, Result]:
             announce(step, result, runner.log)
             if not result.passed and not step.is_test:
                 break
+    except KeyboardInterrupt:
+        for name, (runner, _) in running.items():
+            tail = runner.log.read_text(errors="replace").splitlines()[-INTERRUPTED_LINES_MAX:]
+            print(f"\nStill running: {name}", *tail, sep="\n", flush=True)
+        raise
     finally:
         stop(list(running.values()))
     return results
