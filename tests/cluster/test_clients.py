@@ -34,8 +34,7 @@ def test_a_cut_off_node_sends_clients_on(tmp_path):
                 with psycopg.connect(conninfo, connect_timeout=waiting.PATIENCE) as connection:
                     assert connection.info.host != cluster.nodes[lost].host
                 assert time.monotonic() - begun < ELECTION_SECONDS
-            # A busy machine can delay any one attempt.
-            waiting.until("a prompt refusal", lambda lost=lost: seconds_to_refusal(cluster, lost) < 2)
+            waiting.within_attempts("a prompt refusal", lambda lost=lost: seconds_to_refusal(cluster, lost) < 2)
             net.heal()
             cluster.wait_whole(3)
 

@@ -91,8 +91,7 @@ def test_a_stop_hands_the_lead_over(three):
         three.wait_whole(3)
         return seconds
 
-    # A busy machine can delay any one attempt.
-    waiting.until("a write soon after a stop", lambda: seconds_to_next_write() < 5)
+    waiting.within_attempts("a write soon after a stop", lambda: seconds_to_next_write() < 5)
 
 
 def test_a_lost_disk_fills_itself_again(three):

@@ -5,7 +5,7 @@ import time
 import urllib.error
 import urllib.request
 
-from harness import nodes, workload
+from harness import nodes, waiting, workload
 
 
 def ask(node: nodes.Node, path: str) -> str:
@@ -36,7 +36,7 @@ def test_nodes_say_when_the_next_one_may_be_restarted(tmp_path):
         victim = next(number for number in cluster.nodes if number != leader)
 
         def is_kill_noticed_at_once() -> bool:
-            """The leader must not wait for a report to be overdue. A busy machine may need several attempts to show that."""
+            """The leader must not wait for a report to be overdue."""
             if cluster.nodes[victim].process is None:
                 cluster.start(victim)
             cluster.wait_for("all are there", lambda: all(map(may_restart, cluster.nodes.values())))
@@ -54,7 +54,7 @@ def test_nodes_say_when_the_next_one_may_be_restarted(tmp_path):
             metrics = ask(cluster.nodes[leader], "/metrics").splitlines()
             return sorted(line.rsplit(" ", 1)[1] for line in metrics if line.startswith("quiver_node_alive{"))
 
-        cluster.wait_for("the leader notices a kill at once", is_kill_noticed_at_once)
+        waiting.within_attempts("the leader notices a kill at once", is_kill_noticed_at_once)
         # The dead one may be started again; without one of the others there is no majority.
         cluster.wait_for("only the dead node may restart", lambda: listed_verdicts() == ["f", "f", "t"])
         cluster.wait_for("two nodes are alive", lambda: alive_metrics() == ["0", "1", "1"])

@@ -210,7 +210,7 @@ def left_over(connection: psycopg.Connection, store: pathlib.Path) -> int:
 def test_data_nodes_build_indexes_and_another_one_goes_on_when_one_fails(tmp_path: pathlib.Path) -> None:
     with shared(tmp_path, 1) as cluster, cluster.connect() as connection:
         create(connection, "docs", shards=1)
-        for turn, fault in enumerate(runs.sized([signal.SIGKILL], [None, signal.SIGKILL, signal.SIGSTOP])):
+        for turn, fault in enumerate([*runs.sized([], [None]), signal.SIGKILL, signal.SIGSTOP]):
             first, second = 11 + 2 * turn, 12 + 2 * turn
             cluster.add_stateless("data", first, second)
             connection.execute("DROP INDEX IF EXISTS graph")

@@ -13,7 +13,7 @@ import pathlib
 
 import psycopg
 import pytest
-from harness import servers
+from harness import runs, servers
 from psycopg import pq
 
 SCRIPTS = sorted((pathlib.Path(__file__).parent / "access").glob("*.sql"))
@@ -90,14 +90,23 @@ def client_of(server: servers.Server):
             admin.execute(f"DROP ROLE {', '.join(ROLES)}")
 
 
-@pytest.fixture(scope="module", params=["single", "follower", "query-nodes"])
+# A usual run has time for one topology per file. Only the first two files have searches, which query nodes run.
+USUAL_TOPOLOGIES = {"privileges": "query-nodes", "row_security": "query-nodes", "grants": "follower"}
+RUNS = [
+    (topology, script)
+    for topology in ["single", "follower", "query-nodes"]
+    for script in SCRIPTS
+    if runs.IS_LONG or topology == USUAL_TOPOLOGIES.get(script.stem, "single")
+]
+
+
+@pytest.fixture(scope="module")
 def tested(request):
     with servers.TOPOLOGIES[request.param](os.environ["QUIVER_BIN"]) as started:
         yield started
 
 
-@pytest.mark.one_of("tested")
-@pytest.mark.parametrize("script", SCRIPTS, ids=lambda it: it.stem)
+@pytest.mark.parametrize(("tested", "script"), RUNS, indirect=["tested"], ids=lambda it: getattr(it, "stem", it))
 def test_the_same_is_allowed_and_refused(reference, tested, script):
     differences, roles = [], []
     with client_of(servers.at(reference.url)) as theirs, client_of(tested) as ours:

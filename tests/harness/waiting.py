@@ -20,6 +20,11 @@ LONG_SLEEP = "SELECT pg_sleep(600)"
 PAUSE_MIN, PAUSE_MAX = 0.01, 0.1
 
 
+def within_attempts(what: str, attempt: Callable[[], bool]) -> None:
+    """Requires a promised latency in one of three attempts, because a busy machine can delay any one of them."""
+    assert any(attempt() for _ in range(3)), f"not in three attempts: {what}"
+
+
 def until(
     what: str,
     condition: Callable[[], T | None],
