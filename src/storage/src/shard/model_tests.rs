@@ -585,16 +585,11 @@ fn run(seed: u64, steps: usize) -> BTreeMap<&'static str, u64> {
 #[test]
 fn random_histories_agree_with_a_map() {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let seed = number("QUIVER_TEST_SEED");
-    let (first, seeds) = match (seed, number("QUIVER_LONG")) {
-        (Some(seed), _) => (seed, 1),
-        (None, Some(1)) => (number("QUIVER_SEED").unwrap_or(0), 200),
-        (None, _) => (0, 40),
-    };
-    let seeds = number("QUIVER_TEST_SEQUENCES").unwrap_or(seeds);
+    let (seed, is_long) = (number("QUIVER_SEED"), number("QUIVER_LONG") == Some(1));
+    let (first, seeds) = (seed.unwrap_or(0), if is_long { 200 } else { seed.map_or(40, |_| 1) });
     let mut done: BTreeMap<&'static str, u64> = BTreeMap::new();
     for seed in first..first + seeds {
-        println!("QUIVER_TEST_SEED={seed}");
+        println!("QUIVER_SEED={seed}");
         run(seed, 80).into_iter().for_each(|(what, count)| *done.entry(what).or_default() += count);
     }
     println!("{done:?}");
