@@ -1,7 +1,8 @@
 """The steps of each mode of `scripts/test`, and their order.
 
-All lints end before the first test starts. Three sequences of tests then run side by side: the Python suites that mostly wait,
-those that mostly compute, and the Rust tests.
+All lints end before the first test starts. Two sequences of tests then run side by side: one begins with the clusters, which
+mostly wait, and the other has the suites that mostly compute. That keeps two cores busy, and more load would only make the nodes
+of the clusters miss their deadlines.
 """
 
 import dataclasses
@@ -97,7 +98,7 @@ LINTS = [
 ]
 BUILD = Step("build, clippy and rustdoc", rust.build)
 # The simulations among the unit tests yield to all other threads, so they come last.
-UNITS = Step("unit tests", test_units, needs=[BUILD.name], after=["server tests"], is_test=True)
+UNITS = Step("unit tests", test_units, needs=[BUILD.name], after=["packages"], is_test=True)
 
 
 def suite(name: str, action: Callable[[Runner], None], *after: str) -> Step:
@@ -115,15 +116,16 @@ def tests() -> list[Step]:
     return [
         BUILD,
         suite("clusters", pytest(*usual, "tests/cluster", "tests/released", "tests/manual", workers=2)),
-        suite(
-            "clients and PostgreSQL's answers",
-            pytest(*usual, "tests/differential", "tests/clients", "tests/cases", workers=2),
-        ),
-        suite("server tests", test_server),
-        UNITS,
         suite("drivers through a follower", pytest(*drivers, QUIVER_TEST_TOPOLOGY="follower"), "clusters"),
         suite("cases without optimizations", unoptimized, "drivers through a follower"),
         suite("packages", test_packages, "cases without optimizations"),
+        UNITS,
+        suite("server tests", test_server),
+        suite(
+            "clients and PostgreSQL's answers",
+            pytest(*usual, "tests/differential", "tests/clients", "tests/cases", workers=3),
+            "server tests",
+        ),
     ]
 
 
@@ -162,7 +164,7 @@ def limited(steps: list[Step], minutes_max: int) -> list[Step]:
 
 MODES: dict[str, Callable[[], list[Step]]] = {
     # A test that hangs must fail, with its output, before CI gives up on the whole run.
-    "all": lambda: [FORMAT, PACKAGES, CLIENTS, *LINTS, *limited(tests(), 50)],
+    "all": lambda: [FORMAT, PACKAGES, CLIENTS, *LINTS, *limited(tests(), 65)],
     "quick": lambda: [FORMAT, BUILD, UNITS],
     "tools": tools,
     "long": lambda: [PACKAGES, CLIENTS, *limited(tests(), 240)],

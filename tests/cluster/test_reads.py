@@ -95,9 +95,10 @@ def test_pg_stat_statements_adds_up_all_nodes(cluster):
         for n in range(30 * times):
             place.execute(f"SELECT 1 AS shape_{n}" + "".join(f", 1 AS {'x' * 55}{at}" for at in range(260)))
     counted = "SELECT calls, count(*) FROM pg_stat_statements WHERE query ~ '^SELECT .. AS shape' GROUP BY 1 ORDER BY 1"
-    assert places[2].execute(counted).fetchall() == [(1, 30), (2, 30), (3, 30)]
+    # The view leaves out a node that is slow to answer.
+    cluster.wait_for("the sums", lambda: places[2].execute(counted).fetchall() == [(1, 30), (2, 30), (3, 30)])
     places[2].execute("SELECT pg_stat_statements_reset()")
-    assert places[0].execute(counted).fetchall() == []
+    cluster.wait_for("the reset", lambda: all(place.execute(counted).fetchall() == [] for place in places))
 
 
 def test_a_transaction_begins_here_and_writes_there(cluster):
