@@ -35,4 +35,6 @@ def expected(version: str) -> dict[str, object]:
 
 def unpack(archive: pathlib.Path, folder: pathlib.Path) -> None:
     with tarfile.open(archive) as tar:
-        tar.extractall(folder, filter="data")
+        # Debian 12's Python has no filters. Later versions warn unless one is chosen.
+        tar.extraction_filter = getattr(tarfile, "data_filter", None)
+        tar.extractall(folder)

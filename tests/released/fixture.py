@@ -208,7 +208,7 @@ def started(program: str, scratch: str) -> Iterator[nodes.Cluster]:
 @contextlib.contextmanager
 def released_addresses() -> Iterator[None]:
     """One test at a time can have the addresses that the folders name."""
-    with open(pathlib.Path(tempfile.gettempdir()) / "quiver-released-cluster.lock", "w") as lock:
+    with open(pathlib.Path(tempfile.gettempdir()) / f"quiver-released-cluster-{os.getuid()}.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 
