@@ -1,6 +1,6 @@
 //! Builds a graph over vectors in a flat file and prints recall and speed at each ef as JSON, for `bench/`.
 //!
-//! `sweep FOLDER DIM THREADS EF,EF,… [QUANTIZATION]`: the folder holds `base` and `queries` (f32, little-endian, row after row) and `truth` (i32, the ten
+//! `sweep FOLDER DIM THREADS EF,EF,… [QUANTIZATION [METRIC]]`: the folder holds `base` and `queries` (f32, little-endian, row after row) and `truth` (i32, the ten
 //! nearest rows of each query). One thread searches; a speed is the best of three passes, by the clock,
 //! with passes at all other efs between them. Vectors and graph are files that are mapped, written in pieces like a server's, which Linux may keep in
 //! huge pages.
@@ -22,10 +22,16 @@ const PIECE_BYTES: usize = 2 << 20;
 
 fn main() -> Result<(), AnyError> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [folder, dim, threads, efs, quantization @ ..] = arguments.as_slice() else {
-        return Err("usage: sweep FOLDER DIM THREADS EF,EF,… [QUANTIZATION]".into());
+    let [folder, dim, threads, efs, options @ ..] = arguments.as_slice() else {
+        return Err("usage: sweep FOLDER DIM THREADS EF,EF,… [QUANTIZATION [l2|cosine|ip]]".into());
     };
-    let quantization = quantization.first().map_or(Ok(Quantization::Auto), |text| text.parse())?;
+    let quantization = options.first().map_or(Ok(Quantization::Auto), |text| text.parse())?;
+    let metric = match options.get(1).map(String::as_str) {
+        None | Some("l2") => Metric::L2,
+        Some("cosine") => Metric::Cosine,
+        Some("ip") => Metric::InnerProduct,
+        Some(other) => return Err(format!("unknown metric {other}").into()),
+    };
     let (folder, dim, threads) = (Path::new(folder), dim.parse()?, threads.parse()?);
     let base = floats(&folder.join("base"))?;
     let queries = floats(&folder.join("queries"))?;
@@ -39,15 +45,14 @@ fn main() -> Result<(), AnyError> {
     let control = BuildControl { threads, ..BuildControl::unlimited() };
     let mut graph = Vec::new();
     let params = HnswParams { quantization, ..HnswParams::default() };
-    HnswGraph::build(&vectors, Metric::L2, params, None, &control, &mut graph)?;
+    HnswGraph::build(&vectors, metric, params, None, &control, &mut graph)?;
     let build = began.elapsed().as_secs_f64();
     let size = graph.len();
     let graph = VectorIndex::open(mapped(&folder.join("graph"), &graph)?)?;
 
     let efs = efs.split(',').map(str::parse).collect::<Result<Vec<usize>, _>>()?;
     let lines = sweep(&efs, &queries, &truth, |query, ef| {
-        let found =
-            search_segment(&vectors, Some(&graph), Metric::L2, query, K, Effort::new(ef, 1), None, false);
+        let found = search_segment(&vectors, Some(&graph), metric, query, K, Effort::new(ef, 1), None, false);
         found.neighbors.iter().map(|it| it.row).collect()
     });
     println!("{{\"build_s\": {build:.2}, \"bytes\": {size}, \"ef\": {{{}}}}}", lines.join(", "));

@@ -52,6 +52,9 @@ pub struct Rival {
 }
 
 impl Effort {
+    /// Has every row considered, by its code where that bounds its distance.
+    pub const EXHAUSTIVE: Effort = Effort { ef: u32::MAX as usize, probes: u32::MAX as usize, rival: None };
+
     /// So many candidates and lists, and no other segments.
     pub fn new(ef: usize, probes: usize) -> Effort {
         Effort { ef, probes, rival: None }

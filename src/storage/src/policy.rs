@@ -2,7 +2,10 @@
 
 use crate::job::{Job, JobInput, JobKind};
 use crate::merge::unknown_columns;
-use crate::run::{undeclared, wanted_cold_lists, wanted_graphs, wanted_lookups, wanted_orders, wanted_texts};
+use crate::run::{
+    outdated_graphs, undeclared, wanted_cold_lists, wanted_graphs, wanted_lookups, wanted_orders,
+    wanted_texts,
+};
 use crate::sealed::Sealed;
 use crate::snapshot::part::Part;
 use crate::version::Version;
@@ -115,6 +118,7 @@ impl Policy<'_> {
             .or_else(|| self.build_index())
             .or_else(|| self.write_deletes())
             .or_else(|| self.build_cold_lists())
+            .or_else(|| self.replace_graph())
     }
 
     /// Whether some rows lack a graph, but so few that building it adds little to the merge that follows.
@@ -333,6 +337,16 @@ impl Policy<'_> {
         let mut due =
             self.free_segments().filter(|sealed| is_quiet || sealed.known_since.elapsed() >= patience);
         let sealed = due.find(|sealed| !wanted_cold_lists(self.layout, sealed).is_empty())?;
+        self.job(JobKind::BuildIndex, JobInput::Segments(vec![sealed.meta().id]))
+    }
+
+    /// No statement waits for the replacement of a graph that an earlier version has built, and a shard replaces one at a time.
+    fn replace_graph(&self) -> Option<Job> {
+        let is_quiet = matches!(self.pace, Pace::Settled | Pace::Trickle)
+            && self.running.iter().all(|job| job.shard != self.shard);
+        let is_due =
+            |sealed: &&Sealed| is_quiet && !outdated_graphs(self.env, self.layout, sealed).is_empty();
+        let sealed = self.free_segments().find(is_due)?;
         self.job(JobKind::BuildIndex, JobInput::Segments(vec![sealed.meta().id]))
     }
 

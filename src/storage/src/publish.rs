@@ -74,6 +74,11 @@ impl Publish {
         }
     }
 
+    /// Whether this is the result of an index build that has changed nothing.
+    pub fn is_empty_index_build(&self) -> bool {
+        matches!(&self.change, Change::Graphs { add, remove, lookups, .. } if add.is_empty() && remove.is_empty() && lookups.is_empty())
+    }
+
     /// Whether all segments that it adds are grouped by this partition key.
     pub fn is_grouped_by(&self, key: Option<ColumnId>) -> bool {
         self.added().iter().all(|meta| meta.grouped_by == key)

@@ -174,13 +174,18 @@ impl Run<'_> {
             lookups.push(self.build_text_index(&sealed.segment, def, &[])?);
         }
         let remove = undeclared(self.layout, sealed);
-        // Cold lists get a job of their own, so that they delay no index.
+        // Cold lists and the replacements of graphs get a job of their own, so that they delay no index.
         if add.is_empty() && lookups.is_empty() && remove.is_empty() {
             for index in wanted_cold_lists(self.layout, sealed) {
                 let only = self.indexed_rows(sealed, index)?;
                 let lists =
                     sealed.segment.write_cold_lists(self.shard, index, only.as_ref(), self.control)?;
                 add.push((cold_lists_id(index.id), lists));
+            }
+            for index in outdated_graphs(self.env, self.layout, sealed) {
+                let built = self.build_index(sealed, index, &[], &[])?;
+                add.push((index.id, built.graph));
+                vectors.extend(built.vectors.map(|object| (index.id, object)));
             }
         }
         Ok(Change::Graphs { segment, add, vectors, remove, lookups })
@@ -250,6 +255,22 @@ pub(crate) fn wanted_graphs<'a>(
     };
     let lacks = |index: &&VectorIndexDef| possible(index) && meta.graph(index.id).is_none();
     layout.vector_indexes.iter().filter(lacks).collect()
+}
+
+/// The indexes whose graph in a segment is to be built again by this version. A graph that is only in a remote store is left alone,
+/// because no search uses it there.
+pub(crate) fn outdated_graphs<'a>(
+    env: &StorageEnv,
+    layout: &'a TableLayout,
+    sealed: &Sealed,
+) -> Vec<&'a VectorIndexDef> {
+    let meta = sealed.meta();
+    let is_outdated = |index: &&VectorIndexDef| {
+        !matches!(index.of, Indexed::Unknown)
+            && meta.has_unchecked_graph(index.id)
+            && meta.graph(index.id).is_some_and(|graph| env.objects.is_at_hand(&graph.path))
+    };
+    layout.vector_indexes.iter().filter(is_outdated).collect()
 }
 
 /// The indexes whose graph in a segment still needs cold lists.

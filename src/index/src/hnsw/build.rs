@@ -8,6 +8,7 @@ use super::grow::{Distances, Graph, grow};
 use super::kept::{Earlier, Kept};
 use super::nodes::Nodes;
 use super::rabitq_codes::{NodeCoder, SEED, stride};
+use super::refine::refine;
 use super::repair::{Seen, repair};
 use super::scorers::FullScorer;
 use super::stopping_rule::{Surroundings, surroundings};
@@ -71,24 +72,27 @@ pub(super) fn build(input: &Input<'_>, control: &BuildControl, out: &mut dyn Wri
         upper_error: 0.0,
     };
     let kept = Kept::new(earlier, &nodes, vectors)?;
+    let exact = &FullDistances { vectors, metric, nodes: &nodes };
     let ((graph, around), scalar) = match linked_by {
-        CodeKind::Full => {
-            let distances = FullDistances { vectors, metric, nodes: &nodes };
-            (link(&header, &distances, kept, control)?, None)
-        }
+        CodeKind::Full => (link(&header, (exact, None), kept, control)?, None),
         _ if let Some(_memory) = reserve_batch(&header, vectors, &nodes, kept.as_ref(), control) => {
             drop(kept);
-            let graph = batch::link(&header, vectors, &nodes, control)?;
+            let (mut graph, points) = batch::link(&header, vectors, &nodes, control)?;
+            let around = check(&mut graph, &header, (&points, Some(exact)), control)?;
+            drop(points);
             let scalar = Encoded::new(metric, vectors, &nodes, control)?;
             let links = FrozenLinks { links: &graph.links, degree: header.degree(), points: header.nodes };
-            let around = surroundings(&links, header.length, |node| scalar.seen_from(node));
+            let around =
+                around.unwrap_or_else(|| surroundings(&links, header.length, |node| scalar.seen_from(node)));
             ((graph, around), Some(scalar))
         }
         _ => {
             let scalar = Encoded::new(metric, vectors, &nodes, control)?;
             let linked = match metric {
-                Metric::L1 => link(&header, &L1Distances { codes: scalar.codes() }, kept, control)?,
-                _ => link(&header, &scalar.distances(), kept, control)?,
+                Metric::L1 => {
+                    link(&header, (&L1Distances { codes: scalar.codes() }, Some(exact)), kept, control)?
+                }
+                _ => link(&header, (&scalar.distances(), Some(exact)), kept, control)?,
             };
             (linked, Some(scalar))
         }
@@ -182,26 +186,41 @@ fn encode_by_rabitq(
     Ok((bytes, origin))
 }
 
-/// A graph, and what its nodes see around them.
+/// Links the nodes by insertion, and measures the result. `exact` is given if `distances` come from codes.
 fn link(
     header: &Header,
-    distances: &impl Distances,
+    (distances, exact): (&impl Distances, Option<&FullDistances<'_>>),
     kept: Option<Kept<'_>>,
     control: &BuildControl,
 ) -> Result<(Graph, Surroundings)> {
-    let kept_nodes = kept.as_ref().map_or(0, |kept| kept.nodes);
     let mut graph = grow(header.nodes, header.params, distances, kept, control)?;
-    let repaired = repair(&mut graph, header.nodes, header.degree(), distances, control)?;
+    let around = check(&mut graph, header, (distances, exact), control)?;
     let links = FrozenLinks { links: &graph.links, degree: header.degree(), points: header.nodes };
-    let around = surroundings(&links, header.length, |from| Seen { distances, from });
-    tracing::debug!(
-        nodes = header.nodes,
-        kept = kept_nodes,
-        repaired,
-        growth = around.growth,
-        "linked an hnsw graph"
-    );
+    let around =
+        around.unwrap_or_else(|| surroundings(&links, header.length, |from| Seen { distances, from }));
     Ok((graph, around))
+}
+
+/// Relinks the regions that the codes have misordered, and makes every node reachable. If there are such regions, codes cannot measure
+/// the graph either, and the result has the measurements by full vectors.
+fn check(
+    graph: &mut Graph,
+    header: &Header,
+    (distances, exact): (&impl Distances, Option<&FullDistances<'_>>),
+    control: &BuildControl,
+) -> Result<Option<Surroundings>> {
+    let (nodes, degree) = (header.nodes, header.degree());
+    // The check follows links, so it has to come after the repair.
+    let repaired = repair(graph, nodes, degree, distances, control)?;
+    let Some(exact) = exact else { return Ok(None) };
+    let relinked = refine(graph, header, (distances, exact), control)?;
+    tracing::debug!(nodes, repaired, relinked, "checked an hnsw graph");
+    if relinked == 0 {
+        return Ok(None);
+    }
+    repair(graph, nodes, degree, exact, control)?;
+    let links = FrozenLinks { links: &graph.links, degree, points: nodes };
+    Ok(Some(surroundings(&links, header.length, |from| Seen { distances: exact, from })))
 }
 
 /// The squared length of vectors that all have the same, as normalised ones do; 0 if they differ. Some of them are asked.

@@ -209,6 +209,36 @@ pub(super) fn grow_upper_levels(
     Ok(Graph { links: Vec::new(), upper_nodes: slots, upper_links, level_counts })
 }
 
+/// Selects the links of some nodes at the lowest level again, from their present links and a search around each node.
+pub(super) fn relink(
+    links: Vec<u32>,
+    nodes: &[u32],
+    params: HnswParams,
+    distances: &impl Distances,
+    control: &BuildControl,
+) -> Result<Vec<u32>> {
+    let degree = 2 * usize::from(params.m);
+    let points = links.len() / degree;
+    let levels = [Level::with_links(links, points, degree, Vec::new())];
+    let (grower, level) = (Grower::new(&levels, params, distances, None, control), &levels[0]);
+    run_tasks(control, nodes.chunks(TASK_NODES / 4), |nodes| {
+        let (mut scratch, mut known) = (Scratch::take(), Vec::new());
+        for node in nodes {
+            known.clear();
+            level.each(*node, |link| known.push(link));
+            let chosen = grower.look_around(*node, &known, grower.ef, &mut scratch);
+            let lock = level.locks[*node as usize].lock();
+            level.write(*node, &chosen);
+            drop(lock);
+            chosen
+                .iter()
+                .for_each(|it| grower.link_back(level, it.point(), Candidate::new(it.score(), *node)));
+        }
+    })?;
+    let [level] = levels;
+    Ok(level.into_links())
+}
+
 fn upper_levels(slots: &[u32], level_counts: &[u32], m: usize) -> impl Iterator<Item = Level> {
     level_counts.iter().map(move |count| Level::new(*count as usize, m, slots[..*count as usize].to_vec()))
 }
@@ -284,7 +314,7 @@ impl<'a, D: Distances> Grower<'a, D> {
         let chosen = if known.is_empty() {
             self.look_for(node, slot, scratch)
         } else {
-            vec![(0, node, self.look_around(node, &known, scratch))]
+            vec![(0, node, self.look_around(node, &known, self.ef / AROUND, scratch))]
         };
         for (number, point, links) in &chosen {
             self.levels[*number].write(*point, links);
@@ -337,10 +367,10 @@ impl<'a, D: Distances> Grower<'a, D> {
 
     /// A node's links at the lowest level, when points near it are known. They are candidates wherever they are: of an earlier graph's links some lead far,
     /// and are what a search gets along by.
-    fn look_around(&self, node: u32, known: &[u32], scratch: &mut Scratch) -> Vec<Candidate> {
+    fn look_around(&self, node: u32, known: &[u32], ef: usize, scratch: &mut Scratch) -> Vec<Candidate> {
         let level = &self.levels[0];
         let scorer = NodeScorer { distances: self.distances, level, node };
-        let found = beam(level, &scorer, known, self.ef / AROUND, Ending::LAST, scratch);
+        let found = beam(level, &scorer, known, ef, Ending::LAST, scratch);
         let mut found: Vec<Candidate> = found.iter().map(|found| found.unmarked()).collect();
         let farthest = found.last().copied();
         let known = known.iter().map(|known| Candidate::new(scorer.score(*known), *known));
@@ -375,7 +405,8 @@ impl<'a, D: Distances> Grower<'a, D> {
     fn link_back(&self, level: &Level, point: u32, newcomer: Candidate) {
         let _lock = level.locks[point as usize].lock();
         let slots = level.slots(point);
-        if let Some(free) = slots.iter().find(|slot| slot.load(Ordering::Relaxed) == NO_LINK) {
+        let takes = |slot: &&AtomicU32| [NO_LINK, newcomer.point()].contains(&slot.load(Ordering::Relaxed));
+        if let Some(free) = slots.iter().find(takes) {
             free.store(newcomer.point(), Ordering::Relaxed);
             return;
         }

@@ -4,6 +4,7 @@
 mod batch;
 mod build;
 mod calibrate;
+mod code_errors;
 mod codes;
 mod encoded;
 mod format;
@@ -16,7 +17,9 @@ mod pages;
 mod plan;
 mod quantization;
 mod rabitq_codes;
+mod refine;
 mod repair;
+mod rerank;
 mod rows;
 mod scalar_pruner;
 mod scorers;

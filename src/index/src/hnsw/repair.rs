@@ -29,6 +29,7 @@ pub(super) fn repair(
     reach.parent[entry as usize] = entry;
     reach.spread(&graph.links, entry);
     let (mut repaired, mut exhausted) = (0, 0);
+    let (mut has_given, mut previous) = (vec![false; nodes as usize], None);
     let mut scratch = Scratch::take();
     for node in 0..nodes {
         if reach.has(node) {
@@ -44,11 +45,19 @@ pub(super) fn repair(
         while exhausted < node && reach.free_slot(&graph.links, exhausted).is_none() {
             exhausted += 1;
         }
-        let giver = near
-            .chain((exhausted..nodes).filter(|other| reach.has(*other)))
-            .find_map(|giver| Some((giver, reach.free_slot(&graph.links, giver)?)));
+        // Each near node gives up one link at most. Under the inner product, the same few long vectors are near all unreachable
+        // nodes, and every search depends on the links among them.
+        let spare = near.clone().chain(previous).find_map(|giver| {
+            let slot = reach.free_slot(&graph.links, giver)?;
+            (!has_given[giver as usize] || Some(giver) == previous).then_some((giver, slot))
+        });
         // There is always one: of the reachable nodes some are leaves of the tree, with all slots to give.
+        let giver = spare.or_else(|| {
+            let mut reachable = (exhausted..nodes).filter(|other| reach.has(*other));
+            reachable.find_map(|giver| Some((giver, reach.free_slot(&graph.links, giver)?)))
+        });
         if let Some((giver, slot)) = giver {
+            (has_given[giver as usize], previous) = (true, Some(node));
             graph.links[slot] = node;
             reach.parent[node as usize] = giver;
             reach.spread(&graph.links, node);

@@ -80,19 +80,30 @@ impl Scratch {
     /// Forgets the last walk. One bit a point keeps the marks of a hundred thousand points in the L1 cache; only the words that were
     /// touched are cleared.
     pub(super) fn start(&mut self, links: &impl Links) {
-        for point in self.touched[..self.compared].iter().chain(&self.passed) {
-            self.visited[*point as usize / 64] = 0;
-        }
+        self.compared_before += self.compared as u64;
+        self.forget_walk();
         let words = (links.points() as usize).div_ceil(64);
         if self.visited.len() < words {
             self.visited.resize(words, 0);
+        }
+        self.make_room(1);
+    }
+
+    /// Begins a new search, whose comparisons are counted from zero.
+    pub(super) fn forget_comparisons(&mut self) {
+        self.compared_before = 0;
+        self.forget_walk();
+    }
+
+    fn forget_walk(&mut self) {
+        for point in self.touched[..self.compared].iter().chain(&self.passed) {
+            self.visited[*point as usize / 64] = 0;
         }
         (self.compared, self.scored, self.prefetched) = (0, 0, 0);
         self.passed.clear();
         self.beam.clear();
         self.frontier.clear();
         self.nearest.clear();
-        self.make_room(1);
     }
 
     /// For so many points more.

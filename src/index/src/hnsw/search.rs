@@ -6,6 +6,7 @@ use super::format::{GraphFile, Header, Section};
 use super::high_nibbles::UpperError;
 use super::plan::{Patience, Plan, SORTED_BEAM_MAX};
 use super::rabitq_codes::RabitqPruner;
+use super::rerank::{Lowers, rerank};
 use super::rows::NodeRows;
 use super::scalar_pruner::ScalarPruner;
 use super::scorers::{FullScorer, L1Scorer, ProductScorer, Scorer};
@@ -18,12 +19,17 @@ use super::{HnswGraph, NodesCoder};
 use crate::bound_pruning::{BLOCK, Sketch, pruned_outcome};
 use crate::scorer::RowScorer;
 use crate::segment::exact_outcome;
-use crate::{Effort, Metric, Rival, RowSet, SearchOutcome, Strategy, TopK, VectorColumn, distance};
+use crate::{Effort, Metric, Rival, RowSet, SearchOutcome, Strategy, VectorColumn, compare_scores, distance};
 use std::cell::RefCell;
 use std::collections::HashMap;
 
 /// From this share of allowed rows on the others are few enough to be sorted among them.
 const MOST_ROWS: f64 = 0.5;
+/// The share of the results that one-byte codes may be expected to hide. Beyond it, the full vectors decide.
+const HIDDEN_MAX: f32 = 0.01;
+/// The same for high nibbles and RaBitQ codes, whose usual error the build has checked or made up for with a wider beam.
+const HIDDEN_BY_NIBBLES_MAX: f32 = 0.05;
+const HIDDEN_BY_RABITQ_MAX: f32 = 0.1;
 
 /// What to look for.
 pub(super) struct Question<'a> {
@@ -98,50 +104,74 @@ pub(super) fn search(graph: &HnswGraph, question: &Question<'_>) -> SearchOutcom
     }
 }
 
-/// Walks with what the file's codes are compared by. `None` when the walk gave up.
+/// The result of one traversal.
+struct Walked {
+    outcome: SearchOutcome,
+    /// The expected share of the results that the error of the codes has hidden.
+    hidden: f32,
+}
+
+/// Traverses the graph by its coarsest codes, and again by finer ones or the full vectors for as long as their error may hide results.
+/// Returns `None` if a traversal gave up.
 pub(super) fn with_scorer(
     graph: &HnswGraph,
     question: &Question<'_>,
     scratch: &mut Scratch,
     plan: &Plan,
 ) -> Option<SearchOutcome> {
-    let (file, metric) = (&graph.file, graph.file.header.metric);
-    let Question { vectors, query, .. } = *question;
-    match &graph.coder {
-        NodesCoder::Full => {
-            let rows = NodeRows::of(file);
-            let row = |node: u32| rows.of_node(node).first().unwrap_or(node);
-            let scorer = FullScorer { asked: RowScorer::new(vectors, metric, query), row };
-            walk(graph, question, &scorer, None, scratch, plan)
-        }
+    let file = &graph.file;
+    scratch.forget_comparisons();
+    let (walked, hidden_max) = match &graph.coder {
+        NodesCoder::Full => return Some(with_full_vectors(graph, question, scratch, plan)?.outcome),
         NodesCoder::Rabitq(coder) => {
-            let asked = coder.ask(file.section(Section::Codes), file.header.code_stride(), query);
+            let asked = coder.ask(file.section(Section::Codes), file.header.code_stride(), question.query);
             let deviations = likely(&asked);
             let pruner = RabitqPruner { asked, deviations, node: only_nodes };
-            walk(
-                graph,
-                question,
-                &pruner.asked,
-                Some(&|found, to| lowers_of(&pruner, found, to)),
-                scratch,
-                plan,
-            )
+            let lowers: Lowers<'_> = &|found, to| lowers_of(&pruner, found, to);
+            (walk(graph, question, &pruner.asked, Some(lowers), scratch, plan)?, HIDDEN_BY_RABITQ_MAX)
         }
         NodesCoder::Scalar(whole, upper) => {
             let mut prepared = std::mem::take(&mut scratch.query_f32);
-            whole.prepare(query, &mut prepared);
-            let by_halves = upper
-                .as_ref()
-                .and_then(|upper| with_upper_halves(graph, upper, question, &prepared, scratch, plan));
-            let outcome = by_halves.unwrap_or_else(|| {
-                let before = if upper.is_some() { scratch.compared_in_all() } else { 0 };
-                let outcome = with_scalar_scorer(graph, whole, question, &prepared, scratch, plan);
-                outcome.map(|outcome| SearchOutcome { visited: outcome.visited + before, ..outcome })
-            });
+            whole.prepare(question.query, &mut prepared);
+            let by_halves =
+                upper.as_ref().map(|it| with_upper_halves(graph, it, question, &prepared, scratch, plan));
+            let walked = match by_halves {
+                Some(Some(walked)) if walked.hidden <= HIDDEN_BY_NIBBLES_MAX => {
+                    Some((walked, HIDDEN_BY_NIBBLES_MAX))
+                }
+                Some(None) => None,
+                _ => {
+                    with_scalar_scorer(graph, whole, question, &prepared, scratch, plan).zip(Some(HIDDEN_MAX))
+                }
+            };
             scratch.query_f32 = prepared;
-            outcome
+            walked?
         }
+    };
+    if walked.hidden <= hidden_max {
+        return Some(walked.outcome);
     }
+    let mut outcome = with_full_vectors(graph, question, scratch, plan)?.outcome;
+    // The traversals may have ended in different regions.
+    outcome.neighbors.extend(walked.outcome.neighbors);
+    outcome.neighbors.sort_unstable_by(|a, b| compare_scores(a.score, b.score).then(a.row.cmp(&b.row)));
+    outcome.neighbors.dedup_by_key(|neighbor| neighbor.row);
+    outcome.neighbors.truncate(question.k);
+    Some(outcome)
+}
+
+fn with_full_vectors(
+    graph: &HnswGraph,
+    question: &Question<'_>,
+    scratch: &mut Scratch,
+    plan: &Plan,
+) -> Option<Walked> {
+    let rows = NodeRows::of(&graph.file);
+    let row = |node: u32| rows.of_node(node).first().unwrap_or(node);
+    let scorer = FullScorer { asked: RowScorer::new(question.vectors, graph.metric(), question.query), row };
+    let lowers: Lowers<'_> =
+        &|found, to| to.iter_mut().zip(found).for_each(|(to, it)| *to = it.score().into());
+    walk(graph, question, &scorer, Some(lowers), scratch, plan)
 }
 
 fn with_scalar_scorer(
@@ -151,7 +181,7 @@ fn with_scalar_scorer(
     prepared: &[f32],
     scratch: &mut Scratch,
     plan: &Plan,
-) -> Option<SearchOutcome> {
+) -> Option<Walked> {
     let codes = scalar_codes(&graph.file);
     if graph.metric() == Metric::L1 {
         let mut query = std::mem::take(&mut scratch.query_u8);
@@ -182,8 +212,7 @@ fn with_scalar_scorer(
     outcome
 }
 
-/// By the high nibbles of codes. How wrong these are says which candidates are not worth comparing in full. `None` among near copies, which they do
-/// not tell apart.
+/// Traverses by the high nibbles of the codes. Their known error tells which candidates are not worth reranking.
 fn with_upper_halves(
     graph: &HnswGraph,
     upper: &Quantizer,
@@ -191,7 +220,7 @@ fn with_upper_halves(
     prepared: &[f32],
     scratch: &mut Scratch,
     plan: &Plan,
-) -> Option<Option<SearchOutcome>> {
+) -> Option<Walked> {
     let header = &graph.file.header;
     let codes = upper_halves(&graph.file);
     let mut query = std::mem::take(&mut scratch.query_i8);
@@ -205,21 +234,14 @@ fn with_upper_halves(
         ProductScorer { codes, query: &query, form, left_out: left_out_of_scores, error: Some(error) };
     let outcome =
         walk(graph, question, &scorer, Some(&|found, to| scorer.lowers(error, found, to)), scratch, plan);
-    let blurred = scorer.blurred();
     scratch.query_i8 = query;
-    let kth = outcome.as_ref().and_then(|outcome| outcome.neighbors.get(question.k - 1)).map(|kth| kth.score);
-    let bound = nearer(kth, question.effort.rival.map(|rival| rival.score));
-    let far = bound.map_or(f32::INFINITY, |bound| bound + left_out(header, question.query));
-    (far > blurred).then_some(outcome)
+    outcome
 }
 
 /// For a pruner that is asked for nodes.
 fn only_nodes(_row: u32) -> Option<u32> {
     None
 }
-
-/// Writes numbers that the scores of some candidates, [`BLOCK`] at most, are surely not below, or hardly ever.
-type Lowers<'a> = &'a dyn Fn(&[Candidate], &mut [f64; BLOCK]);
 
 /// What codes say of candidates: see [`Sketch::lowers`].
 fn lowers_of(pruner: &impl Sketch, found: &[Candidate], lowers: &mut [f64; BLOCK]) {
@@ -236,11 +258,10 @@ fn walk(
     lowers: Option<Lowers<'_>>,
     scratch: &mut Scratch,
     plan: &Plan,
-) -> Option<SearchOutcome> {
+) -> Option<Walked> {
     let file = &graph.file;
     let header = &file.header;
     let rows = NodeRows::of(file);
-    scratch.compared_before = 0;
     let start = descend(file, scorer, &mut scratch.compared_before)?;
     let links =
         FrozenLinks { links: file.numbers(Section::Links), degree: header.degree(), points: header.nodes };
@@ -271,9 +292,6 @@ fn walk(
                     let ending =
                         Ending { stopping_rule: Some(stopping_rule.among(plan.share)), ..Ending::LAST };
                     kept = beam_of_some(&links, scorer, start, ef, ending, keep, scratch).len();
-                    if kept < wanted {
-                        scratch.compared_before = scratch.compared_in_all();
-                    }
                 }
                 if kept >= wanted {
                     &scratch.beam[..kept]
@@ -285,8 +303,15 @@ fn walk(
             (found, Strategy::FilteredGraph)
         }
     };
-    let neighbors = compare_in_full(question, header.metric, found, &rows, lowers);
-    Some(SearchOutcome { neighbors, visited: scratch.compared_in_all(), strategy, expected: None })
+    let (neighbors, errors) = rerank(question, header.metric, (found, scorer), &rows, lowers);
+    let rival = question.effort.rival.map_or(f32::INFINITY, |rival| rival.score);
+    let results = &neighbors[..neighbors.partition_point(|it| it.score <= rival)];
+    let misses = match found.last().filter(|_| found.len() < header.nodes as usize) {
+        Some(edge) => errors.expected_misses(results, edge.score(), |score| scorer.limit(score)),
+        None => 0.0,
+    };
+    let outcome = SearchOutcome { neighbors, visited: scratch.compared_in_all(), strategy, expected: None };
+    Some(Walked { outcome, hidden: misses / question.k as f32 })
 }
 
 /// Whether a filter lets any row of a node through. The answer for a node of many rows is kept: a walk meets it again and again.
@@ -355,61 +380,4 @@ impl<S: Scorer> Scorer for SlotScorer<'_, S> {
             self.scorer.prefetch(*node);
         }
     }
-}
-
-/// The lower of two bounds.
-fn nearer(a: Option<f32>, b: Option<f32>) -> Option<f32> {
-    match (a, b) {
-        (Some(a), Some(b)) => Some(a.min(b)),
-        (one, other) => one.or(other),
-    }
-}
-
-/// Scores the candidates' rows by the vectors themselves and keeps the best. Candidates come the nearest first: once there are
-/// enough rows, the codes of most of the others say that they are no better.
-fn compare_in_full(
-    question: &Question<'_>,
-    metric: Metric,
-    found: &[Candidate],
-    rows: &NodeRows<'_>,
-    lowers: Option<Lowers<'_>>,
-) -> Vec<crate::Neighbor> {
-    const AHEAD: usize = 2;
-    let rival = question.effort.rival.map(|rival| rival.score);
-    let vectors = question.vectors;
-    let asked = RowScorer::new(vectors, metric, question.query);
-    let mut top = TopK::new(question.k);
-    let mut known = [f64::NEG_INFINITY; BLOCK];
-    // Those of the first have nothing to be compared with yet.
-    let unlimited = if rival.is_some() { 0 } else { question.k.min(found.len()) };
-    for (at, candidate) in found.iter().enumerate() {
-        if let (Some(lowers), Some(turn)) = (lowers, at.checked_sub(unlimited)) {
-            if turn % BLOCK == 0 {
-                lowers(&found[at..found.len().min(at + BLOCK)], &mut known);
-            }
-            if nearer(top.bound(), rival).is_some_and(|bound| known[turn % BLOCK] > f64::from(bound)) {
-                continue;
-            }
-        }
-        let lower_ahead = at.checked_sub(unlimited).and_then(|turn| known.get(turn % BLOCK + AHEAD));
-        let is_excluded = lower_ahead
-            .zip(nearer(top.bound(), rival))
-            .is_some_and(|(lower, bound)| *lower > f64::from(bound));
-        if let Some(ahead) = found.get(at + AHEAD).filter(|_| !is_excluded)
-            && let Some(row) = rows.of_node(ahead.point()).first()
-        {
-            asked.prefetch(row);
-        }
-        // One comparison for all rows of a node: their vectors are the same.
-        let mut score = None;
-        for row in rows.of_node(candidate.point()).iter() {
-            if question.allowed.is_some_and(|allowed| !allowed.contains(row)) {
-                continue;
-            }
-            if vectors.is_present(row) {
-                top.push(*score.get_or_insert_with(|| asked.score(row)), row);
-            }
-        }
-    }
-    top.into_neighbors()
 }

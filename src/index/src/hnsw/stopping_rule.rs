@@ -5,7 +5,7 @@
 
 use super::scorers::Scorer;
 use super::scratch::Scratch;
-use super::walk::{Candidate, Ending, FrozenLinks, beam};
+use super::walk::{Candidate, Ending, FrozenLinks, Links, beam};
 
 /// Nodes that are asked for their neighbours: one of so many, but not more than this.
 const SAMPLE_EVERY: u32 = 16;
@@ -20,10 +20,13 @@ const MOST: usize = 3;
 /// More than these are sorted too slowly, unless `ef` is larger.
 const SORTED_MAX: usize = 2048;
 
-/// Where walks find less than this, as among random vectors, all are as far and none leads to the others: they look from more candidates then, so many
-/// times `ef`, without a stopping rule.
+/// Where walks find less than this, as among random vectors, all nodes are about equally far apart, and there is no stopping rule.
 const FOUND_LEAST: f64 = 0.95;
-const WIDER: f32 = 1.25;
+/// The multiple of `ef` that a graph gets if its sample reaches a recall at the default `ef`. The more a graph misses, the further
+/// it can fall behind pgvector's, which has more links.
+const WIDTHS: [(f64, f32); 2] = [(0.985, 1.0), (0.95, 1.2)];
+/// The multiple for a lower recall, and for a graph without a stopping rule, which does not adapt to harder queries.
+const WIDEST: f32 = 1.4;
 
 /// What some nodes of a graph see around them.
 #[derive(Debug, Default)]
@@ -67,24 +70,60 @@ pub(super) fn surroundings<S: Scorer>(
     let sample: Vec<Neighbourhood> = nodes.map(&mut around).collect();
     let powers: Vec<f64> = sample.iter().filter_map(power).collect();
     let growth = if powers.len() < count as usize / 2 || powers.is_empty() { 0.0 } else { common(&powers) };
-    match found_from_afar(links, seen_from, &sample) < FOUND_LEAST {
-        true => Surroundings { growth: 0.0, width: WIDER, sample },
-        false => Surroundings { growth, width: 1.0, sample },
+    let found = found_from_afar(&sample, |node, starts, scratch| {
+        beam(links, &seen_from(node), starts, 2 * NEAR, Ending::LAST, scratch)
+    });
+    let growth = if found < FOUND_LEAST { 0.0 } else { growth };
+    // A query is no node, whose own links would lead to its neighbours.
+    let ending =
+        Ending { stopping_rule: Some(StoppingRule::new(growth, NEAR, FAR, left_out, 0.0)), ..Ending::LAST };
+    let recall = found_from_afar(&sample, |node, starts, scratch| {
+        beam(&Without { links, node }, &seen_from(node), starts, FAR, ending, scratch)
+    });
+    let width =
+        WIDTHS.into_iter().find(|(least, _)| growth > 0.0 && recall >= *least).map_or(WIDEST, |it| it.1);
+    Surroundings { growth, width, sample }
+}
+
+/// A graph from which one node is missing.
+struct Without<'a> {
+    links: &'a FrozenLinks<'a>,
+    node: u32,
+}
+
+impl Links for Without<'_> {
+    fn points(&self) -> u32 {
+        self.links.points
+    }
+
+    fn degree(&self) -> usize {
+        self.links.degree
+    }
+
+    fn each(&self, point: u32, mut visit: impl FnMut(u32)) {
+        self.links.each(point, |link| {
+            if link != self.node {
+                visit(link);
+            }
+        });
+    }
+
+    fn prefetch(&self, point: u32) {
+        self.links.prefetch(point);
     }
 }
 
-/// The share of their nearest neighbours that walks to some of the sample find that begin elsewhere.
-fn found_from_afar<S: Scorer>(
-    links: &FrozenLinks<'_>,
-    seen_from: impl Fn(u32) -> S,
+/// The share of the sample's nearest neighbours that `walk` finds. It searches for a node, beginning at the other nodes of the sample.
+fn found_from_afar(
     sample: &[Neighbourhood],
+    walk: impl for<'s> Fn(u32, &[u32], &'s mut Scratch) -> &'s [Candidate],
 ) -> f64 {
     let (mut found, mut wanted) = (0, 0);
     for Neighbourhood { node, near } in sample {
         let starts: Vec<u32> = sample.iter().map(|other| other.node).filter(|other| other != node).collect();
         let near = &near[..near.len().min(NEAR)];
         let mut scratch = Scratch::take();
-        let walked = beam(links, &seen_from(*node), &starts, 2 * NEAR, Ending::LAST, &mut scratch);
+        let walked = walk(*node, &starts, &mut scratch);
         found += near.iter().filter(|near| walked.iter().any(|it| it.point() == near.point())).count();
         wanted += near.len();
     }

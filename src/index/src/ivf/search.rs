@@ -11,9 +11,14 @@ use crate::rowset::positions;
 use crate::{Metric, RowSet, SearchOutcome, Strategy, TopK, distance};
 use quiver_base::Result;
 
-/// Candidates for each wanted row, and more: only where many rows are as far from the query as each other are there more.
+/// The usual bound of the rows that are reranked, for each wanted row and in addition.
 const CANDIDATES_PER_K: usize = 8;
 const CANDIDATES_MORE: usize = 256;
+/// Beyond that bound, a search in a remote store reads the rows whose codes cannot be told from that of the k-th, up to this many.
+const INDISTINCT_MAX: usize = 4096;
+/// Two codes cannot be told apart if their estimates differ by less than this share of the distance to a bound, which is 1.5
+/// standard deviations.
+const INDISTINCT_SHARE: f32 = 0.5;
 /// How many times as many rows as are wanted the lists of a filtered search are expected to hold.
 const SPARE: f64 = 2.0;
 /// If the nearest lists hold less than this share of the allowed rows that were expected, those rows lie elsewhere, and more lists are read.
@@ -54,7 +59,7 @@ pub(super) fn search(
         let end = lists.min(at + count);
         let mut candidates = Candidates::new(k);
         search.look_through(&order[at..end], &mut candidates)?;
-        search.rerank(&candidates.best(candidates_max(k)))?;
+        search.rerank(&candidates.best())?;
         (at, count) = (end, 2 * count);
     }
     // Perhaps some of the survivors are in no list, perhaps some are NULL.
@@ -285,15 +290,23 @@ impl Candidates {
         self.kept.sort_unstable_by(|a, b| {
             estimate(a).total_cmp(&estimate(b)).then(a.wanted.row.cmp(&b.wanted.row))
         });
-        if let Some(bound) = self.kept.get(k - 1).map(estimate) {
-            self.kept.retain(|candidate| may_be_within(candidate.between.least, bound));
-        }
-        self.kept.truncate(count);
+        let Some(bound) = self.kept.get(k - 1).map(estimate) else { return self.kept };
+        let is_indistinct =
+            |it: &Candidate| estimate(it) - INDISTINCT_SHARE * (estimate(it) - it.between.least) <= bound;
+        let mut taken = 0;
+        self.kept.retain(|candidate| {
+            let is_wanted = match taken < count {
+                true => may_be_within(candidate.between.least, bound),
+                false => taken - count < INDISTINCT_MAX && is_indistinct(candidate),
+            };
+            taken += usize::from(is_wanted);
+            is_wanted
+        });
         self.kept
     }
 
     /// The candidates that are left, the most hopeful first.
-    fn best(mut self, count: usize) -> Vec<Candidate> {
+    fn best(mut self) -> Vec<Candidate> {
         if !self.coded {
             return self.kept;
         }
@@ -304,7 +317,6 @@ impl Candidates {
             a.between.least.total_cmp(&b.between.least).then(a.wanted.row.cmp(&b.wanted.row))
         };
         self.kept.sort_unstable_by(order);
-        self.kept.truncate(count);
         self.kept
     }
 }

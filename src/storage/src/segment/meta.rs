@@ -61,6 +61,10 @@ pub struct DeletesRef {
     pub count: u32,
 }
 
+/// Marks the name of a graph whose build has checked its links against the full vectors. A name is the only place in a manifest that
+/// earlier versions keep without understanding it.
+pub(super) const CHECKED: &str = "-checked";
+
 /// Of a larger file of rows a search reads a small part.
 const SEARCHED_DATA_BYTES_MAX: u64 = 64 << 20;
 
@@ -125,6 +129,12 @@ impl SegmentMeta {
     /// The graph of a vector index, if it has been built.
     pub fn graph(&self, index: IndexId) -> Option<&ObjectRef> {
         self.graphs.iter().find(|(id, _)| *id == index).map(|(_, object)| object)
+    }
+
+    /// Whether the graph of an index comes from a version before 0.3.0, whose links may be poor among near-duplicates or under the
+    /// inner product.
+    pub(crate) fn has_unchecked_graph(&self, index: IndexId) -> bool {
+        self.graph(index).is_some_and(|graph| graph.path.ends_with(".hnsw") && !graph.path.contains(CHECKED))
     }
 
     /// The flat file of an index over computed vectors, if it has been built.

@@ -3,6 +3,7 @@
 use super::data_file::DataFile;
 use super::extend::{Heritage, IndexedRows};
 use super::group_graphs::{GroupBuild, index_of_all_rows};
+use super::meta::CHECKED;
 use super::places::Places;
 use super::ranged_indexes::is_outline;
 use super::reader::Opened;
@@ -460,6 +461,8 @@ impl Segment {
         IndexedRows { only, earlier, memtable_index }: IndexedRows<'_>,
         control: &JobControl,
     ) -> Result<ObjectRef> {
+        let is_checked = |earlier: &&Segment| !earlier.meta.has_unchecked_graph(index.id);
+        let earlier = &earlier.iter().copied().filter(is_checked).collect::<Vec<_>>()[..];
         let heritage = earlier.iter().filter_map(|earlier| {
             let heritage = Heritage::of(earlier, index, &self.meta.row_ids, vectors.dim(), &self.parts.env);
             // A merge is no worse off than without it, and perhaps is what mends it.
@@ -481,11 +484,12 @@ impl Segment {
             linked(vectors) + groups.iter().map(|group| linked(&vectors.window(group.clone()))).sum::<u64>();
         let watched = control;
         let control = self.begin_build(index, total_rows, watched);
-        let extension = match index.kind {
-            VectorIndexKind::Hnsw(_) => "hnsw",
-            VectorIndexKind::IvfFlat(_) => "ivf",
+        let path = match index.kind {
+            VectorIndexKind::Hnsw(_) => {
+                unique_path(shard, self.meta.id, &format!("{}{CHECKED}", index.id), "hnsw")
+            }
+            VectorIndexKind::IvfFlat(_) => unique_path(shard, self.meta.id, &index.id.to_string(), "ivf"),
         };
-        let path = unique_path(shard, self.meta.id, &index.id.to_string(), extension);
         let mut object = self.parts.env.objects.create(&path)?;
         let mut inherited = Ok(());
         let write_all_rows = |object: &mut ObjectWriter| {

@@ -58,6 +58,10 @@ pub(super) async fn run_elsewhere(
                                 "the node has not grouped the rows by their partition key",
                             ));
                         }
+                        // Such a node also sees no reason to replace a graph.
+                        if publish.is_empty_index_build() {
+                            return Err(Error::internal("the node has built no index"));
+                        }
                         Ok(publish)
                     })
                 };

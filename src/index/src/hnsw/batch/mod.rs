@@ -14,9 +14,8 @@ mod select;
 
 use super::codes::prepare;
 use super::format::{Header, NO_LINK, scalar_stride};
-use super::grow::{Graph, grow_upper_levels};
+use super::grow::{Distances, Graph, grow_upper_levels};
 use super::nodes::Nodes;
-use super::repair::repair;
 use super::walk::Candidate;
 use crate::distance::tile::COLUMNS;
 use crate::{BuildControl, HnswParams, VectorColumn};
@@ -55,13 +54,14 @@ fn probes(params: HnswParams) -> usize {
     (9 * usize::from(params.ef_construction)).isqrt()
 }
 
-/// Links all nodes by Euclidean distance, which must order their neighbours as the graph's metric does.
+/// Links all nodes by Euclidean distance, which must order their neighbours as the graph's metric does. Also returns the
+/// distances by which they were linked.
 pub(super) fn link(
     header: &Header,
     vectors: &VectorColumn,
     nodes: &Nodes,
     control: &BuildControl,
-) -> Result<Graph> {
+) -> Result<(Graph, impl Distances + use<>)> {
     let (params, degree) = (header.params, header.degree());
     let points = centred_points(header, vectors, nodes, control)?;
     let mut graph = grow_upper_levels(header.nodes, params, &points, control)?;
@@ -71,9 +71,7 @@ pub(super) fn link(
     let outgoing = Outgoing::find(&points, &clusters, &distant, params, control)?;
     graph.links = combine::combine(&distant, degree, &points, order, outgoing, control)?;
     routes::add_routes(&mut graph, degree, &points, order, control)?;
-    let repaired = repair(&mut graph, header.nodes, degree, &points, control)?;
-    tracing::debug!(nodes = header.nodes, repaired, "linked an hnsw graph in a batch");
-    Ok(graph)
+    Ok((graph, points))
 }
 
 /// The vectors whose median is the origin of the codes.
