@@ -11,7 +11,8 @@ use quiver_cluster::{
     BOOTSTRAP_ROLE, Database, PG_CATALOG_SCHEMA, Privileges, Securable, TextSearchDefinition, TextSearchKind,
 };
 use quiver_text::{
-    Configuration, Dictionary, PARSER_OID, SIMPLE_TEMPLATE_OID, SNOWBALL_TEMPLATE_OID, Template,
+    Configuration, Dictionary, PARSER_OID, SIMPLE_TEMPLATE_OID, SNOWBALL_TEMPLATE_OID, TECHNICAL_PARSER_OID,
+    Template,
 };
 
 // The oids of the system catalogs.
@@ -43,7 +44,11 @@ pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
         Ok(object_is_visible(context, TextSearchKind::Dictionary, args))
     }),
     ("pg_ts_parser_is_visible", Returns::Bool, |_, args| {
-        Ok(if functions::oid(args, 0) == Some(PARSER_OID) { Value::Bool(true) } else { Value::Null })
+        Ok(if PARSERS.iter().any(|it| functions::oid(args, 0) == Some(it.0)) {
+            Value::Bool(true)
+        } else {
+            Value::Null
+        })
     }),
     ("pg_ts_template_is_visible", Returns::Bool, |context, args| {
         let found = templates(&context.database).find(|(_, oid, _)| functions::oid(args, 0) == Some(*oid));
@@ -96,6 +101,15 @@ fn template_oid(template: Template) -> u32 {
 
 /// The rows of pg_ts_config that follow the fixed ones.
 pub(super) fn pg_ts_config(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for builtin in Configuration::builtins().iter().filter(|it| it.configuration.parser() != PARSER_OID) {
+        rows.push([
+            ("oid", builtin.oid.into()),
+            ("cfgname", builtin.name.into()),
+            ("cfgnamespace", PG_CATALOG_SCHEMA.into()),
+            ("cfgowner", 10.into()),
+            ("cfgparser", TECHNICAL_PARSER_OID.into()),
+        ]);
+    }
     for object in context.database.text_search.iter().filter(|it| it.kind() == TextSearchKind::Configuration)
     {
         rows.push([
@@ -156,18 +170,22 @@ pub(super) fn pg_ts_dict(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
+const PARSERS: [(u32, &str); 2] = [(PARSER_OID, "default"), (TECHNICAL_PARSER_OID, "technical")];
+
 /// pg_ts_parser.
 pub(super) fn pg_ts_parser(_: &CatalogContext, rows: &mut Rows<'_>) {
-    rows.push([
-        ("oid", PARSER_OID.into()),
-        ("prsname", "default".into()),
-        ("prsnamespace", PG_CATALOG_SCHEMA.into()),
-        ("prsstart", 3717.into()),
-        ("prstoken", 3718.into()),
-        ("prsend", 3719.into()),
-        ("prsheadline", 3720.into()),
-        ("prslextype", 3721.into()),
-    ]);
+    for (oid, name) in PARSERS {
+        rows.push([
+            ("oid", oid.into()),
+            ("prsname", name.into()),
+            ("prsnamespace", PG_CATALOG_SCHEMA.into()),
+            ("prsstart", 3717.into()),
+            ("prstoken", 3718.into()),
+            ("prsend", 3719.into()),
+            ("prsheadline", 3720.into()),
+            ("prslextype", 3721.into()),
+        ]);
+    }
 }
 
 /// pg_ts_template. The functions of the template `unaccent` are not in pg_proc.
@@ -188,7 +206,7 @@ pub(super) fn pg_ts_template(context: &CatalogContext, rows: &mut Rows<'_>) {
 pub(super) fn builtin_oids() -> impl Iterator<Item = u32> {
     let configurations = Configuration::builtins().iter().map(|it| it.oid);
     let dictionaries = Dictionary::builtins().iter().map(|it| it.oid);
-    configurations.chain(dictionaries).chain(TEMPLATES.iter().map(|it| it.1)).chain([PARSER_OID])
+    configurations.chain(dictionaries).chain(TEMPLATES.iter().map(|it| it.1)).chain(PARSERS.map(|it| it.0))
 }
 
 /// The system catalog and the comment of a built-in text search object.
@@ -196,6 +214,9 @@ pub(super) fn builtin_comment(oid: u32) -> Option<(u32, String)> {
     if let Some(builtin) = Configuration::builtin_by_oid(oid) {
         let comment = match builtin.name {
             "simple" => "simple configuration".to_owned(),
+            name if let Some(like) = name.strip_suffix("_technical") => {
+                format!("{like} configuration for technical text")
+            }
             language => format!("configuration for {language} language"),
         };
         return Some((TextSearchKind::Configuration.class(), comment));

@@ -378,6 +378,7 @@ impl StateMachine for MetaMachine {
     }
 }
 
-const STATE_MAGICS: [&[u8; 4]; 8] = [b"QVM1", b"QVM2", b"QVM3", b"QVM4", b"QVM5", b"QVM6", b"QVM7", b"QVM8"];
-const CONTENT_MAGICS: [&[u8; 4]; 8] =
-    [b"QVE1", b"QVE2", b"QVE3", b"QVE4", b"QVE5", b"QVE6", b"QVE7", b"QVE8"];
+const STATE_MAGICS: [&[u8; 4]; 9] =
+    [b"QVM1", b"QVM2", b"QVM3", b"QVM4", b"QVM5", b"QVM6", b"QVM7", b"QVM8", b"QVM9"];
+const CONTENT_MAGICS: [&[u8; 4]; 9] =
+    [b"QVE1", b"QVE2", b"QVE3", b"QVE4", b"QVE5", b"QVE6", b"QVE7", b"QVE8", b"QVE9"];

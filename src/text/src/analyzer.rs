@@ -6,7 +6,6 @@ mod tally;
 use crate::configuration::Configuration;
 use crate::dictionary::Dictionary;
 use crate::headline::{HeadlineOptions, Words};
-use crate::parser::parse;
 use crate::query::syntax::Builder;
 use crate::query::{Node, Query, Term};
 use crate::token::Token;
@@ -168,6 +167,6 @@ impl<'c> Analyzer<'c> {
             let (dictionary, lexemes) = list.iter().find_map(|it| Some((it, it.lexize(token.text)?))).unzip();
             DebugRow { token, dictionaries: list.iter().collect(), dictionary, lexemes }
         };
-        parse(text).map(row).collect()
+        configuration.parse(text).map(row).collect()
     }
 }

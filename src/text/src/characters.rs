@@ -126,6 +126,11 @@ pub(crate) fn is_cjk(c: char) -> bool {
         | 0x3005..=0x3007 | 0x3400..=0x4dbf | 0x4e00..=0x9fff | 0xf900..=0xfaff | 0x20000..=0x3ffff) // Han
 }
 
+/// Whether a letter belongs to the Thai, Lao, Myanmar or Khmer script.
+pub(crate) fn is_southeast_asian(c: char) -> bool {
+    matches!(c as u32, 0x0e00..=0x0eff | 0x1000..=0x109f | 0x1780..=0x17ff)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

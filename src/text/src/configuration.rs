@@ -1,9 +1,11 @@
 //! Configurations, which assign a list of dictionaries to each token type.
 
+use crate::characters::{is_cjk, is_southeast_asian};
 use crate::dictionary::{Dictionary, Verdict};
 use crate::language::Language;
 use crate::quoting::LEXEME_BYTES_MAX;
 use crate::token::{Token, TokenType};
+use crate::{parser, technical_parser};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -11,6 +13,8 @@ use std::sync::LazyLock;
 /// The oid of the parser `default`.
 pub const PARSER_OID: u32 = 3722;
 const SIMPLE_CONFIGURATION_OID: u32 = 3748;
+/// The oid of the parser `technical`, which PostgreSQL does not use. Its two configurations follow it.
+pub const TECHNICAL_PARSER_OID: u32 = 15_900;
 
 /// A configuration that refers to nothing outside itself, so that it can be stored and sent to other nodes.
 /// Configurations with the same mappings are equal.
@@ -20,6 +24,9 @@ pub struct Configuration {
     lists: Vec<Vec<Dictionary>>,
     /// For each token type, the index of its list.
     list_of_type: [Option<u8>; TokenType::ALL.len()],
+    /// Whether the parser for technical text splits the texts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_technical: bool,
 }
 
 /// A configuration that every database has.
@@ -55,7 +62,24 @@ impl Configuration {
         self.list(token).iter()
     }
 
-    /// The built-in configurations: `simple`, and then one for each of [`Language::ALL`].
+    /// The oid of its parser.
+    pub fn parser(&self) -> u32 {
+        if self.is_technical { TECHNICAL_PARSER_OID } else { PARSER_OID }
+    }
+
+    /// Splits a text into tokens.
+    pub(crate) fn parse<'t>(&self, text: &'t str) -> impl Iterator<Item = Token<'t>> + use<'t> {
+        let (mut default, mut technical) = (parser::parse(text), technical_parser::parse(text));
+        let is_technical = self.is_technical;
+        std::iter::from_fn(move || if is_technical { technical.next() } else { default.next() })
+    }
+
+    /// Whether BM25 splits words with this letter into characters and their pairs, because its script has no spaces.
+    pub(crate) fn is_unspaced(&self, letter: char) -> bool {
+        is_cjk(letter) || self.is_technical && is_southeast_asian(letter)
+    }
+
+    /// The built-in configurations: `simple`, one for each of [`Language::ALL`], and the two for technical text.
     pub fn builtins() -> &'static [BuiltinConfiguration] {
         static ALL: LazyLock<Vec<BuiltinConfiguration>> = LazyLock::new(|| {
             let (simple, stemmers) = Dictionary::builtins().split_first().expect("`simple` comes first");
@@ -70,6 +94,11 @@ impl Configuration {
                 };
                 let configuration = Configuration::standard(&ascii.dictionary, &stemmer.dictionary, simple);
                 all.push(BuiltinConfiguration { oid: stemmer.oid + 1, name: language.name(), configuration });
+            }
+            let technical = [("simple_technical", 0), ("english_technical", 1 + Language::English as usize)];
+            for ((name, like), oid) in technical.into_iter().zip(TECHNICAL_PARSER_OID + 1..) {
+                let configuration = Configuration { is_technical: true, ..all[like].configuration.clone() };
+                all.push(BuiltinConfiguration { oid, name, configuration });
             }
             all
         });
@@ -106,7 +135,7 @@ impl Configuration {
             });
             Some(index as u8)
         });
-        Configuration { lists, list_of_type }
+        Configuration { lists, list_of_type, is_technical: false }
     }
 
     pub(crate) fn list(&self, token: TokenType) -> &[Dictionary] {

@@ -16,13 +16,14 @@ mod parser;
 mod program;
 mod query;
 mod quoting;
+mod technical_parser;
 mod token;
 pub mod trigram;
 pub mod unaccent;
 mod vector;
 
 pub use analyzer::{Analyzer, DebugRow, Syntax};
-pub use configuration::{BuiltinConfiguration, Configuration, PARSER_OID};
+pub use configuration::{BuiltinConfiguration, Configuration, PARSER_OID, TECHNICAL_PARSER_OID};
 pub use dictionary::{BuiltinDictionary, Dictionary, SIMPLE_TEMPLATE_OID, SNOWBALL_TEMPLATE_OID, Template};
 pub use headline::HeadlineOptions;
 pub use language::Language;

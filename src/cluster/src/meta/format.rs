@@ -35,6 +35,8 @@ pub(crate) enum Version {
     Seventh,
     /// Functions, procedures and triggers. The retained past.
     Eighth,
+    /// BM25 indexes of technical text.
+    Ninth,
 }
 
 impl Version {
@@ -401,6 +403,9 @@ impl Stored for IndexMethod {
     fn format(&self) -> Version {
         match self {
             IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Gin => Version::First,
+            IndexMethod::Bm25(index) if index.configuration.parser() != quiver_text::PARSER_OID => {
+                Version::Ninth
+            }
             IndexMethod::Bm25(_) | IndexMethod::Gist => Version::Seventh,
             IndexMethod::Vector {
                 metric: Metric::L2 | Metric::InnerProduct | Metric::Cosine | Metric::L1 | Metric::Jaccard,

@@ -1,8 +1,6 @@
 //! Passes the tokens of a text through the dictionaries of a configuration.
 
-use crate::characters::is_cjk;
 use crate::configuration::{Configuration, Outcome};
-use crate::parser::parse;
 use crate::quoting::LEXEME_BYTES_MAX;
 use crate::token::{Token, TokenType};
 use quiver_base::{InterruptPace, Result};
@@ -26,7 +24,7 @@ impl<'c> Lexer<'c> {
         position: &mut usize,
         mut each: impl FnMut(Token<'t>, usize, Option<&str>) -> Result<()>,
     ) -> Result<()> {
-        for token in parse(text) {
+        for token in self.configuration.parse(text) {
             self.pace.step()?;
             if token.text.len() > LEXEME_BYTES_MAX {
                 continue;
@@ -41,9 +39,12 @@ impl<'c> Lexer<'c> {
     /// Calls `each` with the terms of a text for BM25. A query has a single CJK character as a term only if it stands alone.
     pub(super) fn terms(&mut self, text: &str, is_query: bool, each: &mut impl FnMut(&str)) -> Result<()> {
         let is_ascii = text.is_ascii();
-        for token in parse(text) {
+        for token in self.configuration.parse(text) {
             self.pace.step()?;
-            if is_ascii || token.kind == TokenType::Blank || !token.text.contains(is_cjk) {
+            if is_ascii
+                || token.kind == TokenType::Blank
+                || !token.text.contains(|c| self.configuration.is_unspaced(c))
+            {
                 if token.text.len() <= LEXEME_BYTES_MAX
                     && self.configuration.look_up(token, &mut self.lexeme) == Outcome::Lexeme
                 {
@@ -58,6 +59,8 @@ impl<'c> Lexer<'c> {
 
     /// Splits a word into runs of CJK characters, which give bigrams, and the words between them.
     fn split_cjk(&mut self, mut word: &str, is_query: bool, each: &mut impl FnMut(&str)) -> Result<()> {
+        let configuration = self.configuration;
+        let is_cjk = |c| configuration.is_unspaced(c);
         while !word.is_empty() {
             let (other, rest) = word.split_at(word.find(is_cjk).unwrap_or(word.len()));
             // This recurses once at most, because `other` has no CJK characters.

@@ -65,6 +65,11 @@ pub(super) fn configuration(
     }
     match (source, has_parser) {
         (Some(_), true) => Err(invalid("cannot specify both PARSER and COPY options")),
+        (Some(source), false)
+            if ctx.txn.database().text_search.configuration(source)?.parser() != quiver_text::PARSER_OID =>
+        {
+            Err(Error::unsupported("COPY of a configuration for technical text"))
+        }
         (Some(source), false) => {
             ctx.txn.database().text_search.mappings(source).map(TextSearchDefinition::Configuration)
         }
