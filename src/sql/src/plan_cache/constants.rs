@@ -17,7 +17,7 @@ const WRITES: [&str; 4] = ["insert", "update", "delete", "merge"];
 /// A constant of a statement.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Constant<'a> {
-    /// `'[…]'` after a distance operator.
+    /// `'[…]'`, or the `[…]` of `ARRAY[…]::vector`, after a distance operator.
     Vector(&'a str),
     /// `'…'` that is compared: of whichever type its place wants, like a parameter of which nothing is said.
     Text(&'a str),
@@ -126,6 +126,8 @@ impl<'a> Lifted<'a> {
 enum After {
     Distance,
     Comparison,
+    /// ANY or ALL after a comparison.
+    Quantifier,
     /// BETWEEN, and the constant that follows it.
     Between,
     Low,
@@ -187,6 +189,11 @@ impl After {
     /// A word or one other character.
     fn word(self, word: &str) -> After {
         match self {
+            After::Distance if word == "(" || word.eq_ignore_ascii_case("cast") => After::Distance,
+            After::Comparison if ["any", "all"].iter().any(|it| word.eq_ignore_ascii_case(it)) => {
+                After::Quantifier
+            }
+            After::Quantifier if word == "(" => After::Comparison,
             After::In | After::Comparison if word == "(" => After::List,
             After::Item | After::ItemCast if word == ":" => After::ItemCast,
             After::ItemCast => After::Item,
@@ -225,6 +232,7 @@ impl After {
         match operator {
             "<->" | "<=>" | "<#>" | "<+>" => After::Distance,
             "=" | "<" | ">" | "<=" | ">=" | "<>" | "!=" | "<@>" => After::Comparison,
+            "@>" | "<@" | "&&" | "?" | "?|" | "?&" => After::Comparison,
             "+" | "-" | "*" => After::Arithmetic,
             _ => After::Other,
         }
@@ -269,6 +277,13 @@ pub(crate) fn lift(query: &str) -> Option<Lifted<'_>> {
                 let inner = query.get(at + 1..end - 1)?;
                 let is_lifted = part == Part::Condition && !casts_to_fields(query.get(end..)?);
                 (end, constant(after, inner, bytes.get(end)).filter(|_| is_lifted))
+            }
+            b'a' | b'A'
+                if after == After::Distance
+                    && part == Part::Condition
+                    && let Some((vector, end)) = array_as_vector(query, at) =>
+            {
+                (end, Some(Constant::Vector(vector)))
             }
             b'"' => (at + 2 + query.get(at + 1..)?.find('"')?, None),
             b'$' | b'\\' => return None,
@@ -358,6 +373,20 @@ pub(crate) fn lift(query: &str) -> Option<Lifted<'_>> {
         (at, after) = (end, next);
     }
     finished(lifted, query, kept)
+}
+
+/// The `[…]` of an array of numbers that is cast to a vector, which is also the text of that vector, and where it ends.
+fn array_as_vector(query: &str, at: usize) -> Option<(&str, usize)> {
+    let after = |text: &'_ str, word: &str| {
+        let start = text.len() - text.trim_ascii_start().len();
+        text.get(start..start + word.len())?.eq_ignore_ascii_case(word).then_some(start + word.len())
+    };
+    let start = at + after(query.get(at..)?, "array")?;
+    let end = start + 1 + query.get(start..)?.find(']')?;
+    let (items, rest) = (query.get(start..end)?.trim_ascii_start(), query.get(end..)?);
+    let ty = rest.get(after(rest, "::").or_else(|| after(rest, "as "))?..)?;
+    let is_cast = after(ty, "vector").or_else(|| after(ty, "halfvec")).is_some();
+    (is_cast && is_vector(items)).then_some((items, end))
 }
 
 /// Whether the list after RETURNING consists only of names. An error in such a list has no position, and so repeats no write.
