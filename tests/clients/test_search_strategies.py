@@ -25,9 +25,9 @@ def docs(admin, request):
     return admin
 
 
-def reported(connection, query: str) -> list[str]:
+def reported(connection, query: str, order: str = ORDER) -> list[str]:
     """The strategy of each operator that has applied a filter, without the numbers of candidates."""
-    plan = "\n".join(row[0] for row in connection.execute(f"EXPLAIN ANALYZE {query} {ORDER}"))
+    plan = "\n".join(row[0] for row in connection.execute(f"EXPLAIN ANALYZE {query} {order}"))
     return [re.sub(r"\d+ ", "", found) for found in re.findall(r"filter: ([^\]]+)\]", plan)]
 
 
@@ -53,7 +53,10 @@ def test_only_a_selective_filter_becomes_a_bitmap(docs):
 
 
 def test_a_repeated_filter_gets_a_bitmap_and_keeps_it(docs):
-    found = [reported(docs, "SELECT id FROM docs WHERE meta->>'n' <> '100'")[0] for _ in range(12)]
+    query = "SELECT id FROM docs WHERE meta->>'n' <> '100'"
+    found = [reported(docs, query, f"ORDER BY v <-> '[{near},0]' LIMIT 5")[0] for near in range(12)]
+    # The next page of the first search must get the same rows from it.
+    assert reported(docs, query, "ORDER BY v <-> '[0,0]' LIMIT 5") == ["candidates"]
     first = found.index("bitmap")
     assert first > 0
     assert found == ["candidates"] * first + ["bitmap"] * (12 - first)

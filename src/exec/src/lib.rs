@@ -67,7 +67,7 @@ pub use quiver_storage::{ComputedValues, Indexed, KeyEncoder};
 pub use scan::filter::indexed_values::one_key;
 pub use scan::indexed_expressions::{IndexChecks, IndexedType};
 pub use scan::table::{CollectionTable, ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
-pub use search::{FusionOptions, is_rank_fusion, rank_fusion, with_fusion_limit};
+pub use search::{FusionOptions, is_rank_fusion, rank_fusion, unused_indexes, with_fusion_limit};
 pub use settings::{MergeJoins, Methods, RecheckSettings, RuleSet, SearchSettings};
 pub use short_circuit::{behind_barrier, with_policy};
 pub use system::{KeySet, Lookup, SystemRelation};

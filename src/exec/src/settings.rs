@@ -45,11 +45,13 @@ pub struct SearchSettings {
     pub probes: usize,
     /// enable_indexscan: off means exact.
     pub use_index: bool,
+    /// Whether the statement declares a cursor, of which only the first rows may be read.
+    pub is_for_cursor: bool,
 }
 
 impl Default for SearchSettings {
     fn default() -> Self {
-        SearchSettings { ef_search: 40, probes: 1, use_index: true }
+        SearchSettings { ef_search: 40, probes: 1, use_index: true, is_for_cursor: false }
     }
 }
 

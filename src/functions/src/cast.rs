@@ -92,6 +92,14 @@ impl PgCast {
         Arc::new(ScalarUDF::new_from_impl(PgCast { from, to, context, style, signature }))
     }
 
+    /// Whether the cast only forgets the dimensions of a vector.
+    pub(crate) fn drops_dimensions(&self) -> bool {
+        matches!(
+            (&self.from, &self.to),
+            (SqlType::Vector(_), SqlType::Vector(None)) | (SqlType::Halfvec(_), SqlType::Halfvec(None))
+        )
+    }
+
     /// A cast of an array to its own type, after which its items say what they are.
     pub fn relabelling(ty: &SqlType, style: &Arc<CastStyle>) -> Arc<ScalarUDF> {
         PgCast::udf(ty, ty, CastContext::Explicit, style)

@@ -41,6 +41,8 @@ pub struct Extensions {
     index_targets: Vec<(Location, IndexTarget)>,
     /// Whether the name `ctid` occurs, for which scans have to say where each row is.
     pub names_ctid: bool,
+    /// Whether the statement is the query of a cursor, which is planned to return its first rows soon.
+    pub is_cursor: bool,
 }
 
 impl Extensions {

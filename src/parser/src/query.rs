@@ -42,6 +42,7 @@ pub(crate) fn plannable(source: Source<'_>, extensions: &mut Extensions) -> Resu
         && let Some(query) = stmts.first_mut().and_then(|cursor| cursor.for_query.take())
     {
         **explained = ast::Statement::Query(query);
+        extensions.is_cursor = true;
     }
     foreign::refuse_in_writes(&statement)?;
     Ok(statement)

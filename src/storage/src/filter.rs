@@ -1,10 +1,11 @@
 //! How a predicate or an indexed expression reaches storage without storage knowing what evaluates it.
 
 use crate::{Constraint, LexemeQuery, LookupDef, TableLayout};
-use arrow::array::{ArrayRef, BooleanArray};
+use arrow::array::{ArrayRef, BooleanArray, Float64Array};
 use arrow::record_batch::RecordBatch;
-use quiver_base::{ColumnId, Result};
+use quiver_base::{ColumnId, IndexId, Result};
 use quiver_index::Element;
+use quiver_index::bm25::Scorer;
 use std::any::Any;
 use std::borrow::Cow;
 use std::fmt::Debug;
@@ -43,6 +44,10 @@ pub trait RowFilter: Any + Send + Sync + Debug {
     fn lexemes(&self, _layout: &TableLayout) -> Option<LexemeFilter> {
         None
     }
+    /// The predicate divided into a condition that BM25 indexes answer and the rest; `None` if they answer none. It blocks.
+    fn scores(&self, _layout: &TableLayout) -> Option<ScoreFilter> {
+        None
+    }
     /// Whether every row that passes meets the condition of a partial index. False when in doubt.
     fn implies(&self, _condition: &dyn ComputedValues) -> bool {
         false
@@ -59,6 +64,34 @@ pub struct LexemeFilter {
     /// The filter's other conditions.
     pub rest: Option<Arc<dyn RowFilter>>,
 }
+
+/// Says that an index has tested the conditions on tsvectors or on scores, which therefore need no recheck.
+#[derive(Clone, Debug)]
+pub struct Matched {
+    /// The filter's other conditions.
+    pub(crate) rest: Option<Arc<dyn RowFilter>>,
+}
+
+/// A filter with a condition on BM25 scores that only texts with a query word can meet.
+pub struct ScoreFilter {
+    /// The sides of that condition, of which a row must meet one.
+    pub any_of: Vec<ScoreCondition>,
+    /// The filter's other conditions.
+    pub rest: Option<Arc<dyn RowFilter>>,
+}
+
+/// A condition on the score of the texts of one index.
+pub struct ScoreCondition {
+    /// The index, which has all rows.
+    pub index: IndexId,
+    /// The query.
+    pub scorer: Arc<Scorer>,
+    /// Tests negated scores.
+    pub test: Box<dyn Fn(Float64Array) -> Result<BooleanArray> + Send + Sync>,
+}
+
+quiver_base::opaque_debug!(ScoreFilter);
+quiver_base::opaque_debug!(ScoreCondition);
 
 /// What a filter says of stored columns, then of computed ones.
 pub(crate) fn all_constraints<'a>(filter: &'a dyn RowFilter, layout: &TableLayout) -> Cow<'a, [Constraint]> {

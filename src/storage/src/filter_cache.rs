@@ -3,12 +3,15 @@
 use parking_lot::Mutex;
 use quiver_base::{MemoryBudget, Reservation};
 use quiver_index::RowSet;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 const ENTRIES_MAX: usize = 32;
 /// Predicates without a bitmap whose cost is remembered.
 const CHARGES_MAX: usize = 128;
+/// Searches that are remembered to have tested their filter on candidates.
+const TESTED_MAX: usize = 1_024;
 
 /// The last few predicates of one segment.
 #[derive(Debug)]
@@ -18,6 +21,8 @@ pub(crate) struct FilterCache {
     entries: Mutex<Vec<Entry>>,
     /// The hash of each predicate that searches have tested row by row, and what that has cost. Least recently used first.
     charges: Mutex<Vec<(u64, u64)>>,
+    /// The hashes of those searches, the oldest first.
+    tested: Mutex<VecDeque<u64>>,
 }
 
 #[derive(Debug)]
@@ -30,7 +35,8 @@ struct Entry {
 impl FilterCache {
     /// Keeps what fits `memory`.
     pub(crate) fn new(memory: &Arc<MemoryBudget>) -> Arc<FilterCache> {
-        Arc::new(FilterCache { memory: memory.clone(), entries: Mutex::default(), charges: Mutex::default() })
+        let (entries, charges, tested) = Default::default();
+        Arc::new(FilterCache { memory: memory.clone(), entries, charges, tested })
     }
 
     /// The rows that pass, if known.
@@ -53,6 +59,18 @@ impl FilterCache {
             entries.remove(0);
         }
         entries.push(Entry { key: key.to_owned(), rows, _memory: memory });
+    }
+
+    pub(crate) fn has_tested(&self, search: u64) -> bool {
+        self.tested.lock().contains(&search)
+    }
+
+    pub(crate) fn note_tested(&self, search: u64) {
+        let mut tested = self.tested.lock();
+        if tested.len() == TESTED_MAX {
+            tested.pop_front();
+        }
+        tested.push_back(search);
     }
 
     /// Adds to the cost of a predicate, and returns whether the sum is within `limit`. A larger sum is forgotten.

@@ -58,7 +58,10 @@ pub use columns::batch_of;
 pub use counters::{CacheStats, request_counts};
 pub use env::{StorageEnv, StorageOptions};
 pub use expiry::{Expiry, ExpiryRule};
-pub use filter::{ColumnStats, ComputedValues, ComputedVectors, LexemeFilter, RowFilter, VectorForm};
+pub use filter::{
+    ColumnStats, ComputedValues, ComputedVectors, LexemeFilter, Matched, RowFilter, ScoreCondition,
+    ScoreFilter, VectorForm,
+};
 pub use gc::DeletionGuard;
 pub use inventory::{SegmentSummary, StoredBytes};
 pub use job::{Building, Job, JobControl, JobKind};
@@ -75,7 +78,8 @@ pub use remote_job::{JobInputs, JobOutput};
 pub use rows::{RowBatch, ShardWrite};
 pub use search::{
     Blob, Hit, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SearchResult, SearchStats,
-    SegmentCache, SegmentRequest, SegmentSize, Strategies, VectorQuery, remote_segments, search_each,
+    SegmentCache, SegmentRequest, SegmentSize, Strategies, TestedSearch, VectorQuery, remote_segments,
+    search_each,
 };
 pub use search::{
     PartitionLayout, remote_partition_segments, search_partitions, search_without_helpers, side_by_side,

@@ -464,13 +464,27 @@ pub(crate) fn near_candidates(
 ) -> Result<Option<Candidates>> {
     let enough = segment.rows() as usize / ROWS_PER_CANDIDATE;
     for constraint in constraints {
-        let Allowed::Near(near) = &constraint.allowed else { continue };
-        let found = inside(segment, layout, constraint.column, near)?;
+        let found = match &constraint.allowed {
+            Allowed::Near(near) => inside(segment, layout, constraint.column, near)?,
+            Allowed::Null => without_vector(segment, constraint.column)?,
+            _ => continue,
+        };
         if let Some(found) = found.filter(|found| found.rows.len() <= enough) {
             return Ok(Some(found));
         }
     }
     Ok(None)
+}
+
+/// The rows whose vector is NULL, which are known without reading any vector. `None` if that would download the vectors.
+fn without_vector(segment: &Segment, column: ColumnId) -> Result<Option<Candidates>> {
+    if !segment.meta().vector_file(column).is_some_and(|file| segment.env().objects.is_at_hand(&file.path)) {
+        return Ok(None);
+    }
+    let Some(vectors) = segment.vectors(column)? else { return Ok(None) };
+    let all = if vectors.present() == vectors.rows() { 0..0 } else { 0..vectors.rows() };
+    let rows = all.filter(|row| !vectors.is_present(*row)).collect();
+    vectors.intact().map(|()| Some(Candidates { rows, index: None }))
 }
 
 /// Rows whose vector is inside a radius: all of them, since a graph's codes only rule out what cannot be. `None` if they are to be looked for

@@ -14,6 +14,7 @@ mod segment_cache;
 mod source;
 mod text;
 
+pub use filter_cost::TestedSearch;
 pub use remote::partitions::{PartitionLayout, remote_partition_segments, search_partitions};
 pub use remote::text::{RemoteTextQuery, remote_text_segments};
 pub use remote::{

@@ -19,10 +19,11 @@ pub use scan::PartRows;
 pub(crate) use scan::passing;
 
 use crate::chunk::{Born, Chunk};
+use crate::filter::Matched;
 use crate::memtable::index::MemtableIndex;
 use crate::version::Version;
 use crate::visibility::Alive;
-use crate::{LexemeFilter, RowBatch, RowFilter};
+use crate::{RowBatch, RowFilter};
 use arrow::record_batch::RecordBatch;
 use expired::ExpiredRows;
 use hashbrown::HashSet;
@@ -64,8 +65,8 @@ pub struct ScanPart {
     pub rows: u32,
     /// The rows out of them that an index says can pass the filter; all of them if no index says.
     pub candidates: Option<Arc<[u32]>>,
-    /// The filter in its two halves, if the candidates are known to meet its conditions on tsvectors.
-    pub matched: Option<Arc<LexemeFilter>>,
+    /// Set if the candidates are known to meet some conditions of the filter.
+    pub matched: Option<Matched>,
 }
 
 /// Rows of a scan.

@@ -129,6 +129,7 @@ impl Binder {
                 ef_search: ctx.settings.ef_search(),
                 probes: ctx.settings.probes(),
                 use_index: ctx.settings.is_on("enable_indexscan"),
+                is_for_cursor: ctx.extensions.is_cursor,
             },
             methods: Binder::methods(ctx.settings),
             query_nodes: ctx.cluster.query_nodes(),

@@ -76,6 +76,11 @@ impl Score {
         }
     }
 
+    /// Whether an index holds the texts that this call scores.
+    pub(crate) fn is_indexed_by(&self, index: IndexId) -> bool {
+        self.indexes.contains(&index)
+    }
+
     /// The words with their statistics at the statement's snapshot. It blocks.
     pub(crate) fn prepared(&self, corpus: &Corpus, words: &str) -> Result<Arc<PreparedQuery>> {
         self.scorers()?.prepared(corpus, words)

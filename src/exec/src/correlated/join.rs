@@ -122,6 +122,38 @@ pub(crate) fn first_for_each(
     Ok(Some(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(pairs))?)))
 }
 
+/// An inner join as a plan over its `inner` side alone, which refers to one row of `outer`; `None` if it cannot run so.
+pub(crate) fn with_outer_row(
+    join: &Join,
+    outer: &LogicalPlan,
+    inner: &Arc<LogicalPlan>,
+) -> Result<Option<LogicalPlan>> {
+    let on = on(join);
+    if join.null_equality != NullEquality::NullEqualsNothing || on.iter().any(has_subquery) {
+        return Ok(None);
+    }
+    let filter = |on| Filter::try_new(referring(on, outer, inner)?, inner.clone()).map(LogicalPlan::Filter);
+    let input = on.map(filter).transpose()?.map_or_else(|| inner.clone(), Arc::new);
+    let output = |column: Column| {
+        Ok(referring(Expr::Column(column.clone()), outer, inner)?
+            .alias_qualified(column.relation, column.name))
+    };
+    let outputs = join.schema.columns().into_iter().map(output).collect::<Result<_>>()?;
+    Ok(Some(LogicalPlan::Projection(Projection::try_new(outputs, input)?)))
+}
+
+/// The rows of a plan that refers to the only row of `outer`.
+pub(crate) fn for_one_row(outer: &LogicalPlan, inner: LogicalPlan) -> Result<LogicalPlan> {
+    // The plan's columns may have the names of those of `outer`.
+    const PREFIX: &str = "__for_one_row";
+    let output = |(at, own): (usize, Column)| column(PREFIX, at).alias_qualified(own.relation, own.name);
+    let outputs = inner.schema().columns().into_iter().enumerate().map(output).collect();
+    let inner = renamed(inner, PREFIX)?;
+    let both = Arc::new(outer.schema().join(inner.schema())?);
+    let pairs = LateralApply::of_rows(outer.clone(), inner, false, both)?;
+    Ok(LogicalPlan::Projection(Projection::try_new(outputs, Arc::new(pairs))?))
+}
+
 fn rows_beside(
     join: &Join,
     rows: Flat,

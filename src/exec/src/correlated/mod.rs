@@ -19,7 +19,7 @@ mod semi;
 mod values;
 
 pub(crate) use batched::{BatchedQuery, OuterRows};
-pub(crate) use join::first_for_each;
+pub(crate) use join::{first_for_each, for_one_row, with_outer_row};
 pub(crate) use rule::{CorrelatedToJoins, FiltersBeforeSubqueries};
 
 /// The columns of rows further out that a subquery reads, be it in a subquery of its own.

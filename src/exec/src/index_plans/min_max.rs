@@ -1,6 +1,9 @@
-//! Answers `SELECT max(at) FROM events` from an ordered index, by passing only the last row to the aggregate.
+//! Answers `SELECT max(at) FROM events` from an ordered index, by passing only the last row to the aggregate. The least distance from
+//! a vector is found likewise, by a search.
 
 use crate::CollectionTable;
+use crate::expressions::distances::is_distance_function;
+use crate::optimizer::top_k_pushdown::is_table;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::datasource::source_as_provider;
@@ -32,6 +35,13 @@ impl OptimizerRule for ExtremesByOrder {
         let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
         if let Some(each) = each_alone(aggregate)? {
             return Ok(Transformed::yes(each));
+        }
+        if let Some(distance) = least_distance(aggregate) {
+            let order = distance.clone().sort(true, false);
+            let nearest = Sort { expr: vec![order], input: aggregate.input.clone(), fetch: Some(1) };
+            let mut aggregate = aggregate.clone();
+            aggregate.input = Arc::new(LogicalPlan::Sort(nearest));
+            return Ok(Transformed::yes(LogicalPlan::Aggregate(aggregate)));
         }
         let Some((column, is_greatest)) = extreme(aggregate) else { return Ok(Transformed::no(plan)) };
         if is_one_row(&aggregate.input) || !is_indexed(&aggregate.input, column) {
@@ -86,6 +96,18 @@ fn extreme(aggregate: &Aggregate) -> Option<(&Column, bool)> {
         [Expr::Column(column)] if function.params.filter.is_none() => Some((column, is_greatest)),
         _ => None,
     }
+}
+
+/// The argument of the only aggregate, if that is the `min` of a distance over the rows of a table.
+fn least_distance(aggregate: &Aggregate) -> Option<&Expr> {
+    let ([], [expr]) = (aggregate.group_expr.as_slice(), aggregate.aggr_expr.as_slice()) else { return None };
+    let expr = if let Expr::Alias(alias) = expr { alias.expr.as_ref() } else { expr };
+    let Expr::AggregateFunction(function) = expr else { return None };
+    let [distance @ Expr::ScalarFunction(call)] = function.params.args.as_slice() else { return None };
+    let has_constant = call.args.iter().any(|arg| !arg.any_column_refs());
+    let is_least = function.func.name() == "min" && function.params.filter.is_none();
+    let is_search = is_distance_function(&call.func) && has_constant && !distance.is_volatile();
+    (is_least && is_search && is_table(&aggregate.input)).then_some(distance)
 }
 
 fn is_one_row(plan: &LogicalPlan) -> bool {

@@ -5,6 +5,7 @@ use crate::context::BATCH_ROWS;
 use crate::correlated::{Gives, several_rows};
 use crate::expressions::distances::is_distance;
 use crate::scan::filter::passes;
+use crate::simplify::has_count;
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array, new_empty_array, new_null_array};
 use arrow::compute::{concat_batches, take};
 use arrow::datatypes::SchemaRef;
@@ -15,7 +16,7 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::session_state::SessionState;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::{LogicalPlan, Sort};
+use datafusion::logical_expr::{Expr, LogicalPlan, Sort};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
@@ -279,7 +280,10 @@ impl DisplayAs for LateralApplyExec {
             Gives::Value => "value",
             Gives::Existence => "exists",
         };
-        write!(f, "LateralApply: {kind}, for each=[{}]", bindings.join(", "))?;
+        // Each row's counts get a plan of their own, which EXPLAIN cannot know.
+        let has_own_counts = has_count(self.inner.for_one(), |count| !matches!(count, Expr::Literal(..)));
+        let shown = if has_own_counts.unwrap_or(false) { ", shown with LIMIT 1" } else { "" };
+        write!(f, "LateralApply: {kind}{shown}, for each=[{}]", bindings.join(", "))?;
         if let Some(when) = &self.when {
             write!(f, ", when={when}")?;
         }

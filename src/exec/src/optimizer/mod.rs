@@ -3,6 +3,7 @@
 
 pub(crate) mod constant_row;
 pub(crate) mod interruptible;
+mod one_row_joins;
 pub(crate) mod physical_passes;
 pub(crate) mod query_planner;
 pub(crate) mod rules;

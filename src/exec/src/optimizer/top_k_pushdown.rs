@@ -12,6 +12,7 @@
 //!                                     docs
 //! ```
 
+use super::one_row_joins::searched_for_one_row;
 use crate::correlated::{Gives, applied, first_for_each};
 use crate::expressions::distances::is_distance;
 use crate::index_plans::first_rows::last_number;
@@ -53,6 +54,9 @@ impl OptimizerRule for PushDownTopK {
             let (SkipType::Literal(skip), FetchType::Literal(Some(fetch))) = (skip, fetch) else {
                 return Ok(Transformed::no(plan));
             };
+            if let Some(searched) = searched_for_one_row(&plan, skip > 0)? {
+                return Ok(Transformed::yes(searched));
+            }
             let Some(input) = numbered(&limit.input, skip.saturating_add(fetch))? else {
                 return Ok(Transformed::no(plan));
             };
@@ -227,7 +231,7 @@ fn in_join(join: &Join, order: Vec<SortExpr>, k: usize) -> Result<Option<Logical
 }
 
 /// Whether a plan has one row at most: by a limit, as an aggregate, or by the value of a unique key.
-fn is_one_row(plan: &LogicalPlan) -> bool {
+pub(super) fn is_one_row(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Projection(Projection { input, .. }) => is_one_row(input),
         LogicalPlan::SubqueryAlias(alias) => is_one_row(&alias.input),
@@ -242,7 +246,7 @@ fn is_one_row(plan: &LogicalPlan) -> bool {
 }
 
 /// Whether these are rows of one table, or of unions and joins of tables.
-fn are_tables(plan: &LogicalPlan) -> bool {
+pub(super) fn are_tables(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Union(_)
         | LogicalPlan::Join(_)
@@ -253,7 +257,7 @@ fn are_tables(plan: &LogicalPlan) -> bool {
 }
 
 /// Whether these are rows of one table, which a search can find.
-fn is_table(plan: &LogicalPlan) -> bool {
+pub(crate) fn is_table(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::TableScan(scan) => scan.fetch.is_none(),
         LogicalPlan::Projection(Projection { input, .. }) => is_table(input),

@@ -9,13 +9,15 @@ use crate::operators::apply::{InnerQuery, InnerRows, InnerRuns};
 use crate::operators::rounds::has_effects;
 use crate::recursion::rows_in_task;
 use crate::scan::parameterized::IndexLoop;
-use crate::simplify::has_count;
+use crate::search::SearchExec;
+use crate::simplify::{has_count, with_first_row_only};
 use arrow::array::{ArrayRef, AsArray, UInt32Array, new_empty_array};
 use arrow::compute::{concat, concat_batches, take};
 use arrow::datatypes::{DataType, UInt32Type};
 use arrow::record_batch::RecordBatch;
 use async_trait::async_trait;
 use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
 use datafusion::execution::session_state::SessionState;
@@ -97,7 +99,13 @@ impl InnerQuery for Template {
         if self.batched.is_some() {
             return Ok(None);
         }
-        Ok(self.plan(state).await?.map(|(reusable, _)| reusable.plan))
+        if let Some((reusable, _)) = self.plan(state).await? {
+            return Ok(Some(reusable.plan));
+        }
+        // The counts of a row are unknown, but they do not change the kind of a search.
+        let Some(first_row) = with_first_row_only(&self.inner)? else { return Ok(None) };
+        let plan = ReusablePlan::of(state, first_row, &|_| None).await.ok().map(|reusable| reusable.plan);
+        Ok(plan.filter(|plan| plan.exists(|node| Ok(node.is::<SearchExec>())).unwrap_or(false)))
     }
 
     fn runs(self: Arc<Self>, task: Arc<TaskContext>) -> Arc<dyn InnerRuns> {

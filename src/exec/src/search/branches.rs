@@ -13,14 +13,18 @@
 use super::candidates::CANDIDATES_MAX;
 use super::groups::Grouped;
 use super::members::{Members, expected_rows};
+use super::sequence::Resumption;
+use super::shards::Wanted;
+use super::words::WeightedWords;
 use super::{Goal, Pipeline, SearchExec};
 use crate::operators::rounds::{Step, TopKRoundsExec, has_volatile};
 use crate::plan_nodes::{Expression, Plan};
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
-use datafusion::physical_expr::expressions::CastExpr;
+use datafusion::physical_expr::expressions::{CastExpr, is_not_null};
 use datafusion::physical_plan::execution_plan::reset_plan_states;
+use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::union::UnionExec;
 use std::sync::Arc;
@@ -42,13 +46,15 @@ struct Branch {
     first: Option<Plan>,
     /// The rows that stem from the nearest rows of the table, which may be fewer than k.
     candidates: Option<Plan>,
+    /// The state of the search in `candidates`.
+    resumption: Option<Arc<Resumption>>,
     /// The number of rows that are read if the candidates are not enough, where an operator above the search rejects rows.
     fallback_rows: Option<usize>,
 }
 
 impl Branch {
     fn of(all: &Plan) -> Branch {
-        Branch { all: all.clone(), first: None, candidates: None, fallback_rows: None }
+        Branch { all: all.clone(), first: None, candidates: None, resumption: None, fallback_rows: None }
     }
 
     /// Makes all operators of the branch a part of one search, if they are filters, projections and a join with a subquery.
@@ -57,12 +63,26 @@ impl Branch {
         // A subquery with many values becomes a filter only if the candidates are not enough.
         let large = pipeline.members.as_ref().filter(|it| it.expected() > MEMBERS_MAX && finds_by_index(it));
         let fallback_rows = large.map(Members::expected);
-        let Some(search) = goal.search(pipeline, key, self.all.schema())? else { return Ok(self) };
-        let candidates = match fallback_rows {
-            Some(_) => self.candidates,
-            None => search.has_index().then(|| Arc::new(search.for_first_round()) as Plan),
+        let Some(search) = goal.search(pipeline.clone(), key, self.all.schema())? else {
+            return self.by_weighted_words(pipeline, key, goal);
         };
-        Ok(Branch { all: self.all, first: Some(Arc::new(search)), candidates, fallback_rows })
+        let (candidates, resumption) = match fallback_rows {
+            Some(_) => (self.candidates, self.resumption),
+            None => {
+                let first_round = search.has_index().then(|| search.for_first_round());
+                first_round.map(|(search, resumption)| (Arc::new(search) as Plan, resumption)).unzip()
+            }
+        };
+        Ok(Branch { all: self.all, first: Some(Arc::new(search)), candidates, resumption, fallback_rows })
+    }
+
+    /// Takes the candidates from several BM25 indexes, if the key is a weighted sum of their scores.
+    fn by_weighted_words(self, pipeline: Pipeline, key: &Expression, goal: Goal) -> Result<Branch> {
+        let Some(search) = WeightedWords::search(pipeline, &self.all, key, goal)? else { return Ok(self) };
+        let (search, resumption) = search.for_first_round();
+        let known: Plan = Arc::new(FilterExec::try_new(is_not_null(key.clone())?, Arc::new(search))?);
+        let (candidates, resumption) = (Some(known), Some(resumption));
+        Ok(Branch { all: self.all, first: None, candidates, resumption, fallback_rows: Some(usize::MAX) })
     }
 
     /// Prepares the branch for an operator above it that rejects rows.
@@ -75,7 +95,7 @@ impl Branch {
     fn below(self, over: impl Fn(Plan) -> Result<Plan>) -> Result<Branch> {
         let (first, candidates) =
             (self.first.map(&over).transpose()?, self.candidates.map(&over).transpose()?);
-        Ok(Branch { all: over(self.all)?, first, candidates, fallback_rows: self.fallback_rows })
+        Ok(Branch { all: over(self.all)?, first, candidates, ..self })
     }
 
     fn has_search(&self) -> bool {
@@ -85,17 +105,19 @@ impl Branch {
 
 /// A plan whose rows include the first k of `plan` by `key`; `None` if no search can find them.
 pub(super) fn searched(plan: &Plan, key: &Expression, goal: Goal) -> Result<Option<Plan>> {
-    let (branches, k) = (branches(plan, key, goal)?, goal.wanted.k);
+    let (branches, Wanted { k, page, .. }) = (branches(plan, key, goal)?, goal.wanted);
     if !branches.iter().any(Branch::has_search) {
         return Ok(None);
     }
-    let best = |Branch { all, first, candidates, fallback_rows }| {
+    let best = |Branch { all, first, candidates, resumption, fallback_rows }| {
         let complete = first.unwrap_or(all);
         let rounds = Option::zip(candidates, fallback_rows).filter(|(plan, _)| !has_volatile(plan));
         let plan = match rounds {
             Some((candidates, rows)) => {
-                let limit = (rows / ROWS_PER_CANDIDATE).max(CANDIDATES_MIN).max(k.saturating_mul(16));
-                Arc::new(TopKRoundsExec::new([candidates, complete], k, limit.min(CANDIDATES_MAX), widened))
+                let limit = (rows / ROWS_PER_CANDIDATE).max(CANDIDATES_MIN).max(page.saturating_mul(16));
+                let rounds =
+                    TopKRoundsExec::new([candidates, complete], k, limit.min(CANDIDATES_MAX), widened);
+                Arc::new(rounds.resuming(page, resumption.map(|it| it as _)))
             }
             None => complete,
         };

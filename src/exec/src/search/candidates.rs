@@ -13,7 +13,7 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use quiver_base::Result;
 use quiver_index::Effort;
-use quiver_storage::{RowFilter, SearchStats};
+use quiver_storage::{RowFilter, SearchStats, TestedSearch};
 use std::sync::Arc;
 
 /// The estimated time to evaluate a simple filter for one row of a bitmap, in nanoseconds.
@@ -48,6 +48,8 @@ pub(super) struct FilteredSearch<'a> {
     /// The predicate from which the query's filter was prepared, and the columns that it is over.
     pub(super) predicate: (&'a Predicate, &'a Schema),
     pub(super) k: usize,
+    /// The query of an approximate search, whose answer may differ between the two ways.
+    pub(super) vector: Option<&'a [f32]>,
     /// Searches all shards: for a number of candidates without the filter, or for k rows with it.
     pub(super) search: &'a dyn Fn(Option<usize>) -> Result<Nearest>,
 }
@@ -56,12 +58,18 @@ impl FilteredSearch<'_> {
     /// The nearest rows that pass `filter`, which is the query's own.
     pub(super) fn run(&self, filter: &dyn RowFilter) -> Result<Nearest> {
         let (k, shards) = (self.k, &self.view.shards);
-        let Some((mut wanted, budget)) = self.first_round(filter) else { return (self.search)(None) };
+        // The next page repeats this search, and needs the same answer even if the filter has a bitmap by then.
+        let tested = self.vector.and_then(|vector| TestedSearch::new(filter, vector, k));
+        let is_repeated =
+            tested.is_some_and(|tested| shards.iter().take(1).any(|(_, it)| it.has_tested(tested)));
+        let Some((mut wanted, budget)) = self.first_round(filter, is_repeated) else {
+            return (self.search)(None);
+        };
         let (mut stats, mut rounds) = (SearchStats::default(), Vec::new());
         // The first shard keeps the account of the whole table.
         let is_cheaper = |wanted: usize| {
             let cost = ROUND_NANOS + wanted as u64 * CANDIDATE_NANOS;
-            shards[0].1.charge_filter(filter, cost, ROUND_NANOS + budget)
+            is_repeated || shards[0].1.charge_filter(filter, cost, ROUND_NANOS + budget)
         };
         let mut found = None;
         while found.is_none() && wanted <= CANDIDATES_MAX && is_cheaper(wanted) {
@@ -73,6 +81,10 @@ impl FilteredSearch<'_> {
                 break;
             }
             if nearest.hits.len() == k || is_all {
+                tested
+                    .filter(|_| !is_repeated)
+                    .into_iter()
+                    .for_each(|tested| shards[0].1.note_tested(tested));
                 found = Some(Nearest { by_bitmap: false, ..nearest });
             } else {
                 stats.add(&nearest.stats);
@@ -86,10 +98,15 @@ impl FilteredSearch<'_> {
 
     /// The candidates of the first round and the estimated cost of the bitmap. `None` if the bitmap is cached or cheap, or if the
     /// filter is too selective for a sample to tell how many candidates it needs.
-    fn first_round(&self, filter: &dyn RowFilter) -> Option<(usize, u64)> {
+    fn first_round(&self, filter: &dyn RowFilter, is_repeated: bool) -> Option<(usize, u64)> {
         let (layout, snapshots) = (&self.view.layout, || self.view.snapshots().map(|(snapshot, _)| snapshot));
-        let rows: u64 = snapshots().map(|snapshot| snapshot.rows_without_bitmap(filter)).sum();
-        if rows == 0 || filter.columns().is_empty() || is_volatile(self.predicate.0.expr()) {
+        let without_bitmap = || snapshots().map(|snapshot| snapshot.rows_without_bitmap(filter)).sum();
+        let rows: u64 = if is_repeated { self.view.row_count() } else { without_bitmap() };
+        if rows == 0
+            || filter.columns().is_empty()
+            || is_volatile(self.predicate.0.expr())
+            || filter.scores(layout).is_some()
+        {
             return None;
         }
         let row_nanos = row_nanos(self.predicate.0.expr(), self.predicate.1);

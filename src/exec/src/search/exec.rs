@@ -3,8 +3,11 @@
 use super::cpu_time::{Moment, Pace};
 use super::metrics::SearchMetrics;
 use super::output::Outputs;
+use super::ranking::Ranking;
 use super::run::{Execution, Remaining, Search};
+use super::sequence::Resumption;
 use super::shards::score_column;
+use super::unused_indexes::{unsuitable_indexes, unused};
 use super::vectors::VectorRanking;
 use crate::QueryContext;
 use crate::SearchSettings;
@@ -97,9 +100,13 @@ impl SearchExec {
         self.search.has_partial_text_index()
     }
 
-    /// The search for the candidates of a first round.
-    pub(super) fn for_first_round(&self) -> SearchExec {
-        SearchExec { pace: Pace::default(), ..self.with_k(candidates_for(self.search.wanted.k, 1, 1)) }
+    /// The search for the candidates of a first round, and the state that it shares with the later rounds.
+    pub(super) fn for_first_round(&self) -> (SearchExec, Arc<Resumption>) {
+        let (candidates, resumption) =
+            (candidates_for(self.search.wanted.page, 1, 1), Arc::<Resumption>::default());
+        let mut first = SearchExec { pace: Pace::default(), ..self.with_k(candidates) };
+        (first.search.wanted.first_stage, first.search.resumption) = (candidates, Some(resumption.clone()));
+        (first, resumption)
     }
 
     /// The search for the candidates of a later round; `None` unless this is the search of a first round.
@@ -108,7 +115,20 @@ impl SearchExec {
     }
 
     fn is_for_rounds(&self) -> bool {
-        self.search.wanted.k > self.search.wanted.results
+        self.search.resumption.is_some()
+    }
+
+    /// Explains why the search compares every row, if it does.
+    pub(super) fn why_exact(&self) -> Option<String> {
+        let Ranking::Vectors(vectors) = &self.search.ranking else { return None };
+        let table = &self.search.source.table;
+        match vectors.index {
+            Some(_) if self.settings.is_some_and(|it| !it.use_index) => {
+                Some(unused(table, "enable_indexscan is off"))
+            }
+            None if !table.is_partitioned() => unsuitable_indexes(table, vectors.metric),
+            _ => None,
+        }
     }
 
     fn with_k(&self, k: usize) -> SearchExec {
@@ -125,7 +145,7 @@ impl SearchExec {
         memory: &Arc<dyn MemoryPool>,
         run: impl Fn(&Arc<dyn ExecutionPlan>) -> Result<Option<Vec<RecordBatch>>>,
     ) -> Result<Option<Vec<RecordBatch>>> {
-        if !self.pace.is_quick() {
+        if !self.pace.is_quick() || self.search.wanted.is_on_demand {
             return Ok(None);
         }
         let (began, among) = (Moment::now(), self.search.members.as_ref());
@@ -144,20 +164,20 @@ impl SearchExec {
         if !search.are_local(groups, statement) {
             return Ok(None);
         }
+        let memory = &MemoryConsumer::new("VectorTopK").register(memory);
         let execution =
-            Execution { search, statement, groups, metrics: None, fetched: self.outputs.fetched() };
-        let (rows, remaining) = self.found(&execution, memory, began)?;
+            Execution { search, statement, groups, metrics: None, outputs: &self.outputs, memory };
+        let (rows, remaining) = self.output(execution.rows(), began)?;
         Ok(remaining.is_none().then(|| vec![rows]))
     }
 
-    /// The first output rows of an execution, and the hits that follow them.
-    fn found(
+    /// The output for fetched rows, and the hits that follow them.
+    fn output(
         &self,
-        execution: &Execution<'_>,
-        memory: &Arc<dyn MemoryPool>,
+        found: quiver_base::Result<(RecordBatch, Option<Remaining>)>,
         began: Moment,
     ) -> Result<(RecordBatch, Option<Remaining>)> {
-        let (rows, remaining) = execution.rows(memory).map_err(to_datafusion)?;
+        let (rows, remaining) = found.map_err(to_datafusion)?;
         let rows = self.outputs.evaluate(&rows, &self.schema())?;
         self.pace.note(if remaining.is_some() { Duration::MAX } else { began.elapsed() });
         Ok((rows, remaining))
@@ -166,46 +186,44 @@ impl SearchExec {
     /// Runs the subquery, if there is one, and then the search. A search that may take long gets a blocking thread.
     async fn batches(self, task: Arc<TaskContext>) -> Result<impl Stream<Item = Result<RecordBatch>>> {
         let (statement, baseline) = (running_statement(&task)?, self.metrics.baseline());
-        let memory = MemoryConsumer::new("VectorTopK members").register(task.memory_pool());
+        let members_memory = MemoryConsumer::new("VectorTopK members").register(task.memory_pool());
         let mut values = Vec::new();
         if let Some((members, _)) = &self.search.members {
             let mut batches = execute_stream(members.plan.clone(), task.clone())?;
             while let Some(batch) = batches.try_next().await? {
-                values.push(members.values(&batch, &memory)?);
+                values.push(members.values(&batch, &members_memory)?);
             }
         }
-        let is_quick =
-            self.pace.is_quick() && self.search.is_local(statement.as_ref()).map_err(to_datafusion)?;
-        let (this, later) = (Arc::new(self), baseline.clone());
-        let exec = this.clone();
-        let find = move || {
+        let is_quick = self.pace.is_quick()
+            && !self.search.wanted.is_on_demand
+            && self.search.is_local(statement.as_ref()).map_err(to_datafusion)?;
+        let (search, memory) = (self.search.clone().among(&values)?, members_memory.new_empty());
+        // Finds the first rows, or those after the ones that have been returned.
+        let find = Arc::new(move |earlier: Option<Remaining>| {
             let (began, _timer) = (Moment::now(), baseline.elapsed_compute().timer());
-            let (search, statement) = (&exec.search.clone().among(&values)?, statement.as_ref());
+            let (search, statement, memory) = (&search, statement.as_ref(), &memory);
             let groups = &search.groups(statement).map_err(to_datafusion)?;
-            let (metrics, fetched) = (Some(&exec.metrics), exec.outputs.fetched());
-            let execution = Execution { search, statement, groups, metrics, fetched };
-            let (rows, remaining) = exec.found(&execution, task.memory_pool(), began)?;
+            let (metrics, outputs) = (Some(&self.metrics), &self.outputs);
+            let execution = Execution { search, statement, groups, metrics, outputs, memory };
+            let found = earlier.map_or_else(|| execution.rows(), |earlier| execution.next_rows(earlier));
+            let (rows, remaining) = self.output(found, began)?;
             Ok((rows.record_output(&baseline), remaining))
-        };
-        let (rows, remaining) = if is_quick { find()? } else { blocking(find).await? };
+        });
+        let first = find.clone();
+        let (rows, remaining) = if is_quick { first(None)? } else { blocking(move || first(None)).await? };
         let starts = (0..rows.num_rows()).step_by(BATCH_ROWS);
         let first =
             stream::iter(starts.map(move |at| Ok(rows.slice(at, BATCH_ROWS.min(rows.num_rows() - at)))));
         let rest = stream::try_unfold(remaining, move |remaining| {
-            let exec = this.clone();
-            let fetch = move |remaining: Remaining| {
-                let fetched = remaining.fetch(&exec.search.source, exec.outputs.fetched());
-                let (rows, remaining) = fetched.map_err(to_datafusion)?;
-                Ok(Some((exec.outputs.evaluate(&rows, &exec.schema())?, remaining)))
-            };
+            let find = find.clone();
             async move {
                 match remaining {
-                    Some(remaining) => blocking(move || fetch(remaining)).await,
+                    Some(remaining) => blocking(move || find(Some(remaining)).map(Some)).await,
                     None => Ok(None),
                 }
             }
         });
-        Ok(first.chain(rest.map_ok(move |rows: RecordBatch| rows.record_output(&later))))
+        Ok(first.chain(rest))
     }
 }
 
@@ -250,6 +268,7 @@ impl DisplayAs for SearchExec {
         search.ranking.describe(f, self.settings, &has_own_indexes)?;
         pruned.iter().try_for_each(|pruned| write!(f, "{pruned}"))?;
         search.wanted.limit().iter().try_for_each(|k| write!(f, ", k={k}"))?;
+        write!(f, "{}", if search.wanted.is_on_demand { ", on demand" } else { "" })?;
         write!(f, "{}", if search.wanted.ties { " with ties" } else { "" })?;
         write!(f, "{}", if search.null_predicate.is_some() { ", nulls first" } else { "" })?;
         if let Some(predicate) = &search.predicate {
@@ -335,7 +354,12 @@ impl ExecutionPlan for SearchExec {
         _args: &StatisticsArgs,
     ) -> Result<Arc<Statistics>> {
         let mut statistics = Statistics::new_unknown(&self.schema());
-        statistics.num_rows = self.search.wanted.limit().map_or(Precision::Absent, Precision::Inexact);
+        let wanted = self.search.wanted;
+        // An unknown number would have the rows spread over partitions, which read ahead of the demand.
+        statistics.num_rows = wanted
+            .limit()
+            .or(wanted.is_on_demand.then_some(wanted.page.min(BATCH_ROWS)))
+            .map_or(Precision::Absent, Precision::Inexact);
         Ok(Arc::new(statistics))
     }
 

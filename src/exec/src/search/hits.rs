@@ -67,21 +67,26 @@ impl Hits {
         view: &TableView,
         hits: impl IntoIterator<Item = ShardHit>,
     ) {
+        let part = self.part_of(source, view);
+        self.hits.extend(hits.into_iter().map(|hit| (part, hit)));
+    }
+
+    /// Adds the hits at some positions of another list.
+    pub(super) fn append(&mut self, other: &Hits, positions: impl IntoIterator<Item = usize>) {
+        let parts: Vec<usize> = other.parts.iter().map(|(source, view)| self.part_of(source, view)).collect();
+        self.hits.extend(positions.into_iter().map(|at| (parts[other.hits[at].0], other.hits[at].1)));
+    }
+
+    /// The number of the part with a view, which is added if it is new.
+    fn part_of(&mut self, source: &Source, view: &TableView) -> usize {
         let is_same = |(_, known): &(Source, TableView)| {
             known.shards.len() == view.shards.len()
                 && known.shards.iter().zip(&view.shards).all(|(a, b)| a.0 == b.0 && Arc::ptr_eq(&a.1, &b.1))
         };
-        if !self.parts.last().is_some_and(is_same) {
+        self.parts.iter().rposition(is_same).unwrap_or_else(|| {
             self.parts.push((source.clone(), view.clone()));
-        }
-        let part = self.parts.len() - 1;
-        self.hits.extend(hits.into_iter().map(|hit| (part, hit)));
-    }
-
-    /// Adds one hit of another list.
-    pub(super) fn push_from(&mut self, other: &Hits, at: usize) {
-        let (part, hit) = other.hits[at];
-        self.extend(&other.parts[part].0, &other.parts[part].1, [hit]);
+            self.parts.len() - 1
+        })
     }
 
     /// Keeps the hits whose distance passes a test.
@@ -91,13 +96,26 @@ impl Hits {
 
     /// Sorts the hits, and keeps the first k. With `ties`, those that equal the last of them stay too.
     pub(super) fn keep_first(&mut self, k: usize, ties: bool) {
-        self.hits.sort_by(|(_, a), (_, b)| compare_distances(a.hit.distance, b.hit.distance));
-        let count = match self.hits.get(k - 1).map(|(_, last)| last.hit.distance) {
-            Some(last) if ties => {
-                self.hits.partition_point(|(_, it)| compare_distances(it.hit.distance, last).is_le())
-            }
-            _ => k,
-        };
+        self.sort_range(0..self.len());
+        self.truncate(if ties { self.count_with_ties(k) } else { k });
+    }
+
+    /// Sorts some of the hits. Equal distances are ordered by shard and row, so that their order is the same for every k.
+    pub(super) fn sort_range(&mut self, range: Range<usize>) {
+        let identity =
+            |(part, it): &(usize, ShardHit)| (self.parts[*part].1.shards[it.shard].0, it.hit.row_id);
+        self.hits[range].sort_by(|a, b| {
+            compare_distances(a.1.hit.distance, b.1.hit.distance).then_with(|| identity(a).cmp(&identity(b)))
+        });
+    }
+
+    /// The number of the first k hits and of those that tie with the last of them.
+    pub(super) fn count_with_ties(&self, k: usize) -> usize {
+        let ties = |at: &usize| compare_distances(self.distance(*at), self.distance(k - 1)).is_eq();
+        k.min(self.len()) + (k..self.len()).take_while(ties).count()
+    }
+
+    pub(super) fn truncate(&mut self, count: usize) {
         self.hits.truncate(count);
     }
 

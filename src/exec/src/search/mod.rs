@@ -14,13 +14,16 @@
 //!
 //! | file | job |
 //! |---|---|
+//! | `rule.rs` | finds the sorts and ranks that need only their first rows |
 //! | `branches.rs` | finds the tables to search below joins and UNION ALL |
 //! | `groups.rs` | traces a search through `DISTINCT ON`, aggregates and windows |
 //! | `pattern.rs`, `ranking.rs`, `index_choice.rs`, `members.rs` | describe the search of one table |
 //! | `exec.rs`, `run.rs`, `shards.rs`, `hits.rs` | run that search |
+//! | `sequence.rs` | extends a vector search on demand, for pages, rounds and cursors |
 //! | `vectors.rs`, `words`, `fusion` | find the first rows by a distance, by BM25 and by `rrf` |
 //! | `partitions.rs` | groups the partitions that the search has to read |
 //! | `candidates.rs` | tests its filter on candidates, unless a bitmap is cheaper |
+//! | `unused_indexes.rs` | explains why a sort by a distance is no search |
 //! | `recheck.rs` | measures the recall of some searches in the background |
 
 mod branches;
@@ -38,14 +41,19 @@ mod partitions;
 mod pattern;
 mod ranking;
 mod recheck;
+mod rule;
 mod run;
+mod sequence;
 mod shards;
+mod unused_indexes;
 mod vectors;
 mod words;
 
 pub(crate) use exec::SearchExec;
 pub use fusion::{FusionOptions, is_rank_fusion, rank_fusion, with_fusion_limit};
 pub(crate) use pattern::Pipeline;
+pub(crate) use rule::VectorTopK;
+pub use unused_indexes::unused_indexes;
 pub(crate) use words::with_bound_scores;
 
 use crate::expressions::columns::ScanColumn;
@@ -53,68 +61,15 @@ use crate::scan::filter::Predicate;
 use crate::search::shards::{Source, Wanted};
 use arrow::compute::SortOptions;
 use arrow::datatypes::SchemaRef;
-use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{CastExpr, Column, IsNullExpr, lit};
 use datafusion::physical_expr::utils::{collect_columns, conjunction_opt};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use members::{expected_rows, reads_test};
 use pattern::NearestOrder;
 use ranking::Ranking;
 use run::Search;
 use std::sync::Arc;
-
-/// The rule.
-#[derive(Debug)]
-pub(crate) struct VectorTopK;
-
-impl PhysicalOptimizerRule for VectorTopK {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        _config: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        // A scan that a sort has not claimed may still have a bound on a score.
-        [rewrite, words::matching_rows].into_iter().try_fold(plan, |plan, rewrite| {
-            plan.transform_up(|plan| match rewrite(&plan)? {
-                Some(better) => Ok(Transformed::yes(better)),
-                None => Ok(Transformed::no(plan)),
-            })
-            .data()
-        })
-    }
-
-    fn name(&self) -> &str {
-        "VectorTopK"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
-}
-
-fn rewrite(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-    let Some(sort) = plan.downcast_ref::<SortExec>() else { return Ok(None) };
-    let Some(k) = sort.fetch().filter(|k| *k > 0) else { return Ok(None) };
-    if sort.preserve_partitioning() {
-        return Ok(None);
-    }
-    let (first, ties) = (sort.expr().first(), sort.expr().len() > 1);
-    let goal = Goal { options: first.options, wanted: Wanted::first(k, ties), matches_only: false };
-    let input = match fusion::fused(sort.input(), &first.expr, goal)? {
-        None => branches::searched(sort.input(), &first.expr, goal)?,
-        fused => fused,
-    };
-    let Some(input) = input else { return Ok(None) };
-    Ok(Some(match input.downcast_ref::<SearchExec>().filter(|_| !ties) {
-        Some(search) => Arc::new(search.in_order(sort.expr().clone())),
-        None => replace_children_if_necessary(plan.clone(), vec![input])?,
-    }))
-}
 
 /// The rows that a sort with a limit asks for.
 #[derive(Clone, Copy, Debug)]
@@ -151,8 +106,9 @@ impl Goal {
         let own = pipeline.own_filters().len();
         let Pipeline { scan, outputs, mut filters, members } = pipeline;
         let (table, waiting) = (&scan.table_schema, filters.split_off(own));
+        let bounded = order.filter(|_| !self.wanted.is_on_demand);
         let (within, filters): (Vec<_>, Vec<_>) =
-            filters.into_iter().partition(|it| order.is_some_and(|order| order.is_bounded_by(it)));
+            filters.into_iter().partition(|it| bounded.is_some_and(|order| order.is_bounded_by(it)));
         let predicate = |filters: Vec<Arc<dyn PhysicalExpr>>| {
             let all = conjunction_opt(filters);
             all.map(|all| Predicate::new(all, table, &scan.table_columns)).transpose()
@@ -177,6 +133,7 @@ impl Goal {
             within,
             members: members.zip(conjunction_opt(waiting)),
             source: Source::of(&scan),
+            resumption: None,
         };
         SearchExec::new(search, outputs, schema, &scan)
     }

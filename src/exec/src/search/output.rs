@@ -69,6 +69,12 @@ impl Outputs {
             .collect()
     }
 
+    /// The number of fetched rows before the first one that is outside the bound on the distance.
+    pub(super) fn rows_within(&self, rows: &RecordBatch) -> Result<usize> {
+        let Some(within) = &self.within else { return Ok(rows.num_rows()) };
+        Ok(passes(within, rows)?.iter().take_while(|passes| *passes == Some(true)).count())
+    }
+
     /// Computes the output for fetched rows.
     pub(super) fn evaluate(&self, rows: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
         let mut rows = rows.clone();

@@ -34,7 +34,7 @@ impl Search {
     pub(super) fn groups(&self, statement: &dyn Statement) -> Result<Vec<ShardGroup<'_>>> {
         match &self.ranking {
             Ranking::Vectors(vectors) => self.groups_for(statement, Some(vectors)),
-            Ranking::Words(_) | Ranking::Fusion(_) => self.groups_for(statement, None),
+            _ => self.groups_for(statement, None),
         }
     }
 

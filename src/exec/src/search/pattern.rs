@@ -27,7 +27,7 @@ use quiver_index::Metric;
 use std::sync::Arc;
 
 /// A scan under projections and filters, with everything in terms of the table's columns.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Pipeline {
     pub(crate) scan: CollectionScanExec,
     /// What comes out at the top.
@@ -179,6 +179,10 @@ impl NearestOrder {
         (falls == descending && !is_volatile(measured)).then_some(order)
     }
 
+    pub(super) fn is_score(&self) -> bool {
+        matches!(self.by, Measurement::Score(_))
+    }
+
     /// Whether both measure the same values against the same query.
     pub(super) fn is_same(&self, other: &NearestOrder) -> bool {
         same(&other.measured, &self.measured) && other.by == self.by && other.query.eq(&self.query)
@@ -245,10 +249,10 @@ pub(super) fn is_constant(expr: &Arc<dyn PhysicalExpr>) -> bool {
     collect_columns(expr).is_empty() && !is_volatile(expr)
 }
 
-type Operands<'a> = (Operator, &'a Arc<dyn PhysicalExpr>, &'a Arc<dyn PhysicalExpr>);
+pub(super) type Operands<'a> = (Operator, &'a Arc<dyn PhysicalExpr>, &'a Arc<dyn PhysicalExpr>);
 
 /// An arithmetic expression's parts. Doubles have functions of their own where a result may be out of range, or a divisor zero.
-fn operands(expr: &Arc<dyn PhysicalExpr>) -> Option<Operands<'_>> {
+pub(super) fn operands(expr: &Arc<dyn PhysicalExpr>) -> Option<Operands<'_>> {
     if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
         return Some((*binary.op(), binary.left(), binary.right()));
     }
@@ -263,7 +267,7 @@ fn operands(expr: &Arc<dyn PhysicalExpr>) -> Option<Operands<'_>> {
 }
 
 /// A constant that is a finite number.
-fn number(expr: &Arc<dyn PhysicalExpr>) -> Option<f64> {
+pub(super) fn number(expr: &Arc<dyn PhysicalExpr>) -> Option<f64> {
     let value = expr.downcast_ref::<Literal>()?.value().cast_to(&DataType::Float64).ok()?;
     match value {
         ScalarValue::Float64(Some(number)) if number.is_finite() => Some(number),

@@ -4,7 +4,7 @@ use super::fusion::Fusion;
 use super::index_choice::folded;
 use super::pattern::{Measurement, NearestOrder};
 use super::vectors::VectorRanking;
-use super::words::WordRanking;
+use super::words::{WeightedWords, WordRanking};
 use crate::SearchSettings;
 use crate::expressions::columns::same;
 use crate::plan_nodes::Expression;
@@ -22,6 +22,8 @@ pub(super) enum Ranking {
     Vectors(VectorRanking),
     /// A negated BM25 score.
     Words(WordRanking),
+    /// A weighted sum of such scores.
+    WeightedWords(WeightedWords),
     /// The fused ranks of several other searches.
     Fusion(Fusion),
 }
@@ -54,7 +56,7 @@ impl Ranking {
     pub(super) fn operator(&self) -> &'static str {
         match self {
             Ranking::Vectors(_) => "VectorTopKExec",
-            Ranking::Words(_) => "Bm25TopKExec",
+            Ranking::Words(_) | Ranking::WeightedWords(_) => "Bm25TopKExec",
             Ranking::Fusion(_) => "RankFusionExec",
         }
     }
@@ -68,20 +70,28 @@ impl Ranking {
         match self {
             Ranking::Vectors(vectors) => vec![&vectors.query],
             Ranking::Words(words) => vec![&words.query],
-            Ranking::Fusion(fusion) => {
-                fusion.rankings.iter().flat_map(Ranking::arguments).chain(&fusion.parameters).collect()
-            }
+            Ranking::WeightedWords(sum) => sum.0.iter().map(|(_, words)| &words.query).collect(),
+            Ranking::Fusion(fusion) => fusion
+                .rankings
+                .iter()
+                .flatten()
+                .flat_map(Ranking::arguments)
+                .chain(&fusion.parameters)
+                .collect(),
         }
     }
 
-    /// An expression over the table with `score` in the place of the value that the search has computed. A text is then neither
-    /// fetched nor parsed for its score. A distance is computed again, because a search's own may have fewer digits.
+    /// An expression over the table with `score` in the place of the value that the search has computed. A vector or a
+    /// text is then not fetched for its distance.
     pub(super) fn with_score(&self, expr: Expression, score: &Expression) -> Result<Expression> {
-        let Ranking::Words(words) = self else { return Ok(expr) };
-        let is_own = |order: NearestOrder| {
-            matches!(&order.by, Measurement::Score(own) if *own == words.score)
-                && same(&order.measured, &words.document)
-                && same(&order.query, &words.query)
+        let is_own = |order: NearestOrder| match self {
+            Ranking::Vectors(vectors) => vectors.computes(&order),
+            Ranking::Words(words) => {
+                matches!(&order.by, Measurement::Score(own) if *own == words.score)
+                    && same(&order.measured, &words.document)
+                    && same(&order.query, &words.query)
+            }
+            Ranking::WeightedWords(_) | Ranking::Fusion(_) => false,
         };
         let replace = |part: Expression| match NearestOrder::of_call(&part, false).is_some_and(is_own) {
             true => Ok(Transformed::new(score.clone(), true, TreeNodeRecursion::Jump)),
@@ -100,8 +110,12 @@ impl Ranking {
         match self {
             Ranking::Vectors(vectors) => vectors.describe(f, settings, has_own_indexes(vectors)),
             Ranking::Words(words) => words.describe(f, settings.is_none_or(|it| it.use_index)),
+            Ranking::WeightedWords(sum) => sum.0.iter().enumerate().try_for_each(|(at, (_, words))| {
+                write!(f, "{}", if at > 0 { ", " } else { "" })?;
+                words.describe(f, settings.is_none_or(|it| it.use_index))
+            }),
             Ranking::Fusion(fusion) => {
-                for (at, ranking) in fusion.rankings.iter().enumerate() {
+                for (at, ranking) in fusion.rankings.iter().flatten().enumerate() {
                     write!(f, "{}", if at > 0 { ", " } else { "" })?;
                     ranking.describe(f, settings, has_own_indexes)?;
                 }

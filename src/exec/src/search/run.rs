@@ -3,15 +3,18 @@
 use super::hits::Hits;
 use super::members::Members;
 use super::metrics::SearchMetrics;
+use super::output::Outputs;
 use super::partitions::ShardGroup;
 use super::ranking::Ranking;
+use super::sequence::{Resumption, Sequence};
 use super::shards::{Nearest, ShardHit, Source, Wanted};
+use super::vectors::{QueryVector, VectorRanking};
 use crate::context::{BATCH_ROWS, Statement};
 use crate::scan::filter::Predicate;
 use arrow::array::ArrayRef;
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
+use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::utils::conjunction;
 use quiver_base::{IndexId, Result};
@@ -21,7 +24,7 @@ use std::sync::Arc;
 
 /// What a hit takes in memory until its columns are fetched.
 const HIT_BYTES: usize = 64;
-/// The rows of a text search that are fetched at once. It may find a whole table, because all texts without a query word tie.
+/// The rows that are fetched at once if a search may find a whole table: all texts without a query word tie, and a cursor has no limit.
 const FETCHED_ROWS: usize = 1_024;
 
 /// What to search for.
@@ -38,6 +41,8 @@ pub(super) struct Search {
     pub(super) within: Option<Arc<dyn PhysicalExpr>>,
     /// A subquery, and the rest of the filter, which waits for its values.
     pub(super) members: Option<(Members, Arc<dyn PhysicalExpr>)>,
+    /// Set if the rows are the candidates of growing rounds.
+    pub(super) resumption: Option<Arc<Resumption>>,
 }
 
 impl Search {
@@ -78,48 +83,43 @@ pub(super) struct Execution<'a> {
     pub(super) statement: &'a dyn Statement,
     pub(super) groups: &'a [ShardGroup<'a>],
     pub(super) metrics: Option<&'a SearchMetrics>,
-    /// The columns that will be fetched.
-    pub(super) fetched: &'a [usize],
+    pub(super) outputs: &'a Outputs,
+    /// The memory of the hits, which is held until the last row has been fetched.
+    pub(super) memory: &'a MemoryReservation,
 }
 
-/// The hits of a search whose columns are yet to be fetched.
+/// The rows of a search whose columns are yet to be fetched.
 pub(super) struct Remaining {
-    hits: Hits,
+    sequence: Sequence,
     next: usize,
-    _memory: MemoryReservation,
-}
-
-impl Remaining {
-    /// Columns `fetched` of the next hits, and the hits after them.
-    pub(super) fn fetch(
-        mut self,
-        table: &Source,
-        fetched: &[usize],
-    ) -> Result<(RecordBatch, Option<Remaining>)> {
-        let end = self.hits.len().min(self.next + FETCHED_ROWS);
-        let rows = self.hits.fetch(table, self.next..end, fetched)?;
-        self.next = end;
-        Ok((rows, (end < self.hits.len()).then_some(self)))
-    }
 }
 
 impl Execution<'_> {
     /// The first rows found, in order, and the hits that follow them.
-    pub(super) fn rows(&self, memory: &Arc<dyn MemoryPool>) -> Result<(RecordBatch, Option<Remaining>)> {
-        let (search, source) = (self.search, &self.search.source);
+    pub(super) fn rows(&self) -> Result<(RecordBatch, Option<Remaining>)> {
+        let search = self.search;
         self.statement.check_cancel()?;
-        let memory = MemoryConsumer::new("VectorTopK").register(memory);
         // How many rows a bound accepts is known only afterwards.
         let k = search.wanted.limit().unwrap_or(0);
-        let hits = self.groups.iter().map(|group| k.min(group.view.row_count() as usize));
-        memory.try_grow(hits.sum::<usize>() * HIT_BYTES).map_err(from_datafusion)?;
+        self.reserve(self.groups.iter().map(|group| k.min(group.view.row_count() as usize)).sum())?;
         let vector = match &search.ranking {
             Ranking::Vectors(vectors) => vectors.query()?,
-            Ranking::Words(_) | Ranking::Fusion(_) => None,
+            _ => None,
         };
         let mut wanted = search.wanted;
+        let in_batches = |hits: Hits| {
+            self.reserve(hits.len())?;
+            self.next_rows(Remaining { sequence: Sequence::of(hits), next: 0 })
+        };
         // With a NULL query all distances are NULL, so any rows are the nearest.
-        let any_rows = || Ok((self.any_rows(|group| group.predicate.as_ref())?, None));
+        let any_rows = || {
+            if !search.wanted.is_on_demand {
+                return Ok((self.any_rows(|group| group.predicate.as_ref())?, None));
+            }
+            let mut hits = Hits::default();
+            self.scan(&mut hits, &[], &|rows| Ok(vec![None; rows.num_rows()]), |_| true)?;
+            in_batches(hits)
+        };
         let nulls = match (&search.ranking, &search.null_predicate) {
             (Ranking::Vectors(_), _) if vector.is_none() => return any_rows(),
             (Ranking::Words(words), Some(_)) if words.resolved()?.is_none() => return any_rows(),
@@ -134,17 +134,13 @@ impl Execution<'_> {
             Some(nulls) => wanted.k -= nulls.num_rows(),
             None => {}
         }
-        let in_batches = |hits: Hits| {
-            memory.try_resize(hits.len() * HIT_BYTES).map_err(from_datafusion)?;
-            Remaining { hits, next: 0, _memory: memory }.fetch(source, self.fetched)
-        };
         let (rows, remaining) = match (&search.ranking, &vector) {
-            (Ranking::Vectors(vectors), Some(query)) => {
-                let hits = vectors.hits(self, query, wanted)?;
-                let rows = hits.fetch(source, 0..hits.len(), self.fetched)?;
-                (vectors.in_exact_order(rows, query, self.fetched)?, None)
+            (Ranking::Vectors(_), _) if wanted.is_on_demand => {
+                self.next_rows(Remaining { sequence: Sequence::default(), next: 0 })?
             }
+            (Ranking::Vectors(vectors), Some(query)) => (self.nearest_rows(vectors, query, wanted)?, None),
             (Ranking::Words(words), _) if let Some(hits) = words.hits(self, wanted)? => in_batches(hits)?,
+            (Ranking::WeightedWords(words), _) => in_batches(words.hits(self, wanted)?)?,
             (Ranking::Fusion(fusion), _) => in_batches(fusion.hits(self, wanted)?)?,
             _ => return any_rows(),
         };
@@ -152,6 +148,60 @@ impl Execution<'_> {
             Some(nulls) => Ok((concat_batches(&rows.schema(), [&nulls, &rows])?, remaining)),
             None => Ok((rows, remaining)),
         }
+    }
+
+    /// Fetches the next rows, and searches for further ones if the sequence has none left.
+    pub(super) fn next_rows(&self, mut remaining: Remaining) -> Result<(RecordBatch, Option<Remaining>)> {
+        let Remaining { sequence, next } = &mut remaining;
+        let (source, wanted) = (&self.search.source, self.search.wanted);
+        if let Ranking::Vectors(vectors) = &self.search.ranking
+            && let Some(query) = vectors.query()?
+        {
+            let search = |stage| vectors.hits(self, &query, wanted.page, stage);
+            sequence.reach(Wanted { k: *next + 1, ..wanted }, &search)?;
+        }
+        let end = sequence.hits.len().min(*next + FETCHED_ROWS);
+        let rows = sequence.hits.fetch(source, *next..end, self.outputs.fetched())?;
+        *next = end;
+        let goes_on = end < sequence.hits.len() || !sequence.is_complete;
+        Ok((rows, goes_on.then_some(remaining)))
+    }
+
+    /// The wanted rows of a vector search.
+    fn nearest_rows(
+        &self,
+        vectors: &VectorRanking,
+        query: &QueryVector,
+        wanted: Wanted,
+    ) -> Result<RecordBatch> {
+        let (source, fetched) = (&self.search.source, self.outputs.fetched());
+        let search = |stage| vectors.hits(self, query, wanted.page, stage);
+        if let Some(resumption) = &self.search.resumption {
+            let hits = resumption.round(wanted, &search)?;
+            return hits.fetch(source, 0..hits.len(), fetched);
+        }
+        let mut sequence = Sequence::default();
+        sequence.reach(wanted, &search)?;
+        let is_approximate =
+            self.statement.search().use_index && self.groups.iter().any(|it| it.index.is_some());
+        if is_approximate && self.search.within.is_some() {
+            let rows = sequence.hits.fetch(source, 0..sequence.count(wanted), fetched)?;
+            let within = self.outputs.rows_within(&rows).map_err(from_datafusion)?;
+            if within == rows.num_rows() && !sequence.is_complete {
+                return Ok(rows);
+            }
+            if within < rows.num_rows() {
+                sequence.complete_after(within, wanted, &search)?;
+            }
+        }
+        sequence.sort_page(wanted);
+        sequence.hits.fetch(source, 0..sequence.count(wanted), fetched)
+    }
+
+    /// Makes sure that the memory for this many hits is reserved.
+    pub(super) fn reserve(&self, hits: usize) -> Result<()> {
+        let missing = hits.saturating_mul(HIT_BYTES).saturating_sub(self.memory.size());
+        self.memory.try_grow(missing).map_err(from_datafusion)
     }
 
     /// Counts the search of one group, which has gone through `index`, and adds its hits.
@@ -213,13 +263,16 @@ impl Execution<'_> {
         let (mut left, mut batches) = (if wanted.ties { usize::MAX } else { wanted.k }, Vec::new());
         for group in self.groups {
             let filter = predicate(group).map(|it| it.prepare(self.statement)).transpose()?;
-            let rows = group.source.any_rows(&group.view, self.fetched, left, filter)?;
+            let rows = group.source.any_rows(&group.view, self.outputs.fetched(), left, filter)?;
             left -= rows.num_rows();
             batches.push(rows);
             if left == 0 {
                 break;
             }
         }
-        Ok(concat_batches(&Arc::new(self.search.source.row_schema.project(self.fetched)?), &batches)?)
+        Ok(concat_batches(
+            &Arc::new(self.search.source.row_schema.project(self.outputs.fetched())?),
+            &batches,
+        )?)
     }
 }

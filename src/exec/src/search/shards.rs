@@ -135,8 +135,14 @@ pub(crate) struct Wanted {
     pub(crate) k: usize,
     /// Also all rows as far as the k-th.
     pub(crate) ties: bool,
-    /// The statement's own limit. It is below k if the rows are candidates that operators above the search may reject.
-    pub(crate) results: usize,
+    /// The statement's LIMIT without its OFFSET.
+    pub(crate) page: usize,
+    /// The rows that the first stage of a vector search finds. They are more than a page if operators above may reject them.
+    pub(crate) first_stage: usize,
+    /// Whether the search goes on for as long as its rows are read.
+    pub(crate) is_on_demand: bool,
+    /// Whether it must miss no row.
+    pub(crate) is_exhaustive: bool,
     /// Whether the rows are useless as candidates if any row has a NULL distance. The search then returns none.
     pub(crate) stops_at_nulls: bool,
 }
@@ -144,7 +150,25 @@ pub(crate) struct Wanted {
 impl Wanted {
     /// The first k rows, or all rows if k is `usize::MAX`.
     pub(super) fn first(k: usize, ties: bool) -> Wanted {
-        Wanted { k, ties, results: k, stops_at_nulls: false }
+        Wanted::paged(k, k, ties)
+    }
+
+    /// The first k rows, of which the last `page` are returned.
+    pub(super) fn paged(k: usize, page: usize, ties: bool) -> Wanted {
+        Wanted {
+            k,
+            ties,
+            page,
+            first_stage: page,
+            is_on_demand: false,
+            is_exhaustive: false,
+            stops_at_nulls: false,
+        }
+    }
+
+    /// All rows, of which about `page` are expected to be read.
+    pub(super) fn on_demand(page: usize) -> Wanted {
+        Wanted { is_on_demand: true, ..Wanted::paged(usize::MAX, page, false) }
     }
 
     /// The number of rows, unless all are wanted.

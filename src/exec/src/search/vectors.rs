@@ -1,23 +1,22 @@
 //! Ranks rows by their distance from a query vector, through an index or exactly.
 
 use super::candidates::{FilteredSearch, widened};
-use super::hits::{Hits, TIES_GUESS};
+use super::hits::Hits;
 use super::index_choice::choose;
 use super::partitions::ShardGroup;
-use super::pattern::NearestOrder;
+use super::pattern::{Measurement, NearestOrder};
 use super::recheck;
 use super::run::Execution;
-use super::shards::{Nearest, TableView, Wanted, compare_distances};
+use super::sequence::Stage;
+use super::shards::{Nearest, TableView};
 use crate::SearchSettings;
-use crate::expressions::columns::ScanColumn;
+use crate::expressions::columns::{ScanColumn, same};
 use crate::expressions::resolve::without_rows;
 use crate::plan_nodes::Expression;
 use crate::scan::CollectionScanExec;
 use crate::scan::indexed_expressions::{IndexedType, sparse_vector, zeros_and_ones};
-use arrow::array::{Array, AsArray, UInt32Array};
-use arrow::compute::take_record_batch;
+use arrow::array::{Array, AsArray};
 use arrow::datatypes::DataType;
-use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::expressions::Column;
 use quiver_base::{Error, IndexId, Result, SqlState};
 use quiver_cluster::QueryNodes;
@@ -169,18 +168,38 @@ impl VectorRanking {
         Ok(Vectors::from_scalar(&value)?.row(0).map(|vector| QueryVector::Dense(vector.to_vec())))
     }
 
-    /// The nearest rows of all groups, which must have been made for this ranking.
-    pub(super) fn hits(&self, run: &Execution<'_>, query: &QueryVector, wanted: Wanted) -> Result<Hits> {
+    /// The nearest rows of all groups, which must have been made for this ranking. `page` is the number of rows that the session's
+    /// effort is meant for.
+    pub(super) fn hits(
+        &self,
+        run: &Execution<'_>,
+        query: &QueryVector,
+        page: usize,
+        stage: Stage,
+    ) -> Result<Hits> {
+        run.reserve(run.groups.iter().map(|group| stage.rows.min(group.view.row_count() as usize)).sum())?;
         let mut hits = Hits::default();
         for group in run.groups {
             let index = group.index.as_ref().filter(|_| run.statement.search().use_index);
-            run.add(&mut hits, group, self.nearest(run, group, query, wanted)?, index.map(|index| index.id));
+            run.add(
+                &mut hits,
+                group,
+                self.nearest(run, group, query, page, stage)?,
+                index.map(|index| index.id),
+            );
         }
-        // Hits behind the ties of the k-th may lack some of their own.
-        if run.groups.len() > 1 || wanted.ties {
-            hits.keep_first(wanted.k, wanted.ties);
+        if run.groups.len() > 1 {
+            hits.keep_first(stage.rows, false);
         }
         Ok(hits)
+    }
+
+    /// Whether a call computes the distance that the hits of this ranking have.
+    pub(super) fn computes(&self, order: &NearestOrder) -> bool {
+        self.column.is_some()
+            && order.measured.downcast_ref().map(Column::index) == self.column
+            && order.by == Measurement::Distance(self.metric)
+            && same(&order.query, &self.query)
     }
 
     /// Searches all shards of one group.
@@ -189,7 +208,8 @@ impl VectorRanking {
         run: &Execution<'_>,
         group: &ShardGroup<'_>,
         query: &QueryVector,
-        wanted: Wanted,
+        page: usize,
+        stage: Stage,
     ) -> Result<Nearest> {
         let (ShardGroup { source, view, index, .. }, statement) = (group, run.statement);
         let filter = group.filter(statement)?;
@@ -203,17 +223,28 @@ impl VectorRanking {
             QueryVector::Sparse(vector) => (Vec::new(), Some(vector.clone())),
             QueryVector::Several(all) => (all.concat(), None),
         };
-        let (k, results) = (wanted.k.min(rows), wanted.results.min(wanted.k).min(rows));
-        let mut query = VectorQuery {
-            column: source.stored(self.column.as_slice()).first().copied().unwrap_or_default(),
+        let (k, results) = (stage.rows.min(rows), (stage.rows - stage.spare).min(rows));
+        let page = page.min(results);
+        let effort = widened(Effort::new(settings.ef_search.max(page), settings.probes), page, results);
+        let column = source.stored(self.column.as_slice()).first().copied().unwrap_or_default();
+        // The codes of a remote segment give estimates and no bounds, which would break the order of a cursor.
+        let is_remote =
+            |index: &ChosenIndex| !view.snapshots().all(|(it, _)| it.has_vectors_at_hand(column, index.id));
+        let query = VectorQuery {
+            column,
             index: index.as_ref().map(|index| index.id),
             metric: self.metric,
             query: dense,
             sparse,
             k,
-            effort: widened(Effort::new(settings.ef_search.max(results), settings.probes), results, k),
-            exact: !settings.use_index,
-            fetched: if filter.is_some() { source.stored(run.fetched) } else { Vec::new() },
+            effort: if stage.is_exhaustive {
+                Effort::EXHAUSTIVE
+            } else {
+                Effort { ef: effort.ef.max(k), ..effort }
+            },
+            exact: !settings.use_index
+                || run.search.wanted.is_exhaustive && index.as_ref().is_some_and(is_remote),
+            fetched: if filter.is_some() { source.stored(run.outputs.fetched()) } else { Vec::new() },
             filter,
         };
         // Candidates from query nodes come with the columns that the filter reads.
@@ -221,14 +252,16 @@ impl VectorRanking {
         let all_shards = |query: &VectorQuery| {
             statement.check_cancel()?;
             let tested = tested.as_ref().filter(|_| query.filter.is_none()).map(|filter| filter.columns());
-            let (tested, fetched) = (tested.unwrap_or_default(), run.fetched);
+            let (tested, fetched) = (tested.unwrap_or_default(), run.outputs.fetched());
             let spread =
                 source.spread(view, statement, (QueryNodes::search, query, query.k), fetched, tested)?;
             let nearest = spread.map_or_else(|| search_shards(view, query), Ok)?;
             Ok(Nearest { by_bitmap: query.filter.is_some(), ..nearest })
         };
         // An exact search compares fewer vectors with a bitmap, and a partial index may only be searched with one.
-        let has_candidates = settings.use_index && index.as_ref().is_some_and(|index| !index.is_partial);
+        let has_candidates = settings.use_index
+            && !stage.is_exhaustive
+            && index.as_ref().is_some_and(|index| !index.is_partial);
         let search = |query: &VectorQuery| match group.predicate.as_deref().zip(query.filter.as_deref()) {
             Some((predicate, filter)) if has_candidates => {
                 let search = |candidates: Option<usize>| match candidates {
@@ -239,58 +272,24 @@ impl VectorRanking {
                     None => all_shards(query),
                 };
                 let predicate = (predicate, source.table_schema.as_ref());
-                FilteredSearch { view, predicate, k: query.k, search: &search }.run(filter)
+                FilteredSearch { view, predicate, k: query.k, vector: Some(&query.query), search: &search }
+                    .run(filter)
             }
             _ => all_shards(query),
         };
-        let sample = |query: &VectorQuery, found: &Nearest| {
-            if let Some(index) = self.index.as_ref().or(index.as_ref()) {
-                recheck::sample(statement, group, index.id, query, found);
-            }
-        };
-        if !wanted.ties {
-            return search(&query).inspect(|found| sample(&query, found));
+        let found = search(&query)?;
+        if let Some(index) =
+            self.index.as_ref().or(index.as_ref()).filter(|_| stage.is_first && !stage.is_exhaustive)
+        {
+            recheck::sample(
+                statement,
+                group,
+                index.id,
+                &VectorQuery { k: k.min(stage.rows - stage.spare), ..query },
+                &found,
+            );
         }
-        query.k = wanted.k.saturating_add(TIES_GUESS).min(rows);
-        loop {
-            query.effort.ef = query.effort.ef.max(query.k);
-            let nearest = search(&query)?;
-            let hits = &nearest.hits;
-            let complete = hits.len() < query.k || query.k == rows;
-            let boundary = hits.get(wanted.k - 1);
-            let passed_it = boundary
-                .zip(hits.last())
-                .is_some_and(|(kth, last)| compare_distances(kth.hit.distance, last.hit.distance).is_lt());
-            if complete || passed_it {
-                sample(&VectorQuery { k, ..query }, &nearest);
-                return Ok(nearest);
-            }
-            query.k = query.k.saturating_mul(2).min(rows);
-        }
-    }
-
-    /// A cosine's search score has fewer digits than the distance function's result: rows that are shown with it are put in
-    /// its order.
-    pub(super) fn in_exact_order(
-        &self,
-        rows: RecordBatch,
-        query: &QueryVector,
-        fetched: &[usize],
-    ) -> Result<RecordBatch> {
-        let QueryVector::Dense(query) = query else { return Ok(rows) };
-        let vectors = self.column.and_then(|column| fetched.binary_search(&column).ok());
-        let Some(at) = vectors.filter(|_| self.metric == Metric::Cosine) else { return Ok(rows) };
-        let vectors = Vectors::from_array(rows.column(at))?;
-        let distances: Vec<f64> = (0..rows.num_rows())
-            .map_while(|row| vectors.row(row).map(|vector| self.metric.distance_between(vector, query)))
-            .take_while(|distance| !distance.is_nan())
-            .collect();
-        if distances.is_sorted() {
-            return Ok(rows);
-        }
-        let mut order: Vec<u32> = (0..rows.num_rows() as u32).collect();
-        order[..distances.len()].sort_by(|a, b| distances[*a as usize].total_cmp(&distances[*b as usize]));
-        Ok(take_record_batch(&rows, &UInt32Array::from(order))?)
+        Ok(found)
     }
 
     /// Writes how the rows are found, for EXPLAIN.

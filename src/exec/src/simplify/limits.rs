@@ -6,7 +6,7 @@ use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::execution::context::ExecutionProps;
-use datafusion::logical_expr::{EmptyRelation, Expr, FetchType, LogicalPlan, lit};
+use datafusion::logical_expr::{EmptyRelation, Expr, FetchType, Limit, LogicalPlan, lit};
 use quiver_base::{Error, SqlState};
 use quiver_types::to_datafusion;
 
@@ -42,6 +42,24 @@ pub(crate) fn with_evaluated_counts(
         _ => Ok(Transformed::no(node)),
     })?;
     Ok(Some(changed.data))
+}
+
+/// The plan with `LIMIT 1` in the place of the counts that are no constants; `None` if it has none.
+pub(crate) fn with_first_row_only(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
+    let is_constant = |count: &Expr| matches!(count, Expr::Literal(..));
+    let changed = plan.clone().transform_up(|node| match node {
+        LogicalPlan::Limit(limit)
+            if !limit.skip.iter().chain(&limit.fetch).all(|count| is_constant(count)) =>
+        {
+            Ok(Transformed::yes(LogicalPlan::Limit(Limit {
+                skip: None,
+                fetch: Some(Box::new(lit(1_i64))),
+                ..limit
+            })))
+        }
+        _ => Ok(Transformed::no(node)),
+    })?;
+    Ok(changed.transformed.then_some(changed.data))
 }
 
 fn is_limit_zero(node: &LogicalPlan) -> bool {

@@ -15,7 +15,7 @@ mod limits;
 mod lists;
 mod rule;
 
-pub(crate) use limits::{has_count, with_evaluated_counts};
+pub(crate) use limits::{has_count, with_evaluated_counts, with_first_row_only};
 pub(crate) use rule::SimplifyExpressions;
 
 use crate::settings::RuleSet;

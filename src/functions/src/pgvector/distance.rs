@@ -116,9 +116,15 @@ impl ScalarUDFImpl for Distance {
         true
     }
 
-    /// Reads a query vector given as text once, not once a batch.
+    /// Reads a query vector given as text once, not once a batch. Also removes the cast that the argument of an inlined function
+    /// gets, which would hide the column from its index.
     fn simplify(&self, mut args: Vec<Expr>, _info: &SimplifyContext) -> Result<ExprSimplifyResult> {
         for arg in &mut args {
+            if let Expr::ScalarFunction(call) = arg
+                && call.func.inner().downcast_ref().is_some_and(crate::cast::PgCast::drops_dimensions)
+            {
+                *arg = call.args.swap_remove(0);
+            }
             if let Expr::Literal(ScalarValue::Utf8(Some(text)), metadata) = arg {
                 let vector = parse(text).map_err(quiver_types::to_datafusion)?;
                 *arg = Expr::Literal(quiver_types::vector::scalar(&vector), metadata.clone());

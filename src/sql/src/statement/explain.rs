@@ -19,7 +19,7 @@ use futures::TryStreamExt;
 use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_exec::{Rows, plan_for_each_row};
+use quiver_exec::{Rows, plan_for_each_row, unused_indexes};
 use quiver_types::from_datafusion;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -308,6 +308,9 @@ impl Explained {
         if let Some(node) = &self.nodes {
             self.walk(node, depth, &mut lines);
         }
+        lines.extend(
+            self.nodes.iter().chain(self.inner.iter().map(|[_, inner]| inner)).flat_map(unused_indexes),
+        );
         if self.analyzed && self.hides_counts {
             lines.push(format!("Rows: {}", self.rows));
         }

@@ -2,15 +2,47 @@
 //! rows that pass, and the work that earlier searches have spent without a bitmap.
 
 use super::filter_key;
+use crate::filter_cache::FilterCache;
 use crate::snapshot::Snapshot;
 use crate::snapshot::part::Part;
 use crate::{Allowed, Constraint, RowFilter, TableLayout};
 use quiver_base::Result;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// A sample takes rows from this many places, so that it reads few blocks of a column.
 const SAMPLE_PLACES: usize = 32;
 
+/// Identifies a search by its filter, its query vector and its number of rows.
+#[derive(Clone, Copy, Debug)]
+pub struct TestedSearch(u64);
+
+impl TestedSearch {
+    /// Returns `None` for a filter that gets no cached bitmap.
+    pub fn new(filter: &dyn RowFilter, query: &[f32], k: usize) -> Option<TestedSearch> {
+        let query: Vec<u8> = query.iter().flat_map(|value| value.to_le_bytes()).collect();
+        Some(TestedSearch(xxh3_64_with_seed(
+            filter.cache_key()?.as_bytes(),
+            xxh3_64_with_seed(&query, k as u64),
+        )))
+    }
+}
+
 impl Snapshot {
+    /// Whether a recent search like this one has tested its filter on candidates.
+    pub fn has_tested(&self, search: TestedSearch) -> bool {
+        self.accounts().is_some_and(|cache| cache.has_tested(search.0))
+    }
+
+    /// Remembers that a search has tested its filter on candidates.
+    pub fn note_tested(&self, search: TestedSearch) {
+        self.accounts().into_iter().for_each(|cache| cache.note_tested(search.0));
+    }
+
+    /// The largest part keeps the accounts of the whole shard.
+    fn accounts(&self) -> Option<&FilterCache> {
+        self.parts().iter().max_by_key(|part| part.rows())?.filters()
+    }
+
     /// The number of rows in the parts that have no cached bitmap for a filter. It is 0 if the filter selects one partition key, whose
     /// rows are found without looking at others. Segments whose columns are in a remote store only do not count, because their
     /// bitmaps take one round trip, and each round of testing candidates takes three.
@@ -47,8 +79,7 @@ impl Snapshot {
     /// Adds `cost` to the work that searches have spent on a filter without building its bitmaps, and returns whether the sum is
     /// still within `limit`. If it is not, the caller builds the bitmaps, and the sum starts again from zero.
     pub fn charge_filter(&self, filter: &dyn RowFilter, cost: u64, limit: u64) -> bool {
-        let largest = self.parts().iter().max_by_key(|part| part.rows());
-        match largest.and_then(Part::filters).zip(filter_key(filter)) {
+        match self.accounts().zip(filter_key(filter)) {
             Some((cache, key)) => cache.charge(&key, cost, limit),
             None => cost <= limit,
         }

@@ -3,6 +3,7 @@
 use super::allowed::allowed_rows;
 use super::parallel::{Searching, is_helper, side_by_side_if_long};
 use super::{Hit, PartitionLayout, SearchResult, compare_hits, largest_first};
+use crate::ScoreCondition;
 use crate::damage::surviving;
 use crate::snapshot::part::Part;
 use crate::text_index::TextFile;
@@ -176,6 +177,23 @@ impl Snapshot {
 }
 
 impl Part {
+    /// The rows that meet one of the conditions, in ascending order.
+    pub(crate) fn scored_rows(&self, layout: &TableLayout, any_of: &[ScoreCondition]) -> Result<Vec<u32>> {
+        let mut rows = Vec::new();
+        for ScoreCondition { index, scorer, test } in any_of {
+            let file = self.text_index(layout, *index, scorer.terms())?;
+            let found = file.search(scorer, self.rows() as usize, 0.0, None);
+            let found = file.intact().and(found)?.best;
+            let passes = test(found.iter().map(|it| -it.score).collect())?;
+            rows.extend(
+                found.iter().zip(&passes).filter(|(_, passes)| *passes == Some(true)).map(|(it, _)| it.row),
+            );
+        }
+        rows.sort_unstable();
+        rows.dedup();
+        Ok(rows)
+    }
+
     fn text_index(&self, layout: &TableLayout, index: IndexId, terms: &QueryTerms) -> Result<Arc<TextFile>> {
         match self {
             Part::Memory(rows) => {

@@ -7,7 +7,9 @@ use crate::lookup::{
 };
 use crate::objects::ObjectRef;
 use crate::ordered::{KeyRanges, OrderIndex};
-use crate::{Allowed, Constraint, LexemeFilter, LookupDef, OrderDef, RowFilter, Segment, TableLayout};
+use crate::{
+    Allowed, Constraint, LexemeFilter, LookupDef, OrderDef, RowFilter, ScoreFilter, Segment, TableLayout,
+};
 use quiver_base::{IndexId, Result, SqlState};
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -24,6 +26,7 @@ pub(super) struct IndexedFilter<'a> {
     pub(super) constraints: Cow<'a, [Constraint]>,
     alternatives: Cow<'a, [Vec<Constraint>]>,
     pub(super) lexemes: Option<Arc<LexemeFilter>>,
+    pub(super) scores: Option<ScoreFilter>,
     /// Ordered indexes of which the filter leaves out something.
     orders: OnceCell<Vec<(&'a OrderDef, KeyRanges)>>,
 }
@@ -55,7 +58,15 @@ impl<'a> IndexedFilter<'a> {
         let computed = filter.computed_alternatives(layout);
         let alternatives = if computed.is_empty() { filter.alternatives().into() } else { computed.into() };
         let lexemes = filter.lexemes(layout).map(Arc::new);
-        IndexedFilter { layout, filter, constraints, alternatives, lexemes, orders: OnceCell::new() }
+        IndexedFilter {
+            layout,
+            filter,
+            constraints,
+            alternatives,
+            lexemes,
+            scores: filter.scores(layout),
+            orders: OnceCell::new(),
+        }
     }
 
     /// The rows of a part that meet the filter's [conditions on tsvectors](LexemeFilter), ascending, without those that another index
@@ -92,7 +103,15 @@ impl<'a> IndexedFilter<'a> {
     /// A filter of which only these constraints are known.
     fn with_constraints<'b>(&'b self, constraints: Cow<'b, [Constraint]>) -> IndexedFilter<'b> {
         let (layout, filter, alternatives) = (self.layout, self.filter, Cow::default());
-        IndexedFilter { layout, filter, constraints, alternatives, lexemes: None, orders: OnceCell::new() }
+        IndexedFilter {
+            layout,
+            filter,
+            constraints,
+            alternatives,
+            lexemes: None,
+            scores: None,
+            orders: OnceCell::new(),
+        }
     }
 
     /// How many rows of a part can pass; `None` if no index says.

@@ -4,9 +4,10 @@ use super::candidates::IndexedFilter;
 use super::cold_indexes::prefetch_candidates;
 use super::part::Part;
 use super::{Locator, ScanBatch, ScanPart, ScanRequest, Snapshot};
+use crate::filter::Matched;
 use crate::lookup::{near_candidates, partition_key_candidates};
 use crate::visibility::Alive;
-use crate::{LexemeFilter, RowFilter, TableLayout};
+use crate::{RowFilter, TableLayout};
 use arrow::array::Array;
 use quiver_base::{ColumnId, Error, IndexId, Result, batch_bytes};
 use std::ops::Range;
@@ -172,8 +173,7 @@ struct Piece {
     rows: Range<u32>,
     /// The piece's rows that can pass the filter; `None` if that is unknown, and any row can.
     candidates: Option<Arc<[u32]>>,
-    /// The filter in its two halves, if the candidates are known to meet its conditions on tsvectors.
-    matched: Option<Arc<LexemeFilter>>,
+    matched: Option<Matched>,
 }
 
 impl Piece {
@@ -192,16 +192,25 @@ fn may_pass(
     layout: &TableLayout,
     filter: Option<&IndexedFilter<'_>>,
 ) -> Result<(Vec<Piece>, Option<IndexId>)> {
-    if let Some(indexed @ IndexedFilter { lexemes: Some(lexemes), .. }) = filter
-        && let Some(rows) = indexed.matches(container)?
-    {
+    let matched = |rows: &[u32], rest: &Option<Arc<dyn RowFilter>>| -> Result<Vec<Piece>> {
         let groups = match container {
             Part::Segment(sealed) => sealed.segment.row_groups()?,
             Part::Memory(_) => std::iter::once(0..container.rows()).collect(),
         };
-        let pieces = by_group(&rows, groups).into_iter();
-        let pieces = pieces.map(|piece| Piece { matched: Some(lexemes.clone()), ..piece });
-        return Ok((pieces.collect(), lexemes.matches.first().map(|(def, _)| def.id)));
+        let matched = Some(Matched { rest: rest.clone() });
+        Ok(by_group(rows, groups)
+            .into_iter()
+            .map(|piece| Piece { matched: matched.clone(), ..piece })
+            .collect())
+    };
+    if let Some(IndexedFilter { scores: Some(scores), .. }) = filter {
+        let rows = container.scored_rows(layout, &scores.any_of)?;
+        return Ok((matched(&rows, &scores.rest)?, scores.any_of.first().map(|condition| condition.index)));
+    }
+    if let Some(indexed @ IndexedFilter { lexemes: Some(lexemes), .. }) = filter
+        && let Some(rows) = indexed.matches(container)?
+    {
+        return Ok((matched(&rows, &lexemes.rest)?, lexemes.matches.first().map(|(def, _)| def.id)));
     }
     let sealed = match container {
         Part::Segment(sealed) => sealed,

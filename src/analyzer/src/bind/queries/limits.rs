@@ -1,5 +1,6 @@
 //! LIMIT, OFFSET and FETCH FIRST.
 
+use super::scores::{has_fusion, with_limited_fusions};
 use super::windows::lift_windows;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{
@@ -10,12 +11,15 @@ use crate::bind::names::columns::seen_from_within;
 use crate::bind::types::casts::can_assign;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::WindowFunction;
-use datafusion::logical_expr::{Expr, JoinType, Limit, LogicalPlan, Sort, WindowFrame, cast, lit};
+use datafusion::logical_expr::{Expr, JoinType, Limit, LogicalPlan, Sort, WindowFrame, cast, lit, when};
 use datafusion::sql::sqlparser::ast::{self, LimitClause};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_parser::{at_span, folded};
-use quiver_types::{is_integer, without_modifier};
+use quiver_types::{from_datafusion, is_integer, without_modifier};
 use std::sync::Arc;
+
+/// No query has more rows, and the sum of two such counts does not overflow.
+const ROWS_MAX: i64 = i64::MAX / 2;
 
 impl Analyzer<'_> {
     /// The rows of a query that its LIMIT and OFFSET leave.
@@ -53,13 +57,15 @@ impl Analyzer<'_> {
         let limit = Limit { skip: skip.map(boxed), fetch: fetch.map(boxed), input: Arc::new(input) };
         check_counts(&limit)?;
         if query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties) {
-            return self.with_ties(limit, query);
+            return self.with_ties(with_limited_fusions(limit)?, query);
         }
-        let limit = super::scores::with_limited_fusions(limit)?;
-        if limit.skip.iter().chain(&limit.fetch).any(|count| has_subquery(count)) {
+        // The calls of rrf read the counts too, which must be evaluated only once.
+        let is_computed_first =
+            |count: &Expr| has_subquery(count) || count.is_volatile() && has_fusion(&limit.input);
+        if limit.skip.iter().chain(&limit.fetch).any(|count| is_computed_first(count)) {
             return self.limited_by_subquery(limit);
         }
-        Ok(LogicalPlan::Limit(limit))
+        Ok(LogicalPlan::Limit(with_limited_fusions(limit)?))
     }
 
     /// WITH TIES keeps the rows whose rank is at most the position of the last row that the limit keeps.
@@ -91,9 +97,13 @@ impl Analyzer<'_> {
         let mut rank = cast(Expr::WindowFunction(Box::new(rank)), SqlType::Int8.arrow_type());
         let ranked = lift_windows(sort.input.as_ref().clone(), std::slice::from_mut(&mut rank))?;
         let skip = limit.skip.as_deref().cloned().unwrap_or_else(|| lit(0_i64));
-        // A parameter that is NULL means no offset, or no limit.
-        let is_within =
-            rank.clone().lt_eq(count.clone()).is_not_false().or((rank - skip).lt_eq(count.clone()));
+        // A parameter that is NULL means no offset, or no limit. Constants fold into a plain bound, which a search can serve.
+        let clamped = |count: Expr, if_null: i64| {
+            let count = cast(count, SqlType::Int8.arrow_type());
+            let mut case = when(count.clone().gt(lit(ROWS_MAX)), lit(ROWS_MAX));
+            case.when(count.clone().is_not_null(), count).otherwise(lit(if_null)).map_err(from_datafusion)
+        };
+        let is_within = rank.lt_eq(clamped(count.clone(), ROWS_MAX)? + clamped(skip, 0)?);
         let kept = filter(ranked, is_within.and(count.clone().gt(lit(0_i64)).is_not_false()))?;
         let rows = project(LogicalPlan::Sort(Sort { input: Arc::new(kept), ..sort.clone() }), outputs)?;
         Ok(match limit.skip {
@@ -112,6 +122,7 @@ impl Analyzer<'_> {
         for (at, count) in limit.skip.iter_mut().chain(&mut limit.fetch).enumerate() {
             **count = seen_from_within(column(&counts, at), &**counts.schema())?;
         }
+        let limit = with_limited_fusions(limit)?;
         let names: Vec<String> =
             limit.input.schema().fields().iter().map(|field| field.name().clone()).collect();
         let rows =

@@ -50,7 +50,7 @@ fn input_in_select(plan: &LogicalPlan) -> Option<&LogicalPlan> {
     is_above.then(|| plan.inputs()[0])
 }
 
-fn has_fusion(plan: &LogicalPlan) -> bool {
+pub(super) fn has_fusion(plan: &LogicalPlan) -> bool {
     std::iter::successors(Some(plan), |plan| input_in_select(plan)).any(|plan| {
         matches!(plan, LogicalPlan::Window(window) if window.window_expr.iter().any(|it| contains(it, is_rank_fusion)))
     })

@@ -35,6 +35,11 @@ pub(super) fn of_ranked(filter: &FilterExec) -> Option<Needed> {
     })
 }
 
+/// The last rank that a filter lets through, if the rank is over all rows.
+pub(crate) fn rank_bound(filter: &FilterExec) -> Option<usize> {
+    of_ranked(filter).filter(|needed| needed.group_by.is_empty()).map(|needed| needed.rows)
+}
+
 /// The last number that `number op bound` lets through.
 pub(crate) fn last_number(op: Operator, bound: &ScalarValue) -> Option<usize> {
     let bound = bound.data_type().is_integer().then(|| bound.cast_to(&DataType::UInt64).ok())??;

@@ -34,6 +34,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 const GROWTH_MAX: usize = 12;
 /// After rounds that have failed, this many executions begin with the complete plan, as long as that runs inline.
 const SKIPS_AFTER_FAILURE: u32 = 16;
+/// The most candidates for a page after the first.
+const PAGED_CANDIDATES_MAX: usize = 1 << 16;
 
 /// The number of candidates among which `k` are likely to pass, if `passed` of `tested` rows did.
 pub(crate) fn candidates_for(k: usize, passed: usize, tested: usize) -> usize {
@@ -52,6 +54,22 @@ pub(crate) fn next_round(k: usize, passed: usize, tested: usize) -> usize {
 /// inputs, and the candidates of the first round and of the new one.
 pub(crate) type Widen = fn([&Plan; 2], [usize; 2]) -> Result<Option<Plan>>;
 
+/// A source of candidates that continues where the round before has stopped.
+pub(crate) trait Resumable: fmt::Debug + Send + Sync {
+    /// Whether the last round had all rows as its candidates.
+    fn is_exhausted(&self) -> bool;
+    /// Ends an execution, and releases its snapshots.
+    fn forget(&self);
+}
+
+struct Forgets(Option<Arc<dyn Resumable>>);
+
+impl Drop for Forgets {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|search| search.forget());
+    }
+}
+
 /// Returns rows that include the first k, in no order.
 #[derive(Clone, Debug)]
 pub(crate) struct TopKRoundsExec {
@@ -59,6 +77,9 @@ pub(crate) struct TopKRoundsExec {
     candidates: Plan,
     complete: Plan,
     k: usize,
+    /// The rows of the first page, if the k rows end with a later one.
+    page: usize,
+    search: Option<Arc<dyn Resumable>>,
     /// The most candidates that cost less than the complete plan.
     limit: usize,
     widen: Widen,
@@ -85,7 +106,25 @@ impl TopKRoundsExec {
             Boundedness::Bounded,
         ));
         let (skips, has_failed, tried) = Default::default();
-        TopKRoundsExec { candidates, complete, k, limit, widen, skips, has_failed, properties, tried }
+        let (page, search) = (k, None);
+        TopKRoundsExec {
+            candidates,
+            complete,
+            k,
+            page,
+            search,
+            limit,
+            widen,
+            skips,
+            has_failed,
+            properties,
+            tried,
+        }
+    }
+
+    /// The rounds over an approximate search, for a statement whose LIMIT is `page`.
+    pub(crate) fn resuming(self, page: usize, search: Option<Arc<dyn Resumable>>) -> TopKRoundsExec {
+        TopKRoundsExec { page, search, ..self }
     }
 
     /// The rows, if `run` finds those of each plan that is needed.
@@ -100,11 +139,11 @@ impl TopKRoundsExec {
             }
             self.skips.store(0, Ordering::Relaxed);
         }
-        let mut round = Some((self.candidates.clone(), candidates_for(self.k, 1, 1)));
+        let (_forgets, mut round) = (Forgets(self.search.clone()), Some(self.first_round()));
         while let Some((plan, candidates)) = round {
             let Some(rows) = run(&plan)? else { return Ok(None) };
             let found = rows.iter().map(RecordBatch::num_rows).sum();
-            if found >= self.k {
+            if found >= self.k || self.is_exhausted() {
                 return Ok(Some(rows));
             }
             round = self.next(found, candidates)?;
@@ -117,8 +156,8 @@ impl TopKRoundsExec {
 
     /// The rows of the first round that has enough, or those of the complete plan.
     async fn rows(self, task: Arc<TaskContext>) -> Result<BoxStream<'static, Result<RecordBatch>>> {
-        let first = (self.candidates.clone(), candidates_for(self.k, 1, 1));
-        let mut round = (!self.has_failed.swap(false, Ordering::Relaxed)).then_some(first);
+        let _forgets = Forgets(self.search.clone());
+        let mut round = (!self.has_failed.swap(false, Ordering::Relaxed)).then(|| self.first_round());
         while let Some((plan, candidates)) = round {
             self.tried.lock().push(format!("{candidates} candidates"));
             let memory = MemoryConsumer::new("TopKRounds").register(task.memory_pool());
@@ -131,6 +170,9 @@ impl TopKRoundsExec {
                     return Ok(stream::iter(rows).chain(rest).boxed());
                 }
             }
+            if self.is_exhausted() {
+                return Ok(stream::iter(rows).boxed());
+            }
             let Some((plan, candidates)) = self.next(found, candidates)? else { break };
             round = Some((reset_plan_states(plan)?, candidates));
         }
@@ -138,14 +180,26 @@ impl TopKRoundsExec {
         Ok(execute_stream(self.complete, task)?.boxed())
     }
 
+    fn first_round(&self) -> (Plan, usize) {
+        (self.candidates.clone(), candidates_for(self.page, 1, 1))
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.search.as_ref().is_some_and(|search| search.is_exhausted())
+    }
+
     /// The plan and the number of candidates of the round after one that has `found` too few rows; `None` if the complete plan is
     /// cheaper.
     fn next(&self, found: usize, candidates: usize) -> Result<Option<(Plan, usize)>> {
-        let candidates = next_round(self.k, found, candidates);
-        if candidates > self.limit {
+        // A later page first does what the first page did. If that has come from candidates, so must this one, because the complete
+        // plan may find a row that they have missed.
+        let (wanted, limit) =
+            if found < self.page { (self.page, self.limit) } else { (self.k, PAGED_CANDIDATES_MAX) };
+        let candidates = next_round(wanted, found, candidates);
+        if candidates > limit {
             return Ok(None);
         }
-        let counts = [candidates_for(self.k, 1, 1), candidates];
+        let counts = [candidates_for(self.page, 1, 1), candidates];
         Ok((self.widen)([&self.candidates, &self.complete], counts)?.map(|plan| (plan, candidates)))
     }
 }
@@ -181,6 +235,7 @@ impl ExecutionPlan for TopKRoundsExec {
             skips,
             has_failed,
             ..TopKRoundsExec::new(children, self.k, self.limit, self.widen)
+                .resuming(self.page, self.search.clone())
         }))
     }
 

@@ -4,6 +4,7 @@ mod cache_key;
 mod gin;
 pub(crate) mod indexed_values;
 mod partitions;
+mod scores;
 
 use crate::context::Statement;
 use crate::expressions::columns::{ScanColumn, same, shifted, without_numeric_keys};
@@ -34,7 +35,7 @@ use quiver_cluster::{Index, IndexMethod, Table};
 use quiver_index::VectorIndexKind;
 use quiver_storage::{
     Allowed, ColumnStats, ComputedColumn, ComputedValues, Constraint, LexemeFilter, LookupKind, RowFilter,
-    TableLayout, batch_of,
+    ScoreFilter, TableLayout, batch_of,
 };
 use std::any::Any;
 use std::collections::HashSet;
@@ -339,6 +340,10 @@ impl RowFilter for ExprFilter {
 
     fn lexemes(&self, layout: &TableLayout) -> Option<LexemeFilter> {
         self.split_at_lexemes(layout)
+    }
+
+    fn scores(&self, layout: &TableLayout) -> Option<ScoreFilter> {
+        self.split_at_scores(layout)
     }
 
     fn implies(&self, condition: &dyn ComputedValues) -> bool {

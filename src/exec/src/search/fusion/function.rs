@@ -83,8 +83,10 @@ fn function(are_scores: Vec<bool>) -> Arc<WindowUDF> {
 pub(super) struct Parameters {
     k: f64,
     pub(super) weights: Vec<f64>,
-    /// The last rank that counts; `usize::MAX` if all do.
+    /// The last rank that is added to those by other keys; `usize::MAX` if all are.
     pub(super) depth: usize,
+    /// The last rank that counts at all. It is beyond the depth on a later page, whose scores must agree with those of the first.
+    pub(super) reach: usize,
 }
 
 impl Parameters {
@@ -113,14 +115,17 @@ impl Parameters {
         if !weights.iter().all(|weight| is_valid(*weight)) {
             return invalid("weights of rrf must be finite and not negative".to_owned());
         }
-        let by_limit = |limit: usize| limit.saturating_add(count(4).unwrap_or(0)).max(DEFAULT_DEPTH_MIN);
-        match count(2).or_else(|| count(3).map(by_limit)).unwrap_or(usize::MAX) {
-            0 => invalid("depth of rrf must be greater than zero".to_owned()),
-            depth => Ok(Parameters { k, weights, depth }),
+        let limit = count(3).unwrap_or(usize::MAX);
+        let by_limit =
+            [limit, limit.saturating_add(count(4).unwrap_or(0))].map(|it| it.max(DEFAULT_DEPTH_MIN));
+        match count(2).map_or(by_limit, |depth| [depth; 2]) {
+            [0, _] => invalid("depth of rrf must be greater than zero".to_owned()),
+            [depth, reach] => Ok(Parameters { k, weights, depth, reach }),
         }
     }
 
-    /// What a rank by key number `key` adds to the score of a row. Ranks begin at 1.
+    /// What a rank by key number `key` adds to the score of a row. Ranks begin at 1. A rank beyond the depth adds nothing, but
+    /// the row's score is at least this much.
     pub(super) fn share(&self, key: usize, rank: usize) -> f64 {
         self.weights[key] / (self.k + rank as f64)
     }
@@ -143,13 +148,17 @@ impl Rrf {
         let first = values[..PARAMETERS].iter().map(|values| ScalarValue::try_from_array(values, 0));
         let parameters = Parameters::new(&first.collect::<DfResult<Vec<_>>>()?, self.are_scores.len());
         let parameters = parameters.map_err(to_datafusion)?;
-        let mut scores = vec![0.0; rows];
+        let (mut scores, mut beyond) = (vec![0.0; rows], Vec::new());
         for (key, (values, is_score)) in values[PARAMETERS..].iter().zip(&self.are_scores).enumerate() {
             check_interrupts().map_err(to_datafusion)?;
-            for (row, rank) in ranked_rows(values, *is_score, parameters.depth)? {
-                scores[row] -= parameters.share(key, rank);
+            for (row, rank) in ranked_rows(values, *is_score, parameters.reach)? {
+                match rank <= parameters.depth {
+                    true => scores[row] -= parameters.share(key, rank),
+                    false => beyond.push((row, -parameters.share(key, rank))),
+                }
             }
         }
+        beyond.into_iter().for_each(|(row, alone)| scores[row] = alone.min(scores[row]));
         Ok(scores)
     }
 }

@@ -12,7 +12,7 @@ mod searches;
 
 pub(super) use function::with_score_keys;
 pub use function::{FusionOptions, is_rank_fusion, rank_fusion, with_fusion_limit};
-pub(super) use searches::Fusion;
+pub(super) use searches::{Fusion, Sums, fill};
 
 use super::pattern::{NearestOrder, Pipeline, is_constant, under_order};
 use super::ranking::Ranking;
@@ -20,13 +20,13 @@ use super::shards::Wanted;
 use super::{Goal, branches};
 use crate::expressions::columns::{Output, outputs_of, substitute};
 use crate::expressions::resolve::{Unknowns, without_rows};
-use crate::operators::rounds::has_volatile;
+use crate::operators::rounds::{Step, has_volatile};
 use crate::plan_nodes::{Expression, Plan};
 use arrow::compute::SortOptions;
 use arrow::row::{RowConverter, SortField};
 use candidates::FusionCandidatesExec;
 use datafusion::error::Result;
-use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::expressions::{Column, Literal};
 use datafusion::physical_expr::window::StandardWindowExpr;
 use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -37,7 +37,7 @@ use std::sync::Arc;
 
 /// A plan whose rows include the first k of `plan` by `key`; `None` unless the key is a call of `rrf` that searches can serve.
 pub(super) fn fused(plan: &Plan, key: &Expression, goal: Goal) -> Result<Option<Plan>> {
-    let Some(call) = Call::of(plan, key, goal)? else { return Ok(None) };
+    let Some(call) = Call::of(plan, key, goal)? else { return fused_below(plan, key, goal) };
     let parameters = call.known_parameters();
     // Every row has a rank then.
     if parameters.as_ref().is_some_and(|it| it.depth == usize::MAX) || has_volatile(call.window) {
@@ -48,6 +48,21 @@ pub(super) fn fused(plan: &Plan, key: &Expression, goal: Goal) -> Result<Option<
         (None, Some(parameters)) => call.over_candidates(&parameters, goal),
         (None, None) => Ok(None),
     }
+}
+
+/// Looks for the call below an operator that keeps all its rows, such as the join for a subquery in the select list.
+fn fused_below(plan: &Plan, key: &Expression, goal: Goal) -> Result<Option<Plan>> {
+    let Some(step) = Step::of(plan, std::slice::from_ref(key))?.filter(|step| step.keeps_rows) else {
+        return Ok(None);
+    };
+    // The sort above decides among equal scores, and must do so alike for every page.
+    let goal = Goal { wanted: Wanted { ties: true, ..goal.wanted }, ..goal };
+    fused(step.input(), &step.keys[0], goal)?.map(|input| step.over(input)).transpose()
+}
+
+/// Whether a key is the constant NULL, as the distance from a NULL vector is.
+fn is_null(key: &Expression) -> bool {
+    key.downcast_ref::<Literal>().is_some_and(|constant| constant.value().is_null())
 }
 
 /// A call of `rrf` that a sort orders by.
@@ -102,9 +117,14 @@ impl<'a> Call<'a> {
         let parameters = self.parameters.iter().map(over_table).collect::<Result<Vec<_>>>()?;
         let mut rankings = Vec::with_capacity(self.keys.len());
         for (key, is_score) in &self.keys {
-            let Some(order) = NearestOrder::of(&over_table(key)?, false) else { return Ok(None) };
+            let key = over_table(key)?;
+            if is_null(&key) {
+                rankings.push(None);
+                continue;
+            }
+            let Some(order) = NearestOrder::of(&key, false) else { return Ok(None) };
             let Some(ranking) = pipeline.ranking(order, *is_score)? else { return Ok(None) };
-            rankings.push(ranking.1);
+            rankings.push(Some(ranking.1));
         }
         if !parameters.iter().all(is_constant) {
             return Ok(None);
@@ -127,12 +147,16 @@ impl<'a> Call<'a> {
             return Ok(None);
         }
         // A key without weight adds nothing to any score.
-        let weighted = self.keys.iter().zip(&parameters.weights).filter(|(_, weight)| **weight > 0.0);
+        let weighted = self
+            .keys
+            .iter()
+            .zip(&parameters.weights)
+            .filter(|((key, _), weight)| **weight > 0.0 && !is_null(key));
         let keys: Vec<(Expression, bool)> = weighted.map(|(key, _)| key.clone()).collect();
-        let (depth, mut inputs, mut has_search) = (parameters.depth, Vec::new(), false);
+        let (depth, mut inputs, mut has_search) = (parameters.reach, Vec::new(), false);
         for (key, is_score) in &keys {
             let options = SortOptions { descending: false, nulls_first: false };
-            let wanted = Wanted::first(depth, true);
+            let wanted = Wanted::paged(depth, parameters.depth, true);
             let searched =
                 branches::searched(self.input, key, Goal { options, wanted, matches_only: *is_score })?;
             has_search |= searched.is_some();

@@ -6,9 +6,10 @@ use crate::plan_nodes::Expression;
 use crate::search::hits::Hits;
 use crate::search::ranking::Ranking;
 use crate::search::run::Execution;
+use crate::search::sequence::Sequence;
 use crate::search::shards::Wanted;
 use arrow::record_batch::RecordBatch;
-use quiver_base::{Error, Result, interrupt_flag, interruptible};
+use quiver_base::{Error, Result, RowId, ShardId, interrupt_flag, interruptible};
 use quiver_storage::side_by_side;
 use quiver_types::from_datafusion;
 use std::collections::{HashMap, HashSet};
@@ -16,7 +17,8 @@ use std::collections::{HashMap, HashSet};
 /// The order of `rrf` over keys that searches can rank.
 #[derive(Clone, Debug)]
 pub(in crate::search) struct Fusion {
-    pub(in crate::search) rankings: Vec<Ranking>,
+    /// A key that is always NULL has no ranking.
+    pub(in crate::search) rankings: Vec<Option<Ranking>>,
     /// The arguments before the keys. They read no column.
     pub(in crate::search) parameters: Vec<Expression>,
 }
@@ -35,74 +37,109 @@ impl Fusion {
     /// The best rows, each with its value of `rrf` as its distance.
     pub(in crate::search) fn hits(&self, run: &Execution<'_>, wanted: Wanted) -> Result<Hits> {
         let (parameters, flag) = (self.evaluated()?, interrupt_flag());
-        let search = |key: usize| match parameters.weights[key] > 0.0 {
-            true => interruptible(flag.clone(), || ranked(&self.rankings[key], run, parameters.depth)),
-            false => Ok(Hits::default()),
+        let search = |key: usize| match self.rankings[key].as_ref().filter(|_| parameters.weights[key] > 0.0)
+        {
+            Some(ranking) => interruptible(flag.clone(), || ranked(ranking, run, &parameters)),
+            None => Ok(Hits::default()),
         };
         // The threads of the search pool must not wait for other machines.
         let lists = match run.groups.iter().all(|group| group.is_local(run.statement)) {
             true => side_by_side(self.rankings.len(), search)?,
             false => (0..self.rankings.len()).map(search).collect::<Result<_>>()?,
         };
-        let mut fused = fused(&lists, &parameters);
-        if fused.len() < wanted.k {
-            fill(&mut fused, run, if wanted.ties { usize::MAX } else { wanted.k })?;
-        }
-        fused.keep_first(wanted.k, wanted.ties);
-        Ok(fused)
+        fill(fused(&lists, &parameters), run, wanted)
     }
 }
 
-/// The rows whose rank is at most `depth`, in order.
-fn ranked(ranking: &Ranking, run: &Execution<'_>, depth: usize) -> Result<Hits> {
+/// The rows whose rank counts, in order.
+fn ranked(ranking: &Ranking, run: &Execution<'_>, parameters: &Parameters) -> Result<Hits> {
     let has_rank = |distance: Option<f64>| distance.is_some_and(|distance| !distance.is_nan());
-    match ranking {
-        Ranking::Words(words) => {
-            let mut hits = words.hits(run, Wanted::first(depth, true))?.unwrap_or_default();
-            hits.retain(has_rank);
-            Ok(hits)
-        }
+    let wanted = Wanted::paged(parameters.reach, parameters.depth, true);
+    let mut hits = match ranking {
+        Ranking::Words(words) => words.hits(run, wanted)?.unwrap_or_default(),
         Ranking::Vectors(vectors) => {
             let Some(query) = vectors.query()? else { return Ok(Hits::default()) };
             let groups = run.search.groups_for(run.statement, Some(vectors))?;
             let run = Execution { groups: &groups, ..*run };
-            let search = |k: usize| {
-                let mut hits = vectors.hits(&run, &query, Wanted::first(k, false))?;
+            let search = |stage| {
+                let mut hits = vectors.hits(&run, &query, wanted.page, stage)?;
                 hits.retain(has_rank);
                 Ok(hits)
             };
-            // Distances are seldom equal, and each further row widens a graph search.
-            Hits::with_ties(depth, 1, |_| false, search)
+            let mut sequence = Sequence::default();
+            sequence.reach(wanted, &search)?;
+            sequence.hits.truncate(sequence.count(wanted));
+            sequence.hits
         }
-        Ranking::Fusion(_) => Err(Error::internal("calls of rrf are nested")),
-    }
+        _ => return Err(Error::internal("a key of rrf is no single search")),
+    };
+    hits.retain(has_rank);
+    Ok(hits)
 }
 
 /// Each row of the lists once, with its negated score.
 fn fused(lists: &[Hits], parameters: &Parameters) -> Hits {
-    let (mut fused, mut places) = (Hits::default(), HashMap::new());
-    for (key, list) in lists.iter().enumerate() {
+    let shares = |key: usize, list: &Hits| -> Vec<(bool, f64)> {
         let ranks = ranks(list.len(), |at| list.distance(at - 1) == list.distance(at));
-        for (at, rank) in ranks.enumerate() {
-            let place = *places.entry(list.identity(at)).or_insert(fused.len());
-            if place == fused.len() {
-                fused.push_from(list, at);
-                fused.set_distance(place, 0.0);
-            }
-            fused.set_distance(place, fused.distance(place).unwrap_or(0.0) - parameters.share(key, rank));
-        }
+        ranks.map(|rank| (rank <= parameters.depth, -parameters.share(key, rank))).collect()
+    };
+    let shares: Vec<_> = lists.iter().enumerate().map(|(key, list)| shares(key, list)).collect();
+    let mut sums = Sums::default();
+    for (list, shares) in lists.iter().zip(&shares) {
+        sums.add(list, shares.iter().map(|(is_added, share)| if *is_added { *share } else { 0.0 }));
     }
-    fused
+    for (list, shares) in lists.iter().zip(&shares).filter(|_| parameters.reach > parameters.depth) {
+        sums.combine(list, shares.iter().map(|(_, share)| *share), f64::min);
+    }
+    sums.into_hits()
 }
 
-/// Adds rows without a rank, whose score is zero, until there are `count` rows or no more.
-fn fill(fused: &mut Hits, run: &Execution<'_>, count: usize) -> Result<()> {
-    let ranked: HashSet<_> = (0..fused.len()).map(|at| fused.identity(at)).collect();
-    let mut any = Hits::default();
-    let zeros = |rows: &RecordBatch| Ok(vec![Some(0.0); rows.num_rows()]);
-    run.scan(&mut any, &[], &zeros, |any| any.len() < count)?;
-    for at in (0..any.len()).filter(|at| !ranked.contains(&any.identity(*at))) {
-        fused.push_from(&any, at);
+/// The rows of several lists, each once and with a score as its distance.
+#[derive(Default)]
+pub(in crate::search) struct Sums {
+    hits: Hits,
+    places: HashMap<(ShardId, RowId), usize>,
+    scores: Vec<f64>,
+}
+
+impl Sums {
+    /// Adds a value to the score of each row of a list.
+    pub(in crate::search) fn add(&mut self, list: &Hits, values: impl Iterator<Item = f64>) {
+        self.combine(list, values, |score, value| score + value);
     }
-    Ok(())
+
+    fn combine(&mut self, list: &Hits, values: impl Iterator<Item = f64>, combine: fn(f64, f64) -> f64) {
+        let mut new = Vec::new();
+        for (at, value) in values.enumerate() {
+            let place = *self.places.entry(list.identity(at)).or_insert(self.scores.len());
+            if place == self.scores.len() {
+                new.push(at);
+                self.scores.push(0.0);
+            }
+            self.scores[place] = combine(self.scores[place], value);
+        }
+        self.hits.append(list, new);
+    }
+
+    pub(in crate::search) fn into_hits(mut self) -> Hits {
+        self.scores.iter().enumerate().for_each(|(at, score)| self.hits.set_distance(at, *score));
+        self.hits
+    }
+}
+
+/// The wanted rows among `scored`, followed by other rows with a score of zero if those are too few.
+pub(in crate::search) fn fill(mut scored: Hits, run: &Execution<'_>, wanted: Wanted) -> Result<Hits> {
+    if scored.len() < wanted.k {
+        let known: HashSet<_> = (0..scored.len()).map(|at| scored.identity(at)).collect();
+        let (mut any, count) = (Hits::default(), if wanted.ties { usize::MAX } else { wanted.k });
+        let zeros = |rows: &RecordBatch| Ok(vec![Some(0.0); rows.num_rows()]);
+        run.scan(&mut any, &[], &zeros, |any| any.len() < count)?;
+        // These rows stay in the order of the scan, which is the same for every page.
+        scored.keep_first(wanted.k, false);
+        scored.append(&any, (0..any.len()).filter(|at| !known.contains(&any.identity(*at))));
+        scored.truncate(count);
+        return Ok(scored);
+    }
+    scored.keep_first(wanted.k, wanted.ties);
+    Ok(scored)
 }

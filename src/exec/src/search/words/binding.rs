@@ -15,7 +15,7 @@ use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, TableScan};
-use quiver_base::IndexId;
+use quiver_base::{IndexId, TableId};
 use quiver_types::to_datafusion;
 use std::sync::Arc;
 
@@ -99,6 +99,10 @@ struct Origin {
 }
 
 impl Origin {
+    fn table(&self) -> Option<TableId> {
+        Some(source_as_provider(&self.scan.source).ok()?.downcast_ref::<CollectionTable>()?.table.id)
+    }
+
     /// The oldest bm25 index that has the value for all rows, and all that have it for any.
     fn corpus(self, state: &SessionState, compile: Compile<'_>) -> Option<(Option<Corpus>, Vec<IndexId>)> {
         let provider = source_as_provider(&self.scan.source).ok()?;
@@ -173,7 +177,14 @@ fn of_output(plan: &LogicalPlan, at: usize, statement: &LogicalPlan) -> Option<O
         }
         LogicalPlan::SubqueryAlias(alias) => of_output(&alias.input, at, statement),
         LogicalPlan::Subquery(lateral) => of_output(&lateral.subquery, at, statement),
-        LogicalPlan::Union(_) | LogicalPlan::RecursiveQuery(_) => None,
+        // Searches of one table are united before they are ranked.
+        LogicalPlan::Union(union) => {
+            let mut origins = union.inputs.iter().map(|input| of_output(input, at, statement));
+            let first = origins.next()??;
+            let is_same = |other: Origin| other.table() == first.table() && other.value == first.value;
+            (first.table().is_some() && origins.all(|other| other.is_some_and(is_same))).then_some(first)
+        }
+        LogicalPlan::RecursiveQuery(_) => None,
         _ => of_named(&plan.schema().qualified_field(at).into(), &plan.inputs(), statement),
     }
 }

@@ -4,7 +4,7 @@
 use crate::plan_nodes::Plan;
 use crate::scan::CollectionScanExec;
 use crate::search::Goal;
-use crate::search::pattern::{Measurement, NearestOrder, Pipeline};
+use crate::search::pattern::{NearestOrder, Pipeline};
 use crate::search::shards::Wanted;
 use arrow::compute::SortOptions;
 use datafusion::error::Result;
@@ -17,7 +17,7 @@ pub(in crate::search) fn matching_rows(plan: &Plan) -> Result<Option<Plan>> {
     let k = scan.limit().unwrap_or(usize::MAX);
     let Some(pipeline) = Pipeline::of_scan(scan).filter(|_| k > 0) else { return Ok(None) };
     let mut bounded = pipeline.filters.iter().filter_map(NearestOrder::of_bound);
-    let Some(order) = bounded.find(|order| matches!(order.by, Measurement::Score(_))) else {
+    let Some(order) = bounded.find(NearestOrder::is_score) else {
         return Ok(None);
     };
     let Some((order, ranking)) = pipeline.ranking(order, false)? else { return Ok(None) };

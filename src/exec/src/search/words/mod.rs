@@ -3,9 +3,11 @@
 
 mod binding;
 mod bounds;
+mod weighted;
 
 pub(crate) use binding::with_bound_scores;
 pub(super) use bounds::matching_rows;
+pub(super) use weighted::WeightedWords;
 
 use super::candidates::FilteredSearch;
 use super::hits::{Hits, TIES_GUESS};
@@ -219,7 +221,7 @@ fn best_of(
             view,
             run.statement,
             (QueryNodes::search_text, query, query.k),
-            run.fetched,
+            run.outputs.fetched(),
             tested,
         )?;
         let nearest = spread.map_or_else(|| search_shards(view, query), Ok)?;
@@ -228,7 +230,7 @@ fn best_of(
     match group.predicate.as_deref().zip(query.filter.as_deref()) {
         Some((predicate, filter)) if is_whole => {
             let predicate = (predicate, group.source.table_schema.as_ref());
-            FilteredSearch { view, predicate, k: query.k, search: &search }.run(filter)
+            FilteredSearch { view, predicate, k: query.k, vector: None, search: &search }.run(filter)
         }
         _ => search(None),
     }

@@ -1,0 +1,209 @@
+//! The optimizer rule that finds the operators which need only the first rows by a distance, and plans searches below them.
+
+use super::pattern::{NearestOrder, Pipeline};
+use super::shards::Wanted;
+use super::{Goal, SearchExec, branches, fusion, words};
+use crate::expressions::columns::{outputs_of, substitute};
+use crate::index_plans::first_rows::{rank_bound, windows_of};
+use crate::plan_nodes::{Expression, Plan};
+use arrow::compute::SortOptions;
+use arrow::datatypes::DataType;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::error::Result;
+use datafusion::physical_expr::PhysicalSortExpr;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr_common::physical_expr::is_volatile;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::replace_children_if_necessary;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use std::sync::Arc;
+
+/// The rows that the first stage of a cursor finds.
+const CURSOR_ROWS: usize = 128;
+
+/// The rule.
+#[derive(Debug)]
+pub(crate) struct VectorTopK;
+
+impl PhysicalOptimizerRule for VectorTopK {
+    fn optimize(&self, plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
+        let plan = searched(plan, Demand { is_result: true, ..Demand::default() })?.data;
+        // A scan that a sort has not claimed may still have a bound on a score.
+        plan.transform_up(|plan| Ok(replaced(words::matching_rows(&plan)?, plan))).data()
+    }
+
+    fn name(&self) -> &str {
+        "VectorTopK"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// What the operators above a plan do with its rows.
+#[derive(Clone, Copy, Debug, Default)]
+struct Demand {
+    /// The OFFSET and LIMIT of the nearest limit above.
+    skip: usize,
+    fetch: Option<usize>,
+    /// Whether the rows reach that limit unchanged.
+    is_limited: bool,
+    /// Whether they reach the client unchanged.
+    is_result: bool,
+}
+
+impl Demand {
+    fn below(self, plan: &Plan) -> Demand {
+        match plan.downcast_ref::<GlobalLimitExec>() {
+            Some(limit) => Demand { skip: limit.skip(), fetch: limit.fetch(), is_limited: true, ..self },
+            None if plan.is::<ProjectionExec>() || plan.name() == "OutputRequirementExec" => self,
+            // Its other inputs are subqueries, whose sorts have no more use for a search than any other.
+            None if plan.name() == "ScalarSubqueryExec" => Demand { is_limited: false, ..self },
+            None => Demand { is_limited: false, is_result: false, ..self },
+        }
+    }
+
+    /// The first k rows, which end with the limit's page if they are the ones that it needs.
+    fn wanted(self, k: usize, ties: bool) -> Wanted {
+        let is_paged = self.fetch.map_or(k > self.skip, |fetch| self.skip.checked_add(fetch) == Some(k));
+        Wanted::paged(k, if is_paged && k > self.skip { k - self.skip } else { k }, ties)
+    }
+}
+
+fn replaced(better: Option<Plan>, plan: Plan) -> Transformed<Plan> {
+    better.map_or(Transformed::no(plan), Transformed::yes)
+}
+
+fn searched(plan: Plan, demand: Demand) -> Result<Transformed<Plan>> {
+    let below = demand.below(&plan);
+    plan.map_children(|input| searched(input, below))?.transform_data(|plan| {
+        let better = match (plan.downcast_ref::<SortExec>(), plan.downcast_ref::<FilterExec>()) {
+            (Some(sort), _) if !sort.preserve_partitioning() => below_sort(sort, demand)?,
+            (_, Some(filter)) => below_rank(&plan, filter, demand)?,
+            _ => None,
+        };
+        Ok(replaced(better, plan))
+    })
+}
+
+/// A plan whose rows include the first ones by a key.
+fn first_rows(input: &Plan, key: &PhysicalSortExpr, wanted: Wanted) -> Result<Option<Plan>> {
+    let goal = Goal { options: key.options, wanted, matches_only: false };
+    match fusion::fused(input, &key.expr, goal)? {
+        None => branches::searched(input, &key.expr, goal),
+        fused => Ok(fused),
+    }
+}
+
+fn below_sort(sort: &SortExec, demand: Demand) -> Result<Option<Plan>> {
+    // A count that was evaluated after the logical optimizer has not reached its sort.
+    let limit = demand.fetch.filter(|_| demand.is_limited).and_then(|fetch| fetch.checked_add(demand.skip));
+    let (first, ties) = (sort.expr().first(), sort.expr().len() > 1);
+    let Some(k) = sort.fetch().or(limit) else {
+        return if demand.is_result && !ties { for_cursor(sort) } else { Ok(None) };
+    };
+    if k == 0 {
+        return Ok(None);
+    }
+    let wanted = demand.wanted(k, ties);
+    let pulled = match ties {
+        true => None,
+        false => below_volatile_filter(sort.input(), first.expr.clone(), first.options, wanted)?,
+    };
+    let input = pulled.map_or_else(|| first_rows(sort.input(), first, wanted), |input| Ok(Some(input)))?;
+    let Some(input) = input else { return Ok(None) };
+    Ok(Some(match input.downcast_ref::<SearchExec>().filter(|_| !ties) {
+        Some(search) => Arc::new(search.in_order(sort.expr().clone())),
+        None => Arc::new(with_total_order(sort, input, k)),
+    }))
+}
+
+/// The sort over another input, with its columns as further keys. A top-k sort orders equal rows differently for each k, so that
+/// pages would overlap, and `rrf` and joins produce many equal keys.
+fn with_total_order(sort: &SortExec, input: Plan, k: usize) -> SortExec {
+    let (schema, mut order) = (input.schema(), sort.expr().clone());
+    let is_plain =
+        |ty: &DataType| ty.is_primitive() || matches!(ty, DataType::Utf8 | DataType::FixedSizeBinary(_));
+    let plain = schema.fields().iter().enumerate().filter(|(_, field)| is_plain(field.data_type()));
+    // A sort with several keys has the tie-breakers that its author wanted.
+    if order.len() == 1 {
+        order.extend(
+            plain.map(|(at, field)| PhysicalSortExpr::new_default(Arc::new(Column::new(field.name(), at)))),
+        );
+    }
+    SortExec::new(order, input).with_fetch(Some(k))
+}
+
+/// `rank() OVER (ORDER BY distance) <= k`, which is also the plan of WITH TIES, needs the first k rows and their ties.
+fn below_rank(plan: &Plan, filter: &FilterExec, demand: Demand) -> Result<Option<Plan>> {
+    fn ranking(plan: &Plan, wanted: Wanted) -> Result<Option<Plan>> {
+        let [input] = plan.children()[..] else { return Ok(None) };
+        let input = match windows_of(plan) {
+            Some([window]) if let Some(key) = window.order_by().first() => first_rows(input, key, wanted)?,
+            Some(_) => None,
+            None => ranking(input, wanted)?,
+        };
+        input.map(|input| replace_children_if_necessary(plan.clone(), vec![input])).transpose()
+    }
+    match rank_bound(filter) {
+        Some(k @ 1..) => ranking(plan, demand.wanted(k, true)),
+        _ => Ok(None),
+    }
+}
+
+/// The first rows that pass a volatile filter. The filter pulls rows from a search until it has enough, so that it is evaluated once
+/// for each row, and in the order of the distance.
+fn below_volatile_filter(
+    plan: &Plan,
+    key: Expression,
+    options: SortOptions,
+    wanted: Wanted,
+) -> Result<Option<Plan>> {
+    let [input] = plan.children()[..] else { return Ok(None) };
+    if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
+        let key = substitute(key, &outputs_of(projection))?;
+        let input = below_volatile_filter(input, key, options, wanted)?;
+        return input.map(|input| replace_children_if_necessary(plan.clone(), vec![input])).transpose();
+    }
+    let filter = plan.downcast_ref::<FilterExec>().filter(|it| is_volatile(it.predicate()));
+    if filter.is_none_or(|it| it.projection().is_some() || it.fetch().is_some()) {
+        return Ok(None);
+    }
+    let Some(pipeline) = Pipeline::below(input)? else { return Ok(None) };
+    let Some(search) = on_demand(pipeline, input, &key, options, Wanted::on_demand(wanted.page))? else {
+        return Ok(None);
+    };
+    Ok(replace_children_if_necessary(plan.clone(), vec![Arc::new(search)])?.with_fetch(Some(wanted.k)))
+}
+
+/// A cursor may be read to its end, so its search must find every row and in the exact order.
+fn for_cursor(sort: &SortExec) -> Result<Option<Plan>> {
+    let is_cursor = |it: &Pipeline| it.scan.settings.is_some_and(|settings| settings.is_for_cursor);
+    let Some(pipeline) = Pipeline::below(sort.input())?.filter(is_cursor) else { return Ok(None) };
+    let (key, wanted) =
+        (sort.expr().first(), Wanted { is_exhaustive: true, ..Wanted::on_demand(CURSOR_ROWS) });
+    let search = on_demand(pipeline, sort.input(), &key.expr, key.options, wanted)?;
+    Ok(search.map(|search| Arc::new(search.in_order(sort.expr().clone())) as Plan))
+}
+
+/// A search through a vector index that goes on for as long as its rows are read. `plan` is the one that `pipeline` describes.
+fn on_demand(
+    pipeline: Pipeline,
+    plan: &Plan,
+    key: &Expression,
+    options: SortOptions,
+    wanted: Wanted,
+) -> Result<Option<SearchExec>> {
+    let order = NearestOrder::of(&pipeline.over_table(key.clone())?, options.descending);
+    if options.nulls_first || order.is_none_or(|order| order.is_score()) {
+        return Ok(None);
+    }
+    let search = Goal { options, wanted, matches_only: false }.search(pipeline, key, plan.schema())?;
+    Ok(search.filter(SearchExec::has_index))
+}

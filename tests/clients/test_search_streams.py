@@ -1,0 +1,149 @@
+"""Pages, cursors, bounds and volatile filters over an approximate index that misses many rows."""
+
+import numpy as np
+import psycopg
+import pytest
+from harness import runs
+from pgvector.psycopg import register_vector
+
+ROWS, DIM, QUERIES = 6_000, 24, runs.sized(4, 40)
+RANDOM = np.random.default_rng(runs.SEED)
+VECTORS = RANDOM.random((ROWS, DIM), dtype=np.float32)
+
+
+@pytest.fixture(scope="module")
+def db(server, admin):
+    admin.execute("CREATE DATABASE streams")
+    with psycopg.connect(server.url(), dbname="streams", autocommit=True) as db:
+        db.execute("CREATE EXTENSION IF NOT EXISTS vector")
+        register_vector(db)
+        db.execute(f"CREATE TABLE chunks (id int PRIMARY KEY, doc int, title text, body text, v vector({DIM}))")
+        with db.cursor().copy("COPY chunks FROM STDIN (FORMAT binary)") as copy:
+            copy.set_types(["int4", "int4", "text", "text", "vector"])
+            for id, vector in enumerate(VECTORS):
+                title = None if id % 50 == 3 else f"t{id % 7}" + " x" * (id % 5)
+                copy.write_row((id, id // 5, title, f"w{id % 11} w{id % 13}" + " pad" * (id % 37), vector))
+        db.execute("CREATE TABLE docs AS SELECT g AS id, 'doc ' || g AS name FROM generate_series(0, 1199) g")
+        db.execute("ALTER TABLE docs ADD PRIMARY KEY (id)")
+        # With so few links, a search for more rows often finds a row that a search for fewer has missed.
+        db.execute("CREATE INDEX near ON chunks USING hnsw (v vector_l2_ops) WITH (m = 4, ef_construction = 8)")
+        db.execute("CREATE INDEX bodies ON chunks USING bm25 (body) WITH (text_config = 'english_technical')")
+        db.execute("CREATE INDEX titles ON chunks USING bm25 (title) WITH (text_config = 'simple')")
+        db.execute("VACUUM")
+        db.execute("SET hnsw.ef_search = 10")
+        db.execute("CREATE FUNCTION is_odd(id int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN id % 2 = 1; END'")
+        yield db
+    admin.execute("DROP DATABASE streams WITH (FORCE)")
+
+
+def near(number):
+    return f"v <-> '{VECTORS[number].tolist()}'"
+
+
+def ids(db, sql):
+    return [row[0] for row in db.execute(sql)]
+
+
+def plan(db, sql):
+    return "\n".join(ids(db, f"EXPLAIN {sql}"))
+
+
+def by_distance(number):
+    return np.linalg.norm(VECTORS.astype(float) - VECTORS[number], axis=1).argsort().tolist()
+
+
+PAGED = {
+    "plain": "SELECT id FROM chunks ORDER BY {near}",
+    "two keys": "SELECT id FROM chunks ORDER BY {near}, id",
+    "filtered": "SELECT id FROM chunks WHERE body NOT LIKE 'w3 %' ORDER BY {near}",
+    "volatile filter": "SELECT id FROM chunks WHERE is_odd(id) ORDER BY {near}",
+    "joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE name NOT LIKE '%1' ORDER BY {near}",
+    "grouped": "SELECT doc FROM chunks GROUP BY doc ORDER BY min({near})",
+    "like another row": "SELECT c.id FROM chunks c, chunks o WHERE o.id = {number} ORDER BY c.v <-> o.v",
+    "fused": "SELECT id FROM chunks ORDER BY rrf(body <@> 'w3 w5', {near})",
+    "fused and joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc ORDER BY rrf(body <@> 'w3', {near})",
+    "fused with a subquery": "SELECT id, (SELECT name FROM docs d WHERE d.id = doc) FROM chunks "
+    "ORDER BY rrf(body <@> 'w3', {near})",
+}
+
+
+@pytest.mark.parametrize("kind", PAGED)
+def test_pages_do_not_overlap(db, kind):
+    for number in range(QUERIES):
+        sql = PAGED[kind].format(near=near(number), number=number)
+        pages = [ids(db, f"{sql} LIMIT 10 OFFSET {10 * page}") for page in range(6)]
+        assert len({id for page in pages for id in page}) == 60
+        assert pages[0] == ids(db, f"{sql} LIMIT 10")
+    assert "index=near" in plan(db, f"VERBOSE {sql} LIMIT 10 OFFSET 50")
+
+
+def test_pages_are_in_order_and_reach_every_row(db):
+    sql = f"SELECT id, {near(0)} FROM chunks ORDER BY 2"
+    distances = [row[1] for page in range(8) for row in db.execute(f"{sql} LIMIT 7 OFFSET {7 * page}")]
+    assert distances == sorted(distances)
+    assert len(ids(db, f"{sql} LIMIT 10 OFFSET {ROWS - 10}")) == 10
+
+
+def test_a_bound_returns_every_row_within_it_up_to_the_limit(db):
+    for number in range(10 * QUERIES):
+        sql = f"SELECT id FROM chunks WHERE {near(number)} < 1.05"
+        within = ids(db, sql)
+        found = ids(db, f"{sql} ORDER BY {near(number)} LIMIT 8")
+        assert len(set(found)) == min(8, len(within))
+        assert set(found) <= set(within)
+
+
+def test_a_cursor_reads_all_rows_in_the_exact_order(db):
+    declare = f"DECLARE nearest CURSOR FOR SELECT id FROM chunks ORDER BY {near(1)}"
+    assert "on demand" in plan(db, declare)
+    with db.transaction():
+        db.execute(declare)
+        first = ids(db, "FETCH 200 FROM nearest")
+        db.execute("DELETE FROM chunks WHERE id < 100")
+        assert first == by_distance(1)[:200]
+        assert sorted(first + ids(db, "FETCH ALL FROM nearest")) == list(range(ROWS))
+        raise psycopg.Rollback
+
+
+def test_a_volatile_filter_runs_once_for_each_row_that_is_needed(db):
+    db.execute("CREATE SEQUENCE calls")
+    assert len(ids(db, f"SELECT id FROM chunks WHERE nextval('calls') % 9 = 0 ORDER BY {near(2)} LIMIT 5")) == 5
+    assert ids(db, "SELECT currval('calls')") == [45]
+    assert len(ids(db, f"SELECT id FROM chunks WHERE random() < 0 OR id % 1000 = 0 ORDER BY {near(2)} LIMIT 9")) == 6
+
+
+@pytest.mark.parametrize(
+    "sql",
+    [
+        "SELECT id FROM chunks ORDER BY 2 * (title <@> 't3') + (body <@> 'w3 w4'), id LIMIT 25",
+        "SELECT id FROM chunks ORDER BY coalesce(title <@> 't3', 0) + 0.5 * coalesce(body <@> 'w3', 0), id LIMIT 25",
+        "SELECT id FROM chunks WHERE title <@> 't3' < -1 OR body <@> 'w3' < -2 ORDER BY id",
+        "SELECT id FROM chunks WHERE -(body <@> 'w3') >= 1.5 AND doc < 300 ORDER BY id",
+    ],
+)
+def test_scores_from_several_indexes_equal_those_of_the_texts(db, sql):
+    # The LIMIT keeps the conditions and the sort away from the table.
+    assert ids(db, sql) == ids(db, sql.replace("FROM chunks", "FROM (SELECT * FROM chunks LIMIT 1000000) c")) != []
+
+
+@pytest.mark.parametrize(
+    ("order", "reason"),
+    [
+        ("v <=> {query} LIMIT 5", "near is for the l2 distance, not cosine"),
+        ("v <-> {query}", "the sort has no LIMIT"),
+        ("v <-> {query} DESC LIMIT 5", "the farthest rows are sorted first"),
+        ("doc, v <-> {query} LIMIT 5", "the distance is not the first sort key"),
+        ("doc + (v <-> {query}) LIMIT 5", "the sort key does not simply rise or fall with one distance"),
+    ],
+)
+def test_explain_says_why_no_index_is_used(db, order, reason):
+    order = order.format(query=f"'{VECTORS[0].tolist()}'")
+    assert plan(db, f"SELECT id FROM chunks ORDER BY {order}").endswith(f"No index searches chunks: {reason}")
+
+
+def test_an_array_of_numbers_is_searched_like_its_vector(db):
+    for number in range(3):
+        array = f"ARRAY{VECTORS[number].tolist()}"
+        for query in (f"{array}::vector", f"CAST({array} AS vector({DIM}))"):
+            found = ids(db, f"SELECT id FROM chunks ORDER BY v <-> {query} LIMIT 5")
+            assert found == ids(db, f"SELECT id FROM chunks ORDER BY {near(number)} LIMIT 5")
