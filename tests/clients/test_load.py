@@ -1,5 +1,6 @@
 """`quiver load` and `quiver export` with files as other programs write them."""
 
+import base64
 import datetime
 import decimal
 import gzip
@@ -29,6 +30,12 @@ CSV = 'id,body,embedding\n1,Zoë,"[1,2.5,3]"\n2,"a, ""b""","[4,5,6]"\n3,,\n'
 OBJECTS = [{"id": id, "body": body, "embedding": vector} for (id, body, _), vector in zip(ROWS, VECTORS, strict=True)]
 JSONL = "".join(json.dumps(row) + "\n" for row in OBJECTS)
 DOCS = "CREATE TABLE docs (id bigint PRIMARY KEY, body text, embedding vector(3))"
+# DuckDB wrote this file, because pyarrow cannot write Parquet's intervals.
+INTERVAL_PARQUET = (
+    "UEFSMRUAFSQVKCwVAhUAFQYVBgAAEkQCAAAAAgEOAAAAAwAAAJQRAAAVAhksNQAYDWR1Y2tkYl9zY2hlbWEVAgAVDhUYFQIYBHRlcm0lKgAWAhkc"
+    "GRwmABwVDhkFGRgEdGVybRUCFgIWRhZKJggAABZGFgImCBZKACgoRHVja0RCIHZlcnNpb24gdjEuNS42IChidWlsZCAwNjljYzlmOWI1KRkcHAAA"
+    "AIAAAABQQVIx"
+)
 
 
 def table(kind=None, text=None) -> pa.Table:
@@ -56,6 +63,9 @@ SAME_ROWS = {
     "snappy.parquet": parquet(table(pa.list_(pa.float32()))),
     "gzip.parquet": parquet(table(pa.large_list(pa.float64())), compression="gzip"),
     "half.parquet": parquet(table(pa.list_(pa.float16())), compression="lz4", data_page_version="2.0"),
+    "brotli.parquet": parquet(table(pa.list_(pa.float32())), compression="brotli"),
+    "milvus.json": json.dumps({"rows": OBJECTS}, indent=2).encode(),
+    "pandas.json": json.dumps({key: dict(enumerate(row[key] for row in OBJECTS)) for key in OBJECTS[0]}).encode(),
     "text.parquet.gz": gzip.compress(parquet(table(), compression="zstd")),
     "lz4.arrow": arrow(table(pa.list_(pa.float32(), 3), pa.dictionary(pa.int8(), pa.string())), compression="lz4"),
     "stream.arrow": arrow(table(pa.list_(pa.float64()), pa.string_view()), pa.ipc.new_stream),
@@ -314,3 +324,101 @@ def test_the_command_loads_or_refuses_damaged_text(admin, quiver, tmp_path):
             done = quiver("load", name, "--table", "docs", status=None)
             assert done.returncode == 0 or f'file "{name}"' in done.stderr, (seed, done.stderr)
             assert "cannot be decoded" not in done.stderr, (seed, done.stderr)
+
+
+def test_vectors_are_paired_by_the_numbers_in_the_names(admin, quiver, tmp_path):
+    for number in [1, 2, 10]:
+        (tmp_path / f"rows_{number}.csv").write_text(f"id\n{number}\n")
+        numpy.save(tmp_path / f"emb_{number}.npy", [[number, 0.0]])
+    quiver("load", "rows_1.csv", "rows_2.csv", "rows_10.csv", "--vectors=emb_*.npy", "--table=docs")
+    assert texts(admin, "docs") == ['(1,"[1,0]")', '(2,"[2,0]")', '(10,"[10,0]")']
+    (tmp_path / "emb_2.npy").rename(tmp_path / "emb_3.npy")
+    assert "rows_2.csv" in quiver("load", "rows_*.csv", "--vectors=emb_*.npy", "--table=docs", status=1).stderr
+
+
+def test_columns_in_directory_names_and_in_pandas_metadata(admin, quiver, tmp_path):
+    pq.write_to_dataset(
+        pa.table({"id": [1, 2], "year": [2024, None], "t": ["a b", "c"]}), tmp_path / "set", ["year", "t"]
+    )
+    (tmp_path / "set" / "_SUCCESS").touch()
+    quiver("load", "./set", "--table=docs")
+    assert admin.execute("SELECT id, year, t FROM docs ORDER BY id").fetchall() == [(1, 2024, "a b"), (2, None, "c")]
+    index = {"index_columns": [{"kind": "range", "name": "id", "start": 9, "stop": 4, "step": -3}]}
+    rows = pa.table({"body": ["x", "y"]}, metadata={"pandas": json.dumps(index)})
+    for name, content in {"a.parquet": parquet(rows), "a.arrow": arrow(rows)}.items():
+        (tmp_path / name).write_bytes(content)
+        quiver("load", name, "--table=indexed")
+    assert texts(admin, "indexed") == ["(y,6)", "(y,6)", "(x,9)", "(x,9)"]
+
+
+def test_parquet_values_stay_as_they_were_written(admin, quiver, tmp_path):
+    far, times = datetime.datetime.fromisoformat("9999-12-31"), [1718000001.25, 1718000020.5, 1718000040.75]
+    columns = {
+        "until": [far],
+        "untils": [[far]],
+        "times": [times],
+        "box": pa.array([[0.123456789012, 1, 2]], pa.list_(pa.float64(), 3)),
+        "weights": pa.array([[(7, float("nan"))]], pa.map_(pa.int32(), pa.float32())),
+    }
+    pq.write_table(pa.table(columns), tmp_path / "a.parquet", use_deprecated_int96_timestamps=True, store_schema=False)
+    quiver("load", "a.parquet", "--table=docs")
+    assert admin.execute("TABLE docs").fetchall() == [(far, [far], times, [0.123456789012, 1, 2], {"7": "NaN"})]
+    (tmp_path / "interval.parquet").write_bytes(base64.b64decode(INTERVAL_PARQUET))
+    quiver("load", "interval.parquet", "--table=terms")
+    assert admin.execute("SELECT term::text FROM terms").fetchall() == [("1 year 2 mons 3 days 00:00:04.5",)]
+    pq.write_table(pa.table({"n": [1.0, 1.5]}), tmp_path / "b.parquet")
+    assert "row 2, column n" in quiver("load", "b.parquet", "--table=b", "--type=n=int", status=1).stderr
+
+
+def test_no_inferred_type_changes_a_text(admin, quiver, tmp_path):
+    rows = ["id,version,code,name,long,at", "1,1.10,12e3,NaN,0.12345678901234567,2024-01-01 00:00:00.123456789"]
+    (tmp_path / "a.csv").write_text("\n".join([*rows, "2,1.1,7,inf,9007199254740993.0,2024-01-02"]))
+    quiver("load", "a.csv", "--table=docs")
+    assert types(admin, "docs") == ["bigint", "numeric", "text", "text", "numeric", "text"]
+
+
+def test_the_vectors_of_milvus(admin, quiver, tmp_path):
+    floats, byte_list = numpy.array([0.5, -1.25], "<f4"), pa.list_(pa.uint8())
+    columns = {
+        "id": [1],
+        "half": pa.array([floats.astype("<f2").view("u1")], byte_list),
+        "brain": pa.array([floats.view("<u2")[1::2].copy().view("u1")], byte_list),
+        "bits": pa.array([[129]], byte_list),
+        "sparse": ['{"0": 0.5, "4": 2}'],
+    }
+    admin.execute("CREATE TABLE docs (id int, half halfvec(2), brain vector(2), bits bit(8), sparse sparsevec(5))")
+    pq.write_table(pa.table(columns), tmp_path / "1.parquet")
+    assert "--bfloat16" in quiver("load", "1.parquet", "--table=docs", status=1).stderr
+    quiver("load", "1.parquet", "--table=docs", "--bfloat16=brain")
+    assert texts(admin, "docs") == ['(1,"[0.5,-1.25]","[0.5,-1.25]",10000001,"{1:0.5,5:2}/5")']
+    (tmp_path / "1").mkdir()
+    fields = {
+        "id": [1, 2],
+        "body": ["Zoë", ""],
+        "ok": [True, False],
+        "vector": [floats] * 2,
+        "$meta": ["{}", '{"a":1}'],
+    }
+    for name, values in fields.items():
+        numpy.save(tmp_path / "1" / f"{name}.npy", values)
+    quiver("load", "1", "--table=fields")
+    found = admin.execute('SELECT id, body, ok, vector::text, "$meta" FROM fields ORDER BY id').fetchall()
+    assert found == [(1, "Zoë", True, "[0.5,-1.25]", {}), (2, "", False, "[0.5,-1.25]", {"a": 1})]
+
+
+def test_a_role_under_a_policy_loads_its_own_rows(admin):
+    admin.execute("""
+        CREATE TABLE docs (id int); ALTER TABLE docs ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON docs USING (id < 3);
+        CREATE ROLE loader; GRANT ALL ON docs TO loader; SET ROLE loader""")
+
+    def load(ids: list[int]) -> None:
+        with admin.cursor().copy("COPY docs FROM STDIN (FORMAT arrows)") as copy:
+            copy.write(arrow(pa.table({"id": ids}), pa.ipc.new_stream))
+
+    try:
+        load([1, 2])
+        with pytest.raises(psycopg.errors.InsufficientPrivilege, match="row-level security policy"):
+            load([1, 3])
+        assert texts(admin, "docs") == ["(1)", "(2)"]
+    finally:
+        admin.execute("RESET ROLE; DROP TABLE docs; DROP ROLE loader")

@@ -4,6 +4,7 @@ import io
 import os
 import subprocess
 
+import numpy
 import psycopg
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -20,14 +21,20 @@ def root(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def own_server(root, tmp_path_factory):
+def bucket(tmp_path_factory):
+    with throttled_s3.bucket(tmp_path_factory.mktemp("s3") / "bucket") as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def own_server(root, bucket):
     """Its data directory and its object store lie within the allowed locations."""
-    with throttled_s3.bucket(tmp_path_factory.mktemp("s3") / "bucket") as bucket, pytest.MonkeyPatch.context() as patch:
+    with pytest.MonkeyPatch.context() as patch:
         for name, value in bucket.environment.items():
             patch.setenv(name, value)
         (root / "out").mkdir()
         allowed = [f"--import-from={root},s3://bucket", f"--export-to={root}/out,s3://bucket/out"]
-        with servers.quiver(BINARY, str(root), options=[*allowed, "--object-store=s3://bucket/store"]) as started:
+        with servers.quiver(BINARY, str(root), options=[*allowed, "--object-store=s3://bucket/sé~"]) as started:
             yield started
 
 
@@ -134,7 +141,8 @@ def test_only_allowed_locations_are_used(db, admin, root, tmp_path):
         f"{root}/out/link/a.txt",
         f"{root}/out/*/a.txt",
         f"{root}/da*/*",
-        "s3://bucket/store/x",
+        "s3://bucket/sé~/x",
+        "s3://bucket/s%C3%A9%7E/x",
     ]:
         assert state(db, f"COPY again (id) FROM '{place}'") == "42501", place
         assert state(db, f"SELECT * FROM read_parquet('{place}')") == "42501", place
@@ -166,3 +174,38 @@ def test_backups_in_an_allowed_location_are_refused(db, root):
         db.execute(f"BACKUP TO '{place}'")
         assert state(db, f"SELECT id FROM read_parquet('{place}*/**/*.parquet')") == "42501"
         assert state(db, f"COPY docs TO '{place}/a.txt'") == "42501"
+
+
+def put(bucket, files: dict[str, pa.Table | None]) -> int:
+    """Stores Parquet files, or empty objects, and returns their size."""
+    for key, rows in files.items():
+        content = io.BytesIO()
+        if rows is not None:
+            pq.write_table(rows, content, use_dictionary=False)
+        bucket.objects[key] = [bucket.store(content.getvalue())]
+    return sum(map(bucket.size, files))
+
+
+def test_a_directory_in_a_bucket_gives_its_names_to_columns(db, bucket):
+    rows = pa.table({"id": [1], "embedding": [[1.0, 2.0]]})
+    put(bucket, {"set/body=a%2Fb/0.parquet": rows, "set/_SUCCESS": None, "set/_logs//1": None, "set/body=a%2Fb": None})
+    assert db.execute("SELECT body FROM read_parquet('s3://bucket/set/*/*.parquet')").fetchall() == [("a/b",)]
+    del bucket.objects["set/_logs//1"]
+    db.execute("COPY again FROM 's3://bucket/set' (FORMAT parquet)")
+    assert db.execute("SELECT again::text FROM again").fetchall() == [('(1,a/b,"[1,2]")',)]
+    put(bucket, {"set/lost//1.parquet": rows})
+    assert state(db, "SELECT * FROM read_parquet('s3://bucket/set/**/*.parquet')") == "42602"
+
+
+def test_reads_of_a_bucket_overlap_and_fetch_only_what_they_need(db, bucket):
+    random = numpy.random.default_rng(1)
+    wide = pa.table({f"c{at}": random.random(40_000) for at in range(10)})
+    stored, bucket.latency = put(bucket, {f"wide/{at}.parquet": wide for at in range(4)}), 0.05
+    for columns, share in [(wide.column_names, 1), (["c3", "c7"], 0.25)]:
+        bucket.requests.clear()
+        (total,) = db.execute(f"SELECT sum({'+'.join(columns)}) FROM read_parquet('s3://bucket/wide/')").fetchone()
+        assert total == pytest.approx(4 * sum(wide[name].to_numpy().sum() for name in columns))
+        reads = [request for request in bucket.requests if request.key.startswith("wide/")]
+        assert sum(request.size for request in reads) <= 1.05 * share * stored
+        assert throttled_s3.round_trips(reads) <= len(reads) / 2
+    bucket.latency = 0

@@ -2,15 +2,14 @@
 
 use crate::errors::catching;
 use crate::file_types::{has_json_values, list_item, natural_type};
-use crate::{Rows, json};
+use crate::nested::to_json;
+use crate::{Rows, json, milvus};
 use arrow::array::{
-    Array, ArrayRef, AsArray, FixedSizeListArray, ListArray, StringArray, StringBuilder, UInt32Array,
-    new_null_array,
+    Array, ArrayRef, AsArray, FixedSizeListArray, ListArray, StringBuilder, UInt32Array, new_null_array,
 };
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::{CastOptions, cast_with_options, take};
-use arrow::datatypes::{DataType, Field, Float32Type, Int64Type};
-use arrow::json::writer::{EncoderOptions, make_encoder};
+use arrow::datatypes::{DataType, Field, Float32Type, Float64Type, Int64Type};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::calendar::{DAY_US, is_day, is_instant};
 use quiver_types::nan::with_canonical_nans;
@@ -52,7 +51,18 @@ fn convert(array: &ArrayRef, to: &SqlType, style: &CastStyle) -> Result<ArrayRef
         (_, Some(item), SqlType::Vector(_) | SqlType::Halfvec(_) | SqlType::Sparsevec(_))
             if item.data_type().is_numeric() =>
         {
-            vectors(&compact_list(array)?, to, style)
+            match (compact_list(array)?, to) {
+                (lists, SqlType::Halfvec(Some(size))) if milvus::has_pairs(&lists, *size) => {
+                    vectors(&compact_list(&milvus::float16_lists(array)?)?, to, style)
+                }
+                (lists, SqlType::Vector(Some(size))) if milvus::has_pairs(&lists, *size) => {
+                    let message = format!("expected {size} dimensions, not {} bytes", 2 * usize::from(*size));
+                    Err(Error::new(SqlState::DATA_EXCEPTION, message).with_hint(
+                        "Load float16 into a halfvec column, and bfloat16 with quiver load --bfloat16.",
+                    ))
+                }
+                (lists, _) => vectors(&lists, to, style),
+            }
         }
         (_, Some(_), SqlType::Array(item)) => {
             let list = compact_list(array)?;
@@ -90,6 +100,16 @@ fn scalars(array: &ArrayRef, to: &SqlType, style: &CastStyle) -> Result<ArrayRef
         }
         _ => with_canonical_nans(strict_cast(array, &from.arrow_type())?),
     };
+    if is_integer(to) && values.data_type().is_floating() {
+        let floats = strict_cast(&values, &DataType::Float64)?;
+        if let Some(value) =
+            floats.as_primitive::<Float64Type>().iter().flatten().find(|it| it.fract().abs() > 0.0)
+        {
+            let message = format!("the value {value} would be rounded in a column of type {to}");
+            return Err(Error::new(SqlState::DATATYPE_MISMATCH, message)
+                .with_hint("Give the column the type double precision or numeric."));
+        }
+    }
     let is_valid: Option<fn(i64) -> bool> = match from {
         SqlType::Date => Some(|day| DAYS.contains(&day) || !is_day(day as i32)),
         SqlType::Time(_) => Some(|us| (0..=DAY_US).contains(&us)),
@@ -162,21 +182,6 @@ pub(crate) fn strict_cast(array: &dyn Array, to: &DataType) -> Result<ArrayRef> 
         .map_err(|cause| Error::new(SqlState::DATA_EXCEPTION, cause.to_string()))
 }
 
-fn to_json(array: &ArrayRef) -> Result<ArrayRef> {
-    let field = Arc::new(Field::new("", array.data_type().clone(), true));
-    let options = EncoderOptions::default().with_explicit_nulls(true);
-    let mut encoder = make_encoder(&field, array.as_ref(), &options)
-        .map_err(|cause| Error::new(SqlState::FEATURE_NOT_SUPPORTED, cause.to_string()))?;
-    let text = |row: usize| {
-        let mut bytes = Vec::new();
-        (!encoder.is_null(row)).then(|| {
-            encoder.encode(row, &mut bytes);
-            String::from_utf8_lossy(&bytes).into_owned()
-        })
-    };
-    Ok(Arc::new((0..array.len()).map(text).collect::<StringArray>()))
-}
-
 /// Reads strings with the input function of a type, after `prepare` has rewritten each.
 fn from_strings(
     array: &ArrayRef,
@@ -218,6 +223,10 @@ fn respelled<'a>(text: &'a str, to: &SqlType) -> Option<Cow<'a, str>> {
             Some(content) if trimmed.starts_with('{') => format!("[{content}]").into(),
             _ => trimmed.into(),
         },
+        SqlType::Bit(_) | SqlType::Varbit(_) => milvus::bit_string(trimmed).map_or(text.into(), Cow::Owned),
+        SqlType::Sparsevec(Some(size)) => {
+            milvus::sparse_vector(trimmed, *size).map_or(text.into(), Cow::Owned)
+        }
         // pandas writes integers so if their column has a missing value.
         _ if is_integer(to) => trimmed.strip_suffix(".0").unwrap_or(text).into(),
         _ => text.into(),

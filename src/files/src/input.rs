@@ -1,23 +1,23 @@
 //! The bytes of a file on disk or in a bucket, by range or as a decompressed stream.
 
 use crate::errors::{cannot_open, truncated, unreadable, within};
+use crate::prefetch::Prefetcher;
 use crate::{Compression, Scratch};
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
-use quiver_base::{Error, MemoryBudget, Reservation, Result, SqlState, check_interrupts};
+use quiver_base::{Error, MemoryBudget, Result, SqlState, check_interrupts};
 use quiver_storage::objects::{ExternalBucket, ExternalObject};
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::Read;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A bucket is read in blocks of this size, because each request has a high latency.
-const BLOCK_BYTES: u64 = 4 << 20;
-/// Parquet's columns are read side by side, so each needs a block of its own.
-const BLOCKS_MAX: usize = 32;
+/// So many files after the current one are requested ahead.
+const FILES_AHEAD: usize = 8;
 /// The size of the pieces in which a stream is read.
 pub(crate) const PIECE_BYTES: usize = 256 << 10;
 
@@ -36,6 +36,29 @@ enum Origin {
     Path(PathBuf),
     Temporary(Arc<File>),
     Object(Arc<ExternalBucket>, ExternalObject),
+    /// An object whose first requests have been sent.
+    Requested(Arc<Prefetcher>),
+}
+
+/// Returns the files in order, and meanwhile sends the first requests for the next ones, so that small files in a bucket do not each wait for
+/// their own round trips. Each file has to be read before the next one is taken. Does not block.
+pub fn prefetched(files: Vec<Input>, memory: Arc<MemoryBudget>) -> impl Iterator<Item = Input> + Send {
+    let (mut files, mut ahead, mut last) = (files.into_iter(), VecDeque::new(), None::<Input>);
+    std::iter::from_fn(move || {
+        let wanted = FILES_AHEAD + 1 - ahead.len();
+        ahead.extend(files.by_ref().take(wanted).map(|file| match &file.origin {
+            Origin::Object(bucket, object) => {
+                Input { origin: Origin::Requested(Prefetcher::new(bucket, object, &memory)), ..file.clone() }
+            }
+            _ => file,
+        }));
+        // A statement reads the same columns of all its files.
+        if last.as_ref().and_then(Input::prefetcher).is_some_and(Prefetcher::was_read_whole) {
+            ahead.iter().filter_map(Input::prefetcher).for_each(Prefetcher::plan_if_small);
+        }
+        last = ahead.pop_front();
+        last.clone()
+    })
 }
 
 impl Input {
@@ -43,8 +66,7 @@ impl Input {
         let name = path.display().to_string();
         let metadata = path.metadata().map_err(|cause| cannot_open(&name, cause))?;
         if !metadata.is_file() {
-            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a regular file"))
-                .with_hint("Name the files in a directory with a pattern, such as directory/*.parquet."));
+            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a regular file")));
         }
         Ok(Input { name, bytes: metadata.len(), origin: Origin::Path(path.to_owned()) })
     }
@@ -84,6 +106,10 @@ impl Input {
         self.bytes
     }
 
+    fn prefetcher(&self) -> Option<&Prefetcher> {
+        if let Origin::Requested(prefetcher) = &self.origin { Some(prefetcher) } else { None }
+    }
+
     /// Adds the file's name to the context of an error.
     pub fn locate(&self, error: Error) -> Error {
         within(error, format_args!("file \"{}\"", self.name))
@@ -106,12 +132,8 @@ impl Input {
                 Handle::File(Arc::new(File::open(path).map_err(|cause| cannot_open(&self.name, cause))?))
             }
             Origin::Temporary(file) => Handle::File(file.clone()),
-            Origin::Object(bucket, object) => Handle::Object(Blocks {
-                bucket: bucket.clone(),
-                object: object.clone(),
-                recent: Mutex::default(),
-                memory: memory.clone(),
-            }),
+            Origin::Object(bucket, object) => Handle::Object(Prefetcher::new(bucket, object, memory)),
+            Origin::Requested(prefetcher) => Handle::Object(prefetcher.clone()),
         };
         Ok(Arc::new(OpenFile {
             bytes: self.bytes,
@@ -133,7 +155,7 @@ pub(crate) struct OpenFile {
 
 enum Handle {
     File(Arc<File>),
-    Object(Blocks),
+    Object(Arc<Prefetcher>),
 }
 
 impl OpenFile {
@@ -149,10 +171,17 @@ impl OpenFile {
             Handle::File(file) => file
                 .read_exact_at(&mut bytes, start)
                 .map_err(|cause| Error::io("could not read the file", cause))?,
-            Handle::Object(blocks) => blocks.fill(&mut bytes, start)?,
+            Handle::Object(object) => object.fill(&mut bytes, start)?,
         }
         self.streamed.store(end, Ordering::Relaxed);
         Ok(bytes.into())
+    }
+
+    /// Announces what will be read: the stages one after another, and the ranges of one stage side by side.
+    pub(crate) fn plan(&self, stages: impl FnOnce() -> Vec<Vec<Range<u64>>>) {
+        if let Handle::Object(object) = &self.handle {
+            object.plan(&stages());
+        }
     }
 
     /// About which share of the file has been read, from 0 to 1.
@@ -168,8 +197,14 @@ impl OpenFile {
         Cursor { file: self.clone(), next: start, piece: Bytes::new(), piece_bytes }
     }
 
-    /// The decompressed content from its beginning.
+    /// The decompressed content from its beginning, for a reader of all of it.
     pub(crate) fn stream(self: &Arc<Self>) -> Result<Stream> {
+        self.plan(|| vec![vec![0..self.bytes; 1]]);
+        self.beginning()
+    }
+
+    /// As [`OpenFile::stream`], for a reader of the first bytes.
+    pub(crate) fn beginning(self: &Arc<Self>) -> Result<Stream> {
         let stored = self.cursor(0, PIECE_BYTES);
         Ok(match self.compression()? {
             None => Box::new(stored),
@@ -190,7 +225,11 @@ pub(crate) struct Cursor {
 impl Read for Cursor {
     fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
         if self.piece.is_empty() {
-            let length = self.file.bytes.saturating_sub(self.next).min(self.piece_bytes as u64);
+            let end = match &self.file.handle {
+                Handle::File(_) => self.file.bytes,
+                Handle::Object(object) => object.piece_end(self.next).min(self.file.bytes),
+            };
+            let length = end.saturating_sub(self.next).min(self.piece_bytes as u64);
             self.piece = self.file.read(self.next, length as usize).map_err(std::io::Error::other)?;
             self.next += length;
         }
@@ -206,48 +245,4 @@ pub(crate) fn read_up_to(stream: &mut impl Read, length: usize) -> Result<Vec<u8
     let mut bytes = Vec::with_capacity(length.min(8 << 20));
     stream.take(length as u64).read_to_end(&mut bytes).map_err(unreadable)?;
     Ok(bytes)
-}
-
-/// An object with its most recently used blocks.
-struct Blocks {
-    bucket: Arc<ExternalBucket>,
-    object: ExternalObject,
-    recent: Mutex<VecDeque<(u64, Bytes, Reservation)>>,
-    memory: Arc<MemoryBudget>,
-}
-
-impl Blocks {
-    fn fill(&self, mut out: &mut [u8], mut start: u64) -> Result<()> {
-        while !out.is_empty() {
-            let block = self.block(start - start % BLOCK_BYTES)?;
-            let part = block
-                .get((start % BLOCK_BYTES) as usize..)
-                .filter(|it| !it.is_empty())
-                .ok_or_else(truncated)?;
-            let length = part.len().min(out.len());
-            out[..length].copy_from_slice(&part[..length]);
-            out = &mut out[length..];
-            start += length as u64;
-        }
-        Ok(())
-    }
-
-    fn block(&self, start: u64) -> Result<Bytes> {
-        let mut recent = self.recent.lock();
-        let known = recent.iter().position(|block| block.0 == start);
-        let block = match known.and_then(|at| recent.remove(at)) {
-            Some(block) => block,
-            None => {
-                recent.truncate(
-                    (self.memory.least_limit_bytes() / 16 / BLOCK_BYTES as usize).clamp(2, BLOCKS_MAX) - 1,
-                );
-                let end = self.object.bytes.min(start + BLOCK_BYTES);
-                let memory = self.memory.try_reserve("a block of a file", (end - start) as usize)?;
-                (start, self.bucket.read(&self.object, start..end)?, memory)
-            }
-        };
-        let bytes = block.1.clone();
-        recent.push_front(block);
-        Ok(bytes)
-    }
 }

@@ -2,7 +2,7 @@
 
 use crate::file_types::column_type;
 use crate::group_filter::GroupFilter;
-use crate::{Format, Input, ReadOptions, Reader, convert_column, read_ahead};
+use crate::{Format, Input, ReadOptions, Reader, convert_column, prefetched, read_ahead};
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
@@ -86,15 +86,14 @@ impl ParquetTable {
 
     /// A function that returns the batches of all files in turn.
     fn batches(self) -> impl FnMut() -> Result<Option<RecordBatch>> {
-        let (mut at, mut open) = (0, None);
+        let (mut files, mut open) = (prefetched(self.files.to_vec(), self.memory.clone()), None);
         move || {
-            while let Some(file) = self.files.get(at) {
-                let mut reader = open.take().map_or_else(|| self.reader(file), Ok)?;
-                let Some(rows) = reader.next_rows()? else {
-                    at += 1;
-                    continue;
-                };
-                open = Some(reader);
+            while let Some(reader) =
+                open.take().map(Ok).or_else(|| files.next().map(|file| self.reader(&file)))
+            {
+                let mut reader = reader?;
+                let Some(rows) = reader.next_rows()? else { continue };
+                let reader = open.insert(reader);
                 let types = self
                     .schema
                     .fields()
@@ -103,7 +102,7 @@ impl ParquetTable {
                 let columns = types
                     .enumerate()
                     .map(|(column, ty)| convert_column(&rows, column, &ty, &CastStyle::utc()));
-                let columns = columns.collect::<Result<_>>().map_err(|error| file.locate(error))?;
+                let columns = columns.collect::<Result<_>>().map_err(|error| reader.locate(error))?;
                 let options = RecordBatchOptions::new().with_row_count(Some(rows.batch.num_rows()));
                 return Ok(Some(RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)?));
             }

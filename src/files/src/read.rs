@@ -5,10 +5,13 @@ mod csv;
 mod csv_layout;
 #[cfg(test)]
 mod fuzz;
+mod implied;
+mod json_frames;
 mod json_lines;
 mod npy;
 mod parquet_file;
 mod parquet_runs;
+mod parquet_types;
 mod parquet_vectors;
 mod text;
 
@@ -19,8 +22,9 @@ use crate::errors::{catching, malformed, within};
 use crate::group_filter::GroupFilter;
 use crate::input::{OpenFile, read_up_to};
 use crate::{Format, Input, Scratch};
-use arrow::array::RecordBatch;
-use arrow::datatypes::SchemaRef;
+use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{Schema, SchemaRef};
+use implied::Implied;
 use quiver_base::{Error, MemoryBudget, Result, SqlState};
 use std::sync::Arc;
 
@@ -45,6 +49,8 @@ pub struct ReadOptions {
     pub columns: Vec<String>,
     /// Unquoted values that mean NULL in CSV, beside the empty one.
     pub nulls: Vec<String>,
+    /// The name of the column of a NumPy file, which may then hold other values than vectors.
+    pub npy_column: Option<String>,
     /// Where a file is decompressed if it has to be read from its end.
     pub scratch: Scratch,
 }
@@ -85,6 +91,10 @@ trait Batches: Send {
     }
     /// Allows the reader to skip rows that do not pass the filter.
     fn filter(&mut self, _filter: &GroupFilter) {}
+    /// The number of rows, if the file states it.
+    fn row_count(&self) -> Option<u64> {
+        None
+    }
     /// How many rows the filter has skipped so far.
     fn skipped_rows(&self) -> u64 {
         0
@@ -101,8 +111,18 @@ pub struct Reader {
     file: Arc<OpenFile>,
     format: Format,
     batches: Box<dyn Batches>,
-    projection: Option<Vec<usize>>,
+    /// The stored columns, followed by the implied ones.
+    schema: SchemaRef,
+    implied: Vec<Implied>,
+    /// Where each returned column comes from, unless the batches are returned as they are.
+    projection: Option<Vec<Origin>>,
     rows: u64,
+}
+
+#[derive(Clone, Copy)]
+enum Origin {
+    Batch(usize),
+    Implied(usize),
 }
 
 quiver_base::opaque_debug!(Reader);
@@ -122,9 +142,17 @@ impl Reader {
                 Format::ArrowStream => Box::new(arrow_ipc::ArrowFile::open_stream(file.stream()?, memory)?),
                 Format::JsonLines => Box::new(json_lines::JsonLines::open(&file, options, memory)?),
                 Format::Csv => Box::new(csv::Csv::open(&file, options)?),
-                Format::Npy => Box::new(npy::Npy::open(&file, &options.scratch, memory)?),
+                Format::Npy => Box::new(npy::Npy::open(&file, options, memory)?),
             };
-            Ok(Reader { input: input.clone(), file, format, batches, projection: None, rows: 0 })
+            let stored = batches.schema();
+            let implied = Implied::of(input.name(), &stored, batches.row_count());
+            let fields =
+                stored.fields().iter().cloned().chain(implied.iter().map(|it| Arc::new(it.field.clone())));
+            let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+            let all =
+                (0..stored.fields().len()).map(Origin::Batch).chain((0..implied.len()).map(Origin::Implied));
+            let projection = (!implied.is_empty()).then(|| all.collect());
+            Ok(Reader { input: input.clone(), file, format, batches, schema, implied, projection, rows: 0 })
         })
         .map_err(|error| input.locate(error))
     }
@@ -134,20 +162,34 @@ impl Reader {
         self.format
     }
 
-    /// All columns of the file.
+    /// All columns of the file: the stored ones, then a pandas index and those in the names of its directories.
     pub fn schema(&self) -> SchemaRef {
-        self.batches.schema()
+        self.schema.clone()
+    }
+
+    /// The number of columns that the file stores.
+    pub fn stored_columns(&self) -> usize {
+        self.schema.fields().len() - self.implied.len()
+    }
+
+    /// Adds the file's name to the context of an error.
+    pub fn locate(&self, error: Error) -> Error {
+        self.input.locate(error)
     }
 
     /// Chooses the columns of the batches, and their order. Call it before the first batch is read.
     pub fn project(&mut self, columns: &[usize]) {
-        let mut sorted = columns.to_vec();
+        let stored = self.stored_columns();
+        let mut sorted: Vec<usize> = columns.iter().copied().filter(|column| *column < stored).collect();
         sorted.sort_unstable();
         sorted.dedup();
-        self.projection = Some(match self.batches.project(&sorted) {
-            true => columns.iter().map(|column| sorted.partition_point(|other| other < column)).collect(),
-            false => columns.to_vec(),
-        });
+        let is_narrowed = self.batches.project(&sorted);
+        let origin = |column: &usize| match column.checked_sub(stored) {
+            Some(at) => Origin::Implied(at),
+            None if is_narrowed => Origin::Batch(sorted.partition_point(|other| other < column)),
+            None => Origin::Batch(*column),
+        };
+        self.projection = Some(columns.iter().map(origin).collect());
     }
 
     /// Skips the row groups that have no row for the filter. Call it before the first batch is read.
@@ -166,9 +208,27 @@ impl Reader {
                 None => within(error, format_args!("at or after row {}", before + 1)),
             })
         })?;
-        let Some(mut batch) = batch else { return Ok(None) };
+        let Some(mut batch) = batch else {
+            for origin in self.projection.iter().flatten() {
+                if let Origin::Implied(at) = origin
+                    && self.batches.row_count().is_none()
+                {
+                    self.implied[*at].check_end(before).map_err(|error| self.locate(error))?;
+                }
+            }
+            return Ok(None);
+        };
         if let Some(projection) = &self.projection {
-            batch = batch.project(projection)?;
+            let (count, stored) = (batch.num_rows(), self.stored_columns());
+            let column = |origin: &Origin| match *origin {
+                Origin::Batch(at) => (batch.schema_ref().fields()[at].clone(), batch.column(at).clone()),
+                Origin::Implied(at) => {
+                    (self.schema.fields()[stored + at].clone(), self.implied[at].values(before, count))
+                }
+            };
+            let (fields, columns): (Vec<_>, Vec<_>) = projection.iter().map(column).unzip();
+            let options = RecordBatchOptions::new().with_row_count(Some(count));
+            batch = RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)?;
         }
         self.rows += batch.num_rows() as u64;
         Ok(Some(Rows { batch, before, lines }))
@@ -186,7 +246,7 @@ impl Reader {
 }
 
 fn format_of(input: &Input, file: &Arc<OpenFile>, given: Option<Format>) -> Result<Format> {
-    let head = read_up_to(&mut file.stream()?, 64)?;
+    let head = read_up_to(&mut file.beginning()?, 64)?;
     if head.starts_with(b"version https://git-lfs") {
         return Err(
             malformed("the file is a Git LFS pointer").with_hint("Fetch its content with git lfs pull.")

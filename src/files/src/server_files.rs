@@ -3,6 +3,7 @@
 use crate::{Input, Location, Output, Scratch};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{Access, Cluster, PredefinedRole};
+use quiver_storage::objects::stored_key;
 use std::path::{Component, PathBuf};
 use std::sync::Arc;
 
@@ -58,6 +59,13 @@ impl ServerFiles {
             }
         });
         let mut protected: Vec<Location> = stores.filter_map(|url| location(&url)).collect();
+        let encoded = |place: &Location| match place {
+            Location::Remote { bucket, key } => {
+                Some(Location::Remote { bucket: bucket.clone(), key: stored_key(key) })
+            }
+            Location::Local(_) => None,
+        };
+        protected.extend(protected.iter().filter_map(encoded).collect::<Vec<_>>());
         protected.push(resolved(Location::Local(config.data_dir.clone())));
         ServerFiles {
             cluster: cluster.clone(),

@@ -10,7 +10,7 @@ use std::ops::{Deref, Range};
 use std::path::Path;
 use std::ptr;
 use std::sync::Arc;
-use std::sync::atomic::{Ordering, fence};
+use std::sync::atomic::{AtomicBool, Ordering, fence};
 
 #[cfg(target_endian = "big")]
 compile_error!("vector and graph files are little-endian and read in place");
@@ -44,6 +44,8 @@ struct MappedFile {
     /// The last byte that is not 0, and where it is. In the page that a file is cut in, what is missing reads as zeros without a signal: if something but
     /// zeros is missing anywhere, this byte is.
     last: Option<(usize, u8)>,
+    /// Whether a check has found other bytes than were written.
+    is_marked: AtomicBool,
 }
 
 impl MappedFile {
@@ -55,7 +57,7 @@ impl MappedFile {
             let found = unsafe { ptr::from_ref(&self.map[at]).read_volatile() };
             found == byte
         });
-        is_there && !self.watched.is_damaged()
+        is_there && !self.watched.is_damaged() && !self.is_marked.load(Ordering::Relaxed)
     }
 }
 
@@ -83,7 +85,7 @@ impl Mapped {
         let map = unsafe { Mmap::map(&file) }.map_err(|e| Error::io(path.display(), e))?;
         let watched = Watched::new(map.as_ptr() as usize, map.len());
         let last = map.iter().rposition(|byte| *byte != 0).map(|at| (at, map[at]));
-        Ok(Mapped::of(Bytes::File(MappedFile { watched, map, last })))
+        Ok(Mapped::of(Bytes::File(MappedFile { watched, map, last, is_marked: AtomicBool::new(false) })))
     }
 
     /// Whether all of what was read of it until now was there. If not, what was made of it is wrong.
@@ -91,6 +93,13 @@ impl Mapped {
         match &*self.owner {
             Bytes::File(file) => file.is_whole(),
             Bytes::Memory(_) => true,
+        }
+    }
+
+    /// Makes [`Mapped::is_whole`] false for all who share the mapping of a file.
+    pub fn mark_damaged(&self) {
+        if let Bytes::File(file) = &*self.owner {
+            file.is_marked.store(true, Ordering::Relaxed);
         }
     }
 

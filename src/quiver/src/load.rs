@@ -1,5 +1,6 @@
 //! `quiver load`: reads files on this machine or in a bucket, and sends them to a table in one transaction.
 
+mod parts;
 mod send;
 mod source;
 mod table;
@@ -7,16 +8,15 @@ mod table;
 use crate::client::{self, ServerFlag};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use quiver_base::{Error, Result, SqlState};
-use quiver_files::{Format, Input, Location, Scratch};
-use source::Part;
-use std::os::unix::fs::FileTypeExt;
+use parts::Part;
+use quiver_base::{Error, MemoryBudget, Result, SqlState};
+use quiver_files::{Format, prefetched};
 use table::Table;
 
 /// What to load, and where.
 #[derive(Debug, Args)]
 pub(crate) struct Load {
-    /// Paths, URLs such as 's3://bucket/part-*.parquet', or - for standard input; gzip and Zstandard are unpacked
+    /// Files, directories, URLs such as 's3://bucket/part-*.parquet', or - for standard input; gzip and Zstandard are unpacked
     #[arg(value_name = "FILE", required = true)]
     files: Vec<String>,
     /// The table, named as in SQL
@@ -27,7 +27,7 @@ pub(crate) struct Load {
     /// parquet, arrow, arrows, jsonl, csv or npy [default: from the content and the extension]
     #[arg(long, value_name = "FORMAT")]
     format: Option<Format>,
-    /// A NumPy file with one vector for each row of FILE, or a pattern that matches one for each FILE
+    /// A NumPy file with one vector for each row of FILE, or a pattern that matches one for each FILE by its number
     #[arg(long, value_name = "FILE")]
     vectors: Option<String>,
     /// Load a column of the files under another name; may be repeated
@@ -36,6 +36,9 @@ pub(crate) struct Load {
     /// Columns of the files to leave out
     #[arg(long, value_name = "COLUMN,…", value_delimiter = ',')]
     ignore: Vec<String>,
+    /// Columns of the files whose lists of bytes are bfloat16 vectors, as Milvus writes them to Parquet
+    #[arg(long, value_name = "COLUMN,…", value_delimiter = ',')]
+    bfloat16: Vec<String>,
     /// The primary key, if the table is created
     #[arg(long, value_name = "COLUMN,…", value_delimiter = ',')]
     key: Vec<String>,
@@ -88,7 +91,7 @@ pub(crate) fn run(load: &Load) -> Result<()> {
             report(panic);
         }
     }));
-    let parts = parts(load)?;
+    let parts = parts::of(load)?;
     let rows = client::block_on(Box::pin(transaction(load, &parts)))?;
     println!("loaded {rows} {} into {}", if rows == 1 { "row" } else { "rows" }, load.table);
     Ok(())
@@ -123,35 +126,10 @@ async fn transaction(load: &Load, parts: &[Part]) -> Result<u64> {
         Table::find(&client, &name).await?.ok_or_else(|| invalid(format!("table {name} does not exist")))?;
     progress.reset();
     let mut rows = 0;
-    for part in parts {
-        rows += send::part(&client, load, &table, part, &progress).await?;
+    let files = prefetched(parts.iter().map(|part| part.file.clone()).collect(), MemoryBudget::unlimited());
+    for (part, file) in parts.iter().zip(files) {
+        rows += send::part(&client, load, &table, &Part { file, ..part.clone() }, &progress).await?;
     }
     client::query(&client, "COMMIT").await?;
     Ok(rows)
-}
-
-fn parts(load: &Load) -> Result<Vec<Part>> {
-    let files = load.files.iter().map(|name| inputs(name)).collect::<Result<Vec<_>>>()?.concat();
-    let vectors = load.vectors.as_deref().map(inputs).transpose()?;
-    if let Some(vectors) = vectors.as_ref().filter(|vectors| vectors.len() != files.len()) {
-        return Err(invalid(format!(
-            "there are {} files of rows, but {} of vectors",
-            files.len(),
-            vectors.len()
-        )));
-    }
-    let mut vectors = vectors.into_iter().flatten();
-    Ok(files.into_iter().map(|file| Part { file, vectors: vectors.next() }).collect())
-}
-
-fn inputs(name: &str) -> Result<Vec<Input>> {
-    let scratch = Scratch::default();
-    if name == "-" {
-        return Ok(vec![Input::spool("STDIN", std::io::stdin(), &scratch)?]);
-    }
-    if std::fs::metadata(name).is_ok_and(|it| it.file_type().is_fifo()) {
-        let pipe = std::fs::File::open(name).map_err(|cause| Error::io(name, cause))?;
-        return Ok(vec![Input::spool(name, pipe, &scratch)?]);
-    }
-    Location::parse(name)?.find()
 }

@@ -78,14 +78,18 @@ async fn copy_in(
             .with_hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger."));
         }
         let table = target.table.clone();
-        target.check_copy(&copied_columns(&table, columns)?)?;
+        target.check_copy(&copied_columns(&table, columns)?, matches!(layout, Layout::File(_)))?;
         if !ctx.txn.lock_for_write(&table).await? {
             break table;
         }
     };
     triggers::begin_statement(ctx, &table, quiver_cluster::TriggerEvent::Insert, &[]).await?;
     let positions = copied_columns(&table, columns)?;
-    let writer = TableWriter::new(&Binder::new(ctx, &[]), table, copy.selection.as_deref())?;
+    let writer = {
+        let binder = Binder::new(ctx, &[]);
+        let target = binder.write_target(&relation, quiver_cluster::TriggerEvent::Insert)?;
+        TableWriter::new(&binder, &target, &positions, copy.selection.as_deref())?
+    };
     let rows = match (layout, files) {
         (Layout::Postgres(options), None) => {
             return Ok(Outcome::CopyIn(Box::new(CopyIn::new(

@@ -9,6 +9,7 @@ pub(crate) static RANGE_LOOKUPS: Outcomes = Outcomes::new();
 /// Look-ups in the disk cache of remote objects.
 pub(crate) static OBJECT_LOOKUPS: Outcomes = Outcomes::new();
 static REQUESTS: Outcomes = Outcomes::new();
+static DAMAGED_COPIES: AtomicU64 = AtomicU64::new(0);
 
 /// How often something has succeeded and failed.
 pub(crate) struct Outcomes {
@@ -50,6 +51,15 @@ pub(crate) fn counted<T, E>(
 /// The numbers of successful and of failed attempts to send a request to a remote store.
 pub fn request_counts() -> (u64, u64) {
     REQUESTS.get()
+}
+
+pub(crate) fn count_damaged_copy() {
+    DAMAGED_COPIES.fetch_add(1, Ordering::Relaxed);
+}
+
+/// How often a file or an object did not match its checksum.
+pub fn damaged_copies() -> u64 {
+    DAMAGED_COPIES.load(Ordering::Relaxed)
 }
 
 /// The size and the use of a cache.

@@ -55,7 +55,7 @@ mod version;
 mod visibility;
 
 pub use columns::batch_of;
-pub use counters::{CacheStats, request_counts};
+pub use counters::{CacheStats, damaged_copies, request_counts};
 pub use env::{StorageEnv, StorageOptions};
 pub use expiry::{Expiry, ExpiryRule};
 pub use filter::{
@@ -91,6 +91,7 @@ pub use segment::{
     BuiltIndex, DeletesRef, IndexedRows, KeyMatch, Opened, RowIds, Segment, SegmentMeta, SegmentStatistics,
     SegmentWriter,
 };
+pub use shard::Findings;
 pub use shard::{CloneSource, Shard, ShardStats};
 pub use snapshot::{
     BestRanks, IndexPosition, IndexProbe, IndexReader, Locator, Matches, OwnRows, PartRows, ScanBatch,

@@ -11,9 +11,11 @@ mod copies;
 mod credentials;
 mod external;
 mod holds;
+mod integrity;
 mod listing;
 mod local;
 mod maps;
+mod profiles;
 mod ranges;
 mod remote;
 mod requests;
@@ -27,11 +29,13 @@ mod writer;
 pub use blocks::BlockMap;
 pub use copies::Copies;
 pub use credentials::{has_credentials, redact_store_urls, redact_url, redact_urls};
-pub use external::{ExternalBucket, ExternalObject};
+pub use external::{ExternalBucket, ExternalObject, ExternalRead, Listed};
 pub use holds::Hold;
+pub(crate) use integrity::CopyState;
 pub use local::{LocalFs, RealFs};
 pub use maps::ObjectMap;
 pub use ranges::RemoteReads;
+pub use remote::stored_key;
 pub use requests::{RemoteObjects, is_cancelled, until_cancelled};
 pub use transfer::{TransferFailure, TransferProgress};
 pub use writer::ObjectWriter;
@@ -152,6 +156,9 @@ impl Objects {
     pub fn open_with(url: &str, options: ObjectsOptions) -> Result<Arc<Objects>> {
         let objects = Objects::open_unprobed(url, options, |root| LocalStore::open(root, Arc::new(RealFs)))?;
         objects.probe().map_err(|error| unusable(url, error))?;
+        if let Store::Remote(store) = &objects.store {
+            store.hide_refusals();
+        }
         Ok(objects)
     }
 
@@ -490,7 +497,7 @@ impl Objects {
                 self.spread(written)
             }
             Store::Remote(store) => {
-                store.upload(&written.path, file, written.bytes)?;
+                store.upload(written, file)?;
                 if store.adopt(&written.path, temp) {
                     self.maps.add_cached(&written.path, written.bytes);
                     self.make_room(0);

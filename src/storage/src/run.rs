@@ -1,5 +1,6 @@
 //! Doing a job: reads one version of the shard, makes objects durable, and says in a publish what they are.
 
+mod inputs;
 mod outlines;
 mod texts;
 
@@ -51,10 +52,12 @@ impl Run<'_> {
             (JobKind::Flush, JobInput::Memtable) => self.flush(false)?,
             (JobKind::FlushIndexed, JobInput::Memtable) => self.flush(true)?,
             (JobKind::Spill, JobInput::Txn(txn)) => self.spill(*txn)?,
-            (JobKind::Compact, JobInput::Segments(segments)) => self.compact(segments, false)?,
-            (JobKind::Rewrite, JobInput::Segments(segments)) => self.compact(segments, true)?,
+            (JobKind::Compact | JobKind::Rewrite, JobInput::Segments(segments)) => self
+                .with_verified_inputs(segments, |inputs| {
+                    self.compact(inputs, job.kind == JobKind::Rewrite)
+                })?,
             (JobKind::BuildIndex, JobInput::Segments(segments)) => {
-                self.build_indexes(self.only(segments)?)?
+                self.with_verified_inputs(&[self.only(segments)?], |inputs| self.build_indexes(inputs[0]))?
             }
             (JobKind::WriteDeletes, JobInput::Segments(segments)) => {
                 self.write_deletes(self.only(segments)?)?
@@ -111,8 +114,7 @@ impl Run<'_> {
 
     /// Merges segments. If one of them has graphs the new one gets them before it takes their place: until then exact search
     /// over all its rows would be slow.
-    fn compact(&self, segments: &[SegmentId], anew: bool) -> Result<Change> {
-        let inputs = segments.iter().map(|id| self.segment(*id)).collect::<Result<Vec<_>>>()?;
+    fn compact(&self, inputs: &[&Sealed], anew: bool) -> Result<Change> {
         // A merge reads everything, which takes fewer requests in whole objects.
         for meta in inputs.iter().map(|sealed| sealed.meta()) {
             let mut read = meta.vectors.iter().map(|(_, object)| object).chain([&meta.data]);
@@ -121,7 +123,7 @@ impl Run<'_> {
         let parts = inputs.iter().map(|sealed| Part::Segment((*sealed).clone())).collect();
         let mut add = self.write(parts, if anew { Reuse::Nothing } else { Reuse::Indexes })?;
         if inputs.iter().any(|sealed| !sealed.meta().graphs.is_empty()) {
-            let origin = Origin::Segments(if anew { &[] } else { &inputs });
+            let origin = Origin::Segments(if anew { &[] } else { inputs });
             add.iter_mut().try_for_each(|meta| self.add_graphs(meta, origin))?;
         }
         let remove = inputs.iter().map(|sealed| (sealed.meta().id, bitmap_age(sealed))).collect();
@@ -153,8 +155,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn build_indexes(&self, segment: SegmentId) -> Result<Change> {
-        let sealed = self.segment(segment)?;
+    fn build_indexes(&self, sealed: &Sealed) -> Result<Change> {
         let (mut add, mut vectors) = (Vec::new(), Vec::new());
         for index in wanted_graphs(self.env, self.layout, sealed) {
             let built = self.build_index(sealed, index, &[], &[])?;
@@ -188,7 +189,7 @@ impl Run<'_> {
                 vectors.extend(built.vectors.map(|object| (index.id, object)));
             }
         }
-        Ok(Change::Graphs { segment, add, vectors, remove, lookups })
+        Ok(Change::Graphs { segment: sealed.meta().id, add, vectors, remove, lookups })
     }
 
     /// Builds a segment's vector index. The segments in `earlier`, largest first, have graphs for the index over some of this segment's rows.

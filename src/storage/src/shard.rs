@@ -3,8 +3,11 @@
 mod backlog;
 mod clone;
 mod import;
+mod integrity;
 mod temporary;
 mod value_indexes;
+
+pub use integrity::Findings;
 
 pub use clone::CloneSource;
 

@@ -1,12 +1,13 @@
 //! Reads Parquet page by page, so that a large row group need not fit into memory.
 
+use super::parquet_types::{interval_columns, intervals, with_exact_types};
 use super::parquet_vectors::{VectorChunk, VectorType};
 use super::{Batches, batch_rows, check_column_count};
 use crate::errors::{malformed, truncated};
 use crate::group_filter::GroupFilter;
 use crate::input::{Cursor, OpenFile};
 use arrow::array::RecordBatch;
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{DataType, IntervalUnit, Schema, SchemaRef};
 use bytes::Bytes;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{
@@ -30,6 +31,11 @@ const SMALL_GROUP_SHARE: usize = 16;
 pub(super) struct ParquetFile {
     file: Arc<OpenFile>,
     metadata: ArrowReaderMetadata,
+    /// The columns as they are returned.
+    schema: SchemaRef,
+    /// The columns that are intervals, and those that have intervals inside.
+    intervals: Vec<usize>,
+    nested_intervals: Vec<usize>,
     /// The columns that are read, in ascending order.
     columns: Vec<usize>,
     /// Which row groups are read, unless all are.
@@ -71,11 +77,20 @@ impl ParquetFile {
         let metadata = ArrowReaderMetadata::load(&Ranges(file.clone()), Default::default())
             .map_err(|cause| failed(file, cause))?;
         let mut chunks = metadata.metadata().row_groups().iter().flat_map(RowGroupMetaData::columns);
-        if chunks.any(|chunk| matches!(chunk.compression(), Compression::BROTLI(_) | Compression::LZO)) {
-            return Err(Error::unsupported("Parquet with Brotli or LZO compression")
-                .with_hint("Use Snappy, gzip, LZ4 or Zstandard."));
+        if chunks.any(|chunk| chunk.compression() == Compression::LZO) {
+            return Err(Error::unsupported("Parquet with LZO compression")
+                .with_hint("Use Snappy, gzip, Brotli, LZ4 or Zstandard."));
+        }
+        let (intervals, nested_intervals) = interval_columns(metadata.parquet_schema());
+        let metadata = with_exact_types(metadata).map_err(|cause| failed(file, cause))?;
+        let mut fields = metadata.schema().fields().to_vec();
+        for at in &intervals {
+            Arc::make_mut(&mut fields[*at]).set_data_type(DataType::Interval(IntervalUnit::MonthDayNano));
         }
         Ok(ParquetFile {
+            schema: Arc::new(Schema::new_with_metadata(fields, metadata.schema().metadata().clone())),
+            intervals,
+            nested_intervals,
             file: file.clone(),
             columns: (0..metadata.schema().fields().len()).collect(),
             metadata,
@@ -90,6 +105,44 @@ impl ParquetFile {
 
     fn current(&self) -> &[RowGroupMetaData] {
         &self.metadata.metadata().row_groups()[self.groups.clone()]
+    }
+
+    /// Refuses the columns that cannot be read, and announces the chunks of the others.
+    fn begin(&self) -> Result<()> {
+        if let Some(at) = self.nested_intervals.iter().find(|at| self.columns.contains(at)) {
+            return Err(Error::unsupported("a Parquet interval inside a list, a map or a struct")
+                .with_hint("Write the intervals as text, or leave the column out with --ignore.")
+                .with_whereabouts(format!("column {}", self.schema.field(*at).name())));
+        }
+        let is_read = |(leaf, _): &(usize, &ColumnChunkMetaData)| {
+            self.columns.binary_search(&self.metadata.parquet_schema().get_column_root_idx(*leaf)).is_ok()
+        };
+        let range = |(_, chunk): (usize, &ColumnChunkMetaData)| {
+            let (start, bytes) = chunk.byte_range();
+            start..start.saturating_add(bytes)
+        };
+        self.file.plan(|| {
+            let groups = self.metadata.metadata().row_groups().iter().enumerate();
+            let needed = groups.filter(|(at, _)| self.needed.as_ref().is_none_or(|needed| needed[*at]));
+            needed
+                .map(|(_, group)| group.columns().iter().enumerate().filter(is_read).map(range).collect())
+                .collect()
+        });
+        Ok(())
+    }
+
+    fn with_intervals(&self, batch: RecordBatch) -> Result<RecordBatch> {
+        let mut positions =
+            self.intervals.iter().filter_map(|at| self.columns.binary_search(at).ok()).peekable();
+        if positions.peek().is_none() {
+            return Ok(batch);
+        }
+        let mut columns = batch.columns().to_vec();
+        for at in positions {
+            columns[at] =
+                intervals(&columns[at]).ok_or_else(|| malformed("an interval does not have 12 bytes"))?;
+        }
+        Ok(RecordBatch::try_new(Arc::new(self.schema.project(&self.columns)?), columns)?)
     }
 
     /// Moves on to the next needed row groups. Returns false at the end of the file.
@@ -168,7 +221,11 @@ impl ParquetFile {
 
 impl Batches for ParquetFile {
     fn schema(&self) -> SchemaRef {
-        self.metadata.schema().clone()
+        self.schema.clone()
+    }
+
+    fn row_count(&self) -> Option<u64> {
+        row_count(self.metadata.metadata().row_groups()).ok().map(|rows| rows as u64)
     }
 
     fn project(&mut self, columns: &[usize]) -> bool {
@@ -185,9 +242,12 @@ impl Batches for ParquetFile {
     }
 
     fn next(&mut self, _lines: &mut Vec<u64>) -> Result<Option<RecordBatch>> {
+        if self.groups.end == 0 {
+            self.begin()?;
+        }
         while self.readers.is_some() || self.advance()? {
             if let Some(batch) = self.next_of_groups()? {
-                return Ok(Some(batch));
+                return self.with_intervals(batch).map(Some);
             }
         }
         Ok(None)

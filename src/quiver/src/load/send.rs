@@ -1,6 +1,7 @@
 //! Sends one file as an Arrow stream through COPY. The server converts the values, and its errors are traced back to the file's lines.
 
-use super::source::{Part, Source};
+use super::parts::Part;
+use super::source::Source;
 use super::table::{Column, Table};
 use super::{Load, invalid};
 use crate::client::{failed, quoted};

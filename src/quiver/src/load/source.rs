@@ -1,35 +1,29 @@
-//! The rows of one file, with those of its file of vectors beside them, under the names that the command line gives their columns.
+//! The rows of one file, with the columns of its NumPy files beside them, under the names that the command line gives their columns.
 
+use super::parts::Part;
 use super::{Load, invalid};
 use arrow::array::{ArrayRef, RecordBatch};
 use arrow::compute::concat;
-use arrow::datatypes::{Schema, SchemaRef};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use quiver_base::{MemoryBudget, Result};
-use quiver_files::{Format, Input, ReadOptions, Reader, Rows};
+use quiver_files::{Format, Input, ReadOptions, Reader, Rows, bfloat16_lists, is_byte_list};
 use std::sync::Arc;
-
-/// A file and the NumPy file that belongs to it.
-pub(super) struct Part {
-    pub(super) file: Input,
-    pub(super) vectors: Option<Input>,
-}
-
-impl Part {
-    pub(super) fn bytes(&self) -> u64 {
-        self.file.bytes() + self.vectors.as_ref().map_or(0, Input::bytes)
-    }
-}
 
 pub(super) struct Source {
     pub(super) reader: Reader,
     pub(super) schema: SchemaRef,
-    vectors: Option<Vectors>,
+    /// Whether the last column comes from a NumPy file that gives it no name.
+    pub(super) ends_with_npy: bool,
+    beside: Vec<Beside>,
+    /// The positions of the columns whose bytes are decoded as bfloat16.
+    bfloat16: Vec<usize>,
 }
 
-struct Vectors {
+/// A NumPy file with one more column.
+struct Beside {
     file: Input,
     reader: Reader,
-    /// Vectors that have been read and have no rows yet.
+    /// Values that have been read and have no rows yet.
     pending: Vec<ArrayRef>,
 }
 
@@ -42,6 +36,7 @@ impl Source {
             skip: load.skip,
             columns: load.columns.clone(),
             nulls: load.null.clone(),
+            npy_column: part.column.clone(),
             ..ReadOptions::default()
         };
         let memory = MemoryBudget::unlimited();
@@ -56,64 +51,83 @@ impl Source {
                 .locate(invalid("--delimiter, --skip, --columns and --null apply only to CSV")));
         }
         let all = reader.schema();
-        let kept: Vec<usize> =
+        let mut kept: Vec<usize> =
             (0..all.fields().len()).filter(|at| !load.ignore.contains(all.field(*at).name())).collect();
+        if reader.format() == Format::Npy {
+            // The vectors come after the columns in the names of directories.
+            kept.sort_by_key(|at| *at == 0);
+        }
         reader.project(&kept);
         let mut fields: Vec<_> = kept.iter().map(|at| all.field(*at).clone()).collect();
-        let mut vectors = None;
-        if let Some(file) = part.vectors.clone() {
-            let reader = Reader::open(
-                &file,
-                &ReadOptions { format: Some(Format::Npy), ..ReadOptions::default() },
-                &memory,
-            )?;
+        let mut beside = Vec::new();
+        for (file, name) in
+            part.beside.iter().filter(|(_, name)| part.column.is_none() || !load.ignore.contains(name))
+        {
+            let npy_column = part.column.as_ref().map(|_| name.clone());
+            let options = ReadOptions { format: Some(Format::Npy), npy_column, ..ReadOptions::default() };
+            let mut reader = Reader::open(file, &options, &memory)?;
+            reader.project(&[0]);
             fields.push(reader.schema().field(0).clone());
-            vectors = Some(Vectors { file, reader, pending: Vec::new() });
+            beside.push(Beside { file: file.clone(), reader, pending: Vec::new() });
         }
-        for name in load.rename.iter().map(|(from, _)| from).chain(&load.ignore) {
-            if all.index_of(name).is_err() && fields.iter().all(|field| field.name() != name) {
+        for name in load.rename.iter().map(|(from, _)| from).chain(&load.ignore).chain(&load.bfloat16) {
+            if all.index_of(name).is_err() && part.beside.iter().all(|(_, column)| column != name) {
                 return Err(part.file.locate(invalid(format!("the file has no column \"{name}\""))));
             }
         }
-        for field in &mut fields {
+        let mut bfloat16 = Vec::new();
+        for (at, field) in fields.iter_mut().enumerate() {
+            // Milvus's other formats store the same field as numbers.
+            if load.bfloat16.contains(field.name()) && is_byte_list(field.data_type()) {
+                *field = Field::new_list(field.name(), Field::new_list_field(DataType::Float32, true), true);
+                bfloat16.push(at);
+            }
             if let Some((_, to)) = load.rename.iter().find(|(from, _)| from == field.name()) {
                 field.set_name(to);
             }
         }
-        Ok(Source { reader, schema: Arc::new(Schema::new(fields)), vectors })
+        let ends_with_npy = part.column.is_none() && (!beside.is_empty() || reader.format() == Format::Npy);
+        Ok(Source { reader, schema: Arc::new(Schema::new(fields)), ends_with_npy, beside, bfloat16 })
     }
 
     pub(super) fn names(&self) -> Vec<&str> {
         self.schema.fields().iter().map(|field| field.name().as_str()).collect()
     }
 
-    /// Whether the last column comes from a NumPy file, which has no names.
-    pub(super) fn ends_with_npy(&self) -> bool {
-        self.vectors.is_some() || self.reader.format() == Format::Npy
-    }
-
     pub(super) fn bytes_read(&self) -> u64 {
-        self.reader.bytes_read() + self.vectors.as_ref().map_or(0, |vectors| vectors.reader.bytes_read())
+        self.reader.bytes_read() + self.beside.iter().map(|beside| beside.reader.bytes_read()).sum::<u64>()
     }
 
     pub(super) fn next_rows(&mut self) -> Result<Option<Rows>> {
-        let rows = self.reader.next_rows()?;
-        let Some(vectors) = &mut self.vectors else { return Ok(rows) };
-        let Some(mut rows) = rows else {
-            return match vectors.take(1)? {
-                Some(_) => Err(vectors.file.locate(invalid("there are more vectors than rows"))),
-                None => Ok(None),
-            };
+        let Some(mut rows) = self.reader.next_rows()? else {
+            for beside in &mut self.beside {
+                if beside.take(1)?.is_some() {
+                    return Err(beside.file.locate(invalid("there are more vectors than rows")));
+                }
+            }
+            return Ok(None);
         };
-        let taken = vectors.take(rows.batch.num_rows())?;
-        let taken = taken.ok_or_else(|| vectors.file.locate(invalid("there are fewer vectors than rows")))?;
-        rows.batch = RecordBatch::try_new(self.schema.clone(), [rows.batch.columns(), &[taken]].concat())?;
+        if self.beside.is_empty() && self.bfloat16.is_empty() {
+            return Ok(Some(rows));
+        }
+        let mut columns = rows.batch.columns().to_vec();
+        for beside in &mut self.beside {
+            let taken = beside.take(rows.batch.num_rows())?;
+            columns
+                .push(taken.ok_or_else(|| beside.file.locate(invalid("there are fewer vectors than rows")))?);
+        }
+        for at in &self.bfloat16 {
+            let place = format!("{}, column {}", rows.span(), self.schema.field(*at).name());
+            columns[*at] =
+                bfloat16_lists(&columns[*at]).map_err(|it| self.reader.locate(it.with_whereabouts(place)))?;
+        }
+        rows.batch = RecordBatch::try_new(self.schema.clone(), columns)?;
         Ok(Some(rows))
     }
 }
 
-impl Vectors {
-    /// The next `count` vectors, or `None` if there are fewer.
+impl Beside {
+    /// The next `count` values, or `None` if there are fewer.
     fn take(&mut self, count: usize) -> Result<Option<ArrayRef>> {
         while self.pending.iter().map(|it| it.len()).sum::<usize>() < count {
             let Some(rows) = self.reader.next_rows()? else { return Ok(None) };

@@ -1,11 +1,12 @@
 //! The table of a load: its definition if it is new, and which of its columns each column of a file fills.
 
-use super::source::{Part, Source};
+use super::parts::Part;
+use super::source::Source;
 use super::{Load, invalid};
 use crate::client::{failed, quoted};
 use indicatif::ProgressBar;
 use quiver_base::Result;
-use quiver_files::{Format, Guess, NPY_COLUMN, match_names};
+use quiver_files::{Format, Guess, NPY_COLUMN, is_byte_list, match_names};
 use tokio_postgres::Client;
 
 const COLUMNS: &str = "SELECT a.attname::text, t.typname::text, a.attgenerated <> '', a.atthasdef OR a.attidentity <> '' \
@@ -51,7 +52,7 @@ impl Table {
             .copied()
             .filter(|at| matches!(&*self.columns[*at].type_name, "vector" | "halfvec"))
             .collect();
-        if source.ends_with_npy()
+        if source.ends_with_npy
             && names.last() == Some(&NPY_COLUMN)
             && let (Some(target @ None), [only]) = (targets.last_mut(), &vectors[..])
         {
@@ -91,7 +92,19 @@ pub(super) fn definition(load: &Load, table: &str, parts: &[Part], progress: &Pr
     for part in parts {
         progress.set_message(format!("examining {}", part.file.name()));
         let mut source = Source::open(load, part)?;
-        is_npy_alone &= source.reader.format() == Format::Npy;
+        is_npy_alone &= source.reader.format() == Format::Npy && part.column.is_none();
+        let is_untold = |name: &String| load.types.iter().all(|(column, _)| column != name);
+        for field in source.schema.fields().iter().filter(|_| columns.is_empty() && !source.ends_with_npy) {
+            if is_byte_list(field.data_type()) && is_untold(field.name()) {
+                let name = field.name();
+                progress.suspend(|| {
+                    eprintln!(
+                        "column \"{name}\" has bytes, which are loaded as numbers; for Milvus's float16, binary or \
+                         bfloat16 vectors, use --type '{name}=halfvec(n)', --type '{name}=bit(n)' or --bfloat16 {name}"
+                    );
+                });
+            }
+        }
         examine(&mut source, part, &mut columns, progress)?;
     }
     if columns.is_empty() {

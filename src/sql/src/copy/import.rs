@@ -15,7 +15,7 @@ use quiver_base::{Error, Result, SqlState, SqlType, array_bytes};
 use quiver_catalog::live_columns;
 use quiver_files::{
     ArrowDecoder, Format, Input, ReadOptions, Reader, Rows, Scratch, blocking, convert_column, match_names,
-    read_ahead, within,
+    prefetched, read_ahead, within,
 };
 use quiver_types::CastStyle;
 use quiver_wire::backend::CopyFormat;
@@ -36,7 +36,7 @@ pub(super) async fn text_files(
     files: Vec<Input>,
 ) -> Result<u64> {
     ctx.txn.begin_import();
-    for file in files {
+    for file in prefetched(files, ctx.memory.clone()) {
         let mut sink = Box::new(CopyIn::new(writer, positions.clone(), options.clone(), ctx.memory.empty()));
         let (input, memory) = (file.clone(), ctx.memory.clone());
         let copied = async {
@@ -104,7 +104,7 @@ impl Import {
 
     /// Loads all files, and returns the number of rows.
     pub(super) async fn files(mut self, ctx: &mut StatementContext<'_>, files: Vec<Input>) -> Result<u64> {
-        for file in files {
+        for file in prefetched(files, ctx.memory.clone()) {
             self.file(ctx, file).await.map_err(|error| self.in_copy(error))?;
         }
         self.writer.finish(ctx).await
@@ -123,8 +123,9 @@ impl Import {
     async fn file(&mut self, ctx: &mut StatementContext<'_>, file: Input) -> Result<()> {
         let (input, options, memory) = (file.clone(), self.read.clone(), ctx.memory.clone());
         let mut reader = blocking(move || Reader::open(&input, &options, &memory)).await?;
-        let Matched { sources, positions, types } =
-            self.match_columns(ctx, &reader.schema()).map_err(|error| file.locate(error))?;
+        let Matched { sources, positions, types } = self
+            .match_columns(ctx, &reader.schema(), reader.stored_columns())
+            .map_err(|error| file.locate(error))?;
         reader.project(&sources);
         let (input, style, memory) = (file.clone(), self.writer.style.clone(), ctx.memory.clone());
         let ahead = (memory.least_limit_bytes() / LIMIT_BYTES_PER_BATCH).clamp(1, BATCHES_AHEAD_MAX);
@@ -154,20 +155,32 @@ impl Import {
         })
     }
 
-    fn match_columns(&mut self, ctx: &mut StatementContext<'_>, schema: &Schema) -> Result<Matched> {
+    /// The first `stored` columns are in the file. The others have no position there, so they are always matched by name.
+    fn match_columns(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        schema: &Schema,
+        stored: usize,
+    ) -> Result<Matched> {
         let live = live_columns(&self.writer.table);
         let of_table: Vec<&str> = self.positions.iter().map(|at| live[*at].name.as_str()).collect();
         let of_file: Vec<&str> = schema.fields().iter().map(|field| field.name().as_str()).collect();
         let targets = match self.by_name {
             // An empty file of JSON Lines has no columns.
-            _ if of_file.is_empty() => return Ok(Matched::default()),
+            _ if stored == 0 => return Ok(Matched::default()),
             true => match_names(&of_file, &of_table)?,
-            false if of_file.len() == of_table.len() => (0..of_file.len()).map(Some).collect(),
+            false if stored == of_table.len() => {
+                (0..of_file.len()).map(|at| (at < stored).then_some(at)).collect()
+            }
             false => {
-                let message =
-                    format!("expected {} columns, but the file has {}", of_table.len(), of_file.len());
-                return Err(Error::new(SqlState::BAD_COPY_FILE_FORMAT, message)
-                    .with_hint("List the table's columns, or add the option match_by 'name'."));
+                let named = match_names(&of_file[stored..], &of_table)?;
+                let others: Vec<_> = (0..of_table.len()).map(Some).filter(|at| !named.contains(at)).collect();
+                if others.len() != stored {
+                    let message = format!("expected {} columns, but the file has {stored}", others.len());
+                    return Err(Error::new(SqlState::BAD_COPY_FILE_FORMAT, message)
+                        .with_hint("List the table's columns, or add the option match_by 'name'."));
+                }
+                [others, named].concat()
             }
         };
         if let Some(missing) = (0..of_table.len()).find(|at| self.are_listed && !targets.contains(&Some(*at)))
@@ -212,7 +225,7 @@ impl Streamed {
         self.decoder.push(&bytes)?;
         while let Some(mut rows) = self.decoder.next_rows()? {
             let Matched { sources, positions, types } =
-                self.import.match_columns(ctx, rows.batch.schema_ref())?;
+                self.import.match_columns(ctx, rows.batch.schema_ref(), rows.batch.num_columns())?;
             rows.batch = rows.batch.project(&sources)?;
             let style = self.import.writer.style.clone();
             let (rows, columns) = blocking(move || convert(rows, &types, &style)).await?;

@@ -5,7 +5,7 @@ use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
-use quiver_analyzer::bind::{Binder, Clause, LateBinder};
+use quiver_analyzer::bind::{Binder, Clause, Insertion, LateBinder, WriteTarget};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;
 use quiver_catalog::live_columns;
@@ -29,13 +29,18 @@ pub(super) struct TableWriter {
 impl TableWriter {
     pub(super) fn new(
         binder: &Binder,
-        table: Arc<Table>,
+        target: &WriteTarget,
+        columns: &[usize],
         selection: Option<&ast::Expr>,
     ) -> Result<TableWriter> {
+        let table = target.table.clone();
+        let insertion = Insertion { columns, arbiters: &[], updated: None };
+        let checks = RowChecks::of_insert(binder, target, insertion, |_| false)?;
+        binder.check_privileges()?;
         Ok(TableWriter {
             filter: selection.map(|selection| filter(binder, &table, selection)).transpose()?,
             defaults: Defaults::new(binder, &table)?,
-            checks: RowChecks::new(binder, &table)?,
+            checks,
             references: References::of(&binder.database, &table)?,
             router: Router::of(&table),
             style: binder.style.clone(),

@@ -120,7 +120,7 @@ pub(super) fn row_of(table: &Table) -> Result<DFSchemaRef> {
 impl RowChecks {
     /// The checks of an INSERT whose clauses `binder` has analysed. `has_default` says whether the statement gives DEFAULT for one of
     /// its columns, by their order in the statement.
-    pub(super) fn of_insert(
+    pub(crate) fn of_insert(
         binder: &Binder,
         target: &WriteTarget,
         insertion: Insertion<'_>,

@@ -60,6 +60,23 @@ pub(super) fn explain(doing: &str, path: &str, error: object_store::Error) -> Fa
     Failed { error, passes }
 }
 
+/// Logs a refusal of the server's own store, and returns an error without the endpoint and the key. The client's role is not at fault, so the
+/// state is not 42501.
+pub(super) fn for_clients(error: Error) -> Error {
+    if !matches!(
+        error.state(),
+        SqlState::INSUFFICIENT_PRIVILEGE | SqlState::INVALID_AUTHORIZATION_SPECIFICATION
+    ) {
+        return error;
+    }
+    tracing::error!(
+        %error,
+        "object store: a request was refused; check the server's credentials and the bucket's policy"
+    );
+    Error::new(SqlState::IO_ERROR, "the object store refused a request of the server")
+        .with_hint("The server log has the details.")
+}
+
 fn no_bucket() -> (SqlState, String) {
     (SqlState::UNDEFINED_FILE, "the bucket does not exist".to_owned())
 }

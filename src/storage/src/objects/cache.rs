@@ -147,11 +147,14 @@ impl Objects {
             match self.map_checked(object, &file) {
                 Ok(mapped) => return Ok(mapped),
                 // Of an earlier life of this process, or harmed since: the store has the good one.
-                Err(error) => tracing::warn!(
-                    object = %object.path, %error,
-                    "object cache: a cached object is damaged or unreadable; downloading it again from \
-                     the object store"
-                ),
+                Err(error) => {
+                    crate::counters::count_damaged_copy();
+                    tracing::warn!(
+                        object = %object.path, %error,
+                        "object cache: a cached object is damaged or unreadable; downloading it again from \
+                         the object store"
+                    );
+                }
             }
             self.drop_cached(std::slice::from_ref(&object.path));
         }

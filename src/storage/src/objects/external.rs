@@ -1,10 +1,10 @@
 //! Buckets with users' files, which are imported or exported. Their objects have no checksums of ours and are never cached.
 
-use super::requests::{Asked, Patience, RemoteObjects, Requests};
+use super::requests::{Asked, Patience, RemoteObjects, Requests, Running};
 use super::url::{self, Location};
 use bytes::Bytes;
 use object_store::list::PaginatedListOptions;
-use object_store::path::Path as StorePath;
+use object_store::path::{Error as PathError, Path as StorePath};
 use object_store::{GetOptions, ObjectMeta, ObjectStoreExt};
 use quiver_base::{Error, Result, SqlState};
 use std::fs::File;
@@ -16,6 +16,8 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const PATIENCE: Patience = Patience { tries_min: 3, time: Duration::from_secs(30) };
 const PART_BYTES_MIN: u64 = 16 << 20;
+/// The keys in one page of S3's listings.
+const PAGE_KEYS: usize = 1_000;
 /// S3's limit on the parts of an upload.
 const PARTS_MAX: u64 = 10_000;
 
@@ -37,6 +39,20 @@ pub struct ExternalObject {
     pub bytes: u64,
     tag: Option<String>,
 }
+
+/// A key in a listing.
+#[derive(Debug)]
+pub enum Listed {
+    /// An object. A directory marker appears as an empty object without the final slash.
+    Object(ExternalObject),
+    /// A key that cannot be requested, such as one with two slashes in a row.
+    Unreadable(String),
+}
+
+/// A read in progress. Dropping it ends the request.
+pub struct ExternalRead(Running<Bytes>);
+
+quiver_base::opaque_debug!(ExternalRead);
 
 impl From<ObjectMeta> for ExternalObject {
     fn from(meta: ObjectMeta) -> ExternalObject {
@@ -68,34 +84,64 @@ impl ExternalBucket {
         })
     }
 
-    /// Visits the objects whose keys begin with `prefix`.
-    pub fn list(&self, prefix: &str, mut visit: impl FnMut(ExternalObject) -> Result<()>) -> Result<()> {
-        let mut page_token = None;
+    /// Visits the keys that begin with `prefix`.
+    pub fn list(&self, prefix: &str, mut visit: impl FnMut(Listed) -> Result<()>) -> Result<()> {
+        let mut options = PaginatedListOptions::default();
         loop {
-            let (prefix, options) =
-                (prefix.to_owned(), PaginatedListOptions { page_token, ..Default::default() });
+            let (prefix, sent) = (prefix.to_owned(), options.clone());
             let page = self.ask("listing", "", move |store, _| {
-                let (prefix, options) = (prefix.clone(), options.clone());
+                let (prefix, options) = (prefix.clone(), sent.clone());
                 async move {
-                    store.list_paginated(Some(prefix.as_str()).filter(|it| !it.is_empty()), options).await
+                    let prefix = Some(prefix.as_str()).filter(|it| !it.is_empty());
+                    match store.list_paginated(prefix, options).await {
+                        Err(object_store::Error::InvalidPath {
+                            source: PathError::EmptySegment { path } | PathError::BadSegment { path, .. },
+                        }) => Ok(Err(path)),
+                        page => page.map(Ok),
+                    }
                 }
             })?;
-            page.result.objects.into_iter().try_for_each(|meta| visit(meta.into()))?;
-            page_token = page.page_token.filter(|token| !token.is_empty());
-            if page_token.is_none() {
-                return Ok(());
+            // The library refuses a whole page for one such key. Shorter pages lead up to the key, and the listing then resumes after it.
+            let keys = options.max_keys.unwrap_or(PAGE_KEYS);
+            match page {
+                Err(_) if keys > 1 => options.max_keys = Some(keys / 2),
+                Err(key) if options.offset.as_ref() == Some(&key) => {
+                    let message = format!("could not list \"{}\" past the invalid key \"{key}\"", self.url);
+                    return Err(Error::new(SqlState::INVALID_NAME, message));
+                }
+                Err(key) => {
+                    (options.offset, options.page_token) = (Some(key.clone()), None);
+                    visit(Listed::Unreadable(key))?;
+                }
+                Ok(page) => {
+                    page.result
+                        .objects
+                        .into_iter()
+                        .try_for_each(|meta| visit(Listed::Object(meta.into())))?;
+                    options.page_token = page.page_token.filter(|token| !token.is_empty());
+                    options.max_keys = Some(2 * keys).filter(|keys| *keys < PAGE_KEYS);
+                    if options.page_token.is_none() {
+                        return Ok(());
+                    }
+                }
             }
         }
     }
 
-    /// Reads a range. It fails if the object has been replaced since it was found.
-    pub fn read(&self, object: &ExternalObject, range: Range<u64>) -> Result<Bytes> {
+    /// Starts to read a range, without blocking. The read fails if the object has been replaced since it was found.
+    pub fn start_read(&self, object: &ExternalObject, range: Range<u64>) -> Result<ExternalRead> {
         let options =
             GetOptions { range: Some(range.into()), if_match: object.tag.clone(), ..Default::default() };
-        self.ask("reading", &object.key, move |store, at| {
+        let read = self.asking("reading", &object.key)?.answer(move |store, at| {
             let options = options.clone();
             async move { store.get_opts(&at, options).await?.bytes().await }
-        })
+        });
+        self.requests.start(read).map(ExternalRead)
+    }
+
+    /// Waits for the bytes of a read.
+    pub fn finish_read(&self, read: &ExternalRead) -> Result<Bytes> {
+        self.requests.wait_for(&read.0)
     }
 
     /// Uploads a file. The object appears whole or not at all.
@@ -159,11 +205,13 @@ impl ExternalBucket {
         T: Send + 'static,
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
+        self.requests.wait(self.asking(doing, key)?.answer(request))
+    }
+
+    fn asking(&self, doing: &'static str, key: &str) -> Result<Asked> {
         let at =
             StorePath::parse(key).map_err(|cause| Error::new(SqlState::INVALID_NAME, cause.to_string()))?;
-        let path = format!("{}/{key}", self.url);
-        let asked =
-            Asked { store: self.store.clone(), at, doing, path, timeout: TIMEOUT, patience: PATIENCE };
-        self.requests.wait(asked.answer(request))
+        let (store, path) = (self.store.clone(), format!("{}/{key}", self.url));
+        Ok(Asked { store, at, doing, path, timeout: TIMEOUT, patience: PATIENCE, hides_refusal: false })
     }
 }

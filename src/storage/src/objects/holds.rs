@@ -5,6 +5,10 @@ use super::Objects;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The pause before deletions that have failed are tried again.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Holds {
@@ -18,6 +22,8 @@ struct State {
     live: BTreeMap<u64, Option<HashSet<String>>>,
     /// Objects that are to go, and the newest hold at the time when they were to.
     deferred: HashMap<String, u64>,
+    /// After a failed deletion, when the next attempt is due.
+    retry_at: Option<Instant>,
 }
 
 impl State {
@@ -82,16 +88,30 @@ impl Objects {
         Hold { objects: self.clone(), id }
     }
 
-    fn delete_free(&self) {
-        let free = self.holds.state.lock().take_free();
-        for path in free {
-            if let Err(error) = self.delete_now(&path) {
-                tracing::warn!(
-                    %error,
-                    "object store: could not delete an unused object; it takes up space but does not \
-                     affect queries"
-                );
+    /// Whether [`Objects::delete_free`] should be called, because the store has refused a deletion. Does not block.
+    pub fn is_deletion_due(&self) -> bool {
+        self.holds.state.lock().retry_at.take_if(|at| *at <= Instant::now()).is_some()
+    }
+
+    /// Deletes the objects that were to go and are no longer held. Blocks.
+    pub fn delete_free(&self) {
+        let mut free = {
+            let mut state = self.holds.state.lock();
+            if state.retry_at.is_some() {
+                return;
             }
+            state.take_free()
+        };
+        while let Some(path) = free.last() {
+            if let Err(error) = self.delete_now(path) {
+                tracing::warn!(%error, "object store: could not delete an unused object; retrying later");
+                let mut state = self.holds.state.lock();
+                // No hold that began after the deletion needs these objects.
+                state.deferred.extend(free.into_iter().map(|path| (path, 0)));
+                state.retry_at = Some(Instant::now() + RETRY_AFTER);
+                return;
+            }
+            free.pop();
         }
     }
 }

@@ -32,7 +32,7 @@ impl ObjectMap {
         if self.is_whole() {
             return Ok(());
         }
-        let what = "its file was truncated while in use, or cannot be read";
+        let what = "its file was truncated while in use, or cannot be read correctly";
         Err(Error::corrupt(format!("object \"{}\": {what}", self.path)))
     }
 

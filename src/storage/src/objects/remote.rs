@@ -3,7 +3,7 @@
 use super::abandoned::Abandoned;
 use super::local::{RealFs, TempFile, list_files, sweep};
 use super::maps::MapTable;
-use super::requests::{Asked, Patience, RemoteObjects, Requests};
+use super::requests::{Asked, Patience, RemoteObjects, Requests, hedged};
 use super::upload::Notes;
 use super::{ObjectRef, ObjectsOptions};
 use bytes::Bytes;
@@ -18,6 +18,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 const TEMP_DIR: &str = ".tmp";
@@ -31,6 +32,8 @@ const ABANDONED_DOWNLOADS: usize = 4;
 /// Reads of ranges that go on without a statement that waits, and their bytes. The answers stay in memory until they are taken over or displaced.
 const ABANDONED_READS: usize = 64;
 const ABANDONED_READ_BYTES: u64 = 128 << 20;
+/// The largest read that is hedged. A longer one may be slow because of its size.
+const HEDGED_BYTES_MAX: u64 = 4 << 20;
 /// Objects that S3 deletes with one request.
 const DELETES_AT_ONCE: usize = 1_000;
 
@@ -46,6 +49,7 @@ pub(super) struct RemoteStore {
     reads: Abandoned<Ranges, Vec<Bytes>>,
     pub(super) requests: Requests,
     pub(super) notes: Arc<Notes>,
+    hides_refusals: AtomicBool,
 }
 
 impl fmt::Debug for RemoteStore {
@@ -67,7 +71,13 @@ impl RemoteStore {
         let (prefix, gate) = (prefix.to_owned(), Arc::new(Gate::new()));
         let downloads = Abandoned::new(ABANDONED_DOWNLOADS, options.cache_bytes_max);
         let reads = Abandoned::new(ABANDONED_READS, ABANDONED_READ_BYTES);
-        Ok(RemoteStore { store, prefix, options, gate, downloads, reads, requests: Requests::new()?, notes })
+        let (requests, hides_refusals) = (Requests::new()?, AtomicBool::new(false));
+        Ok(RemoteStore { store, prefix, options, gate, downloads, reads, requests, notes, hides_refusals })
+    }
+
+    /// From now on errors may reach clients, and not only the operator who has started the server.
+    pub(super) fn hide_refusals(&self) {
+        self.hides_refusals.store(true, Ordering::Relaxed);
     }
 
     /// Ends all requests and refuses new ones.
@@ -100,6 +110,7 @@ impl RemoteStore {
             path: path.to_owned(),
             timeout: self.options.request_timeout,
             patience: self.reading_patience(),
+            hides_refusal: self.hides_refusals.load(Ordering::Relaxed),
         }
     }
 
@@ -307,6 +318,11 @@ impl RemoteStore {
     }
 }
 
+/// The key under which a store keeps a prefix. Some characters, such as `~` and those outside ASCII, are percent-encoded.
+pub fn stored_key(prefix: &str) -> String {
+    StorePath::from(prefix).into()
+}
+
 fn move_file(from: &Path, to: &Path) -> std::io::Result<()> {
     to.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::rename(from, to))
 }
@@ -322,8 +338,12 @@ async fn part_of(asked: Asked, range: Range<u64>) -> Result<Bytes> {
     let (wanted, short) = (range.end - range.start, asked.clone());
     let bytes = asked
         .answer(move |store, at| {
-            let range = range.clone();
-            async move { store.get_range(&at, range).await }
+            let read = || {
+                let (store, at, range) = (store.clone(), at.clone(), range.clone());
+                async move { store.get_range(&at, range).await }
+            };
+            let (first, second) = (read(), read());
+            async move { if wanted <= HEDGED_BYTES_MAX { hedged(first, second).await } else { first.await } }
         })
         .await?;
     if bytes.len() as u64 != wanted {

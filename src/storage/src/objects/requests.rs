@@ -1,7 +1,8 @@
 //! Requests to a remote store: each with a deadline, tried again with growing pauses while there is hope and somebody waits for the answer.
 //! They run on a small runtime of their own, so that a blocked worker of another one cannot stop them.
 
-use super::answers::explain;
+use super::answers::{explain, for_clients};
+use futures::future::{Either, select};
 use object_store::ObjectStore;
 use object_store::list::PaginatedListStore;
 use object_store::multipart::MultipartStore;
@@ -10,11 +11,13 @@ use quiver_base::{Error, Result, SqlState};
 use std::cell::RefCell;
 use std::fmt;
 use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
 /// The first pause, about; each is twice as long as the one before.
@@ -24,6 +27,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 const QUIET: Duration = Duration::from_secs(2);
 /// How often a waiting thread looks whether it is to go on waiting.
 const LOOK: Duration = Duration::from_millis(50);
+/// A small read that has not ended after this time is sent a second time.
+const HEDGE_AFTER: Duration = Duration::from_secs(1);
+/// Limits the hedged requests of the process, so that they add little load to a store that is slow as a whole.
+static HEDGES: Semaphore = Semaphore::const_new(8);
 
 /// A remote store whose large objects are sent part by part, so that a part can be sent again, and that is listed page by page.
 pub trait RemoteObjects: ObjectStore + MultipartStore + PaginatedListStore {}
@@ -186,6 +193,8 @@ pub(super) struct Asked {
     /// Deadline of one try.
     pub(super) timeout: Duration,
     pub(super) patience: Patience,
+    /// Whether a refusal is reported without its details, because any client may get the error.
+    pub(super) hides_refusal: bool,
 }
 
 impl Asked {
@@ -210,7 +219,11 @@ impl Asked {
                 Ok(Err(error)) => {
                     let failed = explain(self.doing, &self.path, error);
                     if !failed.passes {
-                        return Err(failed.error);
+                        return Err(if self.hides_refusal {
+                            for_clients(failed.error)
+                        } else {
+                            failed.error
+                        });
                     }
                     failed.error
                 }
@@ -228,6 +241,18 @@ impl Asked {
 
     pub(super) fn failed(&self, why: &dyn fmt::Display) -> Error {
         Error::new(SqlState::IO_ERROR, format!("{} object \"{}\": {why}", self.doing, self.path))
+    }
+}
+
+/// Returns the first answer. The second request is sent only if the first one is slow.
+pub(super) async fn hedged<F: Future>(first: F, second: F) -> F::Output {
+    let second = async {
+        tokio::time::sleep(HEDGE_AFTER).await;
+        let _turn = HEDGES.acquire().await;
+        second.await
+    };
+    match select(pin!(first), pin!(second)).await {
+        Either::Left((answer, _)) | Either::Right((answer, _)) => answer,
     }
 }
 

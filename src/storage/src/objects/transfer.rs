@@ -45,6 +45,13 @@ impl Objects {
         failure: TransferFailure<'_>,
     ) -> Result<()> {
         objects.iter().try_for_each(|object| check_path(&object.path))?;
+        let failure = &|object: &ObjectRef, error: Error| {
+            // A node whose peers have the object fetches it again, so that the next attempt succeeds.
+            if error.state() == SqlState::DATA_CORRUPTED && self.has_copies() {
+                self.check_copy(object)?;
+            }
+            failure(object, error)
+        };
         if self.is_local() && target.is_local() {
             let copy =
                 |object| self.copy_file(object, target, progress).or_else(|error| failure(object, error));

@@ -3,6 +3,7 @@
 
 use super::remote::{RemoteStore, in_steps};
 use super::requests::Asked;
+use super::{ObjectRef, damaged};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use object_store::multipart::PartId;
@@ -149,11 +150,17 @@ impl Multipart<'_> {
 
 impl RemoteStore {
     /// Sends a file's content.
-    pub(super) fn upload(&self, path: &str, file: &File, bytes: u64) -> Result<()> {
-        let read = |part: &Range<u64>| -> Result<Bytes> {
+    pub(super) fn upload(&self, object: &ObjectRef, file: &File) -> Result<()> {
+        let (path, bytes, mut crc) = (object.path.as_str(), object.bytes, 0);
+        // The parts are read in order, and the last one is sent only if the disk has returned what was written.
+        let mut read = |part: &Range<u64>| -> Result<Bytes> {
             let mut buffer = vec![0; (part.end - part.start) as usize];
             file.read_exact_at(&mut buffer, part.start)
                 .map_err(|e| Error::io(format!("writing object \"{path}\""), e))?;
+            crc = crc32c::crc32c_append(crc, &buffer);
+            if part.end == bytes && crc != object.crc32c {
+                return Err(damaged(object, "its temporary file was damaged before the upload"));
+            }
             Ok(Bytes::from(buffer))
         };
         let part_bytes = bytes.div_ceil(PARTS_MAX).max(self.part_bytes());
@@ -200,7 +207,10 @@ impl RemoteStore {
             async move {
                 match store.put_opts(&at, content, PutMode::Create.into()).await {
                     Ok(_) => Ok(true),
-                    Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
+                    // Azure answers 409 or 412.
+                    Err(
+                        object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. },
+                    ) => Ok(false),
                     Err(error) => Err(error),
                 }
             }

@@ -1,5 +1,6 @@
 //! From the URL in the configuration to a store.
 
+use super::profiles::{of_aws_profile, of_azure_connection_string};
 use super::{RemoteObjects, has_credentials, redact_url};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
@@ -42,10 +43,14 @@ pub(super) fn parse(url: &str) -> Result<Location> {
     if has_credentials(url) && bucket.contains([':', '@', '?']) {
         return Err(credentials_refused(url));
     }
+    let unusable = |detail: String| {
+        Error::new(SqlState::CONFIG_FILE_ERROR, "the credentials in the environment cannot be used")
+            .with_detail(detail)
+    };
     let store = match scheme {
-        "s3" | "s3a" => s3(bucket),
+        "s3" | "s3a" => s3(bucket, of_aws_profile().map_err(unusable)?),
         "gs" => gcs(bucket),
-        "az" => azure(bucket),
+        "az" => azure(bucket, of_azure_connection_string().map_err(unusable)?),
         _ => return Err(invalid("Its scheme is not known.")),
     };
     let store = store.map_err(|e| invalid(&e.to_string()).with_source(e))?;
@@ -59,9 +64,17 @@ pub(super) fn credentials_refused(url: &str) -> Error {
         .with_hint("Set credentials and the endpoint in the environment of the server, as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL.")
 }
 
-fn s3(bucket: &str) -> object_store::Result<Arc<dyn RemoteObjects>> {
+fn s3(
+    bucket: &str,
+    profile: Vec<(AmazonS3ConfigKey, String)>,
+) -> object_store::Result<Arc<dyn RemoteObjects>> {
     use AmazonS3ConfigKey::{Client, Endpoint, S3Endpoint};
-    let builder = AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retry());
+    let mut builder = AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retry());
+    for (key, value) in profile {
+        if builder.get_config_value(&key).is_none() {
+            builder = builder.with_config(key, value);
+        }
+    }
     let endpoint = builder.get_config_value(&S3Endpoint).or_else(|| builder.get_config_value(&Endpoint));
     let settings = client("AWS", endpoint).into_iter();
     Ok(Arc::new(
@@ -78,9 +91,14 @@ fn gcs(bucket: &str) -> object_store::Result<Arc<dyn RemoteObjects>> {
     ))
 }
 
-fn azure(container: &str) -> object_store::Result<Arc<dyn RemoteObjects>> {
+fn azure(
+    container: &str,
+    connection: Vec<(AzureConfigKey, String)>,
+) -> object_store::Result<Arc<dyn RemoteObjects>> {
     use AzureConfigKey::{Client, Endpoint};
     let builder = MicrosoftAzureBuilder::from_env().with_container_name(container).with_retry(retry());
+    let builder =
+        connection.into_iter().fold(builder, |builder, (key, value)| builder.with_config(key, value));
     let settings = client("AZURE", builder.get_config_value(&Endpoint)).into_iter();
     Ok(Arc::new(
         settings.fold(builder, |builder, (key, value)| builder.with_config(Client(key), value)).build()?,

@@ -12,6 +12,7 @@ mod data_writer;
 mod deletes;
 mod extend;
 mod group_graphs;
+mod integrity;
 mod key_groups;
 mod maxsim;
 mod meta;

@@ -80,14 +80,15 @@ impl WriteTarget {
         Ok(checks)
     }
 
-    /// Raises an error unless the current role may COPY into these columns.
-    pub fn check_copy(&self, columns: &[usize]) -> Result<()> {
+    /// Raises an error unless the current role may COPY into these columns. Like PostgreSQL, it refuses a role that policies restrict,
+    /// unless the caller checks the rows against them.
+    pub fn check_copy(&self, columns: &[usize], checks_policies: bool) -> Result<()> {
         let &WriteTarget { ref table, ref binder, used: at, .. } = self;
         binder.reads.requirements.with_use(at, |used| used.inserted = Some(columns.to_vec()));
         let omitted = live_columns(table).into_iter().enumerate().filter(|(at, _)| !columns.contains(at));
         omitted.for_each(|(_, column)| binder.use_default(column));
         binder.check_privileges()?;
-        match binder.policies(table)? {
+        match binder.policies(table)?.filter(|_| !checks_policies) {
             None => Ok(()),
             Some(_) => {
                 let message = "COPY FROM not supported with row-level security";

@@ -1,0 +1,80 @@
+//! Compares this node's copy of an object with its checksum again, and replaces a damaged copy.
+//!
+//! A query trusts a file that was verified when it was first mapped, but a disk can damage the file later.
+
+use super::{ObjectRef, Objects, Store, check_bytes};
+use quiver_base::{Error, Result, SqlState};
+
+/// What a check has found.
+#[derive(Clone, Debug)]
+pub(crate) enum CopyState {
+    /// The copy is right, or this node has none.
+    Intact,
+    /// The copy was damaged, and has been fetched again.
+    Replaced,
+    /// The copy is damaged or missing, and no other could be fetched.
+    Damaged(Error),
+}
+
+impl Objects {
+    /// Checks the file of an object on this node. Readers that have mapped a damaged file fail, and later readers open it again.
+    pub(crate) fn check_copy(&self, object: &ObjectRef) -> Result<CopyState> {
+        if !self.is_at_hand(&object.path) {
+            return Ok(CopyState::Intact);
+        }
+        let checked = self
+            .map_unchecked(object)
+            .and_then(|map| check_bytes(object, &map).inspect_err(|_| map.mapped().mark_damaged()));
+        let damage = match checked {
+            Ok(()) => return Ok(CopyState::Intact),
+            Err(error) if is_damage(&error) => error,
+            Err(error) => return Err(error),
+        };
+        crate::counters::count_damaged_copy();
+        self.drop_cached(std::slice::from_ref(&object.path));
+        let fetched = match (&self.store, self.copies.get()) {
+            (Store::Remote(_), _) => self.map(object).map(drop),
+            (Store::Local(_), Some(copies)) => self.take_copy(object, |into| copies.fetch(object, into)),
+            (Store::Local(_), None) => Err(damage.clone()),
+        };
+        match fetched {
+            Ok(()) => {
+                tracing::warn!(
+                    error = %damage,
+                    "object verification: a file was damaged and has been fetched again; check this node's disk"
+                );
+                Ok(CopyState::Replaced)
+            }
+            Err(error) => {
+                tracing::error!(
+                    error = %damage, cause = %error,
+                    "object verification: a file is damaged and no intact copy could be fetched; rebuild the \
+                     index or restore the table from a backup"
+                );
+                Ok(CopyState::Damaged(damage))
+            }
+        }
+    }
+
+    /// Downloads an object from a remote store and checks it. Returns the damage, if there is any.
+    pub(crate) fn check_in_bucket(&self, object: &ObjectRef) -> Result<Option<Error>> {
+        if self.is_local() {
+            return Ok(None);
+        }
+        match self.verify(object) {
+            Err(error) if is_damage(&error) => {
+                crate::counters::count_damaged_copy();
+                tracing::error!(
+                    %error,
+                    "object verification: an object in the store is damaged or missing; restore it from a backup"
+                );
+                Ok(Some(error))
+            }
+            verified => verified.map(|()| None),
+        }
+    }
+}
+
+fn is_damage(error: &Error) -> bool {
+    matches!(error.state(), SqlState::DATA_CORRUPTED | SqlState::UNDEFINED_FILE)
+}
