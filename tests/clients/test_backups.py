@@ -285,3 +285,63 @@ def test_foreign_files_in_the_destination_do_no_harm(tmp_path: pathlib.Path) -> 
     assert (place / ".tmp/notes").exists()
     with connected(tmp_path / "restored") as db:
         assert count(db) == 100
+
+
+def notices_of(db: psycopg.Connection) -> list[str]:
+    notices: list[str] = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    return notices
+
+
+def test_another_server_restores_types_and_roles_by_name(tmp_path: pathlib.Path) -> None:
+    statement = f"RESTORE TABLE orders FROM '{tmp_path}/place' AS "
+    expected = [("paid", "{paid,NULL,open}", "paid", 7), (None, None, None, None)]
+    query = "SELECT s::text, history::text, (line).s::text, (line).n FROM {} ORDER BY id"
+    with connected(tmp_path / "old") as db:
+        db.execute("""
+            CREATE ROLE clerk; CREATE TYPE state AS ENUM ('open', 'paid'); CREATE TYPE line AS (s state, n int);
+            CREATE TABLE orders (id int, s state, history state[], line line);
+            INSERT INTO orders VALUES (1, 'paid', '{paid,NULL,open}', '(paid,7)'), (2, NULL, NULL, NULL);
+            CREATE POLICY p ON orders TO clerk USING (true)""")
+        db.execute(f"BACKUP TO '{tmp_path}/place'")
+        db.execute("ALTER TYPE state RENAME VALUE 'paid' TO 'settled'; ALTER TYPE state RENAME TO phase")
+        db.execute(statement + "renamed")
+        assert db.execute(query.format("renamed")).fetchone() == ("settled", "{settled,NULL,open}", "settled", 7)
+    with connected(tmp_path / "new") as db:
+        db.execute("CREATE ROLE guest; CREATE TYPE other AS ENUM ('a', 'b'); CREATE ROLE clerk")
+        with pytest.raises(psycopg.errors.UndefinedObject, match='column "s"'):
+            db.execute(statement + "orders")
+        db.execute("CREATE TYPE state AS ENUM ('open', 'cancelled'); CREATE TYPE line AS (n int, note text, s state)")
+        with pytest.raises(psycopg.errors.InvalidTextRepresentation, match='"paid"'):
+            db.execute(statement + "orders")
+        db.execute("ALTER TYPE state ADD VALUE 'paid'")
+        db.execute(statement + "orders")
+        assert db.execute(query.format("orders")).fetchall() == expected
+        assert db.execute("SELECT roles::text FROM pg_policies").fetchall() == [("{clerk}",)]
+
+
+def test_rows_that_have_expired_since_are_restored_with_a_suspended_time_to_live(tmp_path: pathlib.Path) -> None:
+    place = tmp_path / "place"
+    with connected(tmp_path / "data") as db:
+        notices = notices_of(db)
+        db.execute("CREATE TABLE local (at timestamp) WITH (ttl_expiration_expression = at)")
+        assert "without time zone" in notices.pop()
+        db.execute("ALTER DATABASE quiver SET quiver.history_retention = '1h'")
+        db.execute("CREATE TABLE t (id int, until timestamptz) WITH (ttl_expiration_expression = until)")
+        db.execute("INSERT INTO t VALUES (1, now() + '5 s'), (2, now() + '5 s'), (3, NULL), (4, now())")
+        then = db.execute("SELECT clock_timestamp()").fetchone()[0]
+        db.execute(f"BACKUP TO '{place}'")
+        waiting.until("the rows expire", lambda: count(db, "t") == 1)
+        copies = [f"CREATE TABLE c CLONE t AS OF SYSTEM TIME '{then}'", f"RESTORE TABLE t FROM '{place}' AS c"]
+        for statement in copies:
+            for option, rows in [("", 1), (" WITH (ttl_suspended)", 3)]:
+                db.execute(statement + option)
+                assert (notices.pop(), count(db, "c")) == ("2 rows have expired since that time", rows)
+                db.execute("ALTER TABLE c RESET (ttl_suspended)")
+                assert count(db, "c") == 1
+                db.execute("DROP TABLE c")
+    listed = subprocess.run([BINARY, "backups", place], check=True, capture_output=True, text=True).stdout
+    assert "archived_until" in listed and str(then.year) in listed
+    assert "suspended: 2" in restore(place, tmp_path / "restored", "--suspend-expiry").stdout
+    with connected(tmp_path / "restored") as db:
+        assert count(db, "t WHERE id < 4") == count(db, f"t AS OF SYSTEM TIME '{then}'") == 3

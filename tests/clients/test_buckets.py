@@ -7,7 +7,9 @@ import pathlib
 import re
 import shutil
 import signal
+import struct
 import subprocess
+import threading
 import urllib.request
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -276,3 +278,72 @@ def test_a_cold_table_warms_although_every_statement_times_out(tmp_path, bucket)
         waiting.until("an answer", is_answered)
     assert answers[0] is None and answers[-1] == state
     assert sum(request.size for request in bucket.requests if request.key.endswith(".parquet")) == size
+
+
+def test_the_log_outlasts_restarts_while_the_archive_is_down(tmp_path, bucket):
+    with started(tmp_path / "data", "--archive", ARCHIVE) as node:
+        node.wait_archived()
+    bucket.refusal = lambda _kind, _key: 403
+    for first in [0, 100]:
+        with (
+            servers.quiver(BINARY, str(tmp_path), has_nodes=False, options=["--archive", ARCHIVE]) as server,
+            psycopg.connect(server.url(), dbname="quiver", autocommit=True) as db,
+        ):
+            db.execute(f"INSERT INTO t SELECT generate_series({first}, {first + 99})")
+    bucket.refusal = lambda _kind, _key: None
+    with started(tmp_path / "data", "--archive", ARCHIVE) as node:
+        node.wait_archived()
+        assert len(node.db.execute("SHOW BACKUPS").fetchall()) == 1, "the archive did not have to start over"
+        assert node.db.execute(f"RESTORE TABLE t FROM '{ARCHIVE}' TO 'latest' AS back").statusmessage == "RESTORE 200"
+
+
+def test_a_damaged_cached_file_does_not_reach_the_bucket(tmp_path, bucket):
+    def damage() -> None:
+        (file,) = (tmp_path / "data" / "cache").rglob("*.parquet")
+        with file.open("r+b") as opened:
+            opened.seek(opened.read().index(struct.pack("<f", 2000) * 32))
+            opened.write(bytes(512))
+
+    wrong = "SELECT count(*) FROM w WHERE v <> array_fill(id, ARRAY[32])::vector"
+    with started(tmp_path / "data", "--object-store", "s3://bucket/data") as node:
+        node.db.execute("CREATE TABLE w (id int, v vector(32))")
+        node.db.execute("INSERT INTO w SELECT g, array_fill(g, ARRAY[32]) FROM generate_series(1, 3000) g")
+        node.db.execute("VACUUM w")
+        assert node.one(wrong) == node.one("SELECT quiver.verify_objects()") == 0
+        damage()
+        assert [node.one("SELECT quiver.verify_objects()"), node.one(wrong)] == [1, 0]
+        for statement in ["VACUUM FULL w", "ALTER TABLE w ALTER id TYPE bigint USING id + 0"]:
+            waiting.until("the old segment is gone", lambda: len(list(tmp_path.rglob("cache/**/*.parquet"))) == 1)
+            assert node.one(wrong) == 0
+            damage()
+            node.db.execute(statement)
+        assert node.one(wrong.replace("(id,", "(id::int,")) == 0
+        node.db.execute("VACUUM w")
+        for key in bucket.stored(".parquet"):
+            bucket.objects[key] = [bucket.store(bytes(bucket.size(key)))]
+        with pytest.raises(psycopg.errors.DataCorrupted, match="checksum"):
+            node.one("SELECT quiver.verify_objects()")
+
+
+def test_cold_reads_hedge_a_stalled_request_and_hide_a_refusal(tmp_path, bucket):
+    options, released, gets = ["--object-store", "s3://bucket/data"], threading.Event(), itertools.count()
+    with started(tmp_path / "data", *options) as node:
+        node.insert(0, 2000)
+        node.db.execute("VACUUM t")
+        expected = node.state()
+    shutil.rmtree(tmp_path / "data" / "cache")
+
+    def stall_the_first(kind: str, key: str) -> None:
+        if kind == "GET" and "shards/" in key and next(gets) == 0:
+            released.wait(waiting.PATIENCE)
+
+    bucket.refusal = lambda kind, key: 403 if kind == "GET" and "shards/" in key else None
+    with started(tmp_path / "data", *options) as node:
+        with pytest.raises(psycopg.errors.IoError, match="refused a request") as raised:
+            node.state()
+        assert "127.0.0.1" not in str(raised.value) and "shards/" not in str(raised.value)
+        bucket.refusal = stall_the_first
+        # A request is only repeated after its deadline of 30 seconds.
+        node.db.execute("SET statement_timeout = '25s'")
+        assert node.state() == expected
+        released.set()

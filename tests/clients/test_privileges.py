@@ -126,3 +126,15 @@ def test_the_functions_of_pgvector_are_found_in_the_schema_of_the_extension(conn
     admin.execute("ALTER EXTENSION vector SET SCHEMA extensions")
     asked = "SELECT has_function_privilege(%s, %s, 'EXECUTE')"
     assert [admin.execute(asked, [role, function]).fetchone()[0] for role in ["alice", "bob"]] == [True, False]
+
+
+def test_a_name_that_resembles_a_role_is_no_superuser(server, admin):
+    admin.execute("CREATE ROLE acme LOGIN; CREATE ROLE leaver LOGIN; DROP ROLE leaver")
+    try:
+        for user in ["Acme", "leaver"]:
+            with pytest.raises(psycopg.OperationalError, match=f'role "{user}" does not exist'):
+                psycopg.connect(server.url(), user=user)
+        with psycopg.connect(server.url(), user="stranger") as connection:
+            assert connection.execute("SHOW is_superuser").fetchone() == ("on",)
+    finally:
+        admin.execute("DROP ROLE acme")

@@ -104,5 +104,6 @@ def test_a_restore_says_that_the_log_ends_only_if_it_does(one: nodes.Cluster, tm
     after = now(one)
     assert "no later change" not in restore(place, tmp_path / "within", within)
     assert restore(place, tmp_path / "after", after).endswith("the archive contains no later changes\n")
-    [(newer, *_)] = one.execute(f"BACKUP TO '{place}'")
-    assert restore(place, tmp_path / "between", after).endswith(f"contains no later changes before backup {newer}\n")
+    one.execute(f"BACKUP TO '{place}'")
+    with pytest.raises(psycopg.errors.InvalidParameterValue, match="has a gap at the requested time"):
+        one.execute(f"RESTORE TABLE t FROM '{place}' TO '{after}' AS back")

@@ -254,3 +254,61 @@ def test_privileges_and_policies_hold(sql):
     sql.fails("42501", f"CREATE DATABASE copy TEMPLATE {sql.name}")
     sql(f"CREATE TABLE mine CLONE dropped {then}")
     assert sql("SELECT count(*) FROM mine") == [(2,)]
+
+
+def test_the_past_shows_nothing_that_views_functions_and_memberships_deny_today(sql, cluster):
+    sql.retain()
+    sql("""
+        CREATE ROLE north; CREATE TABLE members AS SELECT 'south' AS tenant;
+        CREATE FUNCTION inner_check(t text) RETURNS bool LANGUAGE sql STABLE RETURN true;
+        CREATE FUNCTION allowed(t text) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN inner_check(t); END';
+        CREATE FUNCTION plain() RETURNS int LANGUAGE sql RETURN 1""")
+    policies = {"own": "tenant = current_user", "called": "allowed(tenant)", "joined": "tenant IN (TABLE members)"}
+    for table, condition in policies.items():
+        sql(f"CREATE TABLE {table} AS SELECT unnest(ARRAY['north', 'south']) AS tenant")
+        sql(f"ALTER TABLE {table} ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON {table} USING ({condition})")
+    sql("""
+        CREATE VIEW invoked AS TABLE own; CREATE VIEW narrowed AS TABLE own; CREATE VIEW kept AS TABLE own;
+        CREATE FUNCTION total() RETURNS bigint SECURITY DEFINER LANGUAGE sql AS 'SELECT count(*) FROM own';
+        GRANT SELECT ON ALL TABLES IN SCHEMA public TO north""")
+    then, tenant = sql.as_of_now(), Session(cluster, sql.name)
+    tenant("SET ROLE north")
+    assert tenant(f"SELECT * FROM joined {then}") == [("south",)]
+    tenant(f"BEGIN {then}")
+    assert len(tenant("TABLE called")) == 2
+    sql("""
+        ALTER VIEW invoked SET (security_invoker); CREATE OR REPLACE VIEW narrowed AS SELECT * FROM own WHERE false;
+        CREATE OR REPLACE FUNCTION inner_check(t text) RETURNS bool LANGUAGE sql STABLE RETURN t = current_user;
+        CREATE OR REPLACE FUNCTION total() RETURNS bigint SECURITY DEFINER LANGUAGE sql AS 'SELECT 0::bigint';
+        CREATE OR REPLACE FUNCTION plain() RETURNS int LANGUAGE sql RETURN 2""")
+    assert tenant("TABLE called") == tenant("TABLE invoked") == tenant("TABLE narrowed") == [("north",)]
+    assert tenant("SELECT total(), plain(), count(*) FROM kept") == [(0, 1, 2)]
+    sql("DELETE FROM members")
+    tenant.fails("42501", "TABLE joined")
+    tenant(f"ROLLBACK; BEGIN {then}")
+    sql("REVOKE SELECT ON own FROM north")
+    tenant.fails("42501", "TABLE own")
+    assert len(sql(f"SELECT * FROM narrowed {then}")) == len(sql(f"SELECT * FROM joined {then}")) == 2
+
+
+def test_a_moment_that_has_just_passed_has_one_answer(sql, cluster):
+    sql.retain()
+    sql("CREATE TABLE t (id int)")
+    done, first = threading.Event(), {}
+
+    def write(session):
+        while not done.is_set():
+            session("INSERT INTO t VALUES (1)")
+
+    writers = [threading.Thread(target=write, args=[Session(cluster, sql.name)]) for _ in range(3)]
+    for writer in writers:
+        writer.start()
+    try:
+        for _ in range(60):
+            then = sql.as_of_now()
+            first[then] = sql(f"SELECT count(*) FROM t {then}")
+    finally:
+        done.set()
+        for writer in writers:
+            writer.join()
+    assert first == {then: sql(f"SELECT count(*) FROM t {then}") for then in first}

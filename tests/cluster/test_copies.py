@@ -185,3 +185,26 @@ def test_copies_of_a_crashed_server_and_its_learner_are_the_cluster(tmp_path):
         two.wait_whole(2)
         two.execute("INSERT INTO t VALUES (2)")
         two.wait_for("both rows", lambda: two.connect(2).execute("SELECT count(*) FROM t").fetchone() == (2,))
+
+
+def test_a_damaged_file_comes_back_from_another_node(three, tmp_path):
+    three.execute("CREATE TABLE t AS SELECT generate_series(1, 2000) AS id")
+    three.execute("VACUUM t")
+    assert count(three) == 2000
+    (file,) = three.nodes[three.leader()].folder.rglob("*.parquet")
+    intact = file.read_bytes()
+
+    def damage() -> None:
+        with file.open("r+b") as opened:
+            opened.seek(len(intact) // 2)
+            opened.write(b"damage")
+
+    with psycopg.connect(three.conninfo(three.leader()), autocommit=True) as connection:
+        damage()
+        assert connection.execute("SELECT quiver.verify_objects()").fetchone() == (1,)
+        assert file.read_bytes() == intact
+        damage()
+        with pytest.raises(psycopg.errors.DataCorrupted):
+            connection.execute(f"BACKUP TO '{tmp_path}/backups'")
+        connection.execute(f"BACKUP TO '{tmp_path}/backups'")
+    assert [copy.read_bytes() for copy in (tmp_path / "backups").rglob("*.parquet")] == [intact]

@@ -9,6 +9,7 @@ mod sequence;
 mod session;
 mod signal;
 mod stat_statements;
+mod verification;
 
 pub use sequence::wait;
 pub use session::FunctionContext;
@@ -115,6 +116,7 @@ fn session_functions(context: &Arc<FunctionContext>) -> HashMap<String, Arc<Scal
         advisory::functions(context),
         sequence::functions(context),
         nodes::functions(context),
+        verification::functions(context),
         notify::functions(context),
         stat_statements::functions(context),
     ];

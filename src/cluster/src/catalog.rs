@@ -12,6 +12,7 @@ mod lookup;
 mod object;
 mod partitions;
 mod past;
+mod past_access;
 mod predefined_roles;
 mod privileges;
 mod roles;
@@ -100,6 +101,12 @@ pub struct Catalog {
     /// If this catalog shows a database as it was, the last version of each of its objects. Their privileges apply too.
     #[serde(skip)]
     pub(crate) latest: Option<Arc<Database>>,
+    /// In such a catalog, the tables whose policies consult rows that have changed since.
+    #[serde(skip)]
+    pub(crate) undecidable: Vec<TableId>,
+    /// The names of dropped and renamed roles, with the version that removed each.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) former_roles: OrdMap<String, u64>,
 }
 
 quiver_base::opaque_debug!(Catalog);

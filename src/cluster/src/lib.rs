@@ -99,7 +99,8 @@ pub use quiver_storage::objects::{redact_store_urls, redact_url, redact_urls};
 pub use stateless::StatelessNode;
 pub use stats::{GroupStats, TableStats};
 pub use table_options::{
-    EXPIRATION_OPTION, MATERIALIZED_OPTION, ON_COMMIT_OPTION, PARTITION_KEY_OPTION, UNLOGGED_OPTION,
+    EXPIRATION_OPTION, MATERIALIZED_OPTION, ON_COMMIT_OPTION, PARTITION_KEY_OPTION, SUSPENDED_OPTION,
+    UNLOGGED_OPTION,
 };
 pub use txn::new_indexes::NewIndex;
 pub use txn::read::ReadView;

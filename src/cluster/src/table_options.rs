@@ -7,6 +7,8 @@ use quiver_base::ColumnId;
 pub const PARTITION_KEY_OPTION: &str = "partition_key";
 /// The option that holds the SQL expression for the time at which a row expires.
 pub const EXPIRATION_OPTION: &str = "ttl_expiration_expression";
+/// The option that, if it is `true`, keeps the rows of a table with a time to live from expiring.
+pub const SUSPENDED_OPTION: &str = "ttl_suspended";
 
 /// The option that a materialized view has. Its value says whether the view is populated. No statement can set a key with a space.
 pub const MATERIALIZED_OPTION: &str = "materialized view";
@@ -40,5 +42,18 @@ impl Table {
     /// The expression for the time at which a row expires, if the table has a time to live.
     pub fn expiration(&self) -> Option<&str> {
         self.option(EXPIRATION_OPTION)
+    }
+
+    /// Whether the table has a time to live that is not suspended.
+    pub fn is_expiring(&self) -> bool {
+        self.expiration().is_some() && self.option(SUSPENDED_OPTION) != Some("true")
+    }
+
+    /// Suspends the time to live, if the table has one.
+    pub fn suspend_expiry(&mut self) {
+        if self.is_expiring() {
+            self.options.retain(|(name, _)| name != SUSPENDED_OPTION);
+            self.options.push((SUSPENDED_OPTION.to_owned(), "true".to_owned()));
+        }
     }
 }

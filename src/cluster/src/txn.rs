@@ -208,6 +208,7 @@ pub struct Txn {
     snapshot_catalog: Option<Arc<Catalog>>,
     /// Whether it was made by [`Txn::reader`] or [`Txn::as_of`].
     is_reader: bool,
+    past: Option<Box<past::Reading>>,
     /// The time at which rows count as expired, in microseconds since 1970.
     clock_us: i64,
     /// See [`DataGroup::installs`].
@@ -287,6 +288,7 @@ impl Txn {
             has_snapshot: false,
             snapshot_catalog: None,
             is_reader: false,
+            past: None,
             clock_us: crate::usage::now_us(),
             installs,
             savepoints: Vec::new(),
@@ -310,7 +312,7 @@ impl Txn {
     /// Takes the snapshot that the next statement reads: a new one under READ COMMITTED, the first again otherwise.
     pub async fn begin_statement(&mut self) -> Result<()> {
         if self.is_reader {
-            return Ok(());
+            return self.follow_current_rules();
         }
         self.advance_clock();
         self.check_temporary_space()?;

@@ -15,7 +15,7 @@ pub enum BackupCommand {
     Table(Box<RestoreTable>),
 }
 
-/// `RESTORE TABLE table FROM 'place' [BACKUP 'id'] [TO 'time'] AS name`.
+/// `RESTORE TABLE table FROM 'place' [BACKUP 'id'] [TO 'time'] AS name [WITH (…)]`.
 #[derive(Clone, Debug)]
 pub struct RestoreTable {
     /// The table as it was called.
@@ -28,6 +28,8 @@ pub struct RestoreTable {
     pub until: Option<String>,
     /// What it is called from now on.
     pub name: ObjectName,
+    /// `WITH (…)`.
+    pub parameters: Vec<crate::Parameter>,
 }
 
 /// Hides the credentials of a backup destination in a syntax error, which quotes a part of the statement `sql`.

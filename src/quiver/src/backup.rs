@@ -1,12 +1,13 @@
-//! `quiver backup`: asks a running server for a backup and shows how far it is. `quiver restore`: makes a data folder of one.
+//! The commands for backups: `quiver backup` takes one through a server, `quiver backups` lists them, and `quiver restore` makes a data
+//! directory of one.
 
 use crate::client::{self, Address};
 use crate::config::{Config, Options};
 use crate::server::cluster_config;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use quiver_base::{MemoryBudget, Result};
-use quiver_cluster::{ClusterConfig, Wanted, show_moment};
+use quiver_base::{Error, MemoryBudget, Result};
+use quiver_cluster::{ClusterConfig, Wanted, list_backups, show_moment};
 use std::time::Duration;
 
 /// Between looks at how far a backup is.
@@ -22,6 +23,14 @@ pub(crate) struct Backup {
     address: Address,
 }
 
+/// Where backups are listed.
+#[derive(Debug, Args)]
+pub(crate) struct Backups {
+    /// A directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix
+    #[arg(value_name = "PLACE")]
+    place: String,
+}
+
 /// What is restored, and where to.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
@@ -35,6 +44,9 @@ pub(crate) struct Restore {
     /// The backup, as SHOW BACKUPS names it [default: the newest that fits]
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
+    /// Suspend the time to live of all tables, so that rows which have expired since the backup are kept
+    #[arg(long)]
+    suspend_expiry: bool,
     #[command(flatten)]
     pub(crate) options: Options,
 }
@@ -68,6 +80,21 @@ pub(crate) fn back_up(backup: &Backup) -> Result<()> {
     })
 }
 
+/// Prints the backups in a place, without a server.
+pub(crate) fn list(backups: &Backups) -> Result<()> {
+    let scratch =
+        tempfile::tempdir().map_err(|cause| Error::io("could not create a temporary directory", cause))?;
+    let header = ["backup", "time", "archived_until", "bytes", "version", "cluster"];
+    let mut rows = vec![header.map(str::to_owned).to_vec()];
+    for backup in list_backups(&backups.place, scratch.path())? {
+        let until = backup.archived_until.map(show_moment).unwrap_or_default();
+        let (time, bytes) = (show_moment(backup.at), backup.bytes.to_string());
+        rows.push(vec![backup.id, time, until, bytes, backup.release, backup.cluster]);
+    }
+    print!("{}", client::table(&rows));
+    Ok(())
+}
+
 /// Makes a data folder of a backup.
 pub(crate) async fn restore(restore: &Restore, config: &Config) -> Result<()> {
     let until = restore.to.as_deref().map(quiver_sql::parse_moment).transpose()?;
@@ -81,7 +108,7 @@ pub(crate) async fn restore(restore: &Restore, config: &Config) -> Result<()> {
             bar.set_position(done);
         }
     };
-    let wanted = Wanted { backup: restore.backup.clone(), until };
+    let wanted = Wanted { backup: restore.backup.clone(), until, suspends_expiry: restore.suspend_expiry };
     let restored = quiver_cluster::restore(&restore.place, wanted, cluster, note).await;
     bar.finish_and_clear();
     let report = restored?;
@@ -98,6 +125,14 @@ pub(crate) async fn restore(restore: &Restore, config: &Config) -> Result<()> {
             Some(next) => println!("the archive contains no later changes before backup {next}"),
             None => println!("the archive contains no later changes"),
         }
+    }
+    match (report.expiring_tables, restore.suspend_expiry) {
+        (0, _) => {}
+        (tables, true) => println!("tables whose time to live is now suspended: {tables}"),
+        (tables, false) => println!(
+            "tables with a time to live: {tables}; the server will delete the rows that have expired since, \
+             unless you restore with --suspend-expiry"
+        ),
     }
     Ok(())
 }

@@ -29,6 +29,8 @@ enum Command {
     Recover(Recovery),
     /// Make a backup of a running server, or of its cluster, without interrupting it.
     Backup(backup::Backup),
+    /// List the backups in a directory or a bucket. No server is needed.
+    Backups(backup::Backups),
     /// Restore a backup into a new data directory. Start a server on it, and other nodes on empty directories with --join.
     Restore(Box<backup::Restore>),
     /// Load Parquet, Arrow, JSON Lines, CSV or NumPy files into a table of a running server. The table is created if it does not exist.
@@ -68,6 +70,7 @@ fn workers() -> usize {
 pub(crate) fn run(cli: Cli) -> Result<()> {
     let (options, task) = match cli.command {
         Command::Backup(backup) => return backup::back_up(&backup),
+        Command::Backups(backups) => return backup::list(&backups),
         Command::Restore(restore) => (restore.options.clone(), Task::Restore(restore)),
         Command::Load(load) => return load::run(&load),
         Command::Export(export) => return export::run(&export),

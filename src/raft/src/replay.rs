@@ -60,6 +60,12 @@ impl ReplayedGroup {
         Ok(())
     }
 
+    /// Whether an entry was proposed by a user of the log. Raft's own entries change no state machine.
+    pub fn is_proposal(bytes: &Bytes) -> bool {
+        let entry = LogEntry::parse_from_carllerche_bytes(bytes);
+        entry.map_or(true, |entry| entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty())
+    }
+
     /// Applies an entry that no log has, made for the term of the last one.
     pub fn propose(&mut self, build: impl FnOnce(Term) -> Bytes) {
         self.frame.index += 1;

@@ -1,17 +1,18 @@
 //! BACKUP, SHOW BACKUPS and RESTORE TABLE: for superusers, as a backup has everybody's rows.
 
+mod counterparts;
+
 use crate::ddl;
 use crate::outcome::{Outcome, Tag};
-use arrow::array::{
-    Array, ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray, make_array,
-};
-use arrow::datatypes::{FieldRef, Schema, SchemaRef};
+use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
+use arrow::datatypes::{Schema, SchemaRef};
+use counterparts::Counterparts;
 use datafusion::scalar::ScalarValue;
 use quiver_analyzer::bind::{find_table, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_cluster::{
-    BackupInfo, BackupProgress, ConflictMode, OpenedBackup, Wanted, list_backups, redact_url,
+    BackupInfo, BackupProgress, ConflictMode, OpenedBackup, Wanted, list_backups, redact_url, show_moment,
 };
 use quiver_exec::Rows;
 use quiver_parser::{BackupCommand, RestoreTable};
@@ -153,14 +154,25 @@ fn rows(command: &BackupCommand, columns: Vec<ArrayRef>, tag: Tag) -> Result<Out
 }
 
 async fn restore_table(ctx: &mut StatementContext<'_>, restore: &RestoreTable) -> Result<Outcome> {
-    let wanted = Wanted { backup: restore.backup.clone(), until: moment(ctx, restore.until.as_deref())? };
+    let (until, suspends_expiry) =
+        (moment(ctx, restore.until.as_deref())?, ddl::suspends_expiry(&restore.parameters)?);
+    let wanted = Wanted { backup: restore.backup.clone(), until, suspends_expiry };
     let scratch = ctx.cluster.backup_scratch().join(format!("table-{}", ctx.session.pid));
     let opened = {
         let (place, scratch, memory) = (restore.place.clone(), scratch.clone(), ctx.cluster.memory().clone());
         blocking(move || OpenedBackup::open(&place, &wanted, &scratch, CACHE_BYTES, memory)).await
     };
     let restored = match opened {
-        Ok(opened) => copy_rows(ctx, restore, opened).await,
+        Ok(opened) => {
+            if until.is_some_and(|until| until > opened.archived_until && until != u64::MAX) {
+                let message = format!(
+                    "the table is restored as of {}, because no later change before the requested time is archived",
+                    show_moment(opened.archived_until)
+                );
+                ctx.notices.push(Notice::warning(SqlState::WARNING, message));
+            }
+            copy_rows(ctx, restore, opened, suspends_expiry).await
+        }
         Err(error) => Err(error),
     };
     // Only what was cached for this statement is in it.
@@ -173,6 +185,7 @@ async fn copy_rows(
     ctx: &mut StatementContext<'_>,
     restore: &RestoreTable,
     mut opened: OpenedBackup,
+    suspends_expiry: bool,
 ) -> Result<usize> {
     let own = ctx.txn.database();
     let catalog = opened.catalog();
@@ -186,42 +199,49 @@ async fn copy_rows(
     let source = find_table(&database, &ctx.settings.search_path(), &name).cloned().ok_or_else(|| {
         Error::new(SqlState::UNDEFINED_TABLE, format!("the backup has no table \"{name}\""))
     })?;
-    let table = ddl::create_restored(ctx, &source, &restore.name).await?;
+    let is_own = opened.is_of(ctx.cluster);
+    let counterparts = Counterparts::new([catalog, ctx.txn.catalog()], [database.clone(), own], is_own);
+    let mut adapted = counterparts.table(&source, ctx.notices)?;
+    if suspends_expiry {
+        adapted.suspend_expiry();
+    }
+    let table = ddl::create_restored(ctx, &adapted, &restore.name).await?;
+    let types = |table: &quiver_cluster::Table| -> Vec<SqlType> {
+        quiver_catalog::live_columns(table).iter().map(|column| column.ty.clone()).collect()
+    };
+    let types: Vec<(SqlType, SqlType)> = types(&source).into_iter().zip(types(&table)).collect();
     let (sender, mut batches) = mpsc::channel(BATCHES_WAITING);
     let cluster = Arc::clone(ctx.cluster);
     let reading = tokio::task::spawn_blocking(move || {
-        database.leaves(&source).iter().try_for_each(|leaf| {
+        database.leaves(&source).iter().try_fold(0, |expired, leaf| {
             // A partition may have its parent's columns in another order.
             let own = quiver_catalog::live_columns(leaf);
             let columns = quiver_catalog::live_columns(&source).into_iter();
             let order: Vec<usize> =
                 columns.filter_map(|it| own.iter().position(|own| own.name == it.name)).collect();
-            opened.read_rows(&cluster, &database, leaf, &mut |batch| {
+            let more = opened.read_rows(&cluster, &database, leaf, suspends_expiry, &mut |batch| {
                 let gone =
                     |_| Error::new(SqlState::QUERY_CANCELED, "canceling statement due to user request");
                 sender.blocking_send(batch.project(&order)?).map_err(gone)
-            })
+            });
+            more.map(|more| expired + more)
         })
     });
     let mut rows = 0;
     while let Some(batch) = batches.recv().await {
         let schema = crate::dml::row_schema(&table);
-        let columns =
-            batch.columns().iter().zip(schema.fields()).map(|(values, field)| retyped(values, field));
+        let columns = batch
+            .columns()
+            .iter()
+            .zip(&types)
+            .map(|(values, (old, new))| counterparts.values(values, old, new));
         let batch = RecordBatch::try_new(schema.clone(), columns.collect::<Result<_>>()?)?;
         rows += ctx.txn.insert(&table, &batch, ConflictMode::Error).await?.inserted.len();
     }
-    reading.await.map_err(|panic| Error::internal(format!("reading a backup failed: {panic}")))??;
+    let expired =
+        reading.await.map_err(|panic| Error::internal(format!("reading a backup failed: {panic}")))??;
+    ddl::report_expired(ctx, expired, suspends_expiry);
     Ok(rows)
-}
-
-/// `values` with the field's current type metadata: the labels of an enum within an array may have changed.
-fn retyped(values: &ArrayRef, field: &FieldRef) -> Result<ArrayRef> {
-    if values.data_type() == field.data_type() {
-        return Ok(values.clone());
-    }
-    let data = values.to_data().into_builder().data_type(field.data_type().clone()).build()?;
-    Ok(make_array(data))
 }
 
 /// A time in the session's form, in microseconds since 1970.

@@ -52,6 +52,8 @@ mod view_options;
 
 pub(crate) use policy_dependencies::follow_changes;
 pub(crate) use restored::create_restored;
+pub(crate) use storage_parameters::suspends_expiry;
+pub(crate) use table_options::report_expired;
 pub(crate) use trigger::begin_truncate;
 
 use crate::outcome::Outcome;

@@ -158,6 +158,9 @@ async fn run(cluster: Weak<Cluster>, place: String) {
         archiver.monitor.set_active(is_serving);
         if !is_serving {
             archiver.close(&mut log, &cluster);
+            if has_other_leader(&cluster) {
+                release_log(&cluster);
+            }
             back_off = Duration::ZERO;
             continue;
         }
@@ -472,6 +475,12 @@ fn has_import(records: &Records) -> bool {
 
 fn hold_log(raft: &RaftNode, ends: &Positions) {
     ends.iter().for_each(|(group, end)| raft.hold_log(*group, Some(*end)));
+}
+
+/// Whether another node leads, and therefore archives. A node keeps its whole log from its start until then, or until it archives itself.
+fn has_other_leader(cluster: &Cluster) -> bool {
+    let status = cluster.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
+    status.is_some_and(|status| status.leader.is_some_and(|leader| leader != status.replica))
 }
 
 fn release_log(cluster: &Cluster) {

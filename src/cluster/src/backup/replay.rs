@@ -7,13 +7,13 @@ use super::unarchived::Unarchived;
 use crate::command::{Command, Kind};
 use crate::data::{DataGroup, DataMachine, distinct};
 use crate::layout::Layouts;
-use crate::meta::{MetaGroup, MetaMachine};
-use crate::oracle::Oracle;
+use crate::meta::{MetaGroup, MetaMachine, Version, encode_content};
+use crate::oracle::{Oracle, clock};
 use crate::usage::now_us;
-use crate::{Catalog, Cluster, Database, Table};
+use crate::{Catalog, CatalogEdit, Cluster, Database, Table};
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
-use quiver_base::{Error, GroupId, MemoryBudget, Result, SqlState, Timestamp};
+use quiver_base::{Error, GroupId, LogIndex, MemoryBudget, Result, SqlState, Timestamp, TxnId};
 use quiver_raft::ReplayedGroup;
 use quiver_storage::objects::redact_url;
 use quiver_storage::{ObjectRef, ScanRequest, StorageEnv, StorageOptions};
@@ -35,6 +35,8 @@ pub struct Wanted {
     pub backup: Option<String>,
     /// The moment, in microseconds since 1970; `None`: that of the backup. One behind the end of the archived log is its end.
     pub until: Option<u64>,
+    /// Whether the time to live of the restored tables is suspended.
+    pub suspends_expiry: bool,
 }
 
 /// A backup that can be read.
@@ -48,7 +50,7 @@ pub struct OpenedBackup {
     /// The moment that its state is of, in microseconds since 1970.
     pub at: u64,
     /// The moment up to which the log behind the backup is archived. It is the backup's own moment if no log was wanted.
-    pub(crate) archived_until: u64,
+    pub archived_until: u64,
     /// The next backup in the place, if it was passed over because it is newer than the wanted moment.
     pub(crate) next_backup: Option<String>,
 }
@@ -94,6 +96,7 @@ impl OpenedBackup {
         };
         if let Some(until) = wanted.until {
             opened.replay(until)?;
+            opened.refuse_gap(until)?;
         }
         opened.check()?;
         Ok(opened)
@@ -106,6 +109,9 @@ impl OpenedBackup {
         let end = log.archived_until().unwrap_or(0).max(self.backup.at);
         self.archived_until = end;
         if log.has_gap() && end < until {
+            if until != u64::MAX {
+                return Err(in_gap(end, None));
+            }
             tracing::warn!(
                 after = show_moment(end),
                 "restore: a file of the archived log is missing, so later changes cannot be restored"
@@ -123,6 +129,22 @@ impl OpenedBackup {
             )));
         }
         self.check()
+    }
+
+    /// Fails if changes are missing between the end of the archived log and the next backup, and the wanted moment lies between the two.
+    /// Without an archive, a moment only chooses the newest backup before it.
+    fn refuse_gap(&self, until: u64) -> Result<()> {
+        let Some(next) = self.next_backup.as_ref().filter(|_| until > self.archived_until) else {
+            return Ok(());
+        };
+        let next = self.place.backup(next)?;
+        let is_missing = |(group, index, _): &(GroupId, LogIndex, ObjectRef)| {
+            self.groups.get(group).is_some_and(|replayed| replayed.index() < *index)
+        };
+        if next.groups.iter().any(is_missing) && self.place.chains()?.iter().any(|chain| *chain <= next.id) {
+            return Err(in_gap(self.archived_until, Some(next.at)));
+        }
+        Ok(())
     }
 
     /// Applies pieces of the log as far as they are not applied already; false if one is missing before them.
@@ -155,16 +177,21 @@ impl OpenedBackup {
                 if after > replayed.index() {
                     return Ok(false);
                 }
+                // The times that a restart has lost are earlier than the first one that is known.
+                let last_unknown = entries.iter().rposition(|(applied_at, _)| *applied_at == 0);
+                let end = last_unknown.and_then(|at| entries.get(at + 1)).map_or(end, |next| end.min(next.0));
                 for (index, (applied_at, entry)) in (after.0 + 1..).zip(entries) {
                     // What is in the state already ends nothing, whatever clocks said.
                     if index <= replayed.index().0 {
                         continue;
                     }
                     has_new = true;
-                    if applied_at == 0 && since < until && until < end {
-                        return Err(not_known(since, end));
-                    }
-                    let applied_at = if applied_at == 0 { end } else { applied_at };
+                    let applied_at = match applied_at {
+                        0 if !ReplayedGroup::is_proposal(&entry) => since.min(until),
+                        0 if since < until && until < end => return Err(not_known(since, end)),
+                        0 => end,
+                        known => known,
+                    };
                     if applied_at > until {
                         finished.insert(group);
                         break;
@@ -197,19 +224,54 @@ impl OpenedBackup {
         self.meta.catalog()
     }
 
-    /// Hands out the rows of a table, all that had committed and have not expired by now, with the columns that it had. `cluster` compiles
-    /// the time to live. Blocks.
+    /// Whether the backup was taken of this cluster, so that equal oids mean the same objects.
+    pub fn is_of(&self, cluster: &Cluster) -> bool {
+        self.place.cluster() == format!("{:016x}", cluster.id())
+    }
+
+    /// Returns the number of tables whose rows expire, and suspends their expiry if `suspends` is set.
+    pub(crate) fn settle_expiry(&mut self, suspends: bool) -> Result<usize> {
+        let (catalog, mut edits) = (self.catalog(), Vec::new());
+        for database in catalog.databases.values() {
+            for table in database.tables.values().filter(|table| table.is_expiring()) {
+                let mut table = Table { version: table.version + 1, ..Table::clone(table) };
+                table.suspend_expiry();
+                edits.push(CatalogEdit::PutTable(database.id, Arc::new(table)));
+            }
+        }
+        if suspends
+            && !edits.is_empty()
+            && let Some(meta) = self.groups.get_mut(&GroupId::META)
+        {
+            let blobs = vec![(0, Bytes::from(encode_content(&edits, Version::of_edits(&edits))?))];
+            // The retained past of a database lists its changes in the order of time.
+            let ts = match catalog.pasts.is_empty() {
+                true => Timestamp::ZERO,
+                false => clock().max(Timestamp(catalog.last_recorded().0 + 1)),
+            };
+            meta.propose(|term| {
+                Command { blobs, ..Command::new(Kind::Edit, TxnId(0)) }.encode().stamp(term, ts)
+            });
+        }
+        self.check().map(|()| edits.len())
+    }
+
+    /// Hands out the rows that a table had, with the columns that it had. Rows that have expired since are left out unless `keeps_expired` is
+    /// set, and their number is returned in either case. `cluster` compiles the time to live. Blocks.
     pub fn read_rows(
         &mut self,
         cluster: &Cluster,
         database: &Database,
         table: &Arc<Table>,
+        keeps_expired: bool,
         take: &mut dyn FnMut(RecordBatch) -> Result<()>,
-    ) -> Result<()> {
+    ) -> Result<usize> {
         self.finish_decided(database.group)?;
-        let Some(group) = self.data.get(&database.group) else { return Ok(()) };
+        let Some(group) = self.data.get(&database.group) else { return Ok(0) };
         let layout = Layouts::default().of(table);
-        let expiry = cluster.layouts.expiry(table, now_us())?;
+        let then = cluster.layouts.expiry(table, self.at.cast_signed())?;
+        let now = cluster.layouts.expiry(table, now_us())?;
+        let mut expired = 0;
         let live = table.columns.iter().filter(|column| !column.dropped);
         let request = ScanRequest {
             columns: live.map(|column| column.id).collect(),
@@ -218,14 +280,16 @@ impl OpenedBackup {
         };
         for shard in table.shards.iter().filter_map(|id| group.shard(*id)) {
             let mut snapshot = shard.snapshot(group.last_commit(), None);
-            if let Some(expiry) = &expiry {
-                snapshot = snapshot.without_expired(expiry);
+            if let Some((then, now)) = then.as_ref().zip(now.as_ref()) {
+                let count = |expiry| snapshot.expired_rows(expiry, usize::MAX).map(|rows| rows.len());
+                expired += count(now)?.saturating_sub(count(then)?);
+                snapshot = snapshot.without_expired(if keeps_expired { then } else { now });
             }
             for part in snapshot.scan_parts(&layout, &request)? {
                 snapshot.read_part(&layout, &request, &part)?.try_for_each(|rows| take(rows?.batch))?;
             }
         }
-        Ok(())
+        Ok(expired)
     }
 
     /// Transactions that had been decided, and whose rows were still on their way.
@@ -322,6 +386,13 @@ fn find(
             show_moment(oldest)
         ),
     )
+}
+
+/// A moment after the end of the archived log, of which changes are known to be missing.
+fn in_gap(end: u64, next_backup: Option<u64>) -> Error {
+    let later = next_backup.map(|at| format!(", or to {} or later", show_moment(at))).unwrap_or_default();
+    Error::new(SqlState::INVALID_PARAMETER_VALUE, "the archived log has a gap at the requested time")
+        .with_hint(format!("Restore to {} or earlier{later}.", show_moment(end)))
 }
 
 /// A moment shortly before a crash or an outage of the archive: the server that knew the times has ended.

@@ -11,19 +11,26 @@ use crate::Cluster;
 use quiver_base::{Result, SqlState};
 use std::collections::HashSet;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const BACKUP_EVERY_MAX: Duration = Duration::from_secs(24 * 3600);
 /// The bounds of the time between two checks, which is a quarter of the period.
 const CHECK_EVERY_MIN: Duration = Duration::from_secs(1);
 const CHECK_EVERY_MAX: Duration = Duration::from_secs(600);
+/// A clock that moves by more than this against the monotonic one has been set.
+const CLOCK_STEP_MICROS: u64 = 60_000_000;
 
 /// Applies the retention period while this node archives; ends with the cluster.
 pub(super) async fn run(cluster: Weak<Cluster>, place: String, retention: Duration) {
     let mut pruned_before = None;
     loop {
+        let (before, began) = (now_micros(), Instant::now());
         tokio::time::sleep((retention / 4).clamp(CHECK_EVERY_MIN, CHECK_EVERY_MAX)).await;
         let Some(cluster) = cluster.upgrade().filter(|cluster| !cluster.is_stopping()) else { return };
+        // A clock that is briefly ahead would make every backup look old, so a new time has to last until the next check.
+        if now_micros() > before + began.elapsed().as_micros() as u64 + CLOCK_STEP_MICROS {
+            continue;
+        }
         match apply(&cluster, &place, retention, &mut pruned_before).await {
             Err(error) if error.state() != SqlState::OBJECT_IN_USE && !cluster.is_stopping() => {
                 cluster.archiver.monitor.note_failure("retention".to_owned());
@@ -49,19 +56,30 @@ async fn apply(
     let ago =
         |time: Duration| now_micros().saturating_sub(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
     let listed = store.clone();
-    let ids = gently(&BackupProgress::of_session(0), move |_| listed.ids()).await?;
-    let is_due = ids.last().and_then(|id| time_of_id(id)) <= Some(ago(retention.min(BACKUP_EVERY_MAX)));
+    let future = now_micros() + CLOCK_STEP_MICROS;
+    let backups = gently(&BackupProgress::of_session(0), move |_| backup_times(&listed, future)).await?;
+    let is_due =
+        backups.last().is_none_or(|(_, at)| *at <= ago(retention.min(BACKUP_EVERY_MAX)) || *at > future);
     if is_due {
         cluster.back_up(place, BackupProgress::of_session(0)).await?;
     }
     let start = ago(retention);
-    let oldest_kept = ids.into_iter().rfind(|id| time_of_id(id) <= Some(start));
+    let oldest_kept = backups.into_iter().rfind(|(_, at)| *at <= start).map(|(id, _)| id);
     if let Some(id) = oldest_kept.filter(|id| pruned_before.as_ref() != Some(id)) {
         let own = id.clone();
         gently(&BackupProgress::of_session(0), move |_| prune_before(&store, &store.backup(&own)?)).await?;
         *pruned_before = Some(id);
     }
     Ok(())
+}
+
+/// The id and the time of each backup. Ids only rise, so after one backup under a clock that was ahead, they name times in the future.
+fn backup_times(store: &BackupStore, future: u64) -> Result<Vec<(String, u64)>> {
+    let with_time = |id: String| match time_of_id(&id).filter(|at| *at <= future) {
+        Some(at) => Ok((id, at)),
+        None => store.backup(&id).map(|backup| (id, backup.at)),
+    };
+    store.ids()?.into_iter().map(with_time).collect()
 }
 
 /// Deletes what only the moments before a backup need. A run that is cut off at any point leaves every listed backup whole, and the next run

@@ -16,6 +16,9 @@ fn with_position_of(present: Option<&Arc<Sequence>>, sequence: &Arc<Sequence>) -
     }
 }
 
+/// The catalog remembers the names of this many dropped or renamed roles.
+const FORMER_ROLES_MAX: usize = 4_096;
+
 impl Database {
     /// What is said about this database as a whole, with the contents of another.
     pub(crate) fn with_contents_of(&self, other: &Database) -> Database {
@@ -58,6 +61,7 @@ impl Catalog {
             }
             CatalogEdit::PutRole(role) => {
                 self.remove_role(role.id);
+                self.former_roles.remove(&role.name);
                 self.role_names.insert(role.name.clone(), role.id);
                 self.roles.insert(role.id, role.clone());
             }
@@ -150,7 +154,19 @@ impl Catalog {
             && self.role_names.get(&role.name) == Some(&id)
         {
             self.role_names.remove(&role.name);
+            self.former_roles.insert(role.name.clone(), self.version);
         }
+        if self.former_roles.len() > FORMER_ROLES_MAX
+            && let Some((oldest, _)) = self.former_roles.iter().min_by_key(|(_, version)| **version)
+        {
+            self.former_roles.remove(&oldest.clone());
+        }
+    }
+
+    /// Whether a name that is no role was one before, or differs from one only in letter case.
+    pub fn resembles_role(&self, name: &str) -> bool {
+        let folded = name.to_lowercase();
+        self.role_names.keys().chain(self.former_roles.keys()).any(|known| known.to_lowercase() == folded)
     }
 
     /// Of a database that is there only what is said about it as a whole changes: what is in it may have changed since the edit

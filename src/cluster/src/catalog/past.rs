@@ -5,7 +5,6 @@ use super::{Catalog, CatalogEdit, Database, Table};
 use imbl::{OrdMap, Vector};
 use quiver_base::{ColumnId, DatabaseId, ShardId, TableId, Timestamp, TxnId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The setting of a database that says how long its past stays readable. Its stored value is a number followed by `ms`.
@@ -219,11 +218,10 @@ impl Catalog {
 
     /// This catalog with the objects of one database as they were at a retained time.
     pub(crate) fn as_of(&self, id: DatabaseId, time: Timestamp) -> Catalog {
-        let (mut then, mut latest, mut tables) = (self.clone(), self.clone(), BTreeSet::new());
+        let (mut then, mut latest) = (self.clone(), self.clone());
         let changes = self.pasts.get(&id).into_iter().flat_map(|past| past.changes.iter().rev());
         for change in changes.take_while(|change| change.at > time) {
             then = then.with_edits(&change.undo);
-            tables.extend(change.tables().map(|table| table.id));
             let was_dropped = |edit: &&CatalogEdit| match edit {
                 CatalogEdit::PutAcl(_, key, _) => {
                     latest.databases.get(&id).is_some_and(|it| it.protected(key.whole()).is_none())
@@ -233,15 +231,6 @@ impl Catalog {
             let revived: Vec<_> = change.undo.iter().filter(was_dropped).cloned().collect();
             latest = latest.with_edits(&revived);
         }
-        // Neither a policy that was added since nor a change of the owner can be evaded by reading the past.
-        let protect = |table: TableId| {
-            let old = then.databases.get(&id)?.tables.get(&table)?;
-            let new = latest.databases.get(&id)?.tables.get(&table).filter(|it| it.row_security.enabled)?;
-            let table =
-                Table { owner: new.owner, row_security: new.row_security.clone(), ..Table::clone(old) };
-            Some(CatalogEdit::PutTable(id, Arc::new(table)))
-        };
-        let protected: Vec<_> = tables.into_iter().filter_map(protect).collect();
-        Catalog { latest: latest.databases.get(&id).cloned(), ..then.with_edits(&protected) }
+        then.under_rules_of(id, &latest, self)
     }
 }

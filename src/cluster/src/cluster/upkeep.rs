@@ -11,6 +11,7 @@ mod jobs;
 mod orphans;
 mod retained;
 mod schedule;
+mod verification;
 
 use crate::cluster::Cluster;
 use agenda::Agenda;
@@ -24,6 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinHandle;
+use verification::VerificationPasses;
 
 /// How long a round waits if nobody wakes it.
 const ROUND: Duration = Duration::from_millis(200);
@@ -74,6 +76,7 @@ pub(crate) struct Upkeep {
     state: Mutex<State>,
     agenda: Mutex<Agenda>,
     expiry: ExpiryPasses,
+    verification: VerificationPasses,
     /// Threads for merges.
     threads: Arc<Semaphore>,
     /// Index builds have half as many of their own: a merge of large segments takes long, and what has no index is searched row by row
@@ -130,6 +133,7 @@ impl Upkeep {
             state: Mutex::default(),
             agenda: Mutex::default(),
             expiry: ExpiryPasses::default(),
+            verification: VerificationPasses::new(),
             threads: Arc::new(Semaphore::new(thread_count)),
             build_threads: Arc::new(Semaphore::new(thread_count.div_ceil(2))),
             flush_thread: Arc::new(Semaphore::new(1)),
@@ -208,6 +212,10 @@ impl Upkeep {
             let objects = cluster.objects();
             drop(tokio::task::spawn_blocking(move || objects.trim_cache()));
         }
+        if cluster.objects().is_deletion_due() {
+            let objects = cluster.objects();
+            drop(tokio::task::spawn_blocking(move || objects.delete_free()));
+        }
         for group in cluster.data.values() {
             group
                 .undecided_publishes
@@ -218,6 +226,7 @@ impl Upkeep {
         let leads = cluster.is_serving();
         self.mirror(cluster, leads);
         self.collect_released(cluster, leads);
+        self.verification.start_if_due(cluster, leads);
         if !leads {
             // A follower only links the rows in its memory, and leaves garbage and orphans to the leader.
             self.look_at_due(cluster, false);

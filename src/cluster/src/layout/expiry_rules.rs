@@ -22,8 +22,12 @@ struct Compiled {
 }
 
 impl Layouts {
-    /// Which rows of a table have expired at a time. Returns `None` for a table without a time to live.
+    /// Which rows of a table have expired at a time. Returns `None` if the table has no time to live, or a suspended one.
     pub(crate) fn expiry(&self, table: &Table, now_us: i64) -> Result<Option<Expiry>> {
+        if table.is_expiring() { self.expiry_even_if_suspended(table, now_us) } else { Ok(None) }
+    }
+
+    pub(crate) fn expiry_even_if_suspended(&self, table: &Table, now_us: i64) -> Result<Option<Expiry>> {
         let Some(expression) = table.expiration() else { return Ok(None) };
         let key = (table.id, table.shards.first().copied());
         let is_current = |it: &&Compiled| it.expression == expression && it.columns == table.columns;
@@ -73,6 +77,6 @@ impl Layouts {
 impl Cluster {
     /// Fails if the time to live of a table cannot be compiled, in which case nobody could read the table.
     pub fn check_expiration(&self, table: &Table) -> Result<()> {
-        self.layouts.expiry(table, 0).map(drop)
+        self.layouts.expiry_even_if_suspended(table, 0).map(drop)
     }
 }

@@ -28,6 +28,8 @@ pub struct RestoreReport {
     pub next_backup: Option<String>,
     /// Objects, and their bytes.
     pub objects: (u64, u64),
+    /// The number of tables whose rows were expiring.
+    pub expiring_tables: usize,
 }
 
 /// Makes a data folder, that of the only node of a new cluster, from what is in a place with backups. `note` is told how many bytes of how many are
@@ -86,7 +88,8 @@ fn write(
     note: &(dyn Fn(u64, u64) + Sync),
 ) -> Result<RestoreReport> {
     let scratch = config.data_dir.join("backup");
-    let opened = OpenedBackup::open(place, wanted, &scratch, 0, config.memory.clone())?;
+    let mut opened = OpenedBackup::open(place, wanted, &scratch, 0, config.memory.clone())?;
+    let expiring_tables = opened.settle_expiry(wanted.suspends_expiry)?;
     let mut folder = Folder::make(&config.data_dir, opened.backup.node)?;
     let url = match &config.object_store {
         Some(url) => url.clone(),
@@ -115,6 +118,7 @@ fn write(
         archived_until: opened.archived_until,
         next_backup: opened.next_backup.clone(),
         objects: (named.len() as u64, total),
+        expiring_tables,
     };
     let (replica, groups) = (opened.backup.replica, opened.groups.len() as u64);
     let raft = RaftConfig::new(folder.node, folder.raft());

@@ -35,7 +35,7 @@ pub(crate) enum Version {
     Seventh,
     /// Functions, procedures and triggers. The retained past.
     Eighth,
-    /// BM25 indexes of technical text.
+    /// BM25 indexes of technical text. A suspended time to live.
     Ninth,
 }
 
@@ -144,6 +144,9 @@ impl Stored for Catalog {
             // Only a database with the setting for it has a past.
             pasts: _,
             latest: _,
+            undecidable: _,
+            // An older node only admits these names, as it always has.
+            former_roles: _,
         } = self;
         newest(databases.values()).max(newest(roles.values())).max(newest(changed_in.keys()))
     }
@@ -275,6 +278,7 @@ impl Stored for Table {
         let is_new = |name: &str| [crate::PARTITION_KEY_OPTION, crate::EXPIRATION_OPTION].contains(&name);
         Version::Sixth
             .when(options.iter().any(|(name, _)| is_new(name)))
+            .max(Version::Ninth.when(self.option(crate::SUSPENDED_OPTION).is_some()))
             .max(newest(columns))
             .max(newest(constraints))
             .max(newest(indexes))

@@ -5,7 +5,7 @@ use super::MetricKind::{Counter, Gauge};
 use super::{MetricKind, Metrics, MetricsSource};
 use crate::{ArchiveStatus, Cluster, NodeStatus};
 use quiver_base::DiskSpace;
-use quiver_storage::{CacheStats, StorageEnv, request_counts};
+use quiver_storage::{CacheStats, StorageEnv, damaged_copies, request_counts};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -60,6 +60,11 @@ pub(crate) fn of_process(is_ready: bool, env: &StorageEnv, disk: &DiskSpace) -> 
     let (succeeded, failed) = request_counts();
     metrics.counter("quiver_object_store_requests_total", "Requests to buckets", succeeded + failed);
     metrics.counter("quiver_object_store_errors_total", "Failed requests to buckets", failed);
+    metrics.counter(
+        "quiver_damaged_objects_total",
+        "Files and objects that failed their checksums",
+        damaged_copies(),
+    );
     let caches = env.cache_stats();
     for (kind, name, help, read) in OF_CACHES {
         let metric = metrics.add(kind, name, help);

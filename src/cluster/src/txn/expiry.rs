@@ -29,12 +29,29 @@ impl Txn {
     /// Deletes all expired rows of a table that this transaction has locked exclusively. DDL calls it before it checks the rows or
     /// changes the time to live, so that no hidden row escapes the check or becomes visible again.
     pub async fn delete_expired(&mut self, table: &Table) -> Result<()> {
-        if table.expiration().is_none() {
+        if !table.is_expiring() {
             return Ok(());
         }
         // Other sessions have seen rows expire while this one waited for its lock.
         self.clock_us = self.clock_us.max(now_us());
-        for rows in self.expired_rows(table, usize::MAX).await?.chunks(PIECE_ROWS) {
+        let rows = self.expired_rows(table, self.clock_us, usize::MAX).await?;
+        self.end_expired_in_pieces(table, &rows).await
+    }
+
+    /// Returns how many rows of a new clone have expired since the time that `past` reads. If the clone's time to live is suspended, the
+    /// rows that were already hidden at that time are deleted. The source's time to live must not be suspended.
+    pub async fn age_clone(&mut self, clone: &Table, past: Option<&Txn>) -> Result<usize> {
+        let then_us = past.map_or(self.clock_us, |past| past.clock_us);
+        let hidden = self.expired_rows(clone, then_us, usize::MAX).await?;
+        let expired = self.expired_rows(clone, self.clock_us, usize::MAX).await?.len();
+        if !clone.is_expiring() {
+            self.end_expired_in_pieces(clone, &hidden).await?;
+        }
+        Ok(expired.saturating_sub(hidden.len()))
+    }
+
+    async fn end_expired_in_pieces(&mut self, table: &Table, rows: &[RowRef]) -> Result<()> {
+        for rows in rows.chunks(PIECE_ROWS) {
             self.begin_write(table).await?;
             self.end_expired(rows)?;
             self.stage_if_large().await?;
@@ -44,7 +61,10 @@ impl Txn {
 
     /// Deletes up to `limit` expired rows, except those that other transactions have locked. Returns how many it has deleted.
     pub(crate) async fn delete_some_expired(&mut self, table: &Arc<Table>, limit: usize) -> Result<usize> {
-        let rows = self.expired_rows(table, limit).await?;
+        if !table.is_expiring() {
+            return Ok(0);
+        }
+        let rows = self.expired_rows(table, self.clock_us, limit).await?;
         if rows.is_empty() {
             return Ok(0);
         }
@@ -53,9 +73,10 @@ impl Txn {
         self.end_expired(&locked.map(|(row, _)| row).collect::<Vec<_>>())
     }
 
-    /// Up to `limit` expired rows in the newest state.
-    async fn expired_rows(&self, table: &Table, limit: usize) -> Result<Vec<RowRef>> {
-        let Some(expiry) = self.cluster.layouts.expiry(table, self.clock_us)? else { return Ok(Vec::new()) };
+    /// Up to `limit` rows of the newest state whose time to live ends by `at_us`.
+    async fn expired_rows(&self, table: &Table, at_us: i64, limit: usize) -> Result<Vec<RowRef>> {
+        let expiry = self.cluster.layouts.expiry_even_if_suspended(table, at_us)?;
+        let Some(expiry) = expiry else { return Ok(Vec::new()) };
         let (source, newest) = (self.source(), self.group.last_commit());
         let snapshots: Vec<_> =
             table.shards.iter().map(|shard| (*shard, source.snapshot(*shard, newest))).collect();

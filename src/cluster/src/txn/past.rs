@@ -2,14 +2,27 @@
 
 use super::edits::own_version;
 use super::{Txn, TxnOptions};
-use crate::RETENTION_SETTING;
 use crate::catalog::RowsVisible;
 use crate::oracle::clock;
-use quiver_base::{Error, Result, SqlState, Timestamp};
+use crate::pause::pause;
+use crate::{Catalog, RETENTION_SETTING};
+use quiver_base::{Error, GroupId, Result, SqlState, TableId, Timestamp};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 /// By how many microseconds the clock of an earlier leader may have been ahead of this node's.
 const CLOCK_OFFSET_MAX: u64 = 1_000_000;
+/// The pause while commits that have their timestamps are still being applied.
+const APPLY_POLL: Duration = Duration::from_millis(1);
+
+/// What a transaction needs to keep its view of the past under the current access rules.
+#[derive(Debug)]
+pub(super) struct Reading {
+    time: Timestamp,
+    /// The version of the current catalog whose rules apply.
+    version: u64,
+}
 
 impl Txn {
     /// A read-only transaction that sees the rows and the catalog of a time, given in microseconds since 1970. It exists only on the
@@ -30,8 +43,14 @@ impl Txn {
         }
         // The lease comes before the check of the retention, so that nothing is removed after that check.
         let _lease = group.leases.take(|| time.min(group.last_commit()));
+        let is_retained =
+            |it: &Catalog| it.pasts.get(&self.database_id).is_some_and(|it| time >= it.start(clock()));
+        if is_retained(&self.cluster.catalog()) {
+            self.close_time(GroupId::META, time).await?;
+            self.close_time(group.id, time).await?;
+        }
         let mut resolved = Vec::new();
-        let (catalog, read_ts) = 'attempt: loop {
+        let (catalog, version, read_ts) = 'attempt: loop {
             let mut applied = group.last_commit();
             let catalog = self.cluster.catalog();
             let past = catalog.pasts.get(&self.database_id).ok_or_else(|| self.not_retained(None))?;
@@ -52,16 +71,82 @@ impl Txn {
                 };
                 (time, applied) = (time.max(rows), applied.max(rows));
             }
-            break (own_version(catalog.as_of(self.database_id, time)), time.min(applied));
+            break (catalog.as_of(self.database_id, time), catalog.version, time.min(applied));
         };
         let options = TxnOptions { read_only: true, session: 0, ..self.options };
         let mut reader = Txn::new(self.cluster.clone(), self.database_id, options);
         (reader.is_reader, reader.has_snapshot, reader.clock_us) = (true, true, time_us);
         reader.lease = Arc::new(group.leases.take(|| read_ts));
         reader.undoable.clone_from(&self.undoable);
-        reader.snapshot_catalog = Some(catalog.clone());
-        reader.rebase(catalog)?;
+        reader.past = Some(Box::new(Reading { time, version }));
+        reader.see_past(catalog)?;
         Ok(reader)
+    }
+
+    /// Returns once a group has applied every commit with a timestamp up to `time`, and can get no further one.
+    async fn close_time(&self, group: GroupId, time: Timestamp) -> Result<()> {
+        let (raft, oracle) = (self.cluster.proposer.raft()?, self.cluster.proposer.oracle.clone());
+        let next_index = Arc::new(AtomicU64::new(0));
+        let found = next_index.clone();
+        // The closure runs between two appends, where commits get their timestamps. It appends nothing.
+        raft.propose_with(group, move |slot| {
+            oracle.raise_commits(time);
+            found.store(slot.index.0, Ordering::Release);
+            None
+        })
+        .await?;
+        while raft
+            .applied_index(group)
+            .is_some_and(|applied| applied.0 + 1 < next_index.load(Ordering::Acquire))
+        {
+            self.group.leader_term().and(self.cluster.meta.leader_term())?;
+            pause(APPLY_POLL).await;
+        }
+        Ok(())
+    }
+
+    /// Applies what has changed in the privileges, policies and roles since the last statement of a transaction that reads the past.
+    pub(super) fn follow_current_rules(&mut self) -> Result<()> {
+        let Some(reading) = &mut self.past else { return Ok(()) };
+        let (id, time, now) = (self.database_id, reading.time, self.cluster.catalog());
+        let catalog = if std::mem::replace(&mut reading.version, now.version) == now.version {
+            if self.undecidable_tables(&self.base) == self.base.undecidable {
+                return Ok(());
+            }
+            self.base.with_edits(&[])
+        } else if now.pasts.get(&id).is_some_and(|past| time >= past.start(clock())) {
+            now.as_of(id, time)
+        } else {
+            self.base.under_rules_of(id, &now, &now)
+        };
+        self.see_past(catalog)
+    }
+
+    fn see_past(&mut self, catalog: Catalog) -> Result<()> {
+        let catalog = own_version(Catalog { undecidable: self.undecidable_tables(&catalog), ..catalog });
+        self.snapshot_catalog = Some(catalog.clone());
+        self.rebase(catalog)
+    }
+
+    /// The tables whose policies consult a table that has changed since the time that is read. Its old rows might grant what its current
+    /// rows deny.
+    fn undecidable_tables(&self, then: &Catalog) -> Vec<TableId> {
+        let (id, now) = (self.database_id, self.cluster.catalog());
+        let Some((old, new)) = then.databases.get(&id).zip(now.databases.get(&id)) else { return Vec::new() };
+        let has_changed = |table: &TableId| {
+            let shards = |database: &crate::Database| -> Vec<_> {
+                let leaves = database.tables.get(table).map(|table| database.leaves(table));
+                leaves.into_iter().flatten().flat_map(|leaf| leaf.shards.clone()).collect()
+            };
+            let before = shards(old);
+            let mut stored = before.iter().filter_map(|shard| self.group.shard(*shard));
+            before != shards(new) || stored.any(|shard| shard.has_changed_since(self.lease.read_ts))
+        };
+        let protected = old.tables.values().filter(|table| table.row_security.enabled);
+        protected
+            .filter(|table| old.consulted_by(table).iter().any(has_changed))
+            .map(|table| table.id)
+            .collect()
     }
 
     fn not_retained(&self, start: Option<Timestamp>) -> Error {

@@ -266,4 +266,6 @@ pub struct CloneTable {
     pub source: ObjectName,
     /// AS OF SYSTEM TIME.
     pub time: Option<crate::SystemTime>,
+    /// `WITH (…)`.
+    pub parameters: Vec<Parameter>,
 }

@@ -27,6 +27,7 @@ impl Cursor<'_> {
             backup,
             until,
             name: self.object_name()?,
+            parameters: self.with_parameters()?,
         })))
     }
 

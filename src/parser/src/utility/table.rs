@@ -27,7 +27,15 @@ impl Cursor<'_> {
         if kind != TableKind::MaterializedView && self.take("clone") {
             let (source, is_unlogged) = (self.object_name()?, kind == TableKind::Unlogged);
             let time = self.clause(crate::system_time_words::CLAUSE, Self::system_time)?;
-            return Ok(Ddl::CloneTable(CloneTable { name, if_not_exists, is_unlogged, source, time }));
+            let parameters = self.with_parameters()?;
+            return Ok(Ddl::CloneTable(CloneTable {
+                name,
+                if_not_exists,
+                is_unlogged,
+                source,
+                time,
+                parameters,
+            }));
         }
         let (mut elements, mut partition_of, mut column_names) = (Vec::new(), None, None);
         if kind == TableKind::MaterializedView {

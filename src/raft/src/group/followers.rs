@@ -127,6 +127,9 @@ impl Group {
 
     /// The entry up to which the log may be truncated behind a checkpoint at `index`. Entries that wait to be archived stay, up to a bound.
     pub(super) fn cut_behind_archive(&self, index: u64) -> u64 {
-        index.min(self.status.held_after().max(self.raw.store().last_with(ARCHIVE_BYTES_MAX)))
+        let (held, log) = (self.status.held_after(), self.raw.store());
+        // `last_with` is approximate, and never names an index before the first entry that this process has seen.
+        let is_too_long = log.bytes_after(held) > ARCHIVE_BYTES_MAX;
+        index.min(if is_too_long { held.max(log.last_with(ARCHIVE_BYTES_MAX)) } else { held })
     }
 }

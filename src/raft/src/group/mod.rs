@@ -130,6 +130,10 @@ impl Group {
             status: Arc::new(GroupStatus::new(id)),
             config,
         };
+        if group.config.is_archived {
+            // Until the archiver has reached its destination, nobody knows which entries are missing there.
+            group.status.hold_after(Some(LogIndex(0)));
+        }
         group.status.set_applied(applied);
         group.status.forget_times(group.raw.store().last());
         group.tell_voters();

@@ -70,7 +70,17 @@ pub(super) async fn alter_found(
         return done("ALTER TABLE");
     }
     if let Some(before) = before {
+        // The rows get new checksums, so their files are verified before and after they are read.
+        let shards = before.shards.clone();
+        ctx.cluster.check_files(&shards).await?;
         rewrite(ctx, before, &table, &conversions).await?;
+        if ctx.cluster.check_files(&shards).await?.replaced > 0 {
+            return Err(Error::corrupt(format!(
+                "a file of table \"{}\" was damaged during the rewrite",
+                table.name
+            ))
+            .with_hint("The file has been fetched again. Repeat the statement."));
+        }
     }
     check_rows(ctx, &table, &not_null, &checks, new_domains).await?;
     for key in keys {

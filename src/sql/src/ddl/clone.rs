@@ -23,6 +23,7 @@ use std::sync::Arc;
 /// One statement's work on a table and its partitions.
 struct Cloning<'a> {
     statement: &'a CloneTable,
+    suspends_expiry: bool,
     /// The database at the time that is cloned.
     origin: Arc<Database>,
     schema: Arc<Schema>,
@@ -63,7 +64,15 @@ pub(super) async fn clone_table(ctx: &mut StatementContext<'_>, statement: &Clon
         let message = format!("the foreign keys and triggers of table \"{}\" are not cloned", root.name);
         ctx.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
     }
-    let mut cloning = Cloning { statement, origin, schema, oids: HashMap::new(), sequences: HashMap::new() };
+    let suspends_expiry = super::suspends_expiry(&statement.parameters)?;
+    let mut cloning = Cloning {
+        statement,
+        suspends_expiry,
+        origin,
+        schema,
+        oids: HashMap::new(),
+        sequences: HashMap::new(),
+    };
     let mut tables = Vec::new();
     for source in sources {
         super::alter::refuse_pending(ctx, &source, "CLONE")?;
@@ -82,6 +91,15 @@ pub(super) async fn clone_table(ctx: &mut StatementContext<'_>, statement: &Clon
         tables.push((source, clone));
     }
     Box::pin(ctx.txn.clone_rows(ctx.session.database_id, &tables, past.as_deref())).await?;
+    let mut expired = 0;
+    for (_, clone) in tables.iter().filter(|(source, _)| source.is_expiring()) {
+        // An ordinary clone of the present reads no rows.
+        if past.is_some() || suspends_expiry {
+            let clone = ctx.txn.database().tables.get(&clone.id).unwrap_or(clone).clone();
+            expired += Box::pin(ctx.txn.age_clone(&clone, past.as_deref())).await?;
+        }
+    }
+    super::report_expired(ctx, expired, suspends_expiry);
     super::done("CREATE TABLE")
 }
 
@@ -145,6 +163,9 @@ impl Cloning<'_> {
         table
             .options
             .extend(self.statement.is_unlogged.then(|| (UNLOGGED_OPTION.to_owned(), "true".to_owned())));
+        if self.suspends_expiry {
+            table.suspend_expiry();
+        }
         self.link(source, &mut table);
         let mut edits = self.copy_sequences(ctx, source, &mut table).await;
         let comments =

@@ -2,7 +2,7 @@
 
 use super::index_class::{bounded, unrecognized};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{EXPIRATION_OPTION, PARTITION_KEY_OPTION};
+use quiver_cluster::{EXPIRATION_OPTION, PARTITION_KEY_OPTION, SUSPENDED_OPTION};
 use quiver_parser::Parameter;
 use quiver_types::decode::bool_word;
 
@@ -28,6 +28,7 @@ const TABLE_ONLY: &[(&str, Values)] = &[
     (SHARDS, Values::Integer(1, SHARDS_MAX)),
     (PARTITION_KEY_OPTION, Values::OverColumns),
     (EXPIRATION_OPTION, Values::OverColumns),
+    (SUSPENDED_OPTION, Values::Boolean),
     ("fillfactor", Values::Integer(10, 100)),
     ("toast_tuple_target", Values::Integer(128, 8160)),
     ("parallel_workers", Values::Integer(0, 1024)),
@@ -67,6 +68,12 @@ pub(super) fn check_of_table(parameters: &[Parameter]) -> Result<()> {
         Some("toast") => Some(TABLE_AND_TOAST.to_vec()),
         Some(_) => None,
     })
+}
+
+/// Whether the parameters of CLONE or RESTORE TABLE suspend the time to live, which is all that they can do.
+pub(crate) fn suspends_expiry(parameters: &[Parameter]) -> Result<bool> {
+    check(parameters, |namespace| namespace.is_none().then(|| vec![(SUSPENDED_OPTION, Values::Boolean)]))?;
+    Ok(parameters.iter().any(|parameter| bool_word(parameter.text()) == Some(true)))
 }
 
 /// Checks the parameters that a statement sets on a column.

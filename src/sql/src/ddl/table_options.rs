@@ -13,26 +13,66 @@ use quiver_analyzer::bind::{Binder, Clause};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{CatalogEdit, EXPIRATION_OPTION, PARTITION_KEY_OPTION, Table};
+use quiver_cluster::{CatalogEdit, EXPIRATION_OPTION, PARTITION_KEY_OPTION, SUSPENDED_OPTION, Table};
 use quiver_functions::{Properties, Reads, quote_ident};
 use quiver_parser::{folded, parse_expression};
+use quiver_types::decode::bool_word;
 use quiver_types::from_datafusion;
+use quiver_wire::notice::Notice;
 use std::ops::ControlFlow;
 
 /// Inputs of dates and times whose value depends on when they are read.
 const RELATIVE_TIMES: [&str; 4] = ["now", "today", "tomorrow", "yesterday"];
 
 /// Checks both options against the columns that a table has at the end of CREATE TABLE or ALTER TABLE.
-pub(super) fn check(ctx: &StatementContext<'_>, table: &mut Table) -> Result<()> {
+pub(super) fn check(ctx: &mut StatementContext<'_>, table: &mut Table) -> Result<()> {
     if let Some(name) = table.option(PARTITION_KEY_OPTION) {
         check_partition_key(table, name)?;
     }
     if let Some(text) = table.expiration() {
-        let text = checked_expiration(ctx, table, text).map_err(without_position)?;
+        let (text, lacks_zone) = checked_expiration(ctx, table, text).map_err(without_position)?;
+        let database = ctx.txn.database();
+        if lacks_zone && database.tables.get(&table.id).and_then(|old| old.expiration()) != Some(&text) {
+            ctx.notices.push(zone_warning());
+        }
         set(table, EXPIRATION_OPTION, text);
         ctx.cluster.check_expiration(table)?;
     }
+    if let Some(is_suspended) = table.option(SUSPENDED_OPTION).and_then(bool_word) {
+        set(table, SUSPENDED_OPTION, is_suspended.to_string());
+    }
     Ok(())
+}
+
+fn zone_warning() -> Notice {
+    let message = "the time to live reads a timestamp without time zone, which it takes to be in UTC";
+    let detail =
+        "A session in another time zone stores its local time, so its rows expire hours early or late.";
+    let hint = "Use a column of type timestamp with time zone, or name the zone with AT TIME ZONE.";
+    Notice {
+        detail: Some(detail.to_owned()),
+        hint: Some(hint.to_owned()),
+        ..Notice::warning(SqlState::WARNING, message)
+    }
+}
+
+/// Tells how many rows of a clone or of a restored table have expired since the time that it is of.
+pub(crate) fn report_expired(ctx: &mut StatementContext<'_>, rows: usize, is_suspended: bool) {
+    if rows == 0 {
+        return;
+    }
+    let count = if rows == 1 { "1 row has".to_owned() } else { format!("{rows} rows have") };
+    let (notice, hint) = match is_suspended {
+        true => (
+            Notice::new(SqlState::SUCCESSFUL_COMPLETION, format!("{count} expired since that time")),
+            format!("They are kept until ALTER TABLE ... RESET ({SUSPENDED_OPTION})."),
+        ),
+        false => (
+            Notice::warning(SqlState::WARNING, format!("{count} expired since that time")),
+            format!("They are left out. Add WITH ({SUSPENDED_OPTION}) to the statement to keep them."),
+        ),
+    };
+    ctx.notices.push(Notice { hint: Some(hint), ..notice });
 }
 
 /// A position within the text of an option would point to the wrong place in the statement.
@@ -65,8 +105,8 @@ fn check_partition_key(table: &Table, name: &str) -> Result<()> {
     }
 }
 
-/// Returns the expression as the catalog stores it.
-fn checked_expiration(ctx: &StatementContext<'_>, table: &Table, text: &str) -> Result<String> {
+/// Returns the expression as the catalog stores it, and whether it takes a `timestamp` column to be in UTC.
+fn checked_expiration(ctx: &StatementContext<'_>, table: &Table, text: &str) -> Result<(String, bool)> {
     // A quoted name arrives without its quotes.
     let is_column = live_columns(table).iter().any(|column| column.name == text);
     let expr = parse_expression(&if is_column { quote_ident(text) } else { text.to_owned() })?;
@@ -95,7 +135,12 @@ fn checked_expiration(ctx: &StatementContext<'_>, table: &Table, text: &str) -> 
     if contains(&expr, |expr| matches!(expr, ast::Expr::Cast { data_type, .. } if is_user_type(data_type))) {
         return Err(Error::unsupported(format!("a cast to a user-defined type in {EXPIRATION_OPTION}")));
     }
-    Ok(own_text(ctx, &expr, &table.name))
+    let is_local_time = |name: &str| {
+        live_columns(table).iter().any(|it| it.name == name && matches!(it.ty, SqlType::Timestamp(_)))
+    };
+    let lacks_zone = bound.column_refs().iter().any(|column| is_local_time(&column.name))
+        && !contains(&expr, |expr| matches!(expr, ast::Expr::AtTimeZone { .. }));
+    Ok((own_text(ctx, &expr, &table.name), lacks_zone))
 }
 
 /// Whether an expression is a parameter, or a call that reads more than its arguments and the time zone, which is always UTC here.

@@ -7,6 +7,7 @@ use quiver_cluster::{Access, Catalog, Cluster, Database, Privileges, Role, Secur
 use quiver_wire::connection::Connection;
 use quiver_wire::frontend::{Body, Message, violation};
 use quiver_wire::hba::{Candidate, Method};
+use quiver_wire::notice::Notice;
 use quiver_wire::scram::{Binding, Exchange, Verifier};
 use quiver_wire::{backend, scram};
 use std::sync::Arc;
@@ -34,8 +35,25 @@ pub(crate) async fn admit(server: &Server, conn: &mut Connection, startup: &Star
             Err(no_login(&format!("role \"{}\" is not permitted to log in", role.name)))
         }
         None if hba.is_some() => Err(no_login(&format!("role \"{}\" does not exist", startup.user))),
+        // Such a name is meant to be a restricted role, and must not become a superuser.
+        None if catalog.resembles_role(&startup.user) => {
+            Err(no_login(&format!("role \"{}\" does not exist", startup.user))
+                .with_hint("The role has been dropped or renamed, or its name has another letter case."))
+        }
         role => Ok(role),
     }
+}
+
+/// The warning for a name that is no role, and therefore bypasses the policies of the server.
+pub(crate) fn unknown_name_warning(catalog: &Catalog, user: &str) -> Option<Notice> {
+    let mut tables = catalog.databases.values().flat_map(|database| database.tables.values());
+    tables.any(|table| table.row_security.enabled).then(|| {
+        let message = format!(
+            "role \"{user}\" does not exist, so this session is a superuser and bypasses row-level security"
+        );
+        let hint = "Connect as an existing role, and start the server with --hba to refuse other names.";
+        Notice { hint: Some(hint.to_owned()), ..Notice::warning(SqlState::WARNING, message) }
+    })
 }
 
 /// A database that may be connected to.

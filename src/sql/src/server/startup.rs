@@ -1,7 +1,7 @@
 //! Connecting: encryption requests, cancel requests, the startup packet, the first messages. Who may in is decided in `login`.
 
 use super::listener::Server;
-use super::login::{admit, database_of};
+use super::login::{admit, database_of, unknown_name_warning};
 use super::passing::{Passed, pass_on};
 use crate::audit;
 use crate::session::{Follower, Session};
@@ -118,6 +118,7 @@ async fn log_in(
     if follows {
         settings.set_fixed("in_hot_standby", "on");
     }
+    let warning = role.is_none().then(|| unknown_name_warning(&catalog, &startup.user)).flatten();
     let is_superuser = role.as_ref().is_none_or(|role| role.superuser);
     let identity = Identity {
         role: role.as_ref().map_or(BOOTSTRAP_ROLE, |role| role.id),
@@ -149,6 +150,9 @@ async fn log_in(
     };
     backend::authentication_ok(&mut conn.output.buffer);
     backend::backend_key(&mut conn.output.buffer, registered.info.pid, registered.info.secret.expose());
+    if let Some(warning) = warning {
+        backend::notice(&mut conn.output.buffer, &warning);
+    }
     conn.input.keeps_last = follower.is_some();
     audit::login(&settings, &registered.info);
     Ok(Box::new(Session::new(server.shared.clone(), registered, settings, follower)))

@@ -76,6 +76,9 @@ impl Binder {
                 false => error,
             });
         }
+        if positions.is_some() {
+            reader.catalog().check_policies_decidable(table)?;
+        }
         Ok(positions.map(|positions| Policies { table, positions }))
     }
 

@@ -64,7 +64,7 @@ impl State {
         }
         self.tables.clear();
         for database in catalog.databases.values() {
-            let expiring = database.tables.values().filter(|table| table.expiration().is_some());
+            let expiring = database.tables.values().filter(|table| table.is_expiring());
             self.tables.extend(expiring.map(|table| (database.id, table.id)));
         }
     }
