@@ -9,6 +9,14 @@ groups:
         annotations:
           summary: Prometheus cannot scrape {{ $labels.instance }}.
 
+      # Service discovery drops a pod that is deleted or cannot be scheduled, so its `up` ends instead of becoming 0.
+      - alert: QuiverAllNodesGone
+        expr: group by (job) (last_over_time(quiver_ready[1d])) unless on (job) up
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus finds no node of the job {{ $labels.job }} any more.
+
       - alert: QuiverNoLeader
         expr: max by (job) (quiver_is_leader) == 0
         for: 1m
@@ -96,6 +104,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Requests from {{ $labels.instance }} to a bucket fail.
+
+      - alert: QuiverDamagedObjects
+        expr: increase(quiver_damaged_objects_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} has found damaged files. Its log names them.
 
       - alert: QuiverCacheTooSmall
         expr: increase(quiver_cache_misses_total{cache="objects"}[30m]) > 50 and quiver_cache_bytes > 0.8 * quiver_cache_limit_bytes

@@ -141,8 +141,8 @@ def tools() -> list[Step]:
         pytest("tests/tools", *dumps, workers=2, venv=TARGET / "tools", QUIVER_APPS=str(TARGET / "apps"))(runner)
 
     def test_operations(runner: Runner) -> None:
-        if not (shutil.which("apt-get") and shutil.which("micromamba")):
-            runner.skip("the alerts and deployments", "needs apt-get and micromamba to download their tools")
+        if not all(map(shutil.which, ["apt-get", "micromamba", "npm"])):
+            runner.skip("the alerts and deployments", "needs apt-get, micromamba and npm to download their tools")
             return
         runner.run("tests/operations/install", TARGET)
         pytest("tests/operations", venv=TARGET / "operations")(runner)

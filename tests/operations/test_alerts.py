@@ -198,6 +198,18 @@ def test_a_store_and_an_archive_that_cannot_be_written(start, tmp_path):
     eventually(lambda: metrics.of(node)["quiver_backlog_shards"] == 0)
 
 
+def test_a_damaged_file_and_nodes_that_vanish(start, monkeypatch):
+    cluster = start()
+    cluster.execute("CREATE TABLE t AS SELECT generate_series(1, 2000) AS n")
+    cluster.execute("VACUUM t")
+    with firing(cluster, "QuiverDamagedObjects"), pytest.raises(psycopg.errors.DataCorrupted):
+        with next(cluster.nodes[1].folder.rglob("*.parquet")).open("r+b") as file:
+            file.write(b"damage")
+        cluster.execute("SELECT quiver.verify_objects()")
+    with monkeypatch.context() as patch, firing(cluster, "QuiverAllNodesGone"):
+        patch.setattr(cluster, "nodes", {})
+
+
 def test_backups_that_are_old_or_fail(start, tmp_path):
     cluster = start()
     with firing(cluster, "QuiverBackupTooOld"):

@@ -39,6 +39,19 @@ def test_the_resources_fit_their_schemas(values, secrets):
     assert sum(kind == "Secret" for kind, _ in resources) == secrets
 
 
+def test_lists_labels_and_volumes():
+    volume = "extraVolumes[0].name=in,extraVolumes[0].nfs.server=a,extraVolumes[0].nfs.path=/in"
+    mount = "extraVolumeMounts[0].name=in,extraVolumeMounts[0].mountPath=/in"
+    resources = render(f"options.import-from={{/in,s3://b/in}},podLabels.team=a,{volume},{mount}")
+    replicas = resources["StatefulSet", "db-replica"]
+    kubernetes_validate.validate(replicas, "1.33", strict=True)
+    pod = replicas["spec"]["template"]
+    (container,) = pod["spec"]["containers"]
+    assert {"--import-from=/in", "--import-from=s3://b/in"} <= set(container["args"])
+    assert pod["metadata"]["labels"] == replicas["spec"]["selector"]["matchLabels"] | {"team": "a"}
+    assert pod["spec"]["volumes"][0]["name"] == container["volumeMounts"][-1]["name"] == "in"
+
+
 def test_query_nodes_need_a_bucket():
     with pytest.raises(AssertionError, match="query nodes need bucket"):
         render("queryNodes.count=1")

@@ -23,7 +23,8 @@ tls:
   # *.RELEASE-nodes.NAMESPACE.svc. By default, the chart generates one.
   nodesSecret: ""
 
-# Flags of `quiver start` for all nodes, such as `archive: s3://bucket/archive`. Each role below can override them.
+# Flags of `quiver start` for all nodes, such as `archive: s3://bucket/archive`. A list repeats its flag.
+# Each role below can override them.
 options:
   log-format: json
 
@@ -68,6 +69,13 @@ service:
 
 # An existing service account, for example one that has access to the bucket.
 serviceAccountName: ""
+
+# Further labels of all pods, such as the one for Azure's workload identity.
+podLabels: {}
+
+# Further volumes of all pods and their mounts, in Kubernetes's form, for example for files to import or a CA certificate.
+extraVolumes: []
+extraVolumeMounts: []
 
 podAnnotations:
   prometheus.io/scrape: "true"

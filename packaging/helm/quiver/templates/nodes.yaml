@@ -35,7 +35,7 @@ spec:
     matchLabels: {{- $labels | nindent 6 }}
   template:
     metadata:
-      labels: {{- $labels | nindent 8 }}
+      labels: {{ toJson (merge (fromYaml $labels) $.Values.podLabels) }}
       annotations: {{ toJson $.Values.podAnnotations }}
     spec:
       terminationGracePeriodSeconds: {{ ternary 2100 30 $isReplica }}
@@ -78,7 +78,9 @@ spec:
             - --hba=/etc/quiver/hba.conf
             {{- end }}
             {{- range $flag, $value := mergeOverwrite (deepCopy $.Values.options) $nodes.options }}
-            - {{ printf "--%s=%s" $flag (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
+            {{- range $item := kindIs "slice" $value | ternary $value (list $value) }}
+            - {{ printf "--%s=%s" $flag (kindIs "string" $item | ternary $item (toJson $item)) | quote }}
+            {{- end }}
             {{- end }}
           env:
             - name: POD_NAME
@@ -133,7 +135,13 @@ spec:
             - {name: clients-tls, mountPath: /certificates/clients, readOnly: true}
             - {name: hba, mountPath: /etc/quiver, readOnly: true}
             {{- end }}
+            {{- range $.Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
+        {{- range $.Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
         # The server refuses keys that other users may read.
         - name: nodes-tls
           secret:
