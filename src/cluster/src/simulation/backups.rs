@@ -58,7 +58,7 @@ fn restore(cluster: &Cluster, place: &str) -> Seen {
         accounts.extend((0..rows.num_rows()).map(|row| (keys.value(row), names.value(row).to_owned())));
         Ok(())
     };
-    backup.read_rows(cluster, &database, table, &mut take).unwrap();
+    backup.read_rows(cluster, &database, table, false, &mut take).unwrap();
     accounts.sort();
     Seen { accounts, comments: database.comments.values().cloned().collect() }
 }
