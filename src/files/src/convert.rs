@@ -1,15 +1,12 @@
 //! Converts a column of a file to a SQL type. Nothing in a file is trusted to be a valid value of that type already.
 
+use crate::arrays::{compact_list, strict_cast, with_items};
 use crate::errors::catching;
 use crate::file_types::{has_json_values, list_item, natural_type};
 use crate::nested::to_json;
 use crate::{Rows, json, milvus};
-use arrow::array::{
-    Array, ArrayRef, AsArray, FixedSizeListArray, ListArray, StringBuilder, UInt32Array, new_null_array,
-};
-use arrow::buffer::OffsetBuffer;
-use arrow::compute::{CastOptions, cast_with_options, take};
-use arrow::datatypes::{DataType, Field, Float32Type, Float64Type, Int64Type};
+use arrow::array::{ArrayRef, AsArray, FixedSizeListArray, ListArray, StringBuilder, new_null_array};
+use arrow::datatypes::{DataType, Float32Type, Float64Type, Int64Type};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::calendar::{DAY_US, is_day, is_instant};
 use quiver_types::nan::with_canonical_nans;
@@ -142,44 +139,6 @@ fn vectors(list: &ListArray, to: &SqlType, style: &CastStyle) -> Result<ArrayRef
     }
     let reals = with_items(list, SqlType::Float4.field("item", true), items)?;
     cast_array(&reals, &SqlType::Array(Box::new(SqlType::Float4)), to, CastContext::Assignment, style)
-}
-
-/// Any kind of list as a `ListArray` that has only the items of its own rows, and none for a NULL.
-pub(crate) fn compact_list(array: &ArrayRef) -> Result<ListArray> {
-    let item = list_item(array.data_type()).ok_or_else(|| Error::internal("a list was expected"))?;
-    let item = Arc::new(Field::new_list_field(item.data_type().clone(), true));
-    let mut list = match array.as_fixed_size_list_opt() {
-        Some(fixed) => {
-            let offsets =
-                OffsetBuffer::from_lengths(std::iter::repeat_n(fixed.value_length() as usize, fixed.len()));
-            Arc::new(ListArray::try_new(
-                item.clone(),
-                offsets,
-                fixed.values().clone(),
-                fixed.nulls().cloned(),
-            )?)
-        }
-        None => strict_cast(array, &DataType::List(item.clone()))?,
-    };
-    if list.null_count() > 0 {
-        let valid: UInt32Array =
-            (0..list.len()).map(|row| list.is_valid(row).then_some(row as u32)).collect();
-        list = take(&list, &valid, None)?;
-    }
-    let list = list.as_list::<i32>();
-    let (start, end) = (list.value_offsets()[0] as usize, list.value_offsets()[list.len()] as usize);
-    let offsets = OffsetBuffer::from_lengths(list.offsets().lengths());
-    Ok(ListArray::try_new(item, offsets, list.values().slice(start, end - start), list.nulls().cloned())?)
-}
-
-pub(crate) fn with_items(list: &ListArray, item: Field, items: ArrayRef) -> Result<ArrayRef> {
-    Ok(Arc::new(ListArray::try_new(Arc::new(item), list.offsets().clone(), items, list.nulls().cloned())?))
-}
-
-/// Arrow's cast, which fails instead of returning NULL.
-pub(crate) fn strict_cast(array: &dyn Array, to: &DataType) -> Result<ArrayRef> {
-    cast_with_options(array, to, &CastOptions { safe: false, ..CastOptions::default() })
-        .map_err(|cause| Error::new(SqlState::DATA_EXCEPTION, cause.to_string()))
 }
 
 /// Reads strings with the input function of a type, after `prepare` has rewritten each.

@@ -1,6 +1,7 @@
 //! Chooses the type of a new table's column from the schemas and the values of files.
 
-use crate::convert::{compact_list, strict_cast, vector_content};
+use crate::arrays::{compact_list, strict_cast};
+use crate::convert::vector_content;
 use crate::file_types::{column_type, declared_type, has_json_values, is_untyped, list_item};
 use crate::json;
 use arrow::array::{Array, ArrayRef, AsArray};

@@ -1,6 +1,7 @@
 //! Users' files: where they are, how their formats are read and written, and how their values become those of SQL types. Both the
 //! server and the commands `quiver load` and `quiver export` use this crate. It knows no statements and no sessions.
 
+mod arrays;
 mod background;
 mod convert;
 mod errors;

@@ -1,6 +1,6 @@
 //! Decodes the forms in which Milvus writes vectors: 16-bit floats and bits as lists of bytes, and sparse vectors as JSON objects.
 
-use crate::convert::compact_list;
+use crate::arrays::compact_list;
 use crate::errors::malformed;
 use crate::file_types::list_item;
 use crate::json;

@@ -1,6 +1,6 @@
 //! Writes values of any Arrow type as JSON, which is the way from structs, maps and nested lists to SQL types.
 
-use crate::convert::strict_cast;
+use crate::arrays::strict_cast;
 use arrow::array::{Array, ArrayRef, AsArray, StringArray};
 use arrow::datatypes::{DataType, Field, FieldRef, Float32Type, Float64Type};
 use arrow::error::ArrowError;

@@ -1,6 +1,6 @@
 //! Encodes the rows of a query as Parquet, Arrow, JSON Lines or NumPy. A type that these formats lack is written as its text.
 
-use crate::convert::{compact_list, strict_cast, with_items};
+use crate::arrays::{compact_list, strict_cast, with_items};
 use crate::file_types::{exported_field, list_item};
 use crate::{Format, Input, Rows, Scratch, convert_column};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringArray, new_empty_array};

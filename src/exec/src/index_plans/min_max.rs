@@ -3,7 +3,6 @@
 
 use crate::CollectionTable;
 use crate::expressions::distances::is_distance_function;
-use crate::optimizer::top_k_pushdown::is_table;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::datasource::source_as_provider;
@@ -134,6 +133,17 @@ fn is_indexed(plan: &LogicalPlan, column: &Column) -> bool {
                 indexes.any(|index| index.columns.iter().any(|key| key.column == named.id))
             })
         }),
+        _ => false,
+    }
+}
+
+/// Whether these are rows of one table, which a search can find.
+pub(crate) fn is_table(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::TableScan(scan) => scan.fetch.is_none(),
+        LogicalPlan::Projection(projection) => is_table(&projection.input),
+        LogicalPlan::Filter(filter) => is_table(&filter.input),
+        LogicalPlan::SubqueryAlias(alias) => is_table(&alias.input),
         _ => false,
     }
 }

@@ -16,6 +16,7 @@ use super::one_row_joins::searched_for_one_row;
 use crate::correlated::{Gives, applied, first_for_each};
 use crate::expressions::distances::is_distance;
 use crate::index_plans::first_rows::last_number;
+use crate::index_plans::min_max::is_table;
 use crate::scan::table::unique_column;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{Column, JoinType};
@@ -253,17 +254,6 @@ pub(super) fn are_tables(plan: &LogicalPlan) -> bool {
         | LogicalPlan::Projection(_)
         | LogicalPlan::SubqueryAlias(_) => plan.inputs().into_iter().all(are_tables),
         other => is_table(other),
-    }
-}
-
-/// Whether these are rows of one table, which a search can find.
-pub(crate) fn is_table(plan: &LogicalPlan) -> bool {
-    match plan {
-        LogicalPlan::TableScan(scan) => scan.fetch.is_none(),
-        LogicalPlan::Projection(Projection { input, .. }) => is_table(input),
-        LogicalPlan::Filter(filter) => is_table(&filter.input),
-        LogicalPlan::SubqueryAlias(alias) => is_table(&alias.input),
-        _ => false,
     }
 }
 

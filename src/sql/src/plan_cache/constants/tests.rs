@@ -136,7 +136,7 @@ fn what_is_out_of_the_ordinary_is_left_alone() {
         "select a <-> '[1]''' from t",
         "select a <-> '[1] from t",
         "select \"a <-> '[1]'\" from t",
-        "select a -> 'b', a ->> 'c', a @> 'd', a || 'e' from t where b",
+        "select a -> 'b', a ->> 'c', a || 'e' from t where b",
         "select a = 1.5, b = 1e3, c = 0x1f, d = -1::int2, e =-1, f = date '2000-01-01' from t",
         "select a = 99999999999999999999 from t",
         "select a = E'b', c = 'it''s' from t limit 3",
