@@ -71,7 +71,10 @@ pub(super) fn build(input: &Input<'_>, control: &BuildControl, out: &mut dyn Wri
         },
         upper_error: 0.0,
     };
-    let kept = Kept::new(earlier, &nodes, vectors)?;
+    // Under the inner product of vectors of different lengths, nearly all links lead to the few longest vectors. Kept links would
+    // lead to the longest ones of their own graph only, and a search would miss those of the other graphs.
+    let links_are_local = metric != Metric::InnerProduct || header.length > 0.0;
+    let kept = Kept::new(earlier, &nodes, vectors)?.filter(|_| links_are_local);
     let exact = &FullDistances { vectors, metric, nodes: &nodes };
     let ((graph, around), scalar) = match linked_by {
         CodeKind::Full => (link(&header, (exact, None), kept, control)?, None),
