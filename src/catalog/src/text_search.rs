@@ -11,8 +11,8 @@ use quiver_cluster::{
     BOOTSTRAP_ROLE, Database, PG_CATALOG_SCHEMA, Privileges, Securable, TextSearchDefinition, TextSearchKind,
 };
 use quiver_text::{
-    Configuration, Dictionary, PARSER_OID, SIMPLE_TEMPLATE_OID, SNOWBALL_TEMPLATE_OID, TECHNICAL_PARSER_OID,
-    Template,
+    Configuration, Dictionary, PARSER_OID, PARSERS, SIMPLE_TEMPLATE_OID, SNOWBALL_TEMPLATE_OID,
+    TECHNICAL_PARSER_OID, Template,
 };
 
 // The oids of the system catalogs.
@@ -169,8 +169,6 @@ pub(super) fn pg_ts_dict(context: &CatalogContext, rows: &mut Rows<'_>) {
         }
     }
 }
-
-const PARSERS: [(u32, &str); 2] = [(PARSER_OID, "default"), (TECHNICAL_PARSER_OID, "technical")];
 
 /// pg_ts_parser.
 pub(super) fn pg_ts_parser(_: &CatalogContext, rows: &mut Rows<'_>) {

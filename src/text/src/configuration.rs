@@ -15,6 +15,14 @@ pub const PARSER_OID: u32 = 3722;
 const SIMPLE_CONFIGURATION_OID: u32 = 3748;
 /// The oid of the parser `technical`, which PostgreSQL does not use. Its two configurations follow it.
 pub const TECHNICAL_PARSER_OID: u32 = 15_900;
+/// The oids and names of the parsers.
+pub const PARSERS: [(u32, &str); 2] = [(PARSER_OID, "default"), (TECHNICAL_PARSER_OID, "technical")];
+
+/// Splits a text into tokens with one of the [`PARSERS`].
+pub fn parse_with(parser: u32, text: &str) -> impl Iterator<Item = Token<'_>> {
+    let (mut default, mut technical) = (parser::parse(text), technical_parser::parse(text));
+    std::iter::from_fn(move || if parser == TECHNICAL_PARSER_OID { technical.next() } else { default.next() })
+}
 
 /// A configuration that refers to nothing outside itself, so that it can be stored and sent to other nodes.
 /// Configurations with the same mappings are equal.
@@ -69,9 +77,7 @@ impl Configuration {
 
     /// Splits a text into tokens.
     pub(crate) fn parse<'t>(&self, text: &'t str) -> impl Iterator<Item = Token<'t>> + use<'t> {
-        let (mut default, mut technical) = (parser::parse(text), technical_parser::parse(text));
-        let is_technical = self.is_technical;
-        std::iter::from_fn(move || if is_technical { technical.next() } else { default.next() })
+        parse_with(self.parser(), text)
     }
 
     /// Whether BM25 splits words with this letter into characters and their pairs, because its script has no spaces.

@@ -23,7 +23,9 @@ pub mod unaccent;
 mod vector;
 
 pub use analyzer::{Analyzer, DebugRow, Syntax};
-pub use configuration::{BuiltinConfiguration, Configuration, PARSER_OID, TECHNICAL_PARSER_OID};
+pub use configuration::{
+    BuiltinConfiguration, Configuration, PARSER_OID, PARSERS, TECHNICAL_PARSER_OID, parse_with,
+};
 pub use dictionary::{BuiltinDictionary, Dictionary, SIMPLE_TEMPLATE_OID, SNOWBALL_TEMPLATE_OID, Template};
 pub use headline::HeadlineOptions;
 pub use language::Language;

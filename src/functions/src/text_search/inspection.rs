@@ -6,7 +6,7 @@ use crate::{Args, Function};
 use arrow::array::{Array, ArrayBuilder, ArrayRef, Int32Builder, Int64Builder, ListBuilder, StringBuilder};
 use datafusion::logical_expr::Volatility::Immutable;
 use quiver_base::{Error, InterruptPace, Result, SqlState, SqlType};
-use quiver_text::{PARSER_OID, TokenType};
+use quiver_text::{PARSER_OID, PARSERS, TokenType};
 use quiver_types::is_text;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -39,31 +39,36 @@ pub(super) fn of_objects(objects: &Arc<dyn Objects>) -> Vec<Function> {
     ]
 }
 
-/// Raises an error unless the first argument is the name or the oid of the only parser.
-fn check_parser(args: &Args<'_>) -> Result<()> {
+/// Returns the oid of the parser that the first argument names in each row, by name or by oid.
+fn parsers(args: &Args<'_>) -> Result<Vec<Option<u32>>> {
     if !is_text(args.ty(0)) {
-        let other = args.int8(0)?.iter().flatten().find(|oid| *oid != i64::from(PARSER_OID));
-        return other.map_or(Ok(()), |oid| Err(lookup_failed("parser", oid)));
+        let by_oid = |oid: i64| {
+            let found = PARSERS.iter().find(|parser| i64::from(parser.0) == oid);
+            found.map(|parser| parser.0).ok_or_else(|| lookup_failed("parser", oid))
+        };
+        return args.int8(0)?.iter().map(|oid| oid.map(by_oid).transpose()).collect();
     }
     let is = |part: &str, name: &str| {
         let quoted = part.trim().strip_prefix('"').and_then(|part| part.strip_suffix('"'));
         quoted.map_or_else(|| part.trim().eq_ignore_ascii_case(name), |quoted| quoted == name)
     };
-    let is_default = |name: &&str| match name.split_once('.') {
-        Some((schema, name)) => is(schema, "pg_catalog") && is(name, "default"),
-        None => is(name, "default"),
+    let by_name = |written: &str| {
+        let (schema, name) = written.split_once('.').unwrap_or(("pg_catalog", written));
+        let found = PARSERS.iter().find(|parser| is(schema, "pg_catalog") && is(name, parser.1));
+        found.map(|parser| parser.0).ok_or_else(|| {
+            Error::new(SqlState::UNDEFINED_OBJECT, format!("text search parser \"{written}\" does not exist"))
+        })
     };
-    args.text(0)?.iter().flatten().find(|name| !is_default(name)).map_or(Ok(()), |name| {
-        Err(Error::new(SqlState::UNDEFINED_OBJECT, format!("text search parser \"{name}\" does not exist")))
-    })
+    args.text(0)?.iter().map(|name| name.map(by_name).transpose()).collect()
 }
 
 fn parse(args: &Args<'_>) -> Result<ArrayRef> {
-    check_parser(args)?;
+    let parsers = parsers(args)?;
     let (texts, mut pace) = (Argument::texts(args, 1)?, InterruptPace::default());
     let (mut ids, mut tokens) = (Int32Builder::new(), StringBuilder::new());
     let lists = Lists::new(args, |row| {
-        for token in quiver_text::parse(texts.text(row)) {
+        let parser = parsers.get(row).or(parsers.first()).copied().flatten();
+        for token in quiver_text::parse_with(parser.unwrap_or(PARSER_OID), texts.text(row)) {
             pace.step()?;
             ids.append_value(token.kind.id());
             tokens.append_value(token.text);
@@ -74,7 +79,7 @@ fn parse(args: &Args<'_>) -> Result<ArrayRef> {
 }
 
 fn token_types(args: &Args<'_>) -> Result<ArrayRef> {
-    check_parser(args)?;
+    parsers(args)?;
     let (mut ids, mut aliases, mut descriptions) =
         (Int32Builder::new(), StringBuilder::new(), StringBuilder::new());
     let lists = Lists::new(args, |_| {
