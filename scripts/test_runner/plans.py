@@ -110,8 +110,9 @@ def suite(name: str, action: Callable[[Runner], None], *after: str) -> Step:
 
 def tests() -> list[Step]:
     usual = ["-k", f"not ({SLOW_DUMPS})"]
-    # The case of pages expects a scan in index order, which an optional rule chooses.
-    unoptimized = pytest("-k", "not page-fails-on-later-row", "tests/cases", QUIVER_TEST_TOPOLOGY="unoptimized")
+    # These cases expect the use of an index, which an optional rule chooses.
+    by_index = "page-fails-on-later-row or hybrid-index-lost or search-index-limits"
+    unoptimized = pytest("-k", f"not ({by_index})", "tests/cases", QUIVER_TEST_TOPOLOGY="unoptimized")
     drivers = ["-k", "asyncpg or defaults", "tests/clients/test_asyncpg.py", "tests/clients/test_java.py"]
     return [
         BUILD,

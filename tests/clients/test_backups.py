@@ -328,9 +328,14 @@ def test_rows_that_have_expired_since_are_restored_with_a_suspended_time_to_live
         assert "without time zone" in notices.pop()
         db.execute("ALTER DATABASE quiver SET quiver.history_retention = '1h'")
         db.execute("CREATE TABLE t (id int, until timestamptz) WITH (ttl_expiration_expression = until)")
-        db.execute("INSERT INTO t VALUES (1, now() + '5 s'), (2, now() + '5 s'), (3, NULL), (4, now())")
-        then = db.execute("SELECT clock_timestamp()").fetchone()[0]
-        db.execute(f"BACKUP TO '{place}'")
+        # On a busy machine, the rows may expire before the backup has been taken.
+        for life in ["3 s", "15 s", "90 s"]:
+            db.execute("DELETE FROM t")
+            db.execute(f"INSERT INTO t VALUES (1, now() + '{life}'), (2, now() + '{life}'), (3, NULL), (4, now())")
+            then = db.execute("SELECT clock_timestamp()").fetchone()[0]
+            db.execute(f"BACKUP TO '{place}'")
+            if count(db, "t") == 3:
+                break
         waiting.until("the rows expire", lambda: count(db, "t") == 1)
         copies = [f"CREATE TABLE c CLONE t AS OF SYSTEM TIME '{then}'", f"RESTORE TABLE t FROM '{place}' AS c"]
         for statement in copies:

@@ -165,7 +165,7 @@ def test_damage_and_refusals_are_errors_that_are_not_cached(start, bucket, monke
                 patch.setattr(bucket, "read", damaged)
                 db.execute("SELECT body FROM t WHERE id = 321")
                 search(db, 1)
-        with monkeypatch.context() as patch, pytest.raises(psycopg.Error, match="parquet") as refused:
+        with monkeypatch.context() as patch, pytest.raises(psycopg.Error, match="object store refused") as refused:
             patch.setattr(bucket, "refusal", lambda _kind, key: 403 if key.endswith(".parquet") else None)
             search(db, 1)
         assert not refused.value.sqlstate.startswith("XX")
