@@ -53,7 +53,6 @@ pub use names::relations::{RelationName, find_table, find_view, relation_name};
 pub use names::scope::XMAX_COLUMN;
 pub use names::types::{TypeNames, find_domain, find_type};
 pub use operators::quantified::equals_one_of;
-pub use queries::ctes::check_volatile_ctes;
 pub use reads::Reads;
 pub use routines::{
     BoundCall, callee_of, declared_callee, has_call, result_columns, row_type, type_of_routine,

@@ -8,16 +8,15 @@ pub use calls::{
     BLOCKING_CALLS_MAX, CallKind, CallSite, Callee, Calls, EndRequest, Host, Interpreter, Loan, OpenCalls,
     TransactionControl,
 };
-pub use cursors::{Cursors, OpenCursor};
+pub use cursors::{CursorPlace, Cursors, OpenCursor};
 pub use variables::{VariableUse, Variables, transition_variable};
 
 use crate::constraints::PendingChecks;
-use arrow::array::RecordBatch;
 use datafusion::scalar::ScalarValue;
 use quiver_backends::SessionInfo;
 use quiver_base::{MemoryBudget, Reservation};
 use quiver_cluster::{Cluster, ReadView, RowRef, Txn};
-use quiver_exec::Engine;
+use quiver_exec::{CursorRows, Engine, SharedRows};
 use quiver_parser::Extensions;
 use quiver_settings::Settings;
 use quiver_wire::notice::Notice;
@@ -48,8 +47,8 @@ pub struct StatementContext<'a> {
     pub extensions: Arc<Extensions>,
     /// While several parts of one statement write: what they have in common.
     pub modifying_cte: Option<ModifyingCte>,
-    /// The rows of each subquery and WITH query that locks them, while the statement around these runs.
-    pub locked_rows: Vec<Vec<RecordBatch>>,
+    /// Set for a locking query whose rows are fetched one by one. Each row is then locked only when it is fetched.
+    pub cursor: Option<Arc<CursorRows>>,
     /// Foreign keys that wait for the end of the statement or of the transaction.
     pub pending: &'a mut PendingChecks,
     /// Sent before the statement's result.
@@ -85,8 +84,8 @@ pub struct ModifyingCte {
     pub ended: HashSet<RowRef>,
     /// Rows that a part has written.
     pub made: HashSet<RowRef>,
-    /// A row in the view has been changed by another transaction meanwhile: everything has to start over.
-    pub is_outdated: bool,
+    /// The rows of the volatile WITH queries, which several parts may read.
+    pub shared: SharedRows,
     /// For the rows that parts have returned.
     pub memory: Vec<Reservation>,
 }

@@ -108,27 +108,30 @@ impl Backends {
         Ok(Registered { info, backends: self.clone() })
     }
 
-    /// Lets nobody into a database until the result is dropped. `own` is the session that asks. Tells how many others are in it.
-    pub fn close_database(self: &Arc<Self>, database: DatabaseId, own: i32) -> (ClosedDatabase, usize) {
-        let mut sessions = self.sessions.lock();
-        sessions.closed.push(database);
-        let others = sessions.others_in(database, own).count();
-        (ClosedDatabase { backends: self.clone(), database }, others)
+    /// Lets nobody into a database until the result is dropped.
+    pub fn close_database(self: &Arc<Self>, database: DatabaseId) -> ClosedDatabase {
+        self.sessions.lock().closed.push(database);
+        ClosedDatabase { backends: self.clone(), database }
     }
 
-    /// Ends the other sessions of a database; false if some are still there after a while.
-    pub async fn end_others_in(&self, cluster: &Cluster, database: DatabaseId, own: i32) -> bool {
+    /// Tells the sessions of a database, apart from `own`, to end.
+    pub async fn end_others_in(&self, cluster: &Cluster, database: DatabaseId, own: i32) {
         let others: Vec<_> = self.sessions.lock().others_in(database, own).cloned().collect();
         futures::future::join_all(others.iter().map(|info| stop_anywhere(cluster, info, Stop::Terminate)))
             .await;
-        // As long as PostgreSQL waits.
-        for _ in 0..50 {
-            if self.sessions.lock().others_in(database, own).next().is_none() {
-                return true;
+    }
+
+    /// Waits for the sessions of a database, apart from `own`, to end. Returns how many are left after five seconds, which is as long
+    /// as PostgreSQL waits.
+    pub async fn wait_for_others_in(&self, database: DatabaseId, own: i32) -> usize {
+        let others = || self.sessions.lock().others_in(database, own).count();
+        for _ in 0..500 {
+            if others() == 0 {
+                break;
             }
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        false
+        others()
     }
 
     /// All of them.

@@ -16,12 +16,6 @@ pub(super) fn pg_locks(context: &CatalogContext, rows: &mut Rows<'_>) {
             }
             LockTarget::Row | LockTarget::Object => (None, None, [None; 3]),
         };
-        let mode = match (lock.target, lock.exclusive) {
-            (LockTarget::Table(..), false) => "RowExclusiveLock",
-            (LockTarget::Table(..), true) => "AccessExclusiveLock",
-            (_, false) => "ShareLock",
-            (_, true) => "ExclusiveLock",
-        };
         let session = i64::try_from(lock.session).unwrap_or(0);
         rows.push([
             ("locktype", lock.target.kind_name().into()),
@@ -34,7 +28,7 @@ pub(super) fn pg_locks(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("objsubid", kind_number.into()),
             ("virtualtransaction", format!("{session}/1").into()),
             ("pid", session.into()),
-            ("mode", mode.into()),
+            ("mode", lock.mode.into()),
             ("granted", lock.granted.into()),
         ]);
     }

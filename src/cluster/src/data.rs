@@ -6,6 +6,7 @@ use crate::command::{Command, Kind};
 use crate::leases::Leases;
 use crate::oracle::Oracle;
 use crate::requests::{Outcome, Outcomes, Requests};
+use crate::successors::Successors;
 use crate::undecided::UndecidedPublishes;
 use bytes::Bytes;
 use hashbrown::HashMap;
@@ -37,6 +38,8 @@ pub(crate) struct DataGroup {
     pub(crate) temporary_shards: RwLock<HashMap<ShardId, Arc<Shard>>>,
     /// The recent commits of serializable transactions, on the leader.
     pub(crate) serial_history: tokio::sync::Mutex<crate::serializable::History>,
+    /// The row versions that recent commits have replaced, on the leader.
+    pub(crate) successors: Successors,
     last_commit: AtomicU64,
     /// Told whenever it has changed.
     pub(crate) applied: Notify,
@@ -80,6 +83,7 @@ impl DataGroup {
             shards: RwLock::default(),
             temporary_shards: RwLock::default(),
             serial_history: Default::default(),
+            successors: Successors::default(),
             last_commit: AtomicU64::new(0),
             applied: Notify::new(),
             changes: Changes::default(),
@@ -100,6 +104,11 @@ impl DataGroup {
     /// Everything at or below it is applied, so it may be read at.
     pub(crate) fn last_commit(&self) -> Timestamp {
         Timestamp(self.last_commit.load(Ordering::Acquire))
+    }
+
+    /// Forgets the successors of the row versions that no snapshot shows any more.
+    pub(crate) fn trim_successors(&self) {
+        self.successors.trim(self.leases.oldest(|| self.last_commit()));
     }
 
     /// XX001 if the log could not be applied: nothing here may be read or written any more.

@@ -44,6 +44,7 @@ mod simulation;
 mod state_bytes;
 mod stateless;
 mod stats;
+mod successors;
 mod table_options;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -88,6 +89,7 @@ pub use cluster::{Cluster, ClusterConfig, ROW_BYTES_MAX};
 pub use cuts::{Consistency, Cut, Reads};
 pub use layout::{IndexCompiler, KeyPart};
 pub use locks::advisory::{AdvisoryKey, AdvisoryLocks, AdvisoryMode, LockInfo, LockTarget};
+pub use locks::modes::{RowLock, TableLock};
 pub use membership::{NodeStatus, RestoreReport, Served, SessionService, restore};
 pub use monitoring::{Metric, MetricKind, Metrics, MetricsSource, NodeMetrics, RecallResults, Sample};
 pub use nodes::leaderless::Leaderless;
@@ -105,12 +107,10 @@ pub use table_options::{
 pub use txn::new_indexes::NewIndex;
 pub use txn::read::ReadView;
 pub use txn::refused_row::RefusedRow;
+pub use txn::row_locks::{LockWait, Locked, RowLocker, ShardReplaced};
 pub use txn::snapshots::ExportedSnapshot;
 pub use txn::temporary::TemporarySpace;
-pub use txn::{
-    ConflictMode, InsertOutcome, Isolation, LockOutcome, Prior, RowLock, RowRef, RowTry, Savepoint,
-    TableLock, Txn, TxnOptions, Undoable,
-};
+pub use txn::{ConflictMode, InsertOutcome, Isolation, Prior, RowRef, Savepoint, Txn, TxnOptions, Undoable};
 pub use usage::{RelationUsage, Usage};
 pub use workers::{
     FragmentInput, FragmentRunner, NodeShare, QueryNodes, ScanAnswer, SpreadHits, SpreadMode, SpreadScan,

@@ -1,36 +1,35 @@
-//! Locks of the leader, in memory: objects of the catalog, names, keys, rows. FIFO queues, deadlocks found as soon as they close, all freed when
-//! their owner's [`LockSet`] goes. Knows nothing of what the resources are.
+//! The leader's locks on catalog objects, names, keys and rows. They live in memory, and each belongs to a [`LockSet`], which releases
+//! them when it is dropped. This module does not know what the resources are.
 
 pub(crate) mod advisory;
+pub(crate) mod modes;
+mod table;
 
+pub(crate) use modes::Mode;
+pub(crate) use table::ListedLock;
+
+use crate::RowRef;
 use crate::catalog::CatalogObject;
 use crate::locks::advisory::AdvisoryKey;
-use hashbrown::HashMap;
-use hashbrown::hash_map::Entry;
 use parking_lot::Mutex;
-use quiver_base::{DatabaseId, Error, IndexId, Result, RowId, ShardId, SqlState, TableId};
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use quiver_base::{DatabaseId, Error, IndexId, Reservation, Result, SqlState, TableId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::oneshot;
+use table::{Attempt, LockTable, Owner};
 
 /// What is locked. Keys and names go by hash: a collision costs a wait, never a wrong answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Resource {
     /// A table, sequence or view.
     Table(DatabaseId, TableId),
-    /// The part of the lock mode SHARE UPDATE EXCLUSIVE that conflicts with itself, and not with writers.
-    TableMaintenance(DatabaseId, TableId),
-    /// What is said about any other object.
+    /// The definition of any other object.
     Object(CatalogObject),
-    /// That such an object stays: shared by who refers to it, exclusively for who drops it.
+    /// The existence of such an object. DDL that refers to the object shares this lock, and DDL that drops it takes it exclusively.
     Existence(CatalogObject),
     Name(u32, u64),
     Key(IndexId, u64),
-    /// That a key stays: shared by who refers to it, exclusively for who takes it away.
-    Reference(IndexId, u64),
-    Row(ShardId, RowId),
+    Row(RowRef),
     Advisory(AdvisoryKey),
 }
 
@@ -39,303 +38,33 @@ impl Resource {
     pub(crate) fn key(database: DatabaseId, index: IndexId, hash: u64) -> Resource {
         Resource::Key(index, hash ^ u64::from(database.0))
     }
-
-    /// Likewise, the lock on a key that foreign keys refer to.
-    pub(crate) fn reference(database: DatabaseId, index: IndexId, hash: u64) -> Resource {
-        Resource::Reference(index, hash ^ u64::from(database.0))
-    }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
-    Shared,
-    Exclusive,
-}
-
-impl Mode {
-    fn conflicts(self, other: Mode) -> bool {
-        self == Mode::Exclusive || other == Mode::Exclusive
-    }
-}
-
-/// Who holds locks: a set of a session. A session that waits with one set waits with all of them, which is what deadlocks are made
-/// of; sets of no session have one of their own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-struct Owner {
-    session: u64,
-    set: u64,
-}
-
-/// Sessions above this are made up for sets without one.
+/// Sessions with this bit are made up for sets without one.
 const NO_SESSION: u64 = 1 << 63;
-
-#[derive(Debug)]
-struct Waiter {
-    owner: Owner,
-    mode: Mode,
-    granted: oneshot::Sender<()>,
-}
-
-/// A held lock. Most have one holder and no queue, and there may be a million of them.
-#[derive(Debug)]
-struct Slot {
-    mode: Mode,
-    holder: Owner,
-    more: Option<Box<More>>,
-}
-
-#[derive(Debug, Default)]
-struct More {
-    /// Holders besides the first.
-    holders: Vec<Owner>,
-    queue: VecDeque<Waiter>,
-}
-
-impl Slot {
-    fn holders(&self) -> impl Iterator<Item = Owner> + '_ {
-        let others = self.more.iter().flat_map(|more| more.holders.iter().copied());
-        std::iter::once(self.holder).chain(others)
-    }
-
-    fn is_held_only_by(&self, owner: Owner) -> bool {
-        self.holders().all(|holder| holder == owner)
-    }
-
-    fn queue(&self) -> impl Iterator<Item = &Waiter> {
-        self.more.iter().flat_map(|more| more.queue.iter())
-    }
-
-    fn first_waiting(&self) -> Option<(Owner, Mode)> {
-        self.queue().next().map(|waiter| (waiter.owner, waiter.mode))
-    }
-
-    fn more(&mut self) -> &mut More {
-        self.more.get_or_insert_default()
-    }
-}
-
-#[derive(Debug, Default)]
-struct State {
-    slots: HashMap<Resource, Slot>,
-    waiting: BTreeMap<Owner, Resource>,
-}
-
-enum Attempt {
-    /// Taken now.
-    New,
-    /// Was held already.
-    Held,
-    /// Was held shared, and is held exclusively now.
-    Raised,
-    /// In the queue.
-    Queued(oneshot::Receiver<()>),
-}
-
-impl State {
-    fn acquire(&mut self, owner: Owner, resource: Resource, mode: Mode) -> Attempt {
-        let slot = match self.slots.entry(resource) {
-            Entry::Occupied(slot) => slot.into_mut(),
-            Entry::Vacant(place) => {
-                place.insert(Slot { mode, holder: owner, more: None });
-                return Attempt::New;
-            }
-        };
-        let holds = slot.holders().any(|holder| holder == owner);
-        if holds && (slot.mode == Mode::Exclusive || mode == Mode::Shared) {
-            return Attempt::Held;
-        }
-        if holds && slot.is_held_only_by(owner) {
-            slot.mode = Mode::Exclusive;
-            return Attempt::Raised;
-        }
-        if !mode.conflicts(slot.mode) && slot.queue().next().is_none() {
-            slot.more().holders.push(owner);
-            return Attempt::New;
-        }
-        let (granted, receiver) = oneshot::channel();
-        let waiter = Waiter { owner, mode, granted };
-        // Who holds it already must be next, or it and the queue would wait for each other.
-        if holds {
-            slot.more().queue.push_front(waiter);
-        } else {
-            slot.more().queue.push_back(waiter);
-        }
-        self.waiting.insert(owner, resource);
-        Attempt::Queued(receiver)
-    }
-
-    /// Whether the owner holds it then; `held` gets what it did not hold before.
-    fn try_acquire(
-        &mut self,
-        owner: Owner,
-        resource: Resource,
-        mode: Mode,
-        held: &mut Vec<Resource>,
-    ) -> bool {
-        match self.acquire(owner, resource, mode) {
-            Attempt::Held | Attempt::Raised => true,
-            Attempt::New => {
-                held.push(resource);
-                true
-            }
-            Attempt::Queued(_) => {
-                self.leave_queue(owner, resource);
-                false
-            }
-        }
-    }
-
-    /// Takes an owner out of a resource's holders and queue, and lets in who can come next.
-    fn release(&mut self, owner: Owner, resource: Resource) {
-        // Mostly nobody else has ever wanted it, and a transaction may hold a million.
-        if let Entry::Occupied(slot) = self.slots.entry(resource)
-            && slot.get().more.is_none()
-        {
-            if slot.get().holder == owner {
-                slot.remove();
-            }
-            return;
-        }
-        self.leave_queue(owner, resource);
-        let Some(slot) = self.slots.get_mut(&resource) else { return };
-        if let Some(more) = &mut slot.more {
-            more.holders.retain(|holder| *holder != owner);
-        }
-        if slot.holder == owner {
-            match slot.more.as_mut().and_then(|more| more.holders.pop()) {
-                Some(other) => slot.holder = other,
-                None => return self.hand_over(resource),
-            }
-        }
-        self.admit(resource);
-    }
-
-    /// Nobody holds it: to the first in the queue, or away with it.
-    fn hand_over(&mut self, resource: Resource) {
-        let Some(slot) = self.slots.get_mut(&resource) else { return };
-        let Some(waiter) = slot.more.as_mut().and_then(|more| more.queue.pop_front()) else {
-            self.slots.remove(&resource);
-            return;
-        };
-        slot.holder = waiter.owner;
-        slot.mode = waiter.mode;
-        self.waiting.remove(&waiter.owner);
-        // A waiter that gave up releases what it was given when its lock set goes.
-        let _ = waiter.granted.send(());
-        self.admit(resource);
-    }
-
-    /// Lets in from the front of the queue who does not conflict with the holders.
-    fn admit(&mut self, resource: Resource) {
-        let Some(slot) = self.slots.get_mut(&resource) else { return };
-        while let Some((owner, mode)) = slot.first_waiting() {
-            if slot.is_held_only_by(owner) {
-                slot.mode = Mode::Exclusive;
-            } else if mode.conflicts(slot.mode) {
-                return;
-            } else {
-                slot.more().holders.push(owner);
-            }
-            self.waiting.remove(&owner);
-            if let Some(waiter) = slot.more().queue.pop_front() {
-                let _ = waiter.granted.send(());
-            }
-        }
-    }
-
-    fn leave_queue(&mut self, owner: Owner, resource: Resource) {
-        if self.waiting.get(&owner) != Some(&resource) {
-            return;
-        }
-        self.waiting.remove(&owner);
-        if let Some(more) = self.slots.get_mut(&resource).and_then(|slot| slot.more.as_mut()) {
-            more.queue.retain(|waiter| waiter.owner != owner);
-            self.admit(resource);
-        }
-    }
-
-    /// What a session waits for.
-    fn waits_of(&self, session: u64) -> impl Iterator<Item = (Owner, Resource)> + '_ {
-        let sets = Owner { session, set: 0 }..=Owner { session, set: u64::MAX };
-        self.waiting.range(sets).map(|(owner, resource)| (*owner, *resource))
-    }
-
-    /// Whom a session waits for: holders and those before it in the queue, as far as they conflict.
-    fn blockers(&self, session: u64) -> Vec<u64> {
-        let mut blockers = Vec::new();
-        for (owner, resource) in self.waits_of(session) {
-            let Some(slot) = self.slots.get(&resource) else { continue };
-            let waiter = slot.queue().find(|waiter| waiter.owner == owner);
-            let Some(mode) = waiter.map(|waiter| waiter.mode) else { continue };
-            let holders = slot.holders().filter(|_| mode.conflicts(slot.mode));
-            let ahead = slot.queue().take_while(|waiter| waiter.owner != owner);
-            let ahead = ahead.filter(|waiter| mode.conflicts(waiter.mode)).map(|waiter| waiter.owner);
-            blockers
-                .extend(holders.chain(ahead).map(|other| other.session).filter(|other| *other != session));
-        }
-        blockers
-    }
-
-    /// The sessions of a cycle of waits through `start`, in order, if there is one.
-    fn cycle(&self, start: u64) -> Option<Vec<u64>> {
-        let mut seen = HashSet::new();
-        let mut path = vec![(start, self.blockers(start))];
-        while let Some((_, blockers)) = path.last_mut() {
-            match blockers.pop() {
-                Some(next) if next == start => {
-                    return Some(path.into_iter().map(|(session, _)| session).collect());
-                }
-                Some(next) if seen.insert(next) => path.push((next, self.blockers(next))),
-                Some(_) => {}
-                None => {
-                    path.pop();
-                }
-            }
-        }
-        None
-    }
-
-    fn deadlock(&self, cycle: &[u64]) -> Error {
-        let line = |(at, session): (usize, &u64)| {
-            let blocker = cycle[(at + 1) % cycle.len()];
-            let what = match self.waits_of(*session).next().map(|(_, resource)| resource) {
-                Some(Resource::Table(database, table)) => {
-                    format!("AccessExclusiveLock on relation {table} of database {database}")
-                }
-                Some(Resource::Object(object) | Resource::Existence(object)) => {
-                    format!("AccessExclusiveLock on {object}")
-                }
-                Some(Resource::Name(schema, _)) => format!("ExclusiveLock on a name of schema {schema}"),
-                Some(Resource::Advisory(key)) => format!("ExclusiveLock on advisory lock {key}"),
-                _ => format!("ShareLock on transaction {blocker}"),
-            };
-            format!("Process {session} waits for {what}; blocked by process {blocker}.")
-        };
-        let detail: Vec<String> = cycle.iter().enumerate().map(line).collect();
-        Error::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
-            .with_detail(detail.join("\n"))
-            .with_hint("See server log for query details.")
-    }
-}
+/// The memory of one held lock, in bytes: its slot in the table and its place in the list of its owner.
+const LOCK_BYTES: usize = 112;
+/// The most locks that are handled without letting other sessions at the table.
+const LOCKS_AT_ONCE: usize = 4_096;
 
 /// All locks of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Locks {
-    state: Mutex<State>,
+    table: Mutex<LockTable>,
     next_set: AtomicU64,
 }
 
 impl Locks {
-    /// A set of locks of a session; 0: of none.
+    /// A set of locks of a session, or of none if that is 0.
     pub(crate) fn new_set(self: &Arc<Self>, session: u64) -> LockSet {
         let set = self.next_set.fetch_add(1, Ordering::Relaxed) + 1;
         let session = if session == 0 { NO_SESSION | set } else { session };
-        LockSet { locks: self.clone(), owner: Owner { session, set }, held: Vec::new(), gained: 0 }
+        LockSet::new(self.clone(), Owner { session, set }, Held::default())
     }
 
-    /// Whom a session waits for: others' sessions.
+    /// The other sessions that a session waits for.
     pub(crate) fn blockers(&self, session: u64) -> Vec<u64> {
-        let mut blockers = self.state.lock().blockers(session);
+        let mut blockers = self.table.lock().blockers(session);
         blockers.sort_unstable();
         blockers.dedup();
         blockers.retain(|session| session & NO_SESSION == 0);
@@ -344,216 +73,251 @@ impl Locks {
 
     /// The resource that a session waits for.
     pub(crate) fn awaited(&self, session: u64) -> Option<Resource> {
-        self.state.lock().waits_of(session).next().map(|(_, resource)| resource)
+        self.table.lock().awaited(session)
     }
 
-    /// Locks that are held or waited for. Those of keys and rows, of which there may be a million, only if somebody waits.
+    /// The locks that sessions hold or wait for. Those of keys and rows are listed only if somebody waits.
     pub(crate) fn list(&self) -> Vec<ListedLock> {
-        let state = self.state.lock();
-        let mut list = Vec::new();
-        for (resource, slot) in &state.slots {
-            let is_many = matches!(resource, Resource::Key(..) | Resource::Reference(..) | Resource::Row(..));
-            if is_many && slot.first_waiting().is_none() {
-                continue;
-            }
-            let listed = |owner: Owner, mode, granted| ListedLock {
-                resource: *resource,
-                session: owner.session,
-                exclusive: mode == Mode::Exclusive,
-                granted,
-            };
-            list.extend(slot.holders().map(|owner| listed(owner, slot.mode, true)));
-            list.extend(slot.queue().map(|waiter| listed(waiter.owner, waiter.mode, false)));
-        }
+        let mut list = self.table.lock().list();
         list.retain(|lock| lock.session & NO_SESSION == 0);
         list
     }
 
-    /// Locked resources, and owners that wait.
+    /// The numbers of locked resources and of owners that wait.
     pub(crate) fn counts(&self) -> (usize, usize) {
-        let state = self.state.lock();
-        (state.slots.len(), state.waiting.len())
+        self.table.lock().counts()
     }
 
-    #[cfg(test)]
-    fn is_empty(&self) -> bool {
-        let state = self.state.lock();
-        state.slots.is_empty() && state.waiting.is_empty()
+    /// The resource under which the locks on this one are kept. The versions of a row may share one.
+    pub(crate) fn resolve(&self, resource: Resource) -> Resource {
+        self.table.lock().resolve(resource)
+    }
+
+    /// Lets new row versions inherit the holders and waiters of the old ones. The transaction that has replaced them calls this before
+    /// it commits.
+    pub(crate) fn pass_on(&self, mut versions: impl ExactSizeIterator<Item = (RowRef, RowRef)>) {
+        while versions.len() > 0 {
+            let mut table = self.table.lock();
+            versions.by_ref().take(LOCKS_AT_ONCE).for_each(|(old, new)| table.pass_on(old, new));
+        }
+    }
+
+    /// The same for one row, by a transaction that may have locked it only after that call.
+    pub(crate) fn extend_to(&self, old: RowRef, new: RowRef) {
+        self.table.lock().extend_to(old, new);
     }
 }
 
-/// A lock as pg_locks shows it.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ListedLock {
-    pub(crate) resource: Resource,
-    pub(crate) session: u64,
-    pub(crate) exclusive: bool,
-    pub(crate) granted: bool,
-}
-
-/// What one transaction holds. Freed on drop.
+/// The locks of one transaction, or the advisory locks of one session. The tasks of a running plan may share a set.
 #[derive(Debug)]
 pub(crate) struct LockSet {
     locks: Arc<Locks>,
     owner: Owner,
-    /// May name what is still waited for or was given up: releasing checks.
-    held: Vec<Resource>,
-    gained: u64,
+    /// Locked before the table, if both are needed.
+    held: Mutex<Held>,
+    /// A set is in one queue at a time.
+    turn_to_wait: tokio::sync::Mutex<()>,
 }
 
-/// Leaves the queue if the wait ends in any way but by getting the lock.
-struct WaitGuard<'a>(&'a Locks, Owner, Resource);
+#[derive(Debug, Default)]
+struct Held {
+    /// In the order of the requests. It includes those that are still waiting or were given up, whose release does nothing.
+    list: Vec<(Resource, Mode)>,
+    gained: u64,
+    memory: Option<Reservation>,
+    /// Set when the transaction has ended, although one of its plans may still be running.
+    is_closed: bool,
+}
 
-impl Drop for WaitGuard<'_> {
-    fn drop(&mut self) {
-        self.0.state.lock().leave_queue(self.1, self.2);
+impl Held {
+    fn push(&mut self, resource: Resource, mode: Mode) {
+        self.list.push((resource, mode));
+        self.gained += 1;
     }
 }
 
+/// Leaves the queue if the wait ends in any way but by getting the lock.
+struct WaitGuard<'a>(&'a LockSet, Resource);
+
+impl Drop for WaitGuard<'_> {
+    fn drop(&mut self) {
+        self.0.locks.table.lock().leave_queue(self.0.owner, self.1);
+    }
+}
+
+/// How a request has been granted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Grant {
+    /// The set held the lock already.
+    Held,
+    /// The lock is new, and is kept under this resource.
+    New(Resource),
+}
+
 impl LockSet {
-    /// Takes all of `resources`, one after the other, waiting where others hold them. Returns whether it waited.
+    fn new(locks: Arc<Locks>, owner: Owner, held: Held) -> LockSet {
+        LockSet { locks, owner, held: Mutex::new(held), turn_to_wait: tokio::sync::Mutex::default() }
+    }
+
+    /// Counts the memory of the locks in this reservation.
+    pub(crate) fn count_in(&self, memory: Reservation) {
+        self.held.lock().memory = Some(memory);
+    }
+
+    /// Reserves the memory for more locks. A transaction may hold millions of them on keys and rows.
+    pub(crate) fn reserve(&self, locks: usize) -> Result<()> {
+        let Held { list, memory: Some(memory), .. } = &mut *self.held.lock() else { return Ok(()) };
+        match ((list.len() + locks) * LOCK_BYTES).saturating_sub(memory.bytes()) {
+            0 => Ok(()),
+            lacking => memory.try_grow("a transaction's locks", lacking),
+        }
+    }
+
+    /// Takes resources in order, up to the first that is not free, which is returned. `granted` is told of the others.
+    pub(crate) fn try_acquire_each(
+        &self,
+        resources: &mut impl Iterator<Item = Resource>,
+        mode: Mode,
+        mut granted: impl FnMut(Grant),
+    ) -> Option<Resource> {
+        let (mut held, mut table) = (self.held.lock(), self.locks.table.lock());
+        resources.find(|wanted| {
+            let resource = table.resolve(*wanted);
+            match if held.is_closed { Attempt::Busy(0) } else { table.attempt(self.owner, resource, mode) } {
+                Attempt::Busy(_) => return true,
+                Attempt::Held => granted(Grant::Held),
+                Attempt::Granted => {
+                    held.push(resource, mode);
+                    granted(Grant::New(resource));
+                }
+            }
+            false
+        })
+    }
+
+    /// Takes a resource if that needs no wait.
+    pub(crate) fn try_acquire(&self, resource: Resource, mode: Mode) -> Option<Grant> {
+        let mut grant = None;
+        self.try_acquire_each(&mut std::iter::once(resource), mode, |it| grant = Some(it));
+        grant
+    }
+
+    /// Takes all of `resources` in order, and waits where others hold them. Returns whether it had to wait.
     pub(crate) async fn acquire(
-        &mut self,
+        &self,
         resources: impl IntoIterator<Item = Resource, IntoIter: Send>,
         mode: Mode,
         timeout: Option<Duration>,
     ) -> Result<bool> {
-        let mut resources = resources.into_iter();
-        let mut waited = false;
-        while self.acquire_some(&mut resources, mode, timeout).await? {
+        let (mut resources, mut waited) = (resources.into_iter(), false);
+        while let Some(busy) = self.try_acquire_each(&mut resources, mode, drop) {
+            Box::pin(self.wait_for(busy, mode, timeout)).await?;
             waited = true;
         }
         Ok(waited)
     }
 
-    /// Takes resources up to and including the first that it has to wait for. Returns whether there was one; if not, it has all.
-    pub(crate) async fn acquire_some(
-        &mut self,
-        resources: &mut (impl Iterator<Item = Resource> + Send),
+    /// Takes a resource, and waits if others hold it. Fails with 40P01 on a deadlock, and with 55P03 after the timeout.
+    pub(crate) async fn wait_for(
+        &self,
+        wanted: Resource,
         mode: Mode,
         timeout: Option<Duration>,
-    ) -> Result<bool> {
-        let Some((resource, granted)) = self.acquire_free(resources, mode)? else { return Ok(false) };
-        let guard = WaitGuard(&self.locks, self.owner, resource);
+    ) -> Result<Grant> {
+        let _turn = self.turn_to_wait.lock().await;
+        let (resource, granted) = {
+            let (mut held, mut table) = (self.held.lock(), self.locks.table.lock());
+            if held.is_closed {
+                return Err(Error::new(SqlState::QUERY_CANCELED, "the transaction has ended"));
+            }
+            let resource = table.resolve(wanted);
+            let granted = match table.attempt(self.owner, resource, mode) {
+                Attempt::Held => return Ok(Grant::Held),
+                Attempt::Granted => None,
+                Attempt::Busy(position) => Some(table.enqueue((self.owner, mode), resource, position)?),
+            };
+            held.push(resource, mode);
+            (resource, granted)
+        };
+        let Some(granted) = granted else { return Ok(Grant::New(resource)) };
+        let _guard = WaitGuard(self, resource);
         let granted = match timeout {
             Some(limit) => tokio::time::timeout(limit, granted).await.map_err(|_| {
                 Error::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout")
             })?,
             None => granted.await,
         };
-        drop(guard);
-        granted.map_err(|_| Error::internal("a lock's queue is gone"))?;
-        Ok(true)
+        granted.map_err(|_| Error::new(SqlState::QUERY_CANCELED, "the request for a lock was withdrawn"))?;
+        Ok(Grant::New(resource))
     }
 
-    /// Frees what was taken after a [`LockSet::mark`] and is needed no more; returns how many locks.
-    pub(crate) fn release_since(&mut self, mark: usize, is_done_with: impl Fn(&Resource) -> bool) -> usize {
-        let mut state = self.locks.state.lock();
-        let later = self.held.split_off(mark.min(self.held.len()));
-        let mut released = 0;
-        for resource in later {
-            if is_done_with(&resource) {
-                released += 1;
-                state.release(self.owner, resource);
-            } else {
-                self.held.push(resource);
-            }
-        }
-        released
-    }
-
-    /// Takes resources up to the first that is not free, which is returned.
-    pub(crate) fn try_acquire_all(&mut self, resources: &[Resource], mode: Mode) -> Option<Resource> {
-        let LockSet { locks, owner, held, .. } = self;
-        let mut state = locks.state.lock();
-        resources.iter().copied().find(|resource| !state.try_acquire(*owner, *resource, mode, held))
-    }
-
-    /// All that is held, for somebody else to free.
-    pub(crate) fn take(&mut self) -> LockSet {
-        let held = std::mem::take(&mut self.held);
-        LockSet { locks: self.locks.clone(), owner: self.owner, held, gained: self.gained }
-    }
-
-    /// How often it came to hold something, or to hold it exclusively.
-    pub(crate) fn gained(&self) -> u64 {
-        self.gained
-    }
-
-    /// What is held so far.
+    /// The position of the next lock, for [`LockSet::release_since`].
     pub(crate) fn mark(&self) -> usize {
-        self.held.len()
+        self.held.lock().list.len()
     }
 
-    /// Takes what is free; stops at the first that is not, with a place in its queue.
-    fn acquire_free(
-        &mut self,
-        resources: &mut impl Iterator<Item = Resource>,
-        mode: Mode,
-    ) -> Result<Option<(Resource, oneshot::Receiver<()>)>> {
-        let mut state = self.locks.state.lock();
-        for resource in resources {
-            match state.acquire(self.owner, resource, mode) {
-                Attempt::Held => continue,
-                Attempt::Raised => {}
-                Attempt::New => self.held.push(resource),
-                Attempt::Queued(granted) => {
-                    if let Some(cycle) = state.cycle(self.owner.session) {
-                        let error = state.deadlock(&cycle);
-                        state.leave_queue(self.owner, resource);
-                        return Err(error);
-                    }
-                    self.held.push(resource);
-                    self.gained += 1;
-                    return Ok(Some((resource, granted)));
-                }
+    /// Releases some of the locks that were taken after a mark.
+    pub(crate) fn release_since(&self, mark: usize, is_done_with: impl Fn(Resource, Mode) -> bool) {
+        let Held { list, memory, .. } = &mut *self.held.lock();
+        let since = mark.min(list.len())..;
+        self.release_all(
+            &list.extract_if(since, |(resource, mode)| is_done_with(*resource, *mode)).collect::<Vec<_>>(),
+        );
+        if let Some(memory) = memory {
+            memory.shrink(memory.bytes().saturating_sub(list.len() * LOCK_BYTES));
+        }
+    }
+
+    fn release_all(&self, locks: &[(Resource, Mode)]) {
+        for piece in locks.chunks(LOCKS_AT_ONCE) {
+            let mut table = self.locks.table.lock();
+            for (resource, mode) in piece {
+                // A task of a cancelled statement may not have left its queue yet, and must not get the lock later.
+                table.leave_queue(self.owner, *resource);
+                table.release(self.owner, *resource, *mode);
             }
-            self.gained += 1;
         }
-        Ok(None)
     }
 
-    /// Takes a resource if that needs no wait. Returns whether it holds it.
-    pub(crate) fn try_acquire(&mut self, resource: Resource, mode: Mode) -> bool {
-        self.locks.state.lock().try_acquire(self.owner, resource, mode, &mut self.held)
-    }
-
-    /// Gives one resource back.
-    pub(crate) fn release(&mut self, resource: Resource) {
-        self.held.retain(|held| *held != resource);
-        self.locks.state.lock().release(self.owner, resource);
-    }
-
-    /// Makes an exclusive lock that this set holds a shared one.
-    pub(crate) fn downgrade(&mut self, resource: Resource) {
-        let mut state = self.locks.state.lock();
-        if let Some(slot) = state.slots.get_mut(&resource)
-            && slot.is_held_only_by(self.owner)
-        {
-            slot.mode = Mode::Shared;
-            state.admit(resource);
+    /// Undoes a recent grant.
+    pub(crate) fn give_back(&self, grant: Grant, mode: Mode) {
+        let Grant::New(resource) = grant else { return };
+        let mut held = self.held.lock();
+        if let Some(at) = held.list.iter().rposition(|it| *it == (resource, mode)) {
+            self.release_all(&[held.list.remove(at)]);
         }
+    }
+
+    /// Replaces the locks on a resource with one in a weaker mode.
+    pub(crate) fn downgrade(&self, resource: Resource, mode: Mode) {
+        let mut held = self.held.lock();
+        held.list.retain(|(it, _)| *it != resource);
+        held.list.push((resource, mode));
+        self.locks.table.lock().downgrade(self.owner, resource, mode);
+    }
+
+    /// Ends the set, and returns its locks as a set that releases them when it is dropped.
+    pub(crate) fn close(&self) -> LockSet {
+        let held = std::mem::replace(&mut *self.held.lock(), Held { is_closed: true, ..Held::default() });
+        LockSet::new(self.locks.clone(), self.owner, held)
+    }
+
+    /// The number of locks that it has gained so far, including those that it has released since.
+    pub(crate) fn gained(&self) -> u64 {
+        self.held.lock().gained
     }
 
     /// Whether it holds the resource at least so strongly.
     pub(crate) fn holds(&self, resource: Resource, mode: Mode) -> bool {
-        let state = self.locks.state.lock();
-        state.slots.get(&resource).is_some_and(|slot| {
-            (slot.mode == Mode::Exclusive || mode == Mode::Shared)
-                && slot.holders().any(|holder| holder == self.owner)
-        })
+        let table = self.locks.table.lock();
+        table.holds(self.owner, table.resolve(resource), mode)
     }
 }
 
 impl Drop for LockSet {
     fn drop(&mut self) {
-        // In pieces, so that a bulk load's many locks do not stop everybody else.
-        for piece in self.held.chunks(4_096) {
-            let mut state = self.locks.state.lock();
-            for resource in piece {
-                state.release(self.owner, *resource);
-            }
-        }
+        let list = std::mem::take(&mut self.held.get_mut().list);
+        self.release_all(&list);
     }
 }
 

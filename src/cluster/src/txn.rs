@@ -19,6 +19,7 @@ pub(crate) mod read;
 mod reader;
 mod references;
 pub(crate) mod refused_row;
+pub(crate) mod row_locks;
 pub(crate) mod snapshots;
 pub(crate) mod temporary;
 mod validation;
@@ -28,7 +29,6 @@ use crate::cluster::Cluster;
 use crate::cuts::{Cut, Reads};
 use crate::data::{DataGroup, FIRST_TEMPORARY_SHARD};
 use crate::leases::Lease;
-use crate::locks::{LockSet, Mode, Resource};
 use crate::serializable::Footprint;
 use crate::txn::read::SnapshotSource;
 use crate::{Catalog, CatalogEdit, Database, ReadView, Table};
@@ -36,10 +36,11 @@ use buffer::Buffer;
 use own_keys::OwnKeys;
 use parking_lot::Mutex;
 use quiver_base::{
-    DatabaseId, Error, GroupId, IndexId, MemoryBudget, Reservation, Result, RowId, ShardId, SqlState,
-    TableId, Term, TxnId,
+    DatabaseId, Error, GroupId, IndexId, MemoryBudget, Reservation, Result, RowId, ShardId, SqlState, Term,
+    TxnId,
 };
 use quiver_storage::TableLayout;
+use row_locks::TxnLocks;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -73,46 +74,8 @@ pub struct TxnOptions {
     pub reads: Reads,
 }
 
-/// How rows are locked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RowLock {
-    /// Others may lock them so too, and nobody may change them: FOR SHARE.
-    Shared,
-    /// For who changes them, and FOR UPDATE.
-    Exclusive,
-}
-
-impl RowLock {
-    fn mode(self) -> Mode {
-        match self {
-            RowLock::Shared => Mode::Shared,
-            RowLock::Exclusive => Mode::Exclusive,
-        }
-    }
-}
-
-/// A table lock, held to the end of the transaction. Plain reads take none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TableLock {
-    /// What INSERT, UPDATE, DELETE and SELECT FOR UPDATE take.
-    Shared,
-    /// A shared lock that only one transaction can have.
-    Maintenance,
-    /// What DDL takes.
-    Exclusive,
-}
-
-impl TableLock {
-    fn resources(self, database: DatabaseId, table: TableId) -> impl Iterator<Item = (Resource, Mode)> {
-        let mode = if self == TableLock::Exclusive { Mode::Exclusive } else { Mode::Shared };
-        let maintenance = (self == TableLock::Maintenance)
-            .then_some((Resource::TableMaintenance(database, table), Mode::Exclusive));
-        maintenance.into_iter().chain([(Resource::Table(database, table), mode)])
-    }
-}
-
 /// A row version somewhere in a table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RowRef {
     /// The shard that holds the row.
     pub shard: ShardId,
@@ -149,27 +112,6 @@ pub struct InsertOutcome {
     pub conflicts: Vec<(usize, Prior)>,
 }
 
-/// Whether locked rows are still what the statement saw.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LockOutcome {
-    /// All of them: go on.
-    Unchanged,
-    /// Another transaction changed some and committed. READ COMMITTED: call [`Txn::begin_statement`] and run the statement again;
-    /// locks taken stay.
-    Changed,
-}
-
-/// What came of an attempt to lock a row without a wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RowTry {
-    /// It is locked.
-    Locked,
-    /// Another transaction holds it.
-    Busy,
-    /// Another transaction changed it and committed. Call [`Txn::begin_statement`] and run the statement again.
-    Changed,
-}
-
 /// A point to roll back to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Savepoint(pub(crate) usize);
@@ -181,9 +123,10 @@ pub struct Txn {
     group: Arc<DataGroup>,
     database_id: DatabaseId,
     options: TxnOptions,
-    locks: LockSet,
-    /// The terms in which locks were taken: a commit in another is refused.
-    term: Option<Term>,
+    locks: Arc<TxnLocks>,
+    /// The term in which this node was the leader when it took the snapshot, or 0.
+    snapshot_term: Term,
+    /// The term in which catalog objects were locked. A commit in another one is refused.
     meta_term: Option<Term>,
     buffer: Buffer,
     own_keys: OwnKeys,
@@ -215,7 +158,8 @@ pub struct Txn {
     installs: u64,
     savepoints: Vec<Mark>,
     memory: Reservation,
-    lock_memory: Reservation,
+    /// For what it remembers of ended rows and deferred keys.
+    bookkeeping: Reservation,
     /// The session's own transactional state.
     undoable: Option<Arc<dyn Undoable>>,
     /// Dropped with the transaction.
@@ -237,6 +181,7 @@ struct Mark {
     writes: usize,
     edits: usize,
     undoable: usize,
+    locks: usize,
 }
 
 /// A list of actions that a session keeps for its transaction, and that a rollback to a savepoint shortens.
@@ -247,10 +192,8 @@ pub trait Undoable: Send + Sync + std::fmt::Debug {
     fn truncate(&self, position: usize);
 }
 
-/// What one held lock costs, in bytes: its slot in the table and its place in the list of its owner.
-const LOCK_BYTES: usize = 96;
-/// What remembering one ended row costs, in bytes.
-const DELETE_BYTES: usize = 32;
+/// What remembering one ended row and its successor costs, in bytes.
+const DELETE_BYTES: usize = 64;
 
 impl Txn {
     pub(crate) fn new(cluster: Arc<Cluster>, database_id: DatabaseId, options: TxnOptions) -> Txn {
@@ -262,15 +205,15 @@ impl Txn {
         let group = cluster.data_group(database.group);
         let installs = group.installs();
         let lease = Arc::new(group.leases.take(|| group.last_commit()));
-        let (memory, lock_memory) = (cluster.memory().empty(), cluster.memory().empty());
-        let locks = cluster.locks.new_set(options.session);
+        let (memory, bookkeeping) = (cluster.memory().empty(), cluster.memory().empty());
+        let locks = TxnLocks::new(&cluster, database_id, &options);
         Txn {
             cluster,
             group,
             database_id,
             options,
             locks,
-            term: None,
+            snapshot_term: Term(0),
             meta_term: None,
             buffer: Buffer::default(),
             own_keys: OwnKeys::default(),
@@ -293,7 +236,7 @@ impl Txn {
             installs,
             savepoints: Vec::new(),
             memory,
-            lock_memory,
+            bookkeeping,
             undoable: None,
             kept: Vec::new(),
             temporary: None,
@@ -306,7 +249,8 @@ impl Txn {
 
     /// Reserves its rows and locks from `memory` in place of the node's. Call it before the first statement.
     pub fn reserve_from(&mut self, memory: &Arc<MemoryBudget>) {
-        (self.memory, self.lock_memory) = (memory.empty(), memory.empty());
+        (self.memory, self.bookkeeping) = (memory.empty(), memory.empty());
+        self.locks.set.count_in(memory.empty());
     }
 
     /// Takes the snapshot that the next statement reads: a new one under READ COMMITTED, the first again otherwise.
@@ -332,6 +276,9 @@ impl Txn {
             // The lease that the transaction began with will do if that was just now and nothing was committed since.
             let will_do =
                 !self.has_snapshot && self.lease.read_ts == self.group.last_commit() && self.lease.is_new();
+            if reads_newest {
+                self.snapshot_term = *self.group.term.borrow();
+            }
             if reads_newest && !will_do {
                 self.lease = Arc::new(self.group.leases.take(|| self.group.last_commit()));
             }
@@ -389,7 +336,7 @@ impl Txn {
 
     /// How long it waits for a lock from now on.
     pub fn set_lock_timeout(&mut self, timeout: Option<Duration>) {
-        self.options.lock_timeout = timeout;
+        self.locks.set_timeout(timeout);
     }
 
     /// What the current statement sees, own writes included.
@@ -403,11 +350,13 @@ impl Txn {
     }
 
     fn view(&self, lease: Arc<Lease>, footprint: Option<Arc<Mutex<Footprint>>>) -> ReadView {
-        let (catalog, layouts) = (self.catalog.clone(), self.cluster.layouts.clone());
         let first = self.snapshot_catalog.clone().filter(|_| Arc::ptr_eq(&lease, &self.lease));
-        let source =
-            SnapshotSource { catalogs: first.map(|first| [first, self.base.clone()]), ..self.source() };
-        ReadView::new(catalog, self.database.clone(), source, lease, layouts, self.clock_us, footprint)
+        ReadView::new(self, SnapshotSource { first, ..self.source() }, lease, footprint)
+    }
+
+    /// Whether each statement takes a new snapshot.
+    pub fn reads_committed(&self) -> bool {
+        self.options.isolation == Isolation::ReadCommitted && !self.is_reader
     }
 
     /// The catalog with own DDL.
@@ -431,7 +380,9 @@ impl Txn {
             staged: self.staged,
             own: self.buffer.written().clone(),
             installs: self.installs,
-            catalogs: None,
+            term: self.snapshot_term,
+            base: self.base.clone(),
+            first: None,
         }
     }
 
@@ -448,13 +399,8 @@ impl Txn {
         self.kept.push(Box::new(held));
     }
 
-    fn pin_term(&mut self) -> Result<Term> {
-        let term = match self.term {
-            Some(term) => term,
-            None => self.group.leader_term()?,
-        };
-        self.term = Some(term);
-        Ok(term)
+    fn pin_term(&self) -> Result<Term> {
+        self.locks.pin_term(&self.group)
     }
 
     fn pin_meta_term(&mut self) -> Result<Term> {
@@ -467,13 +413,7 @@ impl Txn {
     }
 
     fn refuse_read_only(&self) -> Result<()> {
-        if self.options.read_only {
-            return Err(Error::new(
-                SqlState::READ_ONLY_SQL_TRANSACTION,
-                "cannot execute a write in a read-only transaction",
-            ));
-        }
-        Ok(())
+        if self.options.read_only { Err(read_only()) } else { Ok(()) }
     }
 
     fn is_own(&self, row: &RowRef) -> bool {
@@ -499,6 +439,7 @@ impl Txn {
     /// Ends locked row versions. Rows named twice are ended once. Returns how many.
     pub async fn delete(&mut self, table: &Arc<Table>, rows: &[RowRef]) -> Result<usize> {
         self.begin_write(table).await?;
+        self.lock_for_removal(table, rows).await?;
         self.note_ended(table, rows)?;
         let ended = self.end_rows(rows)?;
         self.cluster.usage().deleted(self.database_id, table.id, ended);
@@ -507,7 +448,7 @@ impl Txn {
     }
 
     fn end_rows(&mut self, rows: &[RowRef]) -> Result<usize> {
-        self.lock_memory.try_grow("a transaction's deletes", rows.len() * DELETE_BYTES)?;
+        self.bookkeeping.try_grow("a transaction's deletes", rows.len() * DELETE_BYTES)?;
         let mut by_shard: BTreeMap<ShardId, Vec<RowId>> = BTreeMap::new();
         for row in rows {
             by_shard.entry(row.shard).or_default().push(row.row);
@@ -537,11 +478,12 @@ impl Txn {
     /// A point to come back to.
     pub fn savepoint(&mut self) -> Savepoint {
         let undoable = self.undoable.as_ref().map_or(0, |actions| actions.position());
-        self.savepoints.push(Mark { writes: self.buffer.position(), edits: self.edits.len(), undoable });
+        let (writes, edits, locks) = (self.buffer.position(), self.edits.len(), self.locks.set.mark());
+        self.savepoints.push(Mark { writes, edits, undoable, locks });
         Savepoint(self.savepoints.len() - 1)
     }
 
-    /// Undoes what came after. Locks stay, and so does the savepoint.
+    /// Undoes what came after, and releases the locks that were taken since. The savepoint stays.
     pub fn rollback_to(&mut self, savepoint: Savepoint) {
         let Some(mark) = self.savepoints.get(savepoint.0).copied() else { return };
         self.savepoints.truncate(savepoint.0 + 1);
@@ -553,6 +495,10 @@ impl Txn {
         self.duplicates.reopen();
         if let Some(actions) = &self.undoable {
             actions.truncate(mark.undoable);
+        }
+        // A reader shares the locks of the transaction that it was made from.
+        if !self.is_reader {
+            self.locks.set.release_since(mark.locks, |_, _| true);
         }
     }
 
@@ -581,7 +527,13 @@ impl Drop for Txn {
             self.cluster.live_staged.lock().remove(&txn);
             self.cluster.upkeep.wake();
         }
+        // A cursor's plan may still refer to the locks.
+        drop(self.locks.set.close());
     }
+}
+
+fn read_only() -> Error {
+    Error::new(SqlState::READ_ONLY_SQL_TRANSACTION, "cannot execute a write in a read-only transaction")
 }
 
 fn outdated(table: &Table) -> Error {

@@ -1,8 +1,10 @@
 //! The state that a running query needs besides its plan. It is an extension of DataFusion's session config, so that a plan holds
 //! no snapshot and can be reused.
 
+use crate::cursor_rows::CursorRows;
 use crate::generated_rows::GeneratedRows;
 use crate::settings::{MergeJoins, Methods, RecheckSettings, SearchSettings};
+use crate::shared_rows::SharedRows;
 use arrow::record_batch::RecordBatch;
 use datafusion::execution::TaskContext;
 use datafusion::prelude::SessionConfig;
@@ -32,10 +34,14 @@ pub struct QueryContext {
     pub session_inputs: Arc<dyn SessionInputs>,
     /// Set when the statement is cancelled or timed out: blocking work stops at its next batch with 57014.
     pub cancel: Arc<AtomicBool>,
-    /// Rows that were found before the plan runs: see [`crate::WorkTable::given`].
+    /// The rows of the leaves of a plan that rechecks locked rows.
     pub given: Vec<Vec<RecordBatch>>,
     /// The system relations that the statement has scanned in full.
     pub generated: GeneratedRows,
+    /// The results of the queries that run at most once in the statement.
+    pub shared: SharedRows,
+    /// Set if the client fetches the rows one by one, so that each is locked only when it is fetched.
+    pub cursor: Option<Arc<CursorRows>>,
 }
 
 quiver_base::opaque_debug!(QueryContext);
@@ -233,6 +239,28 @@ pub fn off_the_runtime<T>(work: impl FnOnce() -> T) -> T {
         Ok(tokio::runtime::RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
         _ => work(),
     }
+}
+
+/// The context of a task that runs on the statement's own node.
+pub(crate) fn query_context(task: &TaskContext) -> datafusion::error::Result<Arc<QueryContext>> {
+    task.session_config()
+        .get_extension()
+        .ok_or_else(|| to_datafusion(Error::internal("a plan runs outside of a statement")))
+}
+
+/// A task like another one, but with this context.
+pub(crate) fn with_context(task: &TaskContext, context: QueryContext) -> Arc<TaskContext> {
+    let config = task.session_config().clone().with_extension(Arc::new(context));
+    Arc::new(TaskContext::new(
+        None,
+        task.session_id(),
+        config,
+        Default::default(),
+        Default::default(),
+        Default::default(),
+        Default::default(),
+        task.runtime_env(),
+    ))
 }
 
 /// The statement that a task runs for.

@@ -11,6 +11,7 @@
 //! | `index_plans` | Rules that let sorts, limits and aggregates use indexes |
 //! | `joins` | The order, the sides and the methods of joins |
 //! | `search` | Vector searches, BM25 searches and rank fusion |
+//! | `effects` | Row locks, and the queries and functions that must run once and only on demand |
 //! | `operators` | General physical operators that DataFusion lacks |
 //! | `system` | Scans of system relations, with lookups by oid and name |
 //! | `correlated` | Lateral joins and correlated subqueries |
@@ -25,7 +26,9 @@ mod bm25;
 mod compile_index;
 mod context;
 mod correlated;
+mod cursor_rows;
 mod distributed;
+mod effects;
 mod engine;
 mod expressions;
 mod generated_rows;
@@ -42,6 +45,7 @@ mod recursion;
 mod scan;
 mod search;
 mod settings;
+mod shared_rows;
 mod short_circuit;
 mod simplify;
 mod system;
@@ -55,6 +59,9 @@ pub use bm25::{IndexScope, bm25_score, is_bm25_score, to_bm25query};
 pub use compile_index::{compile_index, compile_key};
 pub use context::{QueryContext, SessionInputs, off_the_runtime};
 pub use correlated::{is_correlated, is_volatile, outer_columns};
+pub use cursor_rows::{CursorRows, LockedRows};
+pub use effects::lock_rows::{LockedScan, is_lock_rows, lock_rows, locks_rows};
+pub use effects::shared_query::{shared_input, shared_query};
 pub use engine::{Engine, evaluate};
 pub use expressions::lists::one_of;
 pub use generated_rows::GeneratedRows;
@@ -69,6 +76,7 @@ pub use scan::indexed_expressions::{IndexChecks, IndexedType};
 pub use scan::table::{CollectionTable, ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
 pub use search::{FusionOptions, is_rank_fusion, rank_fusion, unused_indexes, with_fusion_limit};
 pub use settings::{MergeJoins, Methods, RecheckSettings, RuleSet, SearchSettings};
+pub use shared_rows::SharedRows;
 pub use short_circuit::{behind_barrier, with_policy};
 pub use system::{KeySet, Lookup, SystemRelation};
 pub use workarounds::volatile_coalesce::coalesce_once;

@@ -1,6 +1,7 @@
 //! Runs the logical rules. DataFusion repeats all rules until a pass changes nothing. Most statements read one table, and for
 //! them a single pass over a few rules gives the same plan.
 
+use crate::effects::lock_rows::{is_lock_rows, locks_rows};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
@@ -51,13 +52,17 @@ fn reads_one_table(plan: &LogicalPlan) -> bool {
     };
     match plan {
         LogicalPlan::Limit(limit) => {
-            !matches!(*limit.input, LogicalPlan::Limit(_)) && reads_one_table(&limit.input)
+            // A limit needs several passes to get below locks.
+            !matches!(*limit.input, LogicalPlan::Limit(_))
+                && !locks_rows(&limit.input)
+                && reads_one_table(&limit.input)
         }
         LogicalPlan::Projection(list) => list.expr.iter().all(is_plain) && reads_one_table(&list.input),
         LogicalPlan::Sort(sort) => {
             sort.expr.iter().all(|key| is_plain(&key.expr)) && reads_one_table(&sort.input)
         }
         LogicalPlan::Filter(filter) => is_plain(&filter.predicate) && is_source(&filter.input),
+        _ if is_lock_rows(plan) => reads_one_table(plan.inputs()[0]),
         other => is_source(other),
     }
 }

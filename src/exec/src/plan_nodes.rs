@@ -30,6 +30,10 @@ pub(crate) type Plan = Arc<dyn ExecutionPlan>;
 /// A physical expression.
 pub(crate) type Expression = Arc<dyn PhysicalExpr>;
 
+/// The names of two nodes of `effects`, in logical and in physical plans, by which the modules below it know them.
+pub(crate) const LOCK_ROWS: &str = "LockRows";
+pub(crate) const SHARED_QUERY: &str = "SharedQuery";
+
 /// The properties of one operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Node {
@@ -77,6 +81,7 @@ impl Node {
             "UnorderedExec" => plain(Role::Passes),
             "AppendExec" => plain(Role::Moves),
             "IndexJoinExec" => plain(Role::Joins),
+            LOCK_ROWS | SHARED_QUERY | "RowByRowExec" => plain(Role::Other),
             "Bm25TopKExec"
             | "CollectionScanExec"
             | "FusionCandidatesExec"

@@ -79,23 +79,9 @@ pub struct LockTables {
     /// The tables and views, each with whether ONLY precedes it.
     pub relations: Vec<(ast::ObjectName, bool)>,
     /// The mode.
-    pub mode: LockMode,
+    pub mode: quiver_cluster::TableLock,
     /// NOWAIT.
     pub nowait: bool,
-}
-
-/// PostgreSQL's modes of table locks, from the weakest to the strongest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs)] // PostgreSQL's words
-pub enum LockMode {
-    AccessShare,
-    RowShare,
-    RowExclusive,
-    ShareUpdateExclusive,
-    Share,
-    ShareRowExclusive,
-    Exclusive,
-    AccessExclusive,
 }
 
 /// A statement about a notification channel.

@@ -39,8 +39,8 @@ pub struct Extensions {
     overriding: Vec<(Location, Overriding)>,
     /// By the place of the word INSERT.
     index_targets: Vec<(Location, IndexTarget)>,
-    /// Whether the name `ctid` occurs, for which scans have to say where each row is.
-    pub names_ctid: bool,
+    /// Whether the name `ctid` or `xmin` occurs, for which scans have to say where each row is.
+    pub names_row_place: bool,
     /// Whether the statement is the query of a cursor, which is planned to return its first rows soon.
     pub is_cursor: bool,
 }
@@ -57,10 +57,10 @@ impl Extensions {
         tokens: &mut Vec<TokenWithSpan>,
         expression: fn(Source<'_>) -> Result<Expr>,
     ) -> Result<Extensions> {
-        let names_ctid = tokens
+        let names_row_place = tokens
             .iter()
-            .any(|it| matches!(&it.token, Token::Word(word) if word.value.eq_ignore_ascii_case("ctid")));
-        let mut taken = Extensions { names_ctid, ..Extensions::default() };
+            .any(|it| matches!(&it.token, Token::Word(word) if ["ctid", "xmin"].iter().any(|it| word.value.eq_ignore_ascii_case(it))));
+        let mut taken = Extensions { names_row_place, ..Extensions::default() };
         for (word, kind) in [("system", Overriding::System), ("user", Overriding::User)] {
             while let Some(words) = find(tokens, 0, &["overriding", word, "value"]) {
                 let Some(insert) = insert_before(tokens, words.start) else { break };

@@ -46,11 +46,11 @@ mod tests;
 
 pub use backup::{BackupCommand, RestoreTable};
 pub use commands::{
-    ChannelCommand, CopyOption, CopySource, CopyStatement, CopyTarget, LockMode, LockTables,
-    MaintenanceCommand,
+    ChannelCommand, CopyOption, CopySource, CopyStatement, CopyTarget, LockTables, MaintenanceCommand,
 };
 pub use dump_comments::for_quiver_only;
 pub use extensions::{DO_NOTHING, Extensions, FRAME_EXCLUDES, IndexTarget, Overriding};
+pub use locking::{LockingClause, current_of};
 pub use names::{NAME_BYTES_MAX, assigned_path, column_name, cut, folded};
 pub use only::is_only;
 pub use place::{first_parameter, located, placed};
@@ -129,7 +129,7 @@ pub fn text_of<T: Clone + ast::VisitMut + std::fmt::Display>(tree: &T) -> String
     }
     let mut tree = tree.clone();
     let _ = tree.visit(&mut Printable);
-    tree.to_string()
+    locking::as_written(tree.to_string())
 }
 
 /// Parses an expression that the catalog keeps as text: a default or a check.

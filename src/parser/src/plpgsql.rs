@@ -134,7 +134,7 @@ pub struct Target {
 pub enum Query {
     Static(Sql),
     Dynamic { text: Sql, using: Vec<Sql> },
-    OfCursor { arguments: Vec<(Slot, Sql)>, query: Sql },
+    OfCursor { cursor: Slot, arguments: Vec<(Slot, Sql)>, query: Sql },
 }
 
 /// The direction of FETCH or MOVE. The first two give at most one row.

@@ -98,10 +98,10 @@ pub(crate) fn attempt<T: VisitMut>(
 ) -> Result<T> {
     let text = source.text;
     let mut tokens = known_forms(cast_typed_literals(tokens));
-    locking::refuse_current_of(&tokens)?;
+    locking::respell_current_of(&mut tokens);
     spell_out_table(&mut tokens);
     let only_tables = only::take_out(&mut tokens);
-    locking::say_plain_strengths(&mut tokens);
+    locking::respell_clauses(&mut tokens);
     locking::move_behind_limits(&mut tokens);
     let taken = Extensions::take(text, &mut tokens, expression)?;
     let expands_rows = row_expansion::disguise_stars(&mut tokens);

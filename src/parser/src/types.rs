@@ -121,6 +121,7 @@ fn custom(name: &ObjectName, modifiers: &[String], made: Made<'_>) -> Result<Sql
         "char" if quoted => SqlType::Char,
         "name" => SqlType::Name,
         "oid" | "xid" | "cid" => SqlType::Oid,
+        "xid8" => SqlType::Int8,
         "bpchar" => SqlType::Bpchar(None),
         "nchar" if !quoted => SqlType::Bpchar(Some(1)),
         "bool" => SqlType::Bool,

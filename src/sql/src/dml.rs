@@ -1,4 +1,4 @@
-//! INSERT, UPDATE, DELETE, MERGE and SELECT … FOR UPDATE: what they change is planned as a query, then written through the
+//! INSERT, UPDATE, DELETE and MERGE: what they change is planned as a query, then written through the
 //! session's transaction.
 
 mod arbiters;
@@ -7,12 +7,12 @@ mod change;
 mod checks;
 mod conflict;
 mod constraint_modes;
+mod current_of;
 mod defaults;
 mod evaluate;
 mod find;
 mod held;
 mod insert;
-mod lock;
 mod merge;
 mod partitions;
 mod policies;
@@ -28,10 +28,9 @@ pub(crate) use change::{BoundChange, bind_delete, bind_update, run_change};
 pub(crate) use checks::{RowChecks, row_condition};
 pub(crate) use constraint_modes::set_constraints;
 pub(crate) use defaults::{DefaultValues, Defaults, default_of};
-pub(crate) use find::{ATTEMPTS_MAX, outrun, row_at};
+pub(crate) use find::{locked_rows, row_at};
 pub(crate) use held::{Held, all_rows};
 pub(crate) use insert::{BoundInsert, bind_insert, run_insert, take_rows};
-pub(crate) use lock::{BoundLocking, bind_locking};
 pub(crate) use merge::{BoundMerge, bind_merge};
 pub(crate) use partitions::{PartitionConstraint, Router};
 pub(crate) use references::{References, settle, settle_transaction, verify};

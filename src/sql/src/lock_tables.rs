@@ -1,4 +1,4 @@
-//! LOCK TABLE. PostgreSQL's eight modes map to the three kinds of table lock.
+//! LOCK TABLE.
 
 use crate::outcome::Outcome;
 use crate::privileges::access;
@@ -6,7 +6,7 @@ use quiver_analyzer::bind::{find_table, find_view, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, TableId};
 use quiver_cluster::{Privileges, Securable, TableLock};
-use quiver_parser::{LockMode, LockTables};
+use quiver_parser::LockTables;
 use std::collections::HashSet;
 
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &LockTables) -> Result<Outcome> {
@@ -16,11 +16,6 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &LockTabl
             "LOCK TABLE can only be used in transaction blocks",
         ));
     }
-    let lock = match statement.mode {
-        mode if mode <= LockMode::RowExclusive => TableLock::Shared,
-        LockMode::ShareUpdateExclusive => TableLock::Maintenance,
-        _ => TableLock::Exclusive,
-    };
     let mut locked = Vec::new();
     // After a wait, a name may mean another table, and a table may have more partitions.
     loop {
@@ -29,7 +24,7 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &LockTabl
             return Ok(Outcome::Done("LOCK TABLE".to_owned()));
         }
         for (id, name) in &wanted {
-            if !ctx.txn.lock_relation(*id, lock, !statement.nowait).await? {
+            if !ctx.txn.lock_relation(*id, statement.mode, !statement.nowait).await? {
                 let message = format!("could not obtain lock on relation \"{name}\"");
                 return Err(Error::new(SqlState::LOCK_NOT_AVAILABLE, message));
             }
@@ -44,8 +39,8 @@ fn relations(ctx: &StatementContext<'_>, statement: &LockTables) -> Result<Vec<(
     let (access, database, path) = (access(ctx), ctx.txn.database(), ctx.settings.search_path());
     let changing = Privileges::UPDATE | Privileges::DELETE | Privileges::TRUNCATE;
     let sufficient = match statement.mode {
-        LockMode::AccessShare => changing | Privileges::INSERT | Privileges::SELECT,
-        LockMode::RowShare | LockMode::RowExclusive => changing | Privileges::INSERT,
+        TableLock::AccessShare => changing | Privileges::INSERT | Privileges::SELECT,
+        TableLock::RowShare | TableLock::RowExclusive => changing | Privileges::INSERT,
         _ => changing,
     };
     let (mut found, mut seen_views) = (Vec::new(), HashSet::new());

@@ -11,5 +11,4 @@ mod statements;
 pub(crate) use cacheable::is_cacheable;
 pub(crate) use constants::{Lifted, lift};
 pub(crate) use kept_plan::KeptPlan;
-pub(crate) use page::Page;
 pub(crate) use statements::{KnownStatements, TEXT_BYTES_MAX};

@@ -5,7 +5,6 @@ mod calls;
 mod error_details;
 mod explain;
 mod historical;
-mod locked;
 mod long_lists;
 mod modifying_cte;
 mod plan_line;
@@ -21,7 +20,6 @@ use crate::dml::{BoundChange, BoundInsert, BoundMerge};
 use crate::outcome::{Outcome, Tag};
 use crate::plan_cache::{KeptPlan, is_cacheable};
 use crate::statement::explain::ExplainOptions;
-use crate::statement::locked::BoundLocks;
 use crate::statement::modifying_cte::BoundWith;
 use crate::statement::validity::Validity;
 use crate::{admin, audit, backup, copy, ddl, dml, lock_tables, maintenance, notifications};
@@ -32,7 +30,7 @@ use quiver_analyzer::bind::{Binder, BoundCall, BoundQuery, Reads, names_time};
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_backends::PlanCounts;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_cluster::{Database, Table};
+use quiver_cluster::{Database, Table, TableLock};
 use quiver_exec::Rows;
 use quiver_parser::{Parsed, Statement, writes};
 use quiver_settings::StyleMark;
@@ -83,6 +81,14 @@ impl Analyzed {
     pub(crate) fn writes_interval_fields(&self) -> bool {
         let tables = self.plan.lock().as_ref().map(|plan| plan.bound.targets()).unwrap_or_default();
         tables.iter().flat_map(|table| &table.columns).any(|column| column.ty.interval_fields().is_some())
+    }
+
+    /// Whether it is a query that locks rows, and writes none.
+    pub(crate) fn is_locking_query(&self) -> bool {
+        self.plan
+            .lock()
+            .as_ref()
+            .is_some_and(|plan| matches!(plan.bound, Bound::Query(_)) && !plan.locked.is_empty())
     }
 
     /// Whether catalog and settings are those that it was analysed by.
@@ -146,7 +152,7 @@ impl Analyzed {
         if self.is_told && !same_columns(columns(&bound).as_deref(), self.columns.as_deref()) {
             return Err(changed_result());
         }
-        let plan = Plan::new(ctx, statement, bound, reads);
+        let plan = Plan::new(ctx, bound, reads);
         let (has_older_literals, literals) = (literals.is_some(), literals.unwrap_or(plan.literals));
         let plan = Arc::new(Plan { literals, has_older_literals, ..plan });
         *self.plan.lock() = Some(plan.clone());
@@ -169,8 +175,8 @@ struct Plan {
     /// Whether they were read by earlier settings than `style`, so that a new statement with the same text cannot share the plan.
     has_older_literals: bool,
     bound: Bound,
-    /// If it has FOR UPDATE or FOR SHARE anywhere: what runs in the place of `bound`, from its first run on.
-    locks: Option<OnceLock<BoundLocks>>,
+    /// The tables whose rows its queries lock.
+    locked: Vec<Arc<Table>>,
     /// The physical plan of a query.
     kept: Arc<KeptPlan>,
     /// The query as a single expression, once a function has evaluated it.
@@ -180,8 +186,11 @@ struct Plan {
 }
 
 impl Plan {
-    fn new(ctx: &StatementContext<'_>, statement: &ast::Statement, bound: Bound, reads: Arc<Reads>) -> Plan {
+    fn new(ctx: &StatementContext<'_>, bound: Bound, reads: Arc<Reads>) -> Plan {
+        // A statement that is only explained locks nothing.
+        let runs = !matches!(&bound, Bound::Explain(options, _) if !options.analyze);
         Plan {
+            locked: if runs { reads.locked_tables() } else { Vec::new() },
             validity: Mutex::new(Validity::new(ctx)),
             database: ctx.txn.database(),
             reads,
@@ -190,26 +199,10 @@ impl Plan {
             literals: ctx.settings.input_style(ctx.session.transaction_start_us()),
             has_older_literals: false,
             bound,
-            locks: locked::locks_rows(statement).then(OnceLock::new),
             kept: Arc::default(),
             expression: OnceLock::new(),
             leading_call: OnceLock::new(),
         }
-    }
-
-    /// What runs if the statement locks rows.
-    fn locks(
-        &self,
-        ctx: &StatementContext<'_>,
-        statement: &ast::Statement,
-        types: &[SqlType],
-    ) -> Result<Option<&BoundLocks>> {
-        let Some(locks) = &self.locks else { return Ok(None) };
-        if locks.get().is_none() {
-            // One session runs it: nobody else has set it.
-            let _ = locks.set(BoundLocks::of(ctx, statement, types)?);
-        }
-        Ok(locks.get())
     }
 
     /// Whether it means the same whenever it runs, as long as what it was bound by stays.
@@ -271,7 +264,7 @@ pub(crate) async fn analyze(
             ctx.extensions = parsed.extensions.clone();
             let (bound, params, reads) = bind(ctx, statement, declared)?;
             let columns = columns(&bound);
-            let plan = Plan::new(ctx, statement, bound, reads);
+            let plan = Plan::new(ctx, bound, reads);
             let plan = Arc::new(Mutex::new(Some(Arc::new(plan))));
             Ok(Analyzed { parsed, params, columns, is_told: true, plan })
         }
@@ -366,7 +359,7 @@ pub(crate) fn execute_kept(
     params: &[ParamValue],
 ) -> Result<Option<Outcome>> {
     let plan =
-        analyzed.plan.lock().as_ref().filter(|plan| plan.locks.is_none() && plan.is_current(ctx)).cloned();
+        analyzed.plan.lock().as_ref().filter(|plan| plan.locked.is_empty() && plan.is_current(ctx)).cloned();
     let Some(plan) = plan else { return Ok(None) };
     let Bound::Query(query) = &plan.bound else { return Ok(None) };
     plan.authorize(ctx)?;
@@ -394,7 +387,7 @@ pub(crate) async fn execute(
         Statement::Plannable(statement) => {
             let types = &analyzed.params;
             let mut plan = analyzed.current_plan(ctx, statement)?;
-            while lock_targets(ctx, statement, &plan, types).await? {
+            while lock_targets(ctx, &plan).await? {
                 plan = analyzed.current_plan(ctx, statement)?;
             }
             let calls = ctx.open_any_calls(plan.may_call());
@@ -433,15 +426,19 @@ async fn run_plan(
     types: &[SqlType],
 ) -> Result<Outcome> {
     plan.refuse_conditional_writes(statement)?;
-    let outcome = match (plan.locks(ctx, statement, types)?, &plan.bound) {
-        (Some(locks), _) => Box::pin(locks.run(ctx, params, types)).await?,
-        (None, Bound::Query(query)) if !ctx.has_open_calls() => {
+    let outcome = match &plan.bound {
+        // The client must not be told of a row before all are locked, unless it fetches them one by one.
+        Bound::Query(query) if !ctx.has_open_calls() && !plan.locked.is_empty() && ctx.cursor.is_none() => {
+            let rows =
+                Box::pin(dml::locked_rows(ctx, (&query.plan, &plan.kept), (params, types), true)).await?;
+            let schema = rows.batches.first().map_or_else(|| query.schema.clone(), |it| it.schema());
+            rows_of(query, rows.into_rows(&schema))?
+        }
+        Bound::Query(query) if !ctx.has_open_calls() => {
             rows_of(query, plan.kept.rows(ctx, &query.plan, params, types).await?)?
         }
-        (None, _) if let Some(call) = plan.leading_call(ctx, types) => {
-            Box::pin(call.run(ctx, params, types)).await?
-        }
-        (None, bound) => run_bound(ctx, bound, params, types).await?,
+        _ if let Some(call) = plan.leading_call(ctx, types) => Box::pin(call.run(ctx, params, types)).await?,
+        bound => run_bound(ctx, bound, params, types).await?,
     };
     dml::settle(ctx).await?;
     Ok(outcome)
@@ -474,19 +471,21 @@ async fn run_ddl(ctx: &mut StatementContext<'_>, statement: &quiver_parser::ddl:
     Ok(outcome)
 }
 
-/// Checks a statement's privileges and locks the tables that it writes to, before it reads. Whether one of them was changed first:
+/// Checks a statement's privileges and locks the tables whose rows it writes or locks, before it reads. Whether one of them was changed first:
 /// the statement is bound anew then, as in PostgreSQL, which knows tables only once it has locked them.
-async fn lock_targets(
-    ctx: &mut StatementContext<'_>,
-    statement: &ast::Statement,
-    plan: &Plan,
-    types: &[SqlType],
-) -> Result<bool> {
+async fn lock_targets(ctx: &mut StatementContext<'_>, plan: &Plan) -> Result<bool> {
     plan.authorize(ctx)?;
-    let targets =
-        plan.locks(ctx, statement, types)?.map_or_else(|| plan.bound.targets(), BoundLocks::targets);
-    for table in targets {
+    for table in plan.bound.targets() {
         if ctx.txn.lock_for_write(&table).await? {
+            return Ok(true);
+        }
+    }
+    for table in &plan.locked {
+        if ctx.settings.is_on("transaction_read_only") && !table.is_temporary() {
+            let message = "cannot execute SELECT FOR UPDATE in a read-only transaction";
+            return Err(Error::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+        }
+        if ctx.txn.lock_for(table, TableLock::RowShare).await? {
             return Ok(true);
         }
     }

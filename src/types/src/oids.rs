@@ -166,6 +166,12 @@ pub fn type_modifier(ty: &SqlType) -> i32 {
 
 /// The type that a client means by an oid; `None` for 0 (say it yourself) and for types that Quiver does not have.
 pub fn type_of_oid(oid: u32) -> Option<SqlType> {
+    // xid and cid are synonyms of oid here, and xid8 is one of bigint.
+    let oid = match oid {
+        28 | 29 => 26,
+        5069 => 20,
+        oid => oid,
+    };
     let types = [
         SqlType::Bool,
         SqlType::Bytea,

@@ -1,12 +1,12 @@
 //! The state of the walk over one statement: a scope for each query level, and the WITH queries that can be read.
 
 use super::access::policy_text::ResolvedNames;
-use super::access::tables::Locked;
 use super::access::target::WriteTarget;
 use super::build::UniqueNames;
 use super::clause::Clause;
 use super::context::Binder;
 use super::names::scope::{Cte, Relation, Scope, Source, Visible, collations_in};
+use super::queries::locking::Locked;
 use super::types::collations::Derivation;
 use super::types::typing::Typing;
 use arrow::datatypes::FieldRef;
@@ -15,6 +15,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use parking_lot::Mutex;
 use quiver_base::Result;
 use quiver_cluster::Table;
+use quiver_exec::LockedScan;
 use std::sync::Arc;
 
 /// Analyses one statement, or one expression that stands alone.
@@ -33,6 +34,8 @@ pub struct Analyzer<'a> {
     pub(super) target: Option<&'a WriteTarget>,
     /// The relations that are locked in the next query.
     pub(super) next_locked: Locked,
+    /// The scans that the last subquery has left for its outer query to lock.
+    pub(super) passed_scans: Vec<LockedScan>,
     /// What the names stand for, if the condition of a policy is being defined.
     pub(super) resolved_names: Option<Mutex<ResolvedNames>>,
     /// Whether the text is a definition that the catalog stores already, possibly since a version that checked less.
@@ -88,6 +91,7 @@ impl<'a> Analyzer<'a> {
             qualifiers: UniqueNames::default(),
             target: None,
             next_locked: Locked::default(),
+            passed_scans: Vec::new(),
             resolved_names: None,
             is_stored: false,
         }

@@ -12,7 +12,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::ScalarUDF;
 use quiver_backends::functions::{FunctionContext, FunctionSet};
 use quiver_backends::{SessionInfo, StatementInputs};
-use quiver_base::{Error, Result, SqlState, SqlType, TableId};
+use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{CatalogContext, CatalogNames};
 use quiver_cluster::{Access, Cluster, Database, ReadView, Table, TextSearchCopy, View};
 use quiver_exec::{CollectionTable, Engine, GeneratedRows, Methods, QueryContext, RuleSet, SearchSettings};
@@ -22,6 +22,7 @@ use quiver_types::decode::InputStyle;
 use quiver_types::encode::OutputStyle;
 use quiver_types::{CastStyle, Clock};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A relation that a statement can read by its name.
 pub(super) enum Stored {
@@ -34,7 +35,7 @@ pub(super) enum Stored {
 /// The schema of the names that stand for `Intermediate` rows. No schema that begins with `pg_` can be created.
 pub const INTERMEDIATE_SCHEMA: &str = "pg_intermediate";
 
-/// Rows that one part of a statement makes for the rest: those that a WITH query returns, or that a subquery has locked.
+/// Rows that one part of a statement makes for the rest: those that a WITH query returns.
 #[derive(Clone)]
 pub(super) struct Intermediate {
     name: String,
@@ -63,8 +64,10 @@ pub struct Binder {
     /// Session functions by name.
     pub functions: Arc<FunctionSet>,
     pub(super) system: Arc<CatalogContext>,
-    /// The tables whose scans also give row references: those of FOR UPDATE.
-    targets: Vec<TableId>,
+    /// Tells the WITH queries of one use of a view or a function from those of another.
+    pub(super) text_id: u64,
+    /// Whether the statement has parts that are analysed separately, and reads a WITH query more than once.
+    pub(super) shares_with_queries: bool,
     intermediates: Vec<Intermediate>,
     /// The clauses of the statement that its tree has no node for.
     pub extensions: Arc<Extensions>,
@@ -138,7 +141,9 @@ impl Binder {
                 settings: ctx.settings.clone(),
             }),
             cancel: ctx.cancel.clone(),
-            given: ctx.locked_rows.clone(),
+            given: Vec::new(),
+            shared: ctx.modifying_cte.as_ref().map(|it| it.shared.clone()).unwrap_or_default(),
+            cursor: ctx.cursor.clone(),
             generated: GeneratedRows::default(),
         }
     }
@@ -217,7 +222,8 @@ impl Binder {
             literal_style: None,
             functions,
             system,
-            targets: Vec::new(),
+            text_id: 0,
+            shares_with_queries: false,
             intermediates: Vec::new(),
             extensions: Arc::default(),
             reads: Arc::default(),
@@ -231,7 +237,8 @@ impl Binder {
             search_path,
             params: Arc::new(params),
             variables: None,
-            targets: Vec::new(),
+            text_id: Binder::unique_id(),
+            shares_with_queries: false,
             intermediates: Vec::new(),
             keeps_untyped_columns: false,
             ..self.clone()
@@ -267,10 +274,10 @@ impl Binder {
         TypeNames::new(self.database.clone(), self.search_path.clone())
     }
 
-    /// Scans of this table also give where each row is.
-    pub fn with_target(mut self, table: TableId) -> Binder {
-        self.targets.push(table);
-        self
+    /// A number that no other call returns.
+    pub(super) fn unique_id() -> u64 {
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+        NEXT.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Lets a name in [`INTERMEDIATE_SCHEMA`] stand for rows, whose columns the statement knows by the names of `columns`.
@@ -312,8 +319,8 @@ impl Binder {
         Ok(rows)
     }
 
-    /// What a name in FROM stands for; 42P01.
-    pub(super) fn stored(&self, name: &RelationName) -> Result<Stored> {
+    /// What a name in FROM stands for; 42P01. The scan of a table that `is_locked` also gives the places of its rows.
+    pub(super) fn stored(&self, name: &RelationName, is_locked: bool) -> Result<Stored> {
         if name.schema.as_deref() == Some(INTERMEDIATE_SCHEMA)
             && let Some(found) = self.intermediates.iter().find(|rows| rows.name == name.name)
         {
@@ -335,10 +342,8 @@ impl Binder {
         }
         Ok(match self.relation(name)? {
             Relation::Table(table) => {
-                let rows = CollectionTable::in_query(
-                    table.clone(),
-                    self.extensions.names_ctid || self.targets.contains(&table.id),
-                );
+                let rows =
+                    CollectionTable::in_query(table.clone(), self.extensions.names_row_place || is_locked);
                 Stored::Table(table, rows)
             }
             Relation::View(view) => Stored::View(view),

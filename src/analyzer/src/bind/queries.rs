@@ -7,6 +7,7 @@ pub(super) mod grouping;
 mod input_order;
 mod joins;
 pub(super) mod limits;
+pub(super) mod locking;
 mod read_parquet;
 mod scores;
 mod select;
@@ -18,13 +19,12 @@ mod totals;
 mod values;
 mod windows;
 
-use super::access::tables::Locked;
 use super::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use super::build::filter;
 use super::clause::Clause;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{self, OrderByExpr, OrderByKind, Query, SetExpr, TableWithJoins};
-use quiver_base::{Error, Result, check_interrupts};
+use quiver_base::{Error, Result, SqlState, check_interrupts};
 
 impl Analyzer<'_> {
     /// Analyses a query, which may read the columns of the levels that are open.
@@ -49,16 +49,17 @@ impl Analyzer<'_> {
             Some(ast::OrderBy { kind: OrderByKind::Expressions(keys), interpolate: None }) => keys,
             Some(other) => return Err(Error::unsupported(other.to_string())),
         };
-        let (known, locked) = (self.ctes.len(), std::mem::take(&mut self.next_locked));
+        let (known, locked) = (self.ctes.len(), std::mem::take(&mut self.next_locked).with(query));
         if let Some(with) = &query.with {
-            ctes::check_volatile_ctes(query, &self.binder.database.routines)?;
-            self.with(with)?;
+            self.with(with, Some(query))?;
         }
-        self.next_locked = locked.with(&query.locks);
+        self.next_locked = locked.clone();
         let mut rows = self.body(&query.body, order, untyped)?;
-        self.next_locked = Locked::default();
         rows.plan = self.limited(rows.plan, query)?;
         self.ctes.truncate(known);
+        if query.limit_clause.is_some() || query.fetch.is_some() {
+            rows.plan = self.locked_once(rows.plan, &locked);
+        }
         Ok(rows)
     }
 
@@ -73,12 +74,16 @@ impl Analyzer<'_> {
                 self.ordered_by_columns(rows, order)
             }
             SetExpr::SetOperation { op, set_quantifier, left, right } => {
+                let locked = self.next_locked.of_operand()?;
+                self.next_locked = locked.clone();
                 let left = self.body(left, &[], Untyped::Kept)?;
+                self.next_locked = locked;
                 let right = self.body(right, &[], Untyped::Kept)?;
                 let rows = self.set_operation(*op, *set_quantifier, left, right, untyped)?;
                 self.ordered_by_columns(rows, order)
             }
             SetExpr::Values(values) => {
+                std::mem::take(&mut self.next_locked).refuse("VALUES")?;
                 let rows = self.in_new_scope(|this| {
                     this.values(values, if order.is_empty() { untyped } else { Untyped::AsText })
                 })?;
@@ -104,7 +109,7 @@ impl Analyzer<'_> {
     ) -> Result<LogicalPlan> {
         let target = self.target.take();
         if let Some(with) = with {
-            self.with(with)?;
+            self.with(with, None)?;
         }
         self.target = target;
         let rows = self.relations_of(from)?;
@@ -113,6 +118,12 @@ impl Analyzer<'_> {
 
     fn filtered(&mut self, rows: LogicalPlan, condition: Option<&ast::Expr>) -> Result<LogicalPlan> {
         match condition {
+            Some(condition) if let Some(cursor) = quiver_parser::current_of(condition) => {
+                Err(quiver_parser::at_span(
+                    Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"OF\""),
+                    cursor.span,
+                ))
+            }
             Some(condition) => filter(rows, self.filter_condition(condition, Clause::Where)?),
             None => Ok(rows),
         }

@@ -22,6 +22,8 @@ pub struct Reads {
     pub(super) calls: Mutex<Vec<Arc<Routine>>>,
     /// The user-defined functions that were compiled for an index.
     pub compiled: Mutex<RoutineCopy>,
+    /// The tables of FOR UPDATE and its kin.
+    locked: Mutex<Vec<Arc<Table>>>,
     /// The privileges that the statement needs, and the policies that apply to it.
     pub requirements: Requirements,
 }
@@ -64,6 +66,20 @@ impl Reads {
         let own = table.foreign_keys().map(|(_, key)| key.table);
         let linked = own.chain(table.referrers.iter().map(|referrer| referrer.table));
         self.linked.lock().extend(linked.map(|id| (id, database.tables.get(&id).cloned())));
+    }
+
+    pub(super) fn note_locked(&self, table: &Arc<Table>) {
+        self.locked.lock().push(table.clone());
+    }
+
+    /// The tables whose rows the statement's queries lock.
+    pub fn locked_tables(&self) -> Vec<Arc<Table>> {
+        self.locked.lock().clone()
+    }
+
+    /// Whether any query of the statement locks rows.
+    pub fn locks_rows(&self) -> bool {
+        !self.locked.lock().is_empty()
     }
 
     pub(super) fn note_snapshot(&self) {

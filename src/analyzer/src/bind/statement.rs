@@ -4,6 +4,7 @@ use super::analyzer::{Analyzer, Untyped};
 use super::clause::Clause;
 use super::context::Binder;
 use super::queries::limits::check_counts;
+use super::queries::locking::Locked;
 use super::types::casts::{can_assign, cast_expr, literal};
 use super::types::typing::fixed_size;
 use super::types::{modifiers, params};
@@ -57,7 +58,8 @@ impl Binder {
     /// Plans a query for columns of these types: constants and parameters without a type of their own have those of the columns.
     pub fn bind_as(&self, query: &ast::Query, columns: &[SqlType]) -> Result<BoundQuery> {
         let untyped = if columns.is_empty() { Untyped::AsText } else { Untyped::Kept };
-        let mut rows = Analyzer::new(self).query(query, untyped)?;
+        let mut rows =
+            Analyzer { next_locked: Locked::of_statement(), ..Analyzer::new(self) }.query(query, untyped)?;
         let names = std::mem::take(&mut rows.names);
         let mut collations = rows.outer_collations().into_iter();
         let plan = rows.stored_in(columns, self)?;

@@ -1,7 +1,10 @@
 //! The cursors that the routines of the current statement have opened. The session takes over those that are open when the statement ends.
 
 use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use datafusion::execution::SendableRecordBatchStream;
 use quiver_base::{Reservation, SqlType};
+use quiver_exec::CursorRows;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -14,24 +17,66 @@ pub struct Cursors {
     pub opened: u64,
     /// How many of these got a generated name.
     pub unnamed: u64,
+    /// The places of the session's own cursors when the statement began.
+    pub of_session: Vec<(String, CursorPlace)>,
 }
 
-/// A cursor with all its rows.
+/// The row on which a cursor stands.
+#[derive(Clone, Debug)]
+pub struct CursorPlace {
+    /// The stored rows behind its rows, if it locks them.
+    pub locked: Option<Arc<CursorRows>>,
+    /// Counted from 0. `None` before the first row and after the last.
+    pub position: Option<usize>,
+}
+
+impl Cursors {
+    /// The place of an open cursor.
+    pub fn place(&self, name: &str) -> Option<CursorPlace> {
+        let of_routine = self.open.get(name).map(|it| CursorPlace {
+            locked: it.locked.clone(),
+            position: it.position.checked_sub(1).filter(|at| *at < it.count()),
+        });
+        of_routine.or_else(|| Some(self.of_session.iter().find(|(it, _)| it == name)?.1.clone()))
+    }
+}
+
+/// A cursor that a routine has opened.
 pub struct OpenCursor {
     /// Its position in the order of opening, from 1.
     pub number: u64,
     /// The text of its query.
     pub sql: Arc<str>,
-    /// The result of the query.
-    pub rows: RecordBatch,
+    /// The columns of the query.
+    pub columns: SchemaRef,
+    /// The rows that have been read. They are one batch, unless the query locks them, in which case each is a batch.
+    pub rows: Vec<RecordBatch>,
+    /// The rows that a locking query has not locked yet.
+    pub rest: Option<SendableRecordBatchStream>,
+    /// The stored rows behind the rows of a locking query.
+    pub locked: Option<Arc<CursorRows>>,
     /// The record type of the rows.
     pub ty: Arc<SqlType>,
     /// The current row, from 1. The positions before the first row and after the last count too.
     pub position: usize,
     /// Whether it can move backward.
     pub scrolls: bool,
+    /// Whether a FOR loop is reading it. It then outlives a COMMIT in the loop.
+    pub is_of_loop: bool,
     /// For the rows.
     pub memory: Reservation,
+}
+
+impl OpenCursor {
+    /// The number of rows that have been read.
+    pub fn count(&self) -> usize {
+        if let [only] = self.rows.as_slice() { only.num_rows() } else { self.rows.len() }
+    }
+
+    /// One of these rows, counted from 0.
+    pub fn row(&self, at: usize) -> RecordBatch {
+        if let [only] = self.rows.as_slice() { only.slice(at, 1) } else { self.rows[at].clone() }
+    }
 }
 
 quiver_base::opaque_debug!(Cursors);

@@ -119,7 +119,8 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
             };
             Ok(Arc::new(Int64Array::from(vec![i64::from(oid); args.rows()])))
         }),
-        transaction_id(context),
+        transaction_id(context, "txid_current"),
+        transaction_id(context, "pg_current_xact_id"),
         Function::new("pg_is_in_recovery", Volatility::Stable, SqlType::Bool, move |args| {
             Ok(Arc::new(BooleanArray::from(vec![follows; args.rows()])))
         }),
@@ -149,10 +150,10 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     list
 }
 
-/// txid_current(). The id is a timestamp of the cluster's oracle, so that ids are unique and rise across nodes and restarts.
-fn transaction_id(context: &Arc<FunctionContext>) -> Function {
+/// txid_current() and pg_current_xact_id(). The id is a timestamp of the cluster's oracle, so that ids are unique and rise across nodes and restarts.
+fn transaction_id(context: &Arc<FunctionContext>, name: &'static str) -> Function {
     let (cluster, session) = (context.cluster.clone(), context.session.clone());
-    Function::new("txid_current", Volatility::Stable, SqlType::Int8, move |args| {
+    Function::new(name, Volatility::Stable, SqlType::Int8, move |args| {
         let id = session.transaction_id(|| Ok(wait(cluster.timestamp())?.0.cast_signed()))?;
         Ok(Arc::new(Int64Array::from(vec![id; args.rows()])))
     })

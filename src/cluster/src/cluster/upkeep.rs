@@ -208,6 +208,7 @@ impl Upkeep {
 
     async fn round(self: &Arc<Self>, cluster: &Arc<Cluster>) {
         self.look_at_disks(cluster);
+        cluster.data.values().for_each(|group| group.trim_successors());
         if cluster.objects().is_trim_due() {
             let objects = cluster.objects();
             drop(tokio::task::spawn_blocking(move || objects.trim_cache()));

@@ -1,8 +1,8 @@
 //! Advisory locks: numbers that applications give a meaning to. Held by a session as often as it took them, or to the end of its
 //! transaction.
 
-use crate::Cluster;
 use crate::locks::{ListedLock, LockSet, Mode, Resource};
+use crate::{Cluster, TableLock};
 use quiver_base::{DatabaseId, Result, TableId};
 use std::collections::HashMap;
 use std::time::Duration;
@@ -100,7 +100,7 @@ impl AdvisoryLocks {
 
     /// Takes a lock if that needs no wait.
     pub fn try_lock(&mut self, key: AdvisoryKey, mode: AdvisoryMode) -> bool {
-        let taken = self.set.try_acquire(Resource::Advisory(key), lock_mode(mode.shared));
+        let taken = self.set.try_acquire(Resource::Advisory(key), lock_mode(mode.shared)).is_some();
         if taken {
             self.count(key, mode);
         }
@@ -159,15 +159,17 @@ impl AdvisoryLocks {
             *counts.of(*shared) += 1;
         }
         match counts {
-            Counts { exclusive: 0, shared: 0 } => self.set.release(Resource::Advisory(key)),
-            Counts { exclusive: 0, .. } => self.set.downgrade(Resource::Advisory(key)),
+            Counts { exclusive: 0, shared: 0 } => {
+                self.set.release_since(0, |it, _| it == Resource::Advisory(key))
+            }
+            Counts { exclusive: 0, .. } => self.set.downgrade(Resource::Advisory(key), lock_mode(true)),
             _ => {}
         }
     }
 }
 
 fn lock_mode(shared: bool) -> Mode {
-    if shared { Mode::Shared } else { Mode::Exclusive }
+    if shared { TableLock::Share.into() } else { TableLock::Exclusive.into() }
 }
 
 /// A lock as pg_locks shows it.
@@ -177,8 +179,8 @@ pub struct LockInfo {
     pub target: LockTarget,
     /// Whose.
     pub session: u64,
-    /// Shared with others or not.
-    pub exclusive: bool,
+    /// PostgreSQL's name of the mode.
+    pub mode: &'static str,
     /// Held, and not waited for.
     pub granted: bool,
 }
@@ -211,11 +213,8 @@ impl LockTarget {
         match resource {
             Resource::Table(database, table) => LockTarget::Table(database, table),
             Resource::Advisory(key) => LockTarget::Advisory(key),
-            Resource::Row(..) | Resource::Key(..) | Resource::Reference(..) => LockTarget::Row,
-            Resource::TableMaintenance(..)
-            | Resource::Object(_)
-            | Resource::Existence(_)
-            | Resource::Name(..) => LockTarget::Object,
+            Resource::Row(..) | Resource::Key(..) => LockTarget::Row,
+            Resource::Object(_) | Resource::Existence(_) | Resource::Name(..) => LockTarget::Object,
         }
     }
 }
@@ -223,7 +222,7 @@ impl LockTarget {
 impl LockInfo {
     fn of(lock: ListedLock) -> LockInfo {
         let target = LockTarget::of(lock.resource);
-        LockInfo { target, session: lock.session, exclusive: lock.exclusive, granted: lock.granted }
+        LockInfo { target, session: lock.session, mode: lock.mode.name(), granted: lock.granted }
     }
 }
 

@@ -8,7 +8,7 @@ use super::node::ready;
 use crate::pause::now;
 use crate::tests::{batch, create};
 use crate::{
-    BOOTSTRAP_ROLE, CatalogEdit, Cluster, ConflictMode, Consistency, Cut, Isolation, LockOutcome,
+    BOOTSTRAP_ROLE, CatalogEdit, Cluster, ConflictMode, Consistency, Cut, Isolation, LockWait, Locked,
     PUBLIC_SCHEMA, Reads, RowLock, RowRef, Sequence, Table, TableLock, Txn, TxnOptions,
 };
 use parking_lot::Mutex;
@@ -205,7 +205,7 @@ pub(super) async fn change(
 ) -> Result<Cut> {
     let (mut txn, table) = begin(&cluster, options).await?;
     if deed.replaces_table() {
-        txn.lock_table(table.id, TableLock::Exclusive).await?;
+        txn.lock_table(table.id, TableLock::AccessExclusive).await?;
     }
     let wanted = if matches!(deed, Deed::Transfer(_)) { 2 } else { 1 };
     let accounts = loop {
@@ -215,7 +215,12 @@ pub(super) async fn change(
         let chosen: Vec<_> = [first, second].into_iter().take(wanted).collect();
         accounts = chosen.into_iter().map(|at| accounts[at].clone()).collect();
         let rows: Vec<RowRef> = accounts.iter().map(|(.., row)| *row).collect();
-        if txn.lock_rows(&table, &rows, RowLock::Exclusive).await? == LockOutcome::Unchanged {
+        if txn
+            .lock_rows(&table, &rows, RowLock::Replace, LockWait::Block)
+            .await?
+            .iter()
+            .all(|it| *it == Locked::Same)
+        {
             break accounts;
         }
         txn.begin_statement().await?;

@@ -80,7 +80,7 @@ async fn ddl_and_rows_commit_together() {
     assert_eq!(used.len(), 3);
     let mut txn = node.begin().await;
     let rows: Vec<RowRef> = txn.seen(&table).into_iter().map(|(_, _, row)| row).collect();
-    txn.lock_rows(&table, &rows, RowLock::Exclusive).await.unwrap();
+    txn.lock_rows(&table, &rows, RowLock::Replace, LockWait::Block).await.unwrap();
     txn.update(&table, &rows, &many(1_000..1_100)).await.unwrap();
     txn.commit().await.unwrap();
     assert_eq!(
@@ -97,7 +97,7 @@ async fn a_new_key_is_checked_over_old_rows_and_over_rows_of_its_own_transaction
     let table = node.table("t").await;
     node.insert(&table, &[(1, "a"), (2, "b")]).await.unwrap();
     let mut txn = node.begin().await;
-    txn.lock_table(table.id, TableLock::Exclusive).await.unwrap();
+    txn.lock_table(table.id, TableLock::AccessExclusive).await.unwrap();
     txn.insert(&table, &batch(&[(3, "c")]), ConflictMode::Error).await.unwrap();
     let index = Index {
         id: IndexId(txn.new_oid()),

@@ -81,7 +81,7 @@ async fn an_insert_waits_for_who_deletes_its_key() {
     node.insert(&table, &[(1, "old"), (2, "old")]).await.unwrap();
     let mut first = node.begin().await;
     let rows = [first.row(&table, 1), first.row(&table, 2)];
-    first.lock_rows(&table, &rows, RowLock::Exclusive).await.unwrap();
+    first.lock_rows(&table, &rows, RowLock::Replace, LockWait::Block).await.unwrap();
     first.delete(&table, &rows[..1]).await.unwrap();
     first.update(&table, &rows[1..], &batch(&[(3, "moved")])).await.unwrap();
     let rows = [(1, "new"), (2, "new")];
@@ -101,7 +101,7 @@ async fn who_holds_a_row_may_want_its_key_while_an_insert_waits_for_it() {
         let key = i64::from(replaces) + 1;
         let mut first = node.begin().await;
         let row = first.row(&table, key);
-        first.lock_rows(&table, &[row], RowLock::Exclusive).await.unwrap();
+        first.lock_rows(&table, &[row], RowLock::Replace, LockWait::Block).await.unwrap();
         if replaces {
             first.delete(&table, &[row]).await.unwrap();
         }
@@ -149,7 +149,10 @@ async fn what_is_skipped_or_refused_does_not_stay_locked() {
         assert_eq!(refused.unwrap_err().state(), SqlState::UNIQUE_VIOLATION);
     }
     let rows = [first.row(&table, 1), first.row(&table, 2)];
-    assert_eq!(first.lock_rows(&table, &rows, RowLock::Exclusive).await.unwrap(), LockOutcome::Unchanged);
+    assert_eq!(
+        first.lock_rows(&table, &rows, RowLock::Replace, LockWait::Block).await.unwrap(),
+        [Locked::Same; 2]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -166,7 +169,12 @@ async fn upserts_beside_updates_and_deletes_of_their_rows_know_no_deadlock() {
                 if writer % 3 == 0 {
                     let seen = txn.seen(&table);
                     let Some((_, _, row)) = seen.into_iter().find(|(id, ..)| *id == first) else { continue };
-                    if txn.lock_rows(&table, &[row], RowLock::Exclusive).await? == LockOutcome::Changed {
+                    if txn
+                        .lock_rows(&table, &[row], RowLock::Replace, LockWait::Block)
+                        .await?
+                        .iter()
+                        .any(|it| *it != Locked::Same)
+                    {
                         continue;
                     }
                     if turn % 2 == 0 {
@@ -202,7 +210,7 @@ async fn a_row_that_keeps_its_key_keeps_others_from_it() {
     node.insert(&table, &[(1, "a"), (2, "b")]).await.unwrap();
     let mut first = node.begin().await;
     let row = first.row(&table, 1);
-    first.lock_rows(&table, &[row], RowLock::Exclusive).await.unwrap();
+    first.lock_rows(&table, &[row], RowLock::Replace, LockWait::Block).await.unwrap();
     let kept = [table.columns[0].id];
     first.update_in_part(&table, &[row], &batch(&[(1, "A")]), &kept).await.unwrap();
     let rows = [(1, "taken")];
@@ -217,32 +225,33 @@ async fn a_row_that_keeps_its_key_keeps_others_from_it() {
 }
 
 #[tokio::test]
-async fn a_changed_row_is_read_again_under_read_committed_and_refused_under_repeatable_read() {
+async fn a_changed_row_is_followed_under_read_committed_and_refused_under_repeatable_read() {
     let node = Node::new().await;
     let table = node.table("t").await;
     node.insert(&table, &[(1, "a")]).await.unwrap();
     let mut committed = node.begin().await;
-    let mut repeatable = node.begin_with(REPEATABLE).await;
+    let repeatable = node.begin_with(REPEATABLE).await;
     let mut writer = node.begin().await;
     let row = writer.row(&table, 1);
-    writer.lock_rows(&table, &[row], RowLock::Exclusive).await.unwrap();
+    writer.lock_rows(&table, &[row], RowLock::Replace, LockWait::Block).await.unwrap();
     writer.update(&table, &[row], &batch(&[(1, "b")])).await.unwrap();
     {
         let rows = [row];
-        let mut lock = Box::pin(committed.lock_rows(&table, &rows, RowLock::Exclusive));
+        let mut lock = Box::pin(committed.lock_rows(&table, &rows, RowLock::Replace, LockWait::Block));
         assert!(waits(&mut lock).await);
         writer.commit().await.unwrap();
-        assert_eq!(lock.await.unwrap(), LockOutcome::Changed);
+        let locked = lock.await.unwrap();
+        assert_eq!(locked, [Locked::Newer(node.begin().await.row(&table, 1))]);
     }
     committed.begin_statement().await.unwrap();
     let row_now = committed.row(&table, 1);
     assert_eq!(
-        committed.lock_rows(&table, &[row_now], RowLock::Exclusive).await.unwrap(),
-        LockOutcome::Unchanged
+        committed.lock_rows(&table, &[row_now], RowLock::Replace, LockWait::Block).await.unwrap(),
+        [Locked::Same]
     );
     committed.update(&table, &[row_now], &batch(&[(1, "c")])).await.unwrap();
     committed.commit().await.unwrap();
-    let error = repeatable.lock_rows(&table, &[row], RowLock::Exclusive).await.unwrap_err();
+    let error = repeatable.lock_rows(&table, &[row], RowLock::Replace, LockWait::Block).await.unwrap_err();
     assert_eq!(error.state(), SqlState::SERIALIZATION_FAILURE);
     assert_eq!(error.message(), "could not serialize access due to concurrent update");
     assert_eq!(node.rows(&table).await, map(&[(1, "c")]));
@@ -253,22 +262,22 @@ async fn a_deadlock_costs_one_transaction_and_lock_timeout_its_statement() {
     let node = Node::new().await;
     let table = node.table("t").await;
     node.insert(&table, &[(1, "a"), (2, "b")]).await.unwrap();
-    let (mut first, mut second) = (node.begin().await, node.begin().await);
+    let (first, second) = (node.begin().await, node.begin().await);
     let (one, two) = (first.row(&table, 1), first.row(&table, 2));
-    first.lock_rows(&table, &[one], RowLock::Exclusive).await.unwrap();
-    second.lock_rows(&table, &[two], RowLock::Exclusive).await.unwrap();
-    let mut impatient = node
+    first.lock_rows(&table, &[one], RowLock::Replace, LockWait::Block).await.unwrap();
+    second.lock_rows(&table, &[two], RowLock::Replace, LockWait::Block).await.unwrap();
+    let impatient = node
         .begin_with(TxnOptions { lock_timeout: Some(Duration::from_millis(10)), ..TxnOptions::default() })
         .await;
-    let error = impatient.lock_rows(&table, &[one], RowLock::Exclusive).await.unwrap_err();
+    let error = impatient.lock_rows(&table, &[one], RowLock::Replace, LockWait::Block).await.unwrap_err();
     assert_eq!(error.state(), SqlState::LOCK_NOT_AVAILABLE);
     let twos = [two];
-    let mut wait = Box::pin(first.lock_rows(&table, &twos, RowLock::Exclusive));
+    let mut wait = Box::pin(first.lock_rows(&table, &twos, RowLock::Replace, LockWait::Block));
     assert!(waits(&mut wait).await);
-    let error = second.lock_rows(&table, &[one], RowLock::Exclusive).await.unwrap_err();
+    let error = second.lock_rows(&table, &[one], RowLock::Replace, LockWait::Block).await.unwrap_err();
     assert_eq!(error.state(), SqlState::DEADLOCK_DETECTED);
     second.rollback().await;
-    assert_eq!(wait.await.unwrap(), LockOutcome::Unchanged);
+    assert_eq!(wait.await.unwrap(), [Locked::Same]);
 }
 
 #[tokio::test]
@@ -276,18 +285,18 @@ async fn rows_can_be_locked_without_waiting() {
     let node = Node::new().await;
     let table = node.table("t").await;
     node.insert(&table, &[(1, "a"), (2, "b"), (3, "c")]).await.unwrap();
-    let (mut first, mut second) = (node.begin().await, node.begin().await);
+    let (first, second) = (node.begin().await, node.begin().await);
     let rows: Vec<RowRef> = first.seen(&table).into_iter().map(|(_, _, row)| row).collect();
-    first.lock_rows(&table, &rows[..1], RowLock::Exclusive).await.unwrap();
+    first.lock_rows(&table, &rows[..1], RowLock::Replace, LockWait::Block).await.unwrap();
     let mut deleter = node.begin().await;
-    deleter.lock_rows(&table, &rows[2..], RowLock::Exclusive).await.unwrap();
+    deleter.lock_rows(&table, &rows[2..], RowLock::Replace, LockWait::Block).await.unwrap();
     deleter.delete(&table, &rows[2..]).await.unwrap();
     deleter.commit().await.unwrap();
-    use RowTry::{Busy, Changed, Locked};
-    let tried = second.try_lock_rows(&table, &rows, RowLock::Exclusive).await.unwrap();
-    assert_eq!(tried, [Busy, Locked, Changed]);
-    let tried = first.try_lock_rows(&table, &rows, RowLock::Exclusive).await.unwrap();
-    assert_eq!(tried, [Locked, Busy, Busy]);
+    use Locked::{Busy, Gone, Same};
+    let tried = second.lock_rows(&table, &rows, RowLock::Replace, LockWait::Skip).await.unwrap();
+    assert_eq!(tried, [Busy, Same, Gone]);
+    let tried = first.lock_rows(&table, &rows, RowLock::Replace, LockWait::Skip).await.unwrap();
+    assert_eq!(tried, [Same, Busy, Gone]);
 }
 
 #[tokio::test]
@@ -295,16 +304,16 @@ async fn sharers_lock_a_row_together_and_keep_writers_out() {
     let node = Node::new().await;
     let table = node.table("t").await;
     node.insert(&table, &[(1, "a")]).await.unwrap();
-    let (mut first, mut second, mut writer) = (node.begin().await, node.begin().await, node.begin().await);
+    let (first, second, writer) = (node.begin().await, node.begin().await, node.begin().await);
     let row = first.row(&table, 1);
-    first.lock_rows(&table, &[row], RowLock::Shared).await.unwrap();
-    second.lock_rows(&table, &[row], RowLock::Shared).await.unwrap();
-    let tried = writer.try_lock_rows(&table, &[row], RowLock::Exclusive).await.unwrap();
-    assert_eq!(tried, [RowTry::Busy]);
+    first.lock_rows(&table, &[row], RowLock::Share, LockWait::Block).await.unwrap();
+    second.lock_rows(&table, &[row], RowLock::Share, LockWait::Block).await.unwrap();
+    let tried = writer.lock_rows(&table, &[row], RowLock::Replace, LockWait::Skip).await.unwrap();
+    assert_eq!(tried, [Locked::Busy]);
     first.rollback().await;
     second.rollback().await;
-    let tried = writer.try_lock_rows(&table, &[row], RowLock::Exclusive).await.unwrap();
-    assert_eq!(tried, [RowTry::Locked]);
+    let tried = writer.lock_rows(&table, &[row], RowLock::Replace, LockWait::Skip).await.unwrap();
+    assert_eq!(tried, [Locked::Same]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -330,7 +339,12 @@ async fn readers_never_see_half_a_transfer() {
                     // In one order, so that transfers never wait for each other in a circle.
                     let (low, high) = (&seen[from.min(to) as usize], &seen[from.max(to) as usize]);
                     let rows = [low.2, high.2];
-                    if txn.lock_rows(&table, &rows, RowLock::Exclusive).await.unwrap() == LockOutcome::Changed
+                    if txn
+                        .lock_rows(&table, &rows, RowLock::Replace, LockWait::Block)
+                        .await
+                        .unwrap()
+                        .iter()
+                        .any(|it| *it != Locked::Same)
                     {
                         txn.begin_statement().await.unwrap();
                         continue;
@@ -371,7 +385,7 @@ async fn an_exclusive_lock_keeps_writers_out_and_a_stale_table_is_refused() {
     let node = Node::new().await;
     let table = node.table("t").await;
     let mut ddl = node.begin().await;
-    ddl.lock_table(table.id, TableLock::Exclusive).await.unwrap();
+    ddl.lock_table(table.id, TableLock::AccessExclusive).await.unwrap();
     let rows = [(1, "a")];
     let mut writer = Box::pin(node.insert(&table, &rows));
     assert!(waits(&mut writer).await);
@@ -417,8 +431,12 @@ async fn counters_incremented_by_many_lose_no_update() {
                 let mut txn = node.begin().await;
                 loop {
                     let (_, value, row) = txn.seen(&table).remove(0);
-                    if txn.lock_rows(&table, &[row], RowLock::Exclusive).await.unwrap()
-                        == LockOutcome::Unchanged
+                    if txn
+                        .lock_rows(&table, &[row], RowLock::Replace, LockWait::Block)
+                        .await
+                        .unwrap()
+                        .iter()
+                        .all(|it| *it == Locked::Same)
                     {
                         let next = (value.parse::<i64>().unwrap() + 1).to_string();
                         txn.update(&table, &[row], &batch(&[(1, &next)])).await.unwrap();

@@ -32,7 +32,7 @@ async fn shards_of_dropped_tables_go_once_nobody_reads_them() {
     node.cluster.compact(node.database(), table.id, false).await.unwrap();
     let reader = node.begin().await;
     let mut txn = node.begin().await;
-    txn.lock_table(table.id, TableLock::Exclusive).await.unwrap();
+    txn.lock_table(table.id, TableLock::AccessExclusive).await.unwrap();
     txn.edit(vec![CatalogEdit::DropTable(node.database(), table.id)]).await.unwrap();
     txn.commit().await.unwrap();
     let shards = || node.cluster.data.values().map(|group| group.shards().len()).sum::<usize>();

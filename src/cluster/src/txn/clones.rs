@@ -142,7 +142,7 @@ impl Txn {
         for segment in shard.later_segments(as_of) {
             let shard = shard.clone();
             let deletes = blocking(move || shard.later_rows(segment, as_of)).await?;
-            self.lock_memory.try_grow("a transaction's deletes", deletes.len() * DELETE_BYTES)?;
+            self.bookkeeping.try_grow("a transaction's deletes", deletes.len() * DELETE_BYTES)?;
             self.amend(clone, ShardWrite { deletes, ..ShardWrite::default() }, as_of).await?;
         }
         Ok(())

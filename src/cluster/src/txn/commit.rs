@@ -1,12 +1,13 @@
 //! The end of a transaction: one entry if it changed rows or the catalog, three if both; and rows sent ahead of it.
 
-use super::Txn;
 use super::buffer::split_write;
+use super::{RowRef, Txn};
 use crate::cluster::OwnTables;
 use crate::command::{Command, Kind};
 use crate::meta::{Stored, encode_content};
 use crate::proposer::Stamp;
 use crate::requests::Outcome;
+use crate::successors::Link;
 use crate::{CatalogEdit, Cluster};
 use bytes::Bytes;
 use futures::FutureExt;
@@ -70,6 +71,7 @@ impl Txn {
         }
         let has_rows =
             self.staged.is_some() || !self.buffer.unflushed_shards().all(crate::data::is_temporary);
+        let links = self.announce_successors()?;
         let result = match (has_rows, self.edits.is_empty()) {
             (true, true) => self.commit_rows().await,
             (false, false) => self.commit_edits().await,
@@ -79,7 +81,26 @@ impl Txn {
         if !self.edits.is_empty() {
             self.cluster.upkeep.wake();
         }
+        // A commit whose outcome is unknown may still take effect, so its links stay for the rest of the term.
+        let group = &self.group;
+        if !links.is_empty()
+            && !result.as_ref().is_err_and(Cluster::is_unknown)
+            && group.successors.settle(links, group.last_commit(), self.cluster.memory())
+        {
+            group.trim_successors();
+        }
         result
+    }
+
+    /// Lets other transactions follow the rows that this one has updated, with the locks that they hold or wait for.
+    fn announce_successors(&self) -> Result<Vec<(RowRef, Link)>> {
+        let links =
+            self.locks.replaced(|row| self.is_own(&row) && !self.buffer.is_deleted(row.shard, row.row));
+        if !links.is_empty() {
+            self.group.successors.announce(self.pin_term()?, &links);
+            self.cluster.locks.pass_on(links.iter().map(|(old, new)| (*old, new.row)));
+        }
+        Ok(links)
     }
 
     async fn commit_rows(&mut self) -> Result<()> {
@@ -93,7 +114,7 @@ impl Txn {
         };
         let stamp = Stamp::checked_in(term).with_fresh_ts();
         // Many are freed by who took them: others commit on the thread that applies this.
-        let locks = (self.locks.mark() <= LOCKS_PASSED_ON).then(|| self.locks.take());
+        let locks = (self.locks.set.mark() <= LOCKS_PASSED_ON).then(|| self.locks.set.close());
         let outcome = self.cluster.propose_last(&self.group, &command, stamp, locks).await?;
         outcome.into_result()?;
         self.end_staged();

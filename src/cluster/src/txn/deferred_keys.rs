@@ -64,7 +64,7 @@ return Err(Error::new(SqlState::OBJECT_IN_USE, message));
 
     /// Leaves the check of one key of some rows for later.
     pub(super) fn defer_key(&mut self, table: &Table, index: IndexId, rows: RecordBatch) -> Result<()> {
-        self.lock_memory.try_grow("rows with deferred keys", batch_bytes(&rows))?;
+        self.bookkeeping.try_grow("rows with deferred keys", batch_bytes(&rows))?;
         let deferral =
             table.indexes.iter().find(|it| it.id == index).map(|it| it.deferral).unwrap_or_default();
         match self.duplicates.open.iter_mut().find(|it| it.index == index) {

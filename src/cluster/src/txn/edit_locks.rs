@@ -2,9 +2,10 @@
 //! one. With others: what the changed objects refer to from now on, so that nobody drops it meanwhile.
 
 use crate::catalog::CatalogObject;
-use crate::locks::Resource;
+use crate::locks::{Mode, Resource};
 use crate::{
-    Catalog, CatalogEdit, Database, RoutineCall, Securable, enum_within, may_name_text_search, row_within,
+    Catalog, CatalogEdit, Database, RoutineCall, Securable, TableLock, enum_within, may_name_text_search,
+    row_within,
 };
 use quiver_base::{DatabaseId, IndexId, TableId};
 use std::collections::BTreeSet;
@@ -81,6 +82,17 @@ impl EditLocks {
         }
         locks
     }
+}
+
+/// The mode of one of the [exclusive](EditLocks::exclusive) locks. A new index, trigger or foreign key keeps out writers of a table, but
+/// not those that only lock its rows.
+pub(super) fn exclusive_mode(resource: Resource, before: &Catalog, after: &Catalog) -> Mode {
+    let Resource::Table(database, id) = resource else { return Mode::EXCLUSIVE };
+    let [before, after] = [before, after].map(|catalog| {
+        let table = catalog.databases.get(&database)?.tables.get(&id)?;
+        Some((table.schema, &table.name, &table.columns, &table.shards, &table.partition_of))
+    });
+    if before.is_some() && before == after { TableLock::ShareRowExclusive.into() } else { Mode::EXCLUSIVE }
 }
 
 /// One lock covers the ACLs of a relation and of its columns.

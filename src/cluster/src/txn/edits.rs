@@ -2,12 +2,12 @@
 //! one before it had all locks, it is bound anew, with the locks that it has by then. So nothing that others did meanwhile is undone.
 //! Each change goes to the log with the versions of the objects that it was made from, and the meta group refuses it if they are others.
 
-use super::edit_locks::EditLocks;
-use super::{TableLock, Txn};
+use super::Txn;
+use super::edit_locks::{EditLocks, exclusive_mode};
 use crate::catalog::Basis;
 use crate::locks::{Mode, Resource};
 use crate::meta::CatalogChange;
-use crate::{Catalog, CatalogEdit};
+use crate::{Catalog, CatalogEdit, TableLock};
 use quiver_base::{Error, Result, SqlState, TableId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,10 +17,7 @@ impl Txn {
     /// Locks a table for a statement that changes it and looks at its rows before. An error may mean that the statement is to be bound
     /// anew: ask [`Txn::restart_if_catalog_changed`].
     pub async fn lock_table(&mut self, table: TableId, lock: TableLock) -> Result<()> {
-        for (resource, mode) in lock.resources(self.database_id, table) {
-            self.hold([resource], mode).await?;
-        }
-        Ok(())
+        self.hold([Resource::Table(self.database_id, table)], lock.into()).await
     }
 
     /// Changes the catalog inside this transaction, from the catalog as the statement found it when it began. Takes the locks that this needs.
@@ -36,9 +33,11 @@ impl Txn {
         if locks.needs_temporary_object {
             return Err(Error::unsupported("a permanent object that depends on a temporary one"));
         }
-        self.hold(self.tree_locks(&edits), Mode::Exclusive).await?;
-        self.hold(locks.exclusive, Mode::Exclusive).await?;
-        self.hold(locks.shared, Mode::Shared).await?;
+        self.hold(self.tree_locks(&edits), Mode::EXCLUSIVE).await?;
+        for resource in locks.exclusive {
+            self.hold([resource], exclusive_mode(resource, &self.catalog, &next)).await?;
+        }
+        self.hold(locks.shared, Mode::SHARED).await?;
         for edit in &edits {
             if let Some(object) = edit.object() {
                 self.made_from.entry(object).or_insert_with(|| self.base.version_of(object));
@@ -61,9 +60,9 @@ impl Txn {
     ) -> Result<()> {
         self.pin_term()?;
         self.pin_meta_term()?;
-        let gained = self.locks.gained();
+        let gained = self.locks.set.gained();
         self.acquire(resources, mode).await?;
-        if self.locks.gained() == gained || self.cluster.meta.catalog().version == self.base.version {
+        if self.locks.set.gained() == gained || self.cluster.meta.catalog().version == self.base.version {
             return Ok(());
         }
         self.catalog_changed_meanwhile = true;
@@ -101,6 +100,9 @@ impl Txn {
             let undone = self.edits.split_off(keep);
             self.temporary_edits.retain(|at| *at < keep);
             self.cluster.sequences.own.forget(self.options.session, &undone, &self.edits);
+            // The locks on the other objects may be released, after which others can change them.
+            let edited: BTreeSet<_> = self.edits.iter().filter_map(CatalogEdit::object).collect();
+            self.made_from.retain(|object, _| edited.contains(object));
             self.redo_edits();
         }
     }

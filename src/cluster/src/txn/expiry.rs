@@ -4,13 +4,11 @@
 //! unique index, whatever the clocks of the nodes say.
 
 use super::insert::blocking;
-use super::{Isolation, RowLock, RowRef, RowTry, Txn};
-use crate::Table;
+use super::{Isolation, RowRef, Txn};
 use crate::keys::columns;
-use crate::locks::Resource;
 use crate::usage::now_us;
+use crate::{LockWait, Locked, RowLock, Table};
 use arrow::record_batch::RecordBatch;
-use hashbrown::HashSet;
 use quiver_base::{Result, RowId};
 use quiver_storage::TableLayout;
 use std::sync::Arc;
@@ -68,8 +66,9 @@ impl Txn {
         if rows.is_empty() {
             return Ok(0);
         }
-        let tried = self.try_lock_rows(table, &rows, RowLock::Exclusive).await?;
-        let locked = rows.into_iter().zip(tried).filter(|(_, tried)| *tried == RowTry::Locked);
+        self.begin_write(table).await?;
+        let tried = self.lock_rows(table, &rows, RowLock::Remove, LockWait::Skip).await?;
+        let locked = rows.into_iter().zip(tried).filter(|(_, tried)| *tried == Locked::Same);
         self.end_expired(&locked.map(|(row, _)| row).collect::<Vec<_>>())
     }
 
@@ -109,13 +108,6 @@ impl Txn {
             expired.extend(hidden.map(|(_, row)| RowRef { shard, row }));
         }
         Ok(expired)
-    }
-
-    /// Deletes expired rows that hold wanted keys. Their locks stay, and all others that were taken since `mark` are released.
-    pub(super) fn free_expired_keys(&mut self, rows: &[RowRef], mark: usize) -> Result<()> {
-        let kept: HashSet<Resource> = rows.iter().map(|row| Resource::Row(row.shard, row.row)).collect();
-        self.release_since(mark, |lock| !kept.contains(lock));
-        self.end_expired(rows).map(drop)
     }
 
     /// Whether each row of a batch has expired before it is written. The list is empty for a table without a time to live.

@@ -21,7 +21,15 @@ impl Txn {
     /// Columns (all live ones, in order) of rows that this transaction can see or has locked.
     pub fn fetch(&self, table: &Arc<Table>, rows: &[RowRef]) -> Result<RecordBatch> {
         let layout = self.layout(table);
-        let columns: Vec<ColumnId> = layout.columns.iter().map(|column| column.id).collect();
+        self.fetch_columns(&layout, &layout.columns.iter().map(|column| column.id).collect::<Vec<_>>(), rows)
+    }
+
+    pub(super) fn fetch_columns(
+        &self,
+        layout: &TableLayout,
+        columns: &[ColumnId],
+        rows: &[RowRef],
+    ) -> Result<RecordBatch> {
         let mut by_shard: BTreeMap<ShardId, (Vec<RowId>, Vec<u32>)> = BTreeMap::new();
         for (at, row) in rows.iter().enumerate() {
             let (ids, positions) = by_shard.entry(row.shard).or_default();
@@ -31,11 +39,12 @@ impl Txn {
         let mut parts = Vec::new();
         let mut order = Vec::with_capacity(rows.len());
         for (shard, (ids, positions)) in by_shard {
-            parts.push(self.fetch_of_shard(&layout, &columns, shard, &ids)?);
+            parts.push(self.source().fetch(self.lease.read_ts, layout, columns, shard, &ids)?);
             order.extend(positions);
         }
         let Some(first) = parts.first() else {
-            let fields: Vec<_> = layout.columns.iter().map(|column| column.field.clone()).collect();
+            let fields: Vec<_> =
+                columns.iter().filter_map(|id| Some(layout.column(*id)?.field.clone())).collect();
             return Ok(RecordBatch::new_empty(Arc::new(Schema::new(fields))));
         };
         let fetched = concat_batches(first.schema_ref(), &parts)?;
@@ -47,45 +56,6 @@ impl Txn {
             inverse[position as usize] = at as u32;
         }
         Ok(take_record_batch(&fetched, &UInt32Array::from(inverse))?)
-    }
-
-    /// A locked row is in the newest state; one that is only seen may be in the statement's snapshot alone.
-    fn fetch_of_shard(
-        &self,
-        layout: &TableLayout,
-        columns: &[ColumnId],
-        shard: ShardId,
-        rows: &[RowId],
-    ) -> Result<RecordBatch> {
-        let source = self.source();
-        for read_ts in [self.lease.read_ts, self.group.last_commit()] {
-            let snapshot = source.snapshot(shard, read_ts);
-            let found: Option<Vec<_>> = snapshot.find(rows)?.into_iter().collect();
-            if let Some(found) = found {
-                return snapshot.fetch(layout, &found, columns);
-            }
-        }
-        // Some rows are in one, some in the other.
-        let parts = rows.iter().map(|row| self.fetch_one(layout, columns, shard, *row));
-        let parts = parts.collect::<Result<Vec<_>>>()?;
-        Ok(concat_batches(parts[0].schema_ref(), &parts)?)
-    }
-
-    fn fetch_one(
-        &self,
-        layout: &TableLayout,
-        columns: &[ColumnId],
-        shard: ShardId,
-        row: RowId,
-    ) -> Result<RecordBatch> {
-        let source = self.source();
-        for read_ts in [self.group.last_commit(), self.lease.read_ts] {
-            let snapshot = source.snapshot(shard, read_ts);
-            if let [Some(found)] = snapshot.find(&[row])?[..] {
-                return snapshot.fetch(layout, &[found], columns);
-            }
-        }
-        Err(Error::internal(format!("row {row} of shard {shard} cannot be seen")))
     }
 
     /// Checks a new key over the rows a table has; 23505 naming a duplicate. The caller holds the exclusive lock.

@@ -2,17 +2,18 @@
 
 use super::refused_row::RefusedRow;
 use super::{ConflictMode, InsertOutcome, Prior, RowRef, Txn};
-use crate::Table;
-use crate::keys::{KeyValues, as_shown, duplicate_key, is_routed_by, shard_positions};
-use crate::locks::Resource;
+use crate::keys::{KeyValues, as_shown, columns, duplicate_key, is_routed_by, shard_positions};
+use crate::layout::unique_indexes;
+use crate::locks::{Mode, Resource};
 use crate::txn::read::SnapshotSource;
+use crate::{Index, LockWait, Locked, RowLock, Table};
 use arrow::array::{ArrayRef, UInt32Array};
 use arrow::compute::{take, take_record_batch};
 use arrow::datatypes::Schema;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use hashbrown::{HashMap, HashSet};
 use quiver_base::{ColumnId, Error, IndexId, Result, RowId, ShardId, batch_bytes};
-use quiver_storage::{RowBatch, TableLayout};
+use quiver_storage::{RowBatch, TableLayout, encode_key};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -189,6 +190,11 @@ impl Txn {
             return Err(Error::internal("an update must bring one new row for each old one"));
         }
         let incoming = Arc::new(Incoming::new(self, table, new_rows)?);
+        let keeps_keys = self.keeps_keys(table, &incoming, rows, kept)?;
+        if keeps_keys.contains(&false) {
+            let rekeyed = rows.iter().zip(&keeps_keys).filter(|(_, keeps)| !**keeps).map(|(row, _)| *row);
+            self.lock_for_removal(table, &rekeyed.collect::<Vec<_>>()).await?;
+        }
         self.note_ended(table, rows)?;
         self.end_rows(rows)?;
         let accepted = if incoming.has_keys_over(kept) {
@@ -197,20 +203,46 @@ impl Txn {
             self.check_keys(table, &incoming, &ConflictMode::Error).await?.accepted
         };
         let inserted = self.add(&incoming, &accepted)?;
+        self.note_replaced(inserted.iter().map(|(at, new)| (rows[*at], *new, keeps_keys[*at])));
         self.note_inserted(table, &incoming.batch, &accepted, &[])?;
         self.cluster.usage().updated(self.database_id, table.id, inserted.len());
         self.stage_if_large().await?;
         Ok(inserted.into_iter().map(|(_, row)| row).collect())
     }
 
-    /// Finds who has the keys, with these locked. Rows that are in its way are locked as well, as long as they matter.
+    /// For each updated row, whether it keeps its values in all keys to which a foreign key could refer.
+    fn keeps_keys(
+        &self,
+        table: &Table,
+        new: &Incoming,
+        rows: &[RowRef],
+        kept: &[ColumnId],
+    ) -> Result<Vec<bool>> {
+        let is_over_columns = |index: &&Index| {
+            index.predicate.is_none() && index.columns.iter().all(|it| it.expression.is_none())
+        };
+        let keys = unique_indexes(table).filter(is_over_columns).flat_map(|index| &index.columns);
+        let set: Vec<ColumnId> = keys.map(|it| it.column).filter(|id| !kept.contains(id)).collect();
+        let mut keeps = vec![true; rows.len()];
+        if !set.is_empty() {
+            let old = self.fetch_columns(&new.layout, &set, rows)?;
+            for (old, new) in old.columns().chunks(1).zip(columns(&new.layout, &new.batch, &set)?.chunks(1)) {
+                for (row, keeps) in keeps.iter_mut().enumerate() {
+                    *keeps &= encode_key(old, row)? == encode_key(new, row)?;
+                }
+            }
+        }
+        Ok(keeps)
+    }
+
+    /// Locks the keys of new rows, and finds the rows that have them. Those that the statement goes on to update stay locked.
     async fn check_keys(
         &mut self,
         table: &Table,
         incoming: &Arc<Incoming>,
         mode: &ConflictMode,
     ) -> Result<Verdict> {
-        let mut before = self.locks.mark();
+        let mut before = self.locks.set.mark();
         let checked = self.check_keys_since(&mut before, table, incoming, mode).await;
         match &checked {
             Ok(verdict) => {
@@ -223,7 +255,7 @@ impl Txn {
                     )?;
                 }
             }
-            Err(_) => self.release_since(before, |_| true),
+            Err(_) => self.release_checks(before, |_| true),
         }
         checked
     }
@@ -235,14 +267,16 @@ impl Txn {
         incoming: &Arc<Incoming>,
         mode: &ConflictMode,
     ) -> Result<Verdict> {
-        let alone = self.holds_exclusively(table);
+        let alone = self.locks.is_alone_in(table);
         let keys = if alone { Vec::new() } else { incoming.resources(self.database_id) };
+        let row_mode =
+            if matches!(mode, ConflictMode::Report(_)) { RowLock::Replace } else { RowLock::Probe };
         self.cover_own_keys(&incoming.layout, &incoming.keys, &incoming.shards)?;
         let (mut attempts, mut met_rows) = (0, false);
         loop {
             attempts += 1;
             let patient = attempts > TOGETHER_MAX;
-            if !self.lock_together(&keys, *before, patient).await? {
+            if !self.lock_together(&keys, Mode::EXCLUSIVE, *before, patient).await? {
                 continue;
             }
             let priors = self.priors(incoming).await?;
@@ -255,8 +289,8 @@ impl Txn {
                 owners.truncate(1);
             }
             met_rows |= !owners.is_empty();
-            let rows = owners.iter().filter(|_| !alone).map(|row| Resource::Row(row.shard, row.row));
-            if !self.lock_together(&rows.collect::<Vec<_>>(), *before, patient).await? {
+            let rows: Vec<Resource> = owners.iter().filter(|_| !alone).copied().map(Resource::Row).collect();
+            if !self.lock_together(&rows, row_mode.into(), *before, patient).await? {
                 continue;
             }
             // A row that its owner has meanwhile deleted or moved takes no key any more.
@@ -266,8 +300,11 @@ impl Txn {
             }
             let expired = self.expired_among(table, priors.iter().flatten().flatten().copied())?;
             if !expired.is_empty() {
-                self.free_expired_keys(&expired, *before)?;
-                *before = self.locks.mark();
+                self.release_checks(*before, |_| true);
+                let locked = self.lock_rows(table, &expired, RowLock::Remove, LockWait::Block).await?;
+                let unchanged = expired.into_iter().zip(locked).filter(|(_, it)| *it == Locked::Same);
+                self.end_expired(&unchanged.map(|(row, _)| row).collect::<Vec<_>>())?;
+                *before = self.locks.set.mark();
                 continue;
             }
             // A serializable transaction that has looked for the key and not found it must be retried.
@@ -278,19 +315,43 @@ impl Txn {
         }
     }
 
-    /// Frees rows that have turned out not to be in the way, or are left as they are, and the keys of what does not go in.
-    fn release_unneeded(
-        &mut self,
-        before: usize,
-        incoming: &Incoming,
-        mode: &ConflictMode,
-        verdict: &Verdict,
-    ) {
+    /// Locks keys or rows all at once. If one is not free, it waits for that one without the other locks of the check, so that statements
+    /// which want the same in another order do not deadlock, and returns false. A `patient` caller keeps its locks instead, so that it
+    /// makes progress where some are always taken.
+    async fn lock_together(
+        &self,
+        resources: &[Resource],
+        mode: Mode,
+        mark: usize,
+        patient: bool,
+    ) -> Result<bool> {
+        self.locks.set.reserve(resources.len())?;
+        if patient {
+            return self.acquire(resources.iter().copied(), mode).await.map(|_| true);
+        }
+        let Some(busy) = self.locks.set.try_acquire_each(&mut resources.iter().copied(), mode, drop) else {
+            return Ok(true);
+        };
+        self.release_checks(mark, |_| true);
+        self.acquire([busy], mode).await.map(|_| false)
+    }
+
+    /// Releases some of the locks that a check has taken since a mark. Those of a locking query that runs meanwhile have other modes.
+    fn release_checks(&self, mark: usize, is_done_with: impl Fn(Resource) -> bool) {
+        self.locks.set.release_since(mark, |resource, mode| {
+            let is_of_check = matches!(resource, Resource::Key(..))
+                || [RowLock::Probe, RowLock::Replace].map(Mode::from).contains(&mode);
+            is_of_check && is_done_with(resource)
+        });
+    }
+
+    /// Releases the rows that the statement leaves as they are, and the keys of rows that do not go in.
+    fn release_unneeded(&self, before: usize, incoming: &Incoming, mode: &ConflictMode, verdict: &Verdict) {
         let mut needed: HashSet<Resource> = HashSet::new();
         let rows: Vec<usize> = match mode {
             _ if verdict.conflicts.is_empty() && !verdict.met_rows => return,
             _ if verdict.conflicts.is_empty() => {
-                return self.release_since(before, |lock| matches!(lock, Resource::Row(..)));
+                return self.release_checks(before, |lock| matches!(lock, Resource::Row(_)));
             }
             ConflictMode::Skip(_) => verdict.accepted.iter().map(|row| *row as usize).collect(),
             ConflictMode::Error | ConflictMode::Report(_) => (0..incoming.rows()).collect(),
@@ -303,11 +364,11 @@ impl Txn {
         }
         if !matches!(mode, ConflictMode::Skip(_)) {
             needed.extend(verdict.conflicts.iter().filter_map(|(_, prior)| match prior {
-                Prior::Row(row) => Some(Resource::Row(row.shard, row.row)),
+                Prior::Row(row) => Some(self.cluster.locks.resolve(Resource::Row(*row))),
                 Prior::SameBatch(_) => None,
             }));
         }
-        self.release_since(before, |lock| !needed.contains(lock));
+        self.release_checks(before, |lock| !needed.contains(&lock));
     }
 
     async fn priors(&self, incoming: &Arc<Incoming>) -> Result<Priors> {

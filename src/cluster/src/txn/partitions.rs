@@ -1,12 +1,12 @@
 //! The parts of a transaction that reach through a partitioned table to its partitions. A statement locks the table that it names, and then
 //! only those partitions in which it locks or writes rows. Writers and DDL both lock a tree from the top down, so that they do not deadlock.
 
-use super::{RowRef, Txn};
+use super::{RowRef, Txn, outdated};
 use crate::locks::Resource;
 use crate::{CatalogEdit, Table};
 use arrow::array::ArrayRef;
 use arrow::compute::take;
-use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, TableId};
+use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, TableId, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -34,50 +34,42 @@ impl Txn {
         levels.into_iter().map(|(_, id)| Resource::Table(self.database_id, id)).collect()
     }
 
-    /// Locks the partitions that store some rows of a table, and the levels between. Returns false if one of them has changed, so that the
-    /// rows must be found again.
-    pub(super) async fn lock_partitions(&mut self, table: &Table, rows: &[RowRef]) -> Result<bool> {
-        if !table.is_partitioned() {
-            return Ok(true);
-        }
-        for shard in rows.iter().map(|row| row.shard).collect::<BTreeSet<ShardId>>() {
-            let Some(partition) = self.catalog.owner_of(shard).map(|(_, table)| table.clone()) else {
-                return Ok(false);
-            };
-            let ancestors = self.database.ancestors(&partition).cloned();
-            let levels: Vec<Arc<Table>> = std::iter::once(partition).chain(ancestors).collect();
-            // A part of a WITH reads by an older catalog, in which a detached table was still a partition.
-            let Some(depth) = levels.iter().position(|it| it.id == table.id) else { return Ok(false) };
-            for level in levels[..depth].iter().rev() {
-                if self.lock_for_write(level).await? {
-                    return Ok(false);
+    /// Brings the statement's catalog up to date if the partitions that store some locked rows have changed before they were locked.
+    pub async fn refresh_partitions(&mut self, table: &Table, rows: &[RowRef]) -> Result<()> {
+        let shards = rows.iter().filter(|_| table.is_partitioned()).map(|row| row.shard);
+        for shard in shards.collect::<BTreeSet<ShardId>>() {
+            loop {
+                let partition = self.catalog.owner_of(shard).ok_or_else(|| outdated(table))?.1.clone();
+                if !self.lock_for_write(&partition).await? {
+                    break;
                 }
             }
         }
-        Ok(true)
+        Ok(())
     }
 
-    /// [`Txn::has_keys`] for a partitioned table. Each key is looked up in the partition to which it belongs.
-    pub(super) async fn partitions_have_keys(
+    /// [`Txn::rows_with_keys`] for a partitioned table. Each key is looked up in the partition to which it belongs.
+    pub(super) async fn rows_in_partitions(
         &mut self,
         table: &Arc<Table>,
         index: IndexId,
         keys: &[ArrayRef],
-    ) -> Result<Vec<bool>> {
+        read_ts: Timestamp,
+    ) -> Result<Vec<Option<RowRef>>> {
         let database = self.database.clone();
         // The keys of an index with NULLS NOT DISTINCT arrive as bytes, from which no partition can be told.
         let plain = table.indexes.iter().filter(|it| it.id == index && !it.nulls_equal);
         let columns: Vec<ColumnId> = plain.flat_map(|index| &index.columns).map(|key| key.column).collect();
-        let mut found = vec![false; keys.first().map_or(0, |values| values.len())];
+        let mut found = vec![None; keys.first().map_or(0, |values| values.len())];
         for (partition, positions) in database.route_keys(table, &columns, keys)? {
             let own = database.inherited_index(&partition, table.id, index);
             let own = own.ok_or_else(|| Error::internal("a partition lacks a referenced index"))?;
             let keys = keys.iter().map(|values| Ok(take(values, &positions, None)?));
             let keys = keys.collect::<Result<Vec<_>>>()?;
-            for (position, is_found) in
-                positions.values().iter().zip(self.stores_keys(&partition, own, &keys).await?)
+            for (position, row) in
+                positions.values().iter().zip(self.stored_rows(&partition, own, &keys, read_ts).await?)
             {
-                found[*position as usize] |= is_found;
+                found[*position as usize] = row.or(found[*position as usize]);
             }
         }
         Ok(found)

@@ -1,5 +1,7 @@
 //! What one statement sees.
 
+use super::row_locks::{RowLocker, TxnLocks};
+use super::{Isolation, RowRef, Txn};
 use crate::cuts::outdated;
 use crate::data::DataGroup;
 use crate::layout::Layouts;
@@ -9,9 +11,11 @@ use crate::txn::buffer::Written;
 use crate::{Catalog, Database, ExportedSnapshot, Table, Usage};
 use crate::{Index, IndexMethod, KeyColumn, KeyPart, PartitionDirectory};
 use arrow::array::ArrayRef;
-use hashbrown::HashMap;
+use arrow::compute::concat_batches;
+use arrow::record_batch::RecordBatch;
+use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
-use quiver_base::{Result, RowId, ShardId, Timestamp, TxnId};
+use quiver_base::{ColumnId, Error, Result, RowId, ShardId, TableId, Term, Timestamp, TxnId};
 use quiver_storage::{ComputedValues, KeyDef, RowFilter, Snapshot, TableLayout};
 use std::sync::Arc;
 
@@ -32,6 +36,8 @@ struct Inner {
     clock_us: i64,
     snapshots: Mutex<HashMap<ShardId, Arc<Snapshot>>>,
     footprint: Option<Arc<Mutex<Footprint>>>,
+    locks: Arc<TxnLocks>,
+    isolation: Isolation,
 }
 
 /// Where snapshots come from: a group, and what the reading transaction has not committed.
@@ -43,11 +49,45 @@ pub(crate) struct SnapshotSource {
     pub(crate) own: Arc<Written>,
     /// See [`DataGroup::installs`].
     pub(crate) installs: u64,
-    /// For a snapshot that lasts for a transaction, the committed catalogs of its time and of the current statement.
-    pub(crate) catalogs: Option<[Arc<Catalog>; 2]>,
+    /// The term in which this node was the leader when it took the snapshot, or 0.
+    pub(crate) term: Term,
+    /// The committed catalog of the current statement.
+    pub(crate) base: Arc<Catalog>,
+    /// For a snapshot that lasts for a transaction, the committed catalog of its time.
+    pub(crate) first: Option<Arc<Catalog>>,
 }
 
 impl SnapshotSource {
+    /// Whether the transaction has made this row version.
+    pub(crate) fn is_own(&self, row: RowRef) -> bool {
+        self.own.shard(row.shard).is_some_and(|part| part.is_own(row.row))
+    }
+
+    /// Columns of rows that are locked, and thus in the newest state, or that the snapshot at `read_ts` shows.
+    pub(crate) fn fetch(
+        &self,
+        read_ts: Timestamp,
+        layout: &TableLayout,
+        columns: &[ColumnId],
+        shard: ShardId,
+        rows: &[RowId],
+    ) -> Result<RecordBatch> {
+        for read_ts in [read_ts, self.group.last_commit()] {
+            let snapshot = self.snapshot(shard, read_ts);
+            if let Some(found) = snapshot.find(rows)?.into_iter().collect::<Option<Vec<_>>>() {
+                return snapshot.fetch(layout, &found, columns);
+            }
+        }
+        if let [row] = rows {
+            return Err(Error::internal(format!("row {row} of shard {shard} cannot be seen")));
+        }
+        // Some rows are in one snapshot, and some in the other.
+        let (first, second) = rows.split_at(rows.len() / 2);
+        let [first, second] = [first, second].map(|rows| self.fetch(read_ts, layout, columns, shard, rows));
+        let parts = [first?, second?];
+        Ok(concat_batches(parts[0].schema_ref(), &parts)?)
+    }
+
     /// A shard at a timestamp with own writes. A shard that nobody has written to is not there yet: it is empty.
     pub(crate) fn snapshot(&self, shard: ShardId, read_ts: Timestamp) -> Arc<Snapshot> {
         let base = self.without_buffered(shard, read_ts);
@@ -101,25 +141,71 @@ impl SnapshotSource {
 }
 
 impl ReadView {
-    pub(crate) fn new(
-        catalog: Arc<Catalog>,
-        database: Arc<Database>,
+    pub(super) fn new(
+        txn: &Txn,
         source: SnapshotSource,
         lease: Arc<Lease>,
-        layouts: Arc<Layouts>,
-        clock_us: i64,
         footprint: Option<Arc<Mutex<Footprint>>>,
     ) -> ReadView {
         ReadView(Arc::new(Inner {
-            catalog,
-            database,
+            catalog: txn.catalog.clone(),
+            database: txn.database.clone(),
             source,
             lease,
-            layouts,
-            clock_us,
+            layouts: txn.cluster.layouts.clone(),
+            clock_us: txn.clock_us,
             snapshots: Mutex::default(),
             footprint,
+            locks: txn.locks.clone(),
+            isolation: txn.options.isolation,
         }))
+    }
+
+    /// Locks rows of this snapshot for the transaction.
+    pub fn locker(&self) -> RowLocker<'_> {
+        let Inner { locks, source, catalog, isolation, .. } = &*self.0;
+        RowLocker { locks, source, catalog, isolation: *isolation, read_ts: self.read_ts() }
+    }
+
+    /// The table that stores some locked rows of one shard, and columns of these rows. They may be newer than the snapshot.
+    pub fn fetch_locked(
+        &self,
+        shard: ShardId,
+        rows: &[RowId],
+        columns: impl FnOnce(&Table) -> Result<Vec<ColumnId>>,
+    ) -> Result<(&Arc<Table>, RecordBatch)> {
+        let (_, table) = self
+            .0
+            .catalog
+            .owner_of(shard)
+            .ok_or_else(|| Error::internal(format!("no table has shard {shard}")))?;
+        Ok((table, self.0.source.fetch(self.read_ts(), &self.layout(table), &columns(table)?, shard, rows)?))
+    }
+
+    /// The database in which a scan finds the partitions of a table. A transaction with one snapshot keeps reading the partitions of
+    /// that time if one of them has been detached or dropped since. It fails with 40001 if that would hide its own changes.
+    pub fn database_with_partitions(&self, root: &Table) -> Result<&Arc<Database>> {
+        let (Inner { source, database: own, .. }, id) = (&*self.0, self.0.database.id);
+        let first = source.first.as_ref().filter(|first| !Arc::ptr_eq(first, &source.base));
+        let Some((first, now)) =
+            first.and_then(|first| first.databases.get(&id).zip(source.base.databases.get(&id)))
+        else {
+            return Ok(own);
+        };
+        let tree = |database: &Database| database.descendants(root.id);
+        let (before, after) = (tree(first), tree(now));
+        let remaining: HashSet<TableId> = after.iter().map(|it| it.id).collect();
+        if before.iter().all(|it| remaining.contains(&it.id)) {
+            return Ok(own);
+        }
+        let known: HashSet<ShardId> = before.iter().flat_map(|it| it.shards.iter().copied()).collect();
+        let mut added = after.iter().flat_map(|it| &it.shards).filter(|shard| !known.contains(*shard));
+        match added.any(|shard| source.own.shard(*shard).is_some())
+            || !tree(own).iter().map(|it| it.id).eq(after.iter().map(|it| it.id))
+        {
+            true => Err(super::outdated(root)),
+            false => Ok(first),
+        }
     }
 
     /// The catalog, with the transaction's own DDL.
@@ -134,13 +220,18 @@ impl ReadView {
 
     /// This snapshot without the transaction's own writes.
     pub fn export(&self) -> ExportedSnapshot {
-        let catalog = self.0.source.catalogs.as_ref().map(|[first, _]| first.clone());
-        ExportedSnapshot { lease: self.0.lease.clone(), clock_us: self.0.clock_us, catalog }
+        let (catalog, term) = (self.0.source.first.clone(), self.0.source.term);
+        ExportedSnapshot { lease: self.0.lease.clone(), clock_us: self.0.clock_us, term, catalog }
     }
 
     /// The read timestamp.
     pub fn read_ts(&self) -> Timestamp {
         self.0.lease.read_ts
+    }
+
+    /// Whether [`ReadView::note_read`] has any effect.
+    pub fn records_reads(&self) -> bool {
+        self.0.footprint.is_some()
     }
 
     /// In a serializable transaction, records that the result depends on the rows of a table that pass a filter, or on all rows if there is none.
@@ -181,9 +272,10 @@ impl ReadView {
         let has_these_shards = |catalog: &Catalog| {
             Some(catalog.databases.get(&self.0.database.id)?.tables.get(&table.id)?.shards == table.shards)
         };
-        match &self.0.source.catalogs {
-            Some([first, now])
-                if has_these_shards(first) == Some(false) && has_these_shards(now) == Some(true) =>
+        match &self.0.source.first {
+            Some(first)
+                if has_these_shards(first) == Some(false)
+                    && has_these_shards(&self.0.source.base) == Some(true) =>
             {
                 Err(super::outdated(table))
             }

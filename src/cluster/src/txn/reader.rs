@@ -4,6 +4,7 @@ use super::{Txn, TxnOptions};
 
 impl Txn {
     /// A transaction that sees what the current statement sees, own writes included. Its snapshot never advances, and it cannot write.
+    /// The rows that its plans lock are locked for the original.
     #[must_use]
     pub fn reader(&self) -> Txn {
         let options = TxnOptions { read_only: true, session: 0, ..self.options };
@@ -13,6 +14,7 @@ impl Txn {
         (reader.base, reader.catalog, reader.database) = (self.base.clone(), self.catalog(), self.database());
         (reader.group, reader.lease) = (self.group.clone(), self.lease.clone());
         (reader.clock_us, reader.installs) = (self.clock_us, self.installs);
+        (reader.locks, reader.snapshot_term) = (self.locks.clone(), self.snapshot_term);
         reader.snapshot_catalog.clone_from(&self.snapshot_catalog);
         reader.footprint.clone_from(&self.footprint);
         reader

@@ -1,14 +1,12 @@
-//! Keys that rows of other tables refer to: held so that nobody takes them away, and looked for. Updates that leave a key as it is have
-//! nothing to do with these locks.
+//! Finds the rows to which foreign keys refer, and locks them FOR KEY SHARE so that they keep their keys.
 
 use super::insert::{blocking, take_rows};
-use super::{Isolation, RowLock, RowRef, Txn, concurrent_update};
-use crate::Table;
+use super::row_locks::RowLocker;
+use super::{Isolation, RowRef, Txn, concurrent_update, outdated};
 use crate::keys::KeyValues;
-use crate::locks::Resource;
-use crate::txn::LOCK_BYTES;
+use crate::{LockWait, Locked, RowLock, Table, TableLock};
 use arrow::array::ArrayRef;
-use quiver_base::{Error, IndexId, Result};
+use quiver_base::{Error, IndexId, Result, Timestamp};
 use quiver_storage::KeyDef;
 use std::sync::Arc;
 
@@ -16,51 +14,57 @@ use std::sync::Arc;
 const INLINE_KEYS_MAX: usize = 256;
 
 impl Txn {
-    /// Locks keys of a unique index, one array a column: shared, so that they stay; exclusively, so that they may go.
-    pub async fn lock_references(
+    /// Locks the rows that have some keys of a unique index, and says for each key whether there is one. `keys` has one array for each
+    /// column. A transaction with one snapshot fails with 40001 for a key that has gone since.
+    pub async fn lock_referenced(
         &mut self,
         table: &Arc<Table>,
         index: IndexId,
         keys: &[ArrayRef],
-        lock: RowLock,
-    ) -> Result<()> {
-        let resources = self.reference_locks(table, index, keys)?;
-        self.acquire(resources, lock.mode()).await?;
-        Ok(())
+    ) -> Result<Vec<bool>> {
+        let table = &self.referenced_table(table, index).await?;
+        loop {
+            let found = self.rows_with_keys(table, index, keys, self.group.last_commit()).await?;
+            let mut rows: Vec<RowRef> = found.iter().flatten().copied().collect();
+            rows.sort_unstable();
+            rows.dedup();
+            let source = self.source();
+            let locker = RowLocker { isolation: Isolation::ReadCommitted, ..self.locker(&source) };
+            // A row that has lost its key meanwhile may have passed it on to another one.
+            if locker
+                .lock(table, &rows, RowLock::KeyShare, LockWait::Block)
+                .await?
+                .iter()
+                .any(|it| *it != Locked::Same)
+            {
+                continue;
+            }
+            if self.options.isolation != Isolation::ReadCommitted && found.contains(&None) {
+                let seen = self.rows_with_keys(table, index, keys, self.lease.read_ts).await?;
+                if seen.iter().zip(&found).any(|(seen, found)| seen.is_some() && found.is_none()) {
+                    return Err(concurrent_update());
+                }
+            }
+            return Ok(found.iter().map(Option::is_some).collect());
+        }
     }
 
-    /// Like [`Txn::lock_references`] without a wait: whether all the keys are locked.
-    pub fn try_lock_references(
-        &mut self,
-        table: &Arc<Table>,
-        index: IndexId,
-        keys: &[ArrayRef],
-        lock: RowLock,
-    ) -> Result<bool> {
-        let resources = self.reference_locks(table, index, keys)?;
-        Ok(resources.into_iter().all(|resource| self.locks.try_acquire(resource, lock.mode())))
-    }
-
-    /// What stands for keys among the locks, in the order that all take them in.
-    fn reference_locks(
-        &mut self,
-        table: &Arc<Table>,
-        index: IndexId,
-        keys: &[ArrayRef],
-    ) -> Result<Vec<Resource>> {
-        self.pin_term()?;
-        let keys =
-            KeyValues::of(&self.key_of(table, index)?, keys.to_vec(), keys.first().map_or(0, |it| it.len()))?;
-        let hashes = keys
-            .encoded
-            .iter()
-            .flatten()
-            .map(|(_, hash)| Resource::reference(self.database_id, index, *hash));
-        let mut resources: Vec<Resource> = hashes.collect();
-        resources.sort_unstable();
-        resources.dedup();
-        self.lock_memory.try_grow("a transaction's locks", resources.len() * LOCK_BYTES)?;
-        Ok(resources)
+    /// Locks a referenced table, and returns its definition as it is then. The key must have kept its types.
+    async fn referenced_table(&mut self, known: &Arc<Table>, index: IndexId) -> Result<Arc<Table>> {
+        loop {
+            let table = self.database.tables.get(&known.id).cloned().ok_or_else(|| outdated(known))?;
+            if self.lock_for(&table, TableLock::RowShare).await? {
+                continue;
+            }
+            let types = |table: &Table| {
+                let key = table.indexes.iter().filter(|it| it.id == index).flat_map(|it| &it.columns);
+                key.filter_map(|key| Some(table.columns.iter().find(|it| it.id == key.column)?.ty.clone()))
+                    .collect::<Vec<_>>()
+            };
+            let is_alike =
+                Arc::ptr_eq(&table, known) || self.edits_table(table.id) || types(&table) == types(known);
+            return if is_alike { Ok(table) } else { Err(outdated(known)) };
+        }
     }
 
     /// For each key whether some row has it, committed by now or written by this transaction. NULLs are in no key.
@@ -70,40 +74,56 @@ impl Txn {
         index: IndexId,
         keys: &[ArrayRef],
     ) -> Result<Vec<bool>> {
-        match table.is_partitioned() {
-            true => self.partitions_have_keys(table, index, keys).await,
-            false => self.stores_keys(table, index, keys).await,
-        }
+        Ok(self
+            .rows_with_keys(table, index, keys, self.group.last_commit())
+            .await?
+            .iter()
+            .map(Option::is_some)
+            .collect())
     }
 
-    /// [`Txn::has_keys`] for a table that stores rows.
-    pub(super) async fn stores_keys(
+    /// For each key the row that has it at a timestamp, with this transaction's changes.
+    async fn rows_with_keys(
         &mut self,
         table: &Arc<Table>,
         index: IndexId,
         keys: &[ArrayRef],
-    ) -> Result<Vec<bool>> {
+        read_ts: Timestamp,
+    ) -> Result<Vec<Option<RowRef>>> {
+        match table.is_partitioned() {
+            true => self.rows_in_partitions(table, index, keys, read_ts).await,
+            false => self.stored_rows(table, index, keys, read_ts).await,
+        }
+    }
+
+    /// [`Txn::rows_with_keys`] for a table that stores rows.
+    pub(super) async fn stored_rows(
+        &mut self,
+        table: &Arc<Table>,
+        index: IndexId,
+        keys: &[ArrayRef],
+        read_ts: Timestamp,
+    ) -> Result<Vec<Option<RowRef>>> {
         let def = self.key_of(table, index)?;
         let rows = keys.first().map_or(0, |it| it.len());
         let keys = Arc::new(KeyValues::of(&def, keys.to_vec(), rows)?);
         let layout = self.layout(table);
         self.own_keys.cover(&layout, &def, &table.shards, &self.buffer)?;
-        let mut found = vec![false; rows];
-        for (row, found) in found.iter_mut().enumerate() {
-            *found = self.own_keys.find(&layout, &keys, row, &table.shards, &self.buffer)?.is_some();
-        }
+        let own = (0..rows).map(|row| self.own_keys.find(&layout, &keys, row, &table.shards, &self.buffer));
+        let mut found = own.collect::<Result<Vec<_>>>()?;
         let (source, shards) = (self.source(), table.shards.clone());
         let committed = move || {
-            let newest = source.group.last_commit();
-            for shard in shards.iter().filter(|shard| source.group.shard(**shard).is_some()) {
-                let wanted: Vec<u32> = (0..rows as u32).filter(|row| !found[*row as usize]).collect();
+            for shard in shards.into_iter().filter(|shard| source.group.shard(*shard).is_some()) {
+                let wanted: Vec<u32> =
+                    (0..rows as u32).filter(|row| found[*row as usize].is_none()).collect();
                 if wanted.is_empty() {
                     break;
                 }
                 let values = take_rows(&keys.values, &wanted, rows)?;
-                let rows = source.find_keys(*shard, newest, &layout, &keys.def, &values)?;
-                for (row, _) in wanted.iter().zip(rows).filter(|(_, row)| row.is_some()) {
-                    found[*row as usize] = true;
+                for (at, row) in
+                    wanted.iter().zip(source.find_keys(shard, read_ts, &layout, &keys.def, &values)?)
+                {
+                    found[*at as usize] = row.map(|row| RowRef { shard, row });
                 }
             }
             Ok(found)

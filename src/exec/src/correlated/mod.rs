@@ -32,6 +32,7 @@ pub fn is_correlated(subquery: &LogicalPlan) -> bool {
     !scope::free(subquery).is_empty()
 }
 
+use crate::plan_nodes::{LOCK_ROWS, SHARED_QUERY};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, DFSchemaRef};
@@ -180,16 +181,38 @@ pub(crate) fn optimized(state: &SessionState, plan: &LogicalPlan) -> Result<Logi
     Ok(changed.data)
 }
 
-/// Whether a query may give other rows when it runs again.
+/// Whether a query may give other rows when it runs again in the same statement.
 pub fn is_volatile(plan: &LogicalPlan) -> bool {
-    let mut found = false;
+    has_call(plan, true, Expr::is_volatile)
+}
+
+/// Whether a query calls a volatile function when it runs again in the same statement.
+pub(crate) fn calls_volatile(plan: &LogicalPlan) -> bool {
+    has_call(plan, false, Expr::is_volatile)
+}
+
+/// Whether a query locks rows or changes something when it runs again in the same statement.
+pub(crate) fn has_effects(plan: &LogicalPlan) -> bool {
+    has_call(plan, true, crate::expressions::effects::may_change)
+}
+
+fn has_call(plan: &LogicalPlan, counts_locks: bool, test: fn(&Expr) -> bool) -> bool {
     let visited = plan.apply_with_subqueries(|node| {
+        let mut found = applied(node).is_some_and(|apply| has_call(&apply.inner, counts_locks, test));
+        match node {
+            LogicalPlan::Extension(it) if it.node.name() == SHARED_QUERY => {
+                return Ok(TreeNodeRecursion::Jump);
+            }
+            LogicalPlan::Extension(it) => found |= counts_locks && it.node.name() == LOCK_ROWS,
+            _ => {}
+        }
         node.apply_expressions(|expr| {
-            found |= expr.is_volatile();
-            Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-        })
+            found |= test(expr);
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     });
-    found || visited.is_err()
+    matches!(visited, Ok(TreeNodeRecursion::Stop) | Err(_))
 }
 
 pub(crate) fn applied(node: &LogicalPlan) -> Option<&LateralApply> {
@@ -289,7 +312,7 @@ fn placeholder(template: u64, index: usize) -> String {
 }
 
 /// The columns of one plan out of those of a wider one.
-fn columns_of(schema: &DFSchema, wider: LogicalPlan) -> Result<LogicalPlan> {
+pub(crate) fn columns_of(schema: &DFSchema, wider: LogicalPlan) -> Result<LogicalPlan> {
     if wider.schema().fields().len() == schema.fields().len() {
         return Ok(wider);
     }

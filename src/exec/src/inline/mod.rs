@@ -5,6 +5,8 @@ mod joins;
 
 use self::joins::joined;
 use crate::QueryContext;
+use crate::effects::lock_exec::LockRowsExec;
+use crate::effects::shared_query::SharedQueryExec;
 use crate::expressions::columns::projected;
 use crate::index_plans::first_rows::windows_of;
 use crate::joins::index_join::OpenLoops;
@@ -107,6 +109,12 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
 /// The rows of an operator that has no common role.
 fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     let context = run.context;
+    if let Some(locks) = plan.downcast_ref::<LockRowsExec>() {
+        return locks.rows_inline(context, run.task, |input| rows(input, run));
+    }
+    if let Some(shared) = plan.downcast_ref::<SharedQueryExec>() {
+        return shared.rows_inline(context, run.memory, |input| rows(input, run));
+    }
     if let Some(work_table) = plan.downcast_ref::<WorkTableExec>() {
         return work_table.read(Some(context)).map(Some);
     }

@@ -95,6 +95,11 @@ impl LateralApplyExec {
         crate::correlated::is_volatile(self.inner.for_one())
     }
 
+    /// Whether the inner query locks rows, or calls a function that changes something.
+    pub(crate) fn has_effects(&self) -> bool {
+        crate::correlated::has_effects(self.inner.for_one())
+    }
+
     /// Whether the inner query gives the nearest rows.
     pub(crate) fn searches(&self) -> bool {
         let is_search =

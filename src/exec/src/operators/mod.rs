@@ -5,5 +5,4 @@ pub(crate) mod apply;
 pub(crate) mod cancel;
 pub(crate) mod found_rows;
 pub(crate) mod rounds;
-pub(crate) mod row_by_row;
 pub(crate) mod work_table;

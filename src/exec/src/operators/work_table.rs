@@ -1,5 +1,5 @@
-//! A table whose rows are supplied anew for each execution: the previous step of a recursive query, the rows that a subquery
-//! has locked, or a system relation.
+//! A table whose rows are supplied anew for each execution: the previous step of a recursive query, the rows that are
+//! rechecked after a lock, or a system relation.
 
 use crate::context::{BATCH_ROWS, QueryContext};
 use crate::system::{SystemRelation, whole_scan};
@@ -48,7 +48,7 @@ impl WorkTable {
     }
 
     /// The rows at a place of [`QueryContext::given`].
-    pub fn given(place: usize, schema: SchemaRef) -> WorkTable {
+    pub(crate) fn given(place: usize, schema: SchemaRef) -> WorkTable {
         WorkTable { name: String::new(), schema, given: Some(place), system: None }
     }
 

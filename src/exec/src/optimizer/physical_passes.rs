@@ -1,7 +1,7 @@
 //! Runs the physical rules in order. The costly ones are skipped if the plan has nothing that they could change.
 
 use crate::optimizer::rules::{Physical, ensure_requirements};
-use crate::plan_nodes::{Plan, Role, role};
+use crate::plan_nodes::{LOCK_ROWS, Plan, Role, role};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::internal_err;
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -64,11 +64,12 @@ impl PhysicalOptimizerRule for PhysicalRules {
     }
 }
 
-/// Whether a plan is one partition of a leaf under projections and limits only, and perhaps sorts.
+/// Whether a plan is one partition of a leaf under projections, locks and limits only, and perhaps sorts.
 fn is_pipeline(plan: &Plan, with_sorts: bool) -> Result<bool> {
     let is_step = |node: &Plan| {
         matches!(role(node), Role::Projects | Role::Limits)
             || node.is::<OutputRequirementExec>()
+            || node.name() == LOCK_ROWS
             || with_sorts && node.is::<SortExec>()
             || node.children().is_empty()
     };

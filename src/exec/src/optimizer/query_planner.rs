@@ -1,16 +1,23 @@
-//! Extends DataFusion's physical planner with the operators for lateral joins, system relations and short-circuit
+//! Extends DataFusion's physical planner with the operators for lateral joins, row locks, system relations and short-circuit
 //! evaluation.
 
+use crate::context::statement;
 use crate::correlated::LateralApply;
+use crate::effects::lock_exec::LockRowsExec;
+use crate::effects::lock_rows::LockRows;
+use crate::effects::on_demand::for_cursor;
+use crate::effects::shared_query::{SharedQuery, SharedQueryExec};
 use crate::operators::apply::LateralApplyExec;
 use crate::operators::work_table::WorkTable;
 use crate::plan_cache::inner_query::Template;
+use crate::plan_cache::late_plans::CachedLatePlans;
 use crate::settings::RuleSet;
 use crate::short_circuit::{lowered, with_fences};
 use crate::simplify::with_evaluated_counts;
 use crate::system::with_lookups;
 use async_trait::async_trait;
 use datafusion::catalog::Session;
+use datafusion::common::DFSchema;
 use datafusion::error::Result;
 use datafusion::execution::context::QueryPlanner;
 use datafusion::execution::session_state::SessionState;
@@ -34,7 +41,7 @@ impl QueryPlanner for EngineQueryPlanner {
         logical_plan: &LogicalPlan,
         session: &dyn Session,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let ours: Vec<Arc<dyn ExtensionPlanner + Send + Sync>> = vec![Arc::new(LateralPlanner)];
+        let ours: Vec<Arc<dyn ExtensionPlanner + Send + Sync>> = vec![Arc::new(OwnNodes)];
         let planner = DefaultPhysicalPlanner::with_extension_planners(ours);
         let reduced =
             with_lookups(logical_plan, WorkTable::system_relation, self.0, session.execution_props())?;
@@ -45,16 +52,21 @@ impl QueryPlanner for EngineQueryPlanner {
         let plan = lowered.as_ref().unwrap_or(logical_plan);
         let counted = with_evaluated_counts(plan, session.execution_props())?;
         let plan = counted.as_ref().unwrap_or(plan);
-        planner.create_physical_plan(plan, session).await
+        let plan = planner.create_physical_plan(plan, session).await?;
+        if statement(session.config()).is_some_and(|it| it.search().is_for_cursor) {
+            for_cursor(plan)
+        } else {
+            Ok(plan)
+        }
     }
 }
 
-/// Plans [`LateralApply`].
+/// Plans [`LateralApply`], [`LockRows`] and [`SharedQuery`].
 #[derive(Debug)]
-pub(crate) struct LateralPlanner;
+pub(crate) struct OwnNodes;
 
 #[async_trait]
-impl ExtensionPlanner for LateralPlanner {
+impl ExtensionPlanner for OwnNodes {
     async fn plan_extension(
         &self,
         _planner: &dyn PhysicalPlanner,
@@ -64,10 +76,27 @@ impl ExtensionPlanner for LateralPlanner {
         session: &dyn Session,
         context: &PhysicalPlanningContext,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-        let Some(apply) = node.as_any().downcast_ref::<LateralApply>() else { return Ok(None) };
         let Some(state) = session.as_any().downcast_ref::<SessionState>() else {
             return Err(quiver_types::to_datafusion(Error::internal("planned outside of a session")));
         };
+        let (node, config) = (node.as_any(), state.config_options());
+        if let Some(shared) = node.downcast_ref::<SharedQuery>() {
+            return Ok(Some(Arc::new(SharedQueryExec::new(shared, physical_inputs[0].clone(), config)?)));
+        }
+        if let Some(locks) = node.downcast_ref::<LockRows>() {
+            let compile = |value: &Expr| {
+                create_physical_expr(value, &DFSchema::empty(), session.execution_props(), context)
+            };
+            let plans = Arc::new(CachedLatePlans::new(without_context(state)));
+            return Ok(Some(Arc::new(LockRowsExec::new(
+                locks,
+                physical_inputs[0].clone(),
+                plans,
+                config,
+                compile,
+            )?)));
+        }
+        let Some(apply) = node.downcast_ref::<LateralApply>() else { return Ok(None) };
         let over_outer = |expr: &Expr| {
             create_physical_expr(expr, apply.outer.schema(), session.execution_props(), context)
         };

@@ -4,6 +4,8 @@
 //! renames a rule. `docs/internals/optimizer.md` records what each rule was checked for.
 
 use crate::correlated::{CorrelatedToJoins, FiltersBeforeSubqueries};
+use crate::effects::lock_rules::{NarrowLocks, PrepareRechecks};
+use crate::effects::on_demand::EffectsOnDemand;
 use crate::index_plans::first_rows::FirstRowsByIndex;
 use crate::index_plans::min_max::ExtremesByOrder;
 use crate::index_plans::pages::PagesInRounds;
@@ -13,7 +15,6 @@ use crate::joins::merge_join::ChooseMergeJoins;
 use crate::joins::sorts::SortsAboveJoins;
 use crate::operators::append::UnionsInOrder;
 use crate::operators::cancel::Stops;
-use crate::operators::row_by_row::EffectsRowByRow;
 use crate::optimizer::constant_row::ConstantsBesideRows;
 use crate::optimizer::top_k_pushdown::PushDownTopK;
 use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
@@ -75,9 +76,10 @@ type Analysis = Arc<dyn AnalyzerRule + Send + Sync>;
 type Logical = Arc<dyn OptimizerRule + Send + Sync>;
 pub(crate) type Physical = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
-/// The rules that run once, before the optimizer. Correlated subqueries become joins first, so that type coercion sees the final schemas.
+/// The rules that run once, before the optimizer. Correlated subqueries become joins before type coercion, so that it sees the final schemas.
 pub(crate) fn analysis() -> Vec<Analysis> {
     vec![
+        Arc::new(PrepareRechecks),
         Arc::new(CorrelatedToJoins),
         Arc::new(ResolveGroupingFunction::new()),
         Arc::new(TypeCoercion::new()),
@@ -105,6 +107,7 @@ pub(crate) fn logical(set: RuleSet) -> Vec<Logical> {
         (Basic, Arc::new(PushDownLimit::new())),
         (Basic, Arc::new(FiltersBeforeSubqueries)),
         (Basic, Arc::new(PushDownFiltersInOrder::default())),
+        (Basic, Arc::new(NarrowLocks)),
         // A filter that has just come down through a join would be behind a new projection in the next pass.
         (All, Arc::new(FiltersBeforeSubqueries)),
         (All, Arc::new(DistinctAsGroups::default())),
@@ -157,7 +160,7 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (Basic, Arc::new(UnionsInOrder)),
         (All, Arc::new(FirstRowsByIndex)),
         (Basic, Arc::new(AggregatesForEachGroup)),
-        (Basic, Arc::new(EffectsRowByRow)),
+        (Basic, Arc::new(EffectsOnDemand)),
         (Basic, Arc::new(KeepItemLabels)),
         (Basic, Arc::new(Stops)),
         (All, Arc::new(IndexJoins)),

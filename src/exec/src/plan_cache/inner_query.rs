@@ -245,7 +245,9 @@ impl Runs {
     /// The rows for each of some outer rows, by the values that they give the placeholders.
     async fn rows(&self, rows: Vec<Values>) -> Result<Vec<Found>> {
         if self.template.is_volatile {
-            let found = stream::iter(rows).map(|values| self.run(values)).buffered(RUNS_AT_ONCE);
+            // Effects must come in the order of the outer rows.
+            let at_once = if crate::correlated::has_effects(&self.template.inner) { 1 } else { RUNS_AT_ONCE };
+            let found = stream::iter(rows).map(|values| self.run(values)).buffered(at_once);
             return found.map_ok(Arc::new).try_collect().await;
         }
         let missing: Vec<Values> = {

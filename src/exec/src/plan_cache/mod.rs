@@ -3,6 +3,7 @@
 //! crate `sql`.
 
 pub(crate) mod inner_query;
+pub(crate) mod late_plans;
 pub(crate) mod read_ahead;
 mod reusable;
 mod slots;

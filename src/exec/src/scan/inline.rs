@@ -80,9 +80,13 @@ impl CollectionScanExec {
         let filter = self.predicate.as_ref().map(|it| it.prepare(query.as_ref())).transpose()?;
         let rows = match self.find_first(&shards, &layout, filter.as_deref()) {
             Some(found) => {
+                self.note_first_rows(query.as_ref(), &shards, &layout, &found);
                 self.fetch_inline(query, &shards, &layout, &found, self.limit().unwrap_or(usize::MAX))
             }
-            None => self.scan_inline(query, &shards, &layout, filter),
+            None => {
+                self.note_read(query.as_ref());
+                self.scan_inline(query, &shards, &layout, filter)
+            }
         };
         self.note_time(begun);
         rows

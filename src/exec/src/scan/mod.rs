@@ -14,6 +14,7 @@ pub(crate) mod parameterized;
 pub(crate) mod partitions;
 mod ranked;
 mod read;
+pub(crate) mod recorded_reads;
 mod sample;
 pub(crate) mod sort_bound;
 pub(crate) mod table;
@@ -373,13 +374,8 @@ impl ExecutionPlan for CollectionScanExec {
 }
 
 impl CollectionScanExec {
-    /// The snapshots that the scan reads. A serializable transaction records the predicate, unless the scan fetches rows that it has locked.
+    /// The snapshots that the scan reads. The caller records what it has read with the methods of `recorded_reads`.
     fn snapshots(&self, statement: &dyn Statement) -> quiver_base::Result<Vec<Arc<Snapshot>>> {
-        if let Some(view) =
-            statement.view().filter(|_| self.lookup.as_ref().is_none_or(|it| it.index.is_some()))
-        {
-            view.note_read(&self.table, || self.predicate.as_ref()?.lasting_filter(statement));
-        }
         statement.unrecorded_snapshots(&self.table)
     }
 

@@ -102,6 +102,7 @@ impl OrderedScanExec {
         for exec in tables.into_iter().map(Arc::new) {
             let table = &exec.scan.table;
             statement.count_scan(table, Some(exec.index));
+            exec.scan.note_read(statement);
             let filter = exec.scan.predicate.as_ref().map(|it| it.prepare(statement)).transpose()?;
             let snapshots = table.shards.iter().zip(exec.scan.snapshots(statement)?);
             shards
@@ -177,7 +178,7 @@ impl ShardReader {
 }
 
 /// Whether an index orders values of this type as Arrow compares them, with keys that are never cut.
-fn sorts_alike(ty: &DataType) -> bool {
+pub(super) fn sorts_alike(ty: &DataType) -> bool {
     use DataType::{Boolean, Date32, Decimal128, FixedSizeBinary, Timestamp};
     ty.is_signed_integer()
         || matches!(ty, Boolean | Date32 | Decimal128(..) | FixedSizeBinary(_) | Timestamp(..))

@@ -200,14 +200,19 @@ impl Reader<'_> {
         };
         let shards: Vec<(ShardId, Arc<Snapshot>)> =
             self.scan.table.shards.iter().copied().zip(snapshots).collect();
-        if let Some(lookup) = lookup {
-            self.look_up(&lookup, &shards, &layout, filter)?;
-        } else if filter.is_none() && self.stored_columns().is_empty() && self.row_columns_unused() {
-            self.count(&shards)?;
-        } else {
-            self.scan_parts(&shards, &layout, filter)?;
+        let only_counts = lookup.is_none()
+            && filter.is_none()
+            && self.stored_columns().is_empty()
+            && self.row_columns_unused();
+        if lookup.is_none() && !only_counts && self.read_first(&shards, &layout, filter.as_deref())? {
+            return Ok(());
         }
-        Ok(())
+        self.scan.note_read(self.query.as_ref());
+        match lookup {
+            Some(lookup) => self.look_up(&lookup, &shards, &layout, filter),
+            None if only_counts => self.count(&shards),
+            None => self.scan_parts(&shards, &layout, filter),
+        }
     }
 
     /// The batches that were not sent.
@@ -243,9 +248,6 @@ impl Reader<'_> {
         layout: &TableLayout,
         filter: Option<Arc<dyn RowFilter>>,
     ) -> Result<()> {
-        if self.read_first(shards, layout, filter.as_deref())? {
-            return Ok(());
-        }
         let batch_rows = BATCH_ROWS.min(self.left.max(1));
         let request = ScanRequest { columns: self.stored_columns(), filter, batch_rows };
         let newest_first = self.scan.sort_bound.as_ref().is_some_and(|bound| bound.descending);
@@ -319,6 +321,7 @@ impl Reader<'_> {
         let scan = self.scan.clone();
         let Some(found) = scan.first_found(shards, layout, filter) else { return Ok(false) };
         if self.partition == 0 {
+            scan.note_first_rows(self.query.as_ref(), shards, layout, found);
             self.send_first(shards, layout, found)?;
         }
         Ok(true)

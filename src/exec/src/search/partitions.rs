@@ -10,6 +10,7 @@ use crate::context::Statement;
 use crate::expressions::columns::ScanColumn;
 use crate::scan::filter::Predicate;
 use crate::scan::partitions::{Binding, column_in, index_in, prune, stores_alike};
+use crate::scan::recorded_reads::note_read;
 use quiver_base::Result;
 use quiver_cluster::{Index, IndexMethod, Table};
 use quiver_index::VectorIndexKind;
@@ -27,6 +28,17 @@ pub(super) struct ShardGroup<'a> {
     pub(super) view: TableView,
     pub(super) predicate: Option<Arc<Predicate>>,
     pub(super) null_predicate: Option<Arc<Predicate>>,
+}
+
+/// A search depends on all rows that pass its filters, however far from the query they are.
+fn note_reads(
+    statement: &dyn Statement,
+    table: &Table,
+    filter: &Option<Arc<Predicate>>,
+    nulls: &Option<Arc<Predicate>>,
+) {
+    note_read(statement, table, filter.as_deref());
+    nulls.iter().for_each(|nulls| note_read(statement, table, Some(nulls)));
 }
 
 impl Search {
@@ -47,6 +59,7 @@ impl Search {
         if self.source.table.is_partitioned() {
             return self.partition_groups(statement, vectors);
         }
+        note_reads(statement, &self.source.table, &self.predicate, &self.null_predicate);
         Ok(vec![ShardGroup {
             source: Cow::Borrowed(&self.source),
             others: Vec::new(),
@@ -66,7 +79,7 @@ impl Search {
         let (root, columns) = (&self.source.table, &self.source.table_columns);
         let binding = Binding::new(columns, self.predicate.as_ref(), statement)?;
         let nulls = self.null_predicate.as_ref().map(|it| it.resolved(statement)).transpose()?;
-        let selected = prune(statement, root, binding.predicate.as_ref(), &[]);
+        let selected = prune(statement, root, binding.predicate.as_ref(), &[])?;
         // A partial index may be searched only with a filter.
         let is_partial = match vectors {
             Some(vectors) => vectors.index.as_ref().is_some_and(|index| index.is_partial),
@@ -77,6 +90,14 @@ impl Search {
         let mut groups: Vec<ShardGroup<'_>> = Vec::new();
         for partition in selected.into_iter().map(|partition| partition.table) {
             let view = TableView::new(statement, &partition)?;
+            let filters = || -> Result<_> {
+                let nulls = nulls.as_ref().map(|it| it.renumbered(|id| column_in(&partition, root, id)));
+                Ok((binding.to(root, &partition)?, nulls.transpose()?))
+            };
+            if statement.view().is_some_and(|view| view.records_reads()) {
+                let (own, nulls) = filters()?;
+                note_reads(statement, &partition, &own.predicate, &nulls);
+            }
             if view.row_count() == 0 {
                 continue;
             }
@@ -90,9 +111,7 @@ impl Search {
                 group.add(partition, view, index.as_ref());
                 continue;
             }
-            let Binding { columns, predicate } = binding.to(root, &partition)?;
-            let null_predicate =
-                nulls.as_ref().map(|it| it.renumbered(|id| column_in(&partition, root, id))).transpose()?;
+            let (Binding { columns, predicate }, null_predicate) = filters()?;
             let source =
                 Cow::Owned(Source { table: partition, table_columns: columns, ..self.source.clone() });
             groups.push(ShardGroup { source, others: Vec::new(), index, view, predicate, null_predicate });

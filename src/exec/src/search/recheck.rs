@@ -59,7 +59,7 @@ pub(super) fn sample(
     let (Some(mut turn), Some(lease)) = (Turn::take(), statement.view().cloned()) else { return };
     // A recheck must not download a table, nor evaluate a filter that needs the session.
     if !group.view.snapshots().all(|(snapshot, _)| snapshot.has_vectors_at_hand(query.column, index))
-        || group.predicate.as_ref().is_some_and(|it| it.lasting_filter(statement).is_none())
+        || group.predicate.as_ref().is_some_and(|it| it.reads_session())
     {
         return;
     }

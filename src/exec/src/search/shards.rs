@@ -54,7 +54,7 @@ pub(crate) struct TableView {
 
 impl TableView {
     pub(crate) fn new(statement: &dyn Statement, table: &Arc<Table>) -> Result<TableView> {
-        let snapshots = statement.snapshots(table)?;
+        let snapshots = statement.unrecorded_snapshots(table)?;
         let shards = table.shards.iter().copied().zip(snapshots).collect();
         Ok(TableView { shards, layout: statement.layout(table), partitions: Vec::new() })
     }

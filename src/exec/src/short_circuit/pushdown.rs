@@ -4,6 +4,8 @@
 use super::barrier::split_at_barrier;
 use super::failure::{Columns, Failure, failure};
 use super::order_mark::{is_marked, marked};
+use crate::expressions::effects::may_change;
+use crate::plan_nodes::SHARED_QUERY;
 use crate::workarounds::merged_bounds::with_comparable_bounds;
 use datafusion::common::Column;
 use datafusion::common::tree_node::Transformed;
@@ -36,7 +38,9 @@ impl OptimizerRule for PushDownFiltersInOrder {
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let plan = match plan {
             LogicalPlan::Filter(filter)
-                if has_row_of_nothing(&filter.input) || has_volatile_keys(&filter.input) =>
+                if has_row_of_nothing(&filter.input)
+                    || has_volatile_keys(&filter.input)
+                    || is_shared(&filter.input) =>
             {
                 return Ok(Transformed::no(LogicalPlan::Filter(filter)));
             }
@@ -77,6 +81,11 @@ fn has_row_of_nothing(plan: &LogicalPlan) -> bool {
         }
         _ => false,
     }
+}
+
+/// Whether a query has other readers, which a condition must not affect even if it reads no column.
+fn is_shared(plan: &LogicalPlan) -> bool {
+    matches!(plan, LogicalPlan::Extension(it) if it.node.name() == SHARED_QUERY)
 }
 
 fn in_filter(mut filter: Filter) -> Result<LogicalPlan> {
@@ -253,8 +262,9 @@ fn has_volatile_keys(plan: &LogicalPlan) -> bool {
 /// input, or for both sides of a join.
 fn volatile_above(filter: &Filter) -> Result<Option<(Expr, Option<LogicalPlan>)>> {
     use LogicalPlan::{Aggregate, Distinct, Extension, Join, Unnest, Window};
-    let changes_rows =
-        matches!(*filter.input, Aggregate(_) | Distinct(_) | Extension(_) | Join(_) | Unnest(_) | Window(_));
+    let changes_rows = matches!(*filter.input, Aggregate(_) | Distinct(_) | Extension(_) | Join(_) | Unnest(_) | Window(_))
+        // Below a sort, a function with effects would run for all rows, although a limit above takes only the first ones.
+        || matches!(*filter.input, LogicalPlan::Sort(_)) && may_change(&filter.predicate);
     if !changes_rows || !filter.predicate.is_volatile() {
         return Ok(None);
     }

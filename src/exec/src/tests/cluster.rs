@@ -12,7 +12,7 @@ use datafusion::prelude::SessionContext;
 use quiver_base::{ColumnId, DatabaseId, IndexId, MemoryBudget, SqlType, TableId};
 use quiver_cluster::{
     CatalogEdit, Cluster, ClusterConfig, Column, ConflictMode, Constraint, ConstraintKind, Index,
-    IndexMethod, KeyColumn, RowLock, RowRef, Table, Txn, TxnOptions,
+    IndexMethod, KeyColumn, LockWait, RowLock, RowRef, Table, Txn, TxnOptions,
 };
 use quiver_index::{HnswParams, Metric, VectorIndexKind};
 use quiver_types::vector;
@@ -67,6 +67,8 @@ impl Node {
         txn.begin_statement().await.unwrap();
         let context = QueryContext {
             methods: Default::default(),
+            shared: Default::default(),
+            cursor: None,
             given: Vec::new(),
             generated: Default::default(),
             view: txn.read_view(),
@@ -244,7 +246,7 @@ async fn a_random_history_reads_as_brute_force_says() {
                     let limit = random.random_range(0..200);
                     let rows =
                         node.refs(&mut txn, &table, &format!("id >= {limit} AND id < {limit} + 20")).await;
-                    txn.lock_rows(&table, &rows, RowLock::Exclusive).await.unwrap();
+                    txn.lock_rows(&table, &rows, RowLock::Replace, LockWait::Block).await.unwrap();
                     let ended = txn.delete(&table, &rows).await.unwrap();
                     let before = model.len();
                     model.retain(|id, _| !(limit..limit + 20).contains(id));

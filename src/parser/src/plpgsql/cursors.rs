@@ -78,7 +78,7 @@ impl Reader<'_> {
         if !arguments.is_empty() {
             self.cursor.expect(")")?;
         }
-        Ok(Query::OfCursor { arguments, query: bound.query })
+        Ok(Query::OfCursor { cursor: bound.slot, arguments, query: bound.query })
     }
 
     /// `record IN cursor`, if that follows FOR.

@@ -291,10 +291,7 @@ impl Cursor<'_> {
         while self.take("for") {
             self.expect_any(&["update", "no key update", "share", "key share"])?;
             if self.take("of") {
-                let names = self.at;
-                if self.list(Self::skip_qualified_name)?.len() > 1 {
-                    self.lacks(names, "a locking clause with several tables after OF");
-                }
+                self.list(Self::skip_qualified_name)?;
             }
             self.take_any(&["nowait", "skip locked"]);
         }

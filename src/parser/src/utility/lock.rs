@@ -1,25 +1,26 @@
 //! Parses LOCK TABLE.
 
+use crate::LockTables;
 use crate::cursor::Cursor;
-use crate::{LockMode, LockTables};
 use quiver_base::Result;
+use quiver_cluster::TableLock;
 
-const MODES: [(&str, LockMode); 8] = [
-    ("access share", LockMode::AccessShare),
-    ("row share", LockMode::RowShare),
-    ("row exclusive", LockMode::RowExclusive),
-    ("share update exclusive", LockMode::ShareUpdateExclusive),
-    ("share row exclusive", LockMode::ShareRowExclusive),
-    ("share", LockMode::Share),
-    ("exclusive", LockMode::Exclusive),
-    ("access exclusive", LockMode::AccessExclusive),
+const MODES: [(&str, TableLock); 8] = [
+    ("access share", TableLock::AccessShare),
+    ("row share", TableLock::RowShare),
+    ("row exclusive", TableLock::RowExclusive),
+    ("share update exclusive", TableLock::ShareUpdateExclusive),
+    ("share row exclusive", TableLock::ShareRowExclusive),
+    ("share", TableLock::Share),
+    ("exclusive", TableLock::Exclusive),
+    ("access exclusive", TableLock::AccessExclusive),
 ];
 
 impl Cursor<'_> {
     pub(super) fn lock_tables(&mut self) -> Result<LockTables> {
         self.take("table");
         let relations = self.list(Self::relation)?;
-        let mut mode = LockMode::AccessExclusive;
+        let mut mode = TableLock::AccessExclusive;
         if self.take("in") {
             mode = self.choose(&MODES).ok_or_else(|| self.syntax_error())?;
             self.expect("mode")?;

@@ -126,7 +126,7 @@ pub(super) async fn rename(ctx: &mut StatementContext<'_>, name: &str, to: &str)
     if found.id == ctx.session.database_id {
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
     }
-    let closed = close(ctx, &found)?;
+    let closed = close(ctx.cluster, ctx.session, &found, false).await?;
     let mut changed = Database::clone(&found);
     to.clone_into(&mut changed.name);
     ctx.txn.edit(vec![CatalogEdit::PutDatabase(Arc::new(changed))]).await?;
@@ -156,17 +156,7 @@ pub(super) async fn drop(
     if found.id == ctx.session.database_id {
         return Err(Error::new(SqlState::OBJECT_IN_USE, "cannot drop the currently open database"));
     }
-    let closed = match close(ctx, &found) {
-        Err(_) if force => {
-            let backends = ctx.session.backends.upgrade().ok_or_else(stopping)?;
-            let (closed, _) = backends.close_database(found.id, ctx.session.pid);
-            if !backends.end_others_in(ctx.cluster, found.id, ctx.session.pid).await {
-                return Err(in_use(&found, 1));
-            }
-            closed
-        }
-        closed => closed?,
-    };
+    let closed = close(ctx.cluster, ctx.session, &found, force).await?;
     let catalog = ctx.txn.catalog();
     let mut edits = vec![CatalogEdit::DropDatabase(found.id)];
     for role in catalog.roles.values() {
@@ -183,12 +173,21 @@ pub(super) async fn drop(
     Ok("DROP DATABASE")
 }
 
-/// Lets nobody in any more; 55006 while somebody else is in.
-fn close(ctx: &StatementContext<'_>, database: &Database) -> Result<ClosedDatabase> {
-    let backends = ctx.session.backends.upgrade().ok_or_else(stopping)?;
-    match backends.close_database(database.id, ctx.session.pid) {
-        (closed, 0) => Ok(closed),
-        (_, others) => Err(in_use(database, others)),
+/// Refuses new sessions of a database and waits for the present ones to end. A client that has just disconnected may still have one.
+async fn close(
+    cluster: &quiver_cluster::Cluster,
+    session: &quiver_backends::SessionInfo,
+    database: &Database,
+    force: bool,
+) -> Result<ClosedDatabase> {
+    let backends = session.backends.upgrade().ok_or_else(stopping)?;
+    let closed = backends.close_database(database.id);
+    if force {
+        backends.end_others_in(cluster, database.id, session.pid).await;
+    }
+    match backends.wait_for_others_in(database.id, session.pid).await {
+        0 => Ok(closed),
+        others => Err(in_use(database, others)),
     }
 }
 

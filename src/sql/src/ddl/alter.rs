@@ -32,7 +32,7 @@ pub(super) async fn alter_found(
     actions: &[TableAction],
 ) -> Result<Outcome> {
     refuse_pending(ctx, found, "ALTER TABLE")?;
-    ctx.txn.lock_table(found.id, TableLock::Exclusive).await?;
+    ctx.txn.lock_table(found.id, TableLock::AccessExclusive).await?;
     ctx.txn.delete_expired(found).await?;
     let mut maker = TableMaker::new(ctx, found.clone());
     maker.table.version = maker.table.version.max(1);

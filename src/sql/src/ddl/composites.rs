@@ -341,7 +341,7 @@ pub(super) async fn follow_changes(ctx: &mut StatementContext<'_>, before: &Data
     };
     for table in now.tables.values() {
         if renewed(table)?.is_some() {
-            ctx.txn.lock_table(table.id, TableLock::Exclusive).await?;
+            ctx.txn.lock_table(table.id, TableLock::AccessExclusive).await?;
             let locked = ctx.txn.database().tables.get(&table.id).map(|table| renewed(table)).transpose()?;
             edits.extend(locked.flatten().map(|table| put(ctx, table)));
         }

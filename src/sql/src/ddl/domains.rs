@@ -219,7 +219,7 @@ async fn renew(ctx: &mut StatementContext<'_>, old: &str, changed: Domain, valid
     };
     for table in database.tables.values() {
         if renewed(table)?.is_some() {
-            ctx.txn.lock_table(table.id, TableLock::Exclusive).await?;
+            ctx.txn.lock_table(table.id, TableLock::AccessExclusive).await?;
         }
     }
     let (database, id) = (ctx.txn.database(), ctx.session.database_id);

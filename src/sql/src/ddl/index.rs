@@ -50,7 +50,7 @@ pub(super) async fn create_index(ctx: &mut StatementContext<'_>, create: &Create
         }
         return Err(Error::new(SqlState::DUPLICATE_TABLE, message));
     }
-    ctx.txn.lock_table(found.id, TableLock::Exclusive).await?;
+    ctx.txn.lock_table(found.id, TableLock::ShareRowExclusive).await?;
     let (mut index, names) = declared(ctx, &found, create)?;
     super::collations::check_index(ctx, &found, create)?;
     if index.name.is_empty() {

@@ -60,7 +60,7 @@ pub(super) async fn refresh(
     if concurrently {
         check_concurrent(&table, with_data)?;
     }
-    ctx.txn.lock_table(table.id, TableLock::Exclusive).await?;
+    ctx.txn.lock_table(table.id, TableLock::AccessExclusive).await?;
     // A refresh that this one has waited for must not be replaced by older rows.
     ctx.begin_statement().await?;
     // The owner wrote the query, so its functions must not run with the privileges of whoever refreshes the view.

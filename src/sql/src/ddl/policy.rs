@@ -190,7 +190,7 @@ fn roles_of(ctx: &mut StatementContext<'_>, named: &[Grantee]) -> Result<Vec<u32
 async fn owned_table(ctx: &mut StatementContext<'_>, name: &ObjectName) -> Result<Arc<Table>> {
     let found = super::names::table_of_kind(ctx, &split(ctx, name)?, false)?;
     require_owner(ctx, &found)?;
-    ctx.txn.lock_table(found.id, TableLock::Exclusive).await?;
+    ctx.txn.lock_table(found.id, TableLock::AccessExclusive).await?;
     Ok(found)
 }
 

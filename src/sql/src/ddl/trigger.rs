@@ -49,7 +49,7 @@ pub(super) async fn execute(ctx: &mut StatementContext<'_>, statement: &TriggerS
             let changed = changed?;
             // A statement that names a partition does not lock the parent, whose triggers it fires.
             for partition in ctx.txn.database().descendants(changed.id) {
-                ctx.txn.lock_table(partition.id, quiver_cluster::TableLock::Exclusive).await?;
+                ctx.txn.lock_table(partition.id, quiver_cluster::TableLock::ShareRowExclusive).await?;
             }
             let edit = match ctx.txn.database().views.get(&changed.id) {
                 Some(view) => CatalogEdit::PutView(
@@ -291,7 +291,7 @@ pub(crate) async fn begin_truncate(ctx: &mut StatementContext<'_>, statement: &S
         let (told, tables) = (ctx.notices.len(), super::truncate::truncated(ctx, truncate)?);
         ctx.notices.truncate(told);
         for id in tables.iter().map(|it| it.id).collect::<std::collections::BTreeSet<_>>() {
-            let locked = ctx.txn.lock_table(id, quiver_cluster::TableLock::Exclusive).await;
+            let locked = ctx.txn.lock_table(id, quiver_cluster::TableLock::AccessExclusive).await;
             if ctx.txn.restart_if_catalog_changed().await? {
                 continue 'locked;
             }

@@ -207,7 +207,7 @@ async fn renew(ctx: &mut StatementContext<'_>, before: &UserType, mut changed: U
     };
     for table in database.tables.values() {
         if renewed(table)?.is_some() {
-            ctx.txn.lock_table(table.id, TableLock::Exclusive).await?;
+            ctx.txn.lock_table(table.id, TableLock::AccessExclusive).await?;
         }
     }
     let mut edits = Vec::new();

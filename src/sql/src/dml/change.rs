@@ -3,8 +3,9 @@
 
 use super::assignments::{bind_assignments, refuse_repeated};
 use super::checks::RowChecks;
+use super::current_of::CurrentOf;
 use super::evaluate::Run;
-use super::find::{Chosen, Places, RowFinder, all_columns, as_type, row_at};
+use super::find::{Places, RowFinder, all_columns, as_type, row_at};
 use super::insert::rows_outcome;
 use super::partitions::{Router, rows_at};
 use super::policies::{CheckOptions, restricted_change};
@@ -26,7 +27,7 @@ use quiver_analyzer::bind::{Analyzer, Binder, LateBinder, WriteTarget};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{RowRef, Table, TriggerEvent};
+use quiver_cluster::{RowLock, RowRef, Table, TriggerEvent};
 use quiver_exec::TABLE_COLUMN;
 use quiver_types::from_datafusion;
 use std::collections::HashSet;
@@ -41,6 +42,7 @@ pub(crate) struct BoundChange {
     pub returning: Option<Returning>,
     /// The query that finds the rows.
     pub finder: RowFinder,
+    current_of: Option<CurrentOf>,
     places: Places,
     /// For UPDATE: where each live column's new value is. Columns that are not set are where they were.
     new: Option<Vec<usize>>,
@@ -71,11 +73,11 @@ pub(crate) fn bind_update(
         None => {}
     }
     let mut analyzer = Analyzer::writing(binder, &target);
-    let plan = analyzer.rows_of(with, &from, update.selection.as_ref())?;
-    let mut found = Places::find(&plan, &target.table)?;
+    let (plan, current_of) =
+        locked_rows(&mut analyzer, &target, (with, &from, update.selection.as_ref()), RowLock::Replace)?;
+    let found = Places::find(&plan, &target.table)?;
     let assigned = bind_assignments(&mut analyzer, &target, &update.assignments, plan.schema())?;
     refuse_repeated(&target.table, assigned.iter().map(|(at, _)| *at))?;
-    let width = plan.schema().fields().len();
     let mut exprs = all_columns(&plan);
     let mut new = found.old.clone();
     for (position, expr) in assigned {
@@ -86,9 +88,11 @@ pub(crate) fn bind_update(
         .project(exprs)
         .and_then(LogicalPlanBuilder::build)
         .map_err(from_datafusion)?;
-    found.visible.retain(|position| *position < width);
     let checks = Some(RowChecks::new(binder, &target.table)?);
-    finish(&mut analyzer, &target, plan, found, Some(new), checks, update.returning.as_deref())
+    Ok(BoundChange {
+        current_of,
+        ..finish(&mut analyzer, &target, plan, found, Some(new), checks, update.returning.as_deref())?
+    })
 }
 
 /// Binds a DELETE.
@@ -105,9 +109,31 @@ pub(crate) fn bind_delete(
     let mut from = vec![only.clone()];
     from.extend(delete.using.iter().flatten().cloned());
     let mut analyzer = Analyzer::writing(binder, &target);
-    let plan = analyzer.rows_of(with, &from, delete.selection.as_ref())?;
+    let (plan, current_of) =
+        locked_rows(&mut analyzer, &target, (with, &from, delete.selection.as_ref()), RowLock::Remove)?;
     let found = Places::find(&plan, &target.table)?;
-    finish(&mut analyzer, &target, plan, found, None, None, delete.returning.as_deref())
+    Ok(BoundChange {
+        current_of,
+        ..finish(&mut analyzer, &target, plan, found, None, None, delete.returning.as_deref())?
+    })
+}
+
+/// The rows of the WITH, FROM and WHERE clauses, with those of the target locked. New values are computed above, and thus only once.
+fn locked_rows(
+    analyzer: &mut Analyzer<'_>,
+    target: &WriteTarget,
+    (with, from, condition): (Option<&ast::With>, &[ast::TableWithJoins], Option<&ast::Expr>),
+    lock: RowLock,
+) -> Result<(LogicalPlan, Option<CurrentOf>)> {
+    let (current_of, rows) = match condition.and_then(quiver_parser::current_of) {
+        Some(cursor) => {
+            let rows = analyzer.rows_of(with, from, None)?;
+            CurrentOf::bind(analyzer.binder, cursor, &target.table, rows)
+                .map(|(it, rows)| (Some(it), rows))?
+        }
+        None => (None, analyzer.rows_of(with, from, condition)?),
+    };
+    Ok((analyzer.with_target_locked(rows, &target.table, lock, None), current_of))
 }
 
 #[allow(clippy::too_many_arguments)] // what both statements come to
@@ -121,10 +147,7 @@ fn finish(
     returning: Option<&[SelectItem]>,
 ) -> Result<BoundChange> {
     let returning = match returning {
-        Some(items) => {
-            let schema = pick(plan.schema(), &found.visible)?;
-            Some(Returning::bind(analyzer, items, &schema)?)
-        }
+        Some(items) => Some(Returning::bind(analyzer, items, &without_new_values(plan.schema())?)?),
         None => None,
     };
     let table = target.table.clone();
@@ -146,6 +169,7 @@ fn finish(
         kept_columns: kept_columns(&table, |at| new.as_ref().is_none_or(|new| new[at] != found.old[at])),
         check_options: CheckOptions::of(target)?,
         finder: RowFinder::new(analyzer.binder, plan),
+        current_of: None,
         router: Router::of(&table),
         table,
         returning,
@@ -155,17 +179,11 @@ fn finish(
     })
 }
 
-fn pick(schema: &DFSchema, positions: &[usize]) -> Result<DFSchemaRef> {
-    let fields = positions
-        .iter()
-        .map(|position| {
-            let (qualifier, field) = schema.qualified_field(*position);
-            (qualifier.cloned(), field.clone())
-        })
-        .collect();
-    let picked =
-        DFSchema::new_with_metadata(fields, std::collections::HashMap::new()).map_err(from_datafusion)?;
-    Ok(Arc::new(picked))
+/// The columns that RETURNING sees.
+fn without_new_values(schema: &DFSchema) -> Result<DFSchemaRef> {
+    let fields = schema.iter().take_while(|(_, field)| !field.name().starts_with(NEW_VALUE));
+    let fields = fields.map(|(qualifier, field)| (qualifier.cloned(), field.clone())).collect();
+    Ok(Arc::new(DFSchema::new_with_metadata(fields, Default::default()).map_err(from_datafusion)?))
 }
 
 /// Runs a bound UPDATE or DELETE.
@@ -177,10 +195,16 @@ pub(crate) async fn run_change(
 ) -> Result<Outcome> {
     let event = if change.is_update() { TriggerEvent::Update } else { TriggerEvent::Delete };
     triggers::begin_statement(ctx, &change.table, event, &change.kept_columns).await?;
-    let ((rows, batch), memory) = change
-        .finder
-        .lock(ctx, &change.table, (params, types), &|batch, ended| change.distinct(&batch, ended))
-        .await?;
+    let (found, memory) = match &change.current_of {
+        None => change.finder.rows(ctx, params, types).await?,
+        Some(cursor) => {
+            let plan =
+                Box::pin(cursor.resolved(ctx, &change.table, &change.finder.plan, (params, types))).await?;
+            Box::pin(change.finder.with_plan(plan).rows(ctx, params, types)).await?
+        }
+    };
+    let (rows, batch) = change.distinct(found, ctx.modifying_cte.as_ref().map(|it| &it.ended))?;
+    ctx.txn.refresh_partitions(&change.table, &rows).await?;
     // Subqueries read the tables as they were before the write. The savepoint keeps the new rows out of the shards meanwhile.
     let before = change.reads_after_write().then(|| (LateBinder::new(ctx), ctx.txn.savepoint()));
     let (written, columns) = change.write(ctx, &rows, &batch).await?;
@@ -191,7 +215,8 @@ pub(crate) async fn run_change(
     let tag = format!("{} {}", event.keyword(), written.len());
     let Some(returning) = &change.returning else { return Ok(Outcome::Done(tag)) };
     let binder = before.map_or_else(|| LateBinder::new(ctx), |(binder, _)| binder);
-    let visible = change.visible_rows(&rows_at(&batch, &written)?, columns)?;
+    let visible =
+        change.visible_rows(&rows_at(&batch, &written)?, columns, returning.input.fields().len())?;
     let mut returned = Held::new(ctx.memory, "rows of RETURNING");
     returned.push(returning.evaluate(ctx, Run { binder: &binder, params, types }, &visible).await?)?;
     drop(memory);
@@ -215,16 +240,20 @@ impl BoundChange {
 
     /// Each target row once: a join may find it several times, and the first wins. Not those that another part of the
     /// statement has ended.
-    fn distinct(&self, batch: &RecordBatch, ended: Option<&HashSet<RowRef>>) -> Result<Chosen> {
+    fn distinct(
+        &self,
+        batch: RecordBatch,
+        ended: Option<&HashSet<RowRef>>,
+    ) -> Result<(Vec<RowRef>, RecordBatch)> {
         let mut seen = HashSet::new();
-        let found = (0..batch.num_rows()).filter_map(|at| Some((row_at(batch, self.places.row, at)?, at)));
+        let found = (0..batch.num_rows()).filter_map(|at| Some((row_at(&batch, self.places.row, at)?, at)));
         // The rows of a view have no places to tell them apart by.
         let (rows, positions): (_, Vec<_>) = found
             .filter(|(row, _)| {
                 self.table.is_view() || (ended.is_none_or(|it| !it.contains(row)) && seen.insert(*row))
             })
             .unzip();
-        Ok((rows, rows_at(batch, &positions)?))
+        Ok((rows, rows_at(&batch, &positions)?))
     }
 
     /// Ends the old versions and writes the new ones, with the result of [`Destination::change`].
@@ -256,30 +285,23 @@ impl BoundChange {
     }
 
     /// What RETURNING is evaluated over: the plan's columns with the target's new values in place of the old.
-    fn visible_rows(&self, batch: &RecordBatch, new: Vec<ArrayRef>) -> Result<RecordBatch> {
-        let mut columns: Vec<ArrayRef> = batch.columns().to_vec();
+    fn visible_rows(&self, batch: &RecordBatch, new: Vec<ArrayRef>, width: usize) -> Result<RecordBatch> {
+        let mut columns: Vec<ArrayRef> = batch.columns()[..width].to_vec();
         let table_oid =
             self.finder.plan.schema().fields().iter().position(|field| field.name() == TABLE_COLUMN);
-        for (place, column) in self.places.old.iter().chain(&table_oid).zip(new) {
+        let hidden = table_oid.iter().filter(|_| self.router.is_some()).chain(&self.places.row);
+        for (place, column) in self.places.old.iter().chain(hidden).zip(new) {
             columns[*place] = column;
         }
-        let columns: Vec<ArrayRef> =
-            self.places.visible.iter().map(|place| columns[*place].clone()).collect();
-        let fields: Vec<_> = self
-            .places
-            .visible
-            .iter()
-            .zip(&columns)
-            .map(|(place, column)| {
-                batch
-                    .schema_ref()
-                    .field(*place)
-                    .clone()
-                    .with_data_type(column.data_type().clone())
-                    .with_nullable(true)
-            })
-            .collect();
+        let fields = batch.schema_ref().fields().iter().zip(&columns);
+        let fields = fields.map(|(field, it)| {
+            field.as_ref().clone().with_data_type(it.data_type().clone()).with_nullable(true)
+        });
         let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-        Ok(RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)?)
+        Ok(RecordBatch::try_new_with_options(
+            Arc::new(Schema::new(fields.collect::<Vec<_>>())),
+            columns,
+            &options,
+        )?)
     }
 }

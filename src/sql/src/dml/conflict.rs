@@ -141,8 +141,7 @@ impl BoundConflict {
         !exprs.into_iter().any(RowExpr::has_subquery)
     }
 
-    /// Inserts what has no conflict, updates or leaves the rest. Returns the rows written, and their ascending positions in `batch`,
-    /// each with whether the row was updated.
+    /// Inserts what has no conflict, updates or leaves the rest. Returns the rows written, in their order in `batch`.
     pub(super) async fn write(
         &self,
         ctx: &mut StatementContext<'_>,
@@ -150,7 +149,7 @@ impl BoundConflict {
         target: Target<'_>,
         batch: &RecordBatch,
         written: &mut Written,
-    ) -> Result<(RecordBatch, Vec<(usize, bool)>)> {
+    ) -> Result<(RecordBatch, Vec<Upserted>)> {
         let Target { table, references, leaf, .. } = target;
         let mode = if self.update.is_some() { ConflictMode::Report } else { ConflictMode::Skip };
         let outcome = match leaf {
@@ -168,7 +167,11 @@ impl BoundConflict {
             written.0.extend(&modifying_cte.made);
         }
         let inserted = take_rows(batch, &positions)?;
-        let positions: Vec<_> = positions.into_iter().map(|at| (at, false)).collect();
+        let positions: Vec<_> = outcome
+            .inserted
+            .iter()
+            .map(|(position, row)| Upserted { position: *position, row: *row, is_updated: false })
+            .collect();
         references.written(ctx, None, &inserted).await?;
         let Some(update) = &self.update else { return Ok((inserted, positions)) };
         if outcome.conflicts.is_empty() {
@@ -190,20 +193,33 @@ impl BoundConflict {
             let (rows, proposed): (Vec<_>, Vec<usize>) = round.into_iter().unzip();
             let proposed_rows = take_rows(batch, &proposed)?;
             let (updated, kept) = update.apply(ctx, run, target, &rows, &proposed_rows, written).await?;
-            let changed: HashSet<_> = kept.iter().map(|at| rows[*at]).collect();
+            let changed: HashSet<_> = kept.iter().map(|(at, _)| rows[*at]).collect();
             if later.iter().any(|(row, _)| changed.contains(row)) {
                 return Err(twice());
             }
             batches.push(updated);
-            places.extend(kept.into_iter().map(|at| (proposed[at], true)));
+            places.extend(kept.into_iter().map(|(at, row)| Upserted {
+                position: proposed[at],
+                row,
+                is_updated: true,
+            }));
             pending = later;
         }
         // RETURNING gives rows in the order in which they were proposed.
         let mut order: Vec<_> = places.into_iter().enumerate().map(|(at, place)| (place, at)).collect();
-        order.sort_unstable();
+        order.sort_unstable_by_key(|(place, _)| place.position);
         let (places, order): (Vec<_>, Vec<usize>) = order.into_iter().unzip();
         Ok((take_rows(&arrow::compute::concat_batches(&row_schema(table), &batches)?, &order)?, places))
     }
+}
+
+/// A row that an upsert has written.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Upserted {
+    /// Its position among the proposed rows.
+    pub position: usize,
+    pub row: RowRef,
+    pub is_updated: bool,
 }
 
 /// As in PostgreSQL, DO UPDATE cannot move a row to another partition.
@@ -224,7 +240,7 @@ fn twice() -> Error {
 }
 
 impl BoundUpdate {
-    /// The rows as they are now, and which of `rows` they are: those that fulfil the condition.
+    /// The rows as they are now, and which of `rows` they are: those that fulfil the condition, each with its new version.
     async fn apply(
         &self,
         ctx: &mut StatementContext<'_>,
@@ -233,7 +249,7 @@ impl BoundUpdate {
         rows: &[RowRef],
         proposed: &RecordBatch,
         written: &mut Written,
-    ) -> Result<(RecordBatch, Vec<usize>)> {
+    ) -> Result<(RecordBatch, Vec<(usize, RowRef)>)> {
         let Target { table, checks, references, leaf } = target;
         let existing = leaf.map_or_else(|| ctx.txn.fetch(table, rows), |leaf| leaf.fetch(ctx, rows))?;
         let mut rows = rows.to_vec();
@@ -253,7 +269,7 @@ impl BoundUpdate {
             kept_rows = positions;
         }
         if rows.is_empty() {
-            return Ok((existing, kept_rows));
+            return Ok((existing, Vec::new()));
         }
         let mut columns: Vec<ArrayRef> = existing.columns().to_vec();
         let exprs = self.assignments.iter().map(|(_, expr)| expr);
@@ -270,7 +286,7 @@ impl BoundUpdate {
             (rows, existing, new_rows) = (picked(&rows, &left), take_rows(&existing, &left)?, returned);
             kept_rows = left.iter().map(|at| kept_rows[*at]).collect();
             if rows.is_empty() {
-                return Ok((existing, kept_rows));
+                return Ok((existing, Vec::new()));
             }
         }
         checks.check_policies(run.binder, Updated, &new_rows).await?;
@@ -278,7 +294,7 @@ impl BoundUpdate {
         if let Some(leaf) = leaf {
             new_rows = leaf.completed(&new_rows).map_err(moved)?;
         }
-        references.ending(ctx, &existing, Some(&new_rows)).await?;
+        references.ending(ctx, &existing, Some(&new_rows))?;
         let now = match leaf {
             Some(leaf) => leaf.update(ctx, &rows, (&existing, &new_rows), &self.kept_columns).await?,
             None => store::update(ctx, table, &rows, &new_rows, &self.kept_columns).await?,
@@ -288,8 +304,8 @@ impl BoundUpdate {
             modifying_cte.ended.extend(&rows);
             modifying_cte.made.extend(&now);
         }
-        written.0.extend(now);
-        Ok((new_rows, kept_rows))
+        written.0.extend(&now);
+        Ok((new_rows, kept_rows.into_iter().zip(now).collect()))
     }
 }
 

@@ -1,5 +1,4 @@
-//! Finds and locks the rows that an UPDATE, a DELETE or a MERGE changes. If another transaction has changed one of them meanwhile, the
-//! query runs again (READ COMMITTED).
+//! Runs the query that finds and locks the rows which an UPDATE, a DELETE or a MERGE changes.
 
 use super::held::Held;
 use crate::plan_cache::KeptPlan;
@@ -10,15 +9,11 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::scalar::ScalarValue;
 use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Reservation, Result, RowId, ShardId, SqlState, SqlType};
+use quiver_base::{Error, Reservation, Result, RowId, ShardId, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{LockOutcome, Routine, RowLock, RowRef, Table};
-use quiver_exec::{ROW_COLUMN, Rows, SHARD_COLUMN};
-use std::collections::HashSet;
+use quiver_cluster::{Routine, RowRef, ShardReplaced, Table};
+use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
 use std::sync::Arc;
-
-/// How often a statement starts over because others keep changing its rows.
-pub(crate) const ATTEMPTS_MAX: usize = 10_000;
 
 /// The query that finds the rows.
 #[derive(Debug)]
@@ -30,65 +25,65 @@ pub(crate) struct RowFinder {
     has_effects: bool,
 }
 
-/// The places of the rows to lock, and the rows of the query that count.
-pub(super) type Chosen = (Vec<RowRef>, RecordBatch);
-
-/// Gets the rows of the query, and those that another part of the statement has ended.
-type Choose<'a> = dyn Fn(RecordBatch, Option<&HashSet<RowRef>>) -> Result<Chosen> + Sync + 'a;
-
 impl RowFinder {
     /// `binder` has analysed all clauses of the statement.
     pub(super) fn new(binder: &Binder, plan: LogicalPlan) -> RowFinder {
         RowFinder { plan, kept: Arc::default(), has_effects: binder.reads.calls(Routine::is_volatile) }
     }
 
-    /// Runs the query and locks the chosen rows.
-    pub(super) async fn lock(
+    /// The same query with another plan, for one execution.
+    pub(super) fn with_plan(&self, plan: LogicalPlan) -> RowFinder {
+        RowFinder { plan, kept: Arc::default(), has_effects: self.has_effects }
+    }
+
+    /// The locked rows as one batch, with its memory.
+    pub(super) async fn rows(
         &self,
         ctx: &mut StatementContext<'_>,
-        table: &Arc<Table>,
-        (params, types): (&[ScalarValue], &[SqlType]),
-        choose: &Choose<'_>,
-    ) -> Result<(Chosen, Reservation)> {
-        // What functions have written is undone if the query has to run again.
+        params: &[ScalarValue],
+        types: &[SqlType],
+    ) -> Result<(RecordBatch, Reservation)> {
+        // The savepoint keeps what functions write out of the shards, which the query is still reading.
         let savepoint = self.has_effects.then(|| ctx.txn.savepoint());
-        for _ in 0..=ATTEMPTS_MAX {
-            let mut held = Held::new(ctx.memory, "rows to change");
-            let loan = ctx.lend();
-            let found = self.kept.rows(&loan, &self.plan, params, types).await?;
-            let schema = match &found {
-                Rows::Stream(stream) => stream.schema(),
-                Rows::Batches(batches) => {
-                    batches.first().map_or_else(|| self.plan.schema().inner().clone(), RecordBatch::schema)
-                }
-            };
-            held.extend(found).await?;
-            drop(loan);
-            let batch = match held.batches.as_slice() {
-                [only] => only.clone(),
-                several => {
-                    let _both = held.copied()?;
-                    arrow::compute::concat_batches(&schema, several)?
-                }
-            };
-            held.batches.clear();
-            let (rows, batch) = choose(batch, ctx.modifying_cte.as_ref().map(|it| &it.ended))?;
-            if rows.is_empty()
-                || table.is_view()
-                || ctx.txn.lock_rows(table, &rows, RowLock::Exclusive).await? == LockOutcome::Unchanged
+        let mut held = locked_rows(ctx, (&self.plan, &self.kept), (params, types), !self.has_effects).await?;
+        savepoint.into_iter().for_each(|it| ctx.txn.release(it));
+        let batch = match held.batches.as_slice() {
+            [] => RecordBatch::new_empty(self.plan.schema().inner().clone()),
+            [only] => only.clone(),
+            several => {
+                let _both = held.copied()?;
+                arrow::compute::concat_batches(several[0].schema_ref(), several)?
+            }
+        };
+        held.batches.clear();
+        Ok((batch, held.memory))
+    }
+}
+
+/// Runs a query that locks rows to its end. A partition is locked only when one of its rows is, so it may have been truncated or
+/// rewritten by then. The query starts over in that case, if it `may_repeat` and can take a new snapshot.
+pub(crate) async fn locked_rows(
+    ctx: &mut StatementContext<'_>,
+    (plan, kept): (&LogicalPlan, &Arc<KeptPlan>),
+    (params, types): (&[ScalarValue], &[SqlType]),
+    may_repeat: bool,
+) -> Result<Held> {
+    loop {
+        let mut held = Held::new(ctx.memory, "rows to change");
+        let loan = ctx.lend();
+        let found = async { held.extend(kept.rows(&loan, plan, params, types).await?).await }.await;
+        drop(loan);
+        match found {
+            Err(error)
+                if ShardReplaced::has_caused(&error)
+                    && may_repeat
+                    && ctx.modifying_cte.is_none()
+                    && ctx.txn.reads_committed() =>
             {
-                savepoint.into_iter().for_each(|it| ctx.txn.release(it));
-                return Ok(((rows, batch), held.memory));
+                ctx.txn.begin_statement().await?
             }
-            // What stands in a WITH starts over with all of its statement.
-            if let Some(modifying_cte) = &mut ctx.modifying_cte {
-                modifying_cte.is_outdated = true;
-                break;
-            }
-            savepoint.into_iter().for_each(|it| ctx.txn.rollback_to(it));
-            ctx.txn.begin_statement().await?;
+            found => return found.map(|()| held),
         }
-        Err(outrun())
     }
 }
 
@@ -108,8 +103,6 @@ pub(super) struct Places {
     pub row: [usize; 2],
     /// The live columns.
     pub old: Vec<usize>,
-    /// The columns that RETURNING sees.
-    pub visible: Vec<usize>,
 }
 
 impl Places {
@@ -120,19 +113,19 @@ impl Places {
                 .position(|(_, field)| field.name() == name)
                 .ok_or_else(|| Error::internal(format!("column {name} is not in the plan of a change")))
         };
-        let visible = plan
-            .schema()
-            .iter()
-            .enumerate()
-            .filter(|(_, (_, field))| field.name() != SHARD_COLUMN && field.name() != ROW_COLUMN)
-            .map(|(position, _)| position)
-            .collect();
         Ok(Places {
             row: [find(SHARD_COLUMN)?, find(ROW_COLUMN)?],
             old: live_columns(table).iter().map(|column| find(&column.name)).collect::<Result<_>>()?,
-            visible,
         })
     }
+}
+
+/// The shards and the ids of rows, as the hidden columns from which `ctid` and `xmin` are computed.
+pub(super) fn place_columns(rows: &[RowRef]) -> [ArrayRef; 2] {
+    let column = |part: fn(&RowRef) -> u64| -> ArrayRef {
+        Arc::new(arrow::array::Int64Array::from_iter_values(rows.iter().map(|it| part(it).cast_signed())))
+    };
+    [column(|it| it.shard.0), column(|it| it.row.0)]
 }
 
 pub(super) fn all_columns(plan: &LogicalPlan) -> Vec<Expr> {
@@ -146,9 +139,4 @@ pub(super) fn all_columns(plan: &LogicalPlan) -> Vec<Expr> {
 pub(super) fn as_type(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     let ty = ty.arrow_type();
     if *values.data_type() == ty { Ok(values.clone()) } else { Ok(arrow::compute::cast(values, &ty)?) }
-}
-
-/// Others keep changing the rows.
-pub(crate) fn outrun() -> Error {
-    Error::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")
 }

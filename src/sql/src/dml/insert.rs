@@ -2,9 +2,11 @@
 
 use super::assignments::{bind_partial_values, refuse_repeated};
 use super::checks::RowChecks;
+use super::conflict::Upserted;
 use super::conflict::{BoundConflict, Target, bind_conflict};
 use super::defaults::{DefaultValues, Defaults};
 use super::evaluate::Run;
+use super::find::place_columns;
 use super::partitions::{Leaf, Router, StoredRows, returned_columns, rows_at};
 use super::policies::CheckOptions;
 use super::references::References;
@@ -16,6 +18,7 @@ use crate::dml::Held;
 use crate::dml::target::target;
 use crate::outcome::{Outcome, Tag};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, RecordBatchOptions, UInt32Array};
+use quiver_cluster::RowRef;
 
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, SetExpr};
@@ -118,7 +121,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         Some(query) => bind_source(binder, query, &target, &mut positions, !names.is_empty())?,
     };
     let bound_positions = positions;
-    let has_effects = binder.reads.calls(Routine::is_volatile);
+    let has_effects = binder.reads.calls(Routine::is_volatile) || binder.reads.locks_rows();
     check_identity(
         &table,
         &bound_positions,
@@ -129,7 +132,12 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         Some(alias) => folded(&alias.alias),
         None => named.name.clone(),
     };
-    let schema = returned_columns(&table, &alias, insert.on.is_some())?;
+    let schema = returned_columns(
+        &table,
+        &alias,
+        insert.on.is_some(),
+        binder.extensions.names_row_place && !table.is_view(),
+    )?;
     let returning = match &insert.returning {
         Some(items) => {
             Some(Returning::bind(&mut Analyzer::over_target(binder, &target, &schema)?, items, &schema)?)
@@ -419,13 +427,13 @@ impl<'a> Writer<'a> {
             return Box::pin(self.write_routed(ctx, router, &batch)).await;
         }
         let Some(conflict) = &self.insert.conflict else {
-            destination.insert(ctx, &batch).await?;
-            return self.report(ctx, batch, &[]).await;
+            let made = destination.insert(ctx, &batch).await?;
+            return self.report(ctx, batch, &made, &[]).await;
         };
         let (rows, places) = conflict
             .write(ctx, self.run, self.insert.conflict_target(None), &batch, &mut self.written)
             .await?;
-        self.report(ctx, rows, &places).await
+        self.report(ctx, rows, &places.iter().map(|it| it.row).collect::<Vec<_>>(), &places).await
     }
 
     /// Counts, checks and returns written rows. For an upsert, `places` says which of them were updated.
@@ -433,15 +441,21 @@ impl<'a> Writer<'a> {
         &mut self,
         ctx: &mut StatementContext<'_>,
         mut rows: RecordBatch,
-        places: &[(usize, bool)],
+        made: &[RowRef],
+        places: &[Upserted],
     ) -> Result<()> {
         self.rows += rows.num_rows();
         self.insert.check_options.check(self.run.binder, rows.columns(), rows.num_rows()).await?;
         let Some(returning) = &self.insert.returning else { return Ok(()) };
+        let mut hidden: Vec<ArrayRef> = Vec::new();
         if self.insert.conflict.is_some() {
-            let xmax: ArrayRef =
-                Arc::new(places.iter().map(|(_, is_updated)| i64::from(*is_updated)).collect::<Int64Array>());
-            rows = RecordBatch::try_new(returning.input.inner().clone(), [rows.columns(), &[xmax]].concat())?;
+            hidden.push(Arc::new(places.iter().map(|it| i64::from(it.is_updated)).collect::<Int64Array>()));
+        }
+        if rows.num_columns() + hidden.len() < returning.input.fields().len() {
+            hidden.extend(place_columns(made));
+        }
+        if !hidden.is_empty() {
+            rows = RecordBatch::try_new(returning.input.inner().clone(), [rows.columns(), &hidden].concat())?;
         }
         self.returned.push(returning.evaluate(ctx, self.run, &rows).await?)
     }
@@ -459,8 +473,11 @@ impl<'a> Writer<'a> {
                 let (target, rows) =
                     (self.insert.conflict_target(Some(&leaf)), leaf.completed(&rows_at(batch, &positions)?)?);
                 let (rows, written) = conflict.write(ctx, self.run, target, &rows, &mut self.written).await?;
-                stored.push(&leaf, written.iter().map(|(at, _)| positions[*at]), rows);
-                places.extend(written.into_iter().map(|(at, is_updated)| (positions[at], is_updated)));
+                stored.push(&leaf, written.iter().map(|it| positions[it.position]), rows);
+                stored.made.extend(written.iter().map(|it| it.row));
+                places.extend(
+                    written.into_iter().map(|it| Upserted { position: positions[it.position], ..it }),
+                );
             }
         } else {
             stored = router.insert(ctx, batch).await?;
@@ -473,8 +490,8 @@ impl<'a> Writer<'a> {
             self.rows += stored.count();
             return Ok(());
         }
-        places.sort_unstable();
-        self.report(ctx, stored.with_table_oids(&self.insert.table)?, &places).await
+        places.sort_unstable_by_key(|it| it.position);
+        self.report(ctx, stored.with_table_oids(&self.insert.table)?, &stored.made_in_order(), &places).await
     }
 
     fn finish(self) -> Result<Outcome> {

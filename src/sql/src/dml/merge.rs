@@ -5,7 +5,7 @@ use super::assignments::{bind_assignments, refuse_repeated};
 use super::checks::RowChecks;
 use super::defaults::{DefaultValues, Defaults};
 use super::evaluate::{RowExpr, Run, evaluate_over};
-use super::find::{Chosen, Places, RowFinder, all_columns, as_type, row_at};
+use super::find::{Places, RowFinder, all_columns, as_type, row_at};
 use super::insert::{fit_columns, takes_value};
 use super::partitions::{Router, rows_at};
 use super::policies::{RowPolicies, Written, row_of};
@@ -16,9 +16,9 @@ use super::values::is_default;
 use super::write::{Destination, Update, kept_columns};
 use crate::outcome::Outcome;
 use crate::plan_cache::is_cacheable;
-use arrow::array::{ArrayRef, AsArray, RecordBatch};
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::Int64Type;
-use datafusion::common::DFSchema;
+use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::{Case, Expr, LogicalPlanBuilder, lit};
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{
@@ -29,13 +29,13 @@ use quiver_analyzer::bind::{Analyzer, Binder, Clause, LateBinder, WriteTarget};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{RowRef, Table, TriggerEvent};
+use quiver_cluster::{RowLock, RowRef, Table, TriggerEvent};
 use quiver_parser::DO_NOTHING;
 use quiver_types::{CastContext, from_datafusion};
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// The last column of the query: the position of the row's action, or -1.
+/// The last column of the query: the position of the row's action, or NULL.
 const ACTION_COLUMN: &str = "__quiver_action";
 
 /// A bound MERGE.
@@ -96,11 +96,11 @@ pub(crate) fn bind_merge(
             MergeClauseKind::Matched => (row.is_not_null(), bind(&mut analyzer)?),
             _ => (row.is_null(), analyzer.without_target(bind)?),
         };
-        let number = if action.is_some() { actions.len() as i64 } else { -1 };
+        let number = ScalarValue::Int64(action.is_some().then_some(actions.len() as i64));
         branches.push((Box::new(condition.into_iter().fold(side, Expr::and)), Box::new(lit(number))));
         actions.extend(action);
     }
-    columns.push(Expr::Case(Case::new(None, branches, Some(Box::new(lit(-1_i64))))).alias(ACTION_COLUMN));
+    columns.push(Expr::Case(Case::new(None, branches, None)).alias(ACTION_COLUMN));
     let plan = LogicalPlanBuilder::from(plan)
         .project(columns)
         .and_then(LogicalPlanBuilder::build)
@@ -114,6 +114,11 @@ pub(crate) fn bind_merge(
     };
     let [inserted, updated, deleted] =
         [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete].map(written);
+    let lock = if updated.is_some() { RowLock::Replace } else { RowLock::Remove };
+    let plan = match updated.is_some() || deleted.is_some() {
+        true => analyzer.with_target_locked(plan, &table, lock, Some(Column::new_unqualified(ACTION_COLUMN))),
+        false => plan,
+    };
     let kept_columns = kept_columns(&table, |at| updated.as_ref().is_some_and(|it| it.contains(&at)));
     let (plan, policies) =
         analyzer.restrict_merge(plan, &target, [inserted, updated], deleted.is_some(), &*row_of(&table)?)?;
@@ -238,15 +243,14 @@ impl BoundMerge {
             triggers::begin_statement(ctx, &self.table, event, &self.kept_columns).await?;
         }
         ctx.pending.triggers.statements[queued..].reverse();
-        let ((_, found), _memory) = self
-            .finder
-            .lock(ctx, &self.table, (params, types), &|found, ended| self.changed_rows(found, ended))
-            .await?;
+        let (found, _memory) = self.finder.rows(ctx, params, types).await?;
+        let changed = self.changed_rows(&found, ctx.modifying_cte.as_ref().map(|it| &it.ended))?;
+        ctx.txn.refresh_partitions(&self.table, &changed).await?;
         let (binder, mut groups) = (LateBinder::new(ctx), Vec::new());
         // All values are computed before the first write, which their subqueries must not see.
         for (number, action) in (0..).zip(&self.actions) {
             let positions: Vec<usize> =
-                (0..found.num_rows()).filter(|at| action_at(&found, *at) == number).collect();
+                (0..found.num_rows()).filter(|at| action_at(&found, *at) == Some(number)).collect();
             if !positions.is_empty() {
                 let rows = rows_at(&found, &positions)?;
                 groups.push((
@@ -266,10 +270,10 @@ impl BoundMerge {
     }
 
     /// The rows of the target that are updated or deleted; 21000 if two rows of the source would change one.
-    fn changed_rows(&self, found: RecordBatch, ended: Option<&HashSet<RowRef>>) -> Result<Chosen> {
-        let acting = (0..found.num_rows()).filter(|at| action_at(&found, *at) >= 0);
+    fn changed_rows(&self, found: &RecordBatch, ended: Option<&HashSet<RowRef>>) -> Result<Vec<RowRef>> {
+        let acting = (0..found.num_rows()).filter(|at| action_at(found, *at).is_some());
         let (rows, mut seen): (Vec<_>, _) =
-            (acting.filter_map(|at| row_at(&found, self.places.row, at)).collect(), HashSet::new());
+            (acting.filter_map(|at| row_at(found, self.places.row, at)).collect(), HashSet::new());
         if rows.iter().any(|row| !seen.insert(*row) || ended.is_some_and(|it| it.contains(row))) {
             return Err(Error::new(
                 SqlState::CARDINALITY_VIOLATION,
@@ -277,7 +281,7 @@ impl BoundMerge {
             )
             .with_hint("Ensure that not more than one source row matches any one target row."));
         }
-        Ok((rows, found))
+        Ok(rows)
     }
 
     fn old_columns(&self, found: &RecordBatch) -> Result<Vec<ArrayRef>> {
@@ -352,6 +356,7 @@ impl BoundMerge {
     }
 }
 
-fn action_at(found: &RecordBatch, position: usize) -> i64 {
-    found.column(found.num_columns() - 1).as_primitive::<Int64Type>().value(position)
+fn action_at(found: &RecordBatch, position: usize) -> Option<i64> {
+    let actions = found.column(found.num_columns() - 1).as_primitive::<Int64Type>();
+    actions.is_valid(position).then(|| actions.value(position))
 }

@@ -22,7 +22,7 @@ use quiver_analyzer::bind::{Binder, XMAX_COLUMN, cast_style};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType, TableId};
 use quiver_cluster::{ConflictMode, RefusedRow, RowRef, Table, TriggerEvent};
-use quiver_exec::TABLE_COLUMN;
+use quiver_exec::{ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
 use quiver_types::from_datafusion;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -72,9 +72,18 @@ impl StoredRows {
         let oids: Int64Array = self.places.iter().map(|(_, partition)| i64::from(partition.0)).collect();
         let columns = rows.columns().iter().cloned().chain([Arc::new(oids) as ArrayRef]).collect();
         let rows = RecordBatch::try_new(Arc::new(with_table_column(rows.schema_ref())), columns)?;
+        take_rows(&rows, &self.order())
+    }
+
+    /// The new row versions in the statement's order.
+    pub(super) fn made_in_order(&self) -> Vec<RowRef> {
+        picked(&self.made, &self.order())
+    }
+
+    fn order(&self) -> Vec<usize> {
         let mut order: Vec<usize> = (0..self.places.len()).collect();
         order.sort_by_key(|row| self.places[*row].0);
-        take_rows(&rows, &order)
+        order
     }
 }
 
@@ -84,7 +93,12 @@ fn with_table_column(rows: &Schema) -> Schema {
 }
 
 /// The columns over which the RETURNING clause of an INSERT is evaluated.
-pub(super) fn returned_columns(table: &Table, alias: &str, is_upsert: bool) -> Result<DFSchemaRef> {
+pub(super) fn returned_columns(
+    table: &Table,
+    alias: &str,
+    is_upsert: bool,
+    has_places: bool,
+) -> Result<DFSchemaRef> {
     let hidden = [(table.is_partitioned(), TABLE_COLUMN), (is_upsert, XMAX_COLUMN)]
         .into_iter()
         .filter(|(is_there, _)| *is_there);
@@ -93,6 +107,12 @@ pub(super) fn returned_columns(table: &Table, alias: &str, is_upsert: bool) -> R
         .iter()
         .cloned()
         .chain(hidden.map(|(_, name)| Arc::new(SqlType::Oid.field(name, true))))
+        .chain(
+            [SHARD_COLUMN, ROW_COLUMN]
+                .map(|name| Arc::new(SqlType::Int8.field(name, true)))
+                .into_iter()
+                .filter(|_| has_places),
+        )
         .collect();
     let schema = DFSchema::try_from_qualified_schema(TableReference::bare(alias), &Schema::new(fields));
     Ok(Arc::new(schema.map_err(from_datafusion)?))
@@ -266,7 +286,11 @@ impl Router {
                 stored.push(&leaf, staying, new);
             }
             if !arriving.is_empty() {
+                let (left, first) = (picked(rows, &arriving), stored.made.len());
                 insert_into(ctx, &leaf, new, arriving, &mut stored).await?;
+                ctx.txn.note_replaced(
+                    left.into_iter().zip(&stored.made[first..]).map(|(old, new)| (old, *new, false)),
+                );
             }
         }
         Ok(stored)
@@ -293,10 +317,7 @@ async fn insert_into(
 }
 
 /// The tables that store some locked rows, each with the ascending positions of its rows.
-pub(super) fn by_partition(
-    ctx: &StatementContext<'_>,
-    rows: &[RowRef],
-) -> Result<Vec<(Arc<Table>, Vec<usize>)>> {
+fn by_partition(ctx: &StatementContext<'_>, rows: &[RowRef]) -> Result<Vec<(Arc<Table>, Vec<usize>)>> {
     let (mut groups, mut position) = (BTreeMap::new(), 0);
     for run in rows.chunk_by(|a, b| a.shard == b.shard) {
         let table = ctx.txn.table_of_row(run[0])?;

@@ -1,21 +1,20 @@
-//! Foreign keys while rows are written. Rows that refer to a key lock it, so that it stays, and look for it at once; what is not there yet
-//! is looked for again at the end of the statement, or of the transaction. Rows whose key goes lock it against new referrers first;
-//! at the end of the statement [`settle()`] finds those that there are, and does to them what the foreign key says.
+//! Foreign keys while rows are written. A new row looks for the row to which it refers at once, and locks it FOR KEY SHARE. A key that is
+//! missing is looked for again at the end of the statement or of the transaction. For a key that goes, [`settle()`] finds the referring
+//! rows at the end of the statement, and applies the foreign key's action to them.
 
 mod keys;
 mod settle;
 
 pub(crate) use settle::{settle, settle_transaction, verify};
 
-use super::partitions::{by_partition, picked};
 use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch};
 use arrow::compute::{filter, is_not_null};
 use keys::{converted, differing, in_order};
 use quiver_analyzer::constraints::{Change, Event};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
+use quiver_base::{ColumnId, Error, Result, SqlState, TableId};
 use quiver_catalog::live_columns;
-use quiver_cluster::{Constraint, Database, ForeignKey, Referrer, RowLock, RowRef, Table};
+use quiver_cluster::{Constraint, Database, ForeignKey, Referrer, Table};
 use std::sync::Arc;
 
 /// The foreign keys of a table, and those that refer to it. Most tables have none.
@@ -45,9 +44,6 @@ struct OwnKey {
 #[derive(Debug)]
 struct Referring {
     referrer: Referrer,
-    key: ForeignKey,
-    /// The table that it names: this one, or a partitioned table above it.
-    referenced: Arc<Table>,
     /// The table's columns that it refers to, among the live ones.
     places: Vec<usize>,
 }
@@ -106,12 +102,7 @@ impl References {
                 let Some((_, key)) = find(database, referrer) else { continue };
                 let own = key.referenced.iter().filter_map(|id| Some(table.counterpart(referenced, *id)?.id));
                 let places = places(table, &own.collect::<Vec<_>>())?;
-                found.others.push(Referring {
-                    referrer: *referrer,
-                    key,
-                    referenced: referenced.clone(),
-                    places,
-                });
+                found.others.push(Referring { referrer: *referrer, places });
             }
         }
         Ok(found)
@@ -158,7 +149,7 @@ impl References {
     }
 
     /// Rows are about to be ended, or to become `new` ones: others may refer to them.
-    pub(crate) async fn ending(
+    pub(crate) fn ending(
         &self,
         ctx: &mut StatementContext<'_>,
         old: &RecordBatch,
@@ -174,8 +165,6 @@ impl References {
                 continue;
             }
             let from = some_of(&from, &gone)?;
-            let ordered = in_order(&other.referenced, &other.key, &from)?;
-            ctx.txn.lock_references(&other.referenced, other.key.index, &ordered, RowLock::Exclusive).await?;
             let change = match new {
                 None => Change::Gone(from),
                 Some(new) => Change::Moved { from, to: some_of(&pick(new, &other.places), &gone)? },
@@ -189,64 +178,6 @@ impl References {
 /// Whether the session loads what was checked elsewhere.
 pub(super) fn is_replica(ctx: &StatementContext<'_>) -> bool {
     ctx.settings.with("session_replication_role", |role| role == "replica")
-}
-
-/// Keeps others from referring to rows that are locked FOR UPDATE: who inserts such a row waits.
-pub(crate) async fn hold_off_referrers(
-    ctx: &mut StatementContext<'_>,
-    table: &Arc<Table>,
-    rows: &[RowRef],
-) -> Result<()> {
-    for (table, index, keys) in referred_keys(ctx, table, rows)? {
-        ctx.txn.lock_references(&table, index, &keys, RowLock::Exclusive).await?;
-    }
-    Ok(())
-}
-
-/// Like [`hold_off_referrers`] without a wait: false if another transaction refers to one of the rows just then.
-pub(crate) fn try_hold_off_referrers(
-    ctx: &mut StatementContext<'_>,
-    table: &Arc<Table>,
-    rows: &[RowRef],
-) -> Result<bool> {
-    for (table, index, keys) in referred_keys(ctx, table, rows)? {
-        if !ctx.txn.try_lock_references(&table, index, &keys, RowLock::Exclusive)? {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
-/// Keys of a unique index of a table.
-type ReferredKeys = (Arc<Table>, IndexId, Vec<ArrayRef>);
-
-/// The keys of locked rows that other tables may refer to.
-fn referred_keys(
-    ctx: &StatementContext<'_>,
-    table: &Arc<Table>,
-    rows: &[RowRef],
-) -> Result<Vec<ReferredKeys>> {
-    if table.is_partitioned() {
-        let mut found = Vec::new();
-        for (partition, positions) in by_partition(ctx, rows)? {
-            found.extend(referred_keys(ctx, &partition, &picked(rows, &positions))?);
-        }
-        return Ok(found);
-    }
-    if (table.referrers.is_empty() && table.partition_of.is_none()) || rows.is_empty() {
-        return Ok(Vec::new());
-    }
-    let references = References::of(&ctx.txn.database(), table)?;
-    if references.others.is_empty() {
-        return Ok(Vec::new());
-    }
-    let batch = ctx.txn.fetch(table, rows)?;
-    let keys_of = |other: &Referring| {
-        let keys = pick(&batch, &other.places);
-        let keys = in_order(&other.referenced, &other.key, &some_of(&keys, &none_null(&keys)?)?)?;
-        Ok((other.referenced.clone(), other.key.index, keys))
-    };
-    references.others.iter().map(keys_of).collect()
 }
 
 fn push(ctx: &mut StatementContext<'_>, referrer: Referrer, change: Change, deferred: bool) -> Result<()> {
@@ -297,8 +228,7 @@ impl OwnKey {
         let wanted =
             converted(&self.table, &self.key.columns, keys, &self.parent, &self.key.referenced, &style)?;
         let wanted = in_order(&self.parent, &self.key, &wanted)?;
-        ctx.txn.lock_references(&self.parent, self.key.index, &wanted, RowLock::Shared).await?;
-        let found = ctx.txn.has_keys(&self.parent, self.key.index, &wanted).await?;
+        let found = ctx.txn.lock_referenced(&self.parent, self.key.index, &wanted).await?;
         let missing = BooleanArray::from(found.into_iter().map(|found| !found).collect::<Vec<_>>());
         some_of(keys, &missing)
     }

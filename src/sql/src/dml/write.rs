@@ -1,6 +1,7 @@
 //! The steps between a statement's rows and their storage, in PostgreSQL's order: BEFORE triggers, policies, generated columns and checks,
 //! routing to partitions, and foreign keys. INSERT, UPDATE, DELETE, MERGE, COPY and the actions of foreign keys all write through here.
 
+use super::find::place_columns;
 use super::insert::batch_of;
 use super::partitions::{picked, rows_at};
 use super::policies::Written;
@@ -81,20 +82,23 @@ impl Destination<'_> {
         checks.completed(rows)
     }
 
-    /// Inserts [admitted](Self::admitted) rows, none of which may conflict with another row.
-    pub(crate) async fn insert(self, ctx: &mut StatementContext<'_>, rows: &RecordBatch) -> Result<()> {
+    /// Inserts [admitted](Self::admitted) rows, none of which may conflict with another row. Returns where they are.
+    pub(crate) async fn insert(
+        self,
+        ctx: &mut StatementContext<'_>,
+        rows: &RecordBatch,
+    ) -> Result<Vec<RowRef>> {
         if let Some(router) = self.router {
-            return Box::pin(router.insert(ctx, rows)).await.map(drop);
+            return Box::pin(router.insert(ctx, rows)).await.map(|stored| stored.made);
         }
         let outcome = store::insert(ctx, self.table, rows, ConflictMode::Error).await?;
-        if let Some(modifying_cte) = &mut ctx.modifying_cte {
-            modifying_cte.made.extend(outcome.inserted.iter().map(|(_, row)| *row));
-        }
-        self.references.written(ctx, None, rows).await
+        let made: Vec<RowRef> = outcome.inserted.iter().map(|(_, row)| *row).collect();
+        ctx.modifying_cte.iter_mut().for_each(|modifying_cte| modifying_cte.made.extend(&made));
+        self.references.written(ctx, None, rows).await.map(|()| made)
     }
 
     /// Updates or deletes locked rows, whose columns are `old`. Returns the positions of the rows that no trigger has skipped, and their
-    /// columns as RETURNING sees them, followed by `tableoid` if rows may have moved.
+    /// columns as RETURNING sees them, followed for an update by `tableoid` if rows may have moved, and by the new shards and row ids.
     pub(super) async fn change(
         self,
         ctx: &mut StatementContext<'_>,
@@ -161,7 +165,7 @@ impl Destination<'_> {
         let old_rows = needs_old.then(|| batch_of(table, old.clone(), rows.len())).transpose()?;
         let Some(Update { checks, rows: new, kept }) = update else {
             if let Some(old_rows) = &old_rows {
-                references.ending(ctx, old_rows, None).await?;
+                references.ending(ctx, old_rows, None)?;
             }
             match router.zip(old_rows.as_ref()) {
                 Some((router, old_rows)) => Box::pin(router.delete(ctx, rows, old_rows)).await?,
@@ -174,13 +178,13 @@ impl Destination<'_> {
         }
         let new = checks.completed_in_part(new, |at| !kept.contains(&live_columns(table)[at].id))?;
         if let Some(old_rows) = &old_rows {
-            references.ending(ctx, old_rows, Some(&new)).await?;
+            references.ending(ctx, old_rows, Some(&new))?;
         }
         let (made, new) = match router.zip(old_rows.as_ref()) {
             Some((router, old_rows)) => {
                 let stored = Box::pin(router.update(ctx, rows, (old_rows, &new), kept)).await?;
                 let new = stored.with_table_oids(table)?;
-                (stored.made, new)
+                (stored.made_in_order(), new)
             }
             None => {
                 let made = store::update(ctx, table, rows, &new, kept).await?;
@@ -189,6 +193,6 @@ impl Destination<'_> {
             }
         };
         ctx.modifying_cte.iter_mut().for_each(|modifying_cte| modifying_cte.made.extend(&made));
-        Ok(new.columns().to_vec())
+        Ok([new.columns(), &place_columns(&made)].concat())
     }
 }

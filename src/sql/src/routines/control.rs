@@ -1,8 +1,10 @@
 //! Runs the statements of a body in order: blocks with their handlers, conditions and loops.
 
+use super::cursors::Opening;
 use super::frame::Frame;
 use super::messages::is_caught;
 use super::native::{Cell, Kind, Scalar};
+use super::sql::{ResultRows, Wanted};
 use super::value::Value;
 use arrow::array::AsArray;
 use arrow::datatypes::Int32Type;
@@ -191,18 +193,21 @@ impl<'a> Frame<'a> {
                 self.add_rows(self.result(&value)?)?;
             }
             Action::ReturnQuery(query) => {
-                let rows = self.query(query, usize::MAX).await?;
+                let rows = self.query(query, Wanted::All).await?;
                 return self.return_rows(&rows);
             }
             Action::Result(sql) => {
                 let rows = self
-                    .query(&Query::Static(*sql), if self.callee.routine.returns_set { usize::MAX } else { 1 })
+                    .query(
+                        &Query::Static(*sql),
+                        if self.callee.routine.returns_set { Wanted::All } else { Wanted::Rows(1) },
+                    )
                     .await?;
                 return self.return_rows(&rows);
             }
             Action::Run { query, into, is_strict } => self.run_into(query, into, *is_strict).await?,
             Action::Perform(sql) => {
-                self.query(&Query::Static(*sql), 0).await?;
+                self.query(&Query::Static(*sql), Wanted::Count).await?;
                 self.set_found(self.row_count > 0);
             }
             Action::Raise(raise) => Box::pin(self.raise(raise)).await?,
@@ -211,7 +216,10 @@ impl<'a> Frame<'a> {
                     "cannot perform transaction commands inside a cursor loop that is not read-only";
                 return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
             }
-            Action::EndTransaction { commits } => Box::pin(self.ctx.end_transaction(*commits)).await?,
+            Action::EndTransaction { commits } => {
+                Box::pin(self.hold_cursors_of_loops()).await?;
+                Box::pin(self.ctx.end_transaction(*commits)).await?
+            }
             Action::Open { cursor, query, scrolls } => Box::pin(self.open(*cursor, query, *scrolls)).await?,
             Action::Fetch { cursor, movement, into } => {
                 Box::pin(self.fetch(*cursor, *movement, into)).await?
@@ -259,6 +267,37 @@ impl<'a> Frame<'a> {
         })
     }
 
+    /// A FOR loop whose query locks rows or belongs to a cursor variable, so that the body can name it in WHERE CURRENT OF.
+    async fn repeat_over_cursor(
+        &mut self,
+        label: Option<&str>,
+        (targets, query): (&[Target], &Query),
+        rows: ResultRows,
+        steps: &'a [Step],
+    ) -> Result<Flow<'a>> {
+        let variable = if let Query::OfCursor { cursor, .. } = query { Some(*cursor) } else { None };
+        let given = variable.map(|slot| self.unused_name(slot)).transpose()?.flatten();
+        let (was_null, no_row) = (given.is_none(), Value::without_row(&rows.ty)?);
+        let name = self.add_cursor(given, rows, Opening::Loop)?;
+        let mut found = false;
+        let turns = async {
+            variable.map_or(Ok(()), |slot| self.set(slot, &Value::text(Some(&name))))?;
+            while let Some(row) = self.next_of_loop(&name, variable.is_none()).await? {
+                found = true;
+                self.assign_row(targets, &row)?;
+                if let Some(flow) = self.turn(label, steps).await? {
+                    return Ok(flow);
+                }
+            }
+            if found { Ok(()) } else { self.assign_row(targets, &no_row) }.map(|()| Flow::Next)
+        };
+        let flow = turns.await;
+        self.ctx.calls.cursors.lock().open.remove(&name);
+        variable.filter(|_| was_null).map_or(Ok(()), |slot| self.set(slot, &Value::text(None)))?;
+        self.set_found(found);
+        flow
+    }
+
     async fn repeat(
         &mut self,
         label: Option<&str>,
@@ -298,7 +337,10 @@ impl<'a> Frame<'a> {
                 }
             }
             Iteration::Rows(targets, query) => {
-                rows = self.query(query, usize::MAX).await?;
+                rows = self.query(query, Wanted::AsCursor).await?;
+                if rows.locked.is_some() || matches!(query, Query::OfCursor { .. }) {
+                    return Box::pin(self.repeat_over_cursor(label, (targets, query), rows, steps)).await;
+                }
                 self.is_in_writing_loop |= !rows.is_of_query();
                 if self.row_count == 0 {
                     self.assign_row(targets, &Value::without_row(&rows.ty)?)?;

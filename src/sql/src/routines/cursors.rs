@@ -1,27 +1,60 @@
 //! The cursor statements. A cursor variable holds the name of a cursor, and OPEN reads all rows of the query into memory.
+//! Only a query that locks its rows is read as they are fetched.
 
 use super::frame::Frame;
+use super::sql::{ResultRows, Wanted};
 use super::value::Value;
-use arrow::compute::concat_batches;
+use arrow::array::UInt32Array;
+use arrow::compute::{concat_batches, take_record_batch};
+use futures::TryStreamExt;
 use quiver_analyzer::context::OpenCursor;
 use quiver_base::{Error, Result, SqlState};
 use quiver_parser::plpgsql::{Count, Movement, Query, Slot, Target};
+use quiver_types::from_datafusion;
 
 /// What a cursor takes beside its rows.
 const CURSOR_BYTES: usize = 1 << 10;
 
+/// How many rows a FOR loop over a query locks at its start, and at a time later on. The numbers are PostgreSQL's.
+const LOOP_FETCHES: (usize, usize) = (10, 50);
+
+/// What opens a cursor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Opening {
+    Scroll,
+    NoScroll,
+    Loop,
+}
+
 impl Frame<'_> {
     pub(super) async fn open(&mut self, slot: Slot, query: &Query, scrolls: bool) -> Result<()> {
-        let name = self.given_name(slot)?;
-        if let Some(name) = &name
-            && (self.ctx.calls.cursors.lock().open.contains_key(name) || self.is_of_session(name))
-        {
-            return Err(Error::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already in use")));
+        let name = self.unused_name(slot)?;
+        let result = self.query(query, Wanted::AsCursor).await?;
+        let name =
+            self.add_cursor(name, result, if scrolls { Opening::Scroll } else { Opening::NoScroll })?;
+        self.set(slot, &Value::text(Some(&name)))
+    }
+
+    /// The name that a variable gives to the cursor that is about to be opened, if it is not NULL.
+    pub(super) fn unused_name(&self, slot: Slot) -> Result<Option<String>> {
+        match self.given_name(slot)? {
+            Some(name)
+                if self.ctx.calls.cursors.lock().open.contains_key(&name) || self.is_of_session(&name) =>
+            {
+                Err(Error::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already in use")))
+            }
+            None => self.program.check_assignable(slot).map(|()| None),
+            name => Ok(name),
         }
-        if name.is_none() {
-            self.program.check_assignable(slot)?;
-        }
-        let result = self.query(query, usize::MAX).await?;
+    }
+
+    /// Makes a cursor of the result of a query, and returns its name.
+    pub(super) fn add_cursor(
+        &self,
+        name: Option<String>,
+        result: ResultRows,
+        opening: Opening,
+    ) -> Result<String> {
         let columns = result.columns().ok_or_else(|| {
             Error::new(
                 SqlState::INVALID_CURSOR_DEFINITION,
@@ -30,7 +63,8 @@ impl Frame<'_> {
         })?;
         let mut memory = result.held.copied()?;
         memory.try_grow("a cursor", CURSOR_BYTES + result.sql().len())?;
-        let rows = concat_batches(&columns, &result.held.batches)?;
+        let rows =
+            result.rest.is_none().then(|| concat_batches(&columns, &result.held.batches)).transpose()?;
         let mut cursors = self.ctx.calls.cursors.lock();
         cursors.opened += 1;
         let (number, sql) = (cursors.opened, result.sql().into());
@@ -38,12 +72,80 @@ impl Frame<'_> {
             cursors.unnamed += 1;
             format!("<unnamed portal {}>", cursors.unnamed)
         });
-        cursors.open.insert(
-            name.clone(),
-            OpenCursor { number, sql, rows, ty: result.ty, position: 0, scrolls, memory },
-        );
-        drop(cursors);
-        self.set(slot, &Value::text(Some(&name)))
+        let ResultRows { ty, rest, locked, .. } = result;
+        let (rows, scrolls, is_of_loop) =
+            (Vec::from_iter(rows), opening == Opening::Scroll, opening == Opening::Loop);
+        let cursor = OpenCursor {
+            number,
+            sql,
+            columns,
+            rows,
+            rest,
+            locked,
+            ty,
+            position: 0,
+            scrolls,
+            is_of_loop,
+            memory,
+        };
+        cursors.open.insert(name.clone(), cursor);
+        Ok(name)
+    }
+
+    fn with_cursor<T>(&self, name: &str, action: impl FnOnce(&mut OpenCursor) -> Result<T>) -> Result<T> {
+        action(self.ctx.calls.cursors.lock().open.get_mut(name).ok_or_else(|| self.not_open(name))?)
+    }
+
+    /// Reads and locks rows until a cursor has as many as `wanted` says, or its query ends.
+    async fn load(&mut self, name: &str, wanted: impl FnOnce(&OpenCursor) -> usize) -> Result<()> {
+        let (rest, wanted, mut count) =
+            self.with_cursor(name, |it| Ok((it.rest.take(), wanted(it), it.count())))?;
+        let Some(mut rest) = rest else { return Ok(()) };
+        while count < wanted {
+            let Some(batch) = rest.try_next().await.map_err(from_datafusion)? else { return Ok(()) };
+            count += batch.num_rows();
+            self.with_cursor(name, |it| {
+                for at in 0..batch.num_rows() {
+                    // A slice would keep the rows around it, and be counted with them.
+                    let row = take_record_batch(&batch, &UInt32Array::from(vec![at as u32]))?;
+                    it.memory.try_grow("a cursor", row.get_array_memory_size())?;
+                    it.rows.push(row);
+                }
+                Ok(())
+            })?;
+        }
+        self.with_cursor(name, |it| {
+            it.rest = Some(rest);
+            Ok(())
+        })
+    }
+
+    /// The next row of a FOR loop.
+    pub(super) async fn next_of_loop(&mut self, name: &str, reads_ahead: bool) -> Result<Option<Value>> {
+        let wanted = |cursor: &OpenCursor| match cursor.position {
+            at if !reads_ahead || at < cursor.count() => at + 1,
+            0 => LOOP_FETCHES.0,
+            at => at + LOOP_FETCHES.1,
+        };
+        self.load(name, wanted).await?;
+        self.with_cursor(name, |cursor| {
+            let is_found = advance(cursor, Movement::Relative, 1)? > 0;
+            is_found.then(|| Value::of_batch(&cursor.ty, &cursor.row(cursor.position - 1))).transpose()
+        })
+    }
+
+    /// Before a transaction ends, reads the remaining rows of the loops that are running, and closes the cursors that could no longer
+    /// lock theirs.
+    pub(super) async fn hold_cursors_of_loops(&mut self) -> Result<()> {
+        let names: Vec<String> = {
+            let open = &mut self.ctx.calls.cursors.lock().open;
+            open.retain(|_, it| it.is_of_loop || it.rest.is_none());
+            open.keys().cloned().collect()
+        };
+        for name in names {
+            self.load(&name, |_| usize::MAX).await?;
+        }
+        Ok(())
     }
 
     /// FETCH, or MOVE if it has no targets.
@@ -58,21 +160,32 @@ impl Frame<'_> {
             Count::Fixed(count) => count,
             Count::Computed(sql) => self.integer(sql, "relative or absolute cursor position").await?,
         };
-        let mut cursors = self.ctx.calls.cursors.lock();
-        let cursor = cursors.open.get_mut(&name).ok_or_else(|| self.not_open(&name))?;
-        self.row_count = advance(cursor, movement, count.into())?;
-        let row = match self.row_count == 0 || into.is_empty() {
-            true => Value::without_row(&cursor.ty)?,
-            false => Value::of_batch(&cursor.ty, &cursor.rows.slice(cursor.position - 1, 1))?,
+        let wanted = |cursor: &OpenCursor| match (movement, usize::try_from(count)) {
+            (Movement::Absolute, count) => count.unwrap_or(usize::MAX),
+            (Movement::Relative | Movement::Forward, count) => cursor.position + count.unwrap_or(0),
+            (Movement::Backward, _) => cursor.position + count.min(0).unsigned_abs() as usize,
         };
-        drop(cursors);
+        self.load(&name, wanted).await?;
+        let row;
+        (self.row_count, row) =
+            self.with_cursor(&name, |cursor| match advance(cursor, movement, count.into())? {
+                found if found == 0 || into.is_empty() => Ok((found, Value::without_row(&cursor.ty)?)),
+                found => Ok((found, Value::of_batch(&cursor.ty, &cursor.row(cursor.position - 1))?)),
+            })?;
         self.set_found(self.row_count > 0);
         self.assign_row(into, &row)
     }
 
     pub(super) fn close(&self, slot: Slot) -> Result<()> {
         let name = self.cursor_name(slot)?;
-        self.ctx.calls.cursors.lock().open.remove(&name).map(drop).ok_or_else(|| self.not_open(&name))
+        if self.with_cursor(&name, |it| Ok(it.is_of_loop))? {
+            return Err(Error::new(
+                SqlState::INVALID_CURSOR_STATE,
+                format!("cannot drop pinned portal \"{name}\""),
+            ));
+        }
+        self.ctx.calls.cursors.lock().open.remove(&name);
+        Ok(())
     }
 
     fn given_name(&self, slot: Slot) -> Result<Option<String>> {
@@ -100,7 +213,7 @@ impl Frame<'_> {
 
 /// Moves a cursor, and returns the number of rows that a FETCH in this direction gives.
 fn advance(cursor: &mut OpenCursor, movement: Movement, count: i64) -> Result<usize> {
-    let (here, last) = (cursor.position as i64, cursor.rows.num_rows() as i64);
+    let (here, last) = (cursor.position as i64, cursor.count() as i64);
     let wanted = match movement {
         Movement::Absolute if count < 0 => last + 1 + count,
         Movement::Absolute => count,

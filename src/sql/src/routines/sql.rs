@@ -10,6 +10,7 @@ use crate::outcome::Outcome;
 use crate::statement::{self, Analyzed, without_hidden_values, writing_command};
 use arrow::array::ArrayRef;
 use arrow::datatypes::SchemaRef;
+use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
@@ -19,7 +20,7 @@ use quiver_analyzer::context::{CallKind, TransactionControl, VariableUse, Variab
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use quiver_catalog::built_in_routines;
 use quiver_cluster::{Database, Language, Routine};
-use quiver_exec::Rows;
+use quiver_exec::{CursorRows, Rows};
 use quiver_parser::ddl::Ddl;
 use quiver_parser::plpgsql::{self, Query, Slot, Sql, Target};
 use quiver_parser::session_command::SessionCommand;
@@ -67,12 +68,13 @@ impl Prepared {
         Native::of(&value, &self.used, cells).filter(|it| Some(it.kind) == Kind::of(&self.first_type))
     }
 
-    /// The query with a LIMIT, if it has none and would otherwise call a volatile function for rows that are then discarded.
+    /// The query with a LIMIT, if it has none and would otherwise lock rows, or call a volatile function for rows, that are then discarded.
     fn limited(&self, rows: usize) -> Option<Parsed> {
         let Some(ast::Statement::Query(query)) = self.tree() else { return None };
         let is_unlimited = self.is_query() && query.limit_clause.is_none() && query.fetch.is_none();
         let has_from = query.body.as_select().is_none_or(|it| !it.from.is_empty());
-        if !is_unlimited || !has_from || !self.analyzed.calls_volatile() {
+        if !is_unlimited || !has_from || !(self.analyzed.calls_volatile() || self.analyzed.is_locking_query())
+        {
             return None;
         }
         parse(&format!("{} LIMIT {rows}", self.analyzed.parsed.sql)).ok()?.pop()
@@ -93,10 +95,26 @@ impl Prepared {
     }
 }
 
+/// How many rows of a statement are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wanted {
+    /// The statement runs to its end, and its rows are only counted.
+    Count,
+    /// At least this many.
+    Rows(usize),
+    All,
+    /// All, unless the query locks them. Each is then read and locked when it is fetched.
+    AsCursor,
+}
+
 /// The rows of a statement, as far as they were wanted.
 pub(super) struct ResultRows {
     pub ty: Arc<SqlType>,
     pub held: Held,
+    /// The rows that a locking cursor has yet to read.
+    pub rest: Option<SendableRecordBatchStream>,
+    /// The stored rows behind those of a locking cursor.
+    pub locked: Option<Arc<CursorRows>>,
     count: usize,
     statement: Arc<Prepared>,
 }
@@ -262,7 +280,7 @@ impl Frame<'_> {
         if let Some(array) = prepared.analyzed.evaluate(&mut self.ctx, &params)? {
             return Ok(Value { ty: prepared.first_type.clone(), array });
         }
-        let rows = Box::pin(self.execute(prepared, &params, 2)).await?;
+        let rows = Box::pin(self.execute(prepared, &params, Wanted::Rows(2))).await?;
         match (fields_of(&rows.ty).len(), rows.count) {
             (1, 0 | 1) => rows.first()?.field(0),
             (1, _) => Err(Error::new(SqlState::CARDINALITY_VIOLATION, "query returned more than one row")),
@@ -270,11 +288,11 @@ impl Frame<'_> {
         }
     }
 
-    /// Runs a statement until it has given the `wanted` number of rows. If none is wanted, it runs to its end.
+    /// Runs a statement until it has given the `wanted` number of rows.
     pub(super) fn query<'q>(
         &'q mut self,
         query: &'q Query,
-        wanted: usize,
+        wanted: Wanted,
     ) -> BoxFuture<'q, Result<ResultRows>> {
         Box::pin(async move {
             let rows = match query {
@@ -283,7 +301,7 @@ impl Frame<'_> {
                     let params = self.parameters(&prepared)?;
                     self.execute(prepared, &params, wanted).await?
                 }
-                Query::OfCursor { arguments, query } => {
+                Query::OfCursor { arguments, query, .. } => {
                     for (slot, value) in arguments {
                         let value = self.value(*value).await?;
                         self.set(*slot, &value)?;
@@ -292,7 +310,7 @@ impl Frame<'_> {
                 }
                 Query::Dynamic { text, using } => self.execute_text(*text, using, wanted).await?,
             };
-            self.row_count = rows.count.min(if wanted == 0 { usize::MAX } else { wanted });
+            self.row_count = if let Wanted::Rows(most) = wanted { rows.count.min(most) } else { rows.count };
             Ok(rows)
         })
     }
@@ -321,7 +339,7 @@ impl Frame<'_> {
     }
 
     /// EXECUTE.
-    async fn execute_text(&mut self, text: Sql, using: &[Sql], wanted: usize) -> Result<ResultRows> {
+    async fn execute_text(&mut self, text: Sql, using: &[Sql], wanted: Wanted) -> Result<ResultRows> {
         let text =
             self.text(text).await?.ok_or_else(|| null_not_allowed("query string argument of EXECUTE"))?;
         let _memory =
@@ -369,23 +387,28 @@ impl Frame<'_> {
         &mut self,
         prepared: Arc<Prepared>,
         params: &[ArrayRef],
-        wanted: usize,
+        wanted: Wanted,
     ) -> Result<ResultRows> {
-        let outcome =
-            self.outcome(&prepared, params).await.map_err(|error| without_hidden_values(&self.ctx, error))?;
+        let locked = (wanted == Wanted::AsCursor && prepared.analyzed.is_locking_query()).then(Arc::default);
+        self.ctx.cursor = locked.clone();
+        let outcome = self.outcome(&prepared, params).await;
+        self.ctx.cursor = None;
+        let outcome = outcome.map_err(|error| without_hidden_values(&self.ctx, error))?;
+        let (most, mut rest) = (if let Wanted::Rows(most) = wanted { most } else { usize::MAX }, None);
         let (mut held, mut count) = (Held::new(self.ctx.memory, "the rows of a query in a function"), 0);
         match outcome {
+            Outcome::Rows { rows: Rows::Stream(rows), .. } if locked.is_some() => rest = Some(rows),
             Outcome::Rows { rows, .. } => {
                 let mut rows = match rows {
                     Rows::Stream(rows) => rows.boxed(),
                     Rows::Batches(all) => stream::iter(all).map(Ok).boxed(),
                 };
-                while (wanted == 0 || count < wanted)
+                while count < most
                     && let Some(batch) = rows.next().await
                 {
                     let batch = batch.map_err(from_datafusion)?;
                     count += batch.num_rows();
-                    if batch.num_rows() > 0 && (wanted > 0 || held.batches.is_empty()) {
+                    if batch.num_rows() > 0 && (wanted != Wanted::Count || held.batches.is_empty()) {
                         held.push(batch)?;
                     }
                 }
@@ -395,7 +418,7 @@ impl Frame<'_> {
                 return Err(Error::unsupported("COPY in a function or a DO block"));
             }
         }
-        Ok(ResultRows { ty: prepared.row_type.clone(), held, count, statement: prepared })
+        Ok(ResultRows { ty: prepared.row_type.clone(), held, rest, locked, count, statement: prepared })
     }
 
     async fn outcome(&mut self, prepared: &Prepared, params: &[ArrayRef]) -> Result<Outcome> {
@@ -428,7 +451,6 @@ impl Frame<'_> {
             }
             _ => {
                 let params = params.iter().map(scalar).collect::<Result<Vec<_>>>()?;
-                self.ctx.locked_rows.clear();
                 if let Some(outcome) = statement::execute_kept(&self.ctx, &prepared.analyzed, &params)? {
                     return Ok(outcome);
                 }
@@ -466,7 +488,7 @@ impl Frame<'_> {
 
     /// Runs an SQL statement or EXECUTE, and assigns its row to the targets of INTO.
     pub(super) async fn run_into(&mut self, query: &Query, into: &[Target], is_strict: bool) -> Result<()> {
-        let rows = self.query(query, if into.is_empty() { 0 } else { 2 }).await?;
+        let rows = self.query(query, if into.is_empty() { Wanted::Count } else { Wanted::Rows(2) }).await?;
         let (statement, has_rows) = (&rows.statement, rows.statement.analyzed.columns.is_some());
         let mut allows_many = !is_strict;
         if let (Query::Static(sql), Some(tree)) = (query, statement.tree()) {

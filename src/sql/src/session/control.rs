@@ -386,7 +386,9 @@ impl Session {
         let (types, params): (Vec<_>, Vec<_>) =
             values.into_iter().map(|(ty, value)| (Some(ty), value)).unzip();
         let analyzed = self.analyze_given(conn, Arc::new(query), &types).await?.not_yet_described();
-        let Executed { outcome, watch } = self.execute(conn, &analyzed, &params, step).await?;
+        let locked = analyzed.is_locking_query().then(Arc::default);
+        let Executed { outcome, watch } =
+            self.execute(conn, &analyzed, &params, step, locked.as_ref()).await?;
         let Outcome::Rows { schema, rows, .. } = outcome else {
             return Err(Error::new(SqlState::SYNTAX_ERROR, "a cursor needs a query that returns rows"));
         };
@@ -397,7 +399,7 @@ impl Session {
             Some(false) => Keep::Nothing,
         };
         let memory = self.memory().empty();
-        let state = PortalState::Scroll(ScrollRows::new(source, keep, memory));
+        let state = PortalState::Scroll(ScrollRows::new(source, keep, locked, memory));
         let portal = Portal {
             state,
             columns: Some(schema),

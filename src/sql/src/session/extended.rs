@@ -317,7 +317,8 @@ impl Session {
             }
             _ => {
                 self.ensure_transaction()?;
-                let executed = self.execute(conn, analyzed, params, &step).await;
+                let cursor = (limit < u64::MAX && analyzed.is_locking_query()).then(Arc::default);
+                let executed = self.execute(conn, analyzed, params, &step, cursor.as_ref()).await;
                 let executed =
                     executed.map_err(|error| in_query(error, &prepared.query, analyzed.parsed.offset))?;
                 match executed {

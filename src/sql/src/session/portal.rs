@@ -1,7 +1,7 @@
 //! Portals of the extended protocol and cursors of SQL: one namespace, as in PostgreSQL.
 
 use super::Session;
-use super::guard::guarded;
+use super::guard::{Watch, guarded};
 use super::rows::RowSource;
 use crate::outcome::Tag;
 use crate::session::prepared::Prepared;
@@ -9,9 +9,10 @@ use arrow::array::{RecordBatch, UInt64Array};
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
-use quiver_analyzer::context::{OpenCursor, ParamValue};
+use quiver_analyzer::context::{CursorPlace, ParamValue};
 use quiver_backends::ListedCursor;
 use quiver_base::{Error, Reservation, Result, SqlState};
+use quiver_exec::{CursorRows, Rows};
 use quiver_parser::session_command::Direction;
 use quiver_stat_statements::Run;
 use quiver_wire::connection::Connection;
@@ -95,6 +96,8 @@ pub(crate) struct ScrollRows {
     /// The current row, from 1; 0 is before the first, `rows + 1` after the last.
     position: usize,
     ended: bool,
+    /// The stored rows behind its rows, if it locks them.
+    locked: Option<Arc<CursorRows>>,
     memory: Reservation,
 }
 
@@ -105,7 +108,12 @@ impl ScrollRows {
     }
 
     /// Rows of `source`, kept in what `memory` allows.
-    pub(super) fn new(source: RowSource, keep: Keep, memory: Reservation) -> ScrollRows {
+    pub(super) fn new(
+        source: RowSource,
+        keep: Keep,
+        locked: Option<Arc<CursorRows>>,
+        memory: Reservation,
+    ) -> ScrollRows {
         ScrollRows {
             source,
             keep,
@@ -115,6 +123,7 @@ impl ScrollRows {
             gone: 0,
             position: 0,
             ended: false,
+            locked,
             memory,
         }
     }
@@ -149,7 +158,7 @@ impl ScrollRows {
             }
             let bytes = first.get_array_memory_size();
             self.gone += first.num_rows();
-            self.bytes -= bytes;
+            self.bytes = self.bytes.saturating_sub(bytes);
             self.memory.shrink(bytes);
             self.batches.pop_front();
         }
@@ -228,8 +237,17 @@ fn forward_only() -> Error {
 }
 
 impl Session {
-    /// Tells pg_cursors what is open.
+    /// Tells pg_cursors and WHERE CURRENT OF what is open.
     pub(super) fn list_cursors(&self) {
+        let places = self.portals.iter().filter_map(|(name, portal)| {
+            let PortalState::Scroll(rows) = &portal.state else { return None };
+            let position = rows.position.checked_sub(1).filter(|at| *at < rows.rows);
+            Some((
+                name.clone(),
+                CursorPlace { locked: rows.locked.clone().filter(|_| !portal.is_held()), position },
+            ))
+        });
+        self.calls.cursors.lock().of_session = places.collect();
         let mut cursors = self.info.cursors.lock();
         cursors.clear();
         // The unnamed portal is that of the statement which asks.
@@ -249,12 +267,18 @@ impl Session {
     pub(super) fn adopt_cursors(&mut self, has_succeeded: bool) {
         let open = std::mem::take(&mut self.calls.cursors.lock().open);
         for (name, cursor) in open.into_iter().filter(|_| has_succeeded) {
-            let OpenCursor { sql, rows, position, scrolls, memory, .. } = cursor;
-            let (columns, keep) = (rows.schema(), if scrolls { Keep::All } else { Keep::Nothing });
-            let empty = ScrollRows::new(RowSource::of_batches(columns.clone(), Vec::new()), keep, memory);
-            // With no bytes counted, the only batch is never forgotten.
+            let (columns, count, sql) = (cursor.columns.clone(), cursor.count(), cursor.sql);
+            let keep = if cursor.scrolls { Keep::All } else { Keep::Nothing };
+            let rest = cursor.rest.map_or(Rows::Batches(Vec::new()), Rows::Stream);
+            let rest = ScrollRows::new(
+                RowSource::new(columns.clone(), rest, Watch::default()),
+                keep,
+                cursor.locked,
+                cursor.memory,
+            );
+            // With no bytes counted, the rows that the routine has read are forgotten only together with later ones.
             let rows =
-                ScrollRows { rows: rows.num_rows(), batches: [rows].into(), position, ended: true, ..empty };
+                ScrollRows { rows: count, batches: cursor.rows.into(), position: cursor.position, ..rest };
             let portal = Portal {
                 state: PortalState::Scroll(rows),
                 columns: Some(columns),
@@ -363,7 +387,7 @@ impl Session {
                 PortalState::Rows { source, .. } => {
                     let memory = self.memory().empty();
                     let source = RowSource::of_batches(source.schema.clone(), source.collect().await?);
-                    let mut rows = ScrollRows::new(source, Keep::All, memory);
+                    let mut rows = ScrollRows::new(source, Keep::All, None, memory);
                     rows.load(usize::MAX).await?;
                     portal.state = PortalState::Scroll(rows);
                 }

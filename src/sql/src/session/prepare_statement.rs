@@ -79,7 +79,7 @@ impl Session {
         self.ensure_transaction()?;
         // Not the query that its arguments were.
         self.forget_run();
-        self.execute(conn, &prepared.analyzed, &params, step).await
+        self.execute(conn, &prepared.analyzed, &params, step, None).await
     }
 
     /// Values of expressions, as parameters of these types.
@@ -97,7 +97,7 @@ impl Session {
         if let Some(converted) = converted_numbers(&analyzed, arguments, types) {
             analyzed = self.analyze_text(conn, &format!("SELECT {}", converted.join(", "))).await?;
         }
-        let executed = self.execute(conn, &analyzed, &[], step).await?;
+        let executed = self.execute(conn, &analyzed, &[], step, None).await?;
         let Executed { outcome: Outcome::Rows { schema, rows, .. }, watch } = executed else {
             return Err(Error::internal("arguments gave no row"));
         };

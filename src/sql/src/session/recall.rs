@@ -99,7 +99,7 @@ impl Session {
         let Ok(values) = values.collect::<Result<Vec<ParamValue>>>() else { return Ok(false) };
         let step = Step { last: true, alone: true, query: query.into() };
         self.measure_text(&analyzed.parsed, query);
-        let outcome = match Box::pin(self.execute(conn, &analyzed, &values, &step)).await {
+        let outcome = match Box::pin(self.execute(conn, &analyzed, &values, &step, None)).await {
             // What fails over a part of the text has written nothing yet.
             Err(error) if error.position().is_some() => return Ok(false),
             outcome => outcome?,

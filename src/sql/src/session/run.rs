@@ -13,6 +13,7 @@ use futures::stream::BoxStream;
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{CatalogContext, CatalogNames};
+use quiver_exec::CursorRows;
 use quiver_parser::session_command::SessionCommand;
 use quiver_parser::{MaintenanceCommand, Parsed, Statement, first_parameter, located, placed};
 use quiver_wire::backend;
@@ -77,7 +78,7 @@ impl Session {
         if let Some(error) = not_given(analyzed, 0) {
             return Err(error);
         }
-        let outcome = self.execute(conn, analyzed, &[], step).await?;
+        let outcome = self.execute(conn, analyzed, &[], step, None).await?;
         self.deliver(conn, outcome, &[], true, step.last).await
     }
 
@@ -141,7 +142,7 @@ impl Session {
             in_block,
             extensions: Arc::default(),
             modifying_cte: None,
-            locked_rows: Vec::new(),
+            cursor: None,
             pending: &mut transaction.pending,
             notices,
             calls,
@@ -150,19 +151,20 @@ impl Session {
     }
 
     /// Runs an analysed statement in the session's transaction. On a node that follows, merges may overtake it before it has begun to read: then it
-    /// reads what is newest.
+    /// reads what is newest. With a `cursor`, a locking query locks each row only when it is read.
     pub(super) async fn execute(
         &mut self,
         conn: &mut Connection,
         analyzed: &Analyzed,
         params: &[ParamValue],
         step: &Step,
+        cursor: Option<&Arc<CursorRows>>,
     ) -> Result<Executed> {
-        let executed = self.execute_once(conn, analyzed, params, step).await;
+        let executed = self.execute_once(conn, analyzed, params, step, cursor).await;
         match executed {
             Err(error) if error.state() == SqlState::SNAPSHOT_TOO_OLD && self.follower.is_some() => {
                 self.reads_newest = true;
-                let executed = Box::pin(self.execute_once(conn, analyzed, params, step)).await;
+                let executed = Box::pin(self.execute_once(conn, analyzed, params, step, cursor)).await;
                 self.reads_newest = false;
                 executed
             }
@@ -176,6 +178,7 @@ impl Session {
         analyzed: &Analyzed,
         params: &[ParamValue],
         step: &Step,
+        cursor: Option<&Arc<CursorRows>>,
     ) -> Result<Executed> {
         let watch = self.watch();
         // Unlike in PostgreSQL, VACUUM may be one of several statements of a string.
@@ -199,7 +202,7 @@ impl Session {
             return outcome.map(|outcome| Executed { outcome, watch });
         }
         let info = self.info.clone();
-        let mut ctx = self.context(&watch, in_block)?;
+        let mut ctx = StatementContext { cursor: cursor.cloned(), ..self.context(&watch, in_block)? };
         let execute = async {
             ctx.begin_statement().await?;
             match statement::execute_kept(&ctx, analyzed, params)? {

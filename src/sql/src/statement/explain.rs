@@ -28,7 +28,7 @@ use std::time::Instant;
 /// Options of EXPLAIN.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ExplainOptions {
-    analyze: bool,
+    pub(super) analyze: bool,
     verbose: bool,
     json: bool,
     /// COSTS OFF: without the rows that are expected.

@@ -1,15 +1,15 @@
 //! Runs a statement whose WITH has statements that write. All parts read what was there before any of them wrote, and each sees of
 //! the others only the rows that they return. What nothing reads runs last.
 
-use crate::dml::Held;
-use crate::dml::{ATTEMPTS_MAX, outrun};
+use crate::dml::{Held, all_rows};
 use crate::outcome::Outcome;
-use crate::statement::{Bound, run_bound};
+use crate::statement::{Bound, rows_of, run_bound};
 use arrow::array::RecordBatch;
 use datafusion::catalog::MemTable;
 use quiver_analyzer::context::ModifyingCte;
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_base::{Result, SqlType};
+use quiver_exec::{SharedRows, locks_rows};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -42,28 +42,19 @@ pub(crate) async fn run_with(
     params: &[ParamValue],
     types: &[SqlType],
 ) -> Result<Outcome> {
+    // The savepoint keeps the new rows out of the shards, which later parts still read.
     let savepoint = ctx.txn.savepoint();
-    for _ in 0..ATTEMPTS_MAX {
-        ctx.modifying_cte = Some(ModifyingCte {
-            view: ctx.txn.read_view(),
-            ended: HashSet::new(),
-            made: HashSet::new(),
-            is_outdated: false,
-            memory: Vec::new(),
-        });
-        let outcome = run_parts(ctx, with, params, types).await;
-        with.forget().await;
-        let modifying_cte = ctx.modifying_cte.take();
-        if !modifying_cte.is_some_and(|modifying_cte| modifying_cte.is_outdated) {
-            let outcome = outcome?;
-            ctx.txn.release(savepoint);
-            return Ok(outcome);
-        }
-        ctx.txn.rollback_to(savepoint);
-        ctx.pending.suspend();
-        ctx.txn.begin_statement().await?;
-    }
-    Err(outrun())
+    ctx.modifying_cte = Some(ModifyingCte {
+        view: ctx.txn.read_view(),
+        ended: HashSet::new(),
+        made: HashSet::new(),
+        shared: SharedRows::default(),
+        memory: Vec::new(),
+    });
+    let outcome = run_parts(ctx, with, params, types).await;
+    with.forget().await;
+    ctx.modifying_cte = None;
+    outcome.inspect(|_| ctx.txn.release(savepoint))
 }
 
 async fn run_parts(
@@ -75,7 +66,14 @@ async fn run_parts(
     for part in with.parts.iter().filter(|part| part.is_read) {
         part.run(ctx, params, types).await?;
     }
-    let outcome = Box::pin(run_bound(ctx, &with.main, params, types)).await?;
+    let outcome = match &*with.main {
+        // It must take its locks before the remaining parts run.
+        Bound::Query(query) if locks_rows(&query.plan) => {
+            let rows = Box::pin(all_rows(ctx, query, params, types)).await?;
+            rows_of(query, rows.into_rows(&query.schema))?
+        }
+        main => Box::pin(run_bound(ctx, main, params, types)).await?,
+    };
     for part in with.parts.iter().filter(|part| !part.is_read) {
         part.run(ctx, params, types).await?;
     }

@@ -12,7 +12,7 @@ use datafusion::sql::sqlparser::ast::{
     VisitorMut, With,
 };
 use datafusion::sql::sqlparser::ast::{Insert, Visit};
-use quiver_analyzer::bind::{Binder, INTERMEDIATE_SCHEMA, check_volatile_ctes, with_unique_names};
+use quiver_analyzer::bind::{Binder, INTERMEDIATE_SCHEMA, with_unique_names};
 use quiver_base::{Error, Result, SqlState};
 use quiver_parser::folded;
 use quiver_parser::is_write;
@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 /// Binds one that [`writes`](quiver_parser::writes).
 pub(crate) fn bind_with(binder: &Binder, query: &Query) -> Result<Bound> {
-    check_volatile_ctes(query, &binder.database.routines)?;
+    let binder = &binder.for_parts_of(query);
     let mut query = query.clone();
     let Some(with) = query.with.take() else { return bind_one(binder, &query, None) };
     if !with.cte_tables.iter().any(|cte| is_write(&cte.query)) {
@@ -118,9 +118,6 @@ fn bind_one(binder: &Binder, query: &Query, with: Option<&With>) -> Result<Bound
         SetExpr::Insert(other) | SetExpr::Update(other) | SetExpr::Delete(other) => {
             Err(Error::unsupported(other))
         }
-        _ if !query.locks.is_empty() => {
-            Err(Error::unsupported("FOR UPDATE and FOR SHARE beside a WITH that writes"))
-        }
         _ => {
             let mut query = query.clone();
             query.with = with.cloned();
@@ -168,7 +165,7 @@ fn give_with(tree: &mut impl VisitMut, with: &With) {
 }
 
 /// The query that reads the intermediate rows of this name.
-pub(crate) fn select_all_of(name: &str) -> Query {
+fn select_all_of(name: &str) -> Query {
     let relation = table_factor(vec![Ident::new(INTERMEDIATE_SCHEMA), Ident::new(name)].into());
     query_of(select_all(vec![TableWithJoins { relation, joins: Vec::new() }]))
 }

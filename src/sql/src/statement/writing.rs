@@ -1,20 +1,16 @@
 //! Decides whether a statement writes.
 
 use datafusion::sql::sqlparser::ast;
-use quiver_parser::{BackupCommand, Parsed, Statement, writes};
+use quiver_parser::{BackupCommand, LockingClause, Parsed, Statement, writes};
 
 /// What a statement that writes is called in the refusal of a read-only transaction.
 pub(crate) fn writing_command(parsed: &Parsed) -> Option<String> {
-    let of_query = |query: &ast::Query| match query.locks.first().map(|lock| lock.lock_type) {
-        Some(ast::LockType::Update) => Some("SELECT FOR UPDATE"),
-        Some(ast::LockType::Share) => Some("SELECT FOR SHARE"),
-        None => match query.body.as_ref() {
-            ast::SetExpr::Insert(_) => Some("INSERT"),
-            ast::SetExpr::Update(_) => Some("UPDATE"),
-            ast::SetExpr::Delete(_) => Some("DELETE"),
-            ast::SetExpr::Merge(_) => Some("MERGE"),
-            _ => writes(query).then_some("SELECT"),
-        },
+    let of_query = |query: &ast::Query| match query.body.as_ref() {
+        ast::SetExpr::Insert(_) => Some("INSERT"),
+        ast::SetExpr::Update(_) => Some("UPDATE"),
+        ast::SetExpr::Delete(_) => Some("DELETE"),
+        ast::SetExpr::Merge(_) => Some("MERGE"),
+        _ => writes(query).then_some("SELECT"),
     };
     let fixed = match &parsed.statement {
         Statement::Plannable(statement) => match statement.as_ref() {
@@ -22,6 +18,9 @@ pub(crate) fn writing_command(parsed: &Parsed) -> Option<String> {
             ast::Statement::Update(_) => Some("UPDATE"),
             ast::Statement::Delete(_) => Some("DELETE"),
             ast::Statement::Merge(_) => Some("MERGE"),
+            ast::Statement::Query(query) if let Some(first) = query.locks.first() => {
+                return Some(format!("SELECT {}", LockingClause::of(first).lock.clause()));
+            }
             ast::Statement::Query(query) => of_query(query),
             _ => None,
         },

@@ -11,35 +11,10 @@ use crate::bind::reads::Relation;
 use crate::bind::types::params::Params;
 use datafusion::common::TableReference;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::sql::sqlparser::ast::LockClause;
 use quiver_base::{Error, Result, SqlState, TableId};
 use quiver_cluster::{PolicyCommand, Table, View};
-use quiver_parser::{folded, idents};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
-
-/// The relations of a query level that FOR UPDATE or FOR SHARE applies to.
-#[derive(Clone, Debug, Default)]
-pub(in crate::bind) struct Locked {
-    all: bool,
-    names: Vec<String>,
-}
-
-impl Locked {
-    /// Adds the locking clauses of a query.
-    pub(in crate::bind) fn with(mut self, clauses: &[LockClause]) -> Locked {
-        for clause in clauses {
-            self.all |= clause.of.is_none();
-            self.names.extend(clause.of.iter().filter_map(|name| idents(name).last().map(folded)));
-        }
-        self
-    }
-
-    /// The locks within a subquery or a view of this name: all of its relations or none.
-    pub(in crate::bind) fn within(&self, name: Option<&str>) -> Locked {
-        Locked { all: self.all || self.names.iter().any(|own| Some(own.as_str()) == name), names: Vec::new() }
-    }
-}
 
 impl Binder {
     /// A binder for the query of a view.
@@ -84,7 +59,7 @@ impl Analyzer<'_> {
             return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
         }
-        let is_locked = self.scope.locked.within(Some(name)).all;
+        let is_locked = self.scope.locked.of(Some(name)).is_some();
         let used = self.read(relation, is_locked);
         let Some(policies) = self.binder.policies(table)? else { return Ok((scan, used)) };
         let commands = [PolicyCommand::Update, PolicyCommand::Select];
@@ -99,8 +74,9 @@ impl Analyzer<'_> {
         name: &str,
     ) -> Result<(AnalyzedQuery, usize)> {
         let locked = self.scope.locked.within(Some(name));
-        let used = self.read(Relation::View(view.clone()), locked.all);
+        let used = self.read(Relation::View(view.clone()), locked.of(None).is_some());
         let rows = self.view(view, &locked)?;
+        self.adopt_scans();
         if view.options.security_barrier != Some(true) {
             return Ok((AnalyzedQuery { plan: alias(rows.plan, qualifier)?, ..rows }, used));
         }

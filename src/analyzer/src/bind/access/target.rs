@@ -1,7 +1,6 @@
 //! Resolves the relation that a statement writes to. A write to a simple view goes to the table below it: the plan has that table's
 //! columns, and the statement sees the view's columns as expressions over them. A view with an INSTEAD OF trigger ends the descent.
 
-use super::tables::Locked;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{alias, columns, filter, project};
 use crate::bind::clause::Clause;
@@ -9,6 +8,7 @@ use crate::bind::context::Binder;
 use crate::bind::names::relations::RelationName;
 use crate::bind::names::scope::{Relation, Source, Visible};
 use crate::bind::queries::from::scan;
+use crate::bind::queries::locking::Locked;
 use crate::bind::reads;
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};

@@ -1,9 +1,9 @@
 //! What names can mean at one query level: its relations with their columns, in the order of `*`.
 
 use super::relations::RelationName;
-use crate::bind::access::tables::Locked;
 use crate::bind::analyzer::AnalyzedQuery;
 use crate::bind::clause::Clause;
+use crate::bind::queries::locking::Locked;
 use crate::bind::types::collations::Derivation;
 use arrow::datatypes::{FieldRef, Fields};
 use datafusion::common::{Column, ExprSchema, TableReference, internal_datafusion_err};
@@ -11,7 +11,7 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{Query, WindowSpec};
 use quiver_cluster::{Table, View};
-use quiver_exec::{ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
+use quiver_exec::{LockedScan, ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
 use quiver_parser::cut;
 use std::sync::Arc;
 
@@ -196,6 +196,8 @@ pub(in crate::bind) struct Scope {
     pub subqueries: Vec<(Query, AnalyzedQuery)>,
     /// The relations whose rows it locks.
     pub locked: Locked,
+    /// The scans of these that no node of the plan locks yet.
+    pub locked_scans: Vec<LockedScan>,
     /// The collation under which the operands of the expression that is being read have met so far.
     pub collation: Derivation,
 }
@@ -219,6 +221,7 @@ impl Default for Scope {
             has: Calls::default(),
             subqueries: Vec::new(),
             locked: Locked::default(),
+            locked_scans: Vec::new(),
             collation: Derivation::Default,
         }
     }
@@ -289,4 +292,9 @@ impl ExprSchema for Scope {
 pub(in crate::bind) struct Cte {
     pub name: String,
     pub rows: AnalyzedQuery,
+    /// Whether it stands for the rows of the previous step of a recursion.
+    pub is_step: bool,
+    /// For a volatile query that is named once, the id by which it is shared if that place is evaluated repeatedly, and the number of
+    /// query levels around its definition.
+    pub once: Option<(u64, usize)>,
 }

@@ -31,6 +31,10 @@ impl Analyzer<'_> {
             {
                 self.typing().cast(untyped("1"), &SqlType::Oid)
             }
+            ("xmin", Source::Table(_)) => match hidden(SHARD_COLUMN).zip(hidden(ROW_COLUMN)) {
+                Some((shard, row)) => Ok(version_number(shard, row)),
+                None => Err(Error::unsupported("xmin in this clause")),
+            },
             ("xmax", _) if let Some(column) = hidden(XMAX_COLUMN) => Ok(column),
             ("xmax", Source::Table(_)) => self.typing().cast(untyped("0"), &SqlType::Oid),
             ("ctid", Source::Table(table)) => match hidden(SHARD_COLUMN).zip(hidden(ROW_COLUMN)) {
@@ -61,6 +65,13 @@ fn tuple_id(shard: Expr, row: Expr, shards: usize) -> Expr {
     let position = row * shards.clone() + shard % shards - lit(1_i64);
     let block = position.clone() / per_block.clone();
     labelled(block * lit(1_i64 << 16) + position % per_block + lit(1_i64), &SqlType::Tid)
+}
+
+/// A number that differs between the versions of a row, because each version has a row id of its own. The shards begin far apart, since
+/// a row can move between them. PostgreSQL reserves the transaction ids below 3.
+fn version_number(shard: Expr, row: Expr) -> Expr {
+    let start = shard % lit(1_i64 << 20) * lit(2_654_435_761_i64);
+    labelled((start + row) % lit(i64::from(u32::MAX) - 2) + lit(3_i64), &SqlType::Oid)
 }
 
 /// The name of a table or a system relation as regclass reads it.

@@ -1,10 +1,10 @@
 //! Views: their queries are kept as text with `*` spelled out, and analysed where they are used.
 
 use super::scope::Reference;
-use crate::bind::access::tables::Locked;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{columns, project};
 use crate::bind::context::Binder;
+use crate::bind::queries::locking::Locked;
 use crate::bind::statement::{BoundQuery, shown_type};
 use datafusion::sql::sqlparser::ast::{self, Ident, SelectItem, SelectItemQualifiedWildcardKind, SetExpr};
 use quiver_base::{Error, Result, SqlType};
@@ -26,14 +26,14 @@ impl Analyzer<'_> {
         let mut binder = self.binder.for_view(view);
         binder.extensions = parsed[0].extensions.clone();
         let rows;
-        (rows, self.qualifiers) = binder.or_with_untyped_columns(|binder| {
+        (rows, self.qualifiers, self.passed_scans) = binder.or_with_untyped_columns(|binder| {
             let mut inside = Analyzer {
                 qualifiers: self.qualifiers.clone(),
                 next_locked: locked.clone(),
                 is_stored: true,
                 ..Analyzer::new(binder)
             };
-            Ok((inside.query(query, Untyped::AsText)?, inside.qualifiers))
+            Ok((inside.query(query, Untyped::AsText)?, inside.qualifiers, inside.passed_scans))
         })?;
         match rows.plan.schema().fields().len().cmp(&view.columns.len()) {
             std::cmp::Ordering::Less => {

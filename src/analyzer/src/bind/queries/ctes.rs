@@ -1,10 +1,12 @@
-//! WITH queries. The plan of one is used wherever it is read. In a recursive query the first term decides the columns, and the second
+//! WITH queries. The plan of one is used wherever it is read, and its rows are shared if it is volatile or locks rows.
+//! In a recursive query the first term decides the columns, and the second
 //! reads a work table that has them.
 
 use super::from::{renamed, scan};
 use super::set_operations::{common_types, keeps_duplicates};
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{call, columns, in_place_of, project};
+use crate::bind::context::Binder;
 use crate::bind::legacy::{casts_recursive_term, recursive_term_by_name};
 use crate::bind::names::scope::Cte;
 use crate::bind::types::{keys, modifiers};
@@ -16,21 +18,19 @@ use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::{
     Distinct, Filter, Limit, LogicalPlan, Projection, RecursiveQuery, Sort, TableScan,
 };
-use datafusion::sql::sqlparser::ast::{
-    self, Expr, Function, Query, SetExpr, SetOperator, visit_expressions, visit_relations,
-};
+use datafusion::sql::sqlparser::ast::{self, Query, SetExpr, SetOperator, visit_relations};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_cluster::Routines;
-use quiver_exec::WorkTable;
+use quiver_exec::{WorkTable, is_volatile, locks_rows, shared_input, shared_query};
 use quiver_functions::typed_as;
 use quiver_parser::{at_span, folded};
 use quiver_types::{from_datafusion, holds_numerics, to_datafusion, without_modifier};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 impl Analyzer<'_> {
-    /// Makes the queries of a WITH readable.
-    pub(super) fn with(&mut self, with: &ast::With) -> Result<()> {
+    /// Makes the queries of a WITH readable. `query` is the one that has the WITH, unless that is a statement that writes.
+    pub(super) fn with(&mut self, with: &ast::With, query: Option<&Query>) -> Result<()> {
         let first = self.ctes.len();
         for cte in &with.cte_tables {
             let name = folded(&cte.alias.name);
@@ -46,9 +46,44 @@ impl Analyzer<'_> {
             self.ctes.truncate(known);
             let width = rows.names.len();
             rows.names = renamed(rows.names, width, &cte.alias, "WITH query")?;
-            self.ctes.push(Cte { name, rows });
+            let mut once = None;
+            if is_volatile(&rows.plan) || self.binder.reads.locks_rows() && locks_rows(&rows.plan) {
+                let is_repeated = query.is_some_and(|query| is_read_twice(query, cte));
+                let id = BuildHasherDefault::<DefaultHasher>::default().hash_one((
+                    self.binder.text_id,
+                    cte,
+                    cte.alias.name.span,
+                ));
+                match self.can_share(&rows.plan) {
+                    false if is_repeated => {
+                        return Err(Error::unsupported(format!(
+                            "reading the WITH query \"{name}\", which is volatile and depends on an outer query, more than once"
+                        )));
+                    }
+                    false => {}
+                    true if shared_input(&rows.plan).is_some() && !self.binder.shares_with_queries => {}
+                    true if is_repeated || self.binder.shares_with_queries || locks_rows(&rows.plan) => {
+                        rows.plan = shared_query(id, rows.plan);
+                    }
+                    true => once = Some((id, self.outer.len())),
+                }
+            }
+            self.ctes.push(Cte { name, rows, is_step: false, once });
         }
         Ok(())
+    }
+
+    /// The rows of a WITH query for one place that reads it. A subquery may run for each outer row, and a recursive term for each step.
+    pub(super) fn with_query_rows(&self, at: usize) -> AnalyzedQuery {
+        let Cte { rows, once, .. } = &self.ctes[at];
+        let is_repeated = |(_, levels): &(u64, usize)| {
+            self.outer.iter().skip(*levels).any(|it| !it.visible.relations.is_empty())
+                || self.ctes[at..].iter().any(|it| it.is_step)
+        };
+        match once.filter(is_repeated) {
+            Some((id, _)) => AnalyzedQuery { plan: shared_query(id, rows.plan.clone()), ..rows.clone() },
+            None => rows.clone(),
+        }
     }
 
     /// A query of WITH RECURSIVE, which may read itself.
@@ -67,7 +102,7 @@ impl Analyzer<'_> {
             _ => return self.query(query, Untyped::AsText),
         };
         if let Some(with) = &query.with {
-            self.with(with)?;
+            self.with(with, Some(query))?;
         }
         let mut first = self.body(left, &[], Untyped::AsText)?;
         // Later rounds may have other scales than the first, unless the statement has given the column one.
@@ -93,7 +128,7 @@ impl Analyzer<'_> {
             scan(table, Arc::new(WorkTable::new(&own, Arc::new(Schema::new(fields.collect::<Vec<_>>())))))?;
         let names = renamed(first.names.clone(), first.names.len(), &cte.alias, "WITH query")?;
         let rows = AnalyzedQuery { collations: first.collations.clone(), ..AnalyzedQuery::new(plan, names) };
-        self.ctes.push(Cte { name: name.to_owned(), rows });
+        self.ctes.push(Cte { name: name.to_owned(), rows, is_step: true, once: None });
         let next = self.body(right, &[], Untyped::Kept)?;
         if !check_term(&next.plan, &own, name).map_err(from_datafusion)? {
             // The name meant a WITH query further in.
@@ -236,62 +271,29 @@ fn reads(scan: &TableScan, name: &str) -> bool {
         .is_ok_and(|provider| provider.downcast_ref::<WorkTable>().is_some_and(|table| table.name() == name))
 }
 
-/// A WITH query that is read twice runs twice: 0A000 if it calls a volatile function.
-pub fn check_volatile_ctes(query: &Query, routines: &Routines) -> Result<()> {
-    let Some(with) = &query.with else { return Ok(()) };
-    let names_volatile = |name: &ast::ObjectName| {
-        let name = quiver_parser::idents(name).last().map(folded).unwrap_or_default();
-        match routines.named(&name).any(|it| it.is_volatile()) {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
-        }
-    };
-    // What writes runs once, however often its rows are read.
-    for cte in with.cte_tables.iter().filter(|cte| !quiver_parser::is_write(&cte.query)) {
-        let changing = visit_expressions(&cte.query, |expr| match expr {
-            Expr::Function(function) if is_volatile(function) => ControlFlow::Break(()),
-            Expr::Function(function) => names_volatile(&function.name),
-            _ => ControlFlow::Continue(()),
+/// Whether a query names one of its WITH queries more than once.
+fn is_read_twice(query: &Query, cte: &ast::Cte) -> bool {
+    let name = folded(&cte.alias.name);
+    let uses = |query: &Query| {
+        let mut uses = 0;
+        let _ = visit_relations(query, |relation| {
+            uses += usize::from(
+                matches!(quiver_parser::idents(relation).as_slice(), [only] if folded(only) == name),
+            );
+            ControlFlow::<()>::Continue(())
         });
-        if changing.is_continue() && visit_relations(&cte.query, names_volatile).is_continue() {
-            continue;
-        }
-        let name = folded(&cte.alias.name);
-        let uses = |query: &Query| {
-            let mut uses = 0;
-            let _ = visit_relations(query, |relation| {
-                if let [part] = relation.0.as_slice()
-                    && part.as_ident().is_some_and(|ident| folded(ident) == name)
-                {
-                    uses += 1;
-                }
-                ControlFlow::<()>::Continue(())
-            });
-            uses
-        };
-        // A recursive query's reference to itself reads the rows of a step, and does not run it again.
-        if uses(query) > uses(&cte.query) + 1 {
-            return Err(Error::unsupported(format!(
-                "reading the WITH query \"{name}\", which calls a volatile function, more than once"
-            )));
-        }
-    }
-    Ok(())
+        uses
+    };
+    // A recursive query's reference to itself reads the rows of a step, and does not run it again.
+    uses(query) > uses(&cte.query) + 1
 }
 
-fn is_volatile(function: &Function) -> bool {
-    const NAMES: [&str; 10] = [
-        "random",
-        "random_normal",
-        "gen_random_uuid",
-        "uuid_generate_v4",
-        "nextval",
-        "setval",
-        "clock_timestamp",
-        "timeofday",
-        "set_config",
-        "set_limit",
-    ];
-    let name = function.name.0.last().map(|part| part.to_string().to_ascii_lowercase());
-    name.is_some_and(|name| NAMES.contains(&name.as_str()))
+impl Binder {
+    /// A binder for the parts of a statement with WITH, each of which analyses the WITH queries anew.
+    pub fn for_parts_of(&self, statement: &Query) -> Binder {
+        let mut ctes = statement.with.iter().flat_map(|with| &with.cte_tables);
+        let mut binder = self.clone();
+        binder.shares_with_queries = ctes.any(|cte| is_read_twice(statement, cte));
+        binder
+    }
 }

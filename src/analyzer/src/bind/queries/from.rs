@@ -127,6 +127,9 @@ impl Analyzer<'_> {
             }
             TableFactor::NestedJoin { table_with_joins, alias } => {
                 let select = select_all(vec![(**table_with_joins).clone()]);
+                self.next_locked =
+                    self.scope.locked.within(alias.as_ref().map(|it| folded(&it.name)).as_deref());
+                self.next_locked.is_separate = true;
                 let rows = self.lateral(before, |this| {
                     this.in_new_scope(|this| this.select(&select, &[], Untyped::AsText))
                 })?;
@@ -140,10 +143,12 @@ impl Analyzer<'_> {
             TableFactor::Derived { lateral, subquery, alias, .. } => {
                 self.next_locked =
                     self.scope.locked.within(alias.as_ref().map(|it| folded(&it.name)).as_deref());
+                self.next_locked.is_separate = *lateral;
                 let rows = match lateral {
                     true => self.lateral(before, |this| this.relation_query(subquery))?,
                     false => self.relation_query(subquery)?,
                 };
+                self.adopt_scans();
                 self.derived(
                     rows,
                     alias.as_ref().map(|alias| folded(&alias.name)),
@@ -204,10 +209,11 @@ impl Analyzer<'_> {
                 (Some(written), given.is_some());
             return Ok(FromItem { plan, visible: Visible::of(at) });
         }
-        if let Some(cte) =
-            self.ctes.iter().rev().find(|cte| written.schema.is_none() && cte.name == written.name)
+        if let Some(at) =
+            self.ctes.iter().rposition(|cte| written.schema.is_none() && cte.name == written.name)
         {
-            return self.derived(cte.rows.clone(), Some(called), given, Source::Query);
+            self.scope.locked.refuse_with_query(&called)?;
+            return self.derived(self.with_query_rows(at), Some(called), given, Source::Query);
         }
         if written.schema.is_none()
             && let Some(rows) = self.transition_table(&written.name)?
@@ -216,26 +222,29 @@ impl Analyzer<'_> {
         }
         let qualifier = self.qualifier(&called);
         let (mut used, mut collations) = (None, Vec::new());
-        let (plan, source, names) =
-            match self.binder.stored(&written).map_err(|error| at_name(error, name))? {
-                Stored::Table(table, rows) => {
-                    let (plan, at) = self.table_rows(&table, scan(qualifier.clone(), rows)?, &called)?;
-                    used = Some(at);
-                    (plan, Source::Table(table), Vec::new())
-                }
-                Stored::System(rows) => (scan(qualifier.clone(), rows)?, Source::System, Vec::new()),
-                Stored::Intermediate(made) => {
-                    collations =
-                        made.rows.schema().fields().iter().map(|it| Derivation::of_field(it)).collect();
-                    (scan(qualifier.clone(), made.rows)?, Source::System, made.columns)
-                }
-                Stored::View(view) => {
-                    let names = view.columns.iter().map(|(name, _)| name.clone()).collect();
-                    let (rows, at) = self.view_rows(&view, qualifier.clone(), &called)?;
-                    (used, collations) = (Some(at), rows.outer_collations());
-                    (rows.plan, Source::View(view), names)
-                }
-            };
+        let (plan, source, names) = match self
+            .binder
+            .stored(&written, self.scope.locked.of(Some(&called)).is_some())
+            .map_err(|error| at_name(error, name))?
+        {
+            Stored::Table(table, rows) => {
+                let (plan, at) = self.table_rows(&table, scan(qualifier.clone(), rows)?, &called)?;
+                self.lock_scan(&table, &called, &qualifier);
+                used = Some(at);
+                (plan, Source::Table(table), Vec::new())
+            }
+            Stored::System(rows) => (scan(qualifier.clone(), rows)?, Source::System, Vec::new()),
+            Stored::Intermediate(made) => {
+                collations = made.rows.schema().fields().iter().map(|it| Derivation::of_field(it)).collect();
+                (scan(qualifier.clone(), made.rows)?, Source::System, made.columns)
+            }
+            Stored::View(view) => {
+                let names = view.columns.iter().map(|(name, _)| name.clone()).collect();
+                let (rows, at) = self.view_rows(&view, qualifier.clone(), &called)?;
+                (used, collations) = (Some(at), rows.outer_collations());
+                (rows.plan, Source::View(view), names)
+            }
+        };
         self.note_relation(name, &source);
         let mut relation =
             Relation::new(Some(called), Some(qualifier), plan.schema().fields().clone(), source);

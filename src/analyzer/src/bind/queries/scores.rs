@@ -6,7 +6,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, Limit, LogicalPlan};
 use quiver_base::Result;
-use quiver_exec::{is_bm25_score, is_rank_fusion, with_fusion_limit};
+use quiver_exec::{is_bm25_score, is_lock_rows, is_rank_fusion, with_fusion_limit};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ pub(super) fn with_limited_fusions(mut limit: Limit) -> Result<Limit> {
 fn input_in_select(plan: &LogicalPlan) -> Option<&LogicalPlan> {
     use LogicalPlan::{Distinct, Filter, Projection, Sort, Unnest, Window};
     let is_above = matches!(plan, Distinct(_) | Filter(_) | Projection(_) | Sort(_) | Unnest(_) | Window(_));
-    is_above.then(|| plan.inputs()[0])
+    (is_above || is_lock_rows(plan)).then(|| plan.inputs()[0])
 }
 
 pub(super) fn has_fusion(plan: &LogicalPlan) -> bool {

@@ -1,5 +1,6 @@
 //! One SELECT. Its clauses are analysed in PostgreSQL's order. The plan is then built from the bottom up: FROM, WHERE, groups, HAVING,
-//! windows, set-returning functions, the output columns, DISTINCT, ORDER BY.
+//! windows, set-returning functions, the output columns, DISTINCT, ORDER BY. A query that locks rows sorts them, locks them, and then
+//! computes its output columns.
 
 use super::scores::lift_scores;
 use super::set_operations::distinct;
@@ -16,6 +17,7 @@ use crate::bind::names::scope::Source;
 use crate::bind::operators::choices;
 use crate::bind::types::typing::is_untyped;
 use datafusion::logical_expr::expr::{Case, Sort};
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{Distinct, OrderByExpr, Select};
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -55,6 +57,23 @@ fn with_volatile_keys(
     Ok(plan)
 }
 
+/// The keys of an order over a plan, which gets a column for each of them that is volatile or has a subquery.
+fn with_computed_keys(
+    plan: LogicalPlan,
+    order: &[SortKey],
+    targets: &mut Targets,
+) -> Result<(LogicalPlan, Vec<Sort>)> {
+    let mut plan = with_volatile_keys(plan, order, targets)?;
+    for key in order {
+        // Subqueries are planned only in projections and filters.
+        if has_subquery(&targets.exprs[key.target]) {
+            let name = UniqueNames::beside(&plan).claim("sort key");
+            plan = computed_once(plan, &mut targets.exprs[key.target], &name)?;
+        }
+    }
+    Ok((plan, order.iter().map(|key| key.sort(targets.exprs[key.target].clone())).collect::<Result<_>>()?))
+}
+
 impl Analyzer<'_> {
     /// Analyses a SELECT, with the ORDER BY of its query, in a scope that is its own.
     pub(super) fn select(
@@ -88,7 +107,16 @@ impl Analyzer<'_> {
         if let Some(condition) = &select.qualify {
             targets.exprs.push(self.qualify(condition, &targets.names, &targets.exprs)?);
         }
-        if groups.is_some() || having.is_some() || self.scope.has.aggregates {
+        self.settle_locks(select)?;
+        let is_grouped = groups.is_some() || having.is_some() || self.scope.has.aggregates;
+        let sorts_its_input = !is_grouped
+            && !is_distinct
+            && distinct_keys == 0
+            && !order.iter().any(|key| has_set(&targets.exprs[key.target]));
+        if !sorts_its_input {
+            plan = self.locked(plan, false);
+        }
+        if is_grouped {
             plan = self.grouped(plan, groups.unwrap_or_default(), having, &mut targets.exprs)?;
         }
         if self.scope.has.windows || !order.is_empty() {
@@ -101,11 +129,47 @@ impl Analyzer<'_> {
             plan = filter(plan, condition)?;
         }
         self.keep_volatile_keys(&order, &mut targets)?;
+        if sorts_its_input {
+            plan = self.with_effects_in_order(plan, &mut order, &mut targets)?;
+        }
         let plan = match distinct_keys {
             0 => self.outputs_in_order(plan, &mut targets, is_distinct, &order)?,
             count => self.distinct_outputs(plan, &mut targets, &order, count)?,
         };
         Ok(AnalyzedQuery { plan, names: targets.names, untyped, collations: targets.collations })
+    }
+
+    /// Takes row locks and advisory locks in the order of the result, so that a limit leaves the later rows alone. If it sorts the rows
+    /// for that, it empties `order`.
+    fn with_effects_in_order(
+        &mut self,
+        mut plan: LogicalPlan,
+        order: &mut Vec<SortKey>,
+        targets: &mut Targets,
+    ) -> Result<LogicalPlan> {
+        let tries_lock = |it: &Expr| {
+            contains(
+                it,
+                |part| matches!(part, Expr::ScalarFunction(call) if call.name().starts_with("pg_try_advisory")),
+            )
+        };
+        let mut late = None;
+        if let LogicalPlan::Filter(rows) = &plan
+            && !order.is_empty()
+            && (self.scope.locked.has_limit || self.binder.extensions.is_cursor)
+            && tries_lock(&rows.predicate)
+        {
+            // The conditions after the call may rely on the lock.
+            let mut early = split_conjunction_owned(rows.predicate.clone());
+            late = conjunction(early.split_off(early.iter().position(tries_lock).unwrap_or_default()));
+            plan = conjunction(early).into_iter().try_fold(rows.input.as_ref().clone(), filter)?;
+        }
+        if late.is_none() && self.scope.locked_scans.is_empty() {
+            return Ok(plan);
+        }
+        let (plan, keys) = with_computed_keys(plan, &std::mem::take(order), targets)?;
+        let plan = late.into_iter().try_fold(sorted(plan, keys, self.binder)?, filter)?;
+        Ok(self.locked(plan, !self.scope.has.sets))
     }
 
     /// DataFusion takes a call with constant arguments for a constant, and drops a sort by `nextval('s')`. It keeps one by an
@@ -139,16 +203,7 @@ impl Analyzer<'_> {
             plan = lift_sets(plan, &mut targets.exprs)?;
         }
         // DataFusion computes a key once for the group and again for the output.
-        plan = with_volatile_keys(plan, order, targets)?;
-        for key in order {
-            // Subqueries are planned only in projections and filters.
-            if has_subquery(&targets.exprs[key.target]) {
-                let name = UniqueNames::beside(&plan).claim("sort key");
-                plan = computed_once(plan, &mut targets.exprs[key.target], &name)?;
-            }
-        }
-        let keys: Vec<Sort> =
-            order.iter().map(|key| key.sort(targets.exprs[key.target].clone())).collect::<Result<_>>()?;
+        let (plan, keys) = with_computed_keys(plan, order, targets)?;
         if !has_late_sets && !targets.exprs.iter().any(has_subquery) {
             let (outputs, _) = self.named_outputs(&plan, targets);
             return distinct_on(plan, outputs, keys, count, self.binder);

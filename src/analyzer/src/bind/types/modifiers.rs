@@ -92,6 +92,7 @@ fn passed(plan: &LogicalPlan, index: usize) -> Option<(&LogicalPlan, usize)> {
         | LogicalPlan::Limit(_)
         | LogicalPlan::SubqueryAlias(_)
         | LogicalPlan::Distinct(_)
+        | LogicalPlan::Extension(_)
         | LogicalPlan::Window(_) => match plan.inputs().as_slice() {
             [input] if index < input.schema().fields().len() => Some((input, index)),
             _ => None,

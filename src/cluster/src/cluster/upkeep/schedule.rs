@@ -227,7 +227,7 @@ mod tests {
         let reader = node.begin().await;
         let mut txn = node.begin().await;
         let row = txn.row(&table, 1);
-        txn.lock_rows(&table, &[row], crate::RowLock::Exclusive).await.unwrap();
+        txn.lock_rows(&table, &[row], crate::RowLock::Replace, crate::LockWait::Block).await.unwrap();
         txn.delete(&table, &[row]).await.unwrap();
         txn.commit().await.unwrap();
         let (_, shard) = node.cluster.locate(table.shards[0]).unwrap();

@@ -3,7 +3,7 @@
 use crate::expressions::columns::{outputs_of, shifted, substitute};
 use crate::expressions::effects::calls;
 use crate::operators::apply::LateralApplyExec;
-use crate::plan_nodes::{Expression, Plan};
+use crate::plan_nodes::{Expression, LOCK_ROWS, Plan, SHARED_QUERY};
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
@@ -84,15 +84,20 @@ pub(crate) fn has_effects(plan: &Plan) -> bool {
     has_call(plan, |expr| calls(expr, Effect::Changes))
 }
 
-/// Whether an expression of a plan meets a test, or the plan runs a volatile subquery for each row.
+/// Whether an expression of a plan meets a test, or the plan locks rows or runs a volatile subquery for each row. A
+/// shared query does not count, because it runs only once.
 fn has_call(plan: &Plan, test: fn(&Expression) -> bool) -> bool {
     let calls = |node: &Plan| {
-        let mut found = node.downcast_ref().is_some_and(LateralApplyExec::is_volatile);
+        if node.name() == SHARED_QUERY {
+            return Ok(TreeNodeRecursion::Jump);
+        }
+        let mut found =
+            node.name() == LOCK_ROWS || node.downcast_ref().is_some_and(LateralApplyExec::is_volatile);
         node.apply_expressions(&mut |expr| {
             found |= test(expr);
             Ok(TreeNodeRecursion::Continue)
         })?;
-        Ok(found)
+        Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     };
-    plan.exists(calls).unwrap_or(true)
+    matches!(plan.apply(calls), Ok(TreeNodeRecursion::Stop) | Err(_))
 }

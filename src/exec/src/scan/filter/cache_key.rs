@@ -87,6 +87,13 @@ fn reads_snapshot(expr: &Arc<dyn PhysicalExpr>) -> bool {
     expr.exists(reads).unwrap_or(true)
 }
 
+/// Whether a condition gives the same answer for a row at any time and in any session.
+pub(in crate::scan) fn is_lasting(condition: &Arc<dyn PhysicalExpr>, schema: &Schema) -> bool {
+    Dependence::of(condition, schema).is_ok_and(|it| it == Dependence::Nothing)
+        && !reads_snapshot(condition)
+        && !datafusion::physical_expr_common::physical_expr::is_volatile(condition)
+}
+
 /// The predicate's text after the ids of its columns: a renamed column must not share a name with its old name's successor.
 /// Literals are printed with their types by `Debug`, long lists by a digest. `seen`: see [`Dependence::text`].
 pub(super) fn name(

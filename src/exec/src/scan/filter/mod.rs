@@ -20,6 +20,7 @@ use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use cache_key::Dependence;
+pub(super) use cache_key::is_lasting;
 use datafusion::common::pruning::PruningStatistics;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column as ColumnName, ScalarValue, internal_err};
@@ -123,9 +124,14 @@ impl Predicate {
         Ok(self.filter(statement)?)
     }
 
-    /// The filter, if its answers do not depend on the session, so that it can be evaluated after the statement.
-    pub(crate) fn lasting_filter(&self, statement: &dyn Statement) -> Option<Arc<dyn RowFilter>> {
-        self.dependence.text(statement).is_none().then(|| self.prepare(statement).ok())?
+    /// Whether its answers depend on the session.
+    pub(crate) fn reads_session(&self) -> bool {
+        self.dependence != Dependence::Nothing
+    }
+
+    /// The condition over the columns that it reads, with their schema and ids.
+    pub(super) fn over_own_columns(&self) -> (&Arc<dyn PhysicalExpr>, &Schema, &[ColumnId]) {
+        (&self.narrow.predicate, &self.narrow.schema, &self.narrow.columns)
     }
 
     fn filter(&self, statement: &dyn Statement) -> Result<Arc<ExprFilter>> {

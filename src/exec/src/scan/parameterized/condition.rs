@@ -27,9 +27,14 @@ use std::sync::Arc;
 /// A condition with more alternatives is simplified, because each is a search for every outer row.
 const ALTERNATIVES_MAX: usize = 32;
 
-/// A row that meets the condition meets all comparisons of one of these alternatives.
+/// A join condition that indexes answer.
 #[derive(Debug)]
-pub(crate) struct IndexCondition(Vec<Vec<Comparison>>);
+pub(crate) struct IndexCondition {
+    /// A row that meets the condition meets all comparisons of one of these.
+    alternatives: Vec<Vec<Comparison>>,
+    /// The condition as it was given.
+    pub(super) conjuncts: Vec<Expression>,
+}
 
 /// A test of an indexed column or expression against a value of the outer row.
 #[derive(Clone, Debug)]
@@ -71,13 +76,13 @@ impl IndexCondition {
         let all = conditions.iter().fold(vec![Vec::new()], |all, part| both(all, alternatives(part, scan)));
         let reads_outer = all.iter().flatten().any(|it| !collect_columns(&it.value).is_empty());
         (reads_outer && all.iter().all(|comparisons| has_index(comparisons, scan)))
-            .then_some(IndexCondition(all))
+            .then(|| IndexCondition { alternatives: all, conjuncts: conditions.to_vec() })
     }
 
     /// The compared columns and expressions, for EXPLAIN.
     pub(crate) fn compared(&self) -> Vec<Expression> {
         let mut compared: Vec<Expression> = Vec::new();
-        for comparison in self.0.iter().flatten() {
+        for comparison in self.alternatives.iter().flatten() {
             if !compared.contains(&comparison.indexed) {
                 compared.push(comparison.indexed.clone());
             }
@@ -90,10 +95,11 @@ impl IndexCondition {
         &'a self,
         outer: &'a RecordBatch,
     ) -> impl Fn(usize) -> Vec<(usize, Vec<Constraint>)> {
-        let values: Vec<Option<Values>> = self.0.iter().flatten().map(|it| it.values(outer)).collect();
+        let values: Vec<Option<Values>> =
+            self.alternatives.iter().flatten().map(|it| it.values(outer)).collect();
         move |row| {
             let (mut values, mut found) = (values.iter(), Vec::new());
-            for (number, comparisons) in self.0.iter().enumerate() {
+            for (number, comparisons) in self.alternatives.iter().enumerate() {
                 let (mut constraints, mut is_possible) = (Vec::new(), true);
                 for (comparison, values) in comparisons.iter().zip(&mut values) {
                     // A value that fails confines nothing. The join raises the error, unless another condition guards the value.

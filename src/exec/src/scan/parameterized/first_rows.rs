@@ -33,6 +33,9 @@ const ROWS_MAX: usize = 16_384;
 pub(crate) struct IndexLoop {
     /// With the conditions that read no outer row.
     scan: CollectionScanExec,
+    /// The other conditions, over the table's columns followed by those of the outer row.
+    correlated: Vec<Arc<dyn PhysicalExpr>>,
+    /// The same as the index answers them.
     comparisons: Vec<Comparison>,
     /// Over the scan's rows, as the outputs are.
     order: Vec<PhysicalSortExpr>,
@@ -85,12 +88,17 @@ impl IndexLoop {
         let rows = wanted.filter(|wanted| wanted.group_by.is_empty())?.rows;
         let conjuncts = split_conjunction(scan.predicate.as_ref()?.expr()).into_iter().cloned();
         let (correlated, own): (Vec<_>, Vec<_>) = conjuncts.partition(|it| reads_outer(it, outer));
-        let comparisons = correlated.iter().map(|it| comparison(it, scan, outer)).collect::<Option<_>>()?;
+        let correlated: Vec<_> =
+            correlated.iter().map(|it| over_both(it, scan, outer)).collect::<Option<_>>()?;
+        let comparisons = correlated
+            .iter()
+            .map(|it| Comparison::of(it, scan).filter(|it| it.is_exact))
+            .collect::<Option<_>>()?;
         let schema = scan.schema();
         let names = schema.fields().iter().map(|field| field.name()).enumerate();
         let outputs = names.map(|(at, name)| (Arc::new(Column::new(name, at)) as _, name.clone())).collect();
         let scan = scan.clone().with_predicate(conjunction_opt(own)).ok()?;
-        Some(IndexLoop { scan, comparisons, order: Vec::new(), outputs, rows, aggregated: None })
+        Some(IndexLoop { scan, correlated, comparisons, order: Vec::new(), outputs, rows, aggregated: None })
     }
 
     /// The outer row of each inner one, ascending, and the inner rows' columns. `None` if the query has to run for each outer row.
@@ -169,6 +177,7 @@ impl IndexLoop {
             }
             found.rows.push(all);
         }
+        self.scan.note_partners(query.as_ref(), &self.correlated, outer);
         let Some(rows) = self.scan.fetch_inline(query, &shards, &layout, &found, usize::MAX)? else {
             return Ok(None);
         };
@@ -176,12 +185,12 @@ impl IndexLoop {
     }
 }
 
-/// A condition that compares a column with a value of the outer row, if an index answers it exactly.
-fn comparison(
+/// A condition with columns of the outer row in the place of its parameters.
+fn over_both(
     condition: &Arc<dyn PhysicalExpr>,
     scan: &CollectionScanExec,
     outer: &[String],
-) -> Option<Comparison> {
+) -> Option<Arc<dyn PhysicalExpr>> {
     let over_both = condition.clone().transform_up(|part| {
         Ok(match outer_column(&part, outer) {
             Some(at) => {
@@ -190,7 +199,7 @@ fn comparison(
             None => Transformed::no(part),
         })
     });
-    Comparison::of(&over_both.data().ok()?, scan).filter(|comparison| comparison.is_exact)
+    over_both.data().ok()
 }
 
 /// The column of the outer rows that a parameter stands for.

@@ -169,6 +169,15 @@ impl ParameterizedScan {
             }
             rows += 1;
         }
+        if self.statement.view().is_some_and(|view| view.records_reads()) {
+            for shards in self.shards.chunk_by(|a, b| Arc::ptr_eq(&a.table, &b.table)) {
+                shards[0].table.scan.note_partners(
+                    self.statement.as_ref(),
+                    &condition.conjuncts,
+                    &outer.slice(0, rows),
+                );
+            }
+        }
         if !std::mem::replace(&mut self.is_counted, true) {
             for shards in self.shards.chunk_by(|a, b| Arc::ptr_eq(&a.table, &b.table)) {
                 let index = shards.iter().find_map(|shard| shard.probe.used_index());

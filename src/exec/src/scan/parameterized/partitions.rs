@@ -33,7 +33,7 @@ impl OpenPartitions {
     ) -> Result<Vec<(Range<usize>, Vec<Alternative>)>> {
         let mut found: BTreeMap<TableId, (Range<usize>, Vec<Alternative>)> = BTreeMap::new();
         for (number, constraints) in alternatives {
-            for selected in prune(statement, &scan.table, self.binding.predicate.as_ref(), constraints) {
+            for selected in prune(statement, &scan.table, self.binding.predicate.as_ref(), constraints)? {
                 let partition = selected.table;
                 if !self.positions.contains_key(&partition.id) {
                     let (first, bound) =

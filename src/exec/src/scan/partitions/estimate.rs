@@ -55,7 +55,7 @@ impl SampledPartitions {
         let resolved = Binding::new(&columns, predicate, statement).ok();
         let is_resolved = resolved.is_some();
         let binding = resolved.unwrap_or(Binding { columns, predicate: None });
-        let selected = prune(statement, root, binding.predicate.as_ref(), &[]);
+        let selected = prune(statement, root, binding.predicate.as_ref(), &[])?;
         let mut tables = Vec::new();
         for partition in spaced(&selected, PLANNED_MAX) {
             let predicate = binding.to(root, &partition.table)?.predicate.filter(|_| !partition.is_covered);

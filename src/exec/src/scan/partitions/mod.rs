@@ -72,7 +72,8 @@ pub(crate) fn index_in(
     root: &Table,
     index: IndexId,
 ) -> Result<IndexId> {
-    let own = statement.view().and_then(|view| view.database().inherited_index(partition, root.id, index));
+    let database = statement.view().map(|view| view.database_with_partitions(root)).transpose()?;
+    let own = database.and_then(|database| database.inherited_index(partition, root.id, index));
     own.ok_or_else(|| changed(root))
 }
 
@@ -131,7 +132,7 @@ impl CollectionScanExec {
             let predicate = scan.predicate.clone().filter(|_| !selected.is_covered || self.wanted.is_some());
             Ok(CollectionScanExec { lookup: lookup.cloned(), predicate, ..scan })
         };
-        prune(statement, &self.table, binding.predicate.as_ref(), &[]).into_iter().map(bind).collect()
+        prune(statement, &self.table, binding.predicate.as_ref(), &[])?.into_iter().map(bind).collect()
     }
 
     /// A unique key includes the partition key, so each key is looked up in one partition only.
@@ -148,7 +149,9 @@ impl CollectionScanExec {
         let indexed = self.table.indexes.iter().filter(|it| it.id == index).flat_map(|it| &it.columns);
         let columns: Vec<ColumnId> = indexed.map(|key| key.column).collect();
         let mut scans = Vec::new();
-        for (partition, positions) in view.database().route_keys(&self.table, &columns, &keys)? {
+        for (partition, positions) in
+            view.database_with_partitions(&self.table)?.route_keys(&self.table, &columns, &keys)?
+        {
             let own = keys.iter().map(|values| Ok(take(values, &positions, None)?)).collect::<Result<_>>()?;
             let lookup = lookup.in_partition(index_in(statement, &partition, &self.table, index)?, own);
             scans.push(self.bound_to(statement, binding, partition)?.with_lookup(Some(lookup)));
@@ -193,7 +196,7 @@ impl CollectionScanExec {
         let Ok(binding) = Binding::new(&self.table_columns, self.predicate.as_ref(), statement) else {
             return Ok(None);
         };
-        let selected = prune(statement, &self.table, binding.predicate.as_ref(), &[]);
+        let selected = prune(statement, &self.table, binding.predicate.as_ref(), &[])?;
         let Some(first) = selected.first().map(|it| it.table.clone()) else { return Ok(None) };
         let names = |table: &'_ Table| {
             table.columns.iter().filter(|it| !it.dropped).map(|it| it.name.clone()).collect::<Vec<_>>()

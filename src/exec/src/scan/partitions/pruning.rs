@@ -3,7 +3,8 @@
 use super::column_in;
 use crate::context::Statement;
 use crate::scan::filter::Predicate;
-use quiver_cluster::{KeyColumn, PartitionDirectory, ReadView, Table};
+use quiver_base::Result;
+use quiver_cluster::{Database, KeyColumn, PartitionDirectory, ReadView, Table};
 use quiver_storage::{Allowed, Constraint, RowFilter};
 use std::fmt;
 use std::sync::Arc;
@@ -26,18 +27,26 @@ pub(crate) fn prune(
     root: &Table,
     predicate: Option<&Arc<Predicate>>,
     outer: &[Constraint],
-) -> Vec<Selected> {
-    let Some(view) = statement.view() else { return Vec::new() };
+) -> Result<Vec<Selected>> {
+    let Some(view) = statement.view() else { return Ok(Vec::new()) };
     let filter = predicate.and_then(|predicate| predicate.known());
     let all: Vec<&Constraint> = filter.iter().flat_map(|it| it.constraints()).chain(outer).collect();
     let unproven = filter.filter(|it| it.is_exact()).map(|it| it.constraints().iter().collect());
-    let mut pruner = Pruner { view, root, predicate, filter, selected: Vec::new() };
+    let mut pruner = Pruner {
+        view,
+        database: view.database_with_partitions(root)?,
+        root,
+        predicate,
+        filter,
+        selected: Vec::new(),
+    };
     pruner.visit(root, &all, unproven.as_ref());
-    pruner.selected
+    Ok(pruner.selected)
 }
 
 struct Pruner<'a> {
     view: &'a ReadView,
+    database: &'a Database,
     root: &'a Table,
     predicate: Option<&'a Arc<Predicate>>,
     filter: Option<&'a dyn RowFilter>,
@@ -47,8 +56,7 @@ struct Pruner<'a> {
 impl Pruner<'_> {
     /// `unproven`: if the filter says no more than its constraints, those that the bounds above `level` do not imply.
     fn visit(&mut self, level: &Table, all: &[&Constraint], unproven: Option<&Vec<&Constraint>>) {
-        let view = self.view;
-        let Some(directory) = view.database().partition_directory(level.id) else { return };
+        let Some(directory) = self.database.partition_directory(level.id) else { return };
         let root = self.root;
         let first_key = level.partition_keys().first().and_then(|key| root.counterpart(level, key.column));
         for number in self.numbers(level, directory, all) {
@@ -129,7 +137,10 @@ impl PrunedNames {
     ) -> Option<PrunedNames> {
         let all = statement.view().filter(|_| table.is_partitioned())?.database().leaves(table).len();
         let resolved = predicate.map(|it| it.resolved(statement)).transpose().ok();
-        Some(PrunedNames { selected: resolved.map(|it| prune(statement, table, it.as_ref(), &[])), all })
+        Some(PrunedNames {
+            selected: resolved.and_then(|it| prune(statement, table, it.as_ref(), &[]).ok()),
+            all,
+        })
     }
 }
 

@@ -32,7 +32,7 @@ async fn place_below(
     partition: &Table,
     bound: &PartitionBound,
 ) -> Result<Box<PartitionOf>> {
-    ctx.txn.lock_table(parent.id, TableLock::Exclusive).await?;
+    ctx.txn.lock_table(parent.id, TableLock::AccessExclusive).await?;
     let database = ctx.txn.database();
     let depth = |table: &Table| database.ancestors(table).count();
     let below = database.descendants(partition.id).last().map_or(0, |deepest| depth(deepest));
@@ -112,7 +112,7 @@ pub(super) async fn attach(
     }
     refuse_pending(ctx, &partition, "ALTER TABLE")?;
     let place = place_below(ctx, parent, &partition, bound).await?;
-    ctx.txn.lock_table(partition.id, TableLock::Exclusive).await?;
+    ctx.txn.lock_table(partition.id, TableLock::AccessExclusive).await?;
     check_columns(parent, &partition)?;
     check_conditions(ctx, parent, &partition)?;
     let mut maker = TableMaker::new(ctx, Table { partition_of: Some(place), ..Table::clone(&partition) });
@@ -224,7 +224,7 @@ pub(super) async fn detach(
         return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
     refuse_pending(ctx, parent, "ALTER TABLE")?;
-    ctx.txn.lock_table(parent.id, TableLock::Exclusive).await?;
+    ctx.txn.lock_table(parent.id, TableLock::AccessExclusive).await?;
     let mut maker = TableMaker::new(ctx, Table { partition_of: None, ..Table::clone(&partition) });
     for (constraint, key) in
         partition.foreign_keys().filter(|(it, _)| partition.parent_constraint(it.id).is_some())
@@ -319,7 +319,7 @@ pub(in crate::ddl) async fn attach_index(
             format!("cannot attach index \"{}\" as a partition of index \"{}\"", own.name, theirs.name);
         return Err(Error::new(state, message).with_detail(detail));
     }
-    ctx.txn.lock_table(parent.id, TableLock::Exclusive).await?;
+    ctx.txn.lock_table(parent.id, TableLock::AccessExclusive).await?;
     let mut changed = Table::clone(&partition);
     link_index(&mut changed, own.id, &parent, theirs.id)?;
     let edit = put(ctx, changed);
@@ -331,7 +331,7 @@ pub(in crate::ddl) async fn attach_index(
 async fn validate_index(ctx: &mut StatementContext<'_>, mut id: TableId, mut index: IndexId) -> Result<()> {
     loop {
         // The lock keeps two transactions that attach the last two indexes from each seeing the other one missing.
-        ctx.txn.lock_table(id, TableLock::Exclusive).await?;
+        ctx.txn.lock_table(id, TableLock::AccessExclusive).await?;
         let database = ctx.txn.database();
         let has_valid = |it: &Arc<Table>| {
             database.inherited_index(it, id, index).is_some_and(|own| it.is_valid_index(own))

@@ -107,7 +107,7 @@ impl Leaf {
             (self.in_own_order(old)?, self.in_own_order(new)?, self.references(ctx)?);
         let kept: Vec<ColumnId> =
             kept.iter().filter_map(|id| Some(self.table.counterpart(&self.named, *id)?.id)).collect();
-        references.ending(ctx, &old, Some(&new)).await?;
+        references.ending(ctx, &old, Some(&new))?;
 
         let made = store::update(ctx, &self.table, rows, &new, &kept).await?;
         references.written(ctx, Some(&old), &new).await?;
@@ -122,7 +122,7 @@ impl Leaf {
         old: &RecordBatch,
     ) -> Result<()> {
         let (old, references) = (self.in_own_order(old)?, self.references(ctx)?);
-        references.ending(ctx, &old, None).await?;
+        references.ending(ctx, &old, None)?;
 
         store::delete(ctx, &self.table, rows).await
     }

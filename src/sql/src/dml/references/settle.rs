@@ -3,7 +3,6 @@
 
 use super::keys::{KeySet, as_keys, assigned, converted, in_order, shown};
 use super::{OwnKey, References, find, none_null, places, push, some_of};
-use crate::dml::find::{ATTEMPTS_MAX, outrun};
 use crate::dml::insert::{batch_of, take_rows};
 use crate::dml::write::{Destination, Update, kept_columns};
 use crate::dml::{DefaultValues, Defaults, Held, Router, RowChecks, triggers};
@@ -18,8 +17,8 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, RowId, ShardId, SqlState};
 use quiver_catalog::live_columns;
 use quiver_cluster::{
-    Constraint, ForeignKey, LockOutcome, ReferentialAction, Referrer, RowLock, RowRef, Table, TableLock,
-    TriggerEvent,
+    Constraint, ForeignKey, LockWait, Locked, ReferentialAction, Referrer, RowLock, RowRef, ShardReplaced,
+    Table, TableLock, TriggerEvent,
 };
 use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
 use quiver_settings::NestedSettings;
@@ -63,7 +62,7 @@ pub(crate) async fn verify(
     let Some(own) = references.own.iter().find(|own| own.constraint.id == constraint) else { return Ok(()) };
     // A statement that names a partition deletes from it without a lock on the referenced table.
     for partition in ctx.txn.database().descendants(own.parent.id) {
-        ctx.txn.lock_table(partition.id, TableLock::Exclusive).await?;
+        ctx.txn.lock_table(partition.id, TableLock::ShareRowExclusive).await?;
     }
     let binder = Binder::of_newest(ctx);
     let mut rows = binder.start(&binder.scan(table)?).await?;
@@ -282,7 +281,13 @@ impl Subject {
             }
         };
         triggers::begin_statement(ctx, &self.table, event, &kept).await?;
-        let found = self.lock_referring(ctx, &own).await?;
+        let found = self
+            .lock_referring(
+                ctx,
+                &own,
+                if event == TriggerEvent::Delete { RowLock::Remove } else { RowLock::Replace },
+            )
+            .await?;
         if found.rows.is_empty() {
             return Ok(());
         }
@@ -312,19 +317,25 @@ impl Subject {
         Box::pin(destination.change(ctx, &found.rows, found.batch.columns().to_vec(), update)).await.map(drop)
     }
 
-    /// The rows that refer to keys, locked.
-    async fn lock_referring(&self, ctx: &mut StatementContext<'_>, keys: &[ArrayRef]) -> Result<Found> {
-        for _ in 0..ATTEMPTS_MAX {
+    /// The rows that refer to keys, locked. A row that has changed stays locked while they are found again, so this comes to an end.
+    async fn lock_referring(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        keys: &[ArrayRef],
+        lock: RowLock,
+    ) -> Result<Found> {
+        loop {
             let found = self.referring(ctx, keys).await?;
             ctx.txn.refuse_unseen_rows(&found.rows)?;
-            if found.rows.is_empty()
-                || ctx.txn.lock_rows(&self.table, &found.rows, RowLock::Exclusive).await?
-                    == LockOutcome::Unchanged
-            {
-                return Ok(found);
+            match ctx.txn.lock_rows(&self.table, &found.rows, lock, LockWait::Block).await {
+                Ok(locked) if locked.iter().any(|it| *it != Locked::Same) => {}
+                Ok(_) => return ctx.txn.refresh_partitions(&self.table, &found.rows).await.map(|()| found),
+                Err(error) if ShardReplaced::has_caused(&error) && ctx.txn.reads_committed() => {
+                    ctx.txn.refresh_catalog().await?
+                }
+                Err(error) => return Err(error),
             }
         }
-        Err(outrun())
     }
 
     fn with_values(&self, found: &Found, columns: &[ColumnId], values: Vec<ArrayRef>) -> Result<RecordBatch> {

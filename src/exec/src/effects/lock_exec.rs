@@ -1,0 +1,206 @@
+//! The physical operator of [`LockRows`]. One execution of it is a [`LockingRun`].
+
+use super::keeping_order;
+use super::lock_rows::LockRows;
+use super::locking_run::{LatePlans, Locking, LockingRun, Target};
+use crate::QueryContext;
+use crate::context::query_context;
+use crate::plan_nodes::{Expression, Plan};
+use arrow::record_batch::RecordBatch;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::stats::Precision;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{Statistics, internal_err};
+use datafusion::error::Result;
+use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::Expr;
+use datafusion::physical_expr::EquivalenceProperties;
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, InputDistributionRequirements, Partitioning,
+    PlanProperties,
+};
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use quiver_base::batch_bytes;
+use quiver_cluster::LockWait;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+/// Locks the rows of its input as they are pulled, and returns their newest versions.
+#[derive(Clone, Debug)]
+pub(crate) struct LockRowsExec {
+    input: Plan,
+    locking: Arc<Locking>,
+    properties: Arc<PlanProperties>,
+}
+
+impl LockRowsExec {
+    /// `compile` makes the expression that gives the value of a parameter.
+    pub(crate) fn new(
+        node: &LockRows,
+        input: Plan,
+        plans: Arc<dyn LatePlans>,
+        config: &ConfigOptions,
+        compile: impl Fn(&Expr) -> Result<Expression>,
+    ) -> Result<LockRowsExec> {
+        let (schema, Some(recheck)) = (node.input.schema(), node.recheck.clone()) else {
+            return internal_err!("LockRows has not been prepared");
+        };
+        let mut targets = Vec::new();
+        for leaf in recheck.leaves.iter() {
+            let Some((table, at)) = &leaf.locked else { continue };
+            let scan = node.scans[*at].clone();
+            targets.push(Target {
+                table: table.clone(),
+                place: [schema.index_of_column(&leaf.columns[0])?, schema.index_of_column(&leaf.columns[1])?],
+                only_where: scan.only_where.as_ref().map(|it| schema.index_of_column(it)).transpose()?,
+                scan,
+            });
+        }
+        let parameters = node.parameters.iter().map(|(name, value)| Ok((name.clone(), compile(value)?)));
+        let locking = Locking {
+            targets,
+            schema: schema.clone(),
+            is_outermost: node.is_outermost,
+            wanted: node.wanted,
+            rounds: node.rounds.clone(),
+            recheck,
+            recheck_plan: OnceLock::new(),
+            parameters: parameters.collect::<Result<_>>()?,
+            plans,
+        };
+        Ok(LockRowsExec::over(keeping_order(input, config)?, Arc::new(locking)))
+    }
+
+    /// An updated row keeps its place although its values are new, so the operator promises nothing about order and equal columns.
+    fn over(input: Plan, locking: Arc<Locking>) -> LockRowsExec {
+        let (promises, one) =
+            (EquivalenceProperties::new(input.schema()), Partitioning::UnknownPartitioning(1));
+        let properties =
+            Arc::new(PlanProperties::new(promises, one, EmissionType::Incremental, Boundedness::Bounded));
+        LockRowsExec { input, locking, properties }
+    }
+
+    /// Whether it knows how many rows are taken from it.
+    pub(super) fn has_limit(&self) -> bool {
+        self.locking.wanted.is_some()
+    }
+
+    /// All rows, if `input` finds the candidates and nothing has to wait. Otherwise it leaves no new locks.
+    pub(crate) fn rows_inline(
+        &self,
+        context: &Arc<QueryContext>,
+        task: &dyn Fn() -> Arc<TaskContext>,
+        input: impl FnOnce(&Plan) -> Result<Option<Vec<RecordBatch>>>,
+    ) -> Result<Option<Vec<RecordBatch>>> {
+        if context.cursor.is_some() {
+            return Ok(None);
+        }
+        let Some(candidates) = input(&self.input)? else { return Ok(None) };
+        let (mark, candidates) = (context.view.locker().mark(), stream::iter(candidates).map(Ok).boxed());
+        let mut run = LockingRun::new(self.locking.clone(), self.schema(), context.clone(), task, candidates);
+        let mut rows = Vec::new();
+        while let Some(next) = run.next().now_or_never() {
+            match next? {
+                Some(batch) => rows.push(batch),
+                None => return Ok(Some(rows)),
+            }
+        }
+        context.view.locker().release_rows_since(mark);
+        Ok(None)
+    }
+
+    /// The candidates of a statement that writes, in the order in which they are stored. Several tasks may have scanned them, and two
+    /// statements that lock the same rows in different orders would deadlock.
+    async fn in_stored_order(
+        self,
+        task: Arc<TaskContext>,
+    ) -> Result<BoxStream<'static, Result<RecordBatch>>> {
+        let memory = MemoryConsumer::new("rows to change").register(task.memory_pool());
+        let (mut input, mut batches) = (self.input.execute(0, task)?, Vec::new());
+        while let Some(batch) = input.try_next().await? {
+            let bytes = batch_bytes(&batch);
+            memory.try_grow(bytes)?;
+            batches.extend((batch.num_rows() > 0).then_some((batch, bytes)));
+        }
+        batches.sort_by_key(|(batch, _)| self.locking.targets[0].row(batch, 0));
+        let released = move |(batch, bytes)| {
+            memory.shrink(bytes);
+            Ok(batch)
+        };
+        Ok(stream::iter(batches).map(released).boxed())
+    }
+}
+
+impl DisplayAs for LockRowsExec {
+    fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let describe = |Target { table, scan, .. }: &Target| {
+            let wait = match scan.wait {
+                LockWait::Block => "",
+                LockWait::Skip => " SKIP LOCKED",
+                LockWait::Fail => " NOWAIT",
+            };
+            format!("{} {}{wait}", table.name, scan.lock.clause())
+        };
+        write!(f, "LockRows: {}", self.locking.targets.iter().map(describe).collect::<Vec<_>>().join(", "))?;
+        self.locking.wanted.map_or(Ok(()), |rows| write!(f, ", fetch={rows}"))
+    }
+}
+
+impl ExecutionPlan for LockRowsExec {
+    fn name(&self) -> &str {
+        crate::plan_nodes::LOCK_ROWS
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        vec![&self.input]
+    }
+
+    fn input_distribution_requirements(&self) -> InputDistributionRequirements {
+        InputDistributionRequirements::new(vec![Distribution::SinglePartition])
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
+        let Ok([input]) = <[Plan; 1]>::try_from(children) else {
+            return internal_err!("LockRows has one input");
+        };
+        Ok(Arc::new(LockRowsExec::over(input, self.locking.clone())))
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Expression) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, _partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let candidates = match self.locking.targets[0].scan.lock.writes() {
+            true => stream::once(self.clone().in_stored_order(task.clone())).try_flatten().boxed(),
+            false => self.input.execute(0, task.clone())?.boxed(),
+        };
+        let run = LockingRun::new(
+            self.locking.clone(),
+            self.schema(),
+            query_context(&task)?,
+            move || task.clone(),
+            candidates,
+        );
+        let rows = stream::try_unfold(run, async |mut run| Ok(run.next().await?.map(|batch| (batch, run))));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
+    }
+
+    fn statistics_from_inputs(&self, _: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
+        let found = StatisticsContext::new().compute(self.input.as_ref(), &StatisticsArgs::new())?;
+        let rows = self.locking.wanted.map_or(found.num_rows.to_inexact(), Precision::Inexact);
+        Ok(Arc::new(Statistics::new_unknown(&self.schema()).with_num_rows(rows)))
+    }
+}

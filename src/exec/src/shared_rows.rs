@@ -1,0 +1,106 @@
+//! The results of the queries that run at most once in a statement. The operator that reads them is in `effects/shared_query.rs`.
+
+use arrow::record_batch::RecordBatch;
+use datafusion::common::exec_datafusion_err;
+use datafusion::error::Result;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
+use futures::TryStreamExt;
+use parking_lot::Mutex;
+use quiver_base::batch_bytes;
+use std::sync::{Arc, Weak};
+
+/// A result, or `None` if its query has not begun. One reader at a time pulls further rows.
+type Slot = Arc<tokio::sync::Mutex<Option<SharedResult>>>;
+
+type Results = Mutex<Vec<(u64, Slot)>>;
+
+/// The results of one statement, by the ids of their queries.
+#[derive(Clone)]
+pub struct SharedRows(Handle);
+
+quiver_base::opaque_debug!(SharedRows);
+
+#[derive(Clone)]
+enum Handle {
+    Owning(Arc<Results>),
+    /// For a query that is one of them.
+    Inner(Weak<Results>),
+}
+
+impl Default for SharedRows {
+    fn default() -> SharedRows {
+        SharedRows(Handle::Owning(Arc::default()))
+    }
+}
+
+impl SharedRows {
+    /// The same results, for a holder that must not keep them alive.
+    pub(crate) fn downgraded(&self) -> SharedRows {
+        match &self.0 {
+            Handle::Owning(results) => SharedRows(Handle::Inner(Arc::downgrade(results))),
+            Handle::Inner(_) => self.clone(),
+        }
+    }
+
+    pub(crate) fn result(&self, id: u64) -> Result<Slot> {
+        let results = match &self.0 {
+            Handle::Owning(results) => results.clone(),
+            Handle::Inner(results) => {
+                results.upgrade().ok_or_else(|| exec_datafusion_err!("the statement has ended"))?
+            }
+        };
+        let mut results = results.lock();
+        let at = results.iter().position(|(known, _)| *known == id).unwrap_or_else(|| {
+            results.push((id, Slot::default()));
+            results.len() - 1
+        });
+        Ok(results[at].1.clone())
+    }
+}
+
+/// The rows that a query has returned so far.
+pub(crate) struct SharedResult {
+    batches: Vec<RecordBatch>,
+    rest: Option<SendableRecordBatchStream>,
+    memory: MemoryReservation,
+}
+
+impl SharedResult {
+    fn new(
+        batches: Vec<RecordBatch>,
+        rest: Option<SendableRecordBatchStream>,
+        pool: &Arc<dyn MemoryPool>,
+    ) -> SharedResult {
+        SharedResult { batches, rest, memory: MemoryConsumer::new("rows of a WITH query").register(pool) }
+    }
+
+    pub(crate) fn of_stream(rows: SendableRecordBatchStream, pool: &Arc<dyn MemoryPool>) -> SharedResult {
+        SharedResult::new(Vec::new(), Some(rows), pool)
+    }
+
+    pub(crate) fn of_rows(rows: Vec<RecordBatch>, pool: &Arc<dyn MemoryPool>) -> Result<SharedResult> {
+        let result = SharedResult::new(rows, None, pool);
+        result.memory.try_grow(result.batches.iter().map(batch_bytes).sum())?;
+        Ok(result)
+    }
+
+    /// All rows, if the query has ended.
+    pub(crate) fn complete(&self) -> Option<&[RecordBatch]> {
+        self.rest.is_none().then_some(&self.batches)
+    }
+
+    /// The batch at a position, which is at most one beyond those that are known.
+    pub(crate) async fn batch(&mut self, position: usize) -> Result<Option<&RecordBatch>> {
+        if let Some(rest) = self.rest.as_mut().filter(|_| position == self.batches.len()) {
+            match rest.try_next().await? {
+                Some(batch) => {
+                    self.memory.try_grow(batch_bytes(&batch))?;
+                    self.batches.push(batch);
+                }
+                None => self.rest = None,
+            }
+        }
+        Ok(self.batches.get(position))
+    }
+}

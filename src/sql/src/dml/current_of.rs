@@ -1,0 +1,109 @@
+//! WHERE CURRENT OF: the condition that selects the row on which a cursor stands.
+
+use super::evaluate::{RowExpr, Run, evaluate_over};
+use super::find::Places;
+use arrow::array::{Array, AsArray, RecordBatch, RecordBatchOptions};
+use arrow::datatypes::Schema;
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::logical_expr::expr::Placeholder;
+use datafusion::logical_expr::{Expr, Filter, LogicalPlan, lit};
+use datafusion::sql::sqlparser::ast;
+use quiver_analyzer::bind::{Binder, Clause, LateBinder};
+use quiver_analyzer::context::{ParamValue, StatementContext};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_cluster::{RowRef, Table};
+use quiver_parser::folded;
+use quiver_types::from_datafusion;
+use std::sync::Arc;
+
+/// The placeholders for the shard and the id of the row.
+const PLACE: [&str; 2] = ["$shard of the cursor", "$row of the cursor"];
+
+/// A bound WHERE CURRENT OF.
+#[derive(Debug)]
+pub(super) struct CurrentOf {
+    /// The name of the cursor. In a function, it is the value of a variable.
+    name: RowExpr,
+}
+
+impl CurrentOf {
+    /// Binds the clause, and restricts the rows of a statement to those of its condition.
+    pub(super) fn bind(
+        binder: &Binder,
+        cursor: &ast::Ident,
+        table: &Table,
+        rows: LogicalPlan,
+    ) -> Result<(CurrentOf, LogicalPlan)> {
+        if table.is_view() {
+            return Err(Error::unsupported("WHERE CURRENT OF on a view"));
+        }
+        let variable = binder.variables.as_ref().and_then(|_| {
+            binder.expression(&ast::Expr::Identifier(cursor.clone()), &DFSchema::empty(), Clause::Values).ok()
+        });
+        let is_at = |(column, id): (usize, &str)| {
+            let value =
+                Placeholder::new_with_field(id.to_owned(), Some(Arc::new(SqlType::Int8.field("", true))));
+            Expr::from(rows.schema().qualified_field(column)).eq(Expr::Placeholder(value))
+        };
+        let [shard, row] = Places::find(&rows, table)?.row;
+        let condition = is_at((shard, PLACE[0])).and(is_at((row, PLACE[1])));
+        let rows = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(rows)).map_err(from_datafusion)?);
+        Ok((CurrentOf { name: RowExpr::new(variable.unwrap_or_else(|| lit(folded(cursor)))) }, rows))
+    }
+
+    /// The plan of the statement for the row on which the cursor stands now.
+    pub(super) async fn resolved(
+        &self,
+        ctx: &StatementContext<'_>,
+        table: &Table,
+        plan: &LogicalPlan,
+        (params, types): (&[ParamValue], &[SqlType]),
+    ) -> Result<LogicalPlan> {
+        let one = RecordBatch::try_new_with_options(
+            Arc::new(Schema::empty()),
+            Vec::new(),
+            &RecordBatchOptions::new().with_row_count(Some(1)),
+        )?;
+        let run = Run { binder: &LateBinder::new(ctx), params, types };
+        let name = evaluate_over(run, std::iter::once(&self.name), &Arc::new(DFSchema::empty()), &one)
+            .await?
+            .remove(0);
+        let name = name.as_string_opt::<i32>().filter(|it| it.is_valid(0)).map_or("", |it| it.value(0));
+        let row =
+            current_row(ctx, name, table)?.and_then(|row| ctx.txn.read_view().locker().current_version(row));
+        // No row has the id 0.
+        let place = row.map_or([0, 0], |it| [it.shard.0, it.row.0]).map(u64::cast_signed);
+        let filled = |expr: Expr| match &expr {
+            Expr::Placeholder(it) if let Some(at) = PLACE.iter().position(|id| *id == it.id) => {
+                Ok(Transformed::yes(lit(place[at])))
+            }
+            _ => Ok(Transformed::no(expr)),
+        };
+        plan.clone()
+            .transform_up(|node| node.map_expressions(|expr| expr.transform_up(filled)))
+            .data()
+            .map_err(from_datafusion)
+    }
+}
+
+/// The row of a table on which a cursor stands. There is none on the nullable side of an outer join.
+fn current_row(ctx: &StatementContext<'_>, name: &str, table: &Table) -> Result<Option<RowRef>> {
+    let invalid =
+        |what: String| Error::new(SqlState::INVALID_CURSOR_STATE, format!("cursor \"{name}\" {what}"));
+    let place = ctx.calls.cursors.lock().place(name);
+    let place = place.ok_or_else(|| {
+        Error::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
+    })?;
+    let Some(locked) = place.locked else {
+        return Err(Error::unsupported("WHERE CURRENT OF a cursor that locks no rows")
+            .with_hint("Add FOR UPDATE to the cursor's query."));
+    };
+    let position = place.position.ok_or_else(|| invalid("is not positioned on a row".to_owned()))?;
+    let rows = locked.get(position).unwrap_or_default();
+    match rows.iter().filter(|(id, _)| *id == table.id).collect::<Vec<_>>()[..] {
+        [(_, row)] => Ok(*row),
+        [] => Err(invalid(format!("does not have a FOR UPDATE/SHARE reference to table \"{}\"", table.name))),
+        _ => Err(invalid(format!("has multiple FOR UPDATE/SHARE references to table \"{}\"", table.name))),
+    }
+}
