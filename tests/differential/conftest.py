@@ -12,19 +12,25 @@ def pytest_addoption(parser):
     parser.addoption("--seed", type=int, default=runs.SEED, help="chooses edge values and the sample")
     parser.addoption("--sample", type=int, default=runs.sized(2_500, 10_000), help="how many generated statements run")
     parser.addoption("--queries", type=int, default=runs.sized(400, 1_500), help="how many random queries run")
+    parser.addoption("--schedules", type=int, default=runs.sized(300, 5_000), help="how many random schedules run")
     parser.addoption("--topic", help="run every generated statement whose topic has this in it")
     parser.addoption("--open", help="a file to which the lines for open.txt are added")
     parser.addoption("--differences", help="a file for every difference found, explained or not")
 
 
 @pytest.fixture(scope="module")
-def reference():
+def reference_server():
     """PostgreSQL 16.14 with pgvector 0.8.5, of the tests' own, or the one that QUIVER_REFERENCE_DSN names."""
     if given := os.environ.get("QUIVER_REFERENCE_DSN"):
-        yield Session(servers.at(given).url())
+        yield servers.at(given)
         return
     with servers.pgvector(fsync="off") as started:
-        yield Session(started.url())
+        yield started
+
+
+@pytest.fixture(scope="module")
+def reference(reference_server):
+    return Session(reference_server.url())
 
 
 @pytest.fixture(scope="module")
