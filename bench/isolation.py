@@ -16,14 +16,18 @@ from pathlib import Path
 import psycopg
 from harness import servers
 
-SPEC_SECONDS = 600
-STEP_SECONDS = 10
+SPEC_SECONDS = 90
+# A spec can leave a transaction open that would have failed in PostgreSQL, and its teardown must not wait for that forever.
+ENVIRONMENT = {"PGOPTIONS": "-c lock_timeout=4s"}
 MESSAGE = re.compile(r"^(\w+: )?(NOTICE|WARNING|DETAIL|HINT|CONTEXT): ")
 
 
+def without_notices(output: str) -> list[str]:
+    return [line.rstrip() for line in output.splitlines() if not MESSAGE.match(line)]
+
+
 def comparable(output: str) -> list[str]:
-    lines = (line.rstrip() for line in output.splitlines() if not MESSAGE.match(line))
-    return [re.sub(r"ERROR: .*", "ERROR", line) for line in lines]
+    return [re.sub(r"ERROR: .*", "ERROR", line) for line in without_notices(output)]
 
 
 def run(server: servers.Server, tester: Path, spec: Path) -> str:
@@ -41,7 +45,7 @@ def run(server: servers.Server, tester: Path, spec: Path) -> str:
                 text=True,
                 check=False,
                 timeout=SPEC_SECONDS,
-                env={"PGISOLATIONTIMEOUT": str(STEP_SECONDS), "PG_TEST_TIMEOUT_DEFAULT": str(STEP_SECONDS // 2)},
+                env=ENVIRONMENT,
             ).stdout
         except subprocess.TimeoutExpired:
             return "The spec has not finished."
@@ -64,13 +68,15 @@ def main() -> None:
         for name in names:
             output = run(server, arguments.tester, arguments.directory / "specs" / f"{name}.spec")
             files = sorted((arguments.directory / "expected").glob(f"{name}[._]*"))
-            found, expected = comparable(output), [comparable(file.read_text()) for file in files]
+            found, expected = (comparable(output), [comparable(file.read_text()) for file in files])
             report = arguments.output / f"{name}.diff"
             report.unlink(missing_ok=True)
             if found in expected:
                 agreeing += 1
                 continue
-            lines = difflib.unified_diff(files[0].read_text().splitlines(), output.splitlines(), n=12, lineterm="")
+            lines = difflib.unified_diff(
+                without_notices(files[0].read_text()), without_notices(output), n=12, lineterm=""
+            )
             report.write_text("\n".join(lines))
             print(f"{name} differs", flush=True)
     print(f"{agreeing} of {len(names)} specs agree.")

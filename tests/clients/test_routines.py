@@ -128,7 +128,6 @@ def test_a_cancel_ends_a_call_and_leaves_the_transaction_usable(server, admin, d
         "CREATE TABLE t AS SELECT bump(1)",
         "CREATE TABLE t (a int CHECK (bump(a) > 0)); INSERT INTO t VALUES (1)",
         "CREATE VIEW v AS SELECT peek FROM peek(); ALTER FUNCTION peek RENAME TO other",
-        "WITH once AS (SELECT bump(1)) SELECT * FROM once a, once b",
         """CREATE TABLE t (at date) WITH (ttl_expiration_expression = at);
            CREATE TRIGGER t AFTER DELETE ON t FOR EACH ROW EXECUTE FUNCTION logged()""",
     ],

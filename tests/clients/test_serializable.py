@@ -53,6 +53,22 @@ def test_transactions_on_different_rows_both_commit(sessions, admin):
     assert admin.execute("SELECT n FROM t").fetchall() == [(5,), (5,)]
 
 
+NARROW_READS = [
+    "SELECT b.n FROM t a JOIN t b ON b.id = a.n WHERE a.id = {} * 1000",
+    "SELECT n FROM t WHERE id >= {} * 1000 ORDER BY id LIMIT 3",
+    "SELECT id FROM t WHERE n / 1000 = {} AND id > 2 ORDER BY e <-> '[0,0]' LIMIT 3",
+    "MERGE INTO t USING (VALUES ({} * 1000 + 2)) v (id) ON t.id = v.id AND t.kind = 'c' WHEN MATCHED THEN DELETE",
+]
+
+
+@pytest.mark.parametrize("read", NARROW_READS, ids=["join", "page", "search", "merge"])
+def test_joins_pages_and_searches_conflict_only_in_the_rows_that_they_use(sessions, admin, read):
+    admin.execute("INSERT INTO t SELECT g, '', g + 1, ARRAY[g, 0] FROM generate_series(1000, 5999) g")
+    interleave(sessions, read.format("{me}"), "UPDATE t SET kind = 'b' WHERE id = {me} * 1000 + 1")
+    with pytest.raises(psycopg.errors.SerializationFailure):
+        interleave(sessions, read.format("{other}"), "UPDATE t SET kind = 'c' WHERE id IN ({me}001, {me}002)")
+
+
 @pytest.mark.parametrize("level", ["SERIALIZABLE", "REPEATABLE READ"])
 def test_the_checker_finds_a_cycle_only_under_repeatable_read(server, level):
     load = SerialOrder(

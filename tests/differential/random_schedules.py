@@ -31,14 +31,14 @@ STATEMENTS = [
     "UPDATE account a SET balance = a.balance + e.amount FROM entry e WHERE e.account = a.id AND e.id = {k} RETURNING a.*",
     "UPDATE account SET balance = balance + (SELECT count(*) FROM entry WHERE account = account.id) WHERE id = {k}",
     "UPDATE account SET state = 2 WHERE id = (SELECT id FROM account WHERE state = 0 ORDER BY id LIMIT 1 {lock}) RETURNING *",
-    "WITH next AS (SELECT id FROM open_account ORDER BY id DESC LIMIT 1 {lock}) "
-    "UPDATE account SET state = state + 1 FROM next WHERE next.id = account.id RETURNING account.*",
+    """WITH next AS (SELECT id FROM open_account ORDER BY id DESC LIMIT 1 {lock})
+    UPDATE account SET state = state + 1 FROM next WHERE next.id = account.id RETURNING account.*""",
     "DELETE FROM account WHERE id = {k} AND state <> {s} RETURNING *",
     "INSERT INTO account VALUES ({k}, {n}, 0)",
     "INSERT INTO account VALUES ({k}, {n}, 0) ON CONFLICT DO NOTHING",
     "INSERT INTO account VALUES ({k}, {n}, 0) ON CONFLICT (id) DO UPDATE SET balance = account.balance + {n} RETURNING *",
-    "MERGE INTO account a USING (VALUES ({k})) v (id) ON a.id = v.id WHEN MATCHED AND a.state = 2 THEN DELETE "
-    "WHEN MATCHED THEN UPDATE SET state = a.state + 1 WHEN NOT MATCHED THEN INSERT VALUES (v.id, {n}, 0)",
+    """MERGE INTO account a USING (VALUES ({k})) v (id) ON a.id = v.id WHEN MATCHED AND a.state = 2 THEN DELETE
+    WHEN MATCHED THEN UPDATE SET state = a.state + 1 WHEN NOT MATCHED THEN INSERT VALUES (v.id, {n}, 0)""",
     "SELECT * FROM account WHERE id = {k} {lock}",
     "SELECT * FROM open_account WHERE id = {k} {lock}",
     "SELECT * FROM account WHERE state = {s} ORDER BY id {lock}",

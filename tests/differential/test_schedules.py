@@ -37,7 +37,9 @@ def difference(both, setup, steps, final):
         theirs.configure(PLANS[attempt % len(PLANS)])
         if (expected := theirs.run(setup, steps, final)) == found:
             return found, ""
-    return found, "\n".join(difflib.unified_diff(expected.lines, found.lines, "PostgreSQL", "Quiver", n=99, lineterm=""))
+    return found, "\n".join(
+        difflib.unified_diff(expected.lines, found.lines, "PostgreSQL", "Quiver", n=99, lineterm="")
+    )
 
 
 @pytest.mark.parametrize("name", WRITTEN)
@@ -58,7 +60,7 @@ def test_random_schedules(both, request):
     for sessions in both:
         sessions.configure("RESET search_path")
         sessions.admin.execute("RESET search_path;" + random_schedules.TABLES)
-    count, seed = request.config.getoption("schedules"), request.config.getoption("seed")
+    count, seed = (request.config.getoption("schedules"), request.config.getoption("seed"))
     wrong, undecided, with_waits = [], 0, 0
     for number in range(count):
         steps = random_schedules.schedule(f"{seed}/{number}")

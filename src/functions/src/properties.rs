@@ -205,7 +205,7 @@ impl Properties {
             }
             "currval" | "lastval" => Properties { effect: Effect::Observes, ..ON_LEADER },
             "pg_blocking_pids" | "pg_cancel_backend" | "pg_notification_queue_usage" | "pg_reload_conf" | "pg_sequence_last_value"
-            | "pg_current_xact_id" | "pg_export_snapshot" | "pg_terminate_backend" | "txid_current" => ON_LEADER,
+            | "pg_current_xact_id" | "pg_isolation_test_session_is_blocked" | "pg_export_snapshot" | "pg_terminate_backend" | "txid_current" => ON_LEADER,
 
             _ => DEFAULT,
         }

@@ -58,7 +58,7 @@ impl Analyzer<'_> {
         rows.plan = self.limited(rows.plan, query)?;
         self.ctes.truncate(known);
         if query.limit_clause.is_some() || query.fetch.is_some() {
-            rows.plan = self.locked_once(rows.plan, &locked);
+            rows.plan = self.locked_once(rows.plan, &locked)?;
         }
         Ok(rows)
     }

@@ -1,7 +1,8 @@
 //! pg_advisory_lock and its kin: the arguments become a key, the session's locks do the rest.
 
 use super::session::{Cancel, FunctionContext, constant};
-use arrow::array::{Array, ArrayRef, BooleanArray, Int32Array, ListBuilder, StringArray};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, ListBuilder, StringArray};
+use arrow::datatypes::Int32Type;
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_cluster::{AdvisoryKey, AdvisoryMode};
@@ -9,7 +10,7 @@ use quiver_functions::{Args, Function};
 use std::sync::Arc;
 
 pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
-    let mut list = vec![unlock_all(context), blocking_pids(context)];
+    let mut list = vec![unlock_all(context), blocking_pids(context), is_blocked(context)];
     for to_transaction_end in [false, true] {
         let scope = if to_transaction_end { "xact_" } else { "" };
         for shared in [false, true] {
@@ -138,6 +139,20 @@ fn unlock_all(context: &Arc<FunctionContext>) -> Function {
             Ok(())
         })?;
         Ok(constant(args, ""))
+    })
+}
+
+/// The function by which PostgreSQL's isolationtester asks whether a session waits for one of some others.
+fn is_blocked(context: &Arc<FunctionContext>) -> Function {
+    let cluster = context.cluster.clone();
+    Function::new("pg_isolation_test_session_is_blocked", Volatility::Volatile, SqlType::Bool, move |args| {
+        let (pids, others) = (args.int8(0)?, args.cast(1, &SqlType::Array(Box::new(SqlType::Int4)))?);
+        let is_blocked = pids.iter().zip(others.as_list::<i32>().iter()).map(|(pid, others)| {
+            let blockers = cluster.blocking_sessions(pid?.max(0).unsigned_abs());
+            let is_blocker = |other: i32| blockers.contains(&other.unsigned_abs().into());
+            Some(others?.as_primitive::<Int32Type>().iter().flatten().any(is_blocker))
+        });
+        Ok(Arc::new(is_blocked.collect::<BooleanArray>()))
     })
 }
 

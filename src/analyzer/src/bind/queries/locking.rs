@@ -141,12 +141,17 @@ impl Analyzer<'_> {
     }
 
     /// A subquery that locks only its first rows must not run twice, because it may find other rows the second time.
-    pub(super) fn locked_once(&self, plan: LogicalPlan, locked: &Locked) -> LogicalPlan {
+    pub(super) fn locked_once(&self, plan: LogicalPlan, locked: &Locked) -> Result<LogicalPlan> {
         let may_lock = !locked.is_statement && self.binder.reads.locks_rows();
-        match may_lock && locks_rows(&plan) && is_volatile(&plan) && self.can_share(&plan) {
-            true => shared_query(Binder::unique_id(), plan),
-            false => plan,
+        if !(may_lock && locks_rows(&plan) && is_volatile(&plan) && self.can_share(&plan)) {
+            return Ok(plan);
         }
+        // DataFusion finds the column of `IN (subquery)` only in its own nodes.
+        let columns =
+            plan.schema().columns().into_iter().map(datafusion::logical_expr::Expr::Column).collect();
+        let shared = Arc::new(shared_query(Binder::unique_id(), plan));
+        let list = datafusion::logical_expr::Projection::try_new(columns, shared);
+        list.map(LogicalPlan::Projection).map_err(quiver_types::from_datafusion)
     }
 
     /// Whether a query means the same throughout its statement: it reads neither an outer row nor the step of a recursion.
