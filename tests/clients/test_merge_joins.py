@@ -116,5 +116,4 @@ def test_tables_beyond_the_memory_limit_are_merged(tmp_path: pathlib.Path) -> No
         assert "SortMergeJoin" in plan(connection, query)
         assert connection.execute(query).fetchall() == [(12_000, 24_000)]
         connection.execute("SET enable_mergejoin = off")
-        with pytest.raises(psycopg.errors.OutOfMemory):
-            connection.execute(query)
+        assert connection.execute(query).fetchall() == [(12_000, 24_000)]

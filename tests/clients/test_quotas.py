@@ -151,11 +151,11 @@ def test_transactions_end_whatever_the_quotas(tenant: Tenant) -> None:
 @pytest.mark.parametrize(
     "statement",
     [
-        LARGE_SORT,
+        "SELECT cardinality(array_agg(md5(n::text))) FROM generate_series(1, 200000) n",
         "SELECT length(repeat('x', 10000000 + n)) FROM generate_series(1, 1) n",
         "INSERT INTO t SELECT n FROM generate_series(1, 50000) n",
     ],
-    ids=["sort", "function", "transaction"],
+    ids=["aggregate", "function", "transaction"],
 )
 def test_memory_past_the_limit_is_refused(tenant: Tenant, holder: str, statement: str) -> None:
     connection = tenant.connect()
@@ -170,13 +170,10 @@ def test_memory_past_the_limit_is_refused(tenant: Tenant, holder: str, statement
     connection.execute(statement)
 
 
-def test_a_sort_names_the_quota_wherever_it_runs_out(tenant: Tenant) -> None:
+def test_a_sort_spills_to_stay_within_the_quota(tenant: Tenant) -> None:
     connection = tenant.connect()
-    tenant.limit("role", MEMORY, "1MB")
-    # Which reservation is refused depends on the order in which the sort's threads run.
-    for _ in range(30):
-        with pytest.raises(errors.OutOfMemory, match=f'for role "{tenant.name}"'):
-            connection.execute(LARGE_SORT)
+    tenant.limit("role", MEMORY, "4MB")
+    assert "spilled_bytes" in str(connection.execute(f"EXPLAIN ANALYZE {LARGE_SORT}").fetchall())
 
 
 def test_sessions_share_the_memory_of_their_database(tenant: Tenant) -> None:

@@ -70,7 +70,7 @@ def test_memory_is_limited_on_the_follower_and_on_the_leader(cluster: nodes.Clus
         # After a strong read the follower has applied the change.
         connection.execute("SELECT count(*) FROM written")
         for statement in [
-            "SELECT md5(n::text) FROM generate_series(1, 200000) n ORDER BY 1",
+            "SELECT cardinality(array_agg(md5(n::text))) FROM generate_series(1, 200000) n",
             "INSERT INTO written SELECT n FROM generate_series(1, 50000) n",
         ]:
             with pytest.raises(errors.OutOfMemory, match='out of memory for role "small"'):
@@ -81,7 +81,7 @@ def test_memory_is_limited_on_the_follower_and_on_the_leader(cluster: nodes.Clus
 @pytest.mark.parametrize(
     "statement",
     [
-        "SELECT count(DISTINCT md5(g::text)) FROM generate_series(1, 40000) g",
+        "SELECT cardinality(array_agg(md5(g::text))) FROM generate_series(1, 40000) g",
         "SELECT length(repeat('x', 4000000 + {})) / 100",
     ],
 )

@@ -60,6 +60,12 @@ pub struct StatementContext<'a> {
 }
 
 impl StatementContext<'_> {
+    /// A store for rows that go to a temporary file if they are many. `what` names them in errors.
+    pub fn row_store(&self, what: &'static str) -> quiver_base::RowStore {
+        let files = self.session.temporary_files(self.cluster.disk(), self.settings);
+        quiver_base::RowStore::new(self.memory, what, Some(files))
+    }
+
     /// Takes the snapshot of a statement that begins, and lets the search path follow the privileges in its catalog.
     pub async fn begin_statement(&mut self) -> quiver_base::Result<()> {
         self.txn.begin_statement().await?;

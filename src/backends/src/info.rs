@@ -4,7 +4,7 @@ use super::counts::DatabaseCounts;
 use super::{Backends, watchdog};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use quiver_base::{DatabaseId, InterruptFlag, Secret, SqlType, TableId};
+use quiver_base::{DatabaseId, DiskSpace, InterruptFlag, Secret, SqlType, TableId, TemporaryFiles};
 use quiver_cluster::{AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database, ExportedSnapshot};
 use quiver_settings::Settings;
 use quiver_types::Clock;
@@ -39,6 +39,8 @@ pub struct SessionInfo {
     pub started_us: i64,
     /// All sessions, this one among them.
     pub backends: Weak<Backends>,
+    /// The bytes of its temporary files.
+    temporary_bytes: Arc<std::sync::atomic::AtomicU64>,
     /// What sessions have done in its database.
     pub counts: Arc<DatabaseCounts>,
     /// Its channels and notifications.
@@ -135,6 +137,13 @@ pub struct ListedPlan {
 }
 
 impl SessionInfo {
+    /// Where its statements put the rows that do not fit in memory.
+    pub fn temporary_files(&self, disk: &Arc<DiskSpace>, settings: &Settings) -> TemporaryFiles {
+        let limit_kb = settings.with("temp_file_limit", |text| text.parse::<u64>().ok());
+        let (disk, session_bytes) = (disk.clone(), self.temporary_bytes.clone());
+        TemporaryFiles { disk, session_bytes, limit_bytes: limit_kb.map(|it| it << 10) }
+    }
+
     /// As the cluster knows it: whose transactions, locks and uncommitted sequences are its own.
     pub fn owner(&self) -> u64 {
         self.pid.unsigned_abs().into()
@@ -228,6 +237,7 @@ impl SessionInfo {
             encryption: identity.encryption,
             started_us: now,
             backends,
+            temporary_bytes: Arc::default(),
             counts,
             mailbox: crate::Mailbox::new(pid, identity.database_id),
             interrupt: Interrupt::default(),

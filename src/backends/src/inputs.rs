@@ -1,6 +1,7 @@
 //! What a running plan reads of its session.
 
 use crate::SessionInfo;
+use quiver_base::{DiskSpace, TemporaryFiles};
 use quiver_cluster::SpreadMode;
 use quiver_exec::{MergeJoins, RecheckSettings, SessionInputs};
 use quiver_settings::Settings;
@@ -55,6 +56,10 @@ impl SessionInputs for StatementInputs {
             sample_rate: self.settings.with("quiver.recall_sample_rate", positive)?,
             cpu_budget: self.settings.with("quiver.recall_cpu_budget", positive)?,
         })
+    }
+
+    fn temporary_files(&self, disk: &Arc<DiskSpace>) -> Option<TemporaryFiles> {
+        Some(self.session.temporary_files(disk, &self.settings))
     }
 
     fn merge_joins(&self) -> MergeJoins {

@@ -33,6 +33,8 @@ const SMALL_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Room where a node keeps its data.
 #[derive(Debug)]
 pub struct DiskSpace {
+    /// What the temporary files of statements take.
+    pub temporary: TemporaryUsage,
     places: Vec<PathBuf>,
     total: u64,
     reserve: u64,
@@ -50,6 +52,17 @@ struct Held {
     file: Option<File>,
     bytes: u64,
     bytes_max: u64,
+}
+
+/// What the temporary files on one disk have taken so far.
+#[derive(Debug, Default)]
+pub struct TemporaryUsage {
+    /// The number of files that were created.
+    pub files: AtomicU64,
+    /// The bytes that were written to them.
+    pub written_bytes: AtomicU64,
+    /// The bytes of the files that still exist.
+    pub present_bytes: AtomicU64,
 }
 
 impl DiskSpace {
@@ -78,6 +91,7 @@ impl DiskSpace {
             std::fs::remove_file(&path).map_err(|cause| failed(&path, cause))?;
         }
         let disk = DiskSpace {
+            temporary: Default::default(),
             places: std::iter::once(data_dir).chain(objects).map(Path::to_owned).collect(),
             total,
             reserve,
@@ -93,6 +107,10 @@ impl DiskSpace {
         }
         disk.tend();
         Ok(Arc::new(disk))
+    }
+
+    pub(crate) fn data_dir(&self) -> &Path {
+        &self.places[0]
     }
 
     /// Bytes that are free, but for those in the file.

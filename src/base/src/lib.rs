@@ -18,14 +18,16 @@ pub mod numeric;
 mod qualified_name;
 pub mod ranges;
 mod records;
+mod row_store;
 mod scheduling;
 mod secret;
 pub mod sparse;
+mod temporary_files;
 mod text_search_kind;
 mod types;
 
 pub use array_bytes::{array_bytes, batch_bytes};
-pub use disk::DiskSpace;
+pub use disk::{DiskSpace, TemporaryUsage};
 pub use enums::{EnumLabel, EnumType};
 pub use error::{Error, Result, SqlState, Subject};
 pub use hash_bytes::hash_bytes;
@@ -42,8 +44,10 @@ pub use message_text::{bounded_field, without_debug_output};
 pub use network::Network;
 pub use qualified_name::split_name;
 pub use records::RecordType;
+pub use row_store::RowStore;
 pub use scheduling::{STACK_BYTES, Turns, allow_blocking, may_block, take_turns, yield_to_others};
 pub use secret::Secret;
+pub use temporary_files::{TemporaryFile, TemporaryFiles};
 pub use text_search_kind::TextSearchKind;
 pub use types::{FIELD_ID_KEY, SQL_TYPE_KEY, SqlType, stored as stored_type};
 

@@ -96,6 +96,26 @@ impl MemoryBudget {
         })
     }
 
+    /// A budget that shares this one's memory, and may pass its limit by a quarter. It is for flushes, which free more than they take,
+    /// and must proceed when other work has taken everything.
+    pub fn with_overdraft(&self) -> Arc<Self> {
+        Arc::new(MemoryBudget {
+            limit_bytes: self.limit_bytes.saturating_add(self.limit_bytes / 4),
+            used_bytes: self.used_bytes.clone(),
+            caches: self.caches.clone(),
+            quotas: Vec::new(),
+        })
+    }
+
+    /// Whether `bytes` more would leave less than a quarter of the limit or of a quota to others. Caches do not count.
+    pub fn is_tight_with(&self, bytes: usize) -> bool {
+        let is_tight = |used: usize, limit: usize| used.saturating_add(bytes) > limit / 4 * 3;
+        let cached = || self.live_caches().iter().map(|cache| cache.reserved_bytes()).sum::<usize>();
+        self.quotas.iter().any(|quota| is_tight(quota.used_bytes.load(Ordering::Relaxed), quota.limit_bytes))
+            || is_tight(self.used_bytes(), self.limit_bytes)
+                && is_tight(self.used_bytes().saturating_sub(cached()), self.limit_bytes)
+    }
+
     /// Registers a cache, which is then evicted whenever another reservation would not fit beside it.
     pub fn add_cache(&self, cache: &Arc<impl MemoryCache + 'static>) {
         let cache = Arc::downgrade(cache);
@@ -236,6 +256,15 @@ impl Reservation {
     pub fn grow_unchecked(&mut self, bytes: usize) {
         self.budget.add(bytes);
         self.bytes += bytes;
+    }
+
+    /// Holds exactly `bytes` from now on, even past the limit.
+    pub fn resize_unchecked(&mut self, bytes: usize) {
+        match bytes.checked_sub(self.bytes) {
+            Some(0) => {}
+            Some(more) => self.grow_unchecked(more),
+            None => self.shrink(self.bytes - bytes),
+        }
     }
 
     /// Where it was reserved.

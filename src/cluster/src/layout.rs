@@ -173,6 +173,7 @@ impl Layouts {
         let columns = live.map(column_def).collect();
         let mut layout = TableLayout {
             columns,
+            last_column: table.columns.iter().map(|column| column.id).max(),
             vector_indexes,
             text_indexes: Vec::new(),
             keys,

@@ -37,6 +37,7 @@ mod planted;
 mod proposer;
 mod recovery;
 mod requests;
+mod row_refs;
 mod serializable;
 mod shared_serde;
 #[cfg(test)]
@@ -98,6 +99,7 @@ pub use quiver_base::TextSearchKind;
 pub use quiver_rpc::{RpcConfig, TlsConfig};
 pub use quiver_storage::SegmentSummary;
 pub use quiver_storage::objects::{redact_store_urls, redact_url, redact_urls};
+pub use row_refs::RowRefSet;
 pub use stateless::StatelessNode;
 pub use stats::{GroupStats, TableStats};
 pub use table_options::{

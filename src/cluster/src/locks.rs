@@ -3,6 +3,7 @@
 
 pub(crate) mod advisory;
 pub(crate) mod modes;
+mod packs;
 mod table;
 
 pub(crate) use modes::Mode;
@@ -16,7 +17,7 @@ use quiver_base::{DatabaseId, Error, IndexId, Reservation, Result, SqlState, Tab
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use table::{Attempt, LockTable, Owner};
+use table::{Attempt, LockTable};
 
 /// What is locked. Keys and names go by hash: a collision costs a wait, never a wrong answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -40,12 +41,22 @@ impl Resource {
     }
 }
 
+/// A set of locks of a session. A session that waits with one set waits with all of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+struct Owner {
+    session: u64,
+    set: u64,
+}
+
 /// Sessions with this bit are made up for sets without one.
 const NO_SESSION: u64 = 1 << 63;
 /// The memory of one held lock, in bytes: its slot in the table and its place in the list of its owner.
 const LOCK_BYTES: usize = 112;
 /// The most locks that are handled without letting other sessions at the table.
 const LOCKS_AT_ONCE: usize = 4_096;
+
+/// A set packs its locks whenever it has gained this many.
+const LOCKS_BEFORE_PACKING: usize = 8_192;
 
 /// All locks of a node.
 #[derive(Debug, Default)]
@@ -95,8 +106,9 @@ impl Locks {
 
     /// Lets new row versions inherit the holders and waiters of the old ones. The transaction that has replaced them calls this before
     /// it commits.
-    pub(crate) fn pass_on(&self, mut versions: impl ExactSizeIterator<Item = (RowRef, RowRef)>) {
-        while versions.len() > 0 {
+    pub(crate) fn pass_on(&self, versions: impl Iterator<Item = (RowRef, RowRef)>) {
+        let mut versions = versions.peekable();
+        while versions.peek().is_some() {
             let mut table = self.table.lock();
             versions.by_ref().take(LOCKS_AT_ONCE).for_each(|(old, new)| table.pass_on(old, new));
         }
@@ -123,6 +135,12 @@ pub(crate) struct LockSet {
 struct Held {
     /// In the order of the requests. It includes those that are still waiting or were given up, whose release does nothing.
     list: Vec<(Resource, Mode)>,
+    /// The locks before this position stay in the list, because they precede a savepoint or could not be packed.
+    packable_from: usize,
+    /// The memory of each of its packs, in bytes.
+    packs: Vec<usize>,
+    /// The number of packs that precede the last savepoint, and therefore take no further locks.
+    closed_packs: usize,
     gained: u64,
     memory: Option<Reservation>,
     /// Set when the transaction has ended, although one of its plans may still be running.
@@ -134,6 +152,22 @@ impl Held {
         self.list.push((resource, mode));
         self.gained += 1;
     }
+
+    fn bytes(&self) -> usize {
+        self.list.len() * LOCK_BYTES + self.packs.iter().sum::<usize>()
+    }
+
+    fn release_spare_memory(&mut self) {
+        let bytes = self.bytes();
+        self.memory.iter_mut().for_each(|memory| memory.shrink(memory.bytes().saturating_sub(bytes)));
+    }
+}
+
+/// The locks that a set had at some time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LockSavepoint {
+    listed: usize,
+    packs: usize,
 }
 
 /// Leaves the queue if the wait ends in any way but by getting the lock.
@@ -166,8 +200,9 @@ impl LockSet {
 
     /// Reserves the memory for more locks. A transaction may hold millions of them on keys and rows.
     pub(crate) fn reserve(&self, locks: usize) -> Result<()> {
-        let Held { list, memory: Some(memory), .. } = &mut *self.held.lock() else { return Ok(()) };
-        match ((list.len() + locks) * LOCK_BYTES).saturating_sub(memory.bytes()) {
+        let mut held = self.held.lock();
+        let (bytes, Some(memory)) = (held.bytes(), &mut held.memory) else { return Ok(()) };
+        match (bytes + locks * LOCK_BYTES).saturating_sub(memory.bytes()) {
             0 => Ok(()),
             lacking => memory.try_grow("a transaction's locks", lacking),
         }
@@ -251,6 +286,41 @@ impl LockSet {
         Ok(Grant::New(resource))
     }
 
+    /// Packs the locks on rows and keys that were taken since the last savepoint, if they are many. From then on, only a rollback or
+    /// the end of the set releases them.
+    pub(crate) fn pack_if_many(&self) {
+        let held = &mut *self.held.lock();
+        if held.list.len() < held.packable_from + LOCKS_BEFORE_PACKING {
+            return;
+        }
+        held.packs.resize(held.closed_packs + 1, 0);
+        for locks in held.list.split_off(held.packable_from).chunks(LOCKS_AT_ONCE) {
+            held.packs[held.closed_packs] +=
+                self.locks.table.lock().pack((self.owner, held.closed_packs), locks, &mut held.list);
+        }
+        held.packable_from = held.list.len();
+        held.release_spare_memory();
+    }
+
+    pub(crate) fn savepoint(&self) -> LockSavepoint {
+        let held = &mut *self.held.lock();
+        (held.packable_from, held.closed_packs) = (held.list.len(), held.packs.len());
+        LockSavepoint { listed: held.list.len(), packs: held.packs.len() }
+    }
+
+    /// Releases the locks that were taken after a savepoint.
+    pub(crate) fn rollback_to(&self, savepoint: LockSavepoint) {
+        let held = &mut *self.held.lock();
+        self.release_all(&held.list.split_off(savepoint.listed.min(held.list.len())));
+        if held.packs.len() > savepoint.packs {
+            let packs = self.locks.table.lock().remove_packs(self.owner, savepoint.packs);
+            packs.iter().for_each(|pack| self.release_all(&pack.unpacked));
+            held.packs.truncate(savepoint.packs);
+        }
+        (held.packable_from, held.closed_packs) = (held.list.len(), held.packs.len());
+        held.release_spare_memory();
+    }
+
     /// The position of the next lock, for [`LockSet::release_since`].
     pub(crate) fn mark(&self) -> usize {
         self.held.lock().list.len()
@@ -258,14 +328,11 @@ impl LockSet {
 
     /// Releases some of the locks that were taken after a mark.
     pub(crate) fn release_since(&self, mark: usize, is_done_with: impl Fn(Resource, Mode) -> bool) {
-        let Held { list, memory, .. } = &mut *self.held.lock();
-        let since = mark.min(list.len())..;
-        self.release_all(
-            &list.extract_if(since, |(resource, mode)| is_done_with(*resource, *mode)).collect::<Vec<_>>(),
-        );
-        if let Some(memory) = memory {
-            memory.shrink(memory.bytes().saturating_sub(list.len() * LOCK_BYTES));
-        }
+        let held = &mut *self.held.lock();
+        let since = mark.min(held.list.len())..;
+        let done = held.list.extract_if(since, |(resource, mode)| is_done_with(*resource, *mode));
+        self.release_all(&done.collect::<Vec<_>>());
+        held.release_spare_memory();
     }
 
     fn release_all(&self, locks: &[(Resource, Mode)]) {
@@ -307,7 +374,7 @@ impl LockSet {
         self.held.lock().gained
     }
 
-    /// Whether it holds the resource at least so strongly.
+    /// Whether it holds the resource at least so strongly. Packed locks are not looked at.
     pub(crate) fn holds(&self, resource: Resource, mode: Mode) -> bool {
         let table = self.locks.table.lock();
         table.holds(self.owner, table.resolve(resource), mode)
@@ -316,8 +383,7 @@ impl LockSet {
 
 impl Drop for LockSet {
     fn drop(&mut self) {
-        let list = std::mem::take(&mut self.held.get_mut().list);
-        self.release_all(&list);
+        self.rollback_to(LockSavepoint { listed: 0, packs: 0 });
     }
 }
 

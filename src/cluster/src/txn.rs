@@ -29,6 +29,7 @@ use crate::cluster::Cluster;
 use crate::cuts::{Cut, Reads};
 use crate::data::{DataGroup, FIRST_TEMPORARY_SHARD};
 use crate::leases::Lease;
+use crate::locks::LockSavepoint;
 use crate::serializable::Footprint;
 use crate::txn::read::SnapshotSource;
 use crate::{Catalog, CatalogEdit, Database, ReadView, Table};
@@ -181,7 +182,7 @@ struct Mark {
     writes: usize,
     edits: usize,
     undoable: usize,
-    locks: usize,
+    locks: LockSavepoint,
 }
 
 /// A list of actions that a session keeps for its transaction, and that a rollback to a savepoint shortens.
@@ -192,8 +193,8 @@ pub trait Undoable: Send + Sync + std::fmt::Debug {
     fn truncate(&self, position: usize);
 }
 
-/// What remembering one ended row and its successor costs, in bytes.
-const DELETE_BYTES: usize = 64;
+/// The memory of one row in the set of those that the transaction has ended, in bytes.
+const DELETE_BYTES: usize = 20;
 
 impl Txn {
     pub(crate) fn new(cluster: Arc<Cluster>, database_id: DatabaseId, options: TxnOptions) -> Txn {
@@ -478,7 +479,7 @@ impl Txn {
     /// A point to come back to.
     pub fn savepoint(&mut self) -> Savepoint {
         let undoable = self.undoable.as_ref().map_or(0, |actions| actions.position());
-        let (writes, edits, locks) = (self.buffer.position(), self.edits.len(), self.locks.set.mark());
+        let (writes, edits, locks) = (self.buffer.position(), self.edits.len(), self.locks.set.savepoint());
         self.savepoints.push(Mark { writes, edits, undoable, locks });
         Savepoint(self.savepoints.len() - 1)
     }
@@ -498,7 +499,7 @@ impl Txn {
         }
         // A reader shares the locks of the transaction that it was made from.
         if !self.is_reader {
-            self.locks.set.release_since(mark.locks, |_, _| true);
+            self.locks.set.rollback_to(mark.locks);
         }
     }
 

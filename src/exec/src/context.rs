@@ -8,7 +8,7 @@ use crate::shared_rows::SharedRows;
 use arrow::record_batch::RecordBatch;
 use datafusion::execution::TaskContext;
 use datafusion::prelude::SessionConfig;
-use quiver_base::{Error, IndexId, Result, SqlState};
+use quiver_base::{DiskSpace, Error, IndexId, Result, RowStore, SqlState, TemporaryFiles};
 use quiver_cluster::{Catalog, FragmentInput, QueryNodes, ReadView, SpreadMode, Table, Usage};
 use quiver_storage::{Snapshot, TableLayout};
 use quiver_types::to_datafusion;
@@ -68,6 +68,10 @@ pub trait SessionInputs: Send + Sync + fmt::Debug {
     fn recheck(&self) -> Option<RecheckSettings> {
         None
     }
+    /// The session's temporary files on a disk.
+    fn temporary_files(&self, _disk: &Arc<DiskSpace>) -> Option<TemporaryFiles> {
+        None
+    }
     /// When the session wants merge joins.
     fn merge_joins(&self) -> MergeJoins {
         MergeJoins::default()
@@ -112,6 +116,10 @@ pub(crate) trait Statement: Send + Sync + fmt::Debug {
     }
     /// The query nodes, if there are any, and which searches are spread over them.
     fn query_nodes(&self) -> Option<(&QueryNodes, SpreadMode)> {
+        None
+    }
+    /// A plan fragment has none.
+    fn temporary_files(&self) -> Option<TemporaryFiles> {
         None
     }
     fn is_cancelled(&self) -> bool;
@@ -165,6 +173,10 @@ impl Statement for QueryContext {
 
     fn merge_joins(&self) -> MergeJoins {
         self.session_inputs.merge_joins()
+    }
+
+    fn temporary_files(&self) -> Option<TemporaryFiles> {
+        self.session_inputs.temporary_files(self.view.disk())
     }
 
     fn query_nodes(&self) -> Option<(&QueryNodes, SpreadMode)> {
@@ -261,6 +273,12 @@ pub(crate) fn with_context(task: &TaskContext, context: QueryContext) -> Arc<Tas
         Default::default(),
         task.runtime_env(),
     ))
+}
+
+/// A store for an operator's rows, which go to a temporary file if they are many and the statement has such files.
+pub(crate) fn row_store(task: &TaskContext, what: &'static str) -> RowStore {
+    let files = statement(task.session_config()).and_then(|statement| statement.temporary_files());
+    RowStore::new(&crate::memory::budget_of(task.memory_pool()), what, files)
 }
 
 /// The statement that a task runs for.

@@ -9,10 +9,12 @@ use crate::optimizer::interruptible::Interruptible;
 use crate::optimizer::physical_passes::PhysicalRules;
 use crate::optimizer::query_planner::EngineQueryPlanner;
 use crate::optimizer::rules;
+use crate::plan_nodes::Plan;
 use crate::search::with_bound_scores;
 use crate::settings::RuleSet;
 use crate::short_circuit::lowered_expr;
 use crate::simplify::Simplifier;
+use crate::spill;
 use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::DFSchema;
@@ -42,6 +44,7 @@ pub struct Engine {
     basic_template: Arc<SessionState>,
     /// The same rules and options, with all functions.
     functions: Arc<SessionState>,
+    /// The pool of the statements that have temporary files. The templates have another one on the same budget.
     pool: Arc<BudgetPool>,
 }
 
@@ -53,8 +56,8 @@ impl Engine {
         cancel::hand_on_interrupts();
         let steady = steady(&memory, pgvector::sized::all(&memory));
         let memory_limit_bytes = memory.limit_bytes();
-        let pool = Arc::new(BudgetPool::new(memory));
-        let runtime = runtime(pool.clone())?;
+        let runtime = runtime(Arc::new(BudgetPool::new(memory.clone(), false)))?;
+        let pool = Arc::new(BudgetPool::new(memory, true));
         let [template, basic_template] = [RuleSet::All, RuleSet::Basic].map(|set| {
             SessionStateBuilder::new()
                 .with_config(config())
@@ -85,11 +88,6 @@ impl Engine {
         }
         let [template, basic_template, functions] = [template, basic_template, functions].map(Arc::new);
         Ok(Arc::new(Engine { template, basic_template, functions, pool }))
-    }
-
-    /// The refusal of memory that has led to an error, if the error itself does not name the limit.
-    pub fn refusal_behind(&self, error: &Error) -> Option<Error> {
-        self.pool.refusal_behind(error)
     }
 
     /// A session state for one statement: rules installed, `context` attached.
@@ -131,14 +129,20 @@ impl Engine {
         with_bound_scores(plan, state, &compile).map_err(from_datafusion)
     }
 
-    /// Moves the joins, aggregates and sorts over a plan's large scans to the statement's query nodes. The result runs once.
-    pub fn spread(
+    /// Makes the choices that hold for one run of a plan: its parts for the statement's query nodes, and the operators that may spill.
+    pub fn for_one_run(
         &self,
         state: &SessionState,
         plan: Arc<dyn ExecutionPlan>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let Some(context) = state.config().get_extension::<QueryContext>() else { return Ok(plan) };
-        crate::distributed::spread(self, plan, &context).map_err(from_datafusion)
+        self.fitted(plan, &context).map_err(from_datafusion)
+    }
+
+    /// See [`Engine::for_one_run`].
+    pub(crate) fn fitted(&self, plan: Plan, context: &Arc<QueryContext>) -> datafusion::error::Result<Plan> {
+        let plan = crate::distributed::spread(self, plan, context)?;
+        Ok(spill::within_memory(plan, self.memory().least_limit_bytes())?.data)
     }
 
     /// Runs a physical plan as one stream.
@@ -147,7 +151,33 @@ impl Engine {
         state: &SessionState,
         plan: Arc<dyn ExecutionPlan>,
     ) -> Result<SendableRecordBatchStream> {
-        execute_stream(plan, state.task_ctx()).map_err(from_datafusion)
+        self.stream(plan, TaskContext::from(state)).map_err(from_datafusion)
+    }
+
+    /// Runs a plan with batches that suit the memory limit, and with the temporary files of its statement.
+    pub(crate) fn stream(
+        &self,
+        plan: Plan,
+        task: TaskContext,
+    ) -> datafusion::error::Result<SendableRecordBatchStream> {
+        let Some(context) = task.session_config().get_extension::<QueryContext>() else {
+            return execute_stream(plan, Arc::new(task));
+        };
+        let tasks = task.session_config().target_partitions();
+        let task = match spill::batch_rows(&plan, self.memory().least_limit_bytes(), tasks) {
+            BATCH_ROWS => task,
+            rows => {
+                let config = task.session_config().clone().with_batch_size(rows);
+                task.with_session_config(config)
+            }
+        };
+        // The runtime can outlive the statement within its shared results, so it must not keep the context.
+        let (disk, inputs) = (context.view.disk().clone(), context.session_inputs.clone());
+        let disk_manager =
+            Arc::new(spill::files::disk_manager(Box::new(move || inputs.temporary_files(&disk)))?);
+        let runtime =
+            RuntimeEnv { memory_pool: self.pool.clone(), disk_manager, ..RuntimeEnv::clone(self.runtime()) };
+        execute_stream(plan, Arc::new(task.with_runtime(Arc::new(runtime))))
     }
 
     /// A state that knows all functions by name.
@@ -166,11 +196,11 @@ impl Engine {
     }
 
     /// What a plan runs with that was made for an earlier statement: the state without what only planning needs.
-    pub(crate) fn task(&self, context: Arc<impl Statement + 'static>) -> Arc<TaskContext> {
+    pub(crate) fn task(&self, context: Arc<impl Statement + 'static>) -> TaskContext {
         let mut config = self.template.config().clone();
         config.set_extension(context);
         let (session, runtime) = (self.template.session_id().to_owned(), self.template.runtime_env().clone());
-        Arc::new(TaskContext::new(
+        TaskContext::new(
             None,
             session,
             config,
@@ -179,7 +209,7 @@ impl Engine {
             Default::default(),
             Default::default(),
             runtime,
-        ))
+        )
     }
 
     /// An expression ready to evaluate over batches of `schema`, in this statement and later ones, with types coerced. Simplified as a
@@ -238,6 +268,8 @@ fn config() -> SessionConfig {
     // What reads a subquery, a view or a WITH query takes its rows in the order that it has.
     options.sql_parser.enable_subquery_sort_elimination = false;
     options.execution.collect_statistics = false;
+    // The pool makes a sort spill while there is still room for its merge.
+    options.execution.sort_spill_reservation_bytes = 0;
     // A few rows, as of a look-up by key, are not worth a task a processor.
     options.execution.use_row_number_estimates_to_optimize_partitioning = true;
     // Rows that come in an order stay in it: `INSERT … SELECT` numbers them so.

@@ -10,6 +10,7 @@
 //! | `inline` | The executor for plans that are too short to be worth a task |
 //! | `index_plans` | Rules that let sorts, limits and aggregates use indexes |
 //! | `joins` | The order, the sides and the methods of joins |
+//! | `spill` | Temporary files, and the operators that use them when memory is short |
 //! | `search` | Vector searches, BM25 searches and rank fusion |
 //! | `effects` | Row locks, and the queries and functions that must run once and only on demand |
 //! | `operators` | General physical operators that DataFusion lacks |
@@ -48,6 +49,7 @@ mod settings;
 mod shared_rows;
 mod short_circuit;
 mod simplify;
+mod spill;
 mod system;
 #[cfg(test)]
 mod testing;

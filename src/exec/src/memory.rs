@@ -1,33 +1,84 @@
-//! DataFusion's memory pool, which draws on the memory budget of the process.
+//! DataFusion's memory pool, which draws on the memory budget of the process and tells large operators when to spill.
 
-use datafusion::error::Result;
+use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation};
+use hashbrown::HashMap;
 use parking_lot::Mutex;
-use quiver_base::{Error, MemoryBudget, Reservation, SqlState};
+use quiver_base::{MemoryBudget, Reservation};
 use std::fmt;
 use std::sync::Arc;
+
+/// The operators that can spill get this share of the limit together.
+const SPILLING_SHARE: usize = 2;
+/// An operator below this share of the limit spills only if no memory is left at all. Its files would be too small to be of use.
+const SMALL_SHARE: usize = 64;
 
 /// All queries' memory, as one reservation that grows and shrinks.
 #[derive(Debug)]
 pub(crate) struct BudgetPool {
     pub(crate) budget: Arc<MemoryBudget>,
-    held: Mutex<Reservation>,
-    last_refusal: Mutex<Option<Error>>,
+    /// Whether its statements have temporary files.
+    may_spill: bool,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    held: Reservation,
+    /// The operators that can spill and hold some memory, by their ids.
+    spilling: HashMap<usize, Spiller>,
+    spilling_bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct Spiller {
+    bytes: usize,
+    /// The size at which it was told to spill, or 0 once it has done so. It may take a quarter more meanwhile, because it fails if the
+    /// memory for sorting its rows is refused.
+    told_at: usize,
 }
 
 impl BudgetPool {
-    pub(crate) fn new(budget: Arc<MemoryBudget>) -> Self {
-        let held = Mutex::new(budget.empty());
-        BudgetPool { budget, held, last_refusal: Mutex::default() }
+    pub(crate) fn new(budget: Arc<MemoryBudget>, may_spill: bool) -> Self {
+        let state = State { held: budget.empty(), spilling: HashMap::new(), spilling_bytes: 0 };
+        BudgetPool { budget, may_spill, state: Mutex::new(state) }
     }
 
-    /// A sort drops a refusal, tries to spill, and reports only that it cannot. For such an error this returns the pool's last refusal, which
-    /// names the limit that was reached.
-    pub(crate) fn refusal_behind(&self, error: &Error) -> Option<Error> {
-        let is_spill = error.state() == SqlState::OUT_OF_MEMORY
-            && error.detail().is_some_and(|detail| detail.contains("DiskManager is disabled"));
-        is_spill.then(|| self.last_refusal.lock().clone()).flatten()
+    /// The id of a reservation's operator, if that can spill.
+    fn spiller(&self, reservation: &MemoryReservation) -> Option<usize> {
+        (self.may_spill && reservation.consumer().can_spill()).then(|| reservation.consumer().id())
     }
+
+    /// When memory is short, the operators that hold more than the average spill first.
+    fn should_spill(&self, state: &mut State, spiller: usize, additional: usize) -> bool {
+        let (limit, all) = (self.budget.least_limit_bytes(), state.spilling_bytes + additional);
+        let average = all / state.spilling.len().max(1);
+        let Some(own) = state.spilling.get_mut(&spiller) else { return false };
+        let wanted = own.bytes + additional;
+        let should_spill = wanted > (limit / SMALL_SHARE).max(own.told_at + own.told_at / 4)
+            && wanted >= average
+            && (all > limit / SPILLING_SHARE || self.budget.is_tight_with(additional));
+        if should_spill && own.told_at == 0 {
+            own.told_at = wanted;
+        }
+        should_spill
+    }
+}
+
+impl State {
+    fn count(&mut self, spiller: Option<usize>, change: impl Fn(usize) -> usize) {
+        let Some(spiller) = spiller else { return };
+        self.spilling_bytes = change(self.spilling_bytes);
+        let Spiller { bytes, told_at } = self.spilling.remove(&spiller).unwrap_or_default();
+        let bytes = change(bytes);
+        let told_at = if bytes < told_at / 4 { 0 } else { told_at };
+        self.spilling.extend((bytes > 0).then_some((spiller, Spiller { bytes, told_at })));
+    }
+}
+
+/// The budget behind a pool.
+pub(crate) fn budget_of(pool: &Arc<dyn MemoryPool>) -> Arc<MemoryBudget> {
+    pool.downcast_ref::<BudgetPool>().map_or_else(MemoryBudget::unlimited, |it| it.budget.clone())
 }
 
 impl fmt::Display for BudgetPool {
@@ -41,28 +92,40 @@ impl MemoryPool for BudgetPool {
         "budget"
     }
 
-    fn grow(&self, _reservation: &MemoryReservation, additional: usize) {
-        self.held.lock().grow_unchecked(additional);
+    fn grow(&self, reservation: &MemoryReservation, additional: usize) {
+        let mut state = self.state.lock();
+        state.held.grow_unchecked(additional);
+        state.count(self.spiller(reservation), |bytes| bytes + additional);
     }
 
-    fn shrink(&self, _reservation: &MemoryReservation, shrink: usize) {
-        self.held.lock().shrink(shrink);
+    fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
+        let mut state = self.state.lock();
+        state.held.shrink(shrink);
+        state.count(self.spiller(reservation), |bytes| bytes.saturating_sub(shrink));
     }
 
+    /// Operators answer `ResourcesExhausted` by spilling. The others get the budget's own error, which names the limit.
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
-        self.held
-            .lock()
-            .try_grow(reservation.consumer().name(), additional)
-            .inspect_err(|refusal| *self.last_refusal.lock() = Some(refusal.clone()))
-            // Not ResourcesExhausted: operators answer that by spilling, and there is nowhere to spill to.
-            .map_err(quiver_types::to_datafusion)
+        let (mut state, spiller) = (self.state.lock(), self.spiller(reservation));
+        let name = reservation.consumer().name();
+        if reservation.size() > 0 && spiller.is_some_and(|it| self.should_spill(&mut state, it, additional)) {
+            return Err(DataFusionError::ResourcesExhausted(format!(
+                "{name} has used its share of the memory."
+            )));
+        }
+        state.held.try_grow(name, additional).map_err(|refusal| match spiller {
+            Some(_) => DataFusionError::ResourcesExhausted(refusal.detail().unwrap_or_default().to_owned()),
+            None => quiver_types::to_datafusion(refusal),
+        })?;
+        state.count(spiller, |bytes| bytes + additional);
+        Ok(())
     }
 
     fn reserved(&self) -> usize {
-        self.held.lock().bytes()
+        self.state.lock().held.bytes()
     }
 
     fn memory_limit(&self) -> MemoryLimit {
-        MemoryLimit::Finite(self.budget.limit_bytes())
+        MemoryLimit::Finite(self.budget.least_limit_bytes())
     }
 }

@@ -33,6 +33,8 @@ pub(crate) type Expression = Arc<dyn PhysicalExpr>;
 /// The names of two nodes of `effects`, in logical and in physical plans, by which the modules below it know them.
 pub(crate) const LOCK_ROWS: &str = "LockRows";
 pub(crate) const SHARED_QUERY: &str = "SharedQuery";
+/// The name of the hash join of `spill`.
+pub(crate) const SPILLING_JOIN: &str = "SpillingJoinExec";
 
 /// The properties of one operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +83,7 @@ impl Node {
             "UnorderedExec" => plain(Role::Passes),
             "AppendExec" => plain(Role::Moves),
             "IndexJoinExec" => plain(Role::Joins),
+            SPILLING_JOIN => Node { is_reusable: false, ..plain(Role::Joins) },
             LOCK_ROWS | SHARED_QUERY | "RowByRowExec" => plain(Role::Other),
             "Bm25TopKExec"
             | "CollectionScanExec"

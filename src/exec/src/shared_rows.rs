@@ -4,10 +4,10 @@ use arrow::record_batch::RecordBatch;
 use datafusion::common::exec_datafusion_err;
 use datafusion::error::Result;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use futures::TryStreamExt;
 use parking_lot::Mutex;
-use quiver_base::batch_bytes;
+use quiver_base::RowStore;
+use quiver_types::to_datafusion;
 use std::sync::{Arc, Weak};
 
 /// A result, or `None` if its query has not begun. One reader at a time pulls further rows.
@@ -61,46 +61,20 @@ impl SharedRows {
 
 /// The rows that a query has returned so far.
 pub(crate) struct SharedResult {
-    batches: Vec<RecordBatch>,
-    rest: Option<SendableRecordBatchStream>,
-    memory: MemoryReservation,
+    pub(crate) batches: RowStore,
+    /// `None` once the query has ended.
+    pub(crate) rest: Option<SendableRecordBatchStream>,
 }
 
 impl SharedResult {
-    fn new(
-        batches: Vec<RecordBatch>,
-        rest: Option<SendableRecordBatchStream>,
-        pool: &Arc<dyn MemoryPool>,
-    ) -> SharedResult {
-        SharedResult { batches, rest, memory: MemoryConsumer::new("rows of a WITH query").register(pool) }
-    }
-
-    pub(crate) fn of_stream(rows: SendableRecordBatchStream, pool: &Arc<dyn MemoryPool>) -> SharedResult {
-        SharedResult::new(Vec::new(), Some(rows), pool)
-    }
-
-    pub(crate) fn of_rows(rows: Vec<RecordBatch>, pool: &Arc<dyn MemoryPool>) -> Result<SharedResult> {
-        let result = SharedResult::new(rows, None, pool);
-        result.memory.try_grow(result.batches.iter().map(batch_bytes).sum())?;
-        Ok(result)
-    }
-
-    /// All rows, if the query has ended.
-    pub(crate) fn complete(&self) -> Option<&[RecordBatch]> {
-        self.rest.is_none().then_some(&self.batches)
-    }
-
     /// The batch at a position, which is at most one beyond those that are known.
-    pub(crate) async fn batch(&mut self, position: usize) -> Result<Option<&RecordBatch>> {
+    pub(crate) async fn batch(&mut self, position: usize) -> Result<Option<RecordBatch>> {
         if let Some(rest) = self.rest.as_mut().filter(|_| position == self.batches.len()) {
             match rest.try_next().await? {
-                Some(batch) => {
-                    self.memory.try_grow(batch_bytes(&batch))?;
-                    self.batches.push(batch);
-                }
+                Some(batch) => self.batches.push(batch).map_err(to_datafusion)?,
                 None => self.rest = None,
             }
         }
-        Ok(self.batches.get(position))
+        (position < self.batches.len()).then(|| self.batches.get(position).map_err(to_datafusion)).transpose()
     }
 }

@@ -44,22 +44,24 @@ unsafe impl GlobalAlloc for Allocator {
     }
 }
 
-const TRIM_EVERY: Duration = Duration::from_secs(10);
+/// Freed memory is kept for a millisecond for each of these bytes of the memory limit, so that it stays a small part of the limit.
+const LIMIT_BYTES_PER_MS: usize = 400_000;
+const TRIM_EVERY_MS_MAX: usize = 10_000;
 
 /// mimalloc's `mi_option_purge_delay`, in milliseconds, for which its crate has no name.
 const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
 
-/// Gives freed memory back every few seconds, for as long as the process lives. The allocator does so only where memory is asked for
+/// Gives freed memory back at intervals, for as long as the process lives. The allocator does so only where memory is asked for
 /// again: an idle server would keep what its start, a load or an index build had used. The allocator's own purge is put off:
 /// while rows arrive, it would give back memory that the system then has to clear anew.
-pub(crate) fn trim_in_background() -> Result<()> {
+pub(crate) fn trim_in_background(memory_limit_bytes: usize) -> Result<()> {
+    let every =
+        Duration::from_millis((memory_limit_bytes / LIMIT_BYTES_PER_MS).min(TRIM_EVERY_MS_MAX) as u64);
     // SAFETY: sets a number, unless the environment has.
-    unsafe {
-        libmimalloc_sys::mi_option_set_default(PURGE_DELAY, 2 * TRIM_EVERY.as_millis() as libc::c_long)
-    };
-    let trim = || {
+    unsafe { libmimalloc_sys::mi_option_set_default(PURGE_DELAY, 2 * every.as_millis() as libc::c_long) };
+    let trim = move || {
         loop {
-            thread::sleep(TRIM_EVERY);
+            thread::sleep(every);
             // SAFETY: may be called at any time from any thread.
             unsafe { libmimalloc_sys::mi_collect(true) };
         }

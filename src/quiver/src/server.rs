@@ -148,7 +148,8 @@ pub(crate) fn cluster_config(config: &Config, memory: Arc<MemoryBudget>) -> Clus
         cache_bytes_max: config.cache_bytes,
         memory,
         storage: StorageOptions {
-            memtable_bytes_max: config.memtable_bytes,
+            // Several shards fill their memtables at once, and go on while they are flushed.
+            memtable_bytes_max: config.memtable_bytes.min(config.memory_limit_bytes / 8),
             column_cache_bytes: config.memory_limit_bytes / 8,
             range_cache_bytes: config.memory_limit_bytes / 8,
             cold_bytes_min: config.cold_bytes as u64,

@@ -137,10 +137,11 @@ const WORDS: [&str; 4] = [
 pub struct StyleMark(Style);
 
 /// What a session of a superuser alone may set.
-const SUPERUSER_ONLY: [&str; 8] = [
+const SUPERUSER_ONLY: [&str; 9] = [
     "quiver.audit_log",
     "quiver.recall_cpu_budget",
     "session_replication_role",
+    "temp_file_limit",
     "log_duration",
     "log_min_duration_sample",
     "log_min_duration_statement",

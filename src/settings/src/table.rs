@@ -298,6 +298,12 @@ const WITH_EFFECT: &[Definition] = &[
     works("tcp_keepalives_idle", seconds(), "0", "Time between issuing TCP keepalives."),
     works("tcp_keepalives_interval", seconds(), "0", "Time between TCP keepalive retransmits."),
     works("tcp_user_timeout", ms(0), "0", "TCP user timeout."),
+    works(
+        "temp_file_limit",
+        kb(-1),
+        "-1",
+        "Limits the total size of all temporary files used by each process.",
+    ),
     told(works(
         "TimeZone",
         Kind::Special(Special::TimeZone),

@@ -18,7 +18,7 @@ mod tests;
 pub(crate) use sink::CopyIn;
 
 use crate::dml::target_columns;
-use crate::dml::{all_rows, triggers};
+use crate::dml::{Held, all_rows, triggers};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{self, Expr, Ident, SelectItem, TableWithJoins};
 use file_options::Layout;

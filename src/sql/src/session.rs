@@ -265,8 +265,7 @@ impl Session {
         crate::audit::refusal(&self.settings, &self.info, error);
         tracing::debug!(pid = self.info.pid, state = error.state().code(), %error, "statement failed");
         self.tell(conn);
-        let refusal = self.quotas.resources.engine.refusal_behind(error);
-        backend::error(&mut conn.output.buffer, refusal.as_ref().unwrap_or(error), fatal);
+        backend::error(&mut conn.output.buffer, error, fatal);
     }
 }
 

@@ -16,6 +16,7 @@ pub(crate) use error_details::without_hidden_values;
 pub(crate) use writing::writing_command;
 
 use crate::conform::{conform, conform_stream};
+use crate::dml::Held;
 use crate::dml::{BoundChange, BoundInsert, BoundMerge};
 use crate::outcome::{Outcome, Tag};
 use crate::plan_cache::{KeptPlan, is_cacheable};
@@ -430,8 +431,10 @@ async fn run_plan(
         // The client must not be told of a row before all are locked, unless it fetches them one by one.
         Bound::Query(query) if !ctx.has_open_calls() && !plan.locked.is_empty() && ctx.cursor.is_none() => {
             let rows =
-                Box::pin(dml::locked_rows(ctx, (&query.plan, &plan.kept), (params, types), true)).await?;
-            let schema = rows.batches.first().map_or_else(|| query.schema.clone(), |it| it.schema());
+                Box::pin(dml::locked_rows(ctx, (&query.plan, &plan.kept), (params, types), true, false))
+                    .await?;
+            let schema =
+                rows.batches().next().transpose()?.map_or_else(|| query.schema.clone(), |it| it.schema());
             rows_of(query, rows.into_rows(&schema))?
         }
         Bound::Query(query) if !ctx.has_open_calls() => {

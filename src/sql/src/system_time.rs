@@ -1,6 +1,7 @@
 //! Evaluates AS OF SYSTEM TIME, and begins a transaction that sees that time.
 
 use crate::dml;
+use crate::dml::Held;
 use crate::privileges::{access, see_catalog};
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::compute::kernels::numeric::add;

@@ -90,6 +90,8 @@ pub struct KeyDef {
 pub struct TableLayout {
     /// Live columns in attnum order.
     pub columns: Vec<ColumnDef>,
+    /// The highest id that the table has given to a column, which may have been dropped since.
+    pub last_column: Option<ColumnId>,
     /// Vector indexes.
     pub vector_indexes: Vec<VectorIndexDef>,
     /// BM25 indexes.

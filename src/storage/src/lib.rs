@@ -45,11 +45,13 @@ mod run;
 mod sealed;
 mod search;
 mod segment;
+mod segment_size;
 mod shard;
 mod snapshot;
 #[cfg(test)]
 mod testing;
 mod text_index;
+mod tombstones;
 mod vectors;
 mod version;
 mod visibility;

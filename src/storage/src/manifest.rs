@@ -11,6 +11,7 @@ use crate::frame::{Format, Reader, put_block, put_u64s};
 use crate::objects::ObjectRef;
 use crate::rows::{RowBatch, put_batch, take_batch};
 use crate::sealed::Sealed;
+use crate::tombstones::Tombstones;
 use crate::version::{Staged, Version};
 use crate::{SegmentMeta, StorageEnv};
 use quiver_base::{Error, Result, RowId, ShardId, Timestamp, TxnId};
@@ -31,7 +32,7 @@ struct Facts {
     flushed_ts: Timestamp,
     max_row_id: RowId,
     segments: Vec<SegmentMeta>,
-    tombstones: Vec<(RowId, Timestamp)>,
+    tombstones: Tombstones,
     staged: Vec<StagedFacts>,
     /// The oldest timestamp at which the shard can be read. Earlier releases refuse a state that has this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -63,7 +64,7 @@ pub(crate) fn encode(shard: ShardId, version: &Version) -> Result<Vec<u8>> {
         flushed_ts: version.flushed_ts,
         max_row_id: version.max_row_id,
         segments: metas(&version.segments),
-        tombstones: version.tombstones.iter().map(|(row, ts)| (*row, *ts)).collect(),
+        tombstones: version.tombstones.clone(),
         staged: version.staged.iter().map(staged_facts).collect(),
         horizon: stored_horizon(shard, version),
     };
@@ -136,9 +137,7 @@ pub(crate) fn decode(env: &Arc<StorageEnv>, bytes: &[u8]) -> Result<(ShardId, Ve
         version.staged.insert(staged.txn, restored);
     }
     reader.end()?;
-    let mut tombstones = facts.tombstones;
-    tombstones.sort_unstable_by_key(|(row, ts)| (*ts, *row));
-    tombstones.into_iter().for_each(|(row, ts)| version.delete(row, ts));
+    facts.tombstones.in_commit_order().for_each(|(row, ts)| version.delete(row, ts));
     Ok((facts.shard, version))
 }
 

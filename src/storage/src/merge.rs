@@ -4,6 +4,7 @@
 mod grouping;
 
 use crate::job::JobControl;
+use crate::segment_size::{read_rows_max, segment_rows_max};
 use crate::snapshot::interleave_batches;
 use crate::snapshot::part::Part;
 use crate::visibility::Alive;
@@ -23,7 +24,7 @@ const SCATTERED_ROWS: usize = 256;
 /// Runs of rows from one part are written separately if they have this length on average.
 const RUN_ROWS_MIN: usize = 128;
 
-/// Writes the rows of `parts` that were not deleted by `as_of`. `None` if there are none.
+/// Writes the rows of `parts` that were not deleted by `as_of`, as several segments of equal size if they are too many for one.
 pub(crate) fn write_rows(
     env: &Arc<StorageEnv>,
     shard: ShardId,
@@ -31,11 +32,12 @@ pub(crate) fn write_rows(
     parts: &[Part],
     as_of: Timestamp,
     control: &JobControl,
-) -> Result<Option<SegmentMeta>> {
-    let mut order = surviving_rows(env, parts, as_of)?;
+) -> Result<Vec<SegmentMeta>> {
+    let mut order = surviving_rows(parts, as_of)?;
+    let _memory = env.memory.reserve_unchecked(size_of_val(order.as_slice()));
     control.total_rows.fetch_add(order.len() as u64, Ordering::Relaxed);
     if order.is_empty() {
-        return Ok(None);
+        return Ok(Vec::new());
     }
     if let Some(column) = layout.partition_key {
         grouping::group_by_key(env, layout, column, parts, &mut order)?;
@@ -43,16 +45,22 @@ pub(crate) fn write_rows(
     let layout = with_columns_of(layout, parts)?;
     let columns: Vec<ColumnId> = layout.columns.iter().map(|column| column.id).collect();
     let born = parts.iter().map(Part::commit_ts).collect::<Result<Vec<_>>>()?;
-    let mut writer = SegmentWriter::new(env, shard, new_segment_id(), &layout)?;
-    for rows in order.chunks(env.options.row_group_rows.max(1)).flat_map(long_runs) {
-        let batch = read_rows(&layout, &columns, parts, rows)?;
-        let ids: Vec<RowId> = rows.iter().map(|(id, ..)| *id).collect();
-        let ts: Vec<Timestamp> =
-            rows.iter().map(|(_, part, row)| born[*part as usize][*row as usize]).collect();
-        writer.append(&batch, &ids, &ts)?;
-        control.advance(rows.len())?;
-    }
-    Ok(Some(writer.finish()?))
+    let frees_memory = parts.iter().all(|part| matches!(part, Part::Memory(_)));
+    let memory = if frees_memory { env.memory.with_overdraft() } else { env.memory.clone() };
+    let write = |order: &[Source]| {
+        let mut writer = SegmentWriter::new(env, &memory, shard, new_segment_id(), &layout)?;
+        for rows in order.chunks(read_rows_max(env, &layout)).flat_map(long_runs) {
+            let batch = read_rows(&layout, &columns, parts, rows)?;
+            let ids: Vec<RowId> = rows.iter().map(|(id, ..)| *id).collect();
+            let ts: Vec<Timestamp> =
+                rows.iter().map(|(_, part, row)| born[*part as usize][*row as usize]).collect();
+            writer.append(&batch, &ids, &ts)?;
+            control.advance(rows.len())?;
+        }
+        writer.finish()
+    };
+    let segments = order.len().div_ceil(segment_rows_max(env, &layout));
+    order.chunks(order.len().div_ceil(segments)).map(write).collect()
 }
 
 /// Cuts rows where their part changes, so that they need not be copied into one batch. They stay together if the runs would be short.
@@ -61,10 +69,9 @@ fn long_runs(rows: &[Source]) -> Vec<&[Source]> {
     if runs().count() * RUN_ROWS_MIN <= rows.len() { runs().collect() } else { vec![rows] }
 }
 
-fn surviving_rows(env: &StorageEnv, parts: &[Part], as_of: Timestamp) -> Result<Vec<Source>> {
+fn surviving_rows(parts: &[Part], as_of: Timestamp) -> Result<Vec<Source>> {
     let alive = parts.iter().map(|part| part.survivors(as_of)).collect::<Result<Vec<Alive>>>()?;
     let total: usize = alive.iter().map(|alive| alive.len() as usize).sum();
-    let _memory = env.memory.reserve_unchecked(total * size_of::<Source>());
     let mut order = Vec::with_capacity(total);
     for (at, (part, alive)) in parts.iter().zip(&alive).enumerate() {
         let ids = part.row_id_range(0..part.rows());
@@ -159,11 +166,10 @@ fn with_columns_of(layout: &TableLayout, parts: &[Part]) -> Result<TableLayout> 
     Ok(wide)
 }
 
-/// Columns that a part has and the layout does not know yet: ids rise, so they are greater than all that it knows. (So is that
-/// of the last column when it was dropped: its data is kept until a younger one comes.) Parts that differ in them are not
-/// merged: rows without the column may have a missing value that only a newer layout knows.
+/// Columns that a part has and the layout does not know yet: ids rise, so they are greater than all that it knows. Parts that
+/// differ in them are not merged: rows without the column may have a missing value that only a newer layout knows.
 pub(crate) fn unknown_columns(layout: &TableLayout, part: &Part) -> Vec<ColumnId> {
-    let newest = layout.columns.iter().map(|column| column.id).max();
+    let newest = layout.columns.iter().map(|column| column.id).max().max(layout.last_column);
     let is_unknown = |id: &ColumnId| newest.is_none_or(|newest| *id > newest);
     match part {
         Part::Memory(rows) => rows.chunk.fields().map(|(id, _)| id).filter(is_unknown).collect(),

@@ -7,6 +7,7 @@ use crate::run::{
     wanted_texts,
 };
 use crate::sealed::Sealed;
+use crate::segment_size::{SEGMENT_BYTES_MAX, segment_rows_max};
 use crate::snapshot::part::Part;
 use crate::version::Version;
 use crate::{StorageEnv, TableLayout};
@@ -112,6 +113,7 @@ impl Policy<'_> {
         self.flush()
             .or_else(|| self.spill())
             .or_else(|| self.link())
+            .or_else(|| self.split())
             .or_else(graph_first)
             .or_else(|| self.merge())
             .or_else(|| self.rewrite())
@@ -199,7 +201,7 @@ impl Policy<'_> {
             alike.entry(unknown).or_default().push(sealed);
         }
         alike.values_mut().for_each(|list| list.sort_by_key(|sealed| self.written_rows(sealed)));
-        let rows_max = self.env.options.segment_rows_max as u64;
+        let rows_max = segment_rows_max(self.env, self.layout) as u64;
         let small =
             Wanted { rows_min: 0, rows_max: SMALL_MERGE_ROWS.min(rows_max), ratio: None, count: FAN_IN_MIN };
         let any = Wanted { rows_max, ..small };
@@ -249,7 +251,7 @@ impl Policy<'_> {
                 Pace::Awaited => self.env.objects.has_room_for_merge(written_bytes),
                 _ => self.env.objects.has_room_beside_reserve(written_bytes),
             };
-            (similar || is_tiny) && rows <= wanted.rows_max && has_room
+            (similar || is_tiny) && rows <= wanted.rows_max && written_bytes <= SEGMENT_BYTES_MAX && has_room
         });
         fits.map(|(_, sealed)| sealed.meta().id).collect()
     }
@@ -308,6 +310,18 @@ impl Policy<'_> {
                 && self.env.objects.has_room_beside_reserve(self.written_bytes(sealed))
         };
         let sealed = self.free_segments().filter(may_run).find(|sealed| dead(sealed) || ungrouped(sealed))?;
+        self.job(JobKind::Compact, JobInput::Segments(vec![sealed.meta().id]))
+    }
+
+    /// A segment that needs a graph is written as several if it is far too large for a build. An earlier release or a node with more
+    /// memory may have made it.
+    fn split(&self) -> Option<Job> {
+        let rows_max = segment_rows_max(self.env, self.layout) / 2 * 3;
+        let sealed = self.free_segments().find(|sealed| {
+            sealed.meta().rows as usize > rows_max
+                && !wanted_graphs(self.env, self.layout, sealed).is_empty()
+                && self.env.objects.has_room_for_merge(self.written_bytes(sealed))
+        })?;
         self.job(JobKind::Compact, JobInput::Segments(vec![sealed.meta().id]))
     }
 

@@ -278,7 +278,7 @@ impl Version {
         self.horizon = self.horizon.max(as_of);
         let (old, newer): (Vec<_>, Vec<_>) = deleted.into_iter().partition(|(_, ts)| *ts <= as_of);
         for (row, _) in old {
-            self.tombstones.remove(&row);
+            self.tombstones.remove(row);
         }
         newer
     }

@@ -93,21 +93,19 @@ impl Run<'_> {
         Ok(Change::Spill { txn, from, to: from + staged.chunks.len() as u64, add })
     }
 
-    /// One segment for all rows; more if the layout is older than some of them, since a column that only those have may have
-    /// a missing value that it does not know.
+    /// Writes the rows as few segments. Rows that are newer than the layout get segments of their own, since a column that only they
+    /// have may have a missing value that it does not know.
     fn write(&self, parts: Vec<Part>, reuse: Reuse) -> Result<Vec<SegmentMeta>> {
         let mut groups: BTreeMap<Vec<ColumnId>, Vec<Part>> = BTreeMap::new();
         for part in parts {
             groups.entry(unknown_columns(self.layout, &part)).or_default().push(part);
         }
-        let written = groups.into_values().map(|parts| self.write_group(&parts, reuse));
-        written.filter_map(Result::transpose).collect()
-    }
-
-    fn write_group(&self, parts: &[Part], reuse: Reuse) -> Result<Option<SegmentMeta>> {
-        let mut written = write_rows(self.env, self.shard, self.layout, parts, self.as_of, self.control)?;
-        if let Some(meta) = &mut written {
-            self.add_text_indexes(meta, if reuse == Reuse::Indexes { parts } else { &[] })?;
+        let mut written = Vec::new();
+        for parts in groups.values() {
+            for mut meta in write_rows(self.env, self.shard, self.layout, parts, self.as_of, self.control)? {
+                self.add_text_indexes(&mut meta, if reuse == Reuse::Indexes { parts } else { &[] })?;
+                written.push(meta);
+            }
         }
         Ok(written)
     }

@@ -24,7 +24,9 @@ use crate::{
     JobInputs, Publish, PublishOutcome, ShardWrite, Snapshot, StorageEnv, TableLayout, manifest, memtable,
 };
 use parking_lot::{Mutex, RwLock};
-use quiver_base::{Error, IndexId, Result, RowId, SegmentId, ShardId, Timestamp, TxnId, batch_bytes};
+use quiver_base::{
+    Error, IndexId, Reservation, Result, RowId, SegmentId, ShardId, Timestamp, TxnId, batch_bytes,
+};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Instant;
@@ -54,8 +56,8 @@ pub struct Shard {
     id: ShardId,
     env: Arc<StorageEnv>,
     version: RwLock<Arc<Version>>,
-    /// One change of it at a time.
-    changing: Mutex<()>,
+    /// Allows one change of the version at a time, and holds the memory of its deletes.
+    changing: Mutex<Reservation>,
     arrivals: Mutex<Arrivals>,
     /// Shared by running jobs, whose objects no manifest names yet; alone for who deletes objects that none names.
     writing_objects: RwLock<()>,
@@ -93,11 +95,12 @@ impl Shard {
 
     fn of(id: ShardId, env: Arc<StorageEnv>, version: Version) -> Arc<Shard> {
         let local = Local { retired: Vec::new(), unpublished: Vec::new(), to_sweep: true, destroyed: false };
+        let changing = Mutex::new(env.memory.reserve_unchecked(version.delete_bytes()));
         Arc::new(Shard {
             id,
             env,
             version: RwLock::new(Arc::new(version)),
-            changing: Mutex::new(()),
+            changing,
             arrivals: Mutex::new(Arrivals::new(Instant::now())),
             writing_objects: RwLock::new(()),
             collecting: Mutex::new(()),
@@ -573,9 +576,10 @@ impl Shard {
 
     /// Makes the next version beside readers of this one: none of them waits while rows are copied.
     fn change<T>(&self, change: impl FnOnce(&mut Version) -> T) -> T {
-        let _alone = self.changing.lock();
+        let mut memory = self.changing.lock();
         let mut next = Version::clone(&self.version());
         let result = change(&mut next);
+        memory.resize_unchecked(next.delete_bytes());
         let last = std::mem::replace(&mut *self.version.write(), Arc::new(next));
         drop(last);
         result
@@ -583,8 +587,10 @@ impl Shard {
 
     /// Changes the version in place while readers wait: for changes that are quick, or whose copy would take twice the memory.
     fn change_in_place<T>(&self, change: impl FnOnce(&mut Version) -> T) -> T {
-        let _alone = self.changing.lock();
-        change(Arc::make_mut(&mut *self.version.write()))
+        let mut memory = self.changing.lock();
+        let result = change(Arc::make_mut(&mut *self.version.write()));
+        memory.resize_unchecked(self.version.read().delete_bytes());
+        result
     }
 }
 

@@ -21,13 +21,13 @@ pub(crate) use scan::passing;
 use crate::chunk::{Born, Chunk};
 use crate::filter::Matched;
 use crate::memtable::index::MemtableIndex;
+use crate::tombstones::Tombstones;
 use crate::version::Version;
 use crate::visibility::Alive;
 use crate::{RowBatch, RowFilter};
 use arrow::record_batch::RecordBatch;
 use expired::ExpiredRows;
 use hashbrown::HashSet;
-use imbl::OrdMap;
 use part::Part;
 use quiver_base::{ColumnId, Error, MemoryBudget, Result, RowId, Timestamp, TxnId};
 use std::sync::{Arc, OnceLock};
@@ -115,7 +115,7 @@ pub struct Snapshot {
     /// Only `alive` says which rows are visible: they are some of those that its timestamp shows, or another node has chosen them.
     is_narrowed: bool,
     parts: Vec<Part>,
-    tombstones: OrdMap<RowId, Timestamp>,
+    tombstones: Tombstones,
     /// Rows that the reading transaction has ended itself.
     hidden: [Arc<HashSet<RowId>>; 2],
     /// Rows that have outlived the table's time to live.
@@ -150,7 +150,7 @@ impl Snapshot {
     fn of(
         read_ts: Timestamp,
         parts: Vec<Part>,
-        tombstones: OrdMap<RowId, Timestamp>,
+        tombstones: Tombstones,
         hidden: [Arc<HashSet<RowId>>; 2],
     ) -> Snapshot {
         let alive = parts.iter().map(|_| Default::default()).collect();
@@ -170,7 +170,7 @@ impl Snapshot {
 
     /// A view of a shard that holds nothing: of a table that its own transaction made.
     pub fn empty(read_ts: Timestamp) -> Arc<Snapshot> {
-        Arc::new(Snapshot::of(read_ts, Vec::new(), OrdMap::new(), Default::default()))
+        Arc::new(Snapshot::of(read_ts, Vec::new(), Tombstones::default(), Default::default()))
     }
 
     /// Whether merges have removed rows that were still there at its time. A node that leads keeps them for its readers.
@@ -333,7 +333,7 @@ impl Snapshot {
         if self.hidden.iter().any(|set| set.contains(&row)) {
             return Ok(false);
         }
-        if self.tombstones.get(&row).is_some_and(|ts| *ts <= self.read_ts) {
+        if self.tombstones.get(row).is_some_and(|ts| ts <= self.read_ts) {
             return Ok(false);
         }
         Ok(self.part(at.part)?.is_born(at.row, self.read_ts)? && !self.is_expired(at)?)

@@ -4,8 +4,8 @@ use crate::chunk::{Born, Chunk};
 use crate::memtable::Memtable;
 use crate::rows::RowBatch;
 use crate::sealed::Sealed;
+use crate::tombstones::Tombstones;
 use crate::{ShardWrite, StorageEnv};
-use imbl::OrdMap;
 use quiver_base::{RowId, SegmentId, Timestamp, TxnId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub(crate) struct Version {
     /// Committed rows that no segment holds.
     pub(crate) memtable: Memtable,
     /// When rows that are still stored were deleted, unless a published bitmap says so.
-    pub(crate) tombstones: OrdMap<RowId, Timestamp>,
+    pub(crate) tombstones: Tombstones,
     /// Parts of transactions that have not ended.
     pub(crate) staged: BTreeMap<TxnId, Staged>,
     /// The newest commit.
@@ -97,13 +97,19 @@ impl Version {
 
     /// Whether a committed row is stored and not known to be deleted. Published bitmaps are not looked at.
     pub(crate) fn is_stored(&self, row: RowId) -> bool {
-        !self.tombstones.contains_key(&row)
+        !self.tombstones.contains(row)
             && (self.memtable.position(row).is_some() || self.sealed_position(row).is_some())
     }
 
     /// The segment that holds a row, and where.
     pub(crate) fn sealed_position(&self, row: RowId) -> Option<(usize, u32)> {
         self.segments.iter().enumerate().find_map(|(at, sealed)| Some((at, sealed.position(row)?)))
+    }
+
+    /// The memory of the deletes, which no chunk or segment has reserved.
+    pub(crate) fn delete_bytes(&self) -> usize {
+        let staged: usize = self.staged.values().map(|staged| staged.deletes.len()).sum();
+        self.tombstones.memory_bytes() + staged * size_of::<RowId>()
     }
 
     /// The segment with this id.
@@ -118,7 +124,7 @@ impl Version {
 
     /// A row ends once: one that is unknown, or dead already, stays as it is.
     pub(crate) fn delete(&mut self, row: RowId, ts: Timestamp) {
-        if self.tombstones.contains_key(&row) {
+        if self.tombstones.contains(row) {
             return;
         }
         if !self.memtable.delete(row, ts) {

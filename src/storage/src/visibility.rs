@@ -6,14 +6,32 @@ use parking_lot::Mutex;
 use quiver_base::{Result, Timestamp};
 use quiver_index::RowSet;
 use roaring::RoaringBitmap;
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// Deletes of one container's rows that no published bitmap holds, by position, in commit order. Clones share the
 /// cached set of living rows, which follows the newest deletes without being made anew.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Deletes {
-    recent: Vector<(u32, Timestamp)>,
+    runs: Vector<Run>,
     cache: Arc<Mutex<Option<Cached>>>,
+}
+
+/// Neighbouring rows that one commit has deleted.
+#[derive(Clone, Copy, Debug)]
+struct Run {
+    first: u32,
+    count: u32,
+    /// The number of deletes in the earlier runs.
+    before: u32,
+    ts: Timestamp,
+}
+
+impl Run {
+    /// The number of deletes up to its end.
+    fn end(&self) -> usize {
+        (self.before + self.count) as usize
+    }
 }
 
 #[derive(Debug)]
@@ -84,17 +102,21 @@ impl Alive {
 impl Deletes {
     /// Records a delete that is newer than all before it.
     pub(crate) fn push(&mut self, row: u32, ts: Timestamp) {
-        self.recent.push_back((row, ts));
+        let before = self.len() as u32;
+        match self.runs.back_mut() {
+            Some(last) if (last.first + last.count, last.ts) == (row, ts) => last.count += 1,
+            _ => self.runs.push_back(Run { first: row, count: 1, before, ts }),
+        }
     }
 
     /// Deletes in commit order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, Timestamp)> + '_ {
-        self.recent.iter().copied()
+        self.runs.iter().flat_map(|run| (run.first..run.first + run.count).map(|row| (row, run.ts)))
     }
 
     /// How many there are.
     pub(crate) fn len(&self) -> usize {
-        self.recent.len()
+        self.runs.back().map_or(0, Run::end)
     }
 
     /// How many of them every reader at or above `oldest_read_ts` sees.
@@ -105,7 +127,9 @@ impl Deletes {
     /// Deletes given in any order.
     pub(crate) fn from_unordered(mut list: Vec<(u32, Timestamp)>) -> Deletes {
         list.sort_unstable_by_key(|(row, ts)| (*ts, *row));
-        Deletes { recent: list.into(), cache: Arc::default() }
+        let mut deletes = Deletes::default();
+        list.into_iter().for_each(|(row, ts)| deletes.push(row, ts));
+        deletes
     }
 
     /// The rows visible at `read_ts`. `published` is read only if the cached set does not suffice.
@@ -159,21 +183,33 @@ impl Deletes {
     }
 
     fn applied_by(&self, read_ts: Timestamp) -> usize {
-        match self.recent.last() {
-            Some((_, newest)) if *newest > read_ts => {
-                let after = |entry: &(u32, Timestamp)| entry.1.cmp(&read_ts).then(std::cmp::Ordering::Less);
-                self.recent.binary_search_by(after).unwrap_or_else(|at| at)
+        match self.runs.back() {
+            Some(newest) if newest.ts > read_ts => {
+                self.runs[self.runs_while(|run| run.ts <= read_ts)].before as usize
             }
-            _ => self.recent.len(),
+            _ => self.len(),
         }
+    }
+
+    /// The number of runs at the start for which a condition holds. It must hold for no later ones.
+    fn runs_while(&self, holds: impl Fn(&Run) -> bool) -> usize {
+        let side = |run: &Run| if holds(run) { Ordering::Less } else { Ordering::Greater };
+        self.runs.binary_search_by(side).unwrap_or_else(|at| at)
     }
 
     fn remove_dead(&self, set: &mut RowSet, published: Option<&RoaringBitmap>, from: usize, to: usize) {
         published.into_iter().flatten().for_each(|row| {
             set.remove(row);
         });
-        for (row, _) in self.recent.focus().narrow(from..to) {
-            set.remove(*row);
+        if from >= to {
+            return;
+        }
+        let runs =
+            self.runs_while(|run| run.end() <= from)..self.runs_while(|run| (run.before as usize) < to);
+        for run in self.runs.focus().narrow(runs) {
+            for number in from.max(run.before as usize)..to.min(run.end()) {
+                set.remove(run.first + (number as u32 - run.before));
+            }
         }
     }
 }

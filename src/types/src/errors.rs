@@ -38,12 +38,14 @@ fn find_own(error: &(dyn StdError + 'static)) -> Option<Error> {
                 find_own(inner.as_ref())
             }
             DataFusionError::Shared(inner) => find_own(inner.as_ref()),
+            DataFusionError::IoError(inner) => find_own(inner.get_ref()?),
             DataFusionError::Collection(all) => all.iter().find_map(|one| find_own(one)),
             _ => None,
         };
     }
     match error.downcast_ref::<ArrowError>() {
         Some(ArrowError::ExternalError(inner)) => find_own(inner.as_ref()),
+        Some(ArrowError::IoError(_, inner)) => find_own(inner.get_ref()?),
         _ => None,
     }
 }

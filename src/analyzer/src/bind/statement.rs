@@ -239,7 +239,7 @@ impl Binder {
     /// Optimises, plans and starts a query whose parameters are filled in.
     pub async fn start(&self, plan: &LogicalPlan) -> Result<SendableRecordBatchStream> {
         let physical = self.engine.plan(&self.state, plan).await?;
-        let stream = self.engine.run(&self.state, self.engine.spread(&self.state, physical)?)?;
+        let stream = self.engine.run(&self.state, self.engine.for_one_run(&self.state, physical)?)?;
         Ok(if may_wait(plan) { in_task_of_its_own(stream) } else { stream })
     }
 }

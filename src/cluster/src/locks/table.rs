@@ -1,20 +1,14 @@
 //! The lock table: the holders and the queue of each locked resource, and the search for deadlocks.
 
-use super::Resource;
 use super::modes::{Mode, Modes};
+use super::packs::{Pack, packed_bytes};
+use super::{Owner, Resource};
 use crate::RowRef;
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use quiver_base::{Error, SqlState};
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use tokio::sync::oneshot;
-
-/// A set of locks of a session. A session that waits with one set waits with all of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) struct Owner {
-    pub(super) session: u64,
-    pub(super) set: u64,
-}
 
 #[derive(Debug)]
 struct Waiter {
@@ -117,6 +111,7 @@ pub(super) struct LockTable {
     waiting: BTreeMap<Owner, Resource>,
     /// For a new version of a row, the slot of an earlier version whose holders and waiters it has inherited.
     inherited: HashMap<RowRef, Resource>,
+    packs: Vec<Pack>,
 }
 
 impl LockTable {
@@ -134,8 +129,17 @@ impl LockTable {
         let slot = match self.slots.entry(resource) {
             Entry::Occupied(slot) => slot.into_mut(),
             Entry::Vacant(place) => {
-                place.insert(Slot { first: (owner, Modes::default().with(mode)), more: None });
-                return Attempt::Granted;
+                let packed = self.packs.iter_mut().find_map(|pack| Some((pack.mode_of(resource)?, pack)));
+                let Some((held, pack)) = packed else {
+                    place.insert(Slot { first: (owner, Modes::default().with(mode)), more: None });
+                    return Attempt::Granted;
+                };
+                let first = (pack.owner, Modes::default().with(held));
+                if first.0 == owner && first.1.cover(mode) {
+                    return Attempt::Held;
+                }
+                pack.unpack(resource, held);
+                place.insert(Slot { first, more: None })
             }
         };
         let held = slot.modes_of(owner);
@@ -149,6 +153,40 @@ impl LockTable {
         }
         slot.grant(owner, mode);
         Attempt::Granted
+    }
+
+    /// Moves those of an owner's locks that nobody else wants into its pack with this number, and adds the others to `left`. Returns the
+    /// bytes that the pack has grown by.
+    pub(super) fn pack(
+        &mut self,
+        (owner, number): (Owner, usize),
+        locks: &[(Resource, Mode)],
+        left: &mut Vec<(Resource, Mode)>,
+    ) -> usize {
+        let at =
+            self.packs.iter().position(|it| (it.owner, it.number) == (owner, number)).unwrap_or_else(|| {
+                self.packs.push(Pack::new(owner, number));
+                self.packs.len() - 1
+            });
+        let mut grown = 0;
+        for &(resource, mode) in locks {
+            let is_alone =
+                |slot: &Slot| slot.more.is_none() && slot.first == (owner, Modes::default().with(mode));
+            match (packed_bytes(resource, mode), self.slots.entry(resource)) {
+                (Some(bytes), Entry::Occupied(slot)) if is_alone(slot.get()) => {
+                    slot.remove();
+                    self.packs[at].add(resource, mode);
+                    grown += bytes;
+                }
+                _ => left.push((resource, mode)),
+            }
+        }
+        grown
+    }
+
+    /// Removes an owner's packs from a number on. The caller releases their unpacked locks.
+    pub(super) fn remove_packs(&mut self, owner: Owner, first: usize) -> Vec<Pack> {
+        self.packs.extract_if(.., |it| it.owner == owner && it.number >= first).collect()
     }
 
     /// Queues a request that was [busy](Attempt::Busy). Fails with 40P01 if the wait would never end.

@@ -161,3 +161,24 @@ fn the_locks_of_a_row_hold_for_its_later_versions() {
     drop(referrer);
     assert_eq!(locks.counts(), (0, 0));
 }
+
+#[test]
+fn packed_locks_conflict_as_others_do_and_end_with_their_savepoint() {
+    let locks = Arc::new(Locks::default());
+    let (large, other, mode) = (locks.new_set(0), locks.new_set(0), Mode::from(RowLock::Update));
+    let row = |id| Resource::Row(RowRef { shard: ShardId(1), row: RowId(id) });
+    let lock = |ids: std::ops::Range<u64>| {
+        assert_eq!(large.try_acquire_each(&mut ids.map(row), mode, drop), None);
+        large.pack_if_many();
+    };
+    lock(0..10_000);
+    let savepoint = large.savepoint();
+    lock(5_000..20_000);
+    assert_eq!(locks.counts(), (0, 0), "no lock has a slot");
+    let are_free = || [7, 7_000, 15_000].map(|id| other.try_acquire(row(id), mode).is_some());
+    assert_eq!(are_free(), [false; 3]);
+    large.rollback_to(savepoint);
+    assert_eq!(are_free(), [false, false, true]);
+    drop(large);
+    assert_eq!(are_free(), [true; 3]);
+}

@@ -1,13 +1,13 @@
 //! The end of a transaction: one entry if it changed rows or the catalog, three if both; and rows sent ahead of it.
 
+use super::Txn;
 use super::buffer::split_write;
-use super::{RowRef, Txn};
 use crate::cluster::OwnTables;
 use crate::command::{Command, Kind};
 use crate::meta::{Stored, encode_content};
 use crate::proposer::Stamp;
 use crate::requests::Outcome;
-use crate::successors::Link;
+use crate::row_refs::LinkRun;
 use crate::{CatalogEdit, Cluster};
 use bytes::Bytes;
 use futures::FutureExt;
@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 pub(super) const ENTRY_BYTES: usize = 8 << 20;
 
 /// Locks that are freed as soon as the commit is applied, at most.
-const LOCKS_PASSED_ON: usize = 1_000;
+const LOCKS_PASSED_ON: u64 = 1_000;
 
 impl Txn {
     /// Makes everything durable and visible at once, or nothing.
@@ -93,12 +93,14 @@ impl Txn {
     }
 
     /// Lets other transactions follow the rows that this one has updated, with the locks that they hold or wait for.
-    fn announce_successors(&self) -> Result<Vec<(RowRef, Link)>> {
+    fn announce_successors(&self) -> Result<Vec<LinkRun>> {
         let links =
             self.locks.replaced(|row| self.is_own(&row) && !self.buffer.is_deleted(row.shard, row.row));
         if !links.is_empty() {
             self.group.successors.announce(self.pin_term()?, &links);
-            self.cluster.locks.pass_on(links.iter().map(|(old, new)| (*old, new.row)));
+            self.cluster
+                .locks
+                .pass_on(links.iter().flat_map(|run| run.links()).map(|(old, new)| (old, new.row)));
         }
         Ok(links)
     }
@@ -114,7 +116,7 @@ impl Txn {
         };
         let stamp = Stamp::checked_in(term).with_fresh_ts();
         // Many are freed by who took them: others commit on the thread that applies this.
-        let locks = (self.locks.set.mark() <= LOCKS_PASSED_ON).then(|| self.locks.set.close());
+        let locks = (self.locks.set.gained() <= LOCKS_PASSED_ON).then(|| self.locks.set.close());
         let outcome = self.cluster.propose_last(&self.group, &command, stamp, locks).await?;
         outcome.into_result()?;
         self.end_staged();

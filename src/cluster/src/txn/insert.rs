@@ -242,6 +242,7 @@ impl Txn {
         incoming: &Arc<Incoming>,
         mode: &ConflictMode,
     ) -> Result<Verdict> {
+        self.locks.set.pack_if_many();
         let mut before = self.locks.set.mark();
         let checked = self.check_keys_since(&mut before, table, incoming, mode).await;
         match &checked {

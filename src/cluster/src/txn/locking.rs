@@ -3,7 +3,7 @@
 use super::row_locks::RowLocker;
 use super::{Isolation, RowRef, Txn, outdated};
 use crate::locks::{Mode, Resource};
-use crate::successors::Link;
+use crate::row_refs::Link;
 use crate::txn::read::SnapshotSource;
 use crate::{CatalogEdit, LockWait, Locked, RowLock, Table, TableLock};
 use quiver_base::{Result, TableId};

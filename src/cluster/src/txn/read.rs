@@ -309,6 +309,11 @@ impl ReadView {
         directory.expressions.get_or_init(|| table.partition_keys().iter().map(compile).collect())
     }
 
+    /// The disk of this node's data directory.
+    pub fn disk(&self) -> &Arc<quiver_base::DiskSpace> {
+        self.0.locks.cluster.disk()
+    }
+
     /// Counts what reads tables.
     pub fn usage(&self) -> &Usage {
         &self.0.layouts.usage

@@ -7,7 +7,7 @@ use super::read::SnapshotSource;
 use super::{Isolation, RowRef, TxnOptions, concurrent_update, outdated, read_only};
 use crate::data::DataGroup;
 use crate::locks::{Grant, LockSet, Mode, Resource};
-use crate::successors::Link;
+use crate::row_refs::{Link, LinkRun};
 use crate::{Catalog, Cluster, RowLock, Table, TableLock};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -65,7 +65,7 @@ impl std::error::Error for ShardReplaced {}
 #[derive(Debug)]
 pub(crate) struct TxnLocks {
     pub(super) set: LockSet,
-    cluster: Arc<Cluster>,
+    pub(super) cluster: Arc<Cluster>,
     database: DatabaseId,
     is_read_only: bool,
     timeout: Mutex<Option<Duration>>,
@@ -73,7 +73,7 @@ pub(crate) struct TxnLocks {
     term: OnceLock<Term>,
     /// For each version that the transaction has made by an update, the committed version that it stems from. The ids ascend, and
     /// include those that a savepoint has taken back.
-    origins: Mutex<HashMap<ShardId, Vec<(RowId, Link)>>>,
+    origins: Mutex<HashMap<ShardId, Vec<LinkRun>>>,
 }
 
 impl TxnLocks {
@@ -118,32 +118,31 @@ impl TxnLocks {
     pub(super) fn origin(&self, own: RowRef) -> Option<Link> {
         let origins = self.origins.lock();
         let of_shard = origins.get(&own.shard)?;
-        Some(of_shard[of_shard.binary_search_by_key(&own.row, |(row, _)| *row).ok()?].1)
+        of_shard.get(of_shard.partition_point(|run| run.end() <= own))?.get(own)
     }
 
     pub(super) fn add_origins(&self, versions: Vec<(RowRef, Link)>) {
         let mut origins = self.origins.lock();
         for (own, origin) in versions {
-            origins.entry(own.shard).or_default().push((own.row, origin));
+            LinkRun::push(origins.entry(own.shard).or_default(), own, origin);
         }
     }
 
     /// The committed versions that the transaction has replaced, each with its own version that `is_current`.
-    pub(super) fn replaced(&self, is_current: impl Fn(RowRef) -> bool) -> Vec<(RowRef, Link)> {
-        let origins = self.origins.lock();
-        let all = origins.iter().flat_map(|(shard, rows)| {
-            rows.iter().map(|(row, origin)| {
-                (origin.row, Link { row: RowRef { shard: *shard, row: *row }, ..*origin })
-            })
-        });
-        all.filter(|(_, own)| is_current(own.row)).collect()
+    pub(super) fn replaced(&self, is_current: impl Fn(RowRef) -> bool) -> Vec<LinkRun> {
+        let mut replaced = Vec::new();
+        for (own, origin) in self.origins.lock().values().flatten().flat_map(|run| run.links()) {
+            if is_current(own) {
+                LinkRun::push(&mut replaced, origin.row, Link { row: own, ..origin });
+            }
+        }
+        replaced
     }
 
     /// The transaction's own version of a committed one, if it has one that `is_current`. The search begins with its latest updates.
     fn own_version(&self, origin: RowRef, is_current: impl Fn(RowRef) -> bool) -> Option<RowRef> {
-        self.origins.lock().iter().find_map(|(shard, rows)| {
-            let versions = rows.iter().rev().filter(|(_, it)| it.row == origin);
-            versions.map(|(row, _)| RowRef { shard: *shard, row: *row }).find(|own| is_current(*own))
+        self.origins.lock().values().find_map(|runs| {
+            runs.iter().rev().filter_map(|run| run.source_of(origin)).find(|own| is_current(*own))
         })
     }
 }
@@ -234,6 +233,7 @@ impl RowLocker<'_> {
         let (set, mode, mut run_rows) = (&self.locks.set, Mode::from(request.lock), RUN_ROWS_MAX);
         let is_alone = self.locks.is_alone_in(request.table);
         while let Some(first) = rows.first() {
+            set.pack_if_many();
             let run = &rows[..run_rows.min(rows.len())];
             let run = &run[..run.iter().take_while(|row| !self.source.is_own(**row)).count()];
             let mut grants = Vec::with_capacity(run.len());

@@ -22,7 +22,7 @@ impl Fragment {
         input: FragmentInput,
     ) -> datafusion::error::Result<SendableRecordBatchStream> {
         let plan = self.plan(engine, &input.table, Some(input.layout.clone()), builds)?;
-        execute_stream(plan, engine.task(Arc::new(FragmentStatement::new(input))))
+        execute_stream(plan, Arc::new(engine.task(Arc::new(FragmentStatement::new(input)))))
     }
 }
 

@@ -4,7 +4,7 @@ use super::keeping_order;
 use super::lock_rows::LockRows;
 use super::locking_run::{LatePlans, Locking, LockingRun, Target};
 use crate::QueryContext;
-use crate::context::query_context;
+use crate::context::{query_context, row_store};
 use crate::plan_nodes::{Expression, Plan};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::config::ConfigOptions;
@@ -12,7 +12,6 @@ use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Statistics, internal_err};
 use datafusion::error::Result;
-use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::EquivalenceProperties;
@@ -25,8 +24,8 @@ use datafusion::physical_plan::{
 };
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryStreamExt};
-use quiver_base::batch_bytes;
 use quiver_cluster::LockWait;
+use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -120,19 +119,16 @@ impl LockRowsExec {
         self,
         task: Arc<TaskContext>,
     ) -> Result<BoxStream<'static, Result<RecordBatch>>> {
-        let memory = MemoryConsumer::new("rows to change").register(task.memory_pool());
-        let (mut input, mut batches) = (self.input.execute(0, task)?, Vec::new());
+        let (mut store, mut order) = (row_store(&task, "rows to change"), Vec::new());
+        let mut input = self.input.execute(0, task)?;
         while let Some(batch) = input.try_next().await? {
-            let bytes = batch_bytes(&batch);
-            memory.try_grow(bytes)?;
-            batches.extend((batch.num_rows() > 0).then_some((batch, bytes)));
+            if batch.num_rows() > 0 {
+                order.push((self.locking.targets[0].row(&batch, 0), store.len()));
+                store.push(batch).map_err(to_datafusion)?;
+            }
         }
-        batches.sort_by_key(|(batch, _)| self.locking.targets[0].row(batch, 0));
-        let released = move |(batch, bytes)| {
-            memory.shrink(bytes);
-            Ok(batch)
-        };
-        Ok(stream::iter(batches).map(released).boxed())
+        order.sort_unstable();
+        Ok(stream::iter(order).map(move |(_, at)| store.take(at).map_err(to_datafusion)).boxed())
     }
 }
 

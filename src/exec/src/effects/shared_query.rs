@@ -3,7 +3,7 @@
 
 use super::keeping_order;
 use crate::QueryContext;
-use crate::context::{query_context, with_context};
+use crate::context::{query_context, row_store, with_context};
 use crate::correlated::calls_volatile;
 use crate::plan_nodes::{Expression, Plan, SHARED_QUERY};
 use crate::shared_rows::SharedResult;
@@ -13,7 +13,6 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DFSchemaRef, Statistics, internal_err};
 use datafusion::error::Result;
-use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, Extension, LogicalPlan, UserDefinedLogicalNodeCore};
 use datafusion::physical_expr::EquivalenceProperties;
@@ -25,6 +24,8 @@ use datafusion::physical_plan::{
     PlanProperties,
 };
 use futures::stream;
+use quiver_base::{MemoryBudget, RowStore};
+use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::Arc;
 
@@ -102,16 +103,22 @@ impl SharedQueryExec {
     pub(crate) fn rows_inline(
         &self,
         context: &QueryContext,
-        memory: &Arc<dyn MemoryPool>,
+        memory: &Arc<MemoryBudget>,
         input: impl FnOnce(&Plan) -> Result<Option<Vec<RecordBatch>>>,
     ) -> Result<Option<Vec<RecordBatch>>> {
         let result = context.shared.result(self.id)?;
         let Ok(mut result) = result.try_lock() else { return Ok(None) };
-        if result.is_none() && !self.calls_volatile {
-            *result = input(&self.input)?.map(|rows| SharedResult::of_rows(rows, memory)).transpose()?;
+        if result.is_none()
+            && !self.calls_volatile
+            && let Some(rows) = input(&self.input)?
+        {
+            let mut batches = RowStore::new(memory, WHAT, None);
+            rows.into_iter().try_for_each(|batch| batches.push(batch)).map_err(to_datafusion)?;
+            *result = Some(SharedResult { batches, rest: None });
         }
-        let rows = result.as_ref().and_then(SharedResult::complete);
-        rows.map(|rows| rows.iter().map(|batch| renamed(batch, self.schema())).collect()).transpose()
+        let known = result.as_ref().filter(|it| it.rest.is_none() && !it.batches.has_spilled());
+        let renamed = |batch: quiver_base::Result<_>| renamed(&batch.map_err(to_datafusion)?, self.schema());
+        known.map(|it| it.batches.batches().map(renamed).collect()).transpose()
     }
 
     async fn batch(&self, position: usize, task: &TaskContext) -> Result<Option<RecordBatch>> {
@@ -126,12 +133,17 @@ impl SharedQueryExec {
                     task,
                     QueryContext { shared: context.shared.downgraded(), ..QueryContext::clone(&context) },
                 );
-                none.insert(SharedResult::of_stream(self.input.execute(0, own)?, task.memory_pool()))
+                none.insert(SharedResult {
+                    batches: row_store(task, WHAT),
+                    rest: Some(self.input.execute(0, own)?),
+                })
             }
         };
-        result.batch(position).await?.map(|batch| renamed(batch, self.schema())).transpose()
+        result.batch(position).await?.map(|batch| renamed(&batch, self.schema())).transpose()
     }
 }
+
+const WHAT: &str = "rows of a WITH query";
 
 fn renamed(batch: &RecordBatch, schema: SchemaRef) -> Result<RecordBatch> {
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));

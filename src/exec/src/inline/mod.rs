@@ -113,7 +113,7 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
         return locks.rows_inline(context, run.task, |input| rows(input, run));
     }
     if let Some(shared) = plan.downcast_ref::<SharedQueryExec>() {
-        return shared.rows_inline(context, run.memory, |input| rows(input, run));
+        return shared.rows_inline(context, &crate::memory::budget_of(run.memory), |input| rows(input, run));
     }
     if let Some(work_table) = plan.downcast_ref::<WorkTableExec>() {
         return work_table.read(Some(context)).map(Some);

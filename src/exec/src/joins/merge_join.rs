@@ -6,7 +6,8 @@ use crate::expressions::columns::{outputs_of, substitute};
 use crate::expressions::lists::widens;
 use crate::scan::{ASCENDING, CollectionScanExec, OrderedScanExec};
 use crate::settings::MergeJoins;
-use arrow::datatypes::{DataType, Schema};
+use crate::spill::row_bytes;
+use arrow::datatypes::Schema;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{JoinType, internal_err};
@@ -97,17 +98,6 @@ fn with_nullable_inputs(filter: &JoinFilter) -> JoinFilter {
     let fields = filter.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
     let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
     JoinFilter::new(filter.expression().clone(), filter.column_indices().to_vec(), schema)
-}
-
-/// Bytes of a row, if each value of varying length has `varying` of them.
-fn row_bytes(schema: &Schema, varying: usize) -> usize {
-    let width = |ty: &DataType| match ty {
-        DataType::FixedSizeList(item, len) => Some(item.data_type().primitive_width()? * *len as usize),
-        DataType::FixedSizeBinary(len) => Some(*len as usize),
-        DataType::Boolean => Some(1),
-        other => other.primitive_width(),
-    };
-    schema.fields().iter().map(|field| width(field.data_type()).unwrap_or(varying)).sum()
 }
 
 /// A side of a join that is a scan, perhaps below a projection.

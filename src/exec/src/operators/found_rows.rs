@@ -1,12 +1,13 @@
 //! A leaf operator for rows that have been found already, so that one of DataFusion's operators can process them.
 
 use crate::plan_nodes::Plan;
+use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::internal_err;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
@@ -29,7 +30,15 @@ pub(crate) fn followed_by(rows: Vec<RecordBatch>, rest: SendableRecordBatchStrea
     of_stream(stream::iter(rows.into_iter().map(Ok)).chain(rest).boxed(), of)
 }
 
-fn of_stream(rows: BoxStream<'static, Result<RecordBatch>>, of: &Plan) -> Plan {
+/// Rows in one partition, of which nothing else is known.
+pub(crate) fn without_promises(rows: BoxStream<'static, Result<RecordBatch>>, schema: SchemaRef) -> Plan {
+    let (promises, one) = (EquivalenceProperties::new(schema), Partitioning::UnknownPartitioning(1));
+    let properties = PlanProperties::new(promises, one, EmissionType::Incremental, Boundedness::Bounded);
+    Arc::new(FoundRowsExec { rows: Mutex::new(Some(rows)), properties: Arc::new(properties) })
+}
+
+/// The rows of one partition of a plan.
+pub(crate) fn of_stream(rows: BoxStream<'static, Result<RecordBatch>>, of: &Plan) -> Plan {
     let properties = match of.output_partitioning().partition_count() {
         1 => of.properties().clone(),
         _ => {

@@ -15,7 +15,6 @@ pub use slots::Slot;
 use crate::bm25::Scorers;
 use crate::context::Statement;
 use crate::correlated::optimized;
-use crate::distributed::spread;
 use crate::expressions::columns::projected;
 use crate::expressions::distances::is_distance_function;
 use crate::expressions::lists::OneOf;
@@ -39,11 +38,11 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::StreamExt;
 use quiver_base::{Error, Result};
 use quiver_cluster::Table;
@@ -199,15 +198,15 @@ impl Engine {
             loops: None,
             context: &context,
             memory: &self.runtime().memory_pool,
-            task: &|| self.task(context.clone()),
+            task: &|| Arc::new(self.task(context.clone())),
         };
         let rows = inline::rows(&generic.reusable.plan, &run);
         if let Some(rows) = rows.map_err(from_datafusion)? {
             return generic.project(rows);
         }
         let plan = generic.reusable.restarted().map_err(from_datafusion)?;
-        let plan = spread(self, plan, &context).map_err(from_datafusion)?;
-        let rows = execute_stream(plan, self.task(context)).map_err(from_datafusion)?;
+        let plan = self.fitted(plan, &context).map_err(from_datafusion)?;
+        let rows = self.stream(plan, self.task(context)).map_err(from_datafusion)?;
         let Some(projection) = generic.projection.clone() else { return Ok(Rows::Stream(rows)) };
         let (schema, rows) = (projection.schema(), rows.map(move |batch| projected(&projection, &batch?)));
         Ok(Rows::Stream(Box::pin(RecordBatchStreamAdapter::new(schema, rows))))

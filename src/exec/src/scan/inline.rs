@@ -32,6 +32,7 @@ impl CollectionScanExec {
             snapshots,
             out: Out::Kept(Vec::new()),
             measured: None,
+            batch_rows: BATCH_ROWS,
             room: usize::MAX,
             is_full: false,
         }

@@ -56,6 +56,7 @@ pub(super) fn start(
         snapshots: None,
         out,
         measured: Some(measured),
+        batch_rows: context.session_config().batch_size(),
         room: usize::MAX,
         is_full: false,
     };
@@ -76,6 +77,15 @@ pub(super) fn start(
 /// About how much a batch of rows in an index's order has, and how many come first: how long rows are shows then.
 const BATCH_BYTES: usize = 16 << 20;
 const FIRST_ROWS: usize = 64;
+
+/// Copies a slice of a much larger array, which an operator that keeps it would count whole.
+fn detached(column: ArrayRef) -> Result<ArrayRef> {
+    if column.get_buffer_memory_size() <= 2 * quiver_base::array_bytes(&column) {
+        return Ok(column);
+    }
+    let all = arrow::array::UInt32Array::from_iter_values(0..column.len() as u32);
+    Ok(arrow::compute::take(&column, &all, None)?)
+}
 
 /// Pieces whose few candidates are read together: to begin with a piece takes longer than to read a row.
 pub(super) fn joined(parts: Vec<ScanPart>) -> Vec<ScanPart> {
@@ -120,6 +130,8 @@ pub(super) struct Reader<'a> {
     /// Rows that the limit still allows.
     pub(super) left: usize,
     pub(super) measured: Option<Measured>,
+    /// The most rows of a batch. They are fewer than usual if they are wide and memory is short.
+    pub(super) batch_rows: usize,
     /// Bytes that may still be kept.
     pub(super) room: usize,
     /// There was more to keep.
@@ -248,7 +260,7 @@ impl Reader<'_> {
         layout: &TableLayout,
         filter: Option<Arc<dyn RowFilter>>,
     ) -> Result<()> {
-        let batch_rows = BATCH_ROWS.min(self.left.max(1));
+        let batch_rows = self.batch_rows.min(self.left.max(1));
         let request = ScanRequest { columns: self.stored_columns(), filter, batch_rows };
         let newest_first = self.scan.sort_bound.as_ref().is_some_and(|bound| bound.descending);
         if shards.len() > 1 {
@@ -303,7 +315,10 @@ impl Reader<'_> {
     ) -> Result<Flow> {
         for rows in snapshot.read_part(layout, request, part)? {
             let rows = rows?;
-            let columns = self.scan.output_columns(&rows.batch, shard, &rows.row_ids);
+            let mut columns = self.scan.output_columns(&rows.batch, shard, &rows.row_ids);
+            if self.batch_rows < BATCH_ROWS {
+                columns = columns.into_iter().map(detached).collect::<Result<_>>()?;
+            }
             if self.send(columns, rows.batch.num_rows())? == Flow::Stop {
                 return Ok(Flow::Stop);
             }

@@ -86,6 +86,7 @@ function nodesTable(nodes, metric) {
     ["Address", (node) => node.address ?? format.NONE],
     ["Lag (entries)", (node) => format.count(node.lag), "number"],
     ["Memory", (node) => usage(metric("quiver_memory_used_bytes", node), metric("quiver_memory_limit_bytes", node))],
+    ["Resident", (node) => format.bytes(metric("quiver_memory_resident_bytes", node)), "number"],
     ["Free disk", (node) => format.bytes(node.disk_free), "number"],
     ["Restarts without downtime", (node) => (node.may_restart === "t" ? "yes" : "no")],
     ["Version", (node) => node.version ?? format.NONE],

@@ -3,7 +3,7 @@
 use super::create::{as_stored, create_table, fill, put};
 use super::names::{creation_schema, is_taken, split, table_of_kind};
 use super::{done, view};
-use crate::dml::{Held, row_at, take_rows};
+use crate::dml::{row_at, take_rows};
 use crate::outcome::Outcome;
 use arrow::array::ArrayRef;
 use arrow::row::{RowConverter, SortField};
@@ -130,10 +130,11 @@ async fn apply_differences(ctx: &mut StatementContext<'_>, table: &Arc<Table>) -
             .collect())
     };
     let mut old: HashMap<[u64; 2], Vec<RowRef>> = HashMap::new();
-    let (newest, mut added) = (Binder::of_newest(ctx), Held::new(ctx.memory, "rows of a concurrent refresh"));
+    let (newest, mut added) = (Binder::of_newest(ctx), ctx.row_store("rows of a concurrent refresh"));
+    let mut memory = ctx.memory.empty();
     let mut rows = newest.start(&newest.scan_with_places(table)?).await?;
     while let Some(batch) = rows.try_next().await.map_err(from_datafusion)? {
-        added.memory.try_grow("rows of a concurrent refresh", batch.num_rows() * DIGEST_BYTES)?;
+        memory.try_grow("rows of a concurrent refresh", batch.num_rows() * DIGEST_BYTES)?;
         for (at, digest) in digests(batch.columns())?.into_iter().enumerate() {
             old.entry(digest).or_default().extend(row_at(&batch, [width, width + 1], at));
         }
@@ -151,8 +152,8 @@ async fn apply_differences(ctx: &mut StatementContext<'_>, table: &Arc<Table>) -
     let gone: Vec<RowRef> = old.into_values().flatten().collect();
     ctx.txn.refuse_unseen_rows(&gone)?;
     ctx.txn.delete(table, &gone).await?;
-    for batch in added.batches.iter().filter(|it| it.num_rows() > 0) {
-        ctx.txn.insert(table, batch, ConflictMode::Error).await?;
+    for batch in added.into_batches().filter(|it| !it.as_ref().is_ok_and(|it| it.num_rows() == 0)) {
+        ctx.txn.insert(table, &batch?, ConflictMode::Error).await?;
     }
     Ok(())
 }

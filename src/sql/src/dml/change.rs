@@ -13,8 +13,7 @@ use super::references::References;
 use super::returning::Returning;
 use super::target::target_in;
 use super::triggers;
-use super::write::{Destination, Update, kept_columns};
-use crate::dml::Held;
+use super::write::{Destination, Update, kept_columns, sets_keys};
 use crate::outcome::Outcome;
 use crate::plan_cache::is_cacheable;
 use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions};
@@ -27,7 +26,7 @@ use quiver_analyzer::bind::{Analyzer, Binder, LateBinder, WriteTarget};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{RowLock, RowRef, Table, TriggerEvent};
+use quiver_cluster::{RowLock, RowRef, RowRefSet, Table, TriggerEvent};
 use quiver_exec::TABLE_COLUMN;
 use quiver_types::from_datafusion;
 use std::collections::HashSet;
@@ -195,32 +194,46 @@ pub(crate) async fn run_change(
 ) -> Result<Outcome> {
     let event = if change.is_update() { TriggerEvent::Update } else { TriggerEvent::Delete };
     triggers::begin_statement(ctx, &change.table, event, &change.kept_columns).await?;
-    let (found, memory) = match &change.current_of {
-        None => change.finder.rows(ctx, params, types).await?,
+    let sets_keys = change.is_update() && sets_keys(&change.table, &change.kept_columns);
+    let mut pieces = match &change.current_of {
+        None => change.finder.rows(ctx, (params, types), sets_keys).await?,
         Some(cursor) => {
             let plan =
                 Box::pin(cursor.resolved(ctx, &change.table, &change.finder.plan, (params, types))).await?;
-            Box::pin(change.finder.with_plan(plan).rows(ctx, params, types)).await?
+            Box::pin(change.finder.with_plan(plan).rows(ctx, (params, types), sets_keys)).await?
         }
     };
-    let (rows, batch) = change.distinct(found, ctx.modifying_cte.as_ref().map(|it| &it.ended))?;
-    ctx.txn.refresh_partitions(&change.table, &rows).await?;
-    // Subqueries read the tables as they were before the write. The savepoint keeps the new rows out of the shards meanwhile.
-    let before = change.reads_after_write().then(|| (LateBinder::new(ctx), ctx.txn.savepoint()));
-    let (written, columns) = change.write(ctx, &rows, &batch).await?;
-    if let Some((binder, savepoint)) = &before {
-        ctx.txn.release(*savepoint);
-        change.check_options.check(binder, &columns, written.len()).await?;
+    let (mut before, mut seen, mut count) = (None, RowRefSet::default(), 0);
+    let mut returned = change.returning.as_ref().map(|it| (it, ctx.row_store("rows of RETURNING")));
+    while let Some(found) = pieces.next_piece()? {
+        let seen = (found.num_rows() > 1 || !pieces.is_whole()).then_some(&mut seen);
+        let (rows, batch) = change.distinct(found, seen, ctx.modifying_cte.as_ref().map(|it| &it.ended))?;
+        ctx.txn.refresh_partitions(&change.table, &rows).await?;
+        // Subqueries read the tables as they were before the write. The savepoint keeps the new rows out of the shards meanwhile.
+        if before.is_none() && change.reads_after_write() {
+            before = Some((LateBinder::new(ctx), ctx.txn.savepoint()));
+        }
+        let (written, columns) = change.write(ctx, &rows, &batch).await?;
+        count += written.len();
+        if let Some((binder, _)) = &before {
+            change.check_options.check(binder, &columns, written.len()).await?;
+        }
+        if let Some((returning, returned)) = &mut returned {
+            let binder = match &before {
+                Some((binder, _)) => binder,
+                None => &LateBinder::new(ctx),
+            };
+            let visible =
+                change.visible_rows(&rows_at(&batch, &written)?, columns, returning.input.fields().len())?;
+            returned.push(returning.evaluate(ctx, Run { binder, params, types }, &visible).await?)?;
+        }
     }
-    let tag = format!("{} {}", event.keyword(), written.len());
-    let Some(returning) = &change.returning else { return Ok(Outcome::Done(tag)) };
-    let binder = before.map_or_else(|| LateBinder::new(ctx), |(binder, _)| binder);
-    let visible =
-        change.visible_rows(&rows_at(&batch, &written)?, columns, returning.input.fields().len())?;
-    let mut returned = Held::new(ctx.memory, "rows of RETURNING");
-    returned.push(returning.evaluate(ctx, Run { binder: &binder, params, types }, &visible).await?)?;
-    drop(memory);
-    Ok(rows_outcome(returning, returned, tag))
+    before.into_iter().for_each(|(_, savepoint)| ctx.txn.release(savepoint));
+    let tag = format!("{} {count}", event.keyword());
+    Ok(match returned {
+        Some((returning, returned)) => rows_outcome(returning, returned, tag),
+        None => Outcome::Done(tag),
+    })
 }
 
 impl BoundChange {
@@ -243,14 +256,16 @@ impl BoundChange {
     fn distinct(
         &self,
         batch: RecordBatch,
+        mut seen: Option<&mut RowRefSet>,
         ended: Option<&HashSet<RowRef>>,
     ) -> Result<(Vec<RowRef>, RecordBatch)> {
-        let mut seen = HashSet::new();
         let found = (0..batch.num_rows()).filter_map(|at| Some((row_at(&batch, self.places.row, at)?, at)));
         // The rows of a view have no places to tell them apart by.
         let (rows, positions): (_, Vec<_>) = found
             .filter(|(row, _)| {
-                self.table.is_view() || (ended.is_none_or(|it| !it.contains(row)) && seen.insert(*row))
+                self.table.is_view()
+                    || (ended.is_none_or(|it| !it.contains(row))
+                        && seen.as_mut().is_none_or(|it| it.insert(*row)))
             })
             .unzip();
         Ok((rows, rows_at(&batch, &positions)?))

@@ -3,17 +3,23 @@
 use super::held::Held;
 use crate::plan_cache::KeptPlan;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
-use arrow::datatypes::Int64Type;
+use arrow::datatypes::{Int64Type, SchemaRef};
 use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::scalar::ScalarValue;
 use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Reservation, Result, RowId, ShardId, SqlType};
+use quiver_base::{Error, Reservation, Result, RowId, RowStore, ShardId, SqlType, batch_bytes};
 use quiver_catalog::live_columns;
 use quiver_cluster::{Routine, RowRef, ShardReplaced, Table};
 use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
 use std::sync::Arc;
+
+/// Rows of up to this share of the memory limit are written together.
+const TOGETHER_SHARE: usize = 16;
+/// More rows are written in pieces of this share, and at most this size.
+const PIECE_SHARE: usize = 128;
+const PIECE_BYTES_MAX: usize = 16 << 20;
 
 /// The query that finds the rows.
 #[derive(Debug)]
@@ -36,27 +42,61 @@ impl RowFinder {
         RowFinder { plan, kept: Arc::default(), has_effects: self.has_effects }
     }
 
-    /// The locked rows as one batch, with its memory.
+    /// The locked rows. If `sets_keys`, they stay together for as long as memory allows, because rows that are written together may
+    /// exchange their keys.
     pub(super) async fn rows(
         &self,
         ctx: &mut StatementContext<'_>,
-        params: &[ScalarValue],
-        types: &[SqlType],
-    ) -> Result<(RecordBatch, Reservation)> {
+        (params, types): (&[ScalarValue], &[SqlType]),
+        sets_keys: bool,
+    ) -> Result<Pieces> {
         // The savepoint keeps what functions write out of the shards, which the query is still reading.
         let savepoint = self.has_effects.then(|| ctx.txn.savepoint());
-        let mut held = locked_rows(ctx, (&self.plan, &self.kept), (params, types), !self.has_effects).await?;
+        let limit = ctx.memory.least_limit_bytes();
+        let rows =
+            locked_rows(ctx, (&self.plan, &self.kept), (params, types), !self.has_effects, sets_keys).await?;
         savepoint.into_iter().for_each(|it| ctx.txn.release(it));
-        let batch = match held.batches.as_slice() {
-            [] => RecordBatch::new_empty(self.plan.schema().inner().clone()),
+        let copy = if rows.len() > 1 { rows.reserve_copy().ok() } else { Some(ctx.memory.empty()) };
+        let is_whole = !rows.has_spilled() && copy.is_some();
+        let piece_bytes = if is_whole { usize::MAX } else { (limit / PIECE_SHARE).min(PIECE_BYTES_MAX) };
+        let schema = self.plan.schema().inner().clone();
+        Ok(Pieces { rows, schema, next: None, piece_bytes, memory: ctx.memory.empty() })
+    }
+}
+
+/// The rows that a statement has found, in the batches in which it writes them. There is at least one.
+pub(super) struct Pieces {
+    rows: RowStore,
+    schema: SchemaRef,
+    /// The position of the next batch in `rows`, after the first piece.
+    next: Option<usize>,
+    piece_bytes: usize,
+    /// Holds the current piece.
+    memory: Reservation,
+}
+
+impl Pieces {
+    /// Whether one piece has all rows.
+    pub(super) fn is_whole(&self) -> bool {
+        self.piece_bytes == usize::MAX
+    }
+
+    pub(super) fn next_piece(&mut self) -> Result<Option<RecordBatch>> {
+        if self.next == Some(self.rows.len()) {
+            return Ok(None);
+        }
+        let (next, mut batches, mut bytes) = (self.next.get_or_insert(0), Vec::new(), 0);
+        while *next < self.rows.len() && bytes < self.piece_bytes {
+            let batch = self.rows.take(*next)?;
+            (*next, bytes) = (*next + 1, bytes + batch_bytes(&batch));
+            batches.push(batch);
+        }
+        self.memory.resize_unchecked(bytes);
+        Ok(Some(match batches.as_slice() {
+            [] => RecordBatch::new_empty(self.schema.clone()),
             [only] => only.clone(),
-            several => {
-                let _both = held.copied()?;
-                arrow::compute::concat_batches(several[0].schema_ref(), several)?
-            }
-        };
-        held.batches.clear();
-        Ok((batch, held.memory))
+            [first, ..] => arrow::compute::concat_batches(first.schema_ref(), &batches)?,
+        }))
     }
 }
 
@@ -67,9 +107,11 @@ pub(crate) async fn locked_rows(
     (plan, kept): (&LogicalPlan, &Arc<KeptPlan>),
     (params, types): (&[ScalarValue], &[SqlType]),
     may_repeat: bool,
-) -> Result<Held> {
+    sets_keys: bool,
+) -> Result<RowStore> {
+    let memory_bytes_max = ctx.memory.least_limit_bytes() / if sets_keys { 2 } else { TOGETHER_SHARE };
     loop {
-        let mut held = Held::new(ctx.memory, "rows to change");
+        let mut held = ctx.row_store("rows to change").keeping(memory_bytes_max);
         let loan = ctx.lend();
         let found = async { held.extend(kept.rows(&loan, plan, params, types).await?).await }.await;
         drop(loan);

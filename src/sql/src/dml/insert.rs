@@ -25,7 +25,7 @@ use datafusion::sql::sqlparser::ast::{self, SetExpr};
 use futures::StreamExt;
 use quiver_analyzer::bind::{Analyzer, Binder, BoundQuery, Insertion, LateBinder, WriteTarget, can_assign};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{Error, Result, RowStore, SqlState, SqlType};
 use quiver_catalog::live_columns;
 use quiver_cluster::{Column, Routine, Table, TriggerEvent};
 use quiver_parser::Overriding;
@@ -374,7 +374,8 @@ struct Writer<'a> {
     insert: &'a BoundInsert,
     run: Run<'a>,
 
-    returned: Held,
+    /// Set if the statement has RETURNING.
+    returned: Option<RowStore>,
     written: super::conflict::Written,
     rows: usize,
 }
@@ -384,7 +385,7 @@ impl<'a> Writer<'a> {
         Writer {
             insert,
             run,
-            returned: Held::new(ctx.memory, "rows of RETURNING"),
+            returned: insert.returning.as_ref().map(|_| ctx.row_store("rows of RETURNING")),
             written: super::conflict::Written::default(),
             rows: 0,
         }
@@ -446,7 +447,9 @@ impl<'a> Writer<'a> {
     ) -> Result<()> {
         self.rows += rows.num_rows();
         self.insert.check_options.check(self.run.binder, rows.columns(), rows.num_rows()).await?;
-        let Some(returning) = &self.insert.returning else { return Ok(()) };
+        let Some((returning, returned)) = self.insert.returning.as_ref().zip(self.returned.as_mut()) else {
+            return Ok(());
+        };
         let mut hidden: Vec<ArrayRef> = Vec::new();
         if self.insert.conflict.is_some() {
             hidden.push(Arc::new(places.iter().map(|it| i64::from(it.is_updated)).collect::<Int64Array>()));
@@ -457,7 +460,7 @@ impl<'a> Writer<'a> {
         if !hidden.is_empty() {
             rows = RecordBatch::try_new(returning.input.inner().clone(), [rows.columns(), &hidden].concat())?;
         }
-        self.returned.push(returning.evaluate(ctx, self.run, &rows).await?)
+        returned.push(returning.evaluate(ctx, self.run, &rows).await?)
     }
 
     /// Writes completed rows to the partitions of the table.
@@ -496,15 +499,15 @@ impl<'a> Writer<'a> {
 
     fn finish(self) -> Result<Outcome> {
         let tag = format!("INSERT 0 {}", self.rows);
-        match &self.insert.returning {
+        match self.insert.returning.as_ref().zip(self.returned) {
             None => Ok(Outcome::Done(tag)),
-            Some(returning) => Ok(rows_outcome(returning, self.returned, tag)),
+            Some((returning, returned)) => Ok(rows_outcome(returning, returned, tag)),
         }
     }
 }
 
 /// RETURNING's rows with a command's tag.
-pub(super) fn rows_outcome(returning: &Returning, rows: Held, tag: String) -> Outcome {
+pub(super) fn rows_outcome(returning: &Returning, rows: RowStore, tag: String) -> Outcome {
     let rows = rows.into_rows(&returning.schema);
     Outcome::Rows { schema: returning.schema.clone(), rows, tag: Tag::Fixed(tag) }
 }

@@ -13,7 +13,7 @@ use super::references::References;
 use super::target::{assigned_column, last_ident, target_columns, target_in};
 use super::triggers;
 use super::values::is_default;
-use super::write::{Destination, Update, kept_columns};
+use super::write::{Destination, Update, kept_columns, sets_keys};
 use crate::outcome::Outcome;
 use crate::plan_cache::is_cacheable;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
@@ -29,7 +29,7 @@ use quiver_analyzer::bind::{Analyzer, Binder, Clause, LateBinder, WriteTarget};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{RowLock, RowRef, Table, TriggerEvent};
+use quiver_cluster::{RowLock, RowRef, RowRefSet, Table, TriggerEvent};
 use quiver_parser::DO_NOTHING;
 use quiver_types::{CastContext, from_datafusion};
 use std::collections::HashSet;
@@ -222,11 +222,17 @@ fn inserted_values(
     Ok(values)
 }
 
+/// The order in which the BEFORE STATEMENT triggers fire. Rows are written in the opposite order.
+const EVENTS: [TriggerEvent; 3] = [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete];
+
 impl BoundMerge {
     /// Whether it means the same in every statement.
     pub(crate) fn is_cacheable(&self) -> bool {
-        is_cacheable(&self.finder.plan)
-            && !self.actions.iter().flat_map(|it| &it.values).any(RowExpr::has_subquery)
+        is_cacheable(&self.finder.plan) && !self.has_subqueries()
+    }
+
+    fn has_subqueries(&self) -> bool {
+        self.actions.iter().flat_map(|it| &it.values).any(RowExpr::has_subquery)
     }
 
     pub(crate) async fn run(
@@ -235,45 +241,62 @@ impl BoundMerge {
         params: &[ScalarValue],
         types: &[SqlType],
     ) -> Result<Outcome> {
-        let (events, queued) = (
-            [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete],
-            ctx.pending.triggers.statements.len(),
-        );
-        for event in events.into_iter().filter(|event| self.actions.iter().any(|it| it.event == *event)) {
+        let queued = ctx.pending.triggers.statements.len();
+        for event in EVENTS.into_iter().filter(|event| self.actions.iter().any(|it| it.event == *event)) {
             triggers::begin_statement(ctx, &self.table, event, &self.kept_columns).await?;
         }
         ctx.pending.triggers.statements[queued..].reverse();
-        let (found, _memory) = self.finder.rows(ctx, params, types).await?;
-        let changed = self.changed_rows(&found, ctx.modifying_cte.as_ref().map(|it| &it.ended))?;
-        ctx.txn.refresh_partitions(&self.table, &changed).await?;
-        let (binder, mut groups) = (LateBinder::new(ctx), Vec::new());
-        // All values are computed before the first write, which their subqueries must not see.
-        for (number, action) in (0..).zip(&self.actions) {
-            let positions: Vec<usize> =
-                (0..found.num_rows()).filter(|at| action_at(&found, *at) == Some(number)).collect();
-            if !positions.is_empty() {
-                let rows = rows_at(&found, &positions)?;
-                groups.push((
-                    action.event,
-                    self.new_rows(&ctx.lend(), Run { binder: &binder, params, types }, action, &rows).await?,
-                    rows,
-                ));
-            }
+        let mut pieces =
+            self.finder.rows(ctx, (params, types), sets_keys(&self.table, &self.kept_columns)).await?;
+        let (mut before, mut seen, mut count) = (None, RowRefSet::default(), 0);
+        // The savepoint keeps the earlier pieces out of the shards, which subqueries read.
+        let savepoint = (!pieces.is_whole() && self.has_subqueries()).then(|| ctx.txn.savepoint());
+        while let Some(found) = pieces.next_piece()? {
+            let changed =
+                self.changed_rows(&found, &mut seen, ctx.modifying_cte.as_ref().map(|it| &it.ended))?;
+            ctx.txn.refresh_partitions(&self.table, &changed).await?;
+            let binder = before.get_or_insert_with(|| LateBinder::new(ctx));
+            count += self.write_piece(ctx, Run { binder, params, types }, &found).await?;
         }
-        // A key that one row gives up is free for another.
-        groups.sort_by_key(|(event, ..)| events.iter().rev().position(|it| it == event));
-        let mut count = 0;
-        for (event, new, rows) in groups {
-            count += self.write(ctx, &binder, event, &rows, new).await?;
-        }
+        savepoint.into_iter().for_each(|it| ctx.txn.release(it));
         Ok(Outcome::Done(format!("MERGE {count}")))
     }
 
+    /// Returns the number of rows that it has written.
+    async fn write_piece(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        run: Run<'_>,
+        found: &RecordBatch,
+    ) -> Result<usize> {
+        let mut groups = Vec::new();
+        // All values are computed before the first write, which their subqueries must not see.
+        for (number, action) in (0..).zip(&self.actions) {
+            let positions: Vec<usize> =
+                (0..found.num_rows()).filter(|at| action_at(found, *at) == Some(number)).collect();
+            if !positions.is_empty() {
+                let rows = rows_at(found, &positions)?;
+                groups.push((action.event, self.new_rows(&ctx.lend(), run, action, &rows).await?, rows));
+            }
+        }
+        // A key that one row gives up is free for another.
+        groups.sort_by_key(|(event, ..)| EVENTS.iter().rev().position(|it| it == event));
+        let mut count = 0;
+        for (event, new, rows) in groups {
+            count += self.write(ctx, run.binder, event, &rows, new).await?;
+        }
+        Ok(count)
+    }
+
     /// The rows of the target that are updated or deleted; 21000 if two rows of the source would change one.
-    fn changed_rows(&self, found: &RecordBatch, ended: Option<&HashSet<RowRef>>) -> Result<Vec<RowRef>> {
+    fn changed_rows(
+        &self,
+        found: &RecordBatch,
+        seen: &mut RowRefSet,
+        ended: Option<&HashSet<RowRef>>,
+    ) -> Result<Vec<RowRef>> {
         let acting = (0..found.num_rows()).filter(|at| action_at(found, *at).is_some());
-        let (rows, mut seen): (Vec<_>, _) =
-            (acting.filter_map(|at| row_at(found, self.places.row, at)).collect(), HashSet::new());
+        let rows: Vec<_> = acting.filter_map(|at| row_at(found, self.places.row, at)).collect();
         if rows.iter().any(|row| !seen.insert(*row) || ended.is_some_and(|it| it.contains(row))) {
             return Err(Error::new(
                 SqlState::CARDINALITY_VIOLATION,

@@ -42,6 +42,12 @@ pub(super) fn kept_columns(table: &Table, is_set: impl Fn(usize) -> bool) -> Vec
         .collect()
 }
 
+/// Whether an UPDATE that keeps some columns may change a unique key.
+pub(super) fn sets_keys(table: &Table, kept: &[ColumnId]) -> bool {
+    let mut keys = table.indexes.iter().filter(|index| index.unique).flat_map(|index| &index.columns);
+    keys.any(|key| key.expression.is_some() || !kept.contains(&key.column))
+}
+
 impl Destination<'_> {
     /// Splits new rows into the groups that are written together, so that a BEFORE trigger which reads tables sees the earlier rows.
     pub(crate) fn groups(

@@ -304,8 +304,7 @@ impl<'a> Frame<'a> {
         over: &'a Iteration,
         steps: &'a [Step],
     ) -> Result<Flow<'a>> {
-        let rows;
-        let values: Box<dyn Iterator<Item = Cell> + Send> = match over {
+        let values: Box<dyn Iterator<Item = Result<Cell>> + Send> = match over {
             Iteration::While(condition) => {
                 while self.holds(*condition).await? {
                     if let Some(flow) = self.turn(label, steps).await? {
@@ -329,7 +328,7 @@ impl<'a> Frame<'a> {
                         "BY value of FOR loop must be greater than zero",
                     )
                 })?;
-                let value = |it: i32| Cell::Native(Kind::Int4, Scalar::Int(it.into()));
+                let value = |it: i32| Ok(Cell::Native(Kind::Int4, Scalar::Int(it.into())));
                 if *is_reverse {
                     Box::new((to..=from).rev().step_by(by).map(value))
                 } else {
@@ -337,7 +336,7 @@ impl<'a> Frame<'a> {
                 }
             }
             Iteration::Rows(targets, query) => {
-                rows = self.query(query, Wanted::AsCursor).await?;
+                let rows = self.query(query, Wanted::AsCursor).await?;
                 if rows.locked.is_some() || matches!(query, Query::OfCursor { .. }) {
                     return Box::pin(self.repeat_over_cursor(label, (targets, query), rows, steps)).await;
                 }
@@ -345,7 +344,7 @@ impl<'a> Frame<'a> {
                 if self.row_count == 0 {
                     self.assign_row(targets, &Value::without_row(&rows.ty)?)?;
                 }
-                Box::new(rows.each()?.map(Cell::Array))
+                Box::new(rows.into_each().map(|row| row.map(Cell::Array)))
             }
             Iteration::Items(_, array) => {
                 let array = self.value(*array).await?;
@@ -356,12 +355,12 @@ impl<'a> Frame<'a> {
                 if matches!(*items.ty, SqlType::Array(_)) {
                     return Err(Error::unsupported("FOREACH over an array of several dimensions"));
                 }
-                Box::new(items.each().map(Cell::Array))
+                Box::new(items.each().map(Cell::Array).map(Ok))
             }
         };
         let (mut found, mut end) = (false, None);
         for value in values {
-            match (over, value) {
+            match (over, value?) {
                 (Iteration::Range { slot, .. }, value) => self.values[*slot] = value,
                 (Iteration::Items(targets, _), Cell::Array(value)) if !value.is_record() => {
                     self.assign(&targets[0], &value)?

@@ -4,8 +4,9 @@
 use super::frame::Frame;
 use super::sql::{ResultRows, Wanted};
 use super::value::Value;
+use crate::dml::Held;
 use arrow::array::UInt32Array;
-use arrow::compute::{concat_batches, take_record_batch};
+use arrow::compute::take_record_batch;
 use futures::TryStreamExt;
 use quiver_analyzer::context::OpenCursor;
 use quiver_base::{Error, Result, SqlState};
@@ -61,10 +62,9 @@ impl Frame<'_> {
                 "cannot open a statement that returns no rows as cursor",
             )
         })?;
-        let mut memory = result.held.copied()?;
+        let mut memory = result.held.reserve_copy()?;
         memory.try_grow("a cursor", CURSOR_BYTES + result.sql().len())?;
-        let rows =
-            result.rest.is_none().then(|| concat_batches(&columns, &result.held.batches)).transpose()?;
+        let rows = result.rest.is_none().then(|| result.held.concatenated(&columns)).transpose()?;
         let mut cursors = self.ctx.calls.cursors.lock();
         cursors.opened += 1;
         let (number, sql) = (cursors.opened, result.sql().into());

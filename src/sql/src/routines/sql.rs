@@ -5,7 +5,6 @@ use super::control::null_not_allowed;
 use super::frame::Frame;
 use super::native::{Cell, Kind, NATIVE_FUNCTIONS, Native};
 use super::value::{Value, detached, fields_of, scalar};
-use crate::dml::Held;
 use crate::outcome::Outcome;
 use crate::statement::{self, Analyzed, without_hidden_values, writing_command};
 use arrow::array::ArrayRef;
@@ -17,6 +16,7 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use quiver_analyzer::bind::literal;
 use quiver_analyzer::context::{CallKind, TransactionControl, VariableUse, Variables, transition_variable};
+use quiver_base::RowStore;
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use quiver_catalog::built_in_routines;
 use quiver_cluster::{Database, Language, Routine};
@@ -110,7 +110,7 @@ pub(super) enum Wanted {
 /// The rows of a statement, as far as they were wanted.
 pub(super) struct ResultRows {
     pub ty: Arc<SqlType>,
-    pub held: Held,
+    pub held: RowStore,
     /// The rows that a locking cursor has yet to read.
     pub rest: Option<SendableRecordBatchStream>,
     /// The stored rows behind those of a locking cursor.
@@ -134,11 +134,18 @@ impl ResultRows {
     }
 
     pub(super) fn batches(&self) -> impl Iterator<Item = Result<Value>> {
-        self.held.batches.iter().map(|batch| Value::of_batch(&self.ty, batch))
+        self.held.batches().map(|batch| Value::of_batch(&self.ty, &batch?))
     }
 
-    pub(super) fn each(&self) -> Result<impl Iterator<Item = Value> + use<>> {
-        Ok(self.batches().collect::<Result<Vec<_>>>()?.into_iter().flat_map(Value::each))
+    /// The rows one by one. Only the current batch has to be in memory.
+    pub(super) fn into_each(self) -> impl Iterator<Item = Result<Value>> + Send {
+        self.held.into_batches().flat_map(move |batch| {
+            let (rows, error) = match batch.and_then(|batch| Value::of_batch(&self.ty, &batch)) {
+                Ok(rows) => (Some(rows), None),
+                Err(error) => (None, Some(Err(error))),
+            };
+            rows.into_iter().flat_map(Value::each).map(Ok).chain(error)
+        })
     }
 
     /// The first row, or NULL.
@@ -395,7 +402,7 @@ impl Frame<'_> {
         self.ctx.cursor = None;
         let outcome = outcome.map_err(|error| without_hidden_values(&self.ctx, error))?;
         let (most, mut rest) = (if let Wanted::Rows(most) = wanted { most } else { usize::MAX }, None);
-        let (mut held, mut count) = (Held::new(self.ctx.memory, "the rows of a query in a function"), 0);
+        let (mut held, mut count) = (self.ctx.row_store("the rows of a query in a function"), 0);
         match outcome {
             Outcome::Rows { rows: Rows::Stream(rows), .. } if locked.is_some() => rest = Some(rows),
             Outcome::Rows { rows, .. } => {
@@ -408,7 +415,7 @@ impl Frame<'_> {
                 {
                     let batch = batch.map_err(from_datafusion)?;
                     count += batch.num_rows();
-                    if batch.num_rows() > 0 && (wanted != Wanted::Count || held.batches.is_empty()) {
+                    if batch.num_rows() > 0 && (wanted != Wanted::Count || held.is_empty()) {
                         held.push(batch)?;
                     }
                 }

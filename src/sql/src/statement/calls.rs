@@ -137,7 +137,7 @@ impl LeadingCall {
         let Some(rest) = &self.rest else { return Ok(Outcome::Done("CALL".to_owned())) };
         let params = [&params[..types.len()], &[only_value(&result).map_err(from_datafusion)?]].concat();
         let types = [types, &[self.callee.value_type()]].concat();
-        let mut held = Held::new(ctx.memory, "rows of a query that calls functions");
+        let mut held = ctx.row_store("rows of a query that calls functions");
         held.extend(self.kept.rows(ctx, &rest.plan, &params, &types).await?).await?;
         let mut outcome = rows_of(rest, held.into_rows(&rest.schema))?;
         if let (true, Outcome::Rows { tag, .. }) = (self.callee.routine.is_procedure, &mut outcome) {

@@ -178,7 +178,8 @@ async fn run(
 ) -> Result<()> {
     let start = Instant::now();
     let plan = binder.fill(logical.clone(), params, types)?;
-    let physical = binder.engine.spread(&binder.state, binder.engine.plan(&binder.state, &plan).await?)?;
+    let physical =
+        binder.engine.for_one_run(&binder.state, binder.engine.plan(&binder.state, &plan).await?)?;
     explained.planning_ms = start.elapsed().as_secs_f64() * 1000.0;
     explained.nodes = Some(physical.clone());
     let mut left = vec![physical.clone()];
@@ -194,13 +195,15 @@ async fn run(
     if explained.analyzed {
         // Operators describe what they have seen, so those that are shown must not run.
         let physical = match explained.hides_counts {
-            true => binder.engine.spread(&binder.state, binder.engine.plan(&binder.state, &plan).await?)?,
+            true => {
+                binder.engine.for_one_run(&binder.state, binder.engine.plan(&binder.state, &plan).await?)?
+            }
             false => physical,
         };
         let start = Instant::now();
         let stream = binder.engine.run(&binder.state, physical)?;
-        let batches: Vec<RecordBatch> = stream.try_collect().await.map_err(from_datafusion)?;
-        explained.rows = batches.iter().map(RecordBatch::num_rows).sum();
+        let rows = stream.try_fold(0, |rows, batch| std::future::ready(Ok(rows + batch.num_rows())));
+        explained.rows = rows.await.map_err(from_datafusion)?;
         explained.execution_ms = start.elapsed().as_secs_f64() * 1000.0;
     }
     Ok(())
@@ -284,7 +287,8 @@ fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize
             value,
             MetricValue::Count { .. } | MetricValue::Time { .. } | MetricValue::ElapsedCompute(_)
         );
-        reads_table && is_own && value.as_usize() > 0
+        let is_spill = matches!(value, MetricValue::SpillCount(_) | MetricValue::SpilledBytes(_));
+        (reads_table && is_own || is_spill) && value.as_usize() > 0
     };
     let counts = metrics.iter().map(|metric| metric.value()).filter(is_told);
     let counts = counts.map(|value| format!("{}={value}", value.name()));

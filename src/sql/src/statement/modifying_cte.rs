@@ -89,12 +89,13 @@ impl Part {
     ) -> Result<()> {
         let outcome = Box::pin(run_bound(ctx, &self.bound, params, types)).await?;
         if let (Outcome::Rows { rows, .. }, Some(kept)) = (outcome, &self.rows) {
-            let mut held = Held::new(ctx.memory, "rows of a WITH query");
+            let mut held = quiver_base::RowStore::new(ctx.memory, "rows of a WITH query", None);
             held.extend(rows).await?;
+            let (bytes, batches) = (held.bytes(), held.into_batches().collect::<Result<_>>()?);
             if let Some(modifying_cte) = &mut ctx.modifying_cte {
-                modifying_cte.memory.push(held.memory);
+                modifying_cte.memory.push(ctx.memory.reserve_unchecked(bytes));
             }
-            kept.fill(held.batches).await;
+            kept.fill(batches).await;
         }
         Ok(())
     }

@@ -65,7 +65,7 @@ pub(super) fn write(
     batch: &RecordBatch,
     step: usize,
 ) -> SegmentMeta {
-    let mut writer = SegmentWriter::new(env, SHARD, SegmentId(3), layout).unwrap();
+    let mut writer = SegmentWriter::new(env, &env.memory, SHARD, SegmentId(3), layout).unwrap();
     for start in (0..batch.num_rows()).step_by(step) {
         let piece = batch.slice(start, step.min(batch.num_rows() - start));
         let rows = start as u64..(start + piece.num_rows()) as u64;

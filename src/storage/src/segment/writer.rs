@@ -69,9 +69,10 @@ impl std::fmt::Debug for SegmentWriter {
 }
 
 impl SegmentWriter {
-    /// Begins a segment with the columns and keys of `layout`.
+    /// Begins a segment with the columns and keys of `layout`. Its indexes are built in `memory`.
     pub fn new(
         env: &Arc<StorageEnv>,
+        memory: &Arc<quiver_base::MemoryBudget>,
         shard: ShardId,
         segment: SegmentId,
         layout: &TableLayout,
@@ -90,20 +91,20 @@ impl SegmentWriter {
         let mut keys = Vec::new();
         for key in &layout.keys {
             let places = key.columns.iter().map(|id| place(*id)).collect::<Result<_>>()?;
-            keys.push((key.clone(), places, KeyIndexBuilder::new(&env.memory)));
+            keys.push((key.clone(), places, KeyIndexBuilder::new(memory)));
         }
         let mut lookups = Vec::new();
         for def in &layout.lookups {
             let at = place(def.column)?;
             let column = crate::columns::definition(layout, def.column)?;
             for code in LookupCode::of(def.kind, column.field.data_type()) {
-                lookups.push((*def, *code, at, LookupBuilder::new(&env.memory, *code)));
+                lookups.push((*def, *code, at, LookupBuilder::new(memory, *code)));
             }
         }
         let mut orders = Vec::new();
         for def in &layout.orders {
             let places = def.columns().map(place).collect::<Result<_>>()?;
-            orders.push((def.clone(), places, OrderBuilder::new(&env.memory)));
+            orders.push((def.clone(), places, OrderBuilder::new(memory)));
         }
         Ok(SegmentWriter {
             env: env.clone(),

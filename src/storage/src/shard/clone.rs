@@ -101,14 +101,8 @@ impl CloneSource {
         for entry in source.memtable.chunks() {
             version.memtable.append(rows_until(&entry.chunk, self.as_of, env), &env.memory);
         }
-        let mut deletes: Vec<_> = source
-            .tombstones
-            .iter()
-            .filter(|(_, ts)| **ts <= self.as_of)
-            .map(|(row, ts)| (*ts, *row))
-            .collect();
-        deletes.sort_unstable();
-        deletes.into_iter().for_each(|(ts, row)| version.delete(row, ts));
+        let deletes = source.tombstones.in_commit_order().take_while(|(_, ts)| *ts <= self.as_of);
+        deletes.for_each(|(row, ts)| version.delete(row, ts));
         if let Some((txn, staged)) = self.staged.and_then(|txn| source.staged.get_key_value(&txn)) {
             version.staged.insert(
                 *txn,

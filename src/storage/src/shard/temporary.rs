@@ -34,7 +34,7 @@ impl Shard {
 }
 
 fn live_rows(version: &Version, memory: &Arc<MemoryBudget>) -> Result<Memtable> {
-    let (mut live, is_live) = (Memtable::default(), |row: &RowId| !version.tombstones.contains_key(row));
+    let (mut live, is_live) = (Memtable::default(), |row: &RowId| !version.tombstones.contains(*row));
     for entry in version.memtable.chunks() {
         let RowBatch { batch, row_ids } = entry.chunk.rows().as_ref();
         let batch =

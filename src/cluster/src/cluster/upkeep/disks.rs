@@ -3,6 +3,7 @@
 use super::Upkeep;
 use crate::Cluster;
 use quiver_base::{GroupId, Result, SqlState};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -77,6 +78,11 @@ impl Cluster {
                 outcome => return outcome,
             }
         }
+    }
+
+    /// The disk of this node's data directory.
+    pub fn disk(&self) -> &Arc<quiver_base::DiskSpace> {
+        &self.disk
     }
 
     /// The free bytes on the disk of this node's data, and how many of them are reserved.

@@ -12,9 +12,11 @@ pub(super) use access::Access;
 
 use super::Join;
 use crate::context::{Statement, running_statement};
+use crate::memory::budget_of;
 use crate::operators::found_rows::{followed_by, in_memory};
 use crate::plan_nodes::{Expression, Plan};
 use crate::scan::CollectionScanExec;
+use crate::spill::join::{SpillingJoinExec, build_bytes_max};
 use arrow::array::Array;
 use arrow::compute::concat;
 use arrow::record_batch::RecordBatch;
@@ -268,7 +270,11 @@ impl Driver {
     /// Joins the pending rows and the rest of the outer side.
     async fn whole_join(mut self: Box<Self>, mut pending: Pending) -> Result<Batches> {
         let inner_rows = self.exec.inner_table_rows()?;
-        while !pending.is_complete && pending.rows <= inner_rows.max(KEPT_ROWS_MIN) {
+        let bytes_max = build_bytes_max(budget_of(self.task.memory_pool()).least_limit_bytes()) / 2;
+        while !pending.is_complete
+            && pending.rows <= inner_rows.max(KEPT_ROWS_MIN)
+            && self.memory.size() <= bytes_max
+        {
             self.read(&mut pending).await?;
         }
         let Driver { exec, partition, task, outer, sender, .. } = *self;
@@ -280,17 +286,29 @@ impl Driver {
         }
         let outer =
             if pending.is_complete { in_memory(rows, sides[0]) } else { followed_by(rows, outer, sides[0]) };
+        let is_larger = !pending.is_complete && pending.rows > inner_rows;
         let may_swap =
             |hash: &&HashJoinExec| promises_nothing(&exec.join) && hash.join_type().supports_swap();
-        if let Some(hash) = exec.join.downcast_ref().filter(|_| !pending.is_complete).filter(may_swap) {
+        if let Some(hash) = exec.join.downcast_ref().filter(|_| is_larger).filter(may_swap) {
             let sides = vec![outer, Arc::new(CoalescePartitionsExec::new(inner)) as Plan];
             let join = hash.builder().reset_state().with_new_children(sides)?.build()?;
-            return Ok(execute_stream(join.swap_inputs(PartitionMode::CollectLeft)?, task)?.boxed());
+            return Ok(
+                execute_stream(spilling(join.swap_inputs(PartitionMode::CollectLeft)?)?, task)?.boxed()
+            );
         }
         let join = replace_children_if_necessary(exec.join.clone().reset_state()?, vec![outer, inner])?;
+        let join = if pending.is_complete { join } else { SpillingJoinExec::over(join) };
         // No other partition may be waiting.
         drop(sender.send(join.clone()));
         Ok(join.execute(partition, task)?.boxed())
+    }
+}
+
+/// A join with exchanged sides, which may stand below a projection, as one that can spill.
+fn spilling(swapped: Plan) -> Result<Plan> {
+    match swapped.is::<HashJoinExec>() {
+        true => Ok(SpillingJoinExec::over(swapped)),
+        false => swapped.map_children(|join| Ok(Transformed::yes(SpillingJoinExec::over(join)))).data(),
     }
 }
 

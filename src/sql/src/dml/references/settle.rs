@@ -212,9 +212,9 @@ impl Subject {
         let plan = LogicalPlanBuilder::from(plan).filter(test).and_then(LogicalPlanBuilder::build);
         let stream = binder.start(&plan.map_err(from_datafusion)?).await?;
         let schema = stream.schema();
-        let mut held = Held::new(ctx.memory, "rows that refer to others");
-        held.read(stream).await?;
-        let batch = arrow::compute::concat_batches(&schema, &held.batches)?;
+        let mut held = quiver_base::RowStore::new(ctx.memory, "rows that refer to others", None);
+        held.extend(quiver_exec::Rows::Stream(stream)).await?;
+        let batch = held.concatenated(&schema)?;
         let values: Vec<ArrayRef> = columns.iter().map(|place| batch.column(*place).clone()).collect();
         let found = KeySet::new(&keys)?.find(&as_keys(&values)?)?;
         let positions: Vec<usize> = (0..found.len()).filter(|row| found[*row].is_some()).collect();

@@ -287,7 +287,7 @@ fn a_failed_segment_leaves_no_object() {
     let (mut layout, batch) = every_type(200);
     layout.keys = vec![key(50, &[2])];
     let attempt = || -> quiver_base::Result<SegmentMeta> {
-        let mut writer = SegmentWriter::new(&env, SHARD, SegmentId(3), &layout)?;
+        let mut writer = SegmentWriter::new(&env, &env.memory, SHARD, SegmentId(3), &layout)?;
         let row_ids: Vec<_> = (0..200).map(RowId).collect();
         writer.append(&batch, &row_ids, &[Timestamp(1); 200])?;
         writer.finish()
@@ -485,7 +485,7 @@ fn rows_that_do_not_fit_are_refused() {
     let fixture = fixture();
     let layout = layout(vec![column(1, "a", &SqlType::Int4)]);
     let rows = batch(&layout, vec![values(&DataType::Int32, 2, 9)]);
-    let new = || SegmentWriter::new(&fixture.env, SHARD, SegmentId(1), &layout).unwrap();
+    let new = || SegmentWriter::new(&fixture.env, &fixture.env.memory, SHARD, SegmentId(1), &layout).unwrap();
     let times = [Timestamp(1); 2];
     assert!(new().append(&rows, &[RowId(5), RowId(5)], &times).is_err());
     assert!(new().append(&rows, &[RowId(5)], &times).is_err());

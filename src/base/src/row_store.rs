@@ -1,0 +1,165 @@
+//! A list of batches that stay in memory up to a size, and go to a temporary file beyond it.
+
+use crate::{Error, MemoryBudget, Reservation, Result, TemporaryFile, TemporaryFiles, batch_bytes};
+use arrow::ipc::reader::StreamReader;
+use arrow::ipc::writer::StreamWriter;
+use arrow::record_batch::RecordBatch;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// By default, a store keeps this share of the memory limit in memory. A statement can have several stores, and copies their rows.
+const MEMORY_SHARE: usize = 8;
+
+/// The batches, in the order in which they were added.
+#[derive(Debug)]
+pub struct RowStore {
+    entries: Vec<Entry>,
+    memory: Reservation,
+    what: &'static str,
+    memory_bytes_max: usize,
+    bytes: usize,
+    files: Option<TemporaryFiles>,
+    file: Option<TemporaryFile>,
+}
+
+#[derive(Debug)]
+enum Entry {
+    /// A batch with the bytes that are reserved for it.
+    InMemory(RecordBatch, usize),
+    InFile(Range<u64>),
+    Taken,
+}
+
+impl RowStore {
+    /// An empty store. Without `files`, it fails with 53200 when memory runs out, and names its rows by `what`.
+    pub fn new(memory: &Arc<MemoryBudget>, what: &'static str, files: Option<TemporaryFiles>) -> RowStore {
+        let memory_bytes_max = memory.least_limit_bytes() / MEMORY_SHARE;
+        RowStore {
+            entries: Vec::new(),
+            memory: memory.empty(),
+            what,
+            memory_bytes_max,
+            bytes: 0,
+            files,
+            file: None,
+        }
+    }
+
+    /// Sets the size beyond which batches go to the file.
+    pub fn keeping(self, memory_bytes_max: usize) -> RowStore {
+        RowStore { memory_bytes_max, ..self }
+    }
+
+    /// Adds a batch.
+    pub fn push(&mut self, batch: RecordBatch) -> Result<()> {
+        let bytes = batch_bytes(&batch);
+        self.bytes += bytes;
+        let is_small = self.memory.bytes() + bytes <= self.memory_bytes_max;
+        let entry = match &self.files {
+            None => self.memory.try_grow(self.what, bytes).map(|()| Entry::InMemory(batch, bytes))?,
+            Some(_) if is_small && self.memory.try_grow(self.what, bytes).is_ok() => {
+                Entry::InMemory(batch, bytes)
+            }
+            Some(files) => {
+                let file = match &mut self.file {
+                    Some(file) => file,
+                    none => none.insert(files.create()?),
+                };
+                let mut writer = StreamWriter::try_new(Vec::with_capacity(bytes), batch.schema_ref())?;
+                writer.write(&batch)?;
+                let place = file.append(&writer.into_inner()?)?;
+                // The file is there to relieve the memory, so this must not be refused.
+                self.memory.grow_unchecked(size_of::<Entry>());
+                Entry::InFile(place)
+            }
+        };
+        self.entries.push(entry);
+        Ok(())
+    }
+
+    /// The number of batches.
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Whether no batch has been added.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// The bytes that all batches would take in memory.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Whether some batches are in the file.
+    pub fn has_spilled(&self) -> bool {
+        self.file.is_some()
+    }
+
+    /// Reserves memory for a copy of all rows.
+    pub fn reserve_copy(&self) -> Result<Reservation> {
+        self.memory.budget().try_reserve(self.what, self.bytes)
+    }
+
+    /// The batch at a position.
+    pub fn get(&self, position: usize) -> Result<RecordBatch> {
+        let batch = match (self.entries.get(position), &self.file) {
+            (Some(Entry::InMemory(batch, _)), _) => Some(batch.clone()),
+            (Some(Entry::InFile(place)), Some(file)) => {
+                StreamReader::try_new(file.read(place.clone())?.as_slice(), None)?.next().transpose()?
+            }
+            _ => None,
+        };
+        batch.ok_or_else(|| Error::internal(format!("{} lack batch {position}", self.what)))
+    }
+
+    /// Removes the batch at a position, and releases its memory. The other batches keep their positions.
+    pub fn take(&mut self, position: usize) -> Result<RecordBatch> {
+        let batch = self.get(position)?;
+        if let Entry::InMemory(_, bytes) = std::mem::replace(&mut self.entries[position], Entry::Taken) {
+            self.memory.shrink(bytes);
+        }
+        Ok(batch)
+    }
+
+    /// All batches, each read when it is reached.
+    pub fn batches(&self) -> impl Iterator<Item = Result<RecordBatch>> + '_ {
+        (0..self.len()).map(|position| self.get(position))
+    }
+
+    /// The same, but the memory of each batch is released when it is reached.
+    pub fn into_batches(mut self) -> impl Iterator<Item = Result<RecordBatch>> + Send {
+        (0..self.len()).map(move |position| self.take(position))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use super::*;
+    use crate::{DiskSpace, SqlState};
+    use arrow::array::{ArrayRef, Int64Array};
+    use std::sync::atomic::Ordering;
+
+    fn batch(first: i64) -> RecordBatch {
+        let values: ArrayRef = Arc::new(Int64Array::from_iter_values(first..first + 100));
+        RecordBatch::try_from_iter([("n", values)]).unwrap()
+    }
+
+    #[test]
+    fn batches_beyond_the_memory_go_to_a_file_that_has_no_name_and_a_limit() {
+        let (folder, memory) = (tempfile::tempdir().unwrap(), MemoryBudget::new(16_000));
+        let disk = DiskSpace::open(folder.path(), None, Some(0)).unwrap();
+        let files = TemporaryFiles { disk, session_bytes: Arc::default(), limit_bytes: Some(50_000) };
+        let mut store = RowStore::new(&memory, "rows", Some(files.clone()));
+        (0..20).for_each(|at| store.push(batch(at)).unwrap());
+        assert!(store.has_spilled() && memory.used_bytes() < 4_000);
+        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+        assert!(store.batches().zip(0..).all(|(found, at)| found.unwrap() == batch(at)));
+        let refused = (0..100).find_map(|at| store.push(batch(at)).err()).unwrap();
+        assert_eq!(refused.state(), SqlState::CONFIGURATION_LIMIT_EXCEEDED);
+        drop(store);
+        assert_eq!((memory.used_bytes(), files.session_bytes.load(Ordering::Relaxed)), (0, 0));
+    }
+}

@@ -1,0 +1,178 @@
+//! A hash join that reads its build side before it chooses its method. If the rows fit in memory, DataFusion's join runs as it was
+//! planned. Otherwise both sides are joined in parts, and the order and the partitioning that the plan has promised are restored.
+
+use super::partitioned_join::PartitionedJoin;
+use crate::context::row_store;
+use crate::memory::budget_of;
+use crate::operators::found_rows::{of_stream, without_promises};
+use crate::plan_nodes::{Expression, Plan, SPILLING_JOIN};
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::{Statistics, internal_datafusion_err};
+use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::expressions::UnKnownColumn;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
+use datafusion::physical_plan::limit::LimitStream;
+use datafusion::physical_plan::metrics::{
+    BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, SpillMetrics,
+};
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties,
+    replace_children_if_necessary,
+};
+use futures::{StreamExt, TryStreamExt, stream};
+use quiver_types::to_datafusion;
+use std::fmt;
+use std::sync::Arc;
+use tokio::sync::OnceCell;
+
+/// The rows of a build side take at most this share of the memory limit. The join copies them once, and adds its hash table.
+const BUILD_SHARE: usize = 8;
+/// The bytes of a row in a hash table besides its values.
+pub(super) const HASH_ENTRY_BYTES: usize = 32;
+
+/// The largest build side that is joined in memory, in bytes.
+pub(crate) fn build_bytes_max(limit_bytes: usize) -> usize {
+    limit_bytes / BUILD_SHARE
+}
+
+/// The plan that the first partition to run has chosen, or the error that all partitions report.
+type Choice = OnceCell<Result<Plan, Arc<DataFusionError>>>;
+
+/// The operator. It can be executed once.
+#[derive(Clone, Debug)]
+pub(crate) struct SpillingJoinExec {
+    /// The hash join that it stands in for.
+    join: Plan,
+    /// The plans that run instead: one for all partitions, or one for each if both sides are partitioned by their keys.
+    chosen: Arc<[Choice]>,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+impl SpillingJoinExec {
+    /// Other joins stay as they are. So does NOT IN, which has to know of a NULL in any part.
+    pub(crate) fn over(join: Plan) -> Plan {
+        let Some(hash) = join.downcast_ref::<HashJoinExec>().filter(|it| !it.null_aware) else { return join };
+        let is_partitioned = *hash.partition_mode() == PartitionMode::Partitioned;
+        let count = if is_partitioned { join.output_partitioning().partition_count() } else { 1 };
+        let chosen = (0..count).map(|_| OnceCell::new()).collect();
+        Arc::new(SpillingJoinExec { join, chosen, metrics: ExecutionPlanMetricsSet::new() })
+    }
+
+    async fn rows(self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let (unit, within) = if self.chosen.len() > 1 { (partition, 0) } else { (0, partition) };
+        let choose = || async { self.choose(unit, &task).await.map_err(Arc::new) };
+        let plan = self.chosen[unit].get_or_init(choose).await.clone().map_err(DataFusionError::Shared)?;
+        match within < plan.output_partitioning().partition_count() {
+            true => plan.execute(within, task),
+            false => Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::empty()))),
+        }
+    }
+
+    async fn choose(&self, unit: usize, task: &Arc<TaskContext>) -> Result<Plan> {
+        let hash: &HashJoinExec =
+            self.join.downcast_ref().ok_or_else(|| internal_datafusion_err!("only hash joins spill"))?;
+        let bytes_max =
+            build_bytes_max(budget_of(task.memory_pool()).least_limit_bytes()) / self.chosen.len();
+        let mut rest = hash.left().execute(unit, task.clone())?;
+        let (mut head, mut rows) = (row_store(task, "the build side of a join").keeping(bytes_max), 0);
+        let mut fits = true;
+        while fits && let Some(batch) = rest.try_next().await? {
+            rows += batch.num_rows();
+            head.push(batch).map_err(to_datafusion)?;
+            fits = !head.has_spilled() && head.bytes() + rows * HASH_ENTRY_BYTES <= bytes_max;
+        }
+        let head = stream::iter(head.into_batches()).map_err(to_datafusion);
+        let probe = match self.chosen.len() {
+            1 => hash.right().clone(),
+            _ => of_stream(hash.right().execute(unit, task.clone())?.boxed(), hash.right()),
+        };
+        if fits {
+            let sides = vec![of_stream(head.boxed(), hash.left()), probe];
+            let join = hash.builder().reset_state().with_partition_mode(PartitionMode::CollectLeft);
+            return join.with_new_children(sides)?.build_exec();
+        }
+        let partitioning = probe.output_partitioning().partition_count();
+        let probe = CoalescePartitionsExec::new(probe).execute(0, task.clone())?;
+        let metrics = SpillMetrics::new(&self.metrics, unit);
+        let join = PartitionedJoin { join: self.join.clone(), bytes_max, task: task.clone(), metrics };
+        let rows = without_promises(join.rows(head.chain(rest).boxed(), probe.boxed()), self.schema());
+        self.with_promises_kept(rows, partitioning)
+    }
+
+    fn with_promises_kept(&self, mut rows: Plan, partitions: usize) -> Result<Plan> {
+        if let by_hash @ Partitioning::Hash(keys, _) = self.join.output_partitioning()
+            && partitions > 1
+            // No operator can rely on a key that a projection has dropped.
+            && keys.iter().all(|key| matches!(key.exists(|it| Ok(it.is::<UnKnownColumn>())), Ok(false)))
+        {
+            rows = Arc::new(RepartitionExec::try_new(rows, by_hash.clone())?);
+        }
+        Ok(match self.join.output_ordering() {
+            Some(order) => Arc::new(SortExec::new(order.clone(), rows).with_preserve_partitioning(true)),
+            None => rows,
+        })
+    }
+}
+
+impl DisplayAs for SpillingJoinExec {
+    fn fmt_as(&self, style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.join.fmt_as(style, f)
+    }
+}
+
+impl ExecutionPlan for SpillingJoinExec {
+    fn name(&self) -> &str {
+        SPILLING_JOIN
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.join.properties()
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        self.join.children()
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
+        replace_children_if_necessary(self.join.clone(), children).map(SpillingJoinExec::over)
+    }
+
+    fn apply_expressions(
+        &self,
+        f: &mut dyn FnMut(&Expression) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        self.join.apply_expressions(f)
+    }
+
+    fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let rows = stream::once(self.clone().rows(partition, task)).try_flatten();
+        let rows = Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows));
+        Ok(Box::pin(LimitStream::new(rows, 0, self.fetch(), BaselineMetrics::new(&self.metrics, partition))))
+    }
+
+    fn fetch(&self) -> Option<usize> {
+        self.join.fetch()
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+
+    fn child_stats_requests(&self, partition: Option<usize>) -> Vec<ChildStats> {
+        self.join.child_stats_requests(partition)
+    }
+
+    fn statistics_from_inputs(
+        &self,
+        inputs: &[Arc<Statistics>],
+        args: &StatisticsArgs,
+    ) -> Result<Arc<Statistics>> {
+        self.join.statistics_from_inputs(inputs, args)
+    }
+}

@@ -1,0 +1,154 @@
+"""Statements over tables that are larger than the memory limit give PostgreSQL's answers, and leave no temporary files."""
+
+import concurrent.futures
+import hashlib
+import os
+import pathlib
+
+import psycopg
+import pytest
+from harness import runs, servers, waiting
+
+LIMIT_MB = runs.sized(64, 256)
+EVENTS, CHUNKS = LIMIT_MB * 2_500, LIMIT_MB * 150
+SETUP = [
+    "CREATE EXTENSION IF NOT EXISTS vector",
+    "DROP TABLE IF EXISTS event, chunk",
+    "CREATE TABLE event (id bigint PRIMARY KEY, owner bigint, body text)",
+    "CREATE TABLE chunk (id int PRIMARY KEY, tenant int, embedding vector(768))",
+    *(
+        f"""INSERT INTO event SELECT n, nullif(n::bigint * 7919 % {EVENTS // 2}, 7), repeat(md5(n::text), 8)
+        FROM generate_series({first}, {first + 3_999}) n"""
+        for first in range(0, EVENTS, 4_000)
+    ),
+    *(
+        f"""INSERT INTO chunk SELECT n, 0, '{[(first + at) % 97 for at in range(768)]}'
+        FROM generate_series({first}, {first + 299}) n"""
+        for first in range(0, CHUNKS, 300)
+    ),
+    "VACUUM ANALYZE event, chunk",
+]
+EVENT_SUMS = "SELECT count(*), sum(id), sum(owner), sum(length(body)) FROM event"
+CHUNK_SUMS = "SELECT count(*), sum(tenant), sum(vector_norm(embedding)::int) FROM chunk"
+
+# The last statement of each entry gives the rows that are compared, in their order.
+STATEMENTS = {
+    "sort": ["SELECT id, body FROM event ORDER BY body"],
+    "sort of vectors": ["SELECT embedding, id FROM chunk ORDER BY md5(id::text)"],
+    "deep page": [f"SELECT * FROM event ORDER BY body OFFSET {EVENTS * 9 // 10} LIMIT 10"],
+    "groups": ["SELECT count(DISTINCT body) FROM event"],
+    "distinct on": ["SELECT max(body) FROM (SELECT DISTINCT ON (owner) * FROM event ORDER BY owner, id DESC) s"],
+    "window": [
+        "SELECT max(body) FROM (SELECT body, row_number() OVER (PARTITION BY owner ORDER BY id) n FROM event) s WHERE n = 2"
+    ],
+    "full join": [
+        """SELECT count(*), count(a.id), count(b.id) FROM event a
+        FULL JOIN event b ON b.owner = a.id AND a.body < b.body"""
+    ],
+    "join with one frequent key": [
+        """SELECT count(*), max(a.body || b.body) FROM event a
+        JOIN event b ON CASE WHEN a.id % 2 = 0 THEN 0 ELSE a.id END = b.id + 0"""
+    ],
+    "except": ["SELECT body FROM event EXCEPT SELECT body FROM event WHERE id > 10 ORDER BY 1"],
+    "shared query": [
+        "WITH w AS (SELECT body, random() r FROM event) SELECT (SELECT max(body) FROM w), (SELECT min(body) FROM w)"
+    ],
+    "update": ["UPDATE event SET owner = owner + 1", EVENT_SUMS],
+    "update beside vectors": ["UPDATE chunk SET tenant = id RETURNING embedding", CHUNK_SUMS],
+    "merge": [
+        f"""MERGE INTO chunk USING generate_series(10, {CHUNKS + 10}) n ON id = n
+        WHEN MATCHED AND id % 3 = 0 THEN DELETE WHEN MATCHED THEN UPDATE SET tenant = 2
+        WHEN NOT MATCHED THEN INSERT VALUES (n, 5)""",
+        CHUNK_SUMS,
+    ],
+    "delete": ["DELETE FROM event WHERE id > 10", EVENT_SUMS],
+    "insert": [f"INSERT INTO event SELECT id + {EVENTS}, owner, body FROM event", EVENT_SUMS],
+    "loop": [
+        """DO $$ DECLARE r record; total bigint := 0; BEGIN FOR r IN SELECT * FROM chunk LOOP total := total + r.id; END LOOP;
+        PERFORM set_config('loop.total', total::text, true); END $$""",
+        "SELECT current_setting('loop.total')",
+    ],
+}
+SORT = STATEMENTS["sort"][0]
+
+
+def connect(server):
+    return psycopg.connect(server.url(), autocommit=True)
+
+
+@pytest.fixture(scope="module")
+def small(reference_server):
+    """A Quiver with little memory, which has the same tables as the reference."""
+    if "QUIVER_BIN" not in os.environ:
+        pytest.skip("it needs a server of its own")
+    with servers.quiver(os.environ["QUIVER_BIN"], options=["--memory-limit", f"{LIMIT_MB}MB"]) as started:
+        for server in (started, reference_server):
+            with connect(server) as connection:
+                for statement in SETUP:
+                    connection.execute(statement)
+        yield started
+
+
+def digest(server, statements):
+    with connect(server) as connection, connection.transaction(force_rollback=True):
+        counts = [connection.execute(statement, binary=True).rowcount for statement in statements[:-1]]
+        rows = connection.execute(statements[-1], binary=True).fetchall()
+        return (counts, len(rows), repr(rows[:3])[:200], hashlib.sha256(repr(rows).encode()).hexdigest())
+
+
+def metric(connection, name):
+    return connection.execute("SELECT value FROM quiver.metrics WHERE name = %s", [name]).fetchone()[0]
+
+
+@pytest.mark.parametrize("name", STATEMENTS)
+def test_statements_give_the_answers_of_postgresql(small, reference_server, name):
+    assert digest(small, STATEMENTS[name]) == digest(reference_server, STATEMENTS[name])
+
+
+def test_concurrent_sorts_share_the_memory(small):
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        results = list(pool.map(lambda _: digest(small, [SORT]), range(3)))
+    assert results[0][1] == EVENTS and results.count(results[0]) == 3
+
+
+def test_temporary_files_are_limited_counted_and_removed(small):
+    with connect(small) as connection:
+        before = metric(connection, "quiver_temp_written_bytes_total")
+        assert "spilled_bytes" in str(connection.execute(f"EXPLAIN ANALYZE {SORT}").fetchall())
+        assert metric(connection, "quiver_temp_written_bytes_total") > before + (LIMIT_MB << 19)
+        connection.execute("SET temp_file_limit = '1MB'")
+        for statement in [SORT, *STATEMENTS["full join"], STATEMENTS["delete"][0]]:
+            with pytest.raises(psycopg.errors.ConfigurationLimitExceeded, match=r"temp_file_limit \(1024kB\)"):
+                connection.execute(statement)
+        waiting.until("the files are gone", lambda: metric(connection, "quiver_temp_bytes") == 0)
+
+
+def test_a_large_update_holds_and_passes_on_the_lock_of_every_row(small):
+    with connect(small) as large, connect(small) as other, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        large.execute("BEGIN; UPDATE event SET owner = -1 WHERE id < 30000; SAVEPOINT s")
+        large.execute("SELECT count(*) FROM (SELECT FROM event WHERE id < 60000 FOR UPDATE) s")
+        free = "SELECT min(id) FROM (SELECT id FROM event WHERE id % 1000 = 0 FOR UPDATE SKIP LOCKED) s"
+        assert other.execute(free).fetchone() == (60000,)
+        large.execute("ROLLBACK TO s")
+        assert other.execute(free).fetchone() == (30000,)
+        waiter = pool.submit(other.execute, "UPDATE event SET owner = owner - 1 WHERE id = 77 RETURNING owner")
+        blockers = f"SELECT pg_blocking_pids({other.info.backend_pid})"
+        waiting.until("the second update waits", lambda: large.execute(blockers).fetchone()[0])
+        large.execute("COMMIT")
+        assert waiter.result().fetchone() == (-2,)
+
+
+def test_an_index_is_built_over_a_segment_that_a_larger_server_has_written(tmp_path: pathlib.Path):
+    if "QUIVER_BIN" not in os.environ:
+        pytest.skip("it needs a server of its own")
+    with servers.quiver(os.environ["QUIVER_BIN"], str(tmp_path)) as large, connect(large) as connection:
+        connection.execute(
+            "CREATE EXTENSION IF NOT EXISTS vector; CREATE TABLE t (id int, v vector(2)) WITH (shards = 1)"
+        )
+        connection.execute("INSERT INTO t SELECT n, ARRAY[n % 250, n / 250] FROM generate_series(1, 66000) n")
+        connection.execute("VACUUM t")
+    options = ["--memory-limit", "64MB"]
+    with servers.quiver(os.environ["QUIVER_BIN"], str(tmp_path), options=options) as own, connect(own) as connection:
+        connection.execute("CREATE INDEX ON t USING hnsw (v vector_l2_ops) WITH (ef_construction = 32)")
+        assert connection.execute("SELECT count(*), sum(live_rows) FROM quiver.segments").fetchone() == (2, 66000)
+        assert connection.execute("SELECT id FROM t ORDER BY v <-> '[7,100]' LIMIT 1").fetchone() == (25007,)
