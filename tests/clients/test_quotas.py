@@ -172,7 +172,7 @@ def test_memory_past_the_limit_is_refused(tenant: Tenant, holder: str, statement
 
 def test_a_sort_spills_to_stay_within_the_quota(tenant: Tenant) -> None:
     connection = tenant.connect()
-    tenant.limit("role", MEMORY, "4MB")
+    tenant.limit("role", MEMORY, "8MB")
     assert "spilled_bytes" in str(connection.execute(f"EXPLAIN ANALYZE {LARGE_SORT}").fetchall())
 
 

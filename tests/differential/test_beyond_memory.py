@@ -49,6 +49,11 @@ STATEMENTS = {
         """SELECT count(*), max(a.body || b.body) FROM event a
         JOIN event b ON CASE WHEN a.id % 2 = 0 THEN 0 ELSE a.id END = b.id + 0"""
     ],
+    "first rows of a join": [
+        "CREATE TABLE wide AS SELECT 1 id, body || body pad FROM event WHERE id < 20000",
+        "CREATE TABLE sorted AS SELECT CASE WHEN n <= 10 THEN 1 ELSE n END id, n FROM generate_series(1, 60000) n",
+        "SELECT n, length(pad) FROM wide JOIN (SELECT * FROM sorted ORDER BY n) s USING (id) ORDER BY n LIMIT 5",
+    ],
     "except": ["SELECT body FROM event EXCEPT SELECT body FROM event WHERE id > 10 ORDER BY 1"],
     "shared query": [
         "WITH w AS (SELECT body, random() r FROM event) SELECT (SELECT max(body) FROM w), (SELECT min(body) FROM w)"
@@ -117,7 +122,7 @@ def test_temporary_files_are_limited_counted_and_removed(small):
         assert "spilled_bytes" in str(connection.execute(f"EXPLAIN ANALYZE {SORT}").fetchall())
         assert metric(connection, "quiver_temp_written_bytes_total") > before + (LIMIT_MB << 19)
         connection.execute("SET temp_file_limit = '1MB'")
-        for statement in [SORT, *STATEMENTS["full join"], STATEMENTS["delete"][0]]:
+        for statement in [SORT, *STATEMENTS["full join"]]:
             with pytest.raises(psycopg.errors.ConfigurationLimitExceeded, match=r"temp_file_limit \(1024kB\)"):
                 connection.execute(statement)
         waiting.until("the files are gone", lambda: metric(connection, "quiver_temp_bytes") == 0)

@@ -55,25 +55,30 @@ impl RowStore {
         let bytes = batch_bytes(&batch);
         self.bytes += bytes;
         let is_small = self.memory.bytes() + bytes <= self.memory_bytes_max;
-        let entry = match &self.files {
-            None => self.memory.try_grow(self.what, bytes).map(|()| Entry::InMemory(batch, bytes))?,
-            Some(_) if is_small && self.memory.try_grow(self.what, bytes).is_ok() => {
-                Entry::InMemory(batch, bytes)
-            }
+        match &self.files {
+            None => self.memory.try_grow(self.what, bytes)?,
+            Some(_) if is_small && self.memory.try_grow(self.what, bytes).is_ok() => {}
             Some(files) => {
-                let file = match &mut self.file {
-                    Some(file) => file,
-                    none => none.insert(files.create()?),
-                };
-                let mut writer = StreamWriter::try_new(Vec::with_capacity(bytes), batch.schema_ref())?;
-                writer.write(&batch)?;
-                let place = file.append(&writer.into_inner()?)?;
-                // The file is there to relieve the memory, so this must not be refused.
-                self.memory.grow_unchecked(size_of::<Entry>());
-                Entry::InFile(place)
+                let files = files.clone();
+                let Err(refusal) = self.write(&files, &batch) else { return Ok(()) };
+                // A full disk must not stop a statement for which there is enough memory, least of all a DELETE.
+                self.memory.try_grow(self.what, bytes).map_err(|_| refusal)?;
             }
+        }
+        self.entries.push(Entry::InMemory(batch, bytes));
+        Ok(())
+    }
+
+    fn write(&mut self, files: &TemporaryFiles, batch: &RecordBatch) -> Result<()> {
+        let file = match &mut self.file {
+            Some(file) => file,
+            none => none.insert(files.create()?),
         };
-        self.entries.push(entry);
+        let mut writer = StreamWriter::try_new(Vec::new(), batch.schema_ref())?;
+        writer.write(batch)?;
+        self.entries.push(Entry::InFile(file.append(&writer.into_inner()?)?));
+        // The file is there to relieve the memory, so this must not be refused.
+        self.memory.grow_unchecked(size_of::<Entry>());
         Ok(())
     }
 
@@ -94,7 +99,7 @@ impl RowStore {
 
     /// Whether some batches are in the file.
     pub fn has_spilled(&self) -> bool {
-        self.file.is_some()
+        self.file.as_ref().is_some_and(|file| file.size() > 0)
     }
 
     /// Reserves memory for a copy of all rows.

@@ -294,6 +294,7 @@ impl LockTable {
         let resource = self.resolve(Resource::Row(old));
         if !self.inherited.contains_key(&new)
             && !self.slots.contains_key(&Resource::Row(new))
+            && self.packs.iter().all(|pack| pack.mode_of(Resource::Row(new)).is_none())
             && let Some(slot) = self.slots.get_mut(&resource)
         {
             slot.more().versions.push(new);

@@ -25,11 +25,11 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties,
     replace_children_if_necessary,
 };
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::future::{BoxFuture, Shared};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use quiver_types::to_datafusion;
 use std::fmt;
-use std::sync::Arc;
-use tokio::sync::OnceCell;
+use std::sync::{Arc, OnceLock};
 
 /// The rows of a build side take at most this share of the memory limit. The join copies them once, and adds its hash table.
 const BUILD_SHARE: usize = 8;
@@ -41,8 +41,8 @@ pub(crate) fn build_bytes_max(limit_bytes: usize) -> usize {
     limit_bytes / BUILD_SHARE
 }
 
-/// The plan that the first partition to run has chosen, or the error that all partitions report.
-type Choice = OnceCell<Result<Plan, Arc<DataFusionError>>>;
+/// Gives the chosen plan, or the error that all partitions report. Any partition can drive it, so none depends on another being read.
+type Choice = OnceLock<Shared<BoxFuture<'static, Result<Plan, Arc<DataFusionError>>>>>;
 
 /// The operator. It can be executed once.
 #[derive(Clone, Debug)]
@@ -60,14 +60,19 @@ impl SpillingJoinExec {
         let Some(hash) = join.downcast_ref::<HashJoinExec>().filter(|it| !it.null_aware) else { return join };
         let is_partitioned = *hash.partition_mode() == PartitionMode::Partitioned;
         let count = if is_partitioned { join.output_partitioning().partition_count() } else { 1 };
-        let chosen = (0..count).map(|_| OnceCell::new()).collect();
+        let chosen = (0..count).map(|_| OnceLock::new()).collect();
         Arc::new(SpillingJoinExec { join, chosen, metrics: ExecutionPlanMetricsSet::new() })
     }
 
     async fn rows(self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (unit, within) = if self.chosen.len() > 1 { (partition, 0) } else { (0, partition) };
-        let choose = || async { self.choose(unit, &task).await.map_err(Arc::new) };
-        let plan = self.chosen[unit].get_or_init(choose).await.clone().map_err(DataFusionError::Shared)?;
+        let choose = || {
+            // The future must not keep the cell that keeps it.
+            let chosen = self.chosen.iter().map(|_| OnceLock::new()).collect();
+            let (exec, task) = (SpillingJoinExec { chosen, ..self.clone() }, task.clone());
+            async move { exec.choose(unit, &task).await.map_err(Arc::new) }.boxed().shared()
+        };
+        let plan = self.chosen[unit].get_or_init(choose).clone().await.map_err(DataFusionError::Shared)?;
         match within < plan.output_partitioning().partition_count() {
             true => plan.execute(within, task),
             false => Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::empty()))),

@@ -20,6 +20,7 @@ use datafusion::error::Result;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::limit::LocalLimitExec;
+use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use join::{SpillingJoinExec, build_bytes_max};
@@ -86,7 +87,19 @@ fn rows_read(plan: &Plan) -> usize {
 
 /// The rows of a batch for one run of a plan. Wide rows get smaller batches, especially if an operator holds many of them.
 pub(crate) fn batch_rows(plan: &Plan, limit_bytes: usize, tasks: usize) -> usize {
+    if sorts_views_of_series(plan) {
+        return BATCH_ROWS;
+    }
     (limit_bytes / BATCH_SHARE / tasks / widest_held_row(plan).max(1)).clamp(BATCH_ROWS_MIN, BATCH_ROWS)
+}
+
+/// A series always comes in full batches. A sort would cut those into smaller ones, and count the whole buffer of a string view, which
+/// `md5` returns, for each of them.
+fn sorts_views_of_series(plan: &Plan) -> bool {
+    let has_views = || plan.schema().fields().iter().any(|field| *field.data_type() == DataType::Utf8View);
+    let has_series = || matches!(plan.exists(|node| Ok(node.is::<LazyMemoryExec>())), Ok(true));
+    plan.is::<SortExec>() && has_views() && has_series()
+        || plan.children().into_iter().any(sorts_views_of_series)
 }
 
 fn widest_held_row(plan: &Plan) -> usize {

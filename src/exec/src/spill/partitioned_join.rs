@@ -101,7 +101,8 @@ impl PartitionedJoin {
         let side = |part: Part, of: &Plan| without_promises(part.into_batches(), of.schema());
         let sides = vec![side(build, hash.left()), side(probe, hash.right())];
         let builder = hash.builder().reset_state().with_partition_mode(PartitionMode::CollectLeft);
-        let join = builder.with_new_children(sides)?.recompute_properties().build()?;
+        // The limit applies only after the order of all rows has been restored.
+        let join = builder.with_fetch(None).with_new_children(sides)?.recompute_properties().build()?;
         let join = match is_swapped && hash.join_type().supports_swap() {
             true => join.swap_inputs(PartitionMode::CollectLeft)?,
             false => Arc::new(join),

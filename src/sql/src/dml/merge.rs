@@ -246,8 +246,10 @@ impl BoundMerge {
             triggers::begin_statement(ctx, &self.table, event, &self.kept_columns).await?;
         }
         ctx.pending.triggers.statements[queued..].reverse();
-        let mut pieces =
-            self.finder.rows(ctx, (params, types), sets_keys(&self.table, &self.kept_columns)).await?;
+        let has = |event| self.actions.iter().any(|it| it.event == event);
+        let replaces_rows = has(TriggerEvent::Delete) && has(TriggerEvent::Insert);
+        let sets_keys = sets_keys(&self.table, if replaces_rows { &[] } else { &self.kept_columns });
+        let mut pieces = self.finder.rows(ctx, (params, types), sets_keys).await?;
         let (mut before, mut seen, mut count) = (None, RowRefSet::default(), 0);
         // The savepoint keeps the earlier pieces out of the shards, which subqueries read.
         let savepoint = (!pieces.is_whole() && self.has_subqueries()).then(|| ctx.txn.savepoint());
